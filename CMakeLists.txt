@@ -22,7 +22,8 @@ option(TOCSIN_ASSERT_SLOW "Compile ASSERT_SLOW checks (walks over whole structur
 
 find_program(CCACHE ccache)
 if(CCACHE)
-  # All checkouts of a machine share their objects. That rewrites __FILE__, so not for what is shipped.
+  # Share cached objects between all checkouts on a machine. This rewrites __FILE__, so it is
+  # disabled for reproducible release builds.
   if(NOT TOCSIN_REPRODUCIBLE)
     set(CCACHE_BASEDIR ${PROJECT_SOURCE_DIR})
   endif()

@@ -1,7 +1,8 @@
-/* The alert half's cores at full size, without threads, sockets and parsing: what one alert, one flush, one silence and
- * one view cost, and the longest time that one step holds its thread.
+/* Benchmarks the logic of the Alertmanager component at full scale, without threads, sockets or
+ * parsing. It reports the cost of one alert, flush, silence and API view, and the longest time that
+ * one step blocks its thread.
  *
- *     bench_alert_core [alerts] [groups] */
+ *      bench_alert_core [alerts] [groups] */
 #include "base/mem.h"
 #include "base/num.h"
 #include "lib/alert_fixture.h"
@@ -13,7 +14,7 @@
 
 enum { BATCH = 1000 };
 
-/* CPU time of this thread: what others do on the machine does not count. */
+/* Measures this thread's CPU time, which excludes other load on the machine. */
 struct meter {
     struct timespec start;
 };
@@ -74,7 +75,7 @@ static void make_fleet(struct fleet *f, struct arena *a, const struct alert_worl
     }
 }
 
-/* All alerts, in batches; returns seconds, and the longest step. */
+/* Posts all alerts in batches. Returns the total seconds and records the longest step. */
 static double post_all(struct alert_world *w, struct fleet *f, double *longest)
 {
     double total = 0;
@@ -97,7 +98,7 @@ static double post_all(struct alert_world *w, struct fleet *f, double *longest)
     return total;
 }
 
-/* Steps until nothing is left to do now; the longest of them. */
+/* Steps the dispatcher until no work is due, and records the longest step. */
 static double settle(struct alert_world *w, double *longest, size_t *steps)
 {
     double total = 0;

@@ -1,4 +1,4 @@
-"""./dev bench alerts: tocsin and Debian's Alertmanager on the same alerts, in turn."""
+"""./dev bench alerts: compares tocsin with Debian's Alertmanager on the same alerts."""
 
 import json
 import os
@@ -120,7 +120,9 @@ def ingest(binary, kind, seconds):
 
 
 def memory(binary, kind, n):
-    """Resident with n alerts that have been sent three times, as a Prometheus does within minutes, and read once."""
+    """Measures resident memory after n alerts were sent three times, as Prometheus does within
+    minutes, and read once.
+    """
     peer = start(binary, kind, CONFIG % routes())
     for again in range(3):
         for body in batches(n, 1000, time.time() + 36000 + 60 * again):
@@ -133,7 +135,9 @@ def memory(binary, kind, n):
 
 
 def inhibited(binary, kind, n):
-    """One match among n alerts when one inhibition rule is in force: a third of the alerts are sources, the rest targets."""
+    """Measures a query that matches one of n alerts with one inhibition rule. A third of the alerts
+    are sources, and the rest are targets.
+    """
     peer = start(binary, kind, CONFIG % routes() + INHIBITION)
     for body in batches(n, 1000, time.time() + 36000):
         peer.call("POST", "/api/v2/alerts", body)
@@ -178,7 +182,9 @@ def silences(binary, kind, n):
 
 
 class Sink:
-    """Answers every POST with 200 and keeps when each was read: one thread, so that it takes little of the machine."""
+    """Responds to every POST with 200 and records its time. It uses one thread to keep its load
+    low.
+    """
 
     def __init__(self):
         self.times, self.parts, self.waiting = [], {}, selectors.DefaultSelector()
@@ -220,7 +226,7 @@ class Sink:
 
 
 def lateness(binary, kind):
-    """Median milliseconds from the moment when a group was due to its webhook."""
+    """Returns the median milliseconds from a group's due time to its webhook request."""
     sink = Sink()
     peer = start(binary, kind, NOTIFY_CONFIG % sink.port)
     late = []
@@ -240,7 +246,9 @@ def lateness(binary, kind):
 
 
 def burst(binary, kind, groups):
-    """(CPU milliseconds per notification, peak MiB) of a fresh server with so many groups due within a fraction of a second."""
+    """Returns (CPU ms per notification, peak MiB) for a new server whose groups are all due within
+    a fraction of a second.
+    """
     sink = Sink()
     peer = start(binary, kind, NOTIFY_CONFIG % sink.port)
     body = [
@@ -266,7 +274,9 @@ def burst(binary, kind, groups):
 
 
 def bursts(servers, groups, rounds):
-    """Means over rounds in turn: what one burst costs swings, the peer's by a factor of two."""
+    """Averages alternating rounds, because the cost of a burst varies, for Alertmanager by a factor
+    of two.
+    """
     found = [[burst(b, k, groups) for b, k in servers] for _ in range(rounds)]
     return [
         [statistics.mean(r[i][j] for r in found) for j in range(2)] for i in range(len(servers))

@@ -1,5 +1,8 @@
-"""./dev bench bursts: thousands of groups fall due in one second on three tocsin nodes with upstream's peer timeout: with a receiver
-that works, one that answers 500 for a minute, and with one replica whose way out is cut. What each cost, and how late it was."""
+"""./dev bench bursts: measures cost and delay when thousands of groups are due within one second.
+
+Three tocsin nodes run with the default peer timeout. The cases are a healthy receiver, a receiver
+that returns 500 for a minute, and one replica that cannot reach the receiver.
+"""
 
 import asyncio
 import json
@@ -21,8 +24,9 @@ PEER_TIMEOUT = 15
 
 
 class Receiver:
-    """When each group was accepted firing and resolved; what it refuses does not count. One thread and no HTTP library: a
-    receiver that falls behind would be measured instead."""
+    """Records when each group's firing and resolved notifications were accepted. It uses one thread
+    and no HTTP library, because a slow receiver would distort the measurement.
+    """
 
     def __init__(self):
         self.fired, self.resolved, self.last, self.fails_until, self.refused = (
@@ -73,7 +77,7 @@ class Receiver:
 
 
 class Cluster:
-    """Three tocsin nodes named in the order of their turns; the first one may have no way to the receiver."""
+    """Three tocsin nodes, named in position order. The first may be unable to reach the receiver."""
 
     def __init__(self, binary, receiver, cut):
         ports, self.nodes = [mesh.gossip_port() for _ in range(3)], []
@@ -107,11 +111,11 @@ class Cluster:
             node.stop()
 
 
-LOOPS = ("mesh", "alert", "send")
+LOOPS = ("gossip", "alert", "notify")
 
 
 def turns(node):
-    """Of each loop: how many of its turns took at most so long; the bounds are in seconds."""
+    """Returns the histogram of iteration durations for each event loop, with bounds in seconds."""
     loops = {}
     for line in node.call("GET", "/metrics").decode().splitlines():
         if line.startswith("tocsin_loop_lag_seconds_bucket"):
@@ -124,7 +128,9 @@ def turns(node):
 
 
 def lag(before, after, loop, part=0.99):
-    """Upper bound of the bucket that holds this part of the loop's turns between the two looks, in ms."""
+    """Returns the upper bound in ms of the bucket that holds this quantile of the iterations
+    between two snapshots.
+    """
     bounds = sorted(after[loop])
     counts = [after[loop][le] - before[loop][le] for le in bounds]
     if not counts[-1]:
@@ -197,7 +203,7 @@ def burst(binary, groups, fails=0, cut=False):
         *(max(lag(a, b, loop) for a, b in zip(before, after)) for loop in LOOPS),
         sum(suspicions(n) for n in cluster.nodes),
         wire / 1000,
-        sum(mesh.metric(n, "tocsin_claims_unanswered_total") for n in cluster.nodes),
+        sum(mesh.metric(n, "tocsin_lease_request_timeouts_total") for n in cluster.nodes),
         failures(cluster, "contextDeadlineExceeded"),
     ]
     cluster.stop()

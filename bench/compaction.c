@@ -1,8 +1,9 @@
-/* What the compactor costs: a bucket of two-hour blocks in the current folder, one round, and what it took.
+/* Measures one compactor run on a bucket of two-hour blocks, created in the current directory with
+ * a sample every 15 s.
  *
- *     bench_compaction [SERIES [DAYS]]        samples come every 15 s
+ *      bench_compaction [SERIES [DAYS]]
  *
- * Run it with more days: the time grows, the memory should not. */
+ * With more days, the time grows but the memory should not. */
 #include "base/log.h"
 #include "base/num.h"
 #include "io/os/clock_io.h"
@@ -36,7 +37,7 @@ static int fill(struct bucket *b, int64_t series, int64_t days)
     struct rng rng;
     struct err err;
     rng_seed(&rng, 1);
-    for (int64_t i = 0; i <= 12 * days; i++) { /* one more, so that the last window is past */
+    for (int64_t i = 0; i <= 12 * days; i++) { /* One extra block completes the last window. */
         const struct given_block g = { .labels = { &label, 1 },
                                        .mint = START_MS + 2 * i * HOUR_MS,
                                        .maxt = START_MS + 2 * (i + 1) * HOUR_MS,
@@ -68,7 +69,7 @@ static int compact(struct bucket *b)
     return ok ? 0 : fail(&err);
 }
 
-/* In a process of its own, whose use of the machine is then known. */
+/* Runs a phase in a child process, so that its resource usage can be measured separately. */
 static int measured(const char *what, double samples, struct bucket *b, int64_t series,
                     int64_t days)
 {
@@ -96,7 +97,7 @@ int main(int argc, char **argv)
         (argc > 2 && !num_parse_i64(str_c(argv[2]), 10, &days)) || series < 1)
         return 2;
     log_configure(LOG_WARN, LOG_LOGFMT);
-    struct bucket *b = bucket_in_folder(fs_posix(), STR("bucket"));
+    struct bucket *b = bucket_in_dir(fs_posix(), STR("bucket"));
     double samples = (double)series * (double)days * 5760;
     printf("%lld series, %lld days, %.0f samples\n", (long long)series, (long long)days, samples);
     int code =

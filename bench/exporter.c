@@ -1,5 +1,9 @@
-/* exporter PORT TARGETS SERIES: what ./dev bench scrape scrapes. Target i is 127.1.0.0 + 1 + i on that port; a tenth of a
- * page's values changes from one answer to the next. /stats says how many samples were served. Ends with its parent. */
+/* The exporter that ./dev bench scrape uses.
+ *
+ *      exporter PORT TARGETS SERIES
+ *
+ * Target i has the address 127.1.0.0 + 1 + i. A tenth of the values change between responses.
+ * /stats returns the number of samples served. The exporter exits with its parent. */
 #include "base/buf.h"
 #include "base/mem.h"
 
@@ -18,7 +22,7 @@ enum { FIRST = 0x7f010001, DIGITS = 10, CHANGING = 10, WAITING = 256 };
 
 struct page {
     struct buf text;
-    size_t *values; /* where the changing ones end */
+    size_t *values; /* The end offsets of the values that change. */
     size_t n;
     uint64_t answers;
 };
@@ -75,7 +79,7 @@ static bool answer(int fd)
     ssize_t got = recv(fd, request, sizeof request - 1, 0);
     if (got <= 0 || getsockname(fd, (struct sockaddr *)&own, &len) < 0)
         return false;
-    request[got] = 0; /* a request of a scraper comes in one piece */
+    request[got] = 0; /* A scrape request arrives in a single read. */
     size_t target = ntohl(own.sin_addr.s_addr) - (size_t)FIRST;
     struct str body = { head, 0 };
     if (strncmp(request, "GET /stats", 10) == 0) {

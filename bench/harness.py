@@ -1,4 +1,6 @@
-"""What the benches share: the two servers on the same work in turn, CPU and memory read from /proc, medians, ratios."""
+"""Shared benchmark code: runs servers, reads CPU and memory from /proc, and reports medians and
+ratios.
+"""
 
 import atexit
 import ctypes
@@ -21,7 +23,7 @@ def free_port():
 
 
 def scratch():
-    """A folder that is gone when the bench is."""
+    """Returns a temporary directory that is removed when the benchmark exits."""
     folder = tempfile.mkdtemp(prefix="tocsin-bench-")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     return folder
@@ -81,7 +83,9 @@ class Peer:
         return data
 
     def cpu(self):
-        """Seconds of user and system time: to the nanosecond of the threads there are, to a tick with those that ended."""
+        """Returns user plus system seconds, precise to a nanosecond for running threads and to a
+        tick for exited ones.
+        """
         running = 0
         with open(f"/proc/{self.p.pid}/stat", encoding="ascii") as f:
             fields = f.read().rsplit(")", 1)[1].split()
@@ -142,7 +146,9 @@ def ratio(peer, own, more):
 
 
 def show(title, rows):
-    """rows: (what, peer's figure, tocsin's, unit, True if more is better, target as a text)."""
+    """Prints a table. Each row is (name, upstream value, tocsin value, unit, higher is better,
+    target text).
+    """
     SHOWN.append((title, rows))
     print(f"\n{title}")
     print(f"  {'':44}{'peer':>14}{'tocsin':>14}{'ratio':>9}  target")

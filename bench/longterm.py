@@ -1,5 +1,8 @@
-"""Thanos's roles beside the real Thanos (--thanos), on equal copies of a bucket, which is a folder: a compactor's whole work, a store gateway's start with many
-blocks, and a query over all of them through store and querier."""
+"""Compares the Thanos roles with the real Thanos (--thanos) on identical file system buckets.
+
+It measures a full compaction, the start of a store gateway with many blocks, and a query over all
+blocks through the store gateway and the querier.
+"""
 
 import json
 import os
@@ -32,7 +35,7 @@ def backfill(tocsinctl, folder):
 
 
 def make_blocks(tocsinctl, days, series):
-    """The blocks of two hours of one server."""
+    """Creates the two-hour blocks of one server."""
     folder, chance = scratch(), random.Random(1)
     page = os.path.join(folder, "page")
     growth = [chance.randrange(100) for _ in range(9973)]
@@ -54,7 +57,7 @@ def make_blocks(tocsinctl, days, series):
 
 
 def make_wide_blocks(tocsinctl, targets):
-    """Blocks enough for one compaction, of targets with 1,000 series each."""
+    """Creates enough blocks for one compaction, from targets with 1,000 series each."""
     folder = scratch()
     with open(folder + "/page", "w", encoding="ascii") as f:
         for t in range(START, START + 10 * HOUR, 2 * HOUR):
@@ -77,7 +80,7 @@ def blocks_in(folder):
 
 
 def add(bucket, block, server, ulid):
-    """The block as that server would have shipped it; its data is shared."""
+    """Adds a block to the bucket as that server would upload it, sharing the data files."""
     to = os.path.join(bucket, ulid)
     shutil.copytree(block, to, copy_function=os.link)
     with open(block + "/meta.json", encoding="utf-8") as f:
@@ -117,7 +120,9 @@ def config(bucket):
 
 
 def compacting(binary, blocks):
-    """CPU seconds and peak resident MiB from blocks of two hours to nothing left to do."""
+    """Returns the CPU seconds and peak resident MiB needed to compact the two-hour blocks
+    completely.
+    """
     argv = [
         binary,
         "compact",
@@ -158,7 +163,7 @@ def role(binary, name, *more):
 
 
 def starting(binary, blocks, servers):
-    """Seconds until a store gateway is ready, resident MiB then."""
+    """Returns the seconds until a store gateway is ready, and its resident MiB at that time."""
     store = role(binary, "store", config(bucket_of(blocks, servers)), f"--data-dir={scratch()}")
     figures = store.ready_ms / 1000, store.memory()[0]
     store.stop()
@@ -166,7 +171,9 @@ def starting(binary, blocks, servers):
 
 
 def asking(binary, blocks, days):
-    """Seconds of a query over everything, and the CPU seconds that it costs store and querier."""
+    """Returns the duration of a query over all data, and the CPU seconds of the store gateway and
+    querier.
+    """
     store = role(binary, "store", config(bucket_of(blocks)), f"--data-dir={scratch()}")
     querier = role(binary, "query", f"--endpoint=127.0.0.1:{store.grpc}")
     end = START + days * 24 * HOUR

@@ -1,4 +1,4 @@
-"""./dev bench mesh: clusters of Debian's Alertmanager and of tocsin on the same work, in turn."""
+"""./dev bench mesh: compares clusters of tocsin and of Debian's Alertmanager on the same workload."""
 
 import ctypes
 import http.server
@@ -174,8 +174,9 @@ def one_silence(cluster, rounds):
 
 
 class Poster:
-    """Connections that stay open, a request on each at a time. Written by hand: http.client costs more than the
-    servers under measurement do."""
+    """Keep-alive connections with one request at a time on each. http.client is not used, because
+    it costs more CPU than the servers being measured.
+    """
 
     def __init__(self, node, path):
         self.head = f"POST {path} HTTP/1.1\r\nHost: bench\r\nContent-Type: application/json\r\nContent-Length: "
@@ -231,7 +232,9 @@ def many_silences(cluster, n, deadline):
 
 
 def own_network():
-    """A loopback of our own, so that its counters count nothing else; as root only."""
+    """Enters a new network namespace, so that the loopback counters show only this benchmark.
+    Requires root.
+    """
     if os.geteuid() == 0 and ctypes.CDLL(None, use_errno=True).unshare(0x40000000) == 0:
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
         return True
@@ -239,13 +242,13 @@ def own_network():
 
 
 def traffic():
-    """Bytes that loopback carried; both directions are one there."""
+    """Returns the bytes carried by the loopback interface, which counts both directions together."""
     with open("/proc/self/net/dev", encoding="ascii") as f:
         return next(int(line.split()[9]) for line in f if line.lstrip().startswith("lo:"))
 
 
 def gossip_bytes(cluster):
-    """What the members have sent of user messages and states, by their own count."""
+    """Returns the bytes of user messages and states that the members report having sent."""
     return sum(
         sum(
             float(line.rpartition(" ")[2])
@@ -325,8 +328,10 @@ def rolling_groups(binary, kind, seconds):
 
 
 def resends(binary, kind, seconds):
-    """10,000 alerts a minute re-sent to all three; bytes of mesh messages a second and node."""
-    sink = Sink()  # groups that cannot be notified are retried, and that is said to the mesh
+    """Measures gossip bytes per second and node while 10,000 alerts a minute are resent to all
+    three nodes.
+    """
+    sink = Sink()  # Without a receiver, retries would add gossip traffic.
     cluster = Cluster(binary, kind, 3, sink=sink)
     names = [f"again{i}" for i in range(10000)]
     for node in cluster.nodes:

@@ -1,6 +1,9 @@
-"""./dev bench notify: 10,000 groups due at once, sent to a sink on loopback by tocsin and by Debian's Alertmanager, in turn.
+"""./dev bench notify: compares tocsin with Debian's Alertmanager when 10,000 groups are due at
+once.
 
-The sink is a process of its own with one thread that answers whatever is complete: it measures the sender, not itself."""
+The receiver is a separate single-threaded process on loopback that responds to each complete
+request, so that the sender is the bottleneck.
+"""
 
 import json
 import math
@@ -82,7 +85,7 @@ ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
 
 def requests_in(data):
-    """(number of complete requests, what is left)"""
+    """Returns the number of complete requests and the remaining bytes."""
     done = 0
     while True:
         head = data.find(b"\r\n\r\n")
@@ -96,7 +99,9 @@ def requests_in(data):
 
 
 def sink(listener, delay, heard, opened, last):
-    """Answers each request after `delay` seconds; counts requests and connections, and keeps when the last one came."""
+    """Responds to each request after `delay` seconds. Counts requests and connections, and records
+    the time of the last request.
+    """
     poll, open_sockets, rest, waiting = select.epoll(), {}, {}, []
     poll.register(listener, select.EPOLLIN)
     while True:
@@ -195,10 +200,13 @@ def start(binary, kind, config, *flags):
 
 
 def side_by_side(binary, variants, groups):
-    """CPU for `groups` notifications with their alerts, of a server for each list of flags.
+    """Measures the CPU time for `groups` notifications and their alerts, with one server for each
+    list of flags.
 
-    What a burst costs swings by more than the log of events does, with the machine's other work and with the cores that threads wake each
-    other on. So all servers live at once, on one core, and take turns in small bursts. Their whole time counts, also what they write later."""
+    The cost of a burst varies with machine load and thread placement by more than the event history
+    costs. All servers therefore run at the same time on one core and alternate in small bursts.
+    Their total CPU time counts, including deferred writes.
+    """
     cores = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {max(cores)})
     hook = Sink()
@@ -220,7 +228,9 @@ def side_by_side(binary, variants, groups):
 
 
 def median_and_spread(shares):
-    """The spread is by the sign test, which assumes nothing about the noise: the true median is within it 95 times of 100."""
+    """The 95 % confidence interval of the median comes from the sign test, which assumes nothing
+    about the noise.
+    """
     v, n = sorted(shares), len(shares)
     k = max(k for k in range(n) if sum(math.comb(n, i) for i in range(k + 1)) <= 0.025 * 2**n)
     return f"{statistics.median(v):.1%} ({v[k]:.1%} to {v[-1 - k]:.1%})"
@@ -281,7 +291,9 @@ def measure(binary, kind, groups):
 
 
 def rendering(argv, folder, body):
-    """CPU of one rendering of `body` by a command line, in microseconds: of ROUNDS of them in one run, without what the run costs."""
+    """Returns the CPU microseconds for one rendering of `body` by a command, averaged over one run
+    and excluding startup.
+    """
     data = os.path.join(folder, "data.json")
     with open(data, "w", encoding="utf-8") as f:
         json.dump(RENDERED, f)

@@ -1,5 +1,8 @@
-"""./dev bench query: 40 queries of dashboards, rules and people, asked of tocsin and of Debian's Prometheus in turn over the
-same blocks: 20 instances of some 250 series each, 6 h at 15 s (--quick: 6 instances)."""
+"""./dev bench query: compares tocsin with Debian's Prometheus on 40 dashboard, rule and ad hoc
+queries.
+
+Both read the same blocks: 20 instances (6 with --quick) of about 250 series each, over 6 h at 15 s.
+"""
 
 import os
 import random
@@ -235,7 +238,9 @@ def once(peer, path):
 
 
 def measure(peers, rounds):
-    """Per query and peer: (best ms, median CPU ms); the peers in turn, so that both see the same machine."""
+    """Returns (best ms, median CPU ms) for each query and server. The servers alternate, so both
+    see the same machine load.
+    """
     out = []
     for query in QUERIES:
         path = path_of(query)
@@ -263,7 +268,9 @@ def measure(peers, rounds):
 
 
 def encoding(peer, query):
-    """GB a CPU second: what a whole answer costs more than the same query with all but one series left out of it."""
+    """Returns the response throughput in GB per CPU second, by comparing the full response with one
+    limited to a single series.
+    """
     path = path_of(("6h/60s", query))
     pairs, until = [], time.monotonic() + 5
     while len(pairs) < 5 or time.monotonic() < until:

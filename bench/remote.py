@@ -1,5 +1,8 @@
-"""Remote write beside the real Prometheus. Receiving: a generator pushes the same samples to each server. Sending: each scrapes the same
-targets, once for itself, and once also for a third server; what that costs more is what sending costs. CPU is that of the whole server."""
+"""Compares remote write with the real Prometheus, using the CPU time of the whole server.
+
+For receiving, a generator pushes the same samples to each server. For sending, each server scrapes
+the same targets with and without remote write to a third server, and the difference is the cost.
+"""
 
 import os
 import re
@@ -33,7 +36,7 @@ def server(binary, name):
 
 
 def receiving(binary, name, program, series, scrapes):
-    """CPU seconds a million samples."""
+    """Returns the CPU seconds per million samples received."""
     peer = server(binary, name)
     subprocess.run([program, "send", str(peer.port), str(series), str(scrapes)], check=True)
     cpu = peer.cpu() / (series * scrapes) * 1e6
@@ -42,7 +45,9 @@ def receiving(binary, name, program, series, scrapes):
 
 
 def sending(binary, name, opt, tocsin, targets, series):
-    """CPU seconds a million samples. The two run at the same time: the machine's mood changes by more than their difference."""
+    """Returns the CPU seconds per million samples sent. Both servers run at the same time, because
+    machine load varies by more than their difference.
+    """
     sink = server(tocsin, "sink")
     exporters = [Exporter(opt, targets, series) for _ in range(2)]
     for exporter in exporters:
@@ -65,7 +70,7 @@ def sending(binary, name, opt, tocsin, targets, series):
 
 
 def resident(binary, name, opt, tocsin, series):
-    """MiB, when each of so many series, scraped every 20 seconds, has been sent three times."""
+    """Returns the memory in MiB after each series, scraped every 20 seconds, was sent three times."""
     sink, exporter = server(tocsin, "sink"), Exporter(opt, series // 2000, 2000)
     exporter.wait(0)
     peer = scraper(binary, name, exporter, series // 2000, 20, SENDING % sink.port)

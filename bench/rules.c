@@ -1,8 +1,10 @@
-/* What a rule costs, without a server around it.
+/* Measures rule evaluation without a server. It evaluates 2,000 rules in 40 groups over TARGETS x
+ * SERIES series, every 5 s of simulated time.
  *
- *     rules [TARGETS [SERIES [ROUNDS]]]   2,000 rules in 40 groups over TARGETS x SERIES series, once every 5 s of simulated time
+ *      rules [TARGETS [SERIES [ROUNDS]]]
  *
- * One line a figure: name, value. Series and rules look like those of node_exporter, cAdvisor, kube-state-metrics and services. */
+ * Each output line has a name and a value. The series and rules resemble those of node_exporter,
+ * cAdvisor, kube-state-metrics and typical services. */
 #include "rules/rules.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -230,7 +232,7 @@ int main(int argc, char **argv)
         }
     }
     const struct alert_sink sink = { .send = count_told };
-    const struct rule_world world = {
+    const struct rule_env world = {
         .storage = st, .sink = &sink, .external_url = STR("http://p"), .resend_ms = 60000
     };
     int64_t t = START_MS;
@@ -244,7 +246,7 @@ int main(int argc, char **argv)
             double before = cpu();
             rule_group_evaluate(
                 groups[g], &world,
-                &(struct rule_turn){ .at = t * RULE_NS_PER_MS, .now = t * RULE_NS_PER_MS });
+                &(struct rule_tick){ .at = t * RULE_NS_PER_MS, .now = t * RULE_NS_PER_MS });
             if (round >= 2) {
                 rules_s += cpu() - before;
                 kinds_s[g >= GROUPS / 2] += cpu() - before;

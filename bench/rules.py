@@ -1,5 +1,8 @@
-"""./dev bench rules: what 2,000 rules cost tocsin and Debian's Prometheus, which scrape the same pages: 100 targets of 1,000 series each
-5 s (--quick: 20 of 500). CPU is what the rules add: the same server is measured before they are loaded."""
+"""./dev bench rules: compares the cost of 2,000 rules in tocsin and in Debian's Prometheus.
+
+Both scrape 100 targets of 1,000 series (20 of 500 with --quick) every 5 s. The reported CPU time is
+the increase over the same server before the rules are loaded.
+"""
 
 import http.server
 import json
@@ -177,7 +180,9 @@ def evaluations(peer):
 
 
 def instant_queries(peer):
-    """CPU ms of what a dashboard asks about now, all of it once; less what scraping costs meanwhile."""
+    """Returns the CPU ms for one round of a dashboard's instant queries, minus the cost of scraping
+    during that time.
+    """
     paths = ["/api/v1/query?" + urllib.parse.urlencode({"query": q}) for q in INSTANT]
     idle, costs = cpus(peer, INTERVAL), []
     for _ in range(9):
@@ -190,7 +195,7 @@ def instant_queries(peer):
 
 
 def measure(binary, name, exporter, targets, seconds):
-    """(CPU us a rule, evaluation time us a rule, MiB, CPU ms of the instant queries)"""
+    """Returns (CPU us per rule, evaluation us per rule, MiB, CPU ms of the instant queries)."""
     folder = scratch()
     path, config = os.path.join(folder, "rules.yml"), os.path.join(folder, "prometheus.yml")
     with open(path, "w", encoding="ascii") as f:

@@ -1,9 +1,13 @@
-"""./dev bench scrape: targets scraped by tocsin and by Debian's Prometheus, one after the other, from an exporter in C.
+"""./dev bench scrape: compares scraping in tocsin and in Debian's Prometheus, using an exporter in
+C.
 
-pages   what a page costs between the network and the disk (bench/scrape_page.c), tocsin alone
-steady  50 targets of 2,000 series every second, a tenth of the values changes
-many    10,000 targets of 10 series every 10 seconds, beside 500 that never answer: are they asked when they are due (tocsin alone)?
-CPU seconds are what to trust on a busy machine. --only runs one part."""
+- pages: the cost of processing a response, for tocsin only (bench/scrape_page.c).
+- steady: 50 targets of 2,000 series every second, with a tenth of the values changing.
+- many: whether tocsin scrapes 10,000 targets of 10 series every 10 seconds on time while 500 other
+  targets never respond.
+
+On a busy machine, rely on the CPU seconds. --only runs one part.
+"""
 
 import os
 import re
@@ -61,7 +65,7 @@ def server(binary, name, exporter, targets, interval, more=""):
     )
     with open(config, "w", encoding="ascii") as f:
         f.write(CONFIG.format(interval=interval, targets=names) + more)
-    if name == "vmagent":  # it has no store: what it scrapes goes into its queue on disk
+    if name == "vmagent":  # vmagent has no TSDB and writes samples to its disk queue.
         return Peer(
             binary,
             name,
@@ -87,7 +91,9 @@ def server(binary, name, exporter, targets, interval, more=""):
 
 
 def steady(binary, name, opt, targets=50, series=2000, more=""):
-    """CPU s of the first scrapes, CPU s a million samples after them, resident MiB, bytes on disk a sample."""
+    """Returns the CPU seconds of the first scrapes, CPU seconds per million later samples, resident
+    MiB, and disk bytes per sample.
+    """
     exporter = Exporter(opt, targets, series)
     exporter.wait(0)
     peer = server(binary, name, exporter, targets, 1, more)

@@ -1,12 +1,14 @@
-/* CPU of what happens to a page between the network and the disk, without either: 50 targets with 2,000 series each, a
- * tenth of the values changes from page to page.
+/* Measures the CPU cost of processing scrape responses, without the network. There are 50 targets
+ * with 2,000 series each, and a tenth of the values change between scrapes.
  *
- *     known    pages like the ones before, into a store that forgets: the parser and the cache
- *     new      the same pages seen for the first time
- *     text     the parser alone, on pages that it does not know
- *     With "parse" as argument that is all; else the argument is the store's folder.
- *     stored   known pages into the TSDB, committed
- *     cold     the same, after something else has had the core's caches */
+ * - known: Responses with known series go into a store that discards them. This measures the parser
+ *   and the cache.
+ * - new: The same responses are seen for the first time.
+ * - text: Only the parser runs, on unknown responses.
+ * - stored: Responses with known series are committed to the TSDB.
+ * - cold: Like stored, after the CPU caches were evicted.
+ *
+ * The argument "parse" runs only the first three. Any other argument is the TSDB directory. */
 #include "base/mem.h"
 #include "io/os/fs_posix.h"
 #include "scrape/append_int.h"
@@ -60,28 +62,28 @@ struct bench {
     struct label labels[TARGETS][2];
     char instances[TARGETS][32];
     struct scrape_cache caches[TARGETS];
-    struct intake intake;
+    struct scrape_appender intake;
     wall_ms t;
 };
 
 static void scrape(struct bench *b, struct appender *a, int target, int page)
 {
-    const struct intake_rules rules = { .config = &b->config,
-                                        .target = { b->labels[target], 2 },
-                                        .schema_max = 8 };
-    const struct intake_page p = { .rules = &rules,
-                                   .cache = &b->caches[target],
-                                   .appender = a,
-                                   .stats = &b->stats,
-                                   .body = buf_view(&b->pages[page][target]),
-                                   .t = b->t,
-                                   .t_max = INT64_MAX };
+    const struct scrape_append_rules rules = { .config = &b->config,
+                                               .target = { b->labels[target], 2 },
+                                               .schema_max = 8 };
+    const struct scrape_append_input p = { .rules = &rules,
+                                           .cache = &b->caches[target],
+                                           .appender = a,
+                                           .stats = &b->stats,
+                                           .body = buf_view(&b->pages[page][target]),
+                                           .t = b->t,
+                                           .t_max = INT64_MAX };
     struct err err = { 0 };
-    enum intake_state state = INTAKE_MORE;
-    intake_begin(&b->intake, &p);
-    while (state == INTAKE_MORE)
-        state = intake_go_on(&b->intake, 10000, &err);
-    if (state != INTAKE_DONE) {
+    enum scrape_append_state state = SCRAPE_APPEND_MORE;
+    scrape_append_begin(&b->intake, &p);
+    while (state == SCRAPE_APPEND_MORE)
+        state = scrape_append_step(&b->intake, 10000, &err);
+    if (state != SCRAPE_APPEND_DONE) {
         fprintf(stderr, "scrape_page: %s\n", err.text);
         exit(1);
     }
@@ -138,7 +140,7 @@ int main(int argc, char **argv)
     struct bench *b = MEM_NEW(struct bench);
     double known = 1e9, fresh = 1e9, text = 1e9;
     size_t bytes = 0;
-    intake_init(&b->intake, 11);
+    scrape_append_init(&b->intake, 11);
     for (int t = 0; t < TARGETS; t++) {
         snprintf(b->instances[t], sizeof b->instances[t], "host%d:9100", t);
         b->labels[t][0] = (struct label){ STR("instance"), str_c(b->instances[t]) };

@@ -1,5 +1,8 @@
-/* template_render [NAME]: what a rendering of a default Slack notification, and of an email's HTML, costs: nanoseconds of CPU, so that a busy machine
- * tells the same as a quiet one. For profiles; ./dev bench notify has the comparison. */
+/* Measures the rendering of the default Slack notification and HTML email in CPU nanoseconds, which
+ * do not depend on machine load. Use it for profiling; ./dev bench notify compares with
+ * Alertmanager.
+ *
+ *      template_render [NAME] */
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/notify/render_data.h"
 
@@ -31,7 +34,7 @@ static double cpu_seconds(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-static const char *only; /* the measurement asked for; NULL: all */
+static const char *only; /* The selected measurement, or NULL for all. */
 
 static void measure(struct template_renderer *r, const struct template_run *run, const char *what,
                     const char *const *texts, size_t n, bool html, unsigned rounds)

@@ -1,14 +1,17 @@
-/* What the TSDB costs, each question in a process of its own, so that its memory is its own.
+/* Benchmarks the TSDB. Each measurement runs in its own process, so that its memory use is
+ * isolated.
  *
- *     tsdb fill DIR SERIES SCRAPES   append to a new store; dies without closing it, as kill -9 would
- *     tsdb replay DIR THREADS        open what is there, log and all
- *     tsdb query DIR                 open, select, read
- *     tsdb decode SERIES             decode chunks that lie in the cache
- *     tsdb send PORT SERIES SCRAPES  the same load as remote write to a server on this machine
+ *      tsdb fill DIR SERIES SCRAPES   appends to a new TSDB and exits without closing it
+ *      tsdb replay DIR THREADS        opens the TSDB and replays its WAL
+ *      tsdb query DIR                 opens the TSDB, selects series and reads them
+ *      tsdb decode SERIES             decodes chunks that are in the cache
+ *      tsdb send PORT SERIES SCRAPES  sends the same load to a local server by remote write
  *
- * One line a figure: name, value. bench/tsdb.py runs it beside the real peer.
+ * Each output line has a name and a value. bench/tsdb.py runs this program and compares with
+ * Prometheus.
  *
- * Series look like node_exporter's: targets of 1000 series, 10 labels, counters, gauges and constants at 15 s. */
+ * The series resemble node_exporter's: 1000 series per target, 10 labels, and counters, gauges and
+ * constants at 15 s. */
 #include "tsdb/tsdb.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -114,7 +117,8 @@ static void open_db(struct bench *b, const char *dir, unsigned threads)
         die("open", &err);
 }
 
-/* Half of the series stand still, a quarter count evenly, the rest are busy counters and a few noisy gauges. */
+/* Returns the next value of series i. Half of the series are constant, a quarter increase evenly,
+ * and the rest are busy counters and a few noisy gauges. */
 static double next_value(struct bench *b, size_t i)
 {
     double v = b->values[i];
@@ -184,7 +188,9 @@ static void fill(struct bench *b, const char *dir, size_t series, size_t scrapes
     b->series = series;
     b->refs = mem_alloc_array(series, sizeof *b->refs);
     b->values = mem_alloc_array(series, sizeof *b->values);
-    memset(b->refs, 0xff, series * sizeof *b->refs); /* the bench's own memory is not the store's */
+
+    /* Touch this memory now, so that it is not attributed to the TSDB. */
+    memset(b->refs, 0xff, series * sizeof *b->refs);
     memset(b->refs, 0, series * sizeof *b->refs);
     for (size_t i = 0; i < series; i++)
         b->values[i] = 0;
@@ -304,7 +310,9 @@ static void decode(struct bench *b, size_t series)
     rng_seed(&b->rng, 1);
     for (size_t i = 0; i < series; i++)
         total += n[i] = encode(b, i, bytes + i * DECODE_BYTES);
-    for (int round = 0; round < DECODE_ROUNDS; round++) { /* the best: the machine is shared */
+
+    /* Keep the best round, because the machine is shared. */
+    for (int round = 0; round < DECODE_ROUNDS; round++) {
         double at = clock_s(CLOCK_THREAD_CPUTIME_ID);
         for (size_t i = 0; i < series; i++) {
             bool ascends;
@@ -365,7 +373,9 @@ static void post(struct client *c)
             die("send", &(struct err){ .text = "connection lost" });
         at += (size_t)n;
     }
-    ssize_t n = read(c->fd, answer, sizeof answer - 1); /* 204 and a few headers: one piece */
+
+    /* The 204 response arrives in a single read. */
+    ssize_t n = read(c->fd, answer, sizeof answer - 1);
     if (n < 12 || memcmp(answer + 9, "204", 3) != 0) {
         answer[n > 0 ? n : 0] = 0;
         fprintf(stderr, "send: %s\n", answer);

@@ -1,8 +1,10 @@
-"""./dev bench tsdb: the store of samples, by itself and beside Prometheus.
+"""./dev bench tsdb: measures the TSDB alone and compares it with Prometheus.
 
-Memory, appending and decoding are asked of the store alone (bench/tsdb.c). Replay and compaction are the same directory
-given to both servers, which read each other's files; remote write is the same requests to both, and a million series to
-tocsin alone. CPU seconds are what to trust on a busy machine. --only runs the parts whose title has that text."""
+Memory, appending and decoding are measured on the TSDB alone (bench/tsdb.c). For replay and
+compaction, both servers get the same directory. For remote write, both get the same requests, and
+tocsin alone also gets a million series. On a busy machine, rely on the CPU seconds. --only runs the
+parts whose title contains the given text.
+"""
 
 import glob
 import json
@@ -50,7 +52,9 @@ def tree_bytes(folder):
 
 
 def replay(binary, name, data):
-    """CPU, wall seconds, peak MiB of exec -> ready on a copy of the directory."""
+    """Returns the CPU seconds, wall seconds and peak MiB from start to readiness on a copy of the
+    directory.
+    """
     own = shutil.copytree(data, scratch(), dirs_exist_ok=True)
     peer = server(binary, name, own)
     out = peer.cpu(), peer.ready_ms / 1000, peer.memory()[2]
@@ -60,7 +64,9 @@ def replay(binary, name, data):
 
 
 def compaction(binary, name, data):
-    """CPU from ready until the head's first block is written and the log is cut, bytes a sample of that block."""
+    """Returns the CPU time from readiness until the first block is written and the WAL is
+    truncated, and that block's bytes per sample.
+    """
     own = shutil.copytree(data, scratch(), dirs_exist_ok=True)
     peer = server(binary, name, own)
     before, end = peer.cpu(), time.monotonic() + 600
@@ -81,7 +87,7 @@ def compaction(binary, name, data):
 
 
 def remote_write(binary, name, program, series, scrapes):
-    """Resident bytes a series at the end, CPU seconds a million samples."""
+    """Returns the final resident bytes per series and the CPU seconds per million samples."""
     own = scratch()
     peer = server(binary, name, own, "--web.enable-remote-write-receiver")
     subprocess.run([program, "send", str(peer.port), str(series), str(scrapes)], check=True)

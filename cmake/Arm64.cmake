@@ -1,4 +1,5 @@
-# The toolchain of the preset dist-arm64: Debian's cross compiler, the libraries that tools/sysroot unpacked, qemu to run what is built.
+# The toolchain file of the dist-arm64 preset. It uses Debian's cross compiler, the libraries that
+# tools/sysroot unpacked, and qemu to run the built programs.
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
 set(CMAKE_C_COMPILER aarch64-linux-gnu-gcc)

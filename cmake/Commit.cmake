@@ -1,5 +1,6 @@
-# Run by each build: writes the commit that is built into a header, which changes only when the commit does. Only the programs'
-# main.c read it, so that a commit costs two links. Without git (a tarball, a container) -DTOCSIN_COMMIT names it.
+# Writes the current commit ID into a header. This script runs on every build, but the header
+# changes only when the commit does. Only the two main.c files include it, so a new commit relinks
+# just the two programs. Without git (in a tarball or container), set -DTOCSIN_COMMIT.
 if(NOT COMMIT)
   execute_process(COMMAND git -C ${SOURCE} describe --always --dirty --abbrev=12 --exclude=* OUTPUT_VARIABLE COMMIT
                   OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)

@@ -1,10 +1,11 @@
-# Warnings are errors. The list is CONTRIBUTING's; a warning that is wrong is silenced where it is wrong.
+# Compiler and linker flags. Warnings are errors; suppress a false positive at the place where it
+# occurs.
 add_library(tocsin_flags INTERFACE)
 target_compile_definitions(tocsin_flags INTERFACE _GNU_SOURCE TOCSIN_VERSION="${PROJECT_VERSION}")
 target_include_directories(tocsin_flags INTERFACE ${PROJECT_SOURCE_DIR}/src ${PROJECT_BINARY_DIR}/generated)
 target_compile_options(tocsin_flags INTERFACE
   $<$<COMPILE_LANGUAGE:C>:-Wall;-Wextra;-Wconversion;-Wsign-conversion;-Wshadow;-Wstrict-prototypes;-Wmissing-prototypes;-Wcast-qual;-Wpointer-arith;-Wformat=2;-Wvla;-Wundef;-Wdouble-promotion;-Wswitch-enum>
-  # gcc is what ships; clang builds the fuzz targets and has other opinions.
+  # Releases are built with gcc. clang builds only the fuzz targets and warns differently.
   $<$<COMPILE_LANG_AND_ID:C,GNU>:-Werror>
   $<$<COMPILE_LANG_AND_ID:C,Clang>:-Wno-double-promotion;-Wno-string-conversion;-Wno-enum-float-conversion;-Wno-format-nonliteral>
   $<$<COMPILE_LANGUAGE:CXX>:-Wall;-Wextra;-Werror>
@@ -12,7 +13,7 @@ target_compile_options(tocsin_flags INTERFACE
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
   target_compile_options(tocsin_flags INTERFACE -O2 -g1 -fno-semantic-interposition -fno-plt -fstack-protector-strong -ffunction-sections -fdata-sections)
   if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
-    # gcc's inline `rep movs` and `rep stos` take longer to start than libc takes for some hundred bytes.
+    # For a few hundred bytes, calling libc is faster than gcc's inline `rep movs` and `rep stos`.
     target_compile_options(tocsin_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-mstringop-strategy=libcall>)
   endif()
   target_compile_definitions(tocsin_flags INTERFACE _FORTIFY_SOURCE=2)
@@ -21,26 +22,28 @@ else()
   target_compile_options(tocsin_flags INTERFACE -O1 -g1)
 endif()
 if(NOT CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
-  # As on amd64, where the tests run: char has a sign, and a * b + c is rounded twice, which compensated sums rely on.
+  # Match amd64, where the tests run: char is signed, and a * b + c is not fused. Compensated
+  # summation depends on the latter.
   target_compile_options(tocsin_flags INTERFACE -fsigned-char -ffp-contract=off)
 endif()
 if(TOCSIN_REPRODUCIBLE)
-  # gcc 12 hands only the second of these to the assembler.
+  # gcc 12 passes only the second option to the assembler.
   target_compile_options(tocsin_flags INTERFACE -ffile-prefix-map=${PROJECT_SOURCE_DIR}=. -fdebug-prefix-map=${PROJECT_SOURCE_DIR}=.)
 endif()
 if(TOCSIN_SANITIZE)
-  # gcc's own manual: with sanitizers on, its flow analysis finds uninitialised uses that are none.
+  # The gcc manual notes that sanitizers cause false warnings about uninitialized variables.
   target_compile_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE} -fno-sanitize-recover=all
     $<$<C_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
   target_link_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE})
-  # Hundreds of test programs are linked, which gold does in a third of the time.
+  # The build links hundreds of test programs, and gold is three times as fast as the default.
   find_program(GOLD_LINKER ld.gold)
   if(GOLD_LINKER)
     target_link_options(tocsin_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-fuse-ld=gold>)
   endif()
 endif()
 if(TOCSIN_COVERAGE)
-  # gcov derives most counts from others: an increment that a race loses would make lines seem run that were not.
+  # Update counters atomically. gcov derives most counts from others, so an increment lost in a race
+  # would report unexecuted lines as covered.
   target_compile_options(tocsin_flags INTERFACE --coverage -fprofile-update=atomic -Wno-maybe-uninitialized)
   target_link_options(tocsin_flags INTERFACE --coverage)
 endif()

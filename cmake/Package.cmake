@@ -1,7 +1,9 @@
-# What `cmake --install` and CPack lay out: the programs, their pages and completions, the unit, the default configuration.
+# Defines what `cmake --install` and CPack install: the programs, man pages, shell completions,
+# systemd unit and default configuration.
 include(GNUInstallDirs)
 
-# For images: the C++ runtime is a tenth of one, and only RE2, snappy and std::from_chars use it.
+# This option is for container images. The shared C++ runtime is a tenth of an image's size, and
+# only RE2, snappy and std::from_chars use it.
 option(TOCSIN_STATIC_CXX "Link RE2, snappy and the C++ runtime statically" OFF)
 if(TOCSIN_STATIC_CXX)
   find_library(RE2_ARCHIVE libre2.a REQUIRED)
@@ -9,21 +11,22 @@ if(TOCSIN_STATIC_CXX)
   get_target_property(wire_libraries tocsin_base_wire INTERFACE_LINK_LIBRARIES)
   list(TRANSFORM wire_libraries REPLACE "libsnappy[.]so$" "libsnappy.a")
   set_property(TARGET tocsin_base_wire PROPERTY INTERFACE_LINK_LIBRARIES ${wire_libraries})
-  foreach(program tocsin tocsinctl) # not ALL: libcurl must find a function of src/io/http_client/http_client_tls.c
+  foreach(program tocsin tocsinctl) # Not ALL, because libcurl needs a function from src/io/http_client/http_client_tls.c
     target_link_options(${program} PRIVATE -static-libstdc++ -static-libgcc -Wl,--exclude-libs,libstdc++.a:libre2.a:libsnappy.a)
   endforeach()
 endif()
 
-# Writes docs/configuration.md out of the tables of the configuration.
+# gen_docs generates docs/configuration.md from the configuration schema tables.
 add_executable(gen_docs tools/gen_docs.c)
 target_link_libraries(gen_docs PRIVATE ${ALL_LIBRARIES})
 
-# A release (tools/release) carries the libraries that differ between distributions, and finds them wherever it is unpacked. The old kind of
-# path: the new one does not hold for what a library loads itself.
+# A release (tools/release) bundles the libraries that differ between distributions and finds them
+# relative to the program. It uses DT_RPATH, because DT_RUNPATH does not apply to indirect
+# dependencies.
 foreach(program tocsin tocsinctl)
   set_target_properties(${program} PROPERTIES INSTALL_RPATH "$ORIGIN/../lib/tocsin")
   target_link_options(${program} PRIVATE -Wl,--disable-new-dtags)
-  if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT TOCSIN_SANITIZE) # 0.4 MB less; Debian 12's linker has it for no other
+  if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT TOCSIN_SANITIZE) # Saves 0.4 MB. Debian 12's linker supports it only on amd64.
     target_link_options(${program} PRIVATE -Wl,-z,pack-relative-relocs)
   endif()
 endforeach()
@@ -46,7 +49,8 @@ install(FILES ${PROJECT_BINARY_DIR}/changelog.gz DESTINATION ${CMAKE_INSTALL_DOC
 install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTERN "*.md")
 install(DIRECTORY deploy/mixin DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTERN "*.yml")
 
-# The pages come from the programs' own tables of flags, at the time of installing, so that they cannot be old.
+# The man pages are generated from the programs' flag tables at install time, so they are always up
+# to date.
 string(CONFIGURE [[
 function(write_from program flag file)
     execute_process(COMMAND @CMAKE_CROSSCOMPILING_EMULATOR@ ${program} ${flag} OUTPUT_FILE ${file} RESULT_VARIABLE failed)
@@ -84,8 +88,8 @@ set(CPACK_STRIP_FILES ON)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PACKAGE_DEPENDS "tzdata, ca-certificates")
-set(CPACK_DEBIAN_PACKAGE_RECOMMENDS procps) # the unit reloads with its kill
-set(CPACK_DEBIAN_PACKAGE_SUGGESTS librdkafka1) # kafka_outputs of event_recorder
+set(CPACK_DEBIAN_PACKAGE_RECOMMENDS procps) # The unit uses kill to reload.
+set(CPACK_DEBIAN_PACKAGE_SUGGESTS librdkafka1) # Needed for kafka_outputs in event_recorder.
 set(CPACK_DEBIAN_PACKAGE_SECTION net)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA

@@ -1,5 +1,6 @@
-# The pages: ui/ bundled by esbuild, packed, and put into tocsin_server_web as they are. What npm fetches (by lock file) is shared by all
-# build folders. Without npm or esbuild AUTO builds no pages, and the front page says so; ON fails.
+# Bundles ui/ with esbuild, compresses it, and embeds it in tocsin_server_web. All build directories
+# share the npm packages, which the lock file pins. If npm or esbuild is missing, ON fails, and AUTO
+# builds without the web UI and serves a notice instead.
 set(TOCSIN_UI "AUTO" CACHE STRING "Build the pages: AUTO, ON or OFF")
 find_program(NPM npm)
 find_program(ESBUILD esbuild)

@@ -1,34 +1,34 @@
-# A small configuration: every alert goes to one webhook. Try it with
+# A minimal configuration that sends every alert to one webhook. To run or validate it:
 #
 #   tocsin --config.file=config/alertmanager.yml
 #   tocsin --config.file=config/alertmanager.yml --config.check
 #
-# Durations are written as 30s, 5m, 4h, 1d. Secrets may stand in files instead: most keys that hold one have a twin
-# that ends in _file.
+# Durations are written as 30s, 5m, 4h or 1d. Secrets can be read from files: most secret keys have
+# a variant that ends in _file.
 
 route:
-  # Who is notified of what no child route takes.
+  # The default receiver, for alerts that match no child route.
   receiver: webhook
 
-  # Alerts that agree on these labels share one notification. ['...'] would keep every alert to itself.
+  # Alerts with the same values for these labels share a notification. ['...'] disables grouping.
   group_by: [alertname, cluster]
 
   # How long a new group waits for more alerts before its first notification.
   group_wait: 30s
 
-  # How soon a group is notified again when alerts joined it or were resolved.
+  # How long to wait before notifying of alerts that were added to the group or resolved.
   group_interval: 5m
 
-  # How often a group that has not changed is repeated while it fires.
+  # How often the notification of an unchanged, firing group is repeated.
   repeat_interval: 4h
 
 receivers:
 - name: webhook
   webhook_configs:
-  # The groups are posted here as JSON.
+  # Notifications are posted here as JSON.
   - url: http://127.0.0.1:5001/
 
-# While a critical alert fires, warnings with the same name in the same cluster keep quiet.
+# A critical alert inhibits warnings with the same name in the same cluster.
 inhibit_rules:
 - source_matchers: [severity="critical"]
   target_matchers: [severity="warning"]

@@ -1,4 +1,4 @@
-# Scrapes itself. Add jobs below scrape_configs, and rules by name below rule_files.
+# tocsin scrapes itself. Add jobs under scrape_configs, and rule files under rule_files.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

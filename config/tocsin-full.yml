@@ -1,14 +1,14 @@
-# A configuration as an operations team might run it: three teams, working hours, escalation, maintenance windows.
-# It shows the sections of the alert half; docs/configuration.md lists every key.
+# A realistic configuration with three teams, working hours, escalation and maintenance windows. It
+# shows the sections of the Alertmanager component; docs/configuration.md lists every key.
 #
 #   tocsinctl check-config config/tocsin-full.yml
 #   tocsinctl config routes test --config.file=config/tocsin-full.yml team=database severity=critical
 
 global:
-  # An alert whose sender gives no end counts as resolved when it has not been repeated for this long.
+  # An alert without an end time resolves if it is not received again within this time.
   resolve_timeout: 5m
 
-  # What mail receivers inherit. The password is read at each notification, so that it can be rotated.
+  # Defaults for email receivers. The password is read for each notification, so it can be rotated.
   smtp_smarthost: mail.example.org:587
   smtp_from: 'Alerts <alerts@example.org>'
   smtp_auth_username: alerts
@@ -16,11 +16,11 @@ global:
 
   slack_api_url_file: /etc/tocsin/secrets/slack_url
 
-  # HTTP settings of receivers that have none of their own.
+  # Default HTTP settings for receivers.
   http_config:
     proxy_from_environment: true
 
-# Relative names start at the directory of this file.
+# Relative paths start at the directory of this file.
 templates:
 - templates/*.tmpl
 
@@ -32,14 +32,14 @@ route:
   repeat_interval: 4h
 
   routes:
-  # The heartbeat that must always fire: an outside service calls when it stops.
+  # This heartbeat alert always fires. An external service pages when its notifications stop.
   - receiver: deadman
     matchers: [alertname="Watchdog"]
     group_wait: 0s
     group_interval: 1m
     repeat_interval: 50s
 
-  # Nobody wants to hear of test systems at night.
+  # Do not notify about test systems at night.
   - receiver: operations-chat
     matchers: ['environment=~"test|staging"']
     active_time_intervals: [working-hours]
@@ -56,7 +56,7 @@ route:
   - receiver: frontend-chat
     matchers: [team="frontend"]
     routes:
-    # Page, and go on to the next route: the chat hears of it too.
+    # Page, and continue to the next route so that the chat is also notified.
     - receiver: frontend-pager
       matchers: [severity="critical"]
       continue: true
@@ -65,12 +65,12 @@ route:
       mute_time_intervals: [release-window]
 
 inhibit_rules:
-# A cluster that is down explains everything else in it.
+# When a cluster is down, inhibit its other alerts.
 - name: cluster-down
   source_matchers: [alertname="ClusterDown"]
   target_matchers: ['alertname!="ClusterDown"']
   equal: [cluster]
-# Critical alerts speak for warnings of the same service.
+# Critical alerts inhibit warnings for the same service.
 - name: critical-over-warning
   source_matchers: [severity="critical"]
   target_matchers: [severity="warning"]

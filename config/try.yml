@@ -1,4 +1,4 @@
-# For trying tocsin out: whatever fires is told after a second, to `tocsinctl listen`.
+# A trial configuration that sends every alert to `tocsinctl listen` after one second.
 route:
   receiver: screen
   group_by: [alertname]

@@ -11,11 +11,11 @@ RUN PKG_CONFIG_PATH=/opt/curl/lib/pkgconfig cmake -S . -B build/image -G Ninja -
         -DBUILD_TESTING=OFF -DTOCSIN_STATIC_CXX=ON -DTOCSIN_COMMIT=$REVISION -DCMAKE_BUILD_RPATH=/opt/curl/lib \
     && ninja --quiet -C build/image tocsin
 RUN deploy/collect-libraries build/image /debug busybox && cp build/image/tocsin /debug/usr/bin/
-# --build-arg TOOLS= makes an image without a shell.
+# Use --build-arg TOOLS= to build an image without a shell.
 ARG TOOLS=busybox
 RUN deploy/collect-libraries build/image /out $TOOLS
 
-# Nothing but the programs, the libraries that they load, CA certificates, time zones, and a small shell.
+# The image contains only the programs, their libraries, CA certificates, time zones and a shell.
 FROM scratch AS tree
 COPY --from=build /out/ /
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
@@ -27,24 +27,24 @@ LABEL org.opencontainers.image.title="tocsin" \
       org.opencontainers.image.licenses="Apache-2.0"
 USER 65534:65534
 EXPOSE 9093 9094/tcp 9094/udp 9090
-# As --sandbox, whatever arguments replace those below; --no-sandbox turns it off.
+# Enables --sandbox even if the arguments below are replaced. --no-sandbox disables it.
 ENV TOCSIN_SANDBOX=true
 
-# In place of prom/prometheus: docker build --target prometheus
+# A replacement for prom/prometheus: docker build --target prometheus
 FROM tree AS prometheus
 WORKDIR /prometheus
 VOLUME /prometheus
 ENTRYPOINT ["/bin/prometheus"]
 CMD ["--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]
 
-# In place of prom/alertmanager, and for a file of both halves.
+# A replacement for prom/alertmanager. It also runs a configuration with both components.
 FROM tree AS alertmanager
 WORKDIR /alertmanager
 VOLUME /alertmanager
 ENTRYPOINT ["/bin/alertmanager"]
 CMD ["--config.file=/etc/alertmanager/alertmanager.yml", "--storage.path=/alertmanager"]
 
-# docker build --target debug: a shell whatever TOOLS is, symbols and lines for a debugger or profiler, and core dumps.
+# docker build --target debug adds a shell (regardless of TOOLS), debug information and core dumps.
 FROM alertmanager AS debug
 COPY --from=build /debug/ /
 ENV TOCSIN_CORE_DUMPS=true

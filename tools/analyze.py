@@ -11,7 +11,7 @@ import sys
 
 from tidy import ROOT, tracked
 
-# It reads no headers of the system, and must be told which of their macros are loops or types.
+# cppcheck reads no system headers, so macros that are loops or types are defined here.
 DEFINES = [
     "_GNU_SOURCE",
     "__GNUC__",
@@ -24,7 +24,7 @@ DEFINES = [
         for macro in ("HEAD(n,t)=struct n{struct t*first;}", "ENTRY(t)=struct{struct t*next;}")
     ),
 ]
-# Findings that were read and are none: (check, files, why). No files: anywhere.
+# Reviewed false positives, as (check, files, reason). An empty `files` applies everywhere.
 EXCUSED = [
     ("readdirCalled", "", "no DIR is shared between threads, and glibc deprecates readdir_r()"),
     ("getpwuidCalled", "cmd/tocsinctl/silence_add_cmd.c", "one thread"),

@@ -23,7 +23,7 @@ TYPES = {
 
 
 def fetch(args):
-    """node_modules of this very lock file; False: it could not be fetched."""
+    """Installs node_modules for this lock file. Returns False if the packages cannot be fetched."""
     lock = open(os.path.join(args.source, "package-lock.json"), "rb").read()
     stamp = os.path.join(args.modules, ".lock")
     want = hashlib.sha256(lock).hexdigest()
@@ -43,7 +43,7 @@ def fetch(args):
 
 
 def bundle(args):
-    """{name: bytes} of everything that is served."""
+    """Returns {name: bytes} for every asset that is served."""
     out = os.path.join(args.out, "bundle")
     shutil.rmtree(out, ignore_errors=True)
     env = dict(os.environ, NODE_PATH=os.path.join(args.modules, "node_modules"))
@@ -93,7 +93,7 @@ def bundle(args):
 
 
 def licences(args):
-    """Of what is served; what only checks the pages is marked in the lock file."""
+    """Covers only the packages that are served. The lock file marks development packages."""
     lock = json.load(open(os.path.join(args.source, "package-lock.json"), encoding="utf-8"))[
         "packages"
     ]

@@ -24,10 +24,10 @@ OUTSIDE = {
 WHAT = {symbol: what for what, symbols in OUTSIDE.items() for symbol in symbols.split()}
 ALLOWED = {
     ("base", "log.c", "getenv"),
-    ("base", "log.c", "write"),  # a line of the log leaves from where it is made,
-    ("base", "log.c", "poll"),  # and waits for a pipe that is full
-    ("base", "stopwatch.c", "clock_gettime"),  # measures, and decides nothing
-    ("base_crypto", "aead.c", "randombytes_buf"),  # nonces come from nobody else
+    ("base", "log.c", "write"),  # The logger writes on the calling thread.
+    ("base", "log.c", "poll"),  # It waits when the pipe is full.
+    ("base", "stopwatch.c", "clock_gettime"),  # Only used for measurements.
+    ("base_crypto", "aead.c", "randombytes_buf"),  # Generates nonces.
 }
 
 

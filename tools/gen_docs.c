@@ -1,5 +1,5 @@
-/* Prints docs/configuration.md: every key of the configuration file, out of the tables that read it. `gen_docs > docs/configuration.md`;
- * a test compares. */
+/* Generates docs/configuration.md from the tables that parse the configuration file. Run `gen_docs
+ * > docs/configuration.md`. A test checks that the document is current. */
 #include "base/buf.h"
 #include "base/compiler.h"
 #include "base/mem.h"
@@ -32,10 +32,12 @@ static const char head[] =
 #define SECTIONS_MAX   512
 #define PATH_MAX_BYTES 256
 
-/* The keys of one object, under the path where it was met first. */
+/* The keys of one object, listed under the first path at which it occurs. */
 struct section {
     char path[PATH_MAX_BYTES];
-    const struct bind_type *types[8]; /* the object's and those that are inlined into it */
+
+    /* The object's type and the types that are inlined into it. */
+    const struct bind_type *types[8];
     size_t types_count;
     struct buf rows;
 };
@@ -44,7 +46,7 @@ struct page {
     size_t count;
 };
 
-/* A cell: no line breaks, no bars. */
+/* Writes a Markdown table cell, which must not contain line breaks or raw vertical bars. */
 static void write_cell(struct buf *out, struct str text)
 {
     for (size_t i = 0; i < text.n; i++) {

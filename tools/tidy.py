@@ -62,7 +62,9 @@ def tracked(*patterns):
     """Returns the files that git tracks or does not ignore, relative to the root."""
     command = ["git", "ls-files", "-z", "-c", "-o", "--exclude-standard", *patterns]
     out = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
-    return sorted(p for p in out.decode().split("\0") if p and os.path.exists(os.path.join(ROOT, p)))
+    return sorted(
+        p for p in out.decode().split("\0") if p and os.path.exists(os.path.join(ROOT, p))
+    )
 
 
 def read(path):
@@ -155,8 +157,14 @@ def check_test_coverage():
         name = os.path.basename(path).removesuffix(".c").removesuffix("_test").removesuffix("_io")
         return module_of(path), name
 
-    rows = [line.split() for line in read("tests/covered.txt").splitlines() if line and line[0] != "#"]
-    listed = {f"src/{directory}{name}.c": f"tests/{test}" for directory, test, *names in rows for name in names}
+    rows = [
+        line.split() for line in read("tests/covered.txt").splitlines() if line and line[0] != "#"
+    ]
+    listed = {
+        f"src/{directory}{name}.c": f"tests/{test}"
+        for directory, test, *names in rows
+        for name in names
+    }
     tested = {subject(path) for path in tracked("tests/unit/*_test.c")}
     untested = {path for path in tracked("src/*.c") if subject(path) not in tested}
     for path in sorted(untested - listed.keys()):
@@ -176,7 +184,9 @@ def size_notes(path, code):
 
 
 def main():
-    known_paths = {"/".join(path.split("/")[i:]) for path in tracked() for i in range(path.count("/") + 1)}
+    known_paths = {
+        "/".join(path.split("/")[i:]) for path in tracked() for i in range(path.count("/") + 1)
+    }
     sources = tracked("src/*.c", "src/*.h", "src/*.cc")
     errors = [*check_module_order(), *check_test_coverage()]
     for path in sources:
@@ -185,7 +195,11 @@ def main():
             continue
         text = read(path)
         code = strip(text)
-        errors += [*check_includes(path, text), *check_comments(path, text, known_paths), *check_calls(path, code)]
+        errors += [
+            *check_includes(path, text),
+            *check_comments(path, text, known_paths),
+            *check_calls(path, code),
+        ]
         if "-v" in sys.argv:
             for note in size_notes(path, code):
                 print("note: " + note)

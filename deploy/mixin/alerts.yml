@@ -118,7 +118,7 @@ groups:
       description: Its log names the blocks. Use tocsinctl bucket mark to exclude or delete them.
 
   - alert: TocsinBlocksNotShipped
-    expr: tocsin_shipper_blocks_waiting > 0
+    expr: tocsin_shipper_blocks_pending > 0
     for: 30m
     labels: {severity: warning}
     annotations:

@@ -177,20 +177,20 @@ tests:
 - name: slow loop iterations fire
   interval: 1m
   input_series:
-  - series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="0.01"}'
+  - series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="gossip", le="0.01"}'
     values: '0+60x30 1800x29'
-  - series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="1"}'
+  - series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="gossip", le="1"}'
     values: '0+60x60'
-  - series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="+Inf"}'
+  - series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="gossip", le="+Inf"}'
     values: '0+60x60'
   alert_rule_test:
   - {eval_time: 25m, alertname: TocsinLoopLag}
   - eval_time: 45m
     alertname: TocsinLoopLag
     exp_alerts:
-    - exp_labels: {severity: warning, job: tocsin, instance: a, loop: mesh}
+    - exp_labels: {severity: warning, job: tocsin, instance: a, loop: gossip}
       exp_annotations:
-        summary: The mesh thread of a delays events by more than 100 ms.
+        summary: The gossip thread of a delays events by more than 100 ms.
         description: Timers and gossip probes run late. Check for CPU throttling and swapping.
 
 - name: a quarantined group fires
@@ -211,7 +211,7 @@ tests:
 - name: an upload in progress is ignored, a backlog fires
   interval: 1m
   input_series:
-  - series: 'tocsin_shipper_blocks_waiting{job="tocsin", instance="a"}'
+  - series: 'tocsin_shipper_blocks_pending{job="tocsin", instance="a"}'
     values: '0x4 1x5 0x8 2x40'
   alert_rule_test:
   - {eval_time: 10m, alertname: TocsinBlocksNotShipped}

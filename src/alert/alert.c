@@ -1,9 +1,9 @@
-/* The alert value: header and packed values in one block, so that making one is one allocation and dropping one is one
- * free.
+/* The alert value. The header and the packed values share one allocation. The code maintains these
+ * invariants:
  *
- * A1  Nothing but `refs` changes after alert_new() returns; the count is the only synchronisation.
- * A2  A value owns its bytes and one reference of its family, and points at nothing else.
- * A3  values holds one text for each name of the family, in the same order. */
+ * - A1: Only `refs` changes after alert_new() returns, so the count is the only synchronisation.
+ * - A2: An alert owns its bytes and one reference to its schema, and points to nothing else.
+ * - A3: `values` holds one string for each name of the schema, in the same order. */
 #include "alert/alert.h"
 
 #include "alert/schema_int.h"
@@ -18,7 +18,7 @@ static size_t values_bytes(struct labels ls)
     return n;
 }
 
-static char *put_values(char *to, struct labels ls)
+static char *pack_values(char *to, struct labels ls)
 {
     for (size_t i = 0; i < ls.n; i++) {
         struct str value = ls.v[i].value;
@@ -30,8 +30,9 @@ static char *put_values(char *to, struct labels ls)
     return to;
 }
 
-/* Trusted bytes: put_values() wrote them. Nearly all texts are shorter than 128 bytes. */
-static struct str take_value(const char **from)
+/* Decodes the next packed value. The bytes come from pack_values() and need no bounds checks. Most
+ * values are shorter than 128 bytes. */
+static struct str unpack_value(const char **from)
 {
     const uint8_t *p = (const uint8_t *)*from;
     size_t n = *p & 0x7f;
@@ -42,17 +43,19 @@ static struct str take_value(const char **from)
     return value;
 }
 
-struct alert *alert_new(struct alert_families *fs, const struct alert_spec *spec)
+struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_spec *spec)
 {
     size_t bytes = values_bytes(spec->labels) + values_bytes(spec->annotations);
     struct alert *a = mem_alloc(sizeof *a + bytes);
-    a->family = alert_family_get(fs, spec);
-    char *annotations = put_values(a->values, spec->labels);
+    a->schema = alert_schema_get(schemas, spec);
+
+    char *annotations = pack_values(a->values, spec->labels);
     a->annotations_at = u32_from_size((size_t)(annotations - a->values));
-    const char *end = put_values(annotations, spec->annotations);
+    const char *end = pack_values(annotations, spec->annotations);
     ASSERT(end == a->values + bytes);
-    ASSERT(a->family->labels_count == spec->labels.n &&
-           a->family->annotations_count == spec->annotations.n); /* A3 */
+    ASSERT(a->schema->labels_count == spec->labels.n &&
+           a->schema->annotations_count == spec->annotations.n); /* A3 */
+
     a->starts_at = spec->starts_at;
     a->starts_offset_s = spec->starts_offset_s;
     a->ends_offset_s = spec->ends_offset_s;
@@ -64,7 +67,8 @@ struct alert *alert_new(struct alert_families *fs, const struct alert_spec *spec
 
 struct alert *alert_retain(const struct alert *a)
 {
-    struct alert *counted = (struct alert *)(uintptr_t)a; /* the count is the one mutable field */
+    /* The reference count is the only mutable field. */
+    struct alert *counted = (struct alert *)(uintptr_t)a;
     unsigned before = atomic_fetch_add_explicit(&counted->refs, 1, memory_order_relaxed);
     ASSERT(before > 0);
     return counted;
@@ -79,7 +83,7 @@ void alert_release(const struct alert *a)
     ASSERT(before > 0);
     if (before != 1)
         return;
-    alert_family_release(counted->family);
+    alert_schema_release(counted->schema);
     mem_free(counted);
 }
 
@@ -87,13 +91,13 @@ void alert_release(const struct alert *a)
 
 struct alert_walk alert_walk_labels(const struct alert *a)
 {
-    const struct alert_family *f = a->family;
+    const struct alert_schema *f = a->schema;
     return (struct alert_walk){ f->names, f->names + f->labels_count, a->values };
 }
 
 struct alert_walk alert_walk_annotations(const struct alert *a)
 {
-    const struct alert_family *f = a->family;
+    const struct alert_schema *f = a->schema;
     const struct str *names = f->names + f->labels_count;
     return (struct alert_walk){ names, names + f->annotations_count,
                                 a->values + a->annotations_at };
@@ -104,7 +108,7 @@ bool alert_walk_next(struct alert_walk *w, struct label *l)
     if (w->name == w->end)
         return false;
     l->name = *w->name++;
-    l->value = take_value(&w->value);
+    l->value = unpack_value(&w->value);
     return true;
 }
 
@@ -115,7 +119,7 @@ static struct labels unpack(struct alert_walk w, struct arena *arena)
         return (struct labels){ 0 };
     struct label *v = arena_alloc_array(arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
-        v[i] = (struct label){ w.name[i], take_value(&w.value) };
+        v[i] = (struct label){ w.name[i], unpack_value(&w.value) };
     return (struct labels){ v, n };
 }
 
@@ -140,7 +144,7 @@ struct str alert_label_value(const struct alert *a, struct str name)
 
 /* ---- Order ---- */
 
-/* By one label: having it comes before lacking it. */
+/* Compares by one label. An alert that has it sorts before one that does not. */
 static int compare_label(const struct alert *a, const struct alert *b, struct str name)
 {
     struct str x = alert_label_value(a, name), y = alert_label_value(b, name);
@@ -149,12 +153,13 @@ static int compare_label(const struct alert *a, const struct alert *b, struct st
     return str_cmp(x, y);
 }
 
-/* labels_cmp() over what is packed. */
+/* Performs labels_cmp() on the packed labels. */
 static int compare_labels(const struct alert *a, const struct alert *b)
 {
-    uint32_t x = a->family->labels_count, y = b->family->labels_count;
+    uint32_t x = a->schema->labels_count, y = b->schema->labels_count;
     if (x != y)
         return x < y ? -1 : 1;
+
     struct alert_walk in_a = alert_walk_labels(a), in_b = alert_walk_labels(b);
     struct label l, m;
     while (alert_walk_next(&in_a, &l) && alert_walk_next(&in_b, &m)) {
@@ -194,6 +199,7 @@ uint64_t alert_source_of_url(struct str generator_url)
 
 /* ---- Merging ---- */
 
+/* Returns true if the start or the end of fresh lies strictly inside the stored time range. */
 static bool overlaps(const struct alert_spec *stored, const struct alert_spec *fresh)
 {
     return (wire_time_cmp(fresh->ends_at, stored->starts_at) > 0 &&
@@ -214,18 +220,21 @@ struct alert_spec alert_spec_merge(const struct alert_spec *stored, const struct
     struct alert_spec merged = *fresh;
     if (!overlaps(stored, fresh))
         return merged;
+
     if (wire_time_cmp(stored->starts_at, fresh->starts_at) < 0) {
         merged.starts_at = stored->starts_at;
         merged.starts_offset_s = stored->starts_offset_s;
     }
+
     bool stored_ends_later = wire_time_cmp(stored->ends_at, fresh->ends_at) > 0;
-    bool take_stored_end = is_resolved(fresh, now) ? is_resolved(stored, now) && stored_ends_later
+    bool keep_stored_end = is_resolved(fresh, now) ? is_resolved(stored, now) && stored_ends_later
                                                    : stored_ends_later && !stored->timeout;
-    if (take_stored_end) {
+    if (keep_stored_end) {
         merged.ends_at = stored->ends_at;
         merged.ends_offset_s = stored->ends_offset_s;
     }
-    ASSERT(wire_time_cmp(merged.ends_at, fresh->ends_at) >=
-           0); /* no alert ends before its sender says */
+
+    /* Merging never moves the end before the one that the sender specified. */
+    ASSERT(wire_time_cmp(merged.ends_at, fresh->ends_at) >= 0);
     return merged;
 }

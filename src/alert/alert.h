@@ -1,13 +1,14 @@
-/* One alert: an immutable value in one block of memory, counted. An update makes a new value; whoever holds the old one
- * (a flush on its way out, an API answer being written) keeps it whole. What every re-send moves, ends_at and
- * updated_at, is no part of it: the store's slots have that (alert/store.h).
+/* An alert is an immutable, reference-counted value in a single allocation. An update creates a new
+ * value, so a flush or an API response that holds the old one is unaffected. ends_at and updated_at
+ * change with every re-send and are therefore kept in the store's slots instead (alert/store.h).
  *
- * What the alerts of one rule have in common, the names of their labels and annotations and the URL of the rule, is kept
- * once: their family. The values are packed behind the header. Who needs sets walks over them, or unpacks them into an
- * arena; names and values point into the family and the alert then.
+ * Alerts of one rule have the same label names, annotation names and generator URL. These are
+ * stored once in a shared schema, and each alert packs only its values after its header. Callers
+ * iterate over the labels or unpack them into an arena. The strings point into the schema and the
+ * alert.
  *
- * Ownership: alert_new copies everything. Thread: any, because nothing changes after birth but the count; only
- * alert_new() belongs to the owner of the families. Upstream: alertmanager alert/alert.go. */
+ * Any thread may use an alert, because only its reference count changes. alert_new() must be called
+ * on the thread that owns the schema table. */
 #ifndef TOCSIN_ALERT_ALERT_H
 #define TOCSIN_ALERT_ALERT_H
 
@@ -19,46 +20,59 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-struct alert_family {
+struct alert_schema {
     atomic_uint refs;
     uint32_t labels_count, annotations_count;
-    uint64_t hash; /* of all below */
+    uint64_t hash; /* The hash of the generator URL and the names. */
     struct str generator_url;
-    struct str names[]; /* of labels, then of annotations, each sorted */
+    struct str names[]; /* The sorted label names, followed by the sorted annotation names. */
 };
 struct alert {
     atomic_uint refs;
-    uint32_t annotations_at; /* in values */
-    int32_t starts_offset_s,
-        ends_offset_s; /* the zone the sender wrote them in: webhooks show it */
-    struct alert_family *family;
+    uint32_t annotations_at; /* The offset of the first annotation in values. */
+
+    /* The UTC offsets in which the sender wrote the times. Webhook payloads preserve them. */
+    int32_t starts_offset_s, ends_offset_s;
+    struct alert_schema *schema;
     fingerprint fp;
     uint64_t nflog_hash;
     struct wire_time starts_at;
-    char values[]; /* of labels (none is empty), then of annotations: bytes as a varint, text */
+
+    /* The label values, which are never empty, followed by the annotation values. Each has a varint
+     * length prefix. */
+    char values[];
 };
 
-/* What an alert is made of; everything is borrowed for the call. labels must be normalised. */
+/* The input for an alert. All data is borrowed for the call, and labels must be normalised. */
 struct alert_spec {
     struct labels labels, annotations;
     struct str generator_url;
     struct wire_time starts_at, ends_at, updated_at;
     int32_t starts_offset_s, ends_offset_s;
-    bool timeout; /* ends_at was derived from resolve_timeout, no sender gave it */
-    bool
-        pending; /* its source's rule does not fire (yet): that keeps an alert going or ends it, but starts none */
-    bool
-        withdrawn; /* its source has no say any more, and does not say that it has ended. With `pending` */
-    uint64_t source; /* who says it (store.h, voices); 0: nobody in particular */
+    bool timeout; /* The sender gave no end time, so ends_at was derived from resolve_timeout. */
+
+    /* The source's rule is not firing yet. Such an update can extend or resolve an alert, but
+     * cannot start one. */
+    bool pending;
+
+    /* The source is removed from the alert without resolving it. It is set together with `pending`.
+     */
+    bool withdrawn;
+    uint64_t source; /* The ID of the sender (see store.h), or 0 if it is anonymous. */
 };
-struct alert_families; /* schema_int.h: the store has them */
-/* fs NULL: the alert gets a family of its own. */
-struct alert *alert_new(struct alert_families *fs, const struct alert_spec *spec);
+struct alert_schema_table;
+
+/* Creates an alert with one reference and copies everything from spec. If the schema table is NULL,
+ * the alert gets a private schema. */
+struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_spec *spec);
 struct alert *alert_retain(const struct alert *a);
 void alert_release(const struct alert *a);
 
-struct str alert_label_value(const struct alert *a, struct str name); /* empty if absent */
-/* In order of names: for (struct alert_walk w = alert_walk_labels(a); alert_walk_next(&w, &l);) */
+/* Returns the value of a label, or an empty string if it is absent. */
+struct str alert_label_value(const struct alert *a, struct str name);
+
+/* An iterator in name order, used as `for (struct alert_walk w = alert_walk_labels(a);
+ * alert_walk_next(&w, &l);)`. */
 struct alert_walk {
     const struct str *name, *end;
     const char *value;
@@ -66,20 +80,24 @@ struct alert_walk {
 struct alert_walk alert_walk_labels(const struct alert *a);
 struct alert_walk alert_walk_annotations(const struct alert *a);
 bool alert_walk_next(struct alert_walk *w, struct label *l);
-/* As sets; only the array is the arena's. */
+
+/* Returns the labels or annotations as a set. Only the array is allocated in the arena, so the
+ * alert must outlive the result. */
 struct labels alert_labels(const struct alert *a, struct arena *arena);
 struct labels alert_annotations(const struct alert *a, struct arena *arena);
 
-/* The order in which groups list alerts: by job, by instance, those that lack the label last, then by label set. */
+/* Compares alerts in the order in which groups list them: by job, then by instance, then by label
+ * set. An alert that lacks the job or instance label sorts last. */
 int alert_compare(const struct alert *a, const struct alert *b);
 
-/* The source that a node's own rules are, or a sender that is told from others by what it sends: a Prometheus writes its external
- * URL into the links of its alerts. 0: nobody in particular. The same on every node. */
+/* Returns a source ID, which is the same on every node. A node's rules are identified by the node
+ * name. A Prometheus server is identified by the external URL in its generator URLs; the result is
+ * 0 if the URL does not have that form. */
 uint64_t alert_source_of_node(struct str name);
 uint64_t alert_source_of_url(struct str generator_url);
 
-/* What a sender says now merged into what is stored: the times of the result; all else is fresh's, which must
- * not be older. Of `stored` only the times are looked at. */
+/* Merges a sender's update into the stored alert. Only the times of `stored` are used, and all
+ * other fields come from `fresh`, which must not be older. */
 struct alert_spec alert_spec_merge(const struct alert_spec *stored, const struct alert_spec *fresh,
                                    struct wire_time now);
 

@@ -1,6 +1,6 @@
-/* Linear probing; deletion shifts back, as base/map.c.
+/* The fingerprint index uses linear probing with backward-shift deletion, like base/map.c.
  *
- * X1  Between a place's home and the place nothing is free. */
+ * Invariant X1: no bucket is free between an entry's home bucket and its actual one. */
 #include "alert/fp_index_int.h"
 
 #include "base/mem.h"
@@ -20,27 +20,28 @@ static size_t shard_of(fingerprint fp)
 void fp_index_deinit(struct fp_index *x)
 {
     for (size_t i = 0; i < ARRAY_LEN(x->shards); i++)
-        mem_free(x->shards[i].places);
+        mem_free(x->shards[i].buckets);
 }
 
-static void put(struct fp_shard *s, struct fp_place place)
+static void insert(struct fp_shard *s, struct fp_bucket bucket)
 {
-    ASSERT(place.slot && s->count + 1 < s->capacity); /* every search ends at a free place */
-    size_t mask = s->capacity - 1, i = place.tag & mask;
-    while (s->places[i].slot)
+    /* One bucket must stay free, so that every search terminates. */
+    ASSERT(bucket.slot && s->count + 1 < s->capacity);
+    size_t mask = s->capacity - 1, i = bucket.tag & mask;
+    while (s->buckets[i].slot)
         i = (i + 1) & mask;
-    s->places[i] = place;
+    s->buckets[i] = bucket;
 }
 
 static void grow(struct fp_shard *s)
 {
     struct fp_shard old = *s;
     s->capacity = old.capacity ? old.capacity * 2 : CAPACITY_MIN;
-    s->places = mem_alloc_array(s->capacity, sizeof *s->places);
+    s->buckets = mem_alloc_array(s->capacity, sizeof *s->buckets);
     for (size_t i = 0; i < old.capacity; i++)
-        if (old.places[i].slot)
-            put(s, old.places[i]);
-    mem_free(old.places);
+        if (old.buckets[i].slot)
+            insert(s, old.buckets[i]);
+    mem_free(old.buckets);
 }
 
 void fp_index_add(struct fp_index *x, fingerprint fp, uint32_t slot)
@@ -48,7 +49,7 @@ void fp_index_add(struct fp_index *x, fingerprint fp, uint32_t slot)
     struct fp_shard *s = &x->shards[shard_of(fp)];
     if (s->count + 1 > s->capacity - s->capacity / 4)
         grow(s);
-    put(s, (struct fp_place){ tag_of(fp), slot + 1 });
+    insert(s, (struct fp_bucket){ tag_of(fp), slot + 1 });
     s->count++;
 }
 
@@ -56,19 +57,22 @@ void fp_index_remove(struct fp_index *x, fingerprint fp, uint32_t slot)
 {
     struct fp_shard *s = &x->shards[shard_of(fp)];
     ASSERT(s->count > 0);
+
     size_t mask = s->capacity - 1, hole = tag_of(fp) & mask;
-    while (s->places[hole].slot != slot + 1) {
-        ASSERT(s->places[hole].slot); /* X1 */
+    while (s->buckets[hole].slot != slot + 1) {
+        ASSERT(s->buckets[hole].slot); /* X1 */
         hole = (hole + 1) & mask;
     }
-    for (size_t i = (hole + 1) & mask; s->places[i].slot; i = (i + 1) & mask) {
-        size_t home = s->places[i].tag & mask;
+
+    /* Shift later entries back to close the gap (X1). */
+    for (size_t i = (hole + 1) & mask; s->buckets[i].slot; i = (i + 1) & mask) {
+        size_t home = s->buckets[i].tag & mask;
         if (((i - home) & mask) >= ((i - hole) & mask)) {
-            s->places[hole] = s->places[i];
+            s->buckets[hole] = s->buckets[i];
             hole = i;
         }
     }
-    s->places[hole] = (struct fp_place){ 0 };
+    s->buckets[hole] = (struct fp_bucket){ 0 };
     s->count--;
 }
 
@@ -77,14 +81,15 @@ bool fp_index_next(const struct fp_index *x, fingerprint fp, size_t *at, uint32_
     const struct fp_shard *s = &x->shards[shard_of(fp)];
     if (s->count == 0)
         return false;
+
     uint32_t tag = tag_of(fp);
     size_t mask = s->capacity - 1;
-    for (size_t i = *at == FP_INDEX_START ? tag & mask : (*at + 1) & mask; s->places[i].slot;
+    for (size_t i = *at == FP_INDEX_START ? tag & mask : (*at + 1) & mask; s->buckets[i].slot;
          i = (i + 1) & mask) {
-        if (s->places[i].tag != tag)
+        if (s->buckets[i].tag != tag)
             continue;
         *at = i;
-        *slot = s->places[i].slot - 1;
+        *slot = s->buckets[i].slot - 1;
         return true;
     }
     return false;

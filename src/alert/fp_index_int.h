@@ -1,8 +1,10 @@
-/* From a fingerprint to the numbers of the slots that may be it: eight bytes a place. The index keeps 32 bits of each
- * fingerprint, so the asker compares the whole with what the slot says:
- *     for (size_t at = FP_INDEX_START; fp_index_next(x, fp, &at, &slot);) if (it is) ...
+/* A hash index from fingerprints to slot numbers, with 8 bytes per bucket. It keeps only 32 bits of
+ * each fingerprint, so the caller must compare the full fingerprint of each candidate slot:
  *
- * Sharded by the high bits, so that growing never moves more than a small part. Thread: one owner. {0} is empty. */
+ *      for (size_t at = FP_INDEX_START; fp_index_next(x, fp, &at, &slot);) ...
+ *
+ * The index is sharded by the high bits, so growing rehashes only a small part of it. It is not
+ * thread-safe. A zeroed struct is an empty index. */
 #ifndef TOCSIN_ALERT_FP_INDEX_INT_H
 #define TOCSIN_ALERT_FP_INDEX_INT_H
 
@@ -12,12 +14,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct fp_place {
+struct fp_bucket {
     uint32_t tag;
-    uint32_t slot; /* + 1; 0: free */
+    uint32_t slot; /* The slot number plus 1, or 0 if the bucket is free. */
 };
 struct fp_shard {
-    struct fp_place *places; /* open addressing */
+    struct fp_bucket *buckets; /* An open-addressing table. */
     size_t count, capacity;
 };
 #define FP_SHARD_BITS 5
@@ -28,7 +30,11 @@ struct fp_index {
 
 void fp_index_deinit(struct fp_index *x);
 void fp_index_add(struct fp_index *x, fingerprint fp, uint32_t slot);
-void fp_index_remove(struct fp_index *x, fingerprint fp, uint32_t slot); /* it is there */
+
+/* Removes an entry, which must exist. */
+void fp_index_remove(struct fp_index *x, fingerprint fp, uint32_t slot);
+
+/* Sets *slot to the next candidate for fp and advances *at. Returns false at the end. */
 bool fp_index_next(const struct fp_index *x, fingerprint fp, size_t *at, uint32_t *slot);
 
 #endif

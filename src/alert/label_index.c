@@ -1,9 +1,13 @@
-/* Open addressing with linear probing over 32-bit hashes; deletion shifts back, as base/map.c.
+/* The label index uses linear probing over 32-bit hashes with backward-shift deletion, like
+ * base/map.c. The code maintains these invariants:
  *
- * X1  A number is in the list of each of its labels from add to remove; after remove it may stay until a sweep.
- * X2  gone <= numbers in the list; a list is swept when more than half of it (and more than SWEEP_MIN) is gone, so that
- *     removal costs O(1) on average and a list never holds more than twice what lives, but for SWEEP_MIN.
- * X3  A label that one alert has keeps its number in its place; the second alert makes a list. */
+ * - X1: A slot is in the list of each of its labels from add to remove. After removal, it may stay
+ *   until a sweep.
+ * - X2: `gone` never exceeds the length of the list. A list is swept when more than half of it, and
+ *   more than SWEEP_MIN entries, are stale. Removal is thus O(1) amortized, and a list holds at
+ *   most twice its live entries, plus SWEEP_MIN.
+ * - X3: A label of a single alert keeps the slot number in its bucket. The second alert creates a
+ *   list. */
 #include "alert/label_index_int.h"
 
 #include "base/mem.h"
@@ -20,7 +24,7 @@ static uint32_t hash_label(struct str name, struct str value)
     return folded ? folded : 1;
 }
 
-/* The shard goes by the high bits, the place in it by the low ones. */
+/* The high bits of the hash select the shard, and the low bits the bucket. */
 static struct label_index_shard *shard_of(struct label_index *x, uint32_t hash)
 {
     _Static_assert(LABEL_INDEX_SHARDS == 64, "six bits");
@@ -30,37 +34,38 @@ static struct label_index_shard *shard_of(struct label_index *x, uint32_t hash)
 void alert_label_index_deinit(struct label_index *x)
 {
     for (size_t k = 0; k < LABEL_INDEX_SHARDS; k++)
-        mem_free(x->shards[k].places);
+        mem_free(x->shards[k].buckets);
     for (size_t i = 0; i < x->lists_count; i++)
         mem_free(x->lists[i].slots);
     mem_free(x->lists);
 }
 
-/* The place of this hash, or the free one where it would go. */
-static struct label_index_place *place_of(const struct label_index_shard *shard, uint32_t hash)
+/* Returns the bucket with this hash, or the free bucket where it belongs. */
+static struct label_index_bucket *find_bucket(const struct label_index_shard *shard, uint32_t hash)
 {
-    ASSERT(hash && shard->count < shard->capacity); /* the search ends */
+    /* A free bucket guarantees that the search terminates. */
+    ASSERT(hash && shard->count < shard->capacity);
     size_t mask = shard->capacity - 1, i = hash & mask;
-    while (shard->places[i].hash && shard->places[i].hash != hash)
+    while (shard->buckets[i].hash && shard->buckets[i].hash != hash)
         i = (i + 1) & mask;
-    return &shard->places[i];
+    return &shard->buckets[i];
 }
 
 static void grow(struct label_index_shard *shard)
 {
     struct label_index_shard old = *shard;
     shard->capacity = old.capacity ? old.capacity * 2 : CAPACITY_MIN;
-    shard->places = mem_alloc_array(shard->capacity, sizeof *shard->places);
+    shard->buckets = mem_alloc_array(shard->capacity, sizeof *shard->buckets);
     for (size_t i = 0; i < old.capacity; i++)
-        if (old.places[i].hash)
-            *place_of(shard, old.places[i].hash) = old.places[i];
-    mem_free(old.places);
+        if (old.buckets[i].hash)
+            *find_bucket(shard, old.buckets[i].hash) = old.buckets[i];
+    mem_free(old.buckets);
 }
 
 /* ---- Lists ---- */
 
 static struct label_index_list *list_of(const struct label_index *x,
-                                        const struct label_index_place *p)
+                                        const struct label_index_bucket *p)
 {
     return p->slot & LABEL_INDEX_LIST ? &x->lists[p->slot & ~LABEL_INDEX_LIST] : NULL;
 }
@@ -74,17 +79,18 @@ static void list_append(struct label_index_list *l, uint32_t slot)
     l->slots[l->count++] = slot;
 }
 
-/* The place gets a list that begins with the slot that it has held. */
-static struct label_index_list *list_new(struct label_index *x, struct label_index_place *p)
+/* Replaces the single slot number in a bucket with a list that contains it. */
+static struct label_index_list *list_new(struct label_index *x, struct label_index_bucket *p)
 {
     uint32_t number = x->lists_free ? x->lists_free - 1 : u32_from_size(x->lists_count);
     if (x->lists_free) {
-        ASSERT(!x->lists[number].slots); /* free */
+        ASSERT(!x->lists[number].slots); /* The list must be free. */
         x->lists_free = x->lists[number].count;
     } else {
         MEM_RESERVE(x->lists, x->lists_capacity, x->lists_count + 1);
         x->lists_count++;
     }
+
     ASSERT(number < LABEL_INDEX_LIST);
     struct label_index_list *l = &x->lists[number];
     *l = (struct label_index_list){ 0 };
@@ -95,7 +101,7 @@ static struct label_index_list *list_new(struct label_index *x, struct label_ind
 
 static void list_free(struct label_index *x, struct label_index_list *l)
 {
-    ASSERT(l->slots); /* not free already */
+    ASSERT(l->slots); /* The list must not be free already. */
     mem_free(l->slots);
     *l = (struct label_index_list){ .count = x->lists_free };
     x->lists_free = (uint32_t)(l - x->lists) + 1;
@@ -108,13 +114,15 @@ static void add_one(struct label_index *x, uint32_t hash, uint32_t slot)
     struct label_index_shard *shard = shard_of(x, hash);
     if (shard->count + 1 > shard->capacity - shard->capacity / 4)
         grow(shard);
-    struct label_index_place *p = place_of(shard, hash);
+
+    struct label_index_bucket *p = find_bucket(shard, hash);
     if (p->hash) {
         struct label_index_list *l = list_of(x, p);
         list_append(l ? l : list_new(x, p), slot);
         return;
     }
-    *p = (struct label_index_place){ hash, slot };
+
+    *p = (struct label_index_bucket){ hash, slot };
     shard->count++;
 }
 
@@ -126,22 +134,24 @@ void alert_label_index_add(struct label_index *x, const struct alert *a, uint32_
         add_one(x, hash_label(l.name, l.value), slot);
 }
 
-static void place_free(struct label_index *x, struct label_index_shard *shard,
-                       struct label_index_place *p)
+static void bucket_free(struct label_index *x, struct label_index_shard *shard,
+                        struct label_index_bucket *p)
 {
     ASSERT(p->hash && shard->count > 0);
     struct label_index_list *l = list_of(x, p);
     if (l)
         list_free(x, l);
-    size_t mask = shard->capacity - 1, hole = (size_t)(p - shard->places);
-    for (size_t i = (hole + 1) & mask; shard->places[i].hash; i = (i + 1) & mask) {
-        size_t home = shard->places[i].hash & mask;
+
+    size_t mask = shard->capacity - 1, hole = (size_t)(p - shard->buckets);
+    for (size_t i = (hole + 1) & mask; shard->buckets[i].hash; i = (i + 1) & mask) {
+        size_t home = shard->buckets[i].hash & mask;
         if (((i - home) & mask) >= ((i - hole) & mask)) {
-            shard->places[hole] = shard->places[i];
+            shard->buckets[hole] = shard->buckets[i];
             hole = i;
         }
     }
-    shard->places[hole] = (struct label_index_place){ 0 };
+
+    shard->buckets[hole] = (struct label_index_bucket){ 0 };
     shard->count--;
 }
 
@@ -151,7 +161,7 @@ static int compare_u32(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* Keeps each number that still belongs, once. */
+/* Removes stale and duplicate entries from a list, and shrinks it if it is mostly empty. */
 static void sweep(struct label_index_list *l, uint32_t hash,
                   bool (*has)(void *arg, uint32_t slot, uint32_t hash), void *arg)
 {
@@ -160,6 +170,7 @@ static void sweep(struct label_index_list *l, uint32_t hash,
     for (uint32_t i = 0; i < l->count; i++)
         if ((kept == 0 || v[kept - 1] != v[i]) && has(arg, v[i], hash))
             v[kept++] = v[i];
+
     l->gone = 0;
     l->count = kept;
     if (kept && l->capacity > 4 * kept + 4) {
@@ -172,21 +183,25 @@ static void remove_one(struct label_index *x, uint32_t hash, uint32_t slot,
                        bool (*has)(void *arg, uint32_t slot, uint32_t hash), void *arg)
 {
     struct label_index_shard *shard = shard_of(x, hash);
-    struct label_index_place *p = shard->count ? place_of(shard, hash) : NULL;
+    struct label_index_bucket *p = shard->count ? find_bucket(shard, hash) : NULL;
+
+    /* If two labels of an alert have the same hash, the first removal may have freed the bucket. */
     if (!p || !p->hash)
-        return; /* two labels of one alert with one hash: the first removal took the place */
+        return;
+
     struct label_index_list *l = list_of(x, p);
     if (!l) {
         if (p->slot == slot)
-            place_free(x, shard, p);
+            bucket_free(x, shard, p);
         return;
     }
+
     ASSERT(l->gone < l->count); /* X2 */
     l->gone++;
     if (l->gone > SWEEP_MIN && l->gone > l->count / 2)
         sweep(l, hash, has, arg);
     if (l->gone >= l->count)
-        place_free(x, shard, p);
+        bucket_free(x, shard, p);
 }
 
 void alert_label_index_remove(struct label_index *x, const struct alert *a, uint32_t slot,
@@ -203,7 +218,7 @@ size_t alert_label_index_find(const struct label_index *x, struct str name, stru
     *slots = NULL;
     uint32_t hash = hash_label(name, value);
     const struct label_index_shard *shard = &x->shards[hash >> 26];
-    const struct label_index_place *p = shard->count ? place_of(shard, hash) : NULL;
+    const struct label_index_bucket *p = shard->count ? find_bucket(shard, hash) : NULL;
     if (!p || !p->hash)
         return 0;
     const struct label_index_list *l = list_of(x, p);

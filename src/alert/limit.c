@@ -1,14 +1,15 @@
-/* One bucket per alertname, an unsorted array of fingerprints. A bucket knows a lower bound of its alerts' ends, so a
- * flood of new alerts over the limit is refused without a walk as long as nothing can have ended.
+/* Each alertname has a bucket with an unsorted array of fingerprints. The bucket keeps a lower
+ * bound of their end times, so a flood of alerts over the limit is rejected without a scan while
+ * none can have resolved.
  *
- * L1  first_end is not after the end of any counted alert. */
+ * Invariant L1: first_end is not after the end of any counted alert. */
 #include "alert/limit_int.h"
 
 #include "alert/store.h"
 #include "base/mem.h"
 
 struct limit_bucket {
-    struct str name; /* behind the struct */
+    struct str name; /* Stored in the same allocation, after the struct. */
     fingerprint *v;
     size_t n, capacity;
     struct wire_time first_end;
@@ -35,14 +36,15 @@ static struct limit_bucket *bucket_new(struct limit *l, struct str name)
     return b;
 }
 
-/* The counted alert that ends first; first_end becomes its end. */
+/* Returns the index of the counted alert with the earliest end, and sets first_end to that end. */
 static size_t bucket_first(struct limit_bucket *b, const struct alert_store *st)
 {
     size_t at = 0;
     for (size_t i = 0; i < b->n; i++) {
         const struct alert_slot *s = alert_store_get(st, b->v[i]);
-        struct wire_time end =
-            s && s->listed ? s->ends_at : WIRE_TIME_ZERO; /* no longer there: its place is free */
+
+        /* An alert that is no longer listed counts as resolved. */
+        struct wire_time end = s && s->listed ? s->ends_at : WIRE_TIME_ZERO;
         if (i == 0 || wire_time_cmp(end, b->first_end) < 0) {
             b->first_end = end;
             at = i;
@@ -56,6 +58,7 @@ bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertna
 {
     if (l->max == 0)
         return true;
+
     struct limit_bucket *b = map_get(&l->names, alertname);
     if (!b)
         b = bucket_new(l, alertname);
@@ -67,12 +70,13 @@ bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertna
         b->v[b->n++] = fp;
         return true;
     }
+
     if (wire_time_cmp(b->first_end, now) > 0)
         return false;
     size_t at = bucket_first(b, st);
     if (wire_time_cmp(b->first_end, now) > 0)
         return false;
-    b->v[at] = fp; /* first_end stays a lower bound: the next full bucket looks again */
+    b->v[at] = fp; /* first_end remains a lower bound, so the next admission scans again. */
     return true;
 }
 
@@ -88,13 +92,14 @@ void alert_limit_forget(struct limit *l, struct str alertname, fingerprint fp)
     struct limit_bucket *b = map_get(&l->names, alertname);
     if (!b)
         return;
-    ASSERT(b->n > 0); /* an empty one is not there */
+    ASSERT(b->n > 0); /* Empty buckets are removed. */
     for (size_t i = 0; i < b->n; i++) {
         if (b->v[i] != fp)
             continue;
         b->v[i] = b->v[--b->n];
         break;
     }
+
     if (b->n == 0) {
         map_remove(&l->names, b->name);
         mem_free(b->v);

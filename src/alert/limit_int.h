@@ -1,6 +1,8 @@
-/* The limit of alerts per alertname (--alerts.per-alertname-limit): its own accounting of which alerts count. A new
- * alert over the limit takes the place of the one that ends first, if that has ended; otherwise it is refused. The one
- * pushed out stays in the store until garbage collection, uncounted; to fire again it needs a place. */
+/* Enforces --alerts.per-alertname-limit by tracking which alerts count towards it.
+ *
+ * At the limit, a new alert replaces the counted alert with the earliest end if that one has
+ * resolved, and is rejected otherwise. The replaced alert stays in the store, uncounted, until
+ * garbage collection. It must be admitted again before it can fire again. */
 #ifndef TOCSIN_ALERT_LIMIT_INT_H
 #define TOCSIN_ALERT_LIMIT_INT_H
 
@@ -11,16 +13,21 @@
 
 struct alert_store;
 struct limit {
-    size_t max; /* 0: none */
+    size_t max; /* 0 means no limit. */
     struct map names;
 };
 
 void alert_limit_deinit(struct limit *l);
-/* May a new alert under this name be stored? Counts it if so. The store tells when a counted one ends. */
+
+/* Returns true and counts the alert if it may be stored. The end times of counted alerts are looked
+ * up in st. */
 bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertname, fingerprint fp,
                        struct wire_time ends_at, const struct alert_store *st);
-/* A counted alert now ends then. */
+
+/* Reports a new end time of a counted alert. */
 void alert_limit_moved(struct limit *l, struct str alertname, struct wire_time ends_at);
+
+/* Stops counting an alert. */
 void alert_limit_forget(struct limit *l, struct str alertname, fingerprint fp);
 
 #endif

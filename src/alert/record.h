@@ -1,8 +1,11 @@
-/* Alerts as bytes: the records of the journal, of the `alerts` snapshot file, and of the mesh between tocsin nodes.
- * One byte of kind, then the body; little-endian, lengths as varints (docs/formats/alerts.md). The snapshot is a header,
- * then records each with a varint length before it, then a checksum.
+/* Encodes alerts and related state for the journal, the `alerts` snapshot and gossip between tocsin
+ * nodes. See docs/formats/alerts.md.
  *
- * Pure; any thread. Everything decoded borrows from the bytes (texts) and the arena (label arrays). */
+ * A record is one byte for the kind, followed by the body. Fixed-size integers are little-endian,
+ * and lengths are varints. A snapshot consists of a header, length-prefixed records and a checksum.
+ *
+ * The functions may be called on any thread. Decoded strings point into the input, and label arrays
+ * into the arena. */
 #ifndef TOCSIN_ALERT_RECORD_H
 #define TOCSIN_ALERT_RECORD_H
 
@@ -10,14 +13,16 @@
 #include "base/arena.h"
 
 enum alert_record_kind {
-    ALERT_RECORD_WHOLE = 1,  /* one alert */
-    ALERT_RECORD_TIMES = 2,  /* fingerprint, ends_at, updated_at of re-sent alerts: 24 bytes each */
-    ALERT_RECORD_TIMER = 3,  /* a group's timer */
-    ALERT_RECORD_SAVED = 4,  /* alert_store_alive() when this was written */
-    ALERT_RECORD_TOLD = 5,   /* marks of alert_store_tell(): 8 bytes each */
-    ALERT_RECORD_VOICES = 6, /* for peers: fingerprint, source, end in ms: 24 bytes each */
-    ALERT_RECORD_SUMS =
-        7, /* of the files that were written with this snapshot, whose format has none */
+    ALERT_RECORD_WHOLE = 1, /* One complete alert. */
+    /* Fingerprint, ends_at and updated_at of re-sent alerts, 24 bytes each. */
+    ALERT_RECORD_TIMES = 2,
+    ALERT_RECORD_TIMER = 3,    /* A group's flush timer. */
+    ALERT_RECORD_SAVED = 4,    /* The value of alert_store_alive() at the time of writing. */
+    ALERT_RECORD_NOTIFIED = 5, /* Markers from alert_store_mark_notified(), 8 bytes each. */
+    /* Source updates for peers: fingerprint, source and end in milliseconds, 24 bytes each. */
+    ALERT_RECORD_SOURCES = 6,
+    /* The checksums of the snapshot's other two files, whose format has none. */
+    ALERT_RECORD_SUMS = 7,
 };
 #define ALERT_TIMES_BYTES       24
 #define ALERT_RECORD_BYTES_MAX  (4u << 20)
@@ -27,52 +32,63 @@ struct alert_times {
     fingerprint fp;
     struct wire_time ends_at, updated_at;
 };
-/* A group that will be flushed at `due` (wall time); found again by its route's id and its labels' fingerprint. */
+
+/* The wall-clock time of a group's next flush. The route ID and the fingerprint of the group labels
+ * identify the group. */
 struct alert_timer {
     struct str route_id;
     fingerprint labels;
-    struct wire_time due; /* WIRE_TIME_ZERO: the group is gone */
-    bool
-        flushed; /* it has been flushed before: new alerts wait for group_interval, not for group_wait */
-    uint64_t config; /* hash of the configuration under which it was set; 0: not known */
+    struct wire_time due; /* WIRE_TIME_ZERO if the group was deleted. */
+
+    /* The group has been flushed before, so new alerts wait for group_interval instead of
+     * group_wait. */
+    bool flushed;
+    uint64_t config; /* The hash of the configuration that set the timer, or 0 if it is unknown. */
 };
 struct alert_sums { /* CRC-32C */
     uint32_t silences, nflog;
 };
+
+/* A decoded record. Only the field for its kind is set. */
 struct alert_record {
     enum alert_record_kind kind;
     struct alert_spec alert; /* ALERT_RECORD_WHOLE */
-    struct str times;        /* ALERT_RECORD_TIMES: alert_times_at() */
+    struct str times;        /* ALERT_RECORD_TIMES. Read it with alert_times_at(). */
     struct alert_timer timer;
     struct wire_time saved_at;
-    struct str told;   /* ALERT_RECORD_TOLD: alert_store_restore_told() */
-    struct str voices; /* ALERT_RECORD_VOICES: alert_voice_at() */
+    struct str notified; /* ALERT_RECORD_NOTIFIED. Pass it to alert_store_restore_notified(). */
+    struct str sources;  /* ALERT_RECORD_SOURCES. Read it with alert_source_update_at(). */
     struct alert_sums sums;
 };
 
-void alert_record_write(struct buf *out, const struct alert_slot *s); /* WHOLE */
-/* TIMES: begin once, then one append per alert. False if the times do not fit (before 1678 or after 2262): the caller
- * writes the whole alert instead. */
+/* Appends an ALERT_RECORD_WHOLE record. */
+void alert_record_write(struct buf *out, const struct alert_slot *s);
+
+/* To write ALERT_RECORD_TIMES, begin it once and append each alert. Appending returns false if a
+ * time is before 1678 or after 2262, and the caller must then write the whole alert. */
 void alert_record_begin_times(struct buf *out);
 MUST_CHECK bool alert_record_append_times(struct buf *out, const struct alert_slot *s);
 void alert_record_write_timer(struct buf *out, const struct alert_timer *t);
 void alert_record_write_saved(struct buf *out, struct wire_time at);
-void alert_record_write_told(struct buf *out, struct str marks);
-void alert_record_write_voices(struct buf *out, const struct alert_voice *v, size_t n);
+void alert_record_write_notified(struct buf *out, struct str marks);
+void alert_record_write_sources(struct buf *out, const struct alert_source_update *v, size_t n);
 void alert_record_write_sums(struct buf *out, struct alert_sums sums);
-/* ERR_CORRUPT. */
+
+/* Decodes and validates a record. Fails with ERR_CORRUPT. */
 MUST_CHECK bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *r,
                                    struct err *err);
 size_t alert_times_count(const struct alert_record *r);
 struct alert_times alert_times_at(const struct alert_record *r, size_t i);
-size_t alert_voices_count(const struct alert_record *r);
-struct alert_voice alert_voice_at(const struct alert_record *r, size_t i);
+size_t alert_source_updates_count(const struct alert_record *r);
+struct alert_source_update alert_source_update_at(const struct alert_record *r, size_t i);
 
-/* The snapshot file. */
+/* Writes a snapshot file into out, which must start empty. */
 void alert_snapshot_begin(struct buf *out);
 void alert_snapshot_add(struct buf *out, struct str record);
 void alert_snapshot_end(struct buf *out);
-/* Checks header and checksum, and gives the records' bytes: walk them with alert_snapshot_next(). */
+
+/* Verifies the header and the checksum, and sets *records for alert_snapshot_next(). Fails with
+ * ERR_CORRUPT. */
 MUST_CHECK bool alert_snapshot_open(struct str file, struct str *records, struct err *err);
 bool alert_snapshot_next(struct str *records, struct str *record);
 

@@ -1,22 +1,28 @@
-/* Marks for what groups have told of resolved alerts. A mark is a hash over the group, the alert, and its times: any news of the
- * alert makes it void by itself, so that marks and alerts may come back from files in any order. */
+/* A set of markers that record which groups have sent the resolved notification for an alert.
+ *
+ * A marker is a hash of the group, the alert and the alert's times. Any update of the alert
+ * therefore invalidates it, and markers and alerts can be restored from files in any order. */
 #ifndef TOCSIN_ALERT_RESOLVED_NOTIFIED_INT_H
 #define TOCSIN_ALERT_RESOLVED_NOTIFIED_INT_H
 
 #include "alert/store.h"
 #include "base/map.h"
 
-struct told {
-    struct map64 young, old; /* by age, in rounds of garbage collection */
-    struct buf news;
+struct notified_set {
+    struct map64 young, old; /* Two generations, which advance with each garbage collection. */
+
+    /* New markers that are not journaled yet. */
+    struct buf unsaved;
 };
-void alert_told_deinit(struct told *t);
-uint64_t alert_told_mark(const struct alert_slot *s, uint64_t group);
-void alert_told_add(struct told *t, uint64_t mark);
-bool alert_told_has(const struct told *t, uint64_t mark);
-/* A round has ended: resolved alerts that were there when it began are gone, and marks that are older are of no use. */
-void alert_told_age(struct told *t);
-void alert_told_write(const struct told *t, struct buf *out);
-void alert_told_read(struct told *t, struct str marks);
+void notified_set_deinit(struct notified_set *t);
+uint64_t notified_set_mark(const struct alert_slot *s, uint64_t group);
+void notified_set_add(struct notified_set *t, uint64_t mark);
+bool notified_set_has(const struct notified_set *t, uint64_t mark);
+
+/* Drops the old generation after a garbage collection, which has removed the alerts that those
+ * markers refer to. */
+void notified_set_age(struct notified_set *t);
+void notified_set_write(const struct notified_set *t, struct buf *out);
+void notified_set_read(struct notified_set *t, struct str marks);
 
 #endif

@@ -1,10 +1,10 @@
-/* Families of alerts.
+/* Shared label schemas. The code maintains these invariants:
  *
- * F1  Only the owner of the table takes references of what is in it, so a family whose count is one there is nobody's,
- *     and stays so: others only give theirs back.
- * F2  Each family that is made has the sweep look at SWEPT_PER_NEW places, so that the table is at most a few times as
- *     large as what lives, whatever senders invent.
- * F3  Two families with one hash: the later one is not shared. */
+ * - F1: Only the table's owner takes references to its schemas, and other threads only release
+ *   theirs. A schema in the table with a count of 1 is therefore unused and stays unused.
+ * - F2: Each new schema advances the sweep by SWEPT_PER_NEW buckets. The table thus stays within a
+ *   small multiple of the live schemas, whatever senders post.
+ * - F3: If two schemas have the same hash, the later one is not shared. */
 #include "alert/schema_int.h"
 
 #include "base/mem.h"
@@ -32,7 +32,7 @@ static size_t names_bytes(struct labels ls)
     return n;
 }
 
-static struct str put_text(char **to, struct str s)
+static struct str copy_text(char **to, struct str s)
 {
     struct str copy = str_of(*to, s.n);
     if (s.n)
@@ -41,27 +41,30 @@ static struct str put_text(char **to, struct str s)
     return copy;
 }
 
-static struct alert_family *family_new(const struct alert_spec *spec, uint64_t hash)
+static struct alert_schema *schema_new(const struct alert_spec *spec, uint64_t hash)
 {
     size_t names = spec->labels.n + spec->annotations.n;
     size_t bytes =
         names_bytes(spec->labels) + names_bytes(spec->annotations) + spec->generator_url.n;
-    struct alert_family *f = mem_alloc(sizeof *f + names * sizeof(struct str) + bytes);
+    struct alert_schema *f = mem_alloc(sizeof *f + names * sizeof(struct str) + bytes);
     char *text = (char *)(f->names + names);
+
     f->labels_count = u32_from_size(spec->labels.n);
     f->annotations_count = u32_from_size(spec->annotations.n);
     f->hash = hash;
+
     for (size_t i = 0; i < spec->labels.n; i++)
-        f->names[i] = put_text(&text, spec->labels.v[i].name);
+        f->names[i] = copy_text(&text, spec->labels.v[i].name);
     for (size_t i = 0; i < spec->annotations.n; i++)
-        f->names[spec->labels.n + i] = put_text(&text, spec->annotations.v[i].name);
-    f->generator_url = put_text(&text, spec->generator_url);
+        f->names[spec->labels.n + i] = copy_text(&text, spec->annotations.v[i].name);
+    f->generator_url = copy_text(&text, spec->generator_url);
     ASSERT(text == (char *)(f->names + names) + bytes);
+
     atomic_init(&f->refs, 1);
     return f;
 }
 
-static bool names_are(const struct str *names, struct labels ls)
+static bool names_equal(const struct str *names, struct labels ls)
 {
     for (size_t i = 0; i < ls.n; i++)
         if (!str_eq(names[i], ls.v[i].name))
@@ -69,21 +72,21 @@ static bool names_are(const struct str *names, struct labels ls)
     return true;
 }
 
-static bool is_family_of(const struct alert_family *f, const struct alert_spec *spec)
+static bool schema_matches(const struct alert_schema *f, const struct alert_spec *spec)
 {
     return f->labels_count == spec->labels.n && f->annotations_count == spec->annotations.n &&
-           str_eq(f->generator_url, spec->generator_url) && names_are(f->names, spec->labels) &&
-           names_are(f->names + f->labels_count, spec->annotations);
+           str_eq(f->generator_url, spec->generator_url) && names_equal(f->names, spec->labels) &&
+           names_equal(f->names + f->labels_count, spec->annotations);
 }
 
-static struct alert_family *retain(struct alert_family *f)
+static struct alert_schema *retain(struct alert_schema *f)
 {
     unsigned before = atomic_fetch_add_explicit(&f->refs, 1, memory_order_relaxed);
     ASSERT(before > 0);
     return f;
 }
 
-void alert_family_release(struct alert_family *f)
+void alert_schema_release(struct alert_schema *f)
 {
     unsigned before = atomic_fetch_sub_explicit(&f->refs, 1, memory_order_acq_rel);
     ASSERT(before > 0);
@@ -91,39 +94,42 @@ void alert_family_release(struct alert_family *f)
         mem_free(f);
 }
 
-struct alert_family *alert_family_get(struct alert_families *fs, const struct alert_spec *spec)
+struct alert_schema *alert_schema_get(struct alert_schema_table *table,
+                                      const struct alert_spec *spec)
 {
     uint64_t hash = hash_of(spec);
-    struct alert_family *f = fs ? map64_get(&fs->by_hash, hash) : NULL;
-    if (f && is_family_of(f, spec))
+    struct alert_schema *f = table ? map64_get(&table->by_hash, hash) : NULL;
+    if (f && schema_matches(f, spec))
         return retain(f);
-    if (!fs || f) /* F3 */
-        return family_new(spec, hash);
-    f = family_new(spec, hash);
-    alert_families_sweep(fs, SWEPT_PER_NEW);
-    map64_put(&fs->by_hash, hash, retain(f));
+    if (!table || f) /* F3 */
+        return schema_new(spec, hash);
+
+    f = schema_new(spec, hash);
+    alert_schema_table_sweep(table, SWEPT_PER_NEW);
+    map64_put(&table->by_hash, hash, retain(f));
     return f;
 }
 
-void alert_families_sweep(struct alert_families *fs, size_t places)
+void alert_schema_table_sweep(struct alert_schema_table *table, size_t buckets)
 {
-    if (places > fs->by_hash.capacity)
-        places = fs->by_hash.capacity;
-    for (size_t i = 0; i < places; i++) {
-        fs->cursor = fs->cursor + 1 < fs->by_hash.capacity ? fs->cursor + 1 : 0;
-        struct alert_family *f = fs->by_hash.slots[fs->cursor].value;
+    if (buckets > table->by_hash.capacity)
+        buckets = table->by_hash.capacity;
+    for (size_t i = 0; i < buckets; i++) {
+        table->cursor = table->cursor + 1 < table->by_hash.capacity ? table->cursor + 1 : 0;
+        struct alert_schema *f = table->by_hash.slots[table->cursor].value;
         if (!f || atomic_load_explicit(&f->refs, memory_order_acquire) != 1)
             continue;
-        const struct alert_family *known = map64_remove(&fs->by_hash, f->hash);
+
+        const struct alert_schema *known = map64_remove(&table->by_hash, f->hash);
         ASSERT(known == f); /* F3 */
-        alert_family_release(f);
+        alert_schema_release(f);
     }
 }
 
-void alert_families_deinit(struct alert_families *fs)
+void alert_schema_table_deinit(struct alert_schema_table *table)
 {
-    struct alert_family *f;
-    for (size_t i = 0; (f = map64_next(&fs->by_hash, &i)) != NULL;)
-        alert_family_release(f);
-    map64_deinit(&fs->by_hash);
+    struct alert_schema *f;
+    for (size_t i = 0; (f = map64_next(&table->by_hash, &i)) != NULL;)
+        alert_schema_release(f);
+    map64_deinit(&table->by_hash);
 }

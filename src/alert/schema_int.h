@@ -1,23 +1,28 @@
-/* Families of alerts: alert.h says what they are for. The table holds one reference of each family that it knows; one
- * that nobody else holds is let go when the table comes past it.
+/* The table of shared label schemas (see alert.h). It holds one reference to each schema, and a
+ * sweep releases those that no alert uses.
  *
- * Thread: the owner's, but for alert_family_release(): any. */
+ * alert_schema_release() may be called on any thread, and the other functions only on the table's
+ * owner. */
 #ifndef TOCSIN_ALERT_SCHEMA_INT_H
 #define TOCSIN_ALERT_SCHEMA_INT_H
 
 #include "alert/alert.h"
 #include "base/map.h"
 
-struct alert_families {
+struct alert_schema_table {
     struct map64 by_hash;
-    size_t cursor; /* of the sweep */
+    size_t cursor; /* The position of the sweep. */
 };
 
-void alert_families_deinit(struct alert_families *fs);
-/* A reference of the alert's family, which is made if it is not known. fs NULL: it is made. */
-struct alert_family *alert_family_get(struct alert_families *fs, const struct alert_spec *spec);
-/* Looks at so many places of the table, and lets go of the families there that no alert belongs to. */
-void alert_families_sweep(struct alert_families *fs, size_t places);
-void alert_family_release(struct alert_family *f);
+void alert_schema_table_deinit(struct alert_schema_table *table);
+
+/* Returns a reference to the schema for spec, and creates the schema if necessary. If the table is
+ * NULL, it always creates one. */
+struct alert_schema *alert_schema_get(struct alert_schema_table *table,
+                                      const struct alert_spec *spec);
+
+/* Examines the given number of buckets and releases the unused schemas in them. */
+void alert_schema_table_sweep(struct alert_schema_table *table, size_t buckets);
+void alert_schema_release(struct alert_schema *f);
 
 #endif

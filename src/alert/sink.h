@@ -1,7 +1,9 @@
-/* Where alerts go that this process finds itself. The rule engine hands them to a sink and does not know what stands behind it:
- * this node's dispatcher and the mesh (where the alert half runs), the file's other Alertmanagers, or both.
+/* The destination for alerts that this process generates. The rule engine sends to a sink without
+ * knowing whether it leads to the local Alertmanager component, to the configured external
+ * Alertmanagers, or to both.
  *
- * A batch says of each alert that it fires until ends_at, or that it has ended; what is said again is a re-send. */
+ * Each alert in a batch is either firing until ends_at or resolved. Sending it again is a re-send.
+ */
 #ifndef TOCSIN_ALERT_SINK_H
 #define TOCSIN_ALERT_SINK_H
 
@@ -11,9 +13,13 @@
 
 struct alert_sink {
     void *arg;
-    /* Borrowed for the call; never blocks. Any thread. */
+
+    /* Sends a batch, which is borrowed for the call. It never blocks and may be called on any
+     * thread. */
     void (*send)(void *arg, const struct alert_spec *alerts, size_t n);
-    bool takes_pending; /* else it is given none that are (alert_spec.pending) */
+
+    /* The sink accepts alerts with alert_spec.pending set. Otherwise it gets none. */
+    bool takes_pending;
 };
 static inline void alert_sink_send(const struct alert_sink *s, const struct alert_spec *alerts,
                                    size_t n)

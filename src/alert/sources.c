@@ -1,116 +1,134 @@
+/* The per-source state of an alert, stored in a small array that is searched linearly. */
 #include "alert/sources_int.h"
 
 #include "base/mem.h"
 
-struct voice {
+struct alert_source {
     uint64_t source;
-    wall_ms heard_at, ends_at, told; /* told: the end that peers know of */
-    bool here;
+
+    /* The times of the last report, of its end, and of the end that peers know. */
+    wall_ms received_at, ends_at, broadcast_end;
+    bool direct;
 };
-struct alert_voices {
+struct alert_sources {
     size_t n;
-    struct voice v[];
+    struct alert_source v[];
 };
 
-static struct voice *voice_of(struct alert_voices **vs, wall_ms now, uint64_t source)
+/* Returns the entry of a source and adds it if necessary. Returns NULL if all entries are taken by
+ * firing sources. */
+static struct alert_source *get_or_add_source(struct alert_sources **sources, wall_ms now,
+                                              uint64_t source)
 {
-    size_t n = *vs ? (*vs)->n : 0;
-    ASSERT(n <= VOICES_MAX);
-    struct voice *ended = NULL;
+    size_t n = *sources ? (*sources)->n : 0;
+    ASSERT(n <= ALERT_SOURCES_MAX);
+    struct alert_source *ended = NULL;
     for (size_t i = 0; i < n; i++) {
-        if ((*vs)->v[i].source == source)
-            return &(*vs)->v[i];
-        if ((*vs)->v[i].ends_at <= now)
-            ended = &(*vs)->v[i];
+        if ((*sources)->v[i].source == source)
+            return &(*sources)->v[i];
+        if ((*sources)->v[i].ends_at <= now)
+            ended = &(*sources)->v[i];
     }
-    if (n == VOICES_MAX) {
+
+    if (n == ALERT_SOURCES_MAX) {
         if (ended)
-            *ended = (struct voice){ .source = source };
+            *ended = (struct alert_source){ .source = source };
         return ended;
     }
-    *vs = mem_realloc(*vs, sizeof **vs + (n + 1) * sizeof(struct voice));
-    (*vs)->n = n + 1;
-    (*vs)->v[n] = (struct voice){ .source = source };
-    return &(*vs)->v[n];
+
+    *sources = mem_realloc(*sources, sizeof **sources + (n + 1) * sizeof(struct alert_source));
+    (*sources)->n = n + 1;
+    (*sources)->v[n] = (struct alert_source){ .source = source };
+    return &(*sources)->v[n];
 }
 
-bool voices_hear(struct alert_voices **vs, wall_ms now, const struct voice_said *said)
+bool alert_sources_update(struct alert_sources **sources, wall_ms now,
+                          const struct alert_source_report *report)
 {
-    ASSERT(said->source != 0); /* nobody in particular has no voice */
-    struct voice *v = voice_of(vs, now, said->source);
+    ASSERT(report->source != 0); /* Anonymous senders are not tracked. */
+    struct alert_source *v = get_or_add_source(sources, now, report->source);
     if (!v)
         return false;
-    bool spoke = v->ends_at > now, speaks = said->ends_at > now;
-    v->heard_at = now;
-    v->ends_at = said->ends_at;
-    v->here = said->here;
-    /* A voice that lasts is told again when a third of what peers know of is over. Not half: a rule may speak only then, and next at the end. */
-    bool news = said->here &&
-                (spoke != speaks || (speaks && (v->told - now) * 3 < (said->ends_at - now) * 2));
-    if (news || !said->here)
-        v->told = said->ends_at;
-    return news;
+
+    bool was_firing = v->ends_at > now, is_firing = report->ends_at > now;
+    v->received_at = now;
+    v->ends_at = report->ends_at;
+    v->direct = report->direct;
+
+    /* A firing source is broadcast again once a third of the validity known to peers has elapsed.
+     * Half would be too late, because a rule may re-send just before that point and then only at
+     * the end. */
+    bool broadcast = report->direct &&
+                     (was_firing != is_firing ||
+                      (is_firing && (v->broadcast_end - now) * 3 < (report->ends_at - now) * 2));
+    if (broadcast || !report->direct)
+        v->broadcast_end = report->ends_at;
+    return broadcast;
 }
 
-wall_ms voices_until(const struct alert_voices *vs, wall_ms now, wall_ms here_since)
+wall_ms alert_sources_latest_end(const struct alert_sources *sources, wall_ms now,
+                                 wall_ms direct_since)
 {
     wall_ms until = 0;
-    for (size_t i = 0; vs && i < vs->n; i++) {
-        const struct voice *v = &vs->v[i];
-        bool counts = here_since == VOICES_ALL || (v->here && v->heard_at > here_since);
+    for (size_t i = 0; sources && i < sources->n; i++) {
+        const struct alert_source *v = &sources->v[i];
+        bool counts =
+            direct_since == ALERT_SOURCES_ALL || (v->direct && v->received_at > direct_since);
         if (counts && v->ends_at > now && v->ends_at > until)
             until = v->ends_at;
     }
     return until;
 }
 
-void voices_end_all(struct alert_voices *vs, wall_ms now)
+void alert_sources_resolve_all(struct alert_sources *sources, wall_ms now)
 {
-    for (size_t i = 0; vs && i < vs->n; i++)
-        if (vs->v[i].ends_at > now)
-            vs->v[i].ends_at = now;
+    for (size_t i = 0; sources && i < sources->n; i++)
+        if (sources->v[i].ends_at > now)
+            sources->v[i].ends_at = now;
 }
 
-bool voices_overrule(const struct alert_voices *vs, wall_ms now, uint64_t source)
+bool alert_sources_kept_firing(const struct alert_sources *sources, wall_ms now, uint64_t source)
 {
-    for (size_t i = 0; vs && i < vs->n; i++)
-        if (vs->v[i].source == source)
-            return vs->v[i].here && vs->v[i].ends_at <= now && voices_until(vs, now, VOICES_ALL);
+    for (size_t i = 0; sources && i < sources->n; i++)
+        if (sources->v[i].source == source)
+            return sources->v[i].direct && sources->v[i].ends_at <= now &&
+                   alert_sources_latest_end(sources, now, ALERT_SOURCES_ALL);
     return false;
 }
 
-wall_ms voices_of_until(const struct alert_voices *vs, wall_ms now, uint64_t source)
+wall_ms alert_sources_end_of(const struct alert_sources *sources, wall_ms now, uint64_t source)
 {
-    for (size_t i = 0; vs && i < vs->n; i++)
-        if (vs->v[i].source == source && vs->v[i].ends_at > now)
-            return vs->v[i].ends_at;
+    for (size_t i = 0; sources && i < sources->n; i++)
+        if (sources->v[i].source == source && sources->v[i].ends_at > now)
+            return sources->v[i].ends_at;
     return 0;
 }
 
-bool voices_silence(struct alert_voices *vs, wall_ms now, uint64_t source)
+bool alert_sources_remove(struct alert_sources *sources, wall_ms now, uint64_t source)
 {
     size_t kept = 0;
-    bool spoke = false;
-    for (size_t i = 0; vs && i < vs->n; i++) {
-        if (vs->v[i].source == source)
-            spoke = vs->v[i].ends_at > now;
+    bool was_firing = false;
+    for (size_t i = 0; sources && i < sources->n; i++) {
+        if (sources->v[i].source == source)
+            was_firing = sources->v[i].ends_at > now;
         else
-            vs->v[kept++] = vs->v[i];
+            sources->v[kept++] = sources->v[i];
     }
-    if (vs)
-        vs->n = kept;
-    return spoke;
+    if (sources)
+        sources->n = kept;
+    return was_firing;
 }
 
-bool voices_are_over(const struct alert_voices *vs, wall_ms now, wall_ms here_since)
+bool alert_sources_all_resolved(const struct alert_sources *sources, wall_ms now,
+                                wall_ms direct_since)
 {
-    bool ended_here = false;
-    for (size_t i = 0; vs && i < vs->n; i++) {
-        const struct voice *v = &vs->v[i];
+    bool resolved_directly = false;
+    for (size_t i = 0; sources && i < sources->n; i++) {
+        const struct alert_source *v = &sources->v[i];
         if (v->ends_at > now)
             return false;
-        ended_here =
-            ended_here || (v->here && v->heard_at > here_since && v->ends_at <= v->heard_at);
+        resolved_directly = resolved_directly || (v->direct && v->received_at > direct_since &&
+                                                  v->ends_at <= v->received_at);
     }
-    return ended_here;
+    return resolved_directly;
 }

@@ -1,5 +1,8 @@
-/* Who says of one alert that it fires, and until when. Bounds: VOICES_MAX sources; a further one takes the place of one that has
- * ended, or is nobody in particular. */
+/* The per-source state of one alert: which sources report it as firing, and until when. NULL is an
+ * empty set, and times are in Unix milliseconds.
+ *
+ * An alert has at most ALERT_SOURCES_MAX sources. A further one replaces a source that has
+ * resolved, or is not tracked. */
 #ifndef TOCSIN_ALERT_SOURCES_INT_H
 #define TOCSIN_ALERT_SOURCES_INT_H
 
@@ -9,28 +12,44 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define VOICES_MAX 64
+#define ALERT_SOURCES_MAX 64
 
-struct alert_voices;
-struct voice_said {
+struct alert_sources;
+struct alert_source_report {
     uint64_t source;
-    wall_ms ends_at; /* not after now: ended */
-    bool here;       /* heard by this node itself, not by a peer */
+    wall_ms ends_at; /* The source has resolved the alert if this is not after now. */
+    bool direct;     /* The report was received directly rather than through a peer. */
 };
-/* True: peers have not heard that. */
-bool voices_hear(struct alert_voices **vs, wall_ms now, const struct voice_said *said);
-/* The latest end of those that still speak; 0: nobody does. here_since: only what this node heard itself, after that. */
-#define VOICES_ALL (-1)
-wall_ms voices_until(const struct alert_voices *vs, wall_ms now, wall_ms here_since);
-void voices_end_all(struct alert_voices *vs, wall_ms now);
-/* Nobody speaks any more, and this node itself has heard one end, after here_since: it was kept from ending the alert by the others.
- * A voice that has run out has not said so. */
-bool voices_are_over(const struct alert_voices *vs, wall_ms now, wall_ms here_since);
-/* This node itself has heard the source end, and another still speaks. */
-bool voices_overrule(const struct alert_voices *vs, wall_ms now, uint64_t source);
-/* Until when the source speaks; 0: it does not. */
-wall_ms voices_of_until(const struct alert_voices *vs, wall_ms now, uint64_t source);
-/* The source has no say any more; true if it had. */
-bool voices_silence(struct alert_voices *vs, wall_ms now, uint64_t source);
+
+/* Records the end time that one source reports. It allocates or grows *sources, which the caller
+ * frees. Returns true if the update must be broadcast: it was received directly, and either the
+ * source's state changed or the end time known to peers needs renewal. */
+bool alert_sources_update(struct alert_sources **sources, wall_ms now,
+                          const struct alert_source_report *report);
+
+/* Returns the latest end among the firing sources, or 0 if there are none. Unless direct_since is
+ * ALERT_SOURCES_ALL, only reports that were received directly after that time count. */
+#define ALERT_SOURCES_ALL (-1)
+wall_ms alert_sources_latest_end(const struct alert_sources *sources, wall_ms now,
+                                 wall_ms direct_since);
+
+/* Marks every source as resolved. */
+void alert_sources_resolve_all(struct alert_sources *sources, wall_ms now);
+
+/* Returns true if no source is firing and this node received a resolution directly after
+ * direct_since, which means that only other sources kept the alert firing. A source that merely
+ * expired does not count as a resolution. */
+bool alert_sources_all_resolved(const struct alert_sources *sources, wall_ms now,
+                                wall_ms direct_since);
+
+/* Returns true if the source resolved the alert directly on this node while another source is still
+ * firing. */
+bool alert_sources_kept_firing(const struct alert_sources *sources, wall_ms now, uint64_t source);
+
+/* Returns the end time of a source, or 0 if it is not firing. */
+wall_ms alert_sources_end_of(const struct alert_sources *sources, wall_ms now, uint64_t source);
+
+/* Removes a source. Returns true if it was firing. */
+bool alert_sources_remove(struct alert_sources *sources, wall_ms now, uint64_t source);
 
 #endif

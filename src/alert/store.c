@@ -1,19 +1,20 @@
-/* The alert store.
+/* The alert store. Slots are allocated in chunks that never move. A slot's index is its position in
+ * them and is reused after the slot is freed.
  *
- * Slots live in chunks that never move; a slot's number is its place in them and is reused after its end. The index by
- * fingerprint leads to a slot as long as it lives.
+ *             put, merge                    gc                      last reference
+ *    (none) ------------->  listed  ------------------>  unlisted ------------------>  (none)
+ *                             ^  |  gc, no reference          |
+ *                             |  +----------------------------|----------------------> (none)
+ *                             +-------------------------------+  put, merge: same slot
  *
- *            put, merge                    gc                      last reference
- *   (none) ------------->  listed  ------------------>  unlisted ------------------>  (none)
- *                            ^  |  gc, no reference          |
- *                            |  +----------------------------|----------------------> (none)
- *                            +-------------------------------+  put, merge: the same slot again
+ * The code maintains these invariants:
  *
- * S1  listed slots: in the index by fingerprint, in the label index, counted in `count`.
- * S2  unlisted slots: in the index by fingerprint, refs > 0, in nothing else.
- * S3  held implies listed.
+ * - S1: A listed slot is in the fingerprint index and the label index, and is included in `count`.
+ * - S2: An unlisted slot has refs > 0 and is only in the fingerprint index.
+ * - S3: An unconfirmed slot is listed.
  *
- * The path that matters is the unchanged re-send: fingerprint, one lookup, a comparison of annotations, two stores. */
+ * The hot path is the unchanged re-send, which costs a fingerprint, one lookup, a comparison of the
+ * annotations and two assignments. */
 #include "alert/store.h"
 
 #include "alert/fp_index_int.h"
@@ -28,14 +29,16 @@
 #include <stdlib.h>
 
 enum { CHUNK_BITS = 10, CHUNK_SLOTS = 1 << CHUNK_BITS };
-enum {
-    BACKLOG_MS = 2000
-}; /* around the end of a pause, in which what waited in the sockets is read */
 
-/* An alert whose end was moved forward. Until the end that it had, older records of it are still about that say it fires: with a
- * peer that was away, or with who recorded the wire. This outlasts the alert's collection, so that they do not bring it back. */
-enum { CUTS_MAX = 100000 };
-struct cut {
+/* The time around the end of a suspension in which requests that were queued in sockets are read.
+ */
+enum { BACKLOG_MS = 2000 };
+
+/* A tombstone records that an alert's end was moved earlier. Until the original end, older records
+ * that show it as firing may still arrive from a peer that was down, or in replayed packets. The
+ * tombstone outlives garbage collection, so that they do not revive the alert. */
+enum { TOMBSTONES_MAX = 100000 };
+struct tombstone {
     struct wire_time at, until;
 };
 
@@ -46,24 +49,26 @@ struct end_hook {
 struct alert_store {
     struct alert_slot **chunks;
     size_t chunks_count, chunks_capacity;
-    uint32_t used;  /* slots ever taken: numbers below it may be alive */
-    uint32_t *free; /* numbers that are free again */
+    uint32_t used;  /* The number of slots ever allocated. Every index is below it. */
+    uint32_t *free; /* Indexes that can be reused. */
     size_t free_count, free_capacity;
     struct fp_index by_fp;
-    size_t count; /* listed */
-    size_t held_count;
-    struct wire_time alive; /* of the process before, as alert_store_restored() was told */
-    wall_ms restored_at;    /* the first time */
+    size_t count; /* The number of listed slots. */
+    size_t unconfirmed_count;
+    struct wire_time alive; /* The last time at which the previous process is known to have run. */
+    wall_ms restored_at;    /* The time of the first alert_store_restored() call. */
     uint64_t version, stamp;
-    struct alert_families families;
+    struct alert_schema_table schemas;
     struct label_index labels;
     struct limit limit;
-    struct told told;
-    struct map64 cuts; /* by fingerprint */
-    struct alert_voice_news voice_news;
-    wall_ms doubted_at; /* what was heard until then counts less than what peers say */
+    struct notified_set notified;
+    struct map64 tombstones; /* Tombstones by fingerprint. */
+    struct alert_source_updates source_updates;
+
+    /* The end of the last suspension. Earlier direct reports do not override peers. */
+    wall_ms resumed_at;
     bool names_in_metrics;
-    struct end_hook hooks[ALERT_MEMOS];
+    struct end_hook hooks[ALERT_CACHE_OWNERS];
     struct alert_stats stats;
 };
 
@@ -103,27 +108,29 @@ struct alert_slot *alert_store_get(const struct alert_store *st, fingerprint fp)
 static struct alert_slot *slot_new(struct alert_store *st, fingerprint fp)
 {
     uint32_t index = st->free_count ? st->free[--st->free_count] : st->used++;
-    ASSERT(index < ALERT_SLOTS_MAX); /* admit() */
+    ASSERT(index < ALERT_SLOTS_MAX); /* admit() enforces the limit. */
     if (index >> CHUNK_BITS == st->chunks_count) {
         MEM_RESERVE(st->chunks, st->chunks_capacity, st->chunks_count + 1);
         st->chunks[st->chunks_count++] = mem_alloc_array(CHUNK_SLOTS, sizeof(struct alert_slot));
     }
+
     struct alert_slot *s = slot_at(st, index);
-    ASSERT(!s->value); /* not alive */
+    ASSERT(!s->value); /* The slot must be free. */
     *s = (struct alert_slot){ .fp = fp, .index = index };
     fp_index_add(&st->by_fp, fp, index);
     return s;
 }
 
-/* The slot is neither listed nor referenced: it ends. */
-static void slot_end(struct alert_store *st, struct alert_slot *s)
+/* Frees a slot that is neither listed nor referenced. */
+static void slot_free(struct alert_store *st, struct alert_slot *s)
 {
     ASSERT(!s->listed);
     ASSERT(s->refs == 0);
-    ASSERT(!s->held && !s->voices); /* S2, S3 */
-    for (size_t i = 0; i < ALERT_MEMOS; i++)
-        if (s->memo[i] && st->hooks[i].end)
+    ASSERT(!s->unconfirmed && !s->sources); /* S2, S3 */
+    for (size_t i = 0; i < ALERT_CACHE_OWNERS; i++)
+        if (s->cache[i] && st->hooks[i].end)
             st->hooks[i].end(st->hooks[i].arg, s);
+
     fp_index_remove(&st->by_fp, s->fp, s->index);
     alert_release(s->value);
     MEM_RESERVE(st->free, st->free_capacity, st->free_count + 1);
@@ -133,7 +140,7 @@ static void slot_end(struct alert_store *st, struct alert_slot *s)
 
 void alert_slot_retain(struct alert_slot *s)
 {
-    ASSERT(s->listed || s->refs > 0); /* S2: it is alive */
+    ASSERT(s->listed || s->refs > 0); /* The slot must be alive (S2). */
     s->refs++;
     ASSERT(s->refs != 0);
 }
@@ -143,7 +150,7 @@ void alert_slot_release(struct alert_store *st, struct alert_slot *s)
     ASSERT(s->refs > 0);
     s->refs--;
     if (s->refs == 0 && !s->listed)
-        slot_end(st, s);
+        slot_free(st, s);
 }
 
 static struct str slot_name(const struct alert_slot *s)
@@ -166,28 +173,29 @@ static bool slot_has_label(void *arg, uint32_t index, uint32_t hash)
     return s->listed && alert_label_index_has(s->value, hash);
 }
 
-static void slot_set_held(struct alert_store *st, struct alert_slot *s, bool held)
+static void slot_set_unconfirmed(struct alert_store *st, struct alert_slot *s, bool unconfirmed)
 {
-    if (s->held == held)
+    if (s->unconfirmed == unconfirmed)
         return;
     ASSERT(s->listed); /* S3 */
-    s->held = held;
-    st->held_count = held ? st->held_count + 1 : st->held_count - 1;
-    ASSERT(st->held_count <= st->count);
+    s->unconfirmed = unconfirmed;
+    st->unconfirmed_count = unconfirmed ? st->unconfirmed_count + 1 : st->unconfirmed_count - 1;
+    ASSERT(st->unconfirmed_count <= st->count);
 }
 
 static void slot_unlist(struct alert_store *st, struct alert_slot *s)
 {
     ASSERT(s->listed && st->count > 0); /* S1 */
-    slot_set_held(st, s, false);
-    mem_free(s->voices);
-    s->voices = NULL;
+    slot_set_unconfirmed(st, s, false);
+    mem_free(s->sources);
+    s->sources = NULL;
     s->listed = false;
     st->count--;
+
     alert_label_index_remove(&st->labels, s->value, s->index, slot_has_label, st);
     alert_limit_forget(&st->limit, slot_name(s), s->fp);
     if (s->refs == 0)
-        slot_end(st, s);
+        slot_free(st, s);
 }
 
 static bool slot_resolved(const struct alert_slot *s, struct wire_time now)
@@ -199,7 +207,7 @@ enum alert_state alert_slot_state(const struct alert_slot *s, struct wire_time n
 {
     if (!slot_resolved(s, now))
         return ALERT_FIRING;
-    return s->held ? ALERT_HELD : ALERT_RESOLVED;
+    return s->unconfirmed ? ALERT_UNCONFIRMED : ALERT_RESOLVED;
 }
 
 static void slot_set_times(struct alert_slot *s, const struct alert_spec *spec)
@@ -213,13 +221,13 @@ static void slot_set_value(struct alert_store *st, struct alert_slot *s,
                            const struct alert_spec *spec)
 {
     const struct alert *before = s->value;
-    s->value = alert_new(&st->families, spec);
+    s->value = alert_new(&st->schemas, spec);
     ASSERT(s->value->fp == s->fp);
     slot_set_times(s, spec);
     alert_release(before);
 }
 
-/* ---- Life of the store ---- */
+/* ---- Lifecycle ---- */
 
 struct alert_store *alert_store_new(const struct alert_store_options *options)
 {
@@ -232,42 +240,45 @@ struct alert_store *alert_store_new(const struct alert_store_options *options)
     return st;
 }
 
-static void note_cut(struct alert_store *st, const struct alert_slot *s, struct wire_time ends_at,
-                     struct wire_time updated_at)
+/* Adds a tombstone if the update moves the alert's end earlier, unless the table is full. */
+static void add_tombstone(struct alert_store *st, const struct alert_slot *s,
+                          struct wire_time ends_at, struct wire_time updated_at)
 {
     if (LIKELY(wire_time_cmp(ends_at, s->ends_at) >= 0))
         return;
-    struct cut *c = map64_get(&st->cuts, s->fp);
-    if (!c && st->cuts.count >= CUTS_MAX)
+    struct tombstone *c = map64_get(&st->tombstones, s->fp);
+    if (!c && st->tombstones.count >= TOMBSTONES_MAX)
         return;
     if (!c)
-        map64_put(&st->cuts, s->fp, c = MEM_NEW(struct cut));
-    ASSERT(st->cuts.count <= CUTS_MAX);
+        map64_put(&st->tombstones, s->fp, c = MEM_NEW(struct tombstone));
+
+    ASSERT(st->tombstones.count <= TOMBSTONES_MAX);
     c->at = updated_at;
     if (wire_time_cmp(s->ends_at, c->until) > 0)
         c->until = s->ends_at;
 }
 
-static bool was_cut(const struct alert_store *st, struct wire_time now, fingerprint fp,
-                    struct wire_time updated_at)
+/* Returns true if a tombstone supersedes a record with this update time. */
+static bool has_tombstone(const struct alert_store *st, struct wire_time now, fingerprint fp,
+                          struct wire_time updated_at)
 {
-    const struct cut *c = map64_get(&st->cuts, fp);
+    const struct tombstone *c = map64_get(&st->tombstones, fp);
     return c && wire_time_cmp(now, c->until) < 0 && wire_time_cmp(updated_at, c->at) < 0;
 }
 
-/* Those that have run out; now NULL: all. */
-static void forget_cuts(struct alert_store *st, const struct wire_time *now)
+/* Removes the expired tombstones, or all of them if now is NULL. */
+static void expire_tombstones(struct alert_store *st, const struct wire_time *now)
 {
     struct map64 kept = { 0 };
-    struct cut *c;
-    for (size_t cursor = 0; (c = map64_next(&st->cuts, &cursor)) != NULL;) {
+    struct tombstone *c;
+    for (size_t cursor = 0; (c = map64_next(&st->tombstones, &cursor)) != NULL;) {
         if (now && wire_time_cmp(*now, c->until) < 0)
-            map64_put(&kept, map64_key_at(&st->cuts, cursor), c);
+            map64_put(&kept, map64_key_at(&st->tombstones, cursor), c);
         else
             mem_free(c);
     }
-    map64_deinit(&st->cuts);
-    st->cuts = kept;
+    map64_deinit(&st->tombstones);
+    st->tombstones = kept;
 }
 
 void alert_store_free(struct alert_store *st)
@@ -277,19 +288,20 @@ void alert_store_free(struct alert_store *st)
     for (uint32_t i = 0; i < st->used; i++)
         if (slot_at(st, i)->listed)
             slot_unlist(st, slot_at(st, i));
-    ASSERT(st->free_count == st->used);            /* a reference was not given back */
-    ASSERT(st->count == 0 && st->held_count == 0); /* S1, S3 */
+    ASSERT(st->free_count == st->used); /* This fails if a reference was not released. */
+    ASSERT(st->count == 0 && st->unconfirmed_count == 0); /* S1, S3 */
+
     for (size_t i = 0; i < st->chunks_count; i++)
         mem_free(st->chunks[i]);
     mem_free(st->chunks);
     mem_free(st->free);
     fp_index_deinit(&st->by_fp);
     alert_label_index_deinit(&st->labels);
-    alert_families_deinit(&st->families);
+    alert_schema_table_deinit(&st->schemas);
     alert_limit_deinit(&st->limit);
-    alert_told_deinit(&st->told);
-    forget_cuts(st, NULL);
-    mem_free(st->voice_news.v);
+    notified_set_deinit(&st->notified);
+    expire_tombstones(st, NULL);
+    mem_free(st->source_updates.v);
     metric_stats_deinit(alert_metrics_named, alert_metrics_named_count, &st->stats);
     mem_free(st);
 }
@@ -304,15 +316,16 @@ uint64_t alert_store_stamp(struct alert_store *st)
     return ++st->stamp;
 }
 
-void alert_store_on_end(struct alert_store *st, enum alert_memo which,
+void alert_store_on_end(struct alert_store *st, enum alert_cache_owner which,
                         void (*end)(void *arg, struct alert_slot *s), void *arg)
 {
-    ASSERT(which < ALERT_MEMOS);
+    ASSERT(which < ALERT_CACHE_OWNERS);
     st->hooks[which] = (struct end_hook){ end, arg };
 }
 
 /* ---- Changes ---- */
 
+/* Returns true if the limits allow a new alert, and otherwise counts the rejection. */
 static bool admit(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
                   fingerprint fp)
 {
@@ -326,21 +339,22 @@ static bool admit(struct alert_store *st, struct wire_time now, const struct ale
     return room;
 }
 
-/* An alert that is not listed: a new slot, or one that is still referenced and comes back. */
+/* Stores an alert that is not listed. s is its slot if that is still referenced, or NULL. */
 static enum alert_change put_new(struct alert_store *st, struct wire_time now,
                                  const struct alert_spec *spec, fingerprint fp,
                                  struct alert_slot *s, struct alert_slot **out)
 {
     if (!admit(st, now, spec, fp)) {
         *out = NULL;
-        return ALERT_REFUSED;
+        return ALERT_REJECTED;
     }
+
     ASSERT(!s || s->refs > 0); /* S2 */
     if (!s)
         s = slot_new(st, fp);
     slot_set_value(st, s, spec);
     slot_list(st, s);
-    ASSERT(!s->held && !s->voices); /* nothing is left of an earlier life */
+    ASSERT(!s->unconfirmed && !s->sources); /* A reused slot keeps no earlier state. */
     st->version++;
     *out = s;
     return ALERT_NEW;
@@ -348,7 +362,7 @@ static enum alert_change put_new(struct alert_store *st, struct wire_time now,
 
 static bool same_annotations(const struct alert *a, struct labels ls)
 {
-    if (a->family->annotations_count != ls.n)
+    if (a->schema->annotations_count != ls.n)
         return false;
     struct label ours;
     struct alert_walk w = alert_walk_annotations(a);
@@ -358,36 +372,37 @@ static bool same_annotations(const struct alert *a, struct labels ls)
     return true;
 }
 
-/* Equal but for ends_at, updated_at: the stored value can stay. */
+/* Returns true if spec differs at most in ends_at and updated_at, so that the stored value can be
+ * kept. */
 static bool same_value(const struct alert_slot *s, const struct alert_spec *spec)
 {
     const struct alert *v = s->value;
     return s->timeout == spec->timeout && wire_time_cmp(v->starts_at, spec->starts_at) == 0 &&
            v->starts_offset_s == spec->starts_offset_s && v->ends_offset_s == spec->ends_offset_s &&
-           str_eq(v->family->generator_url, spec->generator_url) &&
+           str_eq(v->schema->generator_url, spec->generator_url) &&
            same_annotations(v, spec->annotations);
 }
 
-/* What follows when the times or the value of a listed slot were replaced; `change`, or more if it came to be resolved or
- * firing by that. */
+/* Finishes an update of a listed slot. Returns ALERT_CHANGED if the alert switched between firing
+ * and resolved, and `change` otherwise. */
 static enum alert_change slot_changed(struct alert_store *st, struct wire_time now,
                                       struct alert_slot *s, bool was_resolved,
                                       enum alert_change change)
 {
     ASSERT(s->listed); /* S2 */
-    slot_set_held(st, s, false);
+    slot_set_unconfirmed(st, s, false);
     st->version++;
     if (st->limit.max)
         alert_limit_moved(&st->limit, slot_name(s), s->ends_at);
     return was_resolved != slot_resolved(s, now) ? ALERT_CHANGED : change;
 }
 
-/* The listed slot becomes what spec says. */
+/* Overwrites a listed slot with spec. */
 static enum alert_change put_known(struct alert_store *st, struct wire_time now,
                                    const struct alert_spec *spec, struct alert_slot *s)
 {
     bool was_resolved = alert_slot_state(s, now) == ALERT_RESOLVED;
-    note_cut(st, s, spec->ends_at, spec->updated_at);
+    add_tombstone(st, s, spec->ends_at, spec->updated_at);
     if (LIKELY(same_value(s, spec))) {
         slot_set_times(s, spec);
         return slot_changed(st, now, s, was_resolved, ALERT_RESENT);
@@ -396,7 +411,7 @@ static enum alert_change put_known(struct alert_store *st, struct wire_time now,
     return slot_changed(st, now, s, was_resolved, ALERT_CHANGED);
 }
 
-/* What is stored, as far as merging looks at it. */
+/* Returns the fields of the stored alert that alert_spec_merge() uses. */
 static struct alert_spec stored_times(const struct alert_slot *s)
 {
     const struct alert *v = s->value;
@@ -410,41 +425,46 @@ static struct alert_spec stored_times(const struct alert_slot *s)
     };
 }
 
-/* ---- Voices ---- */
+/* ---- Sources ---- */
 
 static bool spec_resolved(const struct alert_spec *spec, struct wire_time now)
 {
     return wire_time_cmp(spec->ends_at, now) <= 0;
 }
 
-static void add_voice_news(struct alert_store *st, struct alert_voice voice)
+static void queue_source_update(struct alert_store *st, struct alert_source_update update)
 {
-    struct alert_voice_news *news = &st->voice_news;
-    MEM_RESERVE(news->v, news->capacity, news->n + 1);
-    news->v[news->n++] = voice;
+    struct alert_source_updates *updates = &st->source_updates;
+    MEM_RESERVE(updates->v, updates->capacity, updates->n + 1);
+    updates->v[updates->n++] = update;
 }
 
-/* What the source of a listed slot's alert says is noted, for peers too. Nobody in particular speaks for all. */
-static void hear(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
-                 struct alert_slot *s)
+/* Records the state of the sender's source and queues it for peers if necessary. An anonymous
+ * resolution clears all sources. */
+static void record_source(struct alert_store *st, struct wire_time now,
+                          const struct alert_spec *spec, struct alert_slot *s)
 {
-    ASSERT(s->listed); /* S2: the others have no voices */
+    ASSERT(s->listed); /* Unlisted slots have no sources (S2). */
     wall_ms now_ms = wire_time_to_ms(now);
     bool resolved = spec_resolved(spec, now);
     if (spec->source == 0) {
-        mem_free(resolved ? s->voices : NULL);
-        s->voices = resolved ? NULL : s->voices;
+        mem_free(resolved ? s->sources : NULL);
+        s->sources = resolved ? NULL : s->sources;
         return;
     }
-    const struct voice_said said = { spec->source,
-                                     resolved ? now_ms : wire_time_to_ms(spec->ends_at) + 1, true };
-    if (voices_hear(&s->voices, now_ms, &said))
-        add_voice_news(st, (struct alert_voice){ s->fp, said.source, said.ends_at });
+
+    const struct alert_source_report report = {
+        spec->source, resolved ? now_ms : wire_time_to_ms(spec->ends_at) + 1, true
+    };
+    if (alert_sources_update(&s->sources, now_ms, &report))
+        queue_source_update(st,
+                            (struct alert_source_update){ s->fp, report.source, report.ends_at });
 }
 
-/* The source says that the alert has ended, and another that it fires: it goes on as long as that one says. */
-static enum alert_change outvoiced(struct alert_store *st, struct wire_time now,
-                                   struct alert_slot *s, wall_ms until)
+/* Handles a resolution while another source is still firing. The alert then lasts until that
+ * source's end time. */
+static enum alert_change keep_firing(struct alert_store *st, struct wire_time now,
+                                     struct alert_slot *s, wall_ms until)
 {
     ASSERT(until > wire_time_to_ms(now));
     s->ends_at = wire_time_from_ms(until);
@@ -452,111 +472,126 @@ static enum alert_change outvoiced(struct alert_store *st, struct wire_time now,
     return slot_changed(st, now, s, false, ALERT_RESENT);
 }
 
-struct alert_voice_news *alert_store_voice_news(struct alert_store *st)
+struct alert_source_updates *alert_store_source_updates(struct alert_store *st)
 {
-    return &st->voice_news;
+    return &st->source_updates;
 }
 
-bool alert_store_repeat_voice(struct alert_store *st, struct wire_time now, uint64_t source,
-                              enum alert_repeat which, uint32_t *cursor, size_t max)
+bool alert_store_requeue_source(struct alert_store *st, struct wire_time now, uint64_t source,
+                                enum alert_repeat which, uint32_t *cursor, size_t max)
 {
     const struct alert_slot *s;
     wall_ms now_ms = wire_time_to_ms(now);
-    while (st->voice_news.n < max && (s = alert_store_next(st, cursor)) != NULL) {
-        wall_ms until = which == ALERT_REPEAT_ALL ? voices_of_until(s->voices, now_ms, source) : 0;
-        if (until || voices_overrule(s->voices, now_ms, source))
-            add_voice_news(st, (struct alert_voice){ s->fp, source, until ? until : now_ms });
+    while (st->source_updates.n < max && (s = alert_store_next(st, cursor)) != NULL) {
+        wall_ms until =
+            which == ALERT_REPEAT_ALL ? alert_sources_end_of(s->sources, now_ms, source) : 0;
+        if (until || alert_sources_kept_firing(s->sources, now_ms, source))
+            queue_source_update(
+                st, (struct alert_source_update){ s->fp, source, until ? until : now_ms });
     }
-    return st->voice_news.n >= max;
+    return st->source_updates.n >= max;
 }
 
-void alert_store_doubt_voices(struct alert_store *st, struct wire_time now)
+void alert_store_mark_sources_stale(struct alert_store *st, struct wire_time now)
 {
-    st->doubted_at = wire_time_to_ms(now);
+    st->resumed_at = wire_time_to_ms(now);
 }
 
-/* An end that was heard before the alert began is of an earlier time; so may be one from before a pause, or from its backlog. */
-static bool has_lost_its_voices(const struct alert_store *st, const struct alert_slot *s,
-                                struct wire_time now)
+/* Returns true if the alert is still firing although all of its sources have resolved. A resolution
+ * received before the alert started belongs to an earlier firing, and so may one from before a
+ * suspension or from its backlog. These are ignored. */
+static bool all_sources_resolved(const struct alert_store *st, const struct alert_slot *s,
+                                 struct wire_time now)
 {
-    wall_ms began = wire_time_to_ms(s->value->starts_at), listens = st->doubted_at + BACKLOG_MS;
-    return voices_are_over(s->voices, wire_time_to_ms(now), began > listens ? began : listens) &&
+    wall_ms began = wire_time_to_ms(s->value->starts_at), backlog_end = st->resumed_at + BACKLOG_MS;
+    return alert_sources_all_resolved(s->sources, wire_time_to_ms(now),
+                                      began > backlog_end ? began : backlog_end) &&
            alert_slot_state(s, now) == ALERT_FIRING;
 }
 
-bool alert_store_hear(struct alert_store *st, struct wire_time now, const struct alert_voice *voice)
+bool alert_store_merge_source(struct alert_store *st, struct wire_time now,
+                              const struct alert_source_update *update)
 {
-    struct alert_slot *s = alert_store_get(st, voice->fp);
+    struct alert_slot *s = alert_store_get(st, update->fp);
     wall_ms now_ms = wire_time_to_ms(now);
-    if (!s || !s->listed || voice->source == 0)
+    if (!s || !s->listed || update->source == 0)
         return false;
-    (void)voices_hear(&s->voices, now_ms,
-                      &(struct voice_said){ voice->source, voice->ends_at, false });
-    return voice->ends_at <= now_ms && has_lost_its_voices(st, s, now);
+    (void)alert_sources_update(
+        &s->sources, now_ms,
+        &(struct alert_source_report){ update->source, update->ends_at, false });
+    return update->ends_at <= now_ms && all_sources_resolved(st, s, now);
 }
 
-struct alert_slot *alert_store_silence(struct alert_store *st, struct wire_time now,
-                                       uint64_t source, uint32_t *cursor)
+struct alert_slot *alert_store_remove_source(struct alert_store *st, struct wire_time now,
+                                             uint64_t source, uint32_t *cursor)
 {
     struct alert_slot *s;
     wall_ms now_ms = wire_time_to_ms(now);
     while ((s = alert_store_next(st, cursor)) != NULL)
-        if (voices_silence(s->voices, now_ms, source) && has_lost_its_voices(st, s, now))
+        if (alert_sources_remove(s->sources, now_ms, source) && all_sources_resolved(st, s, now))
             return s;
     return NULL;
 }
 
 /* ---- From senders and peers ---- */
 
+/* Returns true while requests that were queued during a suspension may still be arriving. */
 static bool in_backlog(const struct alert_store *st, struct wire_time now)
 {
-    return llabs(wire_time_to_ms(now) - st->doubted_at) < BACKLOG_MS;
+    return llabs(wire_time_to_ms(now) - st->resumed_at) < BACKLOG_MS;
 }
 
-/* Is the instant after `since`, and no time of receipt from the backlog? */
-static bool before_waking(const struct alert_store *st, struct wire_time since, struct wire_time t)
+/* Returns true if t is after `since` and precedes the resumption, so that it cannot be the time at
+ * which a queued request was read. */
+static bool before_resume(const struct alert_store *st, struct wire_time since, struct wire_time t)
 {
-    return wire_time_cmp(t, since) > 0 && wire_time_to_ms(t) < st->doubted_at - BACKLOG_MS / 10;
+    return wire_time_cmp(t, since) > 0 && wire_time_to_ms(t) < st->resumed_at - BACKLOG_MS / 10;
 }
 
-/* An end that waited for a stopped process may be none: "fires until then" reads the same once it is then. It was said by that time,
- * so whatever a peer heard later counts more. */
-static bool is_old_end(const struct alert_store *st, struct wire_time now,
-                       const struct alert_spec *spec)
+/* Returns true for a resolution that was queued during a suspension. It may not be a real one,
+ * because "firing until T" looks the same once T has passed. It was sent no later than T, so any
+ * later update from a peer takes precedence. */
+static bool is_backlog_resolution(const struct alert_store *st, struct wire_time now,
+                                  const struct alert_spec *spec)
 {
     return spec_resolved(spec, now) && in_backlog(st, now) &&
-           wire_time_to_ms(spec->ends_at) < st->doubted_at;
+           wire_time_to_ms(spec->ends_at) < st->resumed_at;
 }
 
-/* The backlog is read in any order. The latest start is kept, to know an end that comes after it for that of an earlier time. */
+/* Keeps the latest start time while the backlog is read in arbitrary order, so that the resolution
+ * of an earlier firing can be recognized. */
 static void keep_later_start(const struct alert_store *st, struct alert_spec *merged,
-                             const struct alert_spec *said)
+                             const struct alert_spec *report)
 {
-    if (!before_waking(st, merged->starts_at, said->starts_at) ||
-        wire_time_cmp(said->starts_at, merged->ends_at) > 0)
+    if (!before_resume(st, merged->starts_at, report->starts_at) ||
+        wire_time_cmp(report->starts_at, merged->ends_at) > 0)
         return;
-    merged->starts_at = said->starts_at;
-    merged->starts_offset_s = said->starts_offset_s;
+    merged->starts_at = report->starts_at;
+    merged->starts_offset_s = report->starts_offset_s;
 }
 
-/* A Prometheus has a queue for each replica, and one may lag: the end is of a time before the alert fired anew. Among peers that
- * replica would end it for all. */
-static bool ends_earlier_time(const struct alert_slot *s, struct wire_time now,
-                              const struct alert_spec *spec, uint64_t source)
+/* Returns true if a resolution belongs to an earlier firing from the same Prometheus. Prometheus
+ * has a queue for each replica, and a lagging one would otherwise resolve the new firing across the
+ * cluster. */
+static bool resolves_earlier_firing(const struct alert_slot *s, struct wire_time now,
+                                    const struct alert_spec *spec, uint64_t source)
 {
     return wire_time_cmp(spec->ends_at, s->value->starts_at) < 0 && spec_resolved(spec, now) &&
            !slot_resolved(s, now) && source &&
-           source == alert_source_of_url(s->value->family->generator_url);
+           source == alert_source_of_url(s->value->schema->generator_url);
 }
 
-/* What is pending speaks of an alert that fires; of one that is held, others may have told the end. */
+/* Returns true if a pending update applies, which requires a firing alert. An unconfirmed alert
+ * does not qualify, because peers may have notified its resolution. A withdrawn update only removes
+ * its source. */
 static bool pending_counts(struct alert_store *st, struct wire_time now,
                            const struct alert_spec *spec, struct alert_slot *s)
 {
     if (!s || !s->listed || slot_resolved(s, now))
         return false;
-    if (spec->withdrawn && voices_silence(s->voices, wire_time_to_ms(now), spec->source))
-        add_voice_news(st, (struct alert_voice){ s->fp, spec->source, wire_time_to_ms(now) });
+    if (spec->withdrawn && alert_sources_remove(s->sources, wire_time_to_ms(now), spec->source))
+        queue_source_update(
+            st, (struct alert_source_update){ s->fp, spec->source, wire_time_to_ms(now) });
     return !spec->withdrawn;
 }
 
@@ -568,44 +603,54 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
     struct alert_slot *s = alert_store_get(st, fp);
     struct alert_spec dated;
     *slot = NULL;
+
     if (UNLIKELY(spec->pending) && !pending_counts(st, now, spec, s))
         return ALERT_OLDER;
-    if (UNLIKELY(is_old_end(st, now, spec))) {
+
+    if (UNLIKELY(is_backlog_resolution(st, now, spec))) {
         *slot = s;
         if (s && s->listed &&
-            (before_waking(st, spec->ends_at, s->updated_at) ||
-             before_waking(st, spec->ends_at, s->value->starts_at)))
+            (before_resume(st, spec->ends_at, s->updated_at) ||
+             before_resume(st, spec->ends_at, s->value->starts_at)))
             return ALERT_OLDER;
         dated = *spec;
         dated.updated_at = spec->ends_at;
         spec = &dated;
     }
+
     if (!s || !s->listed) {
         enum alert_change change = put_new(st, now, spec, fp, s, slot);
         if (*slot)
-            hear(st, now, spec, *slot);
+            record_source(st, now, spec, *slot);
         return change;
     }
+
     if (UNLIKELY(st->limit.max) && alert_slot_state(s, now) == ALERT_RESOLVED &&
         !spec_resolved(spec, now)) {
-        alert_limit_forget(&st->limit, slot_name(s),
-                           fp); /* it may have lost its place: it asks for one like a new alert */
+        /* The alert may have been replaced in the limit, so it must be admitted like a new one. */
+        alert_limit_forget(&st->limit, slot_name(s), fp);
         if (!admit(st, now, spec, fp)) {
             *slot = NULL;
-            return ALERT_REFUSED;
+            return ALERT_REJECTED;
         }
     }
+
     *slot = s;
-    if (UNLIKELY(ends_earlier_time(s, now, spec, spec->source)))
+    if (UNLIKELY(resolves_earlier_firing(s, now, spec, spec->source)))
         return ALERT_OLDER;
-    hear(st, now, spec, s);
+
+    record_source(st, now, spec, s);
     wall_ms until =
-        spec_resolved(spec, now) ? voices_until(s->voices, wire_time_to_ms(now), VOICES_ALL) : 0;
+        spec_resolved(spec, now)
+            ? alert_sources_latest_end(s->sources, wire_time_to_ms(now), ALERT_SOURCES_ALL)
+            : 0;
     if (until && alert_slot_state(s, now) != ALERT_RESOLVED)
-        return outvoiced(st, now, s, until);
+        return keep_firing(st, now, s, until);
+
     struct alert_spec stored = stored_times(s), fresh = *spec;
-    if (wire_time_cmp(fresh.updated_at, stored.updated_at) <=
-        0) /* a peer's clock is ahead: what we say last is newest */
+
+    /* A direct update is always the newest, even if a peer's clock is ahead. */
+    if (wire_time_cmp(fresh.updated_at, stored.updated_at) <= 0)
         fresh.updated_at = wire_time_add_ns(stored.updated_at, 1);
     struct alert_spec merged = alert_spec_merge(&stored, &fresh, now);
     if (UNLIKELY(in_backlog(st, now))) {
@@ -615,7 +660,7 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
     return put_known(st, now, &merged, s);
 }
 
-/* Does (ends, updated) beat what the slot has? */
+/* Returns true if an update with these times wins over the slot. */
 static bool is_newer(const struct alert_slot *s, struct wire_time ends_at,
                      struct wire_time updated_at)
 {
@@ -623,17 +668,18 @@ static bool is_newer(const struct alert_slot *s, struct wire_time ends_at,
     return order > 0 || (order == 0 && wire_time_cmp(ends_at, s->ends_at) > 0);
 }
 
-/* A peer says that the alert has ended, and somebody tells this node that it fires: the peer has not heard of that yet. All other
- * voices have ended, then: it would have heard them. */
-static bool contradicts(const struct alert_store *st, struct alert_slot *s, struct wire_time now,
-                        struct wire_time ends_at)
+/* Returns true if a peer's resolution must be ignored because a source reports the alert as firing
+ * directly to this node, which the peer does not know yet. If the resolution is accepted, all
+ * sources are marked as resolved, because the peer would know of any other that is firing. */
+static bool overridden_by_direct_source(const struct alert_store *st, struct alert_slot *s,
+                                        struct wire_time now, struct wire_time ends_at)
 {
     wall_ms now_ms = wire_time_to_ms(now);
     if (wire_time_cmp(ends_at, now) > 0)
         return false;
-    if (voices_until(s->voices, now_ms, st->doubted_at))
+    if (alert_sources_latest_end(s->sources, now_ms, st->resumed_at))
         return true;
-    voices_end_all(s->voices, now_ms);
+    alert_sources_resolve_all(s->sources, now_ms);
     return false;
 }
 
@@ -644,12 +690,13 @@ enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now
     struct alert_slot *s = alert_store_get(st, fp);
     *slot = NULL;
     if (!s || !s->listed)
-        return was_cut(st, now, fp, spec->updated_at) ? ALERT_OLDER
-                                                      : put_new(st, now, spec, fp, s, slot);
+        return has_tombstone(st, now, fp, spec->updated_at) ? ALERT_OLDER
+                                                            : put_new(st, now, spec, fp, s, slot);
+
     *slot = s;
     if (!is_newer(s, spec->ends_at, spec->updated_at) ||
-        ends_earlier_time(s, now, spec, alert_source_of_url(spec->generator_url)) ||
-        contradicts(st, s, now, spec->ends_at))
+        resolves_earlier_firing(s, now, spec, alert_source_of_url(spec->generator_url)) ||
+        overridden_by_direct_source(st, s, now, spec->ends_at))
         return ALERT_OLDER;
     return put_known(st, now, spec, s);
 }
@@ -662,18 +709,22 @@ enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_ti
     *slot = NULL;
     if (!s || !s->listed)
         return ALERT_UNKNOWN;
+
     *slot = s;
-    if (!is_newer(s, ends_at, updated_at) || contradicts(st, s, now, ends_at))
+    if (!is_newer(s, ends_at, updated_at) || overridden_by_direct_source(st, s, now, ends_at))
         return ALERT_OLDER;
+
     bool was_resolved = alert_slot_state(s, now) == ALERT_RESOLVED;
-    note_cut(st, s, ends_at, updated_at);
+    add_tombstone(st, s, ends_at, updated_at);
     s->ends_at = ends_at;
     s->updated_at = updated_at;
     return slot_changed(st, now, s, was_resolved, ALERT_RESENT);
 }
 
-/* Has it run out in the gap, or has a long one left it less time than it took? Its sender's next round may come too late then. */
-static bool gap_used_it_up(const struct alert_slot *s, struct wire_time alive, struct wire_time now)
+/* Returns true if the alert expired during the downtime, or has less time left than a long downtime
+ * lasted. Its sender's next re-send may then come too late. */
+static bool expired_by_downtime(const struct alert_slot *s, struct wire_time alive,
+                                struct wire_time now)
 {
     struct wire_time since = wire_time_cmp(s->updated_at, alive) > 0 ? s->updated_at : alive;
     int64_t gap_ms = wire_time_to_ms(now) - wire_time_to_ms(since);
@@ -684,42 +735,45 @@ static bool gap_used_it_up(const struct alert_slot *s, struct wire_time alive, s
 size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now)
 {
     struct alert_slot *s;
-    if (st->held_count == 0) /* else there was a gap before this one */
+
+    /* If alerts are still unconfirmed from earlier downtime, keep that earlier time. */
+    if (st->unconfirmed_count == 0)
         st->alive = alive;
     if (!st->restored_at)
         st->restored_at = wire_time_to_ms(now);
+
     for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
         bool resolved_by_sender = wire_time_cmp(s->ends_at, s->updated_at) <= 0;
-        if (!resolved_by_sender && gap_used_it_up(s, alive, now))
-            slot_set_held(st, s, true);
+        if (!resolved_by_sender && expired_by_downtime(s, alive, now))
+            slot_set_unconfirmed(st, s, true);
     }
     st->version++;
-    return st->held_count;
+    return st->unconfirmed_count;
 }
 
-bool alert_store_is_from_before(const struct alert_store *st, const struct alert_slot *s)
+bool alert_store_predates_restart(const struct alert_store *st, const struct alert_slot *s)
 {
     return wire_time_to_ms(s->updated_at) < st->restored_at;
 }
 
 struct wire_time alert_store_alive(const struct alert_store *st, struct wire_time now)
 {
-    return st->held_count ? st->alive : now;
+    return st->unconfirmed_count ? st->alive : now;
 }
 
-void alert_store_release(struct alert_store *st, struct alert_slot *s)
+void alert_store_confirm_end(struct alert_store *st, struct alert_slot *s)
 {
-    slot_set_held(st, s, false);
+    slot_set_unconfirmed(st, s, false);
     st->version++;
 }
 
-size_t alert_store_release_held(struct alert_store *st)
+size_t alert_store_resolve_unconfirmed(struct alert_store *st)
 {
-    size_t released = st->held_count;
+    size_t released = st->unconfirmed_count;
     struct alert_slot *s;
-    for (uint32_t i = 0; st->held_count && (s = alert_store_next(st, &i)) != NULL;)
-        slot_set_held(st, s, false);
-    ASSERT(st->held_count == 0); /* S3 */
+    for (uint32_t i = 0; st->unconfirmed_count && (s = alert_store_next(st, &i)) != NULL;)
+        slot_set_unconfirmed(st, s, false);
+    ASSERT(st->unconfirmed_count == 0); /* S3 */
     if (released)
         st->version++;
     return released;
@@ -728,47 +782,49 @@ size_t alert_store_release_held(struct alert_store *st)
 bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
                     uint32_t *cursor, size_t slots_max)
 {
-    alert_families_sweep(&st->families, slots_max);
+    alert_schema_table_sweep(&st->schemas, slots_max);
     for (size_t seen = 0; *cursor < st->used && seen < slots_max; seen++) {
         struct alert_slot *s = slot_at(st, (*cursor)++);
-        if (!s->listed || s->held || !slot_resolved(s, now) ||
+        if (!s->listed || s->unconfirmed || !slot_resolved(s, now) ||
             (which == ALERT_GC_UNUSED && s->refs > 0))
             continue;
         slot_unlist(st, s);
         st->version++;
     }
+
     if (*cursor < st->used || which == ALERT_GC_UNUSED)
         return *cursor < st->used;
-    alert_told_age(&st->told);
-    forget_cuts(st, &now);
+    notified_set_age(&st->notified);
+    expire_tombstones(st, &now);
     return false;
 }
 
-/* ---- What was told ---- */
+/* ---- Resolved notifications ---- */
 
-void alert_store_tell(struct alert_store *st, const struct alert_slot *s, uint64_t group)
+void alert_store_mark_notified(struct alert_store *st, const struct alert_slot *s, uint64_t group)
 {
-    alert_told_add(&st->told, alert_told_mark(s, group));
+    notified_set_add(&st->notified, notified_set_mark(s, group));
 }
 
-bool alert_store_was_told(const struct alert_store *st, const struct alert_slot *s, uint64_t group)
+bool alert_store_was_notified(const struct alert_store *st, const struct alert_slot *s,
+                              uint64_t group)
 {
-    return alert_told_has(&st->told, alert_told_mark(s, group));
+    return notified_set_has(&st->notified, notified_set_mark(s, group));
 }
 
-struct buf *alert_store_told_news(struct alert_store *st)
+struct buf *alert_store_new_notified(struct alert_store *st)
 {
-    return &st->told.news;
+    return &st->notified.unsaved;
 }
 
-void alert_store_write_told(const struct alert_store *st, struct buf *out)
+void alert_store_write_notified(const struct alert_store *st, struct buf *out)
 {
-    alert_told_write(&st->told, out);
+    notified_set_write(&st->notified, out);
 }
 
-void alert_store_restore_told(struct alert_store *st, struct str marks)
+void alert_store_restore_notified(struct alert_store *st, struct str marks)
 {
-    alert_told_read(&st->told, marks);
+    notified_set_read(&st->notified, marks);
 }
 
 /* ---- Queries ---- */
@@ -778,9 +834,9 @@ size_t alert_store_count(const struct alert_store *st)
     return st->count;
 }
 
-size_t alert_store_held_count(const struct alert_store *st)
+size_t alert_store_unconfirmed_count(const struct alert_store *st)
 {
-    return st->held_count;
+    return st->unconfirmed_count;
 }
 
 uint64_t alert_store_version(const struct alert_store *st)

@@ -1,13 +1,18 @@
-/* The arena: a list of blocks, newest first, each twice as large as the one before up to BLOCK_BYTES_MAX; what does not
- * fit the current block's rest opens a new one.
+/* Implements the arena as a list of blocks, newest first. An allocation that does not fit into the
+ * current block starts a new one. Block sizes double up to BLOCK_BYTES_MAX.
  *
- * A1  All bytes that are handed out are zero. Fresh blocks come zeroed; reset clears what was used of the block it keeps.
- * A2  used_bytes counts rounded sizes since init or reset and never passes limit_bytes.
- * A3  reset keeps the oldest block only, so that a burst does not pin its memory and a steady user allocates nothing.
- * A4  The stock holds at most STOCK_BLOCKS blocks of BLOCK_BYTES_MAX. A block is in one slot or in one arena: who takes it
- *     out by exchange is alone with it, who puts it into an empty slot forgets it. Release on the way in and acquire on the
- *     way out carry its bytes from thread to thread. What was used of it is cleared by who takes it.
- * A5  To AddressSanitizer only the bytes that were asked for exist, and only until the reset. */
+ * Invariants:
+ *
+ * - Allocated bytes are zero. New blocks are zeroed, and the used part of a block is cleared before
+ *   it is reused.
+ * - used_bytes is the sum of the rounded allocation sizes since the last reset and never exceeds
+ *   limit_bytes.
+ * - A reset keeps only the oldest block. A burst therefore does not pin memory, and a small steady
+ *   workload does not call malloc.
+ * - The shared pool holds at most POOL_BLOCKS blocks of BLOCK_BYTES_MAX. Each block belongs to one
+ *   pool slot or one arena, and atomic operations transfer the ownership. Release and acquire
+ *   ordering make its contents visible to the next thread, which clears it.
+ * - AddressSanitizer permits access only to the requested bytes, and only until the next reset. */
 #include "base/arena.h"
 
 #include "base/buf.h"
@@ -17,19 +22,19 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
-#define STOCK_BLOCKS                                                                               \
-    10 /* what a group of rules over ten thousand series takes; more would only pin memory */
+/* Enough for a rule group that reads ten thousand series. More would only pin memory. */
+#define POOL_BLOCKS 10
 
 struct arena_block {
     struct arena_block *older;
-    size_t size, used; /* of data */
+    size_t size, used; /* Capacity and used bytes of data. */
     _Alignas(max_align_t) char data[];
 };
 
 static const size_t BLOCK_BYTES_MIN = 4096 - sizeof(struct arena_block);
 static const size_t BLOCK_BYTES_MAX = 1u << 20;
 
-static _Atomic(struct arena_block *) stock[STOCK_BLOCKS];
+static _Atomic(struct arena_block *) pool[POOL_BLOCKS];
 
 static void block_clear(struct arena_block *block)
 {
@@ -39,11 +44,12 @@ static void block_clear(struct arena_block *block)
     block->used = 0;
 }
 
-static struct arena_block *stock_take(void)
+/* Removes a block from the shared pool and clears it. Returns NULL if the pool is empty. */
+static struct arena_block *pool_get(void)
 {
-    for (size_t i = 0; i < STOCK_BLOCKS; i++) {
-        struct arena_block *block = atomic_load_explicit(&stock[i], memory_order_relaxed);
-        if (!block || !(block = atomic_exchange_explicit(&stock[i], NULL, memory_order_acquire)))
+    for (size_t i = 0; i < POOL_BLOCKS; i++) {
+        struct arena_block *block = atomic_load_explicit(&pool[i], memory_order_relaxed);
+        if (!block || !(block = atomic_exchange_explicit(&pool[i], NULL, memory_order_acquire)))
             continue;
         block_clear(block);
         return block;
@@ -51,11 +57,12 @@ static struct arena_block *stock_take(void)
     return NULL;
 }
 
-static bool stock_put(struct arena_block *block)
+/* Adds a block to the shared pool. Returns false if the pool is full. */
+static bool pool_put(struct arena_block *block)
 {
-    for (size_t i = 0; i < STOCK_BLOCKS; i++) {
+    for (size_t i = 0; i < POOL_BLOCKS; i++) {
         struct arena_block *none = NULL;
-        if (atomic_compare_exchange_strong_explicit(&stock[i], &none, block, memory_order_release,
+        if (atomic_compare_exchange_strong_explicit(&pool[i], &none, block, memory_order_release,
                                                     memory_order_relaxed))
             return true;
     }
@@ -64,7 +71,7 @@ static bool stock_put(struct arena_block *block)
 
 static void block_free(const struct arena *a, struct arena_block *block)
 {
-    if (!a->recycles || block->size != BLOCK_BYTES_MAX || !stock_put(block))
+    if (!a->recycles || block->size != BLOCK_BYTES_MAX || !pool_put(block))
         mem_free(block);
 }
 
@@ -98,24 +105,29 @@ void arena_reset(struct arena *a)
     a->used_bytes = 0;
     if (!a->head)
         return;
+
     while (a->head->older) {
         struct arena_block *older = a->head->older;
         block_free(a, a->head);
         a->head = older;
     }
+
     block_clear(a->head);
     a->block_bytes = a->head->size < BLOCK_BYTES_MAX ? a->head->size * 2 : BLOCK_BYTES_MAX;
 }
 
-/* Not inline: its frame would be paid for by every allocation. */
-static __attribute__((noinline)) struct arena_block *add_block(struct arena *a, size_t least)
+/* Starts a block of at least min_bytes. Inlining it would enlarge every allocation's stack frame.
+ */
+static __attribute__((noinline)) struct arena_block *add_block(struct arena *a, size_t min_bytes)
 {
     size_t size = a->block_bytes ? a->block_bytes : BLOCK_BYTES_MIN;
-    if (size < least)
-        size = least;
-    struct arena_block *block = a->recycles && size == BLOCK_BYTES_MAX ? stock_take() : NULL;
+    if (size < min_bytes)
+        size = min_bytes;
+
+    struct arena_block *block = a->recycles && size == BLOCK_BYTES_MAX ? pool_get() : NULL;
     if (!block)
         block = mem_alloc(sizeof *block + size);
+
     ASAN_POISON_MEMORY_REGION(block->data, size);
     block->size = size;
     block->older = a->head;
@@ -123,7 +135,7 @@ static __attribute__((noinline)) struct arena_block *add_block(struct arena *a, 
     return a->head = block;
 }
 
-static void *take(struct arena *a, size_t n, size_t rounded)
+static void *bump_alloc(struct arena *a, size_t n, size_t rounded)
 {
     struct arena_block *block = a->head;
     if (UNLIKELY(!block || block->size - block->used < rounded))
@@ -143,7 +155,7 @@ void *arena_try_alloc(struct arena *a, size_t n)
     size_t rounded = ((n ? n : 1) + align - 1) & ~(align - 1);
     if (UNLIKELY(rounded > a->limit_bytes || a->used_bytes > a->limit_bytes - rounded))
         return NULL;
-    return take(a, n, rounded);
+    return bump_alloc(a, n, rounded);
 }
 
 void *arena_try_alloc_array(struct arena *a, size_t count, size_t size)
@@ -168,11 +180,11 @@ void *arena_alloc_array(struct arena *a, size_t count, size_t size)
 
 void *arena_grow(struct arena *a, const void *v, size_t *capacity, size_t need, size_t size)
 {
-    const size_t before = *capacity;
-    *capacity = mem_grow(before, need);
+    const size_t old_capacity = *capacity;
+    *capacity = mem_grow(old_capacity, need);
     void *grown = arena_alloc_array(a, *capacity, size);
-    if (before)
-        memcpy(grown, v, before * size);
+    if (old_capacity)
+        memcpy(grown, v, old_capacity * size);
     return grown;
 }
 
@@ -204,6 +216,7 @@ struct str arena_concat(struct arena *a, const struct str *parts, size_t count)
     size_t n = 0;
     for (size_t i = 0; i < count; i++)
         n += parts[i].n;
+
     char *p = arena_alloc(a, n + 1), *end = p;
     for (size_t i = 0; i < count; i++) {
         if (parts[i].n)
@@ -215,13 +228,13 @@ struct str arena_concat(struct arena *a, const struct str *parts, size_t count)
 
 struct str arena_vprintf(struct arena *a, const char *fmt, va_list ap)
 {
-    va_list again;
-    va_copy(again, ap);
+    va_list ap_copy;
+    va_copy(ap_copy, ap);
     int n = vsnprintf(NULL, 0, fmt, ap);
     ASSERT(n >= 0);
     char *p = arena_alloc(a, (size_t)n + 1);
-    vsnprintf(p, (size_t)n + 1, fmt, again);
-    va_end(again);
+    vsnprintf(p, (size_t)n + 1, fmt, ap_copy);
+    va_end(ap_copy);
     return str_of(p, (size_t)n);
 }
 

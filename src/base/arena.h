@@ -1,12 +1,12 @@
-/* A region of memory with one lifetime: a request, a scrape, an evaluation, a config. Allocation moves a pointer;
- * there is no free; reset keeps the first block for the next round and drops the rest.
+/* An arena allocates memory for objects that share one lifetime, such as a request, a scrape, a
+ * rule evaluation or a configuration. An allocation advances a pointer and returns zeroed memory.
+ * Objects are not freed individually; resetting the arena invalidates all of them. A structure that
+ * outlives the arena must copy the data that it needs.
  *
- * A limit is given at birth. arena_alloc() past it aborts (for sizes that the caller has already bounded);
- * arena_try_alloc() returns NULL, which the caller turns into ERR_LIMIT. Arena memory never enters structs that
- * live longer: those copy. Thread: one owner at a time. All memory is zeroed.
+ * Each arena has a byte limit. The arena_try_ functions return NULL at the limit, which callers
+ * report as ERR_LIMIT. All other functions abort, so their sizes must already be bounded.
  *
- * An arena that is born by arena_init_recycled() takes its blocks from a small stock that all such arenas share, and gives
- * them back: short-lived work of a few MiB, one piece after the other on whatever thread, finds memory that is mapped. */
+ * An arena must be used by one thread at a time. */
 #ifndef TOCSIN_BASE_ARENA_H
 #define TOCSIN_BASE_ARENA_H
 
@@ -19,42 +19,70 @@
 struct arena_block;
 struct buf;
 struct arena {
-    struct arena_block *head; /* current block, newest first */
-    size_t used_bytes;        /* handed out since init or reset */
+    /* The block that serves allocations. It links to the older blocks. */
+    struct arena_block *head;
+    size_t used_bytes; /* Bytes allocated since initialization or the last reset. */
     size_t limit_bytes;
-    size_t block_bytes; /* size of the next block */
+    size_t block_bytes; /* Size of the next block. */
+
+    /* Blocks are borrowed from the shared pool. */
     bool recycles;
 };
 
 #define ARENA_NO_LIMIT SIZE_MAX
 
+/* Initializes an empty arena. Does not allocate. */
 void arena_init(struct arena *a, size_t limit_bytes);
+
+/* Initializes an arena that borrows its blocks from a small process-wide pool and returns them
+ * there. Successive short tasks that need a few MiB thus reuse memory that is already mapped, even
+ * if they run on different threads. */
 void arena_init_recycled(struct arena *a, size_t limit_bytes);
+
+/* Releases all blocks. The arena keeps its limit and can be used again. */
 void arena_deinit(struct arena *a);
+
+/* Invalidates all allocations. Keeps the first block for reuse and releases the others. */
 void arena_reset(struct arena *a);
 
-void *arena_alloc(struct arena *a, size_t n); /* aligned for any type */
+/* Return zeroed memory that is aligned for any type. Both functions abort at the limit. */
+void *arena_alloc(struct arena *a, size_t n);
 void *arena_alloc_array(struct arena *a, size_t count, size_t size);
+
+/* These variants return NULL if the size overflows or exceeds the limit. */
 MUST_CHECK void *arena_try_alloc(struct arena *a, size_t n);
 MUST_CHECK void *arena_try_alloc_array(struct arena *a, size_t count, size_t size);
+
+/* Allocates one zeroed object of the given type. */
 #define ARENA_NEW(a, type) ((type *)arena_alloc((a), sizeof(type)))
-/* As MEM_RESERVE(). What the array has outgrown stays in the arena: at most as much again. */
+/* Makes room for `need` elements in an array that lives in the arena, like MEM_RESERVE(). Outgrown
+ * copies remain allocated, which at most doubles the memory used. */
 #define ARENA_RESERVE(a, v, capacity, need)                                                        \
     do {                                                                                           \
         if ((need) > (capacity))                                                                   \
             (v) = arena_grow((a), (v), &(capacity), (need),                                        \
                              sizeof *(v)); /* NOLINT(bugprone-sizeof-expression) */                \
     } while (0)
+/* Implements ARENA_RESERVE(). Returns a larger copy of v and updates *capacity. */
 void *arena_grow(struct arena *a, const void *v, size_t *capacity, size_t need, size_t size);
 
-struct str arena_str(struct arena *a, struct str s); /* a copy, NUL-terminated past its length */
-struct str arena_str_take(struct arena *a,
-                          struct buf *b);              /* the same of what b holds; b is freed */
-struct str arena_lower(struct arena *a, struct str s); /* the same, ASCII in lower case */
-struct str arena_concat(struct arena *a, const struct str *parts,
-                        size_t count); /* as arena_str() */
+/* Returns a copy of s. This and all following functions store a NUL after the result. */
+struct str arena_str(struct arena *a, struct str s);
+
+/* Returns a copy of the contents of b and frees b. */
+struct str arena_str_take(struct arena *a, struct buf *b);
+
+/* Returns a copy of s with ASCII letters in lower case. */
+struct str arena_lower(struct arena *a, struct str s);
+
+/* Returns the concatenation of the parts. */
+struct str arena_concat(struct arena *a, const struct str *parts, size_t count);
+
+/* Return a string formatted as by printf. */
 struct str arena_printf(struct arena *a, const char *fmt, ...) PRINTF_LIKE(2, 3);
 struct str arena_vprintf(struct arena *a, const char *fmt, va_list ap) PRINTF_LIKE(2, 0);
+
+/* Returns a copy of s as a C string. */
 const char *arena_cstr(struct arena *a, struct str s);
 
 #endif

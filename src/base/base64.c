@@ -1,5 +1,5 @@
-/* Base64 and hex. The decoder reads quanta of four characters; a short one is only good at the end, with its padding in
- * the padded shapes and without it in the raw ones. */
+/* Implements base64 and hexadecimal encoding. The base64 decoder reads groups of four characters.
+ * Only the last group may be shorter, and it must be padded exactly if the variant uses padding. */
 #include "base/base64.h"
 
 #include <stdint.h>
@@ -27,6 +27,7 @@ void base64_encode(struct str in, enum base64_shape shape, struct buf *out)
         uint32_t v = 0;
         for (size_t k = 0; k < 3; k++)
             v = v << 8 | (k < left ? (uint8_t)in.p[i + k] : 0);
+
         char quantum[4];
         for (size_t k = 0; k < 4; k++)
             quantum[k] = k <= left ? alphabet[v >> (18 - 6 * k) & 63] : '=';
@@ -34,7 +35,8 @@ void base64_encode(struct str in, enum base64_shape shape, struct buf *out)
     }
 }
 
-static int value_of(char c, bool url)
+/* Returns the 6-bit value of a character, or -1 if it is not in the alphabet. */
+static int decode_char(char c, bool url)
 {
     if (c >= 'A' && c <= 'Z')
         return c - 'A';
@@ -54,13 +56,15 @@ static size_t skip_line_breaks(struct str in, size_t at)
     return at;
 }
 
-/* What follows a last quantum of `count` characters, from `at` on: where it is wrong, or STR_NPOS. */
+/* Validates the input from `at` on, after a final group of `count` characters. Returns the offset
+ * of the error, or STR_NPOS. */
 static size_t check_end(struct str in, size_t at, size_t count, bool padded)
 {
     if (at == in.n)
         return count == 0 || (count > 1 && !padded) ? STR_NPOS : at - count;
     if (!padded || count < 2 || in.p[at] != '=')
         return at;
+
     at = skip_line_breaks(in, at + 1);
     if (count == 2) {
         if (at == in.n || in.p[at] != '=')
@@ -75,11 +79,12 @@ size_t base64_decode_until(struct str in, enum base64_shape shape, struct buf *o
     for (size_t at = skip_line_breaks(in, 0);;) {
         uint32_t v = 0;
         size_t count = 0;
-        for (int x; count < 4 && at < in.n && (x = value_of(in.p[at], is_url(shape))) >= 0;
+        for (int x; count < 4 && at < in.n && (x = decode_char(in.p[at], is_url(shape))) >= 0;
              count++) {
             v |= (uint32_t)x << (18 - 6 * count);
             at = skip_line_breaks(in, at + 1);
         }
+
         const char bytes[] = { (char)(v >> 16), (char)(v >> 8), (char)v };
         buf_append(out, bytes, count ? count - 1 : 0);
         if (count < 4)
@@ -89,11 +94,11 @@ size_t base64_decode_until(struct str in, enum base64_shape shape, struct buf *o
 
 bool base64_decode(struct str in, enum base64_shape shape, struct buf *out)
 {
-    size_t before = out->n;
+    size_t old_length = out->n;
     buf_reserve(out, in.n / 4 * 3 + 3);
     bool ok = base64_decode_until(in, shape, out) == STR_NPOS;
     if (!ok)
-        buf_truncate(out, before);
+        buf_truncate(out, old_length);
     return ok;
 }
 
@@ -108,7 +113,7 @@ void hex_encode(struct str in, struct buf *out)
 
 bool hex_decode(struct str in, struct buf *out)
 {
-    size_t before = out->n;
+    size_t old_length = out->n;
     bool ok = in.n % 2 == 0;
     for (size_t i = 0; ok && i < in.n; i += 2) {
         int high = ascii_xdigit_value(in.p[i]), low = ascii_xdigit_value(in.p[i + 1]);
@@ -116,7 +121,8 @@ bool hex_decode(struct str in, struct buf *out)
         if (ok)
             buf_byte(out, (char)(high << 4 | low));
     }
+
     if (!ok && out->p)
-        buf_truncate(out, before);
+        buf_truncate(out, old_length);
     return ok;
 }

@@ -1,8 +1,8 @@
-/* The growing buffer.
+/* Implements the growable buffer.
  *
- * B1  capacity == 0 and p == NULL, or capacity > n and p[n] == 0: one byte past the content is always the NUL.
- * B2  overflow is sticky until buf_reset(); while it is set nothing is appended, so what is there is a whole prefix
- *     of what was asked for, cut between two appends. */
+ * Either capacity is 0 and p is NULL, or capacity exceeds n and p[n] is NUL. Once overflow is set,
+ * nothing is appended until buf_reset(). The contents are then a prefix of the intended output that
+ * ends between two appends. */
 #include "base/buf.h"
 
 #include "base/bytes.h"
@@ -25,16 +25,18 @@ void buf_reset(struct buf *b)
         b->p[0] = 0;
 }
 
-/* Room for `extra` more bytes and the NUL; false if the limit forbids it. */
+/* Makes room for `extra` more bytes and the NUL. Sets overflow and returns false at the limit. */
 static bool make_room(struct buf *b, size_t extra)
 {
     if (UNLIKELY(b->overflow))
         return false;
+
     size_t need;
     if (__builtin_add_overflow(b->n, extra, &need) || (b->limit_bytes && need > b->limit_bytes)) {
         b->overflow = true;
         return false;
     }
+
     if (UNLIKELY(need >= b->capacity)) {
         b->capacity = mem_grow(b->capacity < 56 ? 28 : b->capacity, need + 1);
         b->p = mem_realloc(b->p, b->capacity);
@@ -63,7 +65,8 @@ void buf_truncate(struct buf *b, size_t n)
 
 void buf_append(struct buf *b, const void *p, size_t n)
 {
-    /* Short pieces that fit are what a writer mostly has. A limit of 0 becomes the largest one. */
+    /* The fast path handles data that fits the capacity. Subtracting 1 turns a limit of 0 into
+     * SIZE_MAX, so that one comparison covers both cases. */
     size_t need = b->n + n;
     if (LIKELY(n && n < b->capacity - b->n && need - 1 <= b->limit_bytes - 1 && !b->overflow)) {
         memcpy(b->p + b->n, p, n);
@@ -72,6 +75,7 @@ void buf_append(struct buf *b, const void *p, size_t n)
             return;
         memcpy(b->p + b->n, p, n);
     }
+
     b->n = need;
     b->p[need] = 0;
 }
@@ -106,18 +110,20 @@ void buf_fill(struct buf *b, char c, size_t n)
 
 void buf_vprintf(struct buf *b, const char *fmt, va_list ap)
 {
-    va_list again;
-    va_copy(again, ap);
+    va_list ap_copy;
+    va_copy(ap_copy, ap);
+
+    /* Most output fits on the stack. Longer output is formatted again, directly into the buffer. */
     char small[256];
     int n = vsnprintf(small, sizeof small, fmt, ap);
     ASSERT(n >= 0);
     if ((size_t)n < sizeof small) {
         buf_append(b, small, (size_t)n);
     } else if (make_room(b, (size_t)n)) {
-        vsnprintf(b->p + b->n, (size_t)n + 1, fmt, again);
+        vsnprintf(b->p + b->n, (size_t)n + 1, fmt, ap_copy);
         b->n += (size_t)n;
     }
-    va_end(again);
+    va_end(ap_copy);
 }
 
 void buf_printf(struct buf *b, const char *fmt, ...)

@@ -1,4 +1,5 @@
-/* Fixed-width integers in unaligned memory, and the bits of a double. Callers have checked the bounds. */
+/* Loads and stores big-endian and little-endian integers at unaligned addresses, and converts
+ * between a double and its IEEE 754 bit pattern. The caller is responsible for bounds checks. */
 #ifndef TOCSIN_BASE_BYTES_H
 #define TOCSIN_BASE_BYTES_H
 
@@ -11,45 +12,53 @@ static inline uint16_t get_be16(const void *p)
     memcpy(&v, p, sizeof v);
     return __builtin_bswap16(v);
 }
+
 static inline uint32_t get_be32(const void *p)
 {
     uint32_t v;
     memcpy(&v, p, sizeof v);
     return __builtin_bswap32(v);
 }
+
 static inline uint64_t get_be64(const void *p)
 {
     uint64_t v;
     memcpy(&v, p, sizeof v);
     return __builtin_bswap64(v);
 }
+
 static inline uint32_t get_le32(const void *p)
 {
     uint32_t v;
     memcpy(&v, p, sizeof v);
     return v;
 }
+
 static inline uint64_t get_le64(const void *p)
 {
     uint64_t v;
     memcpy(&v, p, sizeof v);
     return v;
 }
+
 static inline void put_be16(void *p, uint16_t v)
 {
     v = __builtin_bswap16(v);
     memcpy(p, &v, sizeof v);
 }
+
 static inline void put_be32(void *p, uint32_t v)
 {
     v = __builtin_bswap32(v);
     memcpy(p, &v, sizeof v);
 }
+
 static inline void put_be64(void *p, uint64_t v)
 {
     v = __builtin_bswap64(v);
     memcpy(p, &v, sizeof v);
 }
+
 static inline void put_le32(void *p, uint32_t v)
 {
     memcpy(p, &v, sizeof v);

@@ -1,6 +1,9 @@
-/* Units of time and the civil calendar. The calendar is the proleptic Gregorian one, without leap seconds, computed
- * with days counted from 1 March of year 0 in 400-year eras (Hinnant's algorithms), so it holds for every int64 second
- * that Go can print. Saturates instead of overflowing at the ends. */
+/* Implements time arithmetic, the calendar and RFC 3339 timestamps.
+ *
+ * The calendar is the proleptic Gregorian calendar without leap seconds. The conversions follow
+ * Howard Hinnant's date algorithms, which count days in 400-year eras from 1 March of year 0. They
+ * cover the int64 range of seconds that Go can print. Arithmetic on times saturates instead of
+ * overflowing. */
 #include "base/clock.h"
 
 #include "base/compiler.h"
@@ -63,7 +66,7 @@ int64_t wire_time_sub_ns(struct wire_time a, struct wire_time b)
     return ns < INT64_MIN ? INT64_MIN : (int64_t)ns;
 }
 
-/* Days since 1970-01-01 of a civil date; month 1..12, any day. */
+/* Returns the days from 1970-01-01 to a date. month must be 1 to 12; day may be out of range. */
 static int64_t days_from_civil(int64_t year, int month, int64_t day)
 {
     year -= month <= 2;
@@ -78,21 +81,23 @@ void civil_from_unix(int64_t unix_s, int32_t ns, int32_t offset_s, struct civil 
 {
     int64_t local = saturating_add(unix_s, offset_s);
     int64_t days = floor_div(local, DAY_S);
-    int64_t second_of_day =
-        local % DAY_S; /* not local - days * DAY_S: that overflows at the far end */
+
+    /* Computing local - days * DAY_S instead would overflow near INT64_MIN. */
+    int64_t second_of_day = local % DAY_S;
     if (second_of_day < 0)
         second_of_day += DAY_S;
+
+    /* Find the era, the year and the day. These years start on 1 March. */
     int64_t shifted = days + 719468;
     int64_t era = floor_div(shifted, 146097);
     int64_t day_of_era = shifted - era * 146097;
     int64_t year_of_era =
         (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
-    int64_t day_of_year =
-        day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100); /* from 1 March */
+    int64_t day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     int64_t month_index = (5 * day_of_year + 2) / 153;
     int month = (int)(month_index < 10 ? month_index + 3 : month_index - 9);
     int64_t year = year_of_era + era * 400 + (month <= 2);
-    int64_t weekday = (days + 4) % 7; /* 1970-01-01 was a Thursday */
+    int64_t weekday = (days + 4) % 7; /* 1970-01-01 was a Thursday. */
     *out = (struct civil){
         .year = year,
         .month = month,
@@ -119,7 +124,8 @@ int64_t civil_to_unix(const struct civil *c)
 
 /* RFC 3339 */
 
-static bool digits(struct str s, size_t *at, size_t count, int *v)
+/* Parses exactly `count` digits at *at and advances past them. */
+static bool parse_digits(struct str s, size_t *at, size_t count, int *v)
 {
     if (s.n - *at < count)
         return false;
@@ -130,12 +136,14 @@ static bool digits(struct str s, size_t *at, size_t count, int *v)
             return false;
         sum = sum * 10 + (c - '0');
     }
+
     *at += count;
     *v = sum;
     return true;
 }
 
-static bool literal(struct str s, size_t *at, char c)
+/* Advances *at if the next character is c. */
+static bool accept_char(struct str s, size_t *at, char c)
 {
     if (*at >= s.n || s.p[*at] != c)
         return false;
@@ -154,7 +162,8 @@ int days_in_month(int64_t year, int month)
     return month == 2 && year_is_leap(year) ? 29 : days[month - 1];
 }
 
-/* Go reads '.' or ',' followed by any number of digits and cuts what is past nanoseconds. */
+/* Parses an optional fraction. Like Go, accepts '.' or ',' and ignores digits beyond nanoseconds.
+ */
 static bool parse_fraction(struct str s, size_t *at, int32_t *ns)
 {
     *ns = 0;
@@ -163,6 +172,7 @@ static bool parse_fraction(struct str s, size_t *at, int32_t *ns)
     size_t i = *at + 1;
     if (i >= s.n || !ascii_is_digit(s.p[i]))
         return false;
+
     int32_t scale = 100000000;
     for (; i < s.n && ascii_is_digit(s.p[i]); i++, scale /= 10)
         *ns += (s.p[i] - '0') * scale;
@@ -170,18 +180,21 @@ static bool parse_fraction(struct str s, size_t *at, int32_t *ns)
     return true;
 }
 
+/* Parses "Z" or an offset of the form ±hh:mm. */
 static bool parse_zone(struct str s, size_t *at, int32_t *offset_s)
 {
     *offset_s = 0;
-    if (literal(s, at, 'Z'))
+    if (accept_char(s, at, 'Z'))
         return true;
+
     if (*at >= s.n || (s.p[*at] != '+' && s.p[*at] != '-'))
         return false;
     bool west = s.p[(*at)++] == '-';
     int hours, minutes;
-    if (!digits(s, at, 2, &hours) || !literal(s, at, ':') || !digits(s, at, 2, &minutes))
+    if (!parse_digits(s, at, 2, &hours) || !accept_char(s, at, ':') ||
+        !parse_digits(s, at, 2, &minutes))
         return false;
-    if (hours > 24 || minutes > 60) /* Go's own bounds */
+    if (hours > 24 || minutes > 60) /* Go accepts offsets up to 24:60. */
         return false;
     *offset_s = (hours * 3600 + minutes * 60) * (west ? -1 : 1);
     return true;
@@ -193,20 +206,26 @@ bool rfc3339_parse(struct str s, struct wire_time *t, int32_t *offset_s)
     struct civil c = { 0 };
     int32_t ns, offset;
     size_t at = 0;
-    bool ok = digits(s, &at, 4, &year) && literal(s, &at, '-') && digits(s, &at, 2, &c.month) &&
-              literal(s, &at, '-') && digits(s, &at, 2, &c.day) && literal(s, &at, 'T');
+
+    bool ok = parse_digits(s, &at, 4, &year) && accept_char(s, &at, '-') &&
+              parse_digits(s, &at, 2, &c.month) && accept_char(s, &at, '-') &&
+              parse_digits(s, &at, 2, &c.day) && accept_char(s, &at, 'T');
     if (!ok)
         return false;
-    /* Go's layout "15" also takes an hour of one digit. */
-    if (!digits(s, &at, 2, &c.hour) && !digits(s, &at, 1, &c.hour))
+
+    /* Go also accepts an hour with one digit. */
+    if (!parse_digits(s, &at, 2, &c.hour) && !parse_digits(s, &at, 1, &c.hour))
         return false;
-    ok = literal(s, &at, ':') && digits(s, &at, 2, &c.minute) && literal(s, &at, ':') &&
-         digits(s, &at, 2, &c.second) && parse_fraction(s, &at, &ns) && parse_zone(s, &at, &offset);
+    ok = accept_char(s, &at, ':') && parse_digits(s, &at, 2, &c.minute) &&
+         accept_char(s, &at, ':') && parse_digits(s, &at, 2, &c.second) &&
+         parse_fraction(s, &at, &ns) && parse_zone(s, &at, &offset);
     if (!ok || at != s.n)
         return false;
+
     if (c.month < 1 || c.month > 12 || c.day < 1 || c.day > days_in_month(year, c.month) ||
         c.hour > 23 || c.minute > 59 || c.second > 59)
         return false;
+
     c.year = year;
     c.offset_s = offset;
     *t = (struct wire_time){ civil_to_unix(&c), ns };
@@ -232,16 +251,17 @@ static void write_date_time(struct buf *b, const struct civil *c)
         buf_u64(b, year);
     else
         write_padded(b, year, 4);
+
     const int parts[] = { c->month, c->day, c->hour, c->minute, c->second };
-    const char before[] = { '-', '-', 'T', ':', ':' };
+    const char separators[] = { '-', '-', 'T', ':', ':' };
     for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
-        buf_byte(b, before[i]);
+        buf_byte(b, separators[i]);
         write_padded(b, (uint64_t)parts[i], 2);
     }
 }
 
-/* The two digits of 0..99. */
-static void put_pair(char *p, unsigned v)
+/* Writes v, which must be below 100, as two digits. */
+static void write_two_digits(char *p, unsigned v)
 {
     p[0] = (char)('0' + v / 10);
     p[1] = (char)('0' + v % 10);
@@ -259,16 +279,18 @@ void rfc3339_write_ms(struct buf *b, struct wire_time t)
         buf_byte(b, 'Z');
         return;
     }
-    char text[] = "yyyy-mm-ddThh:mm:ss.mmmZ"; /* three of these for each alert that is listed */
-    put_pair(text, (unsigned)c.year / 100);
-    put_pair(text + 2, (unsigned)c.year % 100);
-    put_pair(text + 5, (unsigned)c.month);
-    put_pair(text + 8, (unsigned)c.day);
-    put_pair(text + 11, (unsigned)c.hour);
-    put_pair(text + 14, (unsigned)c.minute);
-    put_pair(text + 17, (unsigned)c.second);
+
+    /* Fill in a template for speed: the API writes three timestamps for each alert. */
+    char text[] = "yyyy-mm-ddThh:mm:ss.mmmZ";
+    write_two_digits(text, (unsigned)c.year / 100);
+    write_two_digits(text + 2, (unsigned)c.year % 100);
+    write_two_digits(text + 5, (unsigned)c.month);
+    write_two_digits(text + 8, (unsigned)c.day);
+    write_two_digits(text + 11, (unsigned)c.hour);
+    write_two_digits(text + 14, (unsigned)c.minute);
+    write_two_digits(text + 17, (unsigned)c.second);
     text[20] = (char)('0' + ms / 100);
-    put_pair(text + 21, ms % 100);
+    write_two_digits(text + 21, ms % 100);
     buf_append(b, text, sizeof text - 1);
 }
 
@@ -277,6 +299,7 @@ void rfc3339_write_nano(struct buf *b, struct wire_time t, int32_t offset_s)
     struct civil c;
     civil_from_unix(t.s, t.ns, offset_s, &c);
     write_date_time(b, &c);
+
     if (t.ns) {
         buf_byte(b, '.');
         int width = 9;
@@ -285,13 +308,15 @@ void rfc3339_write_nano(struct buf *b, struct wire_time t, int32_t offset_s)
             width--;
         write_padded(b, ns, width);
     }
+
     if (offset_s == 0) {
         buf_byte(b, 'Z');
         return;
     }
     uint64_t minutes = (uint64_t)(offset_s < 0 ? -offset_s : offset_s) / 60;
-    uint64_t hours =
-        minutes / 60 > 24 ? 24 : minutes / 60; /* the largest offset that is read is 24:60 */
+
+    /* An offset of 24:60 must not be written as 25:00, which the parser rejects. */
+    uint64_t hours = minutes / 60 > 24 ? 24 : minutes / 60;
     buf_byte(b, offset_s < 0 ? '-' : '+');
     write_padded(b, hours, 2);
     buf_byte(b, ':');

@@ -1,8 +1,9 @@
-/* What the compiler is told: attributes, asserts, sizes. No code.
+/* Compiler attributes, assertions and small generic macros.
  *
- * ASSERT is on in every build: it states an invariant, and a broken one ends the process before it can do harm.
- * ASSERT_SLOW walks whole structures and is on in the dev build and the simulator only. Neither is ever used on
- * input: bytes from outside are errors (err.h), not bugs. */
+ * ASSERT checks an invariant and is enabled in all builds, so that a violation aborts the process
+ * before it corrupts data. ASSERT_SLOW is for checks that traverse whole structures, and is enabled
+ * only in development builds and the simulator. Neither may be used to validate external input;
+ * report invalid input through err.h. */
 #ifndef TOCSIN_BASE_COMPILER_H
 #define TOCSIN_BASE_COMPILER_H
 
@@ -14,10 +15,11 @@
 #define LIKELY(x)         __builtin_expect(!!(x), 1)
 #define UNLIKELY(x)       __builtin_expect(!!(x), 0)
 
-#define ARRAY_LEN(a)                 (sizeof(a) / sizeof((a)[0]))
+#define ARRAY_LEN(a) (sizeof(a) / sizeof((a)[0]))
+/* Returns the struct of the given type whose member `field` is at address p. */
 #define container_of(p, type, field) ((type *)(void *)((char *)(p) - offsetof(type, field)))
 
-/* Prints the expression and its place on stderr and aborts. */
+/* Prints the expression and its source location to stderr and aborts. */
 NORETURN void assert_failed(const char *expr, const char *file, int line);
 
 #define ASSERT(x)                                                                                  \

@@ -1,13 +1,14 @@
-/* Error values. Texts are cut at ERR_TEXT_MAX between two runes, never in the middle of one, since they end up in JSON.
- * System errors are worded as Go words them: "open x: no such file or directory", lower case, no full stop. */
+/* Implements error values. Long messages are truncated at a rune boundary, because they may be
+ * embedded in JSON. System errors are worded as in Go, for example "open x: no such file or
+ * directory". */
 #include "base/err.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
-/* Drops the bytes of a rune that vsnprintf cut in half at the end of a full text. */
-static void trim_cut_rune(char *text, size_t n)
+/* Removes an incomplete UTF-8 sequence from the end of a truncated text of n bytes. */
+static void trim_partial_rune(char *text, size_t n)
 {
     size_t back = 0;
     while (back < 3 && back < n && ((uint8_t)text[n - 1 - back] & 0xC0) == 0x80)
@@ -15,8 +16,8 @@ static void trim_cut_rune(char *text, size_t n)
     if (back >= n)
         return;
     uint8_t lead = (uint8_t)text[n - 1 - back];
-    size_t want = lead >= 0xF0 ? 4 : lead >= 0xE0 ? 3 : lead >= 0xC0 ? 2 : 1;
-    if (want > back + 1)
+    size_t rune_size = lead >= 0xF0 ? 4 : lead >= 0xE0 ? 3 : lead >= 0xC0 ? 2 : 1;
+    if (rune_size > back + 1)
         text[n - 1 - back] = 0;
 }
 
@@ -26,13 +27,13 @@ PRINTF_LIKE(3, 0) static void format(char *out, size_t capacity, const char *fmt
     if (n < 0)
         out[0] = 0;
     else if ((size_t)n >= capacity)
-        trim_cut_rune(out, capacity - 1);
+        trim_partial_rune(out, capacity - 1);
 }
 
 bool err_vset(struct err *err, enum err_code code, const char *fmt, va_list ap)
 {
     ASSERT(code != ERR_NONE);
-    char text[ERR_TEXT_MAX]; /* an argument may point into *err */
+    char text[ERR_TEXT_MAX]; /* Format into a copy, because an argument may point into *err. */
     format(text, sizeof text, fmt, ap);
     err->code = code;
     err->line = err->column = 0;
@@ -61,12 +62,12 @@ bool err_set_at(struct err *err, enum err_code code, uint32_t line, uint32_t col
     return false;
 }
 
-static void prefix(struct err *err, const char *head)
+static void prepend_context(struct err *err, const char *context)
 {
     char text[ERR_TEXT_MAX];
-    int n = snprintf(text, sizeof text, "%s: %s", head, err->text);
+    int n = snprintf(text, sizeof text, "%s: %s", context, err->text);
     if (n >= (int)sizeof text)
-        trim_cut_rune(text, sizeof text - 1);
+        trim_partial_rune(text, sizeof text - 1);
     memcpy(err->text, text, strlen(text) + 1);
 }
 
@@ -78,12 +79,12 @@ bool err_copy(struct err *err, const struct err *from)
 
 bool err_wrap(struct err *err, const char *fmt, ...)
 {
-    char head[ERR_TEXT_MAX];
+    char context[ERR_TEXT_MAX];
     va_list ap;
     va_start(ap, fmt);
-    format(head, sizeof head, fmt, ap);
+    format(context, sizeof context, fmt, ap);
     va_end(ap);
-    prefix(err, head);
+    prepend_context(err, context);
     return false;
 }
 
@@ -109,19 +110,21 @@ static enum err_code errno_code(int errnum)
 
 bool err_errno(struct err *err, int errnum, const char *fmt, ...)
 {
-    char head[ERR_TEXT_MAX];
+    char context[ERR_TEXT_MAX];
     va_list ap;
     va_start(ap, fmt);
-    format(head, sizeof head, fmt, ap);
+    format(context, sizeof context, fmt, ap);
     va_end(ap);
-    const char *text =
-        strerrordesc_np(errnum); /* Go's texts are libc's, with a small first letter */
+
+    /* Go's descriptions are those of libc with a lower-case first letter. */
+    const char *text = strerrordesc_np(errnum);
     if (text)
         err_set(err, errno_code(errnum), "%c%s", ascii_lower(text[0]), text + 1);
     else
         err_set(err, errno_code(errnum), "errno %d", errnum);
-    if (head[0])
-        prefix(err, head);
+
+    if (context[0])
+        prepend_context(err, context);
     return false;
 }
 

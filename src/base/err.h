@@ -1,9 +1,16 @@
-/* Errors: one value in the caller's frame, fixed size, so that it works when memory does not. A function that can
- * fail returns bool (or a pointer), takes `struct err *err` last and sets it once; callers add what they know as a
- * prefix, so that the text reads "outer: inner: cause". err is untouched on success.
+/* Error values. A struct err has a fixed size and lives on the caller's stack, so reporting an
+ * error never allocates.
  *
- * Texts: lower case, no full stop, the offending value quoted. Upstream's own words where clients see them.
- * Log or return, never both. */
+ * A function that can fail returns bool or a pointer and has `struct err *err` as its last
+ * parameter. It sets err once on failure and leaves it unchanged on success. Callers add context as
+ * a prefix, which gives messages of the form "outer: inner: cause". Code either logs an error or
+ * returns it, never both.
+ *
+ * Messages are in lower case, have no final period and quote the offending value. Messages that
+ * clients can see use upstream's wording.
+ *
+ * All functions that set an error return false, which allows `return err_set(...)`. They may be
+ * called on any thread. */
 #ifndef TOCSIN_BASE_ERR_H
 #define TOCSIN_BASE_ERR_H
 
@@ -14,14 +21,14 @@
 
 enum err_code {
     ERR_NONE = 0,
-    ERR_INVALID, /* the input is wrong */
+    ERR_INVALID, /* The input is invalid. */
     ERR_NOT_FOUND,
     ERR_CONFLICT,
-    ERR_LIMIT,   /* a bound was reached */
-    ERR_IO,      /* the system said no */
-    ERR_CORRUPT, /* a file or a packet is damaged */
+    ERR_LIMIT,   /* A limit was reached. */
+    ERR_IO,      /* A system call failed. */
+    ERR_CORRUPT, /* A file or packet is corrupt. */
     ERR_TIMEOUT,
-    ERR_UNAVAILABLE, /* not now */
+    ERR_UNAVAILABLE, /* The operation may succeed later. */
     ERR_CANCELLED,
 };
 
@@ -29,23 +36,30 @@ enum err_code {
 
 struct err {
     enum err_code code;
-    uint32_t line, column; /* of the input, from 1; 0: unknown */
+    uint32_t line, column; /* Position in the input, starting at 1, or 0 if unknown. */
     char text[ERR_TEXT_MAX];
 };
 
-/* Sets code and text; always returns false, so that `return err_set(...)` reads well. */
+/* Set the code and the message, which is truncated to fit. Arguments may point into *err. */
 bool err_set(struct err *err, enum err_code code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 bool err_vset(struct err *err, enum err_code code, const char *fmt, va_list ap) PRINTF_LIKE(3, 0);
-/* As err_set with a place in the input. */
+
+/* Like err_set(), and also records the position in the input. */
 bool err_set_at(struct err *err, enum err_code code, uint32_t line, uint32_t column,
                 const char *fmt, ...) PRINTF_LIKE(5, 6);
-/* Puts "prefix: " before the text that is there; always returns false. */
+
+/* Prepends the formatted text and ": " to the existing message. */
 bool err_wrap(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
-bool err_copy(struct err *err, const struct err *from); /* false, too */
-/* From errno: "<formatted>: <strerror in Go's words>", code by errno (ENOENT NOT_FOUND, EEXIST
- * CONFLICT, ENOSPC EDQUOT EFBIG LIMIT, ETIMEDOUT TIMEOUT, ECANCELED CANCELLED, else IO). Returns false. */
+
+/* Copies *from to *err. */
+bool err_copy(struct err *err, const struct err *from);
+
+/* Sets the message to "<formatted text>: <description of errnum>", worded as in Go. ENOENT maps to
+ * ERR_NOT_FOUND, EEXIST to ERR_CONFLICT, ETIMEDOUT to ERR_TIMEOUT and ECANCELED to ERR_CANCELLED.
+ * ENOSPC, EDQUOT and EFBIG map to ERR_LIMIT, and all others to ERR_IO. */
 bool err_errno(struct err *err, int errnum, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
-struct str err_text(const struct err *err); /* valid as long as *err */
+/* Returns the message. The slice points into *err. */
+struct str err_text(const struct err *err);
 
 #endif

@@ -1,4 +1,5 @@
-/* std::from_chars for C: Eisel and Lemire's method, correctly rounded, several times as fast as libc's. */
+/* Makes std::from_chars available to C. It uses the Eisel-Lemire algorithm, which rounds correctly
+ * and is several times faster than strtod(). */
 extern "C" {
 #include "base/num_int.h"
 }

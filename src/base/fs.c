@@ -1,7 +1,7 @@
-/* What every store needs on top of a struct fs: whole files in, whole files out, trees gone.
+/* Operations on whole files and directory trees, built on the methods of struct fs.
  *
- * F1  fs_replace_file never leaves a half-written file under the wanted name: the bytes go to "<path>.tmp", are synced,
- *     and only then renamed; the directory is synced after that. One writer per path. */
+ * fs_replace_file() never leaves a partial file under the final name. It writes and syncs
+ * "<path>.tmp", renames that file, and then syncs the directory. */
 #include "base/fs.h"
 
 enum { TREE_DEPTH_MAX = 64 };
@@ -12,13 +12,15 @@ bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf
     struct fs_file *f;
     if (!fs->open(fs, path, FS_READ, &f, err))
         return false;
-    size_t before = out->n;
+
+    size_t old_length = out->n;
     uint64_t size;
     bool ok = fs->size(fs, f, &size, err);
     if (ok && size > limit_bytes)
-        ok = err_set(err, ERR_LIMIT, "%.*s: %llu bytes are more than the limit of %zu",
+        ok = err_set(err, ERR_LIMIT, "%.*s: size of %llu bytes exceeds the limit of %zu",
                      STR_ARG(path), (unsigned long long)size, limit_bytes);
-    /* The size is a hint (a file of /proc has none): read until nothing comes, one byte past the hint. */
+
+    /* The size is only a hint, since files in /proc report 0. Read until the end of the file. */
     size_t total = 0;
     while (ok) {
         size_t want = total < size ? (size_t)size - total + 1 : 4096;
@@ -31,11 +33,12 @@ bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf
         out->n += got;
         out->p[out->n] = 0;
         if (total > limit_bytes)
-            ok = err_set(err, ERR_LIMIT, "%.*s: more bytes than the limit of %zu", STR_ARG(path),
+            ok = err_set(err, ERR_LIMIT, "%.*s: size exceeds the limit of %zu bytes", STR_ARG(path),
                          limit_bytes);
     }
+
     if (!ok && out->p)
-        buf_truncate(out, before);
+        buf_truncate(out, old_length);
     fs->close(fs, f);
     return ok;
 }
@@ -54,8 +57,9 @@ struct str fs_name_of(struct str path)
     return slash == STR_NPOS ? path : str_from(path, slash + 1);
 }
 
-/* Exclusively: what an interrupted write left goes, and a symbolic link that somebody put there is not followed. */
-static bool create_anew(struct fs *fs, struct str path, struct fs_file **f, struct err *err)
+/* Creates a file exclusively, after removing any leftover of an interrupted write. O_EXCL ensures
+ * that a symbolic link at this path is not followed. */
+static bool create_exclusive(struct fs *fs, struct str path, struct fs_file **f, struct err *err)
 {
     const unsigned flags = FS_WRITE | FS_CREATE | FS_EXCLUSIVE;
     struct err ignored;
@@ -68,7 +72,7 @@ static bool create_anew(struct fs *fs, struct str path, struct fs_file **f, stru
 static bool write_synced(struct fs *fs, struct str path, struct str bytes, struct err *err)
 {
     struct fs_file *f;
-    if (!create_anew(fs, path, &f, err))
+    if (!create_exclusive(fs, path, &f, err))
         return false;
     bool ok = fs->write(fs, f, 0, bytes.p, bytes.n, err) && fs->sync(fs, f, err);
     fs->close(fs, f);
@@ -80,27 +84,32 @@ bool fs_replace_file(struct fs *fs, struct str path, struct str bytes, struct er
     struct buf temp = { 0 };
     buf_str(&temp, path);
     buf_c(&temp, ".tmp");
+
     bool ok =
         write_synced(fs, buf_view(&temp), bytes, err) && fs->rename(fs, buf_view(&temp), path, err);
     if (!ok) {
-        struct err ignored; /* the first failure is the one to tell */
+        struct err ignored; /* The caller receives the original error, not that of the cleanup. */
         if (!fs->remove(fs, buf_view(&temp), &ignored))
             ASSERT(ignored.code != ERR_NONE);
     }
+
     buf_deinit(&temp);
     return ok && fs->sync_dir(fs, fs_dir_of(path), err);
 }
 
+/* Removes *path recursively. Extends the buffer for each child and restores it afterwards. */
 static bool remove_tree(struct fs *fs, struct buf *path, int depth, struct err *err)
 {
     if (depth > TREE_DEPTH_MAX)
-        return err_set(err, ERR_LIMIT, "%.*s: more than %d folders deep", STR_ARG(buf_view(path)),
-                       TREE_DEPTH_MAX);
+        return err_set(err, ERR_LIMIT, "%.*s: more than %d directories deep",
+                       STR_ARG(buf_view(path)), TREE_DEPTH_MAX);
     struct fs_stat st;
     struct err ignored;
-    if (fs->remove(fs, buf_view(path),
-                   &ignored)) /* first: a symbolic link goes, and not what it leads to */
+
+    /* Try a plain removal first, so that a symbolic link is removed instead of followed. */
+    if (fs->remove(fs, buf_view(path), &ignored))
         return true;
+
     if (!fs->stat(fs, buf_view(path), &st, err))
         return false;
     bool ok = true;
@@ -117,6 +126,7 @@ static bool remove_tree(struct fs *fs, struct buf *path, int depth, struct err *
         }
         buf_deinit(&names);
     }
+
     return ok && fs->remove(fs, buf_view(path), err);
 }
 

@@ -1,8 +1,12 @@
-/* Files as a seam with two real sides: the posix one (io/os/fs_posix.c) and the faulty memory one of the tests, which
- * can cut, tear, fill up or lose what was not synced. Stores take a `struct fs *` and never call open(2).
+/* The file system interface. Storage code receives a `struct fs *` and never calls open(2)
+ * directly.
  *
- * Paths are relative to the process; errors carry the path. Writes are at offsets or appended; nothing buffers.
- * Thread: a file has one writer; fs itself may be used from any thread. */
+ * There are two implementations: POSIX (fs_posix.c), and an in-memory one for tests that can
+ * simulate truncated and torn writes, a full disk, and the loss of unsynced data.
+ *
+ * Relative paths are resolved against the working directory, and error messages include the path.
+ * Writes are not buffered. A struct fs may be used from any thread, but each file must have only
+ * one writer. */
 #ifndef TOCSIN_BASE_FS_H
 #define TOCSIN_BASE_FS_H
 
@@ -14,14 +18,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct fs_file; /* open file, made by the fs */
+struct fs_file; /* An open file. Each implementation defines its own. */
 
 enum fs_open_flags {
     FS_READ = 1,
     FS_WRITE = 2,
     FS_CREATE = 4,
     FS_TRUNCATE = 8,
-    FS_EXCLUSIVE = 16, /* with FS_CREATE: fail if it exists */
+    FS_EXCLUSIVE = 16, /* With FS_CREATE, fail if the file exists. */
     FS_APPEND = 32,
 };
 
@@ -30,55 +34,84 @@ struct fs_stat {
     bool is_dir;
     int64_t mtime_ms;
 };
-struct fs_map { /* a read-only mapping, or a copy where there is no mmap */
+struct fs_map { /* A read-only mapping of a file, or a copy if mmap is unavailable. */
     const uint8_t *p;
     size_t n;
 };
 
 struct fs {
+    /* Opens a file with a combination of enum fs_open_flags. The caller must close *f. */
     MUST_CHECK bool (*open)(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
                             struct err *err);
     void (*close)(struct fs *fs, struct fs_file *f);
-    /* Short reads only at the end of the file; *got says how much. */
+
+    /* Reads up to n bytes at offset `at` and stores the count in *got. The count is less than n
+     * only at the end of the file. */
     MUST_CHECK bool (*read)(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n,
                             size_t *got, struct err *err);
-    /* All or an error; with FS_APPEND `at` is ignored. ENOSPC gives ERR_LIMIT. */
+
+    /* Writes all n bytes at offset `at`, or at the end if the file was opened with FS_APPEND. A
+     * full disk is reported as ERR_LIMIT. */
     MUST_CHECK bool (*write)(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n,
                              struct err *err);
+
+    /* Flushes the file's data to stable storage. */
     MUST_CHECK bool (*sync)(struct fs *fs, struct fs_file *f, struct err *err);
     MUST_CHECK bool (*truncate)(struct fs *fs, struct fs_file *f, uint64_t size, struct err *err);
     MUST_CHECK bool (*size)(struct fs *fs, struct fs_file *f, uint64_t *size, struct err *err);
+
+    /* Maps the whole file for reading. The caller must release *m with unmap(). */
     MUST_CHECK bool (*map)(struct fs *fs, struct fs_file *f, struct fs_map *m, struct err *err);
     void (*unmap)(struct fs *fs, struct fs_map *m);
-    /* These bytes of a mapping will not be read soon: their pages may leave the process. Reading them stays right. May be
-     * NULL, where there are no pages. */
+
+    /* Advises that a range of the mapping will not be read soon, so that its pages can be dropped
+     * from the process. The range remains readable. This member may be NULL. */
     void (*forget)(struct fs *fs, const struct fs_map *m, size_t from, size_t n);
 
     MUST_CHECK bool (*stat)(struct fs *fs, struct str path, struct fs_stat *st, struct err *err);
     MUST_CHECK bool (*rename)(struct fs *fs, struct str from, struct str to, struct err *err);
-    MUST_CHECK bool (*remove)(struct fs *fs, struct str path,
-                              struct err *err); /* file or empty directory */
-    MUST_CHECK bool (*mkdir)(struct fs *fs, struct str path,
-                             struct err *err); /* fine if it is there */
+
+    /* Removes a file or an empty directory. */
+    MUST_CHECK bool (*remove)(struct fs *fs, struct str path, struct err *err);
+
+    /* Creates a directory. Succeeds if it already exists. */
+    MUST_CHECK bool (*mkdir)(struct fs *fs, struct str path, struct err *err);
+
+    /* Makes the creation, removal and renaming of the directory's entries durable. */
     MUST_CHECK bool (*sync_dir)(struct fs *fs, struct str path, struct err *err);
-    MUST_CHECK bool (*link)(struct fs *fs, struct str from, struct str to,
-                            struct err *err); /* hard link */
-    /* Names in the directory without . and .., sorted, each followed by NUL, appended to out. */
+
+    /* Creates `to` as a hard link to `from`. */
+    MUST_CHECK bool (*link)(struct fs *fs, struct str from, struct str to, struct err *err);
+
+    /* Appends the sorted names in a directory to out, each followed by a NUL. Omits "." and "..".
+     */
     MUST_CHECK bool (*list)(struct fs *fs, struct str path, struct buf *out, struct err *err);
-    /* flock-style exclusive lock, held until close. ERR_CONFLICT if another process has it. */
+
+    /* Acquires an exclusive lock, like flock(2), that is held until the file is closed. Fails with
+     * ERR_CONFLICT if another process holds it. */
     MUST_CHECK bool (*lock)(struct fs *fs, struct fs_file *f, struct err *err);
 };
 
-/* Over any fs. */
+/* Appends the whole file to out. Fails with ERR_LIMIT if it is larger than limit_bytes. On failure,
+ * the contents of out are unchanged. */
 MUST_CHECK bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf *out,
                              struct err *err);
-/* Write-temp, sync, rename, sync directory: the file is either as before or as given. */
+
+/* Replaces a file atomically and durably. After a crash, it has either the old or the new contents.
+ * Uses "<path>.tmp", so calls for the same path must not overlap. */
 MUST_CHECK bool fs_replace_file(struct fs *fs, struct str path, struct str bytes, struct err *err);
+
+/* Removes path recursively without following symbolic links. Succeeds if path does not exist. */
 MUST_CHECK bool fs_remove_tree(struct fs *fs, struct str path, struct err *err);
+
+/* Creates a directory and any missing parents. */
 MUST_CHECK bool fs_mkdir_all(struct fs *fs, struct str path, struct err *err);
+
+/* Returns true if stat() succeeds for path. */
 bool fs_exists(struct fs *fs, struct str path);
 
-/* What stands before and behind the last slash of a path; borrowed. The folder of a bare name is ".". */
+/* Return the part of path before and after the last slash, without copying. The directory of a path
+ * that has no slash is ".". */
 struct str fs_dir_of(struct str path);
 struct str fs_name_of(struct str path);
 

@@ -1,8 +1,7 @@
-/* A binary min-heap ordered by (deadline, order of arming). Every entry knows its own place, so disarming is
- * logarithmic too.
+/* Implements the timer queue as a binary min-heap, ordered by deadline and then by arming order.
  *
- * H1  entries[i]->at == i + 1 for all i < count; an entry outside the heap has at == 0.
- * H2  No entry is earlier than its parent. */
+ * No entry is earlier than its parent. Each entry stores its position, so disarming takes
+ * logarithmic time: entries[i]->at is i + 1, and an entry outside the heap has at == 0. */
 #include "base/heap.h"
 
 #include "base/mem.h"
@@ -20,7 +19,7 @@ static bool earlier(const struct timer_entry *a, const struct timer_entry *b)
     return a->deadline.ms != b->deadline.ms ? a->deadline.ms < b->deadline.ms : a->order < b->order;
 }
 
-static void place(struct timer_heap *h, size_t i, struct timer_entry *t)
+static void set_entry(struct timer_heap *h, size_t i, struct timer_entry *t)
 {
     h->entries[i] = t;
     t->at = i + 1;
@@ -33,9 +32,9 @@ static void sift_up(struct timer_heap *h, size_t i)
         struct timer_entry *parent = h->entries[(i - 1) / 2];
         if (!earlier(t, parent))
             break;
-        place(h, i, parent);
+        set_entry(h, i, parent);
     }
-    place(h, i, t);
+    set_entry(h, i, t);
 }
 
 static void sift_down(struct timer_heap *h, size_t i)
@@ -49,25 +48,28 @@ static void sift_down(struct timer_heap *h, size_t i)
             child++;
         if (!earlier(h->entries[child], t))
             break;
-        place(h, i, h->entries[child]);
+        set_entry(h, i, h->entries[child]);
         i = child;
     }
-    place(h, i, t);
+
+    set_entry(h, i, t);
 }
 
 void timer_arm(struct timer_heap *h, struct timer_entry *t, mono_ms deadline)
 {
     t->deadline = deadline;
     t->order = h->next_order++;
+
     if (timer_is_armed(t)) {
         size_t i = t->at - 1;
-        ASSERT(i < h->count && h->entries[i] == t); /* H1; armed in another heap otherwise */
+        ASSERT(i < h->count && h->entries[i] == t); /* The timer must be in this heap. */
         sift_up(h, i);
         sift_down(h, t->at - 1);
         return;
     }
+
     MEM_RESERVE(h->entries, h->capacity, h->count + 1);
-    place(h, h->count, t);
+    set_entry(h, h->count, t);
     h->count++;
     sift_up(h, h->count - 1);
 }
@@ -76,13 +78,16 @@ void timer_disarm(struct timer_heap *h, struct timer_entry *t)
 {
     if (!timer_is_armed(t))
         return;
+
     size_t i = t->at - 1;
-    ASSERT(i < h->count && h->entries[i] == t); /* H1 */
+    ASSERT(i < h->count && h->entries[i] == t);
     t->at = 0;
+
+    /* Fill the gap with the last entry, which may have to move in either direction. */
     struct timer_entry *last = h->entries[--h->count];
     if (last == t)
         return;
-    place(h, i, last);
+    set_entry(h, i, last);
     sift_up(h, i);
     sift_down(h, last->at - 1);
 }

@@ -1,5 +1,8 @@
-/* A binary heap of timers. Entries are embedded in what they belong to; equal deadlines fire in the order of
- * arming, which simulations rely on. Thread: one owner. */
+/* A priority queue of timers, implemented as a binary heap.
+ *
+ * The caller embeds a zeroed timer_entry in its own object; the heap does not own entries. Timers
+ * with equal deadlines expire in the order in which they were armed, which keeps simulations
+ * deterministic. A zeroed heap is empty. A heap must be used by one thread at a time. */
 #ifndef TOCSIN_BASE_HEAP_H
 #define TOCSIN_BASE_HEAP_H
 
@@ -10,20 +13,29 @@
 
 struct timer_entry {
     mono_ms deadline;
-    uint64_t order; /* of arming */
-    size_t at;      /* 1-based place in the heap; 0: not armed */
+    uint64_t order; /* Sequence number that breaks ties between equal deadlines. */
+    size_t at;      /* Index in the heap plus 1, or 0 if the timer is not armed. */
 };
+
 struct timer_heap {
     struct timer_entry **entries;
     size_t count, capacity;
     uint64_t next_order;
 };
+
+/* Disarms all timers and frees the heap's array. */
 void timer_heap_deinit(struct timer_heap *h);
-void timer_arm(struct timer_heap *h, struct timer_entry *t,
-               mono_ms deadline);                               /* re-arms if armed */
-void timer_disarm(struct timer_heap *h, struct timer_entry *t); /* fine if not armed */
-mono_ms timer_next(const struct timer_heap *h);                 /* MONO_NEVER if empty */
-/* The first entry that is due at `now`, disarmed; NULL if none. */
+
+/* Schedules t for the deadline. If t is already armed, it must be in h and is rescheduled. */
+void timer_arm(struct timer_heap *h, struct timer_entry *t, mono_ms deadline);
+
+/* Removes t from the heap. Does nothing if t is not armed. */
+void timer_disarm(struct timer_heap *h, struct timer_entry *t);
+
+/* Returns the earliest deadline, or MONO_NEVER if the heap is empty. */
+mono_ms timer_next(const struct timer_heap *h);
+
+/* Disarms and returns the earliest timer whose deadline is at or before now, or returns NULL. */
 struct timer_entry *timer_pop(struct timer_heap *h, mono_ms now);
 
 static inline int timer_is_armed(const struct timer_entry *t)

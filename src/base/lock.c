@@ -1,27 +1,28 @@
-/* pthread locks whose failures are bugs: every error code is asserted away. */
+/* Wraps the pthread locks. An error from these functions indicates a bug, so it aborts the process.
+ */
 #include "base/lock.h"
 
 #include "base/compiler.h"
 
-void lock_init(struct lock *l)
+void mutex_init(struct mutex *l)
 {
     int rc = pthread_mutex_init(&l->m, NULL);
     ASSERT(rc == 0);
 }
 
-void lock_deinit(struct lock *l)
+void mutex_deinit(struct mutex *l)
 {
     int rc = pthread_mutex_destroy(&l->m);
     ASSERT(rc == 0);
 }
 
-void lock_take(struct lock *l)
+void mutex_lock(struct mutex *l)
 {
     int rc = pthread_mutex_lock(&l->m);
     ASSERT(rc == 0);
 }
 
-void lock_give(struct lock *l)
+void mutex_unlock(struct mutex *l)
 {
     int rc = pthread_mutex_unlock(&l->m);
     ASSERT(rc == 0);
@@ -39,25 +40,25 @@ void rwlock_deinit(struct rwlock *l)
     ASSERT(rc == 0);
 }
 
-void rwlock_take_read(struct rwlock *l)
+void rwlock_read_lock(struct rwlock *l)
 {
     int rc = pthread_rwlock_rdlock(&l->l);
     ASSERT(rc == 0);
 }
 
-void rwlock_give_read(struct rwlock *l)
+void rwlock_read_unlock(struct rwlock *l)
 {
     int rc = pthread_rwlock_unlock(&l->l);
     ASSERT(rc == 0);
 }
 
-void rwlock_take_write(struct rwlock *l)
+void rwlock_write_lock(struct rwlock *l)
 {
     int rc = pthread_rwlock_wrlock(&l->l);
     ASSERT(rc == 0);
 }
 
-void rwlock_give_write(struct rwlock *l)
+void rwlock_write_unlock(struct rwlock *l)
 {
     int rc = pthread_rwlock_unlock(&l->l);
     ASSERT(rc == 0);

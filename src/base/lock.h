@@ -1,27 +1,33 @@
-/* Locks, for the few places that have them (tsdb/, io/, metric vectors). A lock's comment says what it guards and its
- * rank: a thread takes locks in rising rank only. */
+/* Mutexes and reader-writer locks. These wrap the pthread functions and abort if one fails.
+ *
+ * The comment on each lock must state what it protects and its position in the lock order. To avoid
+ * deadlocks, a thread acquires locks only in that order. Locks are not recursive. */
 #ifndef TOCSIN_BASE_LOCK_H
 #define TOCSIN_BASE_LOCK_H
 
 #include <pthread.h>
 
-struct lock {
+struct mutex {
     pthread_mutex_t m;
 };
+
 struct rwlock {
     pthread_rwlock_t l;
 };
-#define LOCK_INIT { PTHREAD_MUTEX_INITIALIZER }
 
-void lock_init(struct lock *l);
-void lock_deinit(struct lock *l);
-void lock_take(struct lock *l);
-void lock_give(struct lock *l);
+/* Initializer for a mutex with static storage duration. */
+#define MUTEX_INIT { PTHREAD_MUTEX_INITIALIZER }
+
+void mutex_init(struct mutex *l);
+void mutex_deinit(struct mutex *l);
+void mutex_lock(struct mutex *l);
+void mutex_unlock(struct mutex *l);
+
 void rwlock_init(struct rwlock *l);
 void rwlock_deinit(struct rwlock *l);
-void rwlock_take_read(struct rwlock *l);
-void rwlock_give_read(struct rwlock *l);
-void rwlock_take_write(struct rwlock *l);
-void rwlock_give_write(struct rwlock *l);
+void rwlock_read_lock(struct rwlock *l);
+void rwlock_read_unlock(struct rwlock *l);
+void rwlock_write_lock(struct rwlock *l);
+void rwlock_write_unlock(struct rwlock *l);
 
 #endif

@@ -1,9 +1,13 @@
-/* Log lines in the two forms of Go's slog, with prometheus/common/promslog's choices: UTC times (milliseconds in text,
- * nanoseconds in JSON), source as file:line without folders, durations as Go prints them.
+/* Formats and writes log lines. The output matches that of Prometheus: times are in UTC, with
+ * milliseconds in logfmt and nanoseconds in JSON, the source is a base name and a line number, and
+ * durations use Go's syntax.
  *
- * L1  One line, one write(2): lines of several threads do not mix (pipes: up to PIPE_BUF; files: opened for append).
- * L2  No allocation: the line lives in LINE_BYTES_MAX of stack, through a buf whose limit keeps it from growing. A
- *     value past VALUE_BYTES_MAX is cut; a field that no longer fits is left out, the line stays well formed. */
+ * Each line is passed to one write(2) call, so lines from different threads do not interleave in
+ * pipes (up to PIPE_BUF bytes) or in files opened for appending.
+ *
+ * Logging does not allocate. A line is built in LINE_BYTES_MAX bytes of stack, through a buffer
+ * whose limit prevents it from growing. Values are truncated to VALUE_BYTES_MAX. A field that does
+ * not fit is omitted, so the line remains well formed. */
 #include "base/log.h"
 
 #include "base/buf.h"
@@ -24,32 +28,35 @@
 
 enum { LINE_BYTES_MAX = 16384, VALUE_BYTES_MAX = 4096, PRIORITY_BYTES = 3 };
 
-static _Atomic int log_level_now = LOG_INFO;
-static _Atomic int log_format_now = LOG_LOGFMT;
+static _Atomic int current_level = LOG_INFO;
+static _Atomic int current_format = LOG_LOGFMT;
 static _Atomic int log_fd = 2;
 static struct wire_time (*_Atomic log_clock)(void);
 static atomic_bool log_go_kit;
-static atomic_bool
-    log_priorities; /* lines begin with "<6>", which the journal takes for their priority */
 
-/* $JOURNAL_STREAM names the journal's socket; ours is it unless it was redirected. */
+/* If set, lines start with a syslog priority such as "<6>", which the systemd journal interprets.
+ */
+static atomic_bool log_priorities;
+
+/* Returns true if the log descriptor is the journal socket that $JOURNAL_STREAM identifies. The
+ * variable may still be set after the output was redirected. */
 static bool goes_to_journal(void)
 {
     struct stat st;
-    char own[64];
+    char identity[64];
     const char *stream = getenv("JOURNAL_STREAM");
     if (!stream || fstat(atomic_load(&log_fd), &st) != 0)
         return false;
-    snprintf(own, sizeof own, "%llu:%llu", (unsigned long long)st.st_dev,
+    snprintf(identity, sizeof identity, "%llu:%llu", (unsigned long long)st.st_dev,
              (unsigned long long)st.st_ino);
-    return strcmp(stream, own) == 0;
+    return strcmp(stream, identity) == 0;
 }
 
 void log_configure(enum log_level level, enum log_format format)
 {
     atomic_store(&log_priorities, goes_to_journal());
-    atomic_store_explicit(&log_level_now, (int)level, memory_order_relaxed);
-    atomic_store_explicit(&log_format_now, (int)format, memory_order_relaxed);
+    atomic_store_explicit(&current_level, (int)level, memory_order_relaxed);
+    atomic_store_explicit(&current_format, (int)format, memory_order_relaxed);
 }
 
 void log_as_go_kit(void)
@@ -99,7 +106,7 @@ bool log_format_parse(struct str s, enum log_format *format)
 
 bool log_enabled(enum log_level level)
 {
-    return (int)level >= atomic_load_explicit(&log_level_now, memory_order_relaxed);
+    return (int)level >= atomic_load_explicit(&current_level, memory_order_relaxed);
 }
 
 void log_set_clock(struct wire_time (*now)(void))
@@ -119,11 +126,12 @@ static bool is_safe_in_json(char c)
     return (uint8_t)c >= 0x20 && c != '"' && c != '\\' && (uint8_t)c < 0x80;
 }
 
-/* slog's needsQuoting. */
+/* Returns true if s must be quoted in logfmt. */
 static bool needs_quoting(struct str s)
 {
     if (s.n == 0)
         return true;
+
     for (size_t at = 0; at < s.n;) {
         char c = s.p[at];
         if ((uint8_t)c < 0x80) {
@@ -149,6 +157,7 @@ static void write_text(struct buf *b, struct str s)
         buf_str(b, s);
 }
 
+/* Appends the first rune of `at` with JSON escaping and sets *size to its input length. */
 static void write_json_rune(struct buf *b, struct str at, size_t *size)
 {
     static const char hex[] = "0123456789abcdef";
@@ -188,7 +197,8 @@ static void write_json(struct buf *b, struct str s)
     buf_byte(b, '"');
 }
 
-static struct str cut(struct str s)
+/* Truncates a value to VALUE_BYTES_MAX at a rune boundary. */
+static struct str truncate_value(struct str s)
 {
     if (s.n <= VALUE_BYTES_MAX)
         return s;
@@ -198,7 +208,8 @@ static struct str cut(struct str s)
     return str_of(s.p, n);
 }
 
-#define DUR_MS_MAX (INT64_MAX / 1000000) /* what Go's durations hold */
+/* The longest duration that fits into int64 nanoseconds. */
+#define DUR_MS_MAX (INT64_MAX / 1000000)
 
 static void write_float(struct buf *b, enum log_format format, double v)
 {
@@ -215,7 +226,7 @@ static void write_value(struct buf *b, enum log_format format, const struct log_
     const char *quote = format == LOG_JSON ? "\"" : "";
     switch (f->kind) {
     case LOG_KIND_STR:
-        (format == LOG_JSON ? write_json : write_text)(b, cut(f->u.s));
+        (format == LOG_JSON ? write_json : write_text)(b, truncate_value(f->u.s));
         break;
     case LOG_KIND_I64:
         buf_i64(b, f->u.i);
@@ -260,7 +271,7 @@ static void write_key(struct buf *b, enum log_format format, struct str key)
     }
 }
 
-/* Adds the field whole or not at all (L2). */
+/* Appends a field, or nothing if the whole field does not fit. */
 static void write_field(struct buf *b, enum log_format format, const struct log_field *f)
 {
     size_t before = b->n;
@@ -283,19 +294,20 @@ static void write_source(struct buf *b, enum log_format format, const char *key,
     write_field(b, format, &LOG_STR(key, buf_view(&source)));
 }
 
-/* A log that cannot be written has nowhere to complain; a full pipe or a signal is tried again. */
+/* Writes all bytes, retrying after a signal or a full pipe. Other errors are ignored, because they
+ * cannot be logged. */
 static void write_all(int fd, const char *p, size_t n)
 {
     while (n > 0) {
-        ssize_t did = write(fd, p, n);
-        if (did < 0 &&
+        ssize_t written = write(fd, p, n);
+        if (written < 0 &&
             (errno == EINTR || (errno == EAGAIN &&
                                 poll(&(struct pollfd){ .fd = fd, .events = POLLOUT }, 1, -1) != 0)))
             continue;
-        if (did <= 0)
+        if (written <= 0)
             return;
-        p += did;
-        n -= (size_t)did;
+        p += written;
+        n -= (size_t)written;
     }
 }
 
@@ -303,14 +315,18 @@ void log_write(enum log_level level, const char *file, int line, const char *msg
                const struct log_field *fields, size_t fields_count)
 {
     ASSERT((size_t)level < ARRAY_LEN(level_names));
-    int errno_before = errno;
+    int saved_errno = errno;
+
+    /* Reserve room for the priority prefix, and for the closing brace, the newline and the NUL. */
     char text[LINE_BYTES_MAX];
     struct buf b = { .p = text + PRIORITY_BYTES, .capacity = sizeof text - PRIORITY_BYTES };
     b.limit_bytes = b.capacity - 3;
+
     enum log_format format =
-        (enum log_format)atomic_load_explicit(&log_format_now, memory_order_relaxed);
+        (enum log_format)atomic_load_explicit(&current_format, memory_order_relaxed);
     struct wire_time (*now)(void) = atomic_load(&log_clock);
     bool go_kit = atomic_load(&log_go_kit);
+
     if (now)
         write_field(&b, format, &LOG_TIME(go_kit ? "ts" : "time", now()));
     if (go_kit)
@@ -321,13 +337,15 @@ void log_write(enum log_level level, const char *file, int line, const char *msg
     write_field(&b, format, &LOG_CSTR("msg", msg));
     for (size_t i = 0; i < fields_count; i++)
         write_field(&b, format, &fields[i]);
+
     b.limit_bytes = 0;
     ASSERT(b.n + 2 < b.capacity);
     if (format == LOG_JSON)
         buf_byte(&b, '}');
     buf_byte(&b, '\n');
+
     bool priority = atomic_load_explicit(&log_priorities, memory_order_relaxed);
     memcpy(text, (const char[]){ '<', priorities[level], '>' }, PRIORITY_BYTES);
     write_all(atomic_load(&log_fd), priority ? text : b.p, b.n + (priority ? PRIORITY_BYTES : 0));
-    errno = errno_before;
+    errno = saved_errno;
 }

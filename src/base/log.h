@@ -1,9 +1,13 @@
-/* Structured log lines as Go's slog writes them for Alertmanager and Prometheus: key=value (logfmt) or JSON, to
- * stderr. `time=2026-01-02T03:04:05.678Z level=INFO source=file.c:12 msg="Listening on" address=127.0.0.1:9093`.
+/* Structured logging to stderr, in the logfmt and JSON formats that Prometheus and Alertmanager
+ * use:
  *
- * log_write() formats on the caller's stack and issues one write(2); it never allocates. Thread: any. The place that
- * decides what to do about an error logs it, once. Levels: error = someone must act; warn = it degrades;
- * info = life-cycle events; debug = per operation. */
+ *    time=2026-01-02T03:04:05.678Z level=INFO source=file.c:12 msg="Listening on" address=:9093
+ *
+ * An error is logged once, by the code that decides how to handle it. Use the error level when an
+ * operator must act, warn when the service is degraded, info for lifecycle events, and debug for
+ * individual operations.
+ *
+ * All functions may be called on any thread. */
 #ifndef TOCSIN_BASE_LOG_H
 #define TOCSIN_BASE_LOG_H
 
@@ -25,6 +29,8 @@ enum log_kind {
     LOG_KIND_DURATION_MS,
     LOG_KIND_TIME
 };
+
+/* A key-value pair of a log line. It borrows its strings. Create it with the macros below. */
 struct log_field {
     const char *key;
     enum log_kind kind;
@@ -45,22 +51,33 @@ struct log_field {
 #define LOG_TIME(k, v) ((struct log_field){ .key = (k), .kind = LOG_KIND_TIME, .u.t = (v) })
 #define LOG_ERR(e)     ((struct log_field){ .key = "err", .kind = LOG_KIND_STR, .u.s = err_text(e) })
 
+/* Sets the minimum level and the format. Also detects whether the output is the systemd journal. */
 void log_configure(enum log_level level, enum log_format format);
-/* From now on lines begin as those of Thanos: `ts=2026-01-02T03:04:05.678901234Z caller=file.c:12 level=info`. */
+
+/* Switches to the go-kit line prefix that Thanos uses: `ts=2026-01-02T03:04:05.678901234Z
+ * caller=file.c:12 level=info`. */
 void log_as_go_kit(void);
+
+/* Parse the values of --log.level and --log.format. Return false for an unknown value. */
 MUST_CHECK bool log_level_parse(struct str s, enum log_level *level);
 MUST_CHECK bool log_format_parse(struct str s, enum log_format *format);
+
+/* Returns true if messages of this level are logged. */
 bool log_enabled(enum log_level level);
-/* The clock for the time field; io sets it at start. Until then the field is left out (tests). */
+
+/* Sets the clock for the time field. Until it is set, as in unit tests, the field is omitted. */
 void log_set_clock(struct wire_time (*now)(void));
-/* Where lines go: file descriptor 2 unless a test says otherwise. */
+
+/* Redirects the output for tests. The default is file descriptor 2. */
 void log_set_fd(int fd);
 
+/* Writes one line without checking the level; use the macros below instead. The line is formatted
+ * on the stack and passed to write(2) as a whole. Does not allocate, and preserves errno. */
 void log_write(enum log_level level, const char *file, int line, const char *msg,
                const struct log_field *fields, size_t fields_count);
 
-/* log_info("Listening on", LOG_STR("address", addr)); */
-
+/* Logs a message with any number of fields, for example log_info("Listening on", LOG_STR("address",
+ * addr)). The fields are evaluated only if the level is enabled. */
 #define LOG_AT(level, msg, ...)                                                                    \
     do {                                                                                           \
         if (log_enabled(level)) {                                                                  \

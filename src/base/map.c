@@ -1,8 +1,8 @@
-/* Open addressing with linear probing and backward-shift deletion.
+/* Implements the hash tables with open addressing and linear probing.
  *
- * M1  capacity is 0 or a power of two; count <= 3/4 capacity, so that every probe ends at a free slot.
- * M2  No tombstones: removal moves later members of the run back, so a lookup never walks over graves and a table that
- *     lives for months does not slow down. */
+ * The capacity is 0 or a power of two. A table grows before it is more than 3/4 full, so every
+ * probe sequence ends at a free slot. Removal shifts later entries back instead of leaving
+ * tombstones, so a long-lived table does not slow down. */
 #include "base/map.h"
 
 #include "base/mem.h"
@@ -14,7 +14,7 @@ static bool is_full(size_t count, size_t capacity)
     return count + 1 > capacity - capacity / 4;
 }
 
-/* map */
+/* String keys */
 
 void map_deinit(struct map *m)
 {
@@ -29,8 +29,8 @@ void map_reset(struct map *m)
     m->count = 0;
 }
 
-/* The slot that holds the key, or the free one where it would go. */
-static size_t map_place(const struct map *m, struct str key, uint64_t hash)
+/* Returns the slot that holds the key, or the free slot where it would be inserted. */
+static size_t map_find_slot(const struct map *m, struct str key, uint64_t hash)
 {
     size_t mask = m->capacity - 1;
     size_t i = (size_t)hash & mask;
@@ -46,6 +46,7 @@ static void map_rehash(struct map *m)
     struct map old = *m;
     m->capacity = old.capacity ? old.capacity * 2 : CAPACITY_MIN;
     m->slots = mem_alloc_array(m->capacity, sizeof *m->slots);
+
     size_t mask = m->capacity - 1;
     for (size_t i = 0; i < old.capacity; i++) {
         if (!old.slots[i].value)
@@ -55,6 +56,7 @@ static void map_rehash(struct map *m)
             to = (to + 1) & mask;
         m->slots[to] = old.slots[i];
     }
+
     mem_free(old.slots);
 }
 
@@ -62,7 +64,7 @@ void *map_get(const struct map *m, struct str key)
 {
     if (m->count == 0)
         return NULL;
-    return m->slots[map_place(m, key, str_hash(key, 0))].value;
+    return m->slots[map_find_slot(m, key, str_hash(key, 0))].value;
 }
 
 void *map_put(struct map *m, struct str key, void *value)
@@ -70,24 +72,28 @@ void *map_put(struct map *m, struct str key, void *value)
     ASSERT(value != NULL);
     if (is_full(m->count, m->capacity))
         map_rehash(m);
+
     uint64_t hash = str_hash(key, 0);
-    struct map_slot *slot = &m->slots[map_place(m, key, hash)];
-    void *before = slot->value;
-    if (!before)
+    struct map_slot *slot = &m->slots[map_find_slot(m, key, hash)];
+    void *previous = slot->value;
+    if (!previous)
         m->count++;
     *slot = (struct map_slot){ hash, key, value };
-    return before;
+    return previous;
 }
 
 void *map_remove(struct map *m, struct str key)
 {
     if (m->count == 0)
         return NULL;
+
     size_t mask = m->capacity - 1;
-    size_t hole = map_place(m, key, str_hash(key, 0));
+    size_t hole = map_find_slot(m, key, str_hash(key, 0));
     void *value = m->slots[hole].value;
     if (!value)
         return NULL;
+
+    /* Move each following entry into the hole, unless that would put it before its home slot. */
     for (size_t i = (hole + 1) & mask; m->slots[i].value; i = (i + 1) & mask) {
         size_t home = (size_t)m->slots[i].hash & mask;
         if (((i - home) & mask) >= ((i - hole) & mask)) {
@@ -95,6 +101,7 @@ void *map_remove(struct map *m, struct str key)
             hole = i;
         }
     }
+
     m->slots[hole] = (struct map_slot){ 0 };
     m->count--;
     return value;
@@ -116,11 +123,11 @@ struct str map_key_at(const struct map *m, size_t cursor)
     return m->slots[cursor - 1].key;
 }
 
-/* map64 */
+/* Integer keys */
 
-/* Keys are often sequential numbers or hashes with structure in their low bits; this spreads both. The multiplier
- * is 2^64 divided by the golden ratio, as in Knuth's Fibonacci hashing. */
-static uint64_t spread(uint64_t key)
+/* Mixes the bits of a key, because keys are often sequential or have patterns in their low bits.
+ * The multiplier is 2^64 divided by the golden ratio, as in Knuth's Fibonacci hashing. */
+static uint64_t hash_u64(uint64_t key)
 {
     key ^= key >> 32;
     key *= 0x9E3779B97F4A7C15ull;
@@ -140,10 +147,10 @@ void map64_reset(struct map64 *m)
     m->count = 0;
 }
 
-static size_t map64_place(const struct map64 *m, uint64_t key)
+static size_t map64_find_slot(const struct map64 *m, uint64_t key)
 {
     size_t mask = m->capacity - 1;
-    size_t i = (size_t)spread(key) & mask;
+    size_t i = (size_t)hash_u64(key) & mask;
     while (m->slots[i].value && m->slots[i].key != key)
         i = (i + 1) & mask;
     return i;
@@ -156,13 +163,13 @@ static void map64_rehash(struct map64 *m)
     m->slots = mem_alloc_array(m->capacity, sizeof *m->slots);
     for (size_t i = 0; i < old.capacity; i++)
         if (old.slots[i].value)
-            m->slots[map64_place(m, old.slots[i].key)] = old.slots[i];
+            m->slots[map64_find_slot(m, old.slots[i].key)] = old.slots[i];
     mem_free(old.slots);
 }
 
 void *map64_get(const struct map64 *m, uint64_t key)
 {
-    return m->count ? m->slots[map64_place(m, key)].value : NULL;
+    return m->count ? m->slots[map64_find_slot(m, key)].value : NULL;
 }
 
 void *map64_put(struct map64 *m, uint64_t key, void *value)
@@ -170,30 +177,35 @@ void *map64_put(struct map64 *m, uint64_t key, void *value)
     ASSERT(value != NULL);
     if (is_full(m->count, m->capacity))
         map64_rehash(m);
-    struct map64_slot *slot = &m->slots[map64_place(m, key)];
-    void *before = slot->value;
-    if (!before)
+
+    struct map64_slot *slot = &m->slots[map64_find_slot(m, key)];
+    void *previous = slot->value;
+    if (!previous)
         m->count++;
     *slot = (struct map64_slot){ key, value };
-    return before;
+    return previous;
 }
 
 void *map64_remove(struct map64 *m, uint64_t key)
 {
     if (m->count == 0)
         return NULL;
+
     size_t mask = m->capacity - 1;
-    size_t hole = map64_place(m, key);
+    size_t hole = map64_find_slot(m, key);
     void *value = m->slots[hole].value;
     if (!value)
         return NULL;
+
+    /* Close the gap as map_remove() does. */
     for (size_t i = (hole + 1) & mask; m->slots[i].value; i = (i + 1) & mask) {
-        size_t home = (size_t)spread(m->slots[i].key) & mask;
+        size_t home = (size_t)hash_u64(m->slots[i].key) & mask;
         if (((i - home) & mask) >= ((i - hole) & mask)) {
             m->slots[hole] = m->slots[i];
             hole = i;
         }
     }
+
     m->slots[hole] = (struct map64_slot){ 0 };
     m->count--;
     return value;

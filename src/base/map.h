@@ -1,8 +1,10 @@
-/* A hash table from byte strings or 64-bit keys to pointers. Open addressing, power-of-two size, grows at 3/4.
- * The table keeps `struct str` keys by reference: what they point at must outlive the entry (usually it is a field
- * of the value). Values are non-NULL. Iteration order is unspecified but stable between changes.
+/* Hash tables that map byte strings (struct map) or 64-bit integers (struct map64) to pointers.
  *
- * Thread: one owner. Zero-initialised is a valid empty map. */
+ * A table owns neither keys nor values. The bytes of a string key must outlive the entry; usually
+ * they are a field of the value. Values must not be NULL. The iteration order is unspecified, but
+ * stays the same while the table is not modified.
+ *
+ * A zeroed table is empty. A table must be used by one thread at a time. */
 #ifndef TOCSIN_BASE_MAP_H
 #define TOCSIN_BASE_MAP_H
 
@@ -15,30 +17,47 @@
 struct map_slot {
     uint64_t hash;
     struct str key;
-    void *value; /* NULL: free slot */
+    void *value; /* NULL marks a free slot. */
 };
+
 struct map {
     struct map_slot *slots;
     size_t count, capacity;
 };
-void map_deinit(struct map *m); /* frees the table, not the values */
-void map_reset(struct map *m);
-void *map_get(const struct map *m, struct str key);
-void *map_put(struct map *m, struct str key,
-              void *value);                      /* returns what was there before, or NULL */
-void *map_remove(struct map *m, struct str key); /* returns what was there, or NULL */
-/* for (size_t i = 0; (v = map_next(&m, &i)) != NULL;) ... ; removing during the walk is not allowed */
-void *map_next(const struct map *m, size_t *cursor);
-struct str map_key_at(const struct map *m, size_t cursor); /* key of what map_next returned last */
 
+/* Frees the slots, but not the keys or values. */
+void map_deinit(struct map *m);
+
+/* Removes all entries and keeps the capacity. */
+void map_reset(struct map *m);
+
+/* Returns the value for key, or NULL. */
+void *map_get(const struct map *m, struct str key);
+
+/* Inserts an entry, or replaces both its key and its value. Returns the previous value, or NULL. */
+void *map_put(struct map *m, struct str key, void *value);
+
+/* Removes the entry and returns its value, or NULL if there is none. */
+void *map_remove(struct map *m, struct str key);
+
+/* Returns the next value, or NULL at the end. Start with *cursor at 0. Entries must not be removed
+ * during the iteration. */
+void *map_next(const struct map *m, size_t *cursor);
+
+/* Returns the key of the entry that map_next() last returned with this cursor. */
+struct str map_key_at(const struct map *m, size_t cursor);
+
+/* The map64 functions behave like their map counterparts. */
 struct map64_slot {
     uint64_t key;
     void *value;
 };
+
 struct map64 {
     struct map64_slot *slots;
     size_t count, capacity;
 };
+
 void map64_deinit(struct map64 *m);
 void map64_reset(struct map64 *m);
 void *map64_get(const struct map64 *m, uint64_t key);

@@ -1,6 +1,6 @@
-/* The heap, with failure taken out of the callers' hands: every allocator either returns memory or ends the process
- * with the size that could not be had. Zero-sized requests give a valid, unique pointer, so that "NULL" always means
- * "nothing was made". Bounds: none here; sizes that come from outside are bounded by who reads them. */
+/* Wraps malloc so that callers need not handle failure: each allocator returns memory or aborts. A
+ * request for zero bytes returns a valid, unique pointer, so NULL always means that nothing was
+ * allocated. Sizes are not limited here; the code that reads external input must bound them. */
 #include "base/mem.h"
 
 #include <limits.h>
@@ -32,7 +32,7 @@ static size_t array_bytes(size_t count, size_t size)
 
 void mem_return_large(void)
 {
-    /* Said explicitly: else glibc raises the threshold to what was freed last. */
+    /* Without explicit values, glibc raises the thresholds to the size of recently freed blocks. */
     mallopt(M_MMAP_THRESHOLD, (int)MEM_LARGE_BYTES);
     mallopt(M_TRIM_THRESHOLD, (int)(4 * MEM_LARGE_BYTES));
 }
@@ -66,9 +66,8 @@ void *mem_alloc_aligned(size_t alignment, size_t n)
 
 void mem_make_huge(void *page)
 {
-    enum {
-        COLLAPSE = 25
-    }; /* MADV_COLLAPSE of Linux 6.1; before that a thread of the kernel does it, some time */
+    /* MADV_COLLAPSE requires Linux 6.1. On older kernels, khugepaged merges the pages later. */
+    enum { COLLAPSE = 25 };
     madvise(page, MEM_HUGE_BYTES, MADV_HUGEPAGE);
     madvise(page, MEM_HUGE_BYTES, COLLAPSE);
 }
@@ -111,10 +110,10 @@ size_t mem_grow(size_t capacity, size_t need)
 {
     if (need <= capacity)
         return capacity;
-    size_t doubled = capacity > SIZE_MAX / 2 ? SIZE_MAX : capacity * 2;
-    if (doubled < 8)
-        doubled = 8;
-    return doubled < need ? need : doubled;
+    size_t grown = capacity > SIZE_MAX / 2 ? SIZE_MAX : capacity * 2;
+    if (grown < 8)
+        grown = 8;
+    return grown < need ? need : grown;
 }
 
 uint32_t u32_from_size(size_t n)

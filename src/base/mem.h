@@ -1,8 +1,11 @@
-/* The heap. Allocation never returns NULL: it aborts and names the size, because a monitoring server that is out
- * of memory has nothing better to do. Sizes that come from outside are therefore bounded before they get here, or
- * go through arena_try_alloc(), whose NULL becomes ERR_LIMIT.
+/* Heap allocation.
  *
- * Thread: any. mem_free(NULL) is fine. Memory from mem_alloc is zeroed; the rest of a grown block is not. */
+ * The allocators never return NULL. If memory is exhausted or an array size overflows, they print
+ * the size and abort, because the server cannot continue usefully. A size that comes from external
+ * input must therefore be bounded first, or be passed to arena_try_alloc().
+ *
+ * The caller releases the memory with mem_free(). All functions may be called on any thread unless
+ * noted otherwise. */
 #ifndef TOCSIN_BASE_MEM_H
 #define TOCSIN_BASE_MEM_H
 
@@ -11,32 +14,49 @@
 #include <stddef.h>
 #include <stdint.h>
 
-void *mem_alloc(size_t n);                           /* n may be 0; zeroed */
-void *mem_alloc_array(size_t count, size_t size);    /* overflow aborts; zeroed */
-void *mem_alloc_aligned(size_t alignment, size_t n); /* not zeroed; a power of two that divides n */
-void *mem_realloc(void *p, size_t n);                /* new part not zeroed */
+/* Return zeroed memory. The size may be 0. */
+void *mem_alloc(size_t n);
+void *mem_alloc_array(size_t count, size_t size);
+
+/* Returns uninitialized memory. alignment must be a power of two that divides n. */
+void *mem_alloc_aligned(size_t alignment, size_t n);
+
+/* Resize a block, which may move. Added bytes are not initialized. */
+void *mem_realloc(void *p, size_t n);
 void *mem_realloc_array(void *p, size_t count, size_t size);
+
+/* Returns a copy of the n bytes at p. */
 void *mem_dup(const void *p, size_t n);
+
+/* Frees a block. p may be NULL. */
 void mem_free(void *p);
-/* Wishes MEM_HUGE_BYTES that are aligned to as much into one huge page, whether they are in use or not. Nothing else changes. */
+
+/* The size of a transparent huge page. */
 #define MEM_HUGE_BYTES (2u << 20)
+/* Advises the kernel to back the MEM_HUGE_BYTES at `page` with one huge page, whether or not they
+ * are in use yet. The address must be aligned to that size. The contents do not change. */
 void mem_make_huge(void *page);
-/* From now on threads share two heaps instead of having up to eight for each core: what one thread allocates and another
- * frees is found again by the first. For a process whose threads hand everything on; once, before they start. */
+
+/* Limits malloc to two arenas instead of up to eight per core. This helps a process in which one
+ * thread allocates what another frees, because the freed memory is reused sooner. Call it once,
+ * before other threads start. */
 void mem_share_heaps(void);
-/* From now on blocks of MEM_LARGE_BYTES and more go back to the system when they are freed, whatever was allocated before:
- * a burst leaves nothing behind. Once, before other threads start. */
 #define MEM_LARGE_BYTES (256u << 10)
+/* Makes malloc return blocks of MEM_LARGE_BYTES or more to the system when they are freed,
+ * regardless of earlier allocations, so that memory usage drops after a burst. Call it once, before
+ * other threads start. */
 void mem_return_large(void);
 
 #define MEM_NEW(type) ((type *)mem_alloc(sizeof(type)))
 
-/* qsort() for arrays that are NULL while they are empty, which qsort() must not be given. */
+/* Sorts like qsort(), but allows v to be NULL if the array is empty. */
 void mem_sort(void *v, size_t n, size_t size, int (*compare)(const void *, const void *));
 
-/* Growth for arrays that double: returns the new capacity for at least `need` elements. */
+/* Returns a capacity of at least `need` elements. If it has to grow, it at least doubles. */
 size_t mem_grow(size_t capacity, size_t need);
-/* Room for `need` elements in the array v, which may move. Arguments are evaluated more than once. */
+
+/* Makes room for `need` elements in the heap array v, which may move. New elements are not
+ * initialized. The arguments are evaluated more than once. */
 #define MEM_RESERVE(v, capacity, need)                                                             \
     do {                                                                                           \
         if ((need) > (capacity)) {                                                                 \
@@ -46,7 +66,7 @@ size_t mem_grow(size_t capacity, size_t need);
         }                                                                                          \
     } while (0)
 
-/* Narrowing that asserts instead of wrapping. */
+/* Convert between integer types, and abort if the value does not fit. */
 uint32_t u32_from_size(size_t n);
 uint16_t u16_from_size(size_t n);
 int int_from_size(size_t n);

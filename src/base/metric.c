@@ -1,10 +1,14 @@
-/* Metrics: the values themselves, vectors of them, and the registry that a scrape walks.
+/* Implements metric values, vectors and the registry.
  *
- * V1  A vector's children are kept sorted by their label values, so that a scrape lists them in the order upstream's
- *     client does. Each child is its own allocation: pointers stay valid while others come and go.
- * V2  The vector's lock guards the array of children, not the values. Rank: registry before vector.
- * V3  A family (one name) may be spread over rows and groups; the registry keeps all rows sorted by name, rows of one
- *     name in the order in which they were added. */
+ * A vector keeps its children sorted by label values, so they are exposed in the same order as by
+ * the Prometheus Go client. Each child is a separate allocation, so pointers to it remain valid
+ * when other children are added or removed. The vector's lock protects the array of children; the
+ * values are atomic.
+ *
+ * A metric family may span several descriptors and tables. The registry sorts all descriptors by
+ * name, and keeps those with the same name in the order of registration.
+ *
+ * The registry's lock is acquired before a vector's lock. */
 #include "base/metric.h"
 
 #include "base/bytes.h"
@@ -42,7 +46,8 @@ double gauge_get(const struct gauge *g)
     return f64_from_bits(atomic_load_explicit(&g->bits, memory_order_relaxed));
 }
 
-/* Several threads may add: a loss of seconds would be a wrong rate for ever. */
+/* Atomically adds v to the double stored in *bits. A lost update would permanently skew the total.
+ */
 static void bits_add(_Atomic uint64_t *bits, double v)
 {
     uint64_t before = atomic_load_explicit(bits, memory_order_relaxed);
@@ -79,18 +84,19 @@ void histogram_observe(struct histogram *h, double v)
     size_t i = 0;
     if (h->sketch)
         sketch_add(h->sketch, v);
+
+    /* NaN is counted in the +Inf bucket. */
     else
-        while (i < h->bounds_count && !(v <= h->bounds[i])) /* NaN goes to +Inf */
+        while (i < h->bounds_count && !(v <= h->bounds[i]))
             i++;
     atomic_fetch_add_explicit(&h->buckets[i], 1, memory_order_relaxed);
     bits_add(&h->sum_bits, v);
 }
 
-/* Quantiles
-
- * Counts by value, eight to a power of two from a nanosecond to days, in two windows: one fills, the other is full. When the
- * first has lasted WINDOW_NS they change places. Several threads count; what one adds while another clears is lost, which is
- * fine for quantiles. */
+/* Quantiles are estimated from a logarithmic histogram with eight buckets per power of two, which
+ * covers one nanosecond to several days. There are two windows: the current one receives
+ * observations and the previous one is complete. They are swapped every WINDOW_NS. An observation
+ * made while another thread clears a window may be lost, which is acceptable for an estimate. */
 
 #define WINDOW_NS     (INT64_C(300) * 1000000000)
 #define OCTAVE_FIRST  (-30)
@@ -99,7 +105,9 @@ void histogram_observe(struct histogram *h, double v)
 #define SKETCH_VALUES (OCTAVES * OCTAVE_PARTS)
 
 struct quantile_sketch {
-    _Atomic int64_t began_ns; /* of the window that fills */
+    _Atomic int64_t began_ns; /* Start of the current window. */
+
+    /* Index of the current window. */
     atomic_uint filling;
     _Atomic uint32_t counts[2][SKETCH_VALUES];
 };
@@ -115,7 +123,8 @@ static void summary_init(struct histogram *h, const double *quantiles, size_t n)
     atomic_store(&h->sketch->began_ns, stopwatch_start().start_ns);
 }
 
-static size_t sketch_place(double v)
+/* Returns the bucket for v, from its exponent and the top three bits of its mantissa. */
+static size_t sketch_bucket(double v)
 {
     uint64_t bits = f64_bits(v);
     int64_t octave = (int64_t)(bits >> 52) - 1023 - OCTAVE_FIRST;
@@ -126,19 +135,22 @@ static size_t sketch_place(double v)
     return (size_t)octave * OCTAVE_PARTS + (size_t)(bits >> 49 & (OCTAVE_PARTS - 1));
 }
 
-static double sketch_value(size_t place)
+/* Returns the midpoint of a bucket. */
+static double sketch_value(size_t bucket)
 {
-    return ldexp(1 + ((double)(place % OCTAVE_PARTS) + 0.5) / OCTAVE_PARTS,
-                 (int)(place / OCTAVE_PARTS) + OCTAVE_FIRST);
+    return ldexp(1 + ((double)(bucket % OCTAVE_PARTS) + 0.5) / OCTAVE_PARTS,
+                 (int)(bucket / OCTAVE_PARTS) + OCTAVE_FIRST);
 }
 
-/* By whoever comes first; after two windows without a call both are empty. */
-static void sketch_turn(struct quantile_sketch *s)
+/* Swaps the windows if the current one has expired. The first thread to notice does the work.
+ * Clears both windows if two periods have passed. */
+static void sketch_rotate(struct quantile_sketch *s)
 {
     int64_t now = stopwatch_start().start_ns,
             began = atomic_load_explicit(&s->began_ns, memory_order_relaxed);
     if (now - began < WINDOW_NS || !atomic_compare_exchange_strong(&s->began_ns, &began, now))
         return;
+
     unsigned next = atomic_load(&s->filling) ^ 1;
     for (size_t i = 0; i < SKETCH_VALUES; i++) {
         atomic_store_explicit(&s->counts[next][i], 0, memory_order_relaxed);
@@ -150,32 +162,34 @@ static void sketch_turn(struct quantile_sketch *s)
 
 static void sketch_add(struct quantile_sketch *s, double v)
 {
-    sketch_turn(s);
+    sketch_rotate(s);
     atomic_fetch_add_explicit(
-        &s->counts[atomic_load_explicit(&s->filling, memory_order_relaxed)][sketch_place(v)], 1,
+        &s->counts[atomic_load_explicit(&s->filling, memory_order_relaxed)][sketch_bucket(v)], 1,
         memory_order_relaxed);
 }
 
-static uint32_t sketch_count(const struct quantile_sketch *s, size_t place)
+static uint32_t sketch_count(const struct quantile_sketch *s, size_t bucket)
 {
-    return atomic_load_explicit(&s->counts[0][place], memory_order_relaxed) +
-           atomic_load_explicit(&s->counts[1][place], memory_order_relaxed);
+    return atomic_load_explicit(&s->counts[0][bucket], memory_order_relaxed) +
+           atomic_load_explicit(&s->counts[1][bucket], memory_order_relaxed);
 }
 
 double histogram_quantile(const struct histogram *h, double q)
 {
     struct quantile_sketch *s = h->sketch;
-    uint64_t all = 0, below = 0;
-    size_t place = 0;
-    sketch_turn(s);
+    uint64_t total = 0, below = 0;
+    size_t bucket = 0;
+    sketch_rotate(s);
+
     for (size_t i = 0; i < SKETCH_VALUES; i++)
-        all += sketch_count(s, i);
-    if (all == 0)
+        total += sketch_count(s, i);
+    if (total == 0)
         return (double)__builtin_nanf("");
-    while (place < SKETCH_VALUES - 1 &&
-           (below += sketch_count(s, place)) < (uint64_t)(q * (double)all + 0.5))
-        place++;
-    return sketch_value(place);
+
+    while (bucket < SKETCH_VALUES - 1 &&
+           (below += sketch_count(s, bucket)) < (uint64_t)(q * (double)total + 0.5))
+        bucket++;
+    return sketch_value(bucket);
 }
 
 /* Vectors */
@@ -187,14 +201,14 @@ struct child {
         struct gauge gauge;
         struct histogram histogram;
     } u;
-    struct str values[METRIC_LABELS_MAX]; /* point past the struct, in the same allocation */
+    struct str values[METRIC_LABELS_MAX]; /* The bytes follow the struct in the same allocation. */
 };
 
 struct metric_vec {
     const struct metric_desc *desc;
     size_t labels_count;
     struct str label_names[METRIC_LABELS_MAX];
-    struct lock lock; /* children, count, capacity */
+    struct mutex lock; /* Protects children, count and capacity. */
     struct child **children;
     size_t count, capacity;
 };
@@ -216,7 +230,7 @@ static struct metric_vec *vec_new(const struct metric_desc *desc)
     v->desc = desc;
     v->labels_count = split_names(desc->vec_labels, v->label_names);
     ASSERT(v->labels_count > 0);
-    lock_init(&v->lock);
+    mutex_init(&v->lock);
     return v;
 }
 
@@ -226,7 +240,7 @@ static void vec_free(struct metric_vec *v)
         return;
     metric_vec_clear(v);
     mem_free(v->children);
-    lock_deinit(&v->lock);
+    mutex_deinit(&v->lock);
     mem_free(v);
 }
 
@@ -241,8 +255,9 @@ static int compare_values(const struct metric_vec *v, const struct child *c,
     return 0;
 }
 
-/* Place of the child with these values, or where it would go. The lock is held. */
-static size_t vec_place(const struct metric_vec *v, const struct str *values, bool *found)
+/* Returns the index of the child with these values, or the index at which to insert it. The caller
+ * must hold the lock. */
+static size_t vec_search(const struct metric_vec *v, const struct str *values, bool *found)
 {
     size_t lo = 0, hi = v->count;
     while (lo < hi) {
@@ -257,6 +272,7 @@ static size_t vec_place(const struct metric_vec *v, const struct str *values, bo
         else
             hi = mid;
     }
+
     *found = false;
     return lo;
 }
@@ -266,6 +282,7 @@ static struct child *child_new(const struct metric_vec *v, const struct str *val
     size_t bytes = sizeof(struct child);
     for (size_t i = 0; i < v->labels_count; i++)
         bytes += values[i].n;
+
     struct child *c = mem_alloc(bytes);
     char *text = (char *)(c + 1);
     for (size_t i = 0; i < v->labels_count; i++) {
@@ -274,6 +291,7 @@ static struct child *child_new(const struct metric_vec *v, const struct str *val
         c->values[i] = str_of(text, values[i].n);
         text += values[i].n;
     }
+
     if (v->desc->type == METRIC_HISTOGRAM)
         histogram_init(&c->u.histogram, v->desc->bounds, v->desc->bounds_count);
     else if (v->desc->type == METRIC_SUMMARY)
@@ -288,19 +306,21 @@ static void child_free(const struct metric_vec *v, struct child *c)
     mem_free(c);
 }
 
+/* Returns the child with these values, and creates it if necessary. */
 static struct child *vec_get(struct metric_vec *v, const struct str *values)
 {
-    lock_take(&v->lock);
+    mutex_lock(&v->lock);
     bool found;
-    size_t at = vec_place(v, values, &found);
+    size_t at = vec_search(v, values, &found);
     if (!found) {
         MEM_RESERVE(v->children, v->capacity, v->count + 1);
         memmove(v->children + at + 1, v->children + at, (v->count - at) * sizeof *v->children);
         v->children[at] = child_new(v, values);
         v->count++;
     }
+
     struct child *c = v->children[at];
-    lock_give(&v->lock);
+    mutex_unlock(&v->lock);
     return c;
 }
 
@@ -324,24 +344,24 @@ struct histogram *metric_vec_histogram(struct metric_vec *v, const struct str *v
 
 void metric_vec_clear(struct metric_vec *v)
 {
-    lock_take(&v->lock);
+    mutex_lock(&v->lock);
     for (size_t i = 0; i < v->count; i++)
         child_free(v, v->children[i]);
     v->count = 0;
-    lock_give(&v->lock);
+    mutex_unlock(&v->lock);
 }
 
 void metric_vec_remove(struct metric_vec *v, const struct str *values)
 {
-    lock_take(&v->lock);
+    mutex_lock(&v->lock);
     bool found;
-    size_t at = vec_place(v, values, &found);
+    size_t at = vec_search(v, values, &found);
     if (found) {
         child_free(v, v->children[at]);
         v->count--;
         memmove(v->children + at, v->children + at + 1, (v->count - at) * sizeof *v->children);
     }
-    lock_give(&v->lock);
+    mutex_unlock(&v->lock);
 }
 
 static struct metric_vec **vec_field(const struct metric_desc *d, void *stats)
@@ -388,23 +408,23 @@ struct group {
     void *arg;
 };
 
-struct row {
+struct registry_entry {
     const struct metric_desc *desc;
     void *stats;
 };
 
 struct metric_registry {
-    struct lock lock; /* all below; rank before vectors' locks */
+    struct mutex lock; /* Protects the fields below. It is acquired before the lock of a vector. */
     struct group *groups;
     size_t groups_count, groups_capacity;
-    struct row *rows; /* V3 */
-    size_t rows_count, rows_capacity;
+    struct registry_entry *entries; /* Sorted by metric name. */
+    size_t entries_count, entries_capacity;
 };
 
 struct metric_registry *metric_registry_new(void)
 {
     struct metric_registry *r = MEM_NEW(struct metric_registry);
-    lock_init(&r->lock);
+    mutex_init(&r->lock);
     return r;
 }
 
@@ -412,30 +432,31 @@ void metric_registry_free(struct metric_registry *r)
 {
     if (!r)
         return;
-    lock_deinit(&r->lock);
+    mutex_deinit(&r->lock);
     mem_free(r->groups);
-    mem_free(r->rows);
+    mem_free(r->entries);
     mem_free(r);
 }
 
-static void add_row(struct metric_registry *r, const struct metric_desc *desc, void *stats)
+/* Inserts a descriptor after all those whose name is less or equal. */
+static void add_entry(struct metric_registry *r, const struct metric_desc *desc, void *stats)
 {
-    MEM_RESERVE(r->rows, r->rows_capacity, r->rows_count + 1);
-    size_t at = r->rows_count++;
-    for (; at > 0 && strcmp(r->rows[at - 1].desc->name, desc->name) > 0; at--)
-        r->rows[at] = r->rows[at - 1];
-    r->rows[at] = (struct row){ desc, stats };
+    MEM_RESERVE(r->entries, r->entries_capacity, r->entries_count + 1);
+    size_t at = r->entries_count++;
+    for (; at > 0 && strcmp(r->entries[at - 1].desc->name, desc->name) > 0; at--)
+        r->entries[at] = r->entries[at - 1];
+    r->entries[at] = (struct registry_entry){ desc, stats };
 }
 
 void metric_registry_add(struct metric_registry *r, const struct metric_desc *descs, size_t count,
                          void *stats, void (*collect)(void *stats, void *arg), void *arg)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     MEM_RESERVE(r->groups, r->groups_capacity, r->groups_count + 1);
     r->groups[r->groups_count++] = (struct group){ stats, collect, arg };
     for (size_t i = 0; i < count; i++)
-        add_row(r, &descs[i], stats);
-    lock_give(&r->lock);
+        add_entry(r, &descs[i], stats);
+    mutex_unlock(&r->lock);
 }
 
 static void read_value(struct metric_sample *s, const void *p)
@@ -464,24 +485,26 @@ static void visit_vec(const struct metric_desc *d, struct metric_vec *v, metric_
 {
     struct metric_sample s = { .desc = d, .labels_count = v->labels_count };
     memcpy(s.label_names, v->label_names, sizeof s.label_names);
-    lock_take(&v->lock);
+    mutex_lock(&v->lock);
     for (size_t i = 0; i < v->count; i++) {
         memcpy(s.label_values, v->children[i]->values, sizeof s.label_values);
         read_value(&s, &v->children[i]->u);
         visit(arg, &s);
     }
-    lock_give(&v->lock);
+    mutex_unlock(&v->lock);
 }
 
-static void visit_row(const struct row *row, metric_visit *visit, void *arg)
+/* Visits all children of a vector, or a single metric with its constant labels. */
+static void visit_entry(const struct registry_entry *entry, metric_visit *visit, void *arg)
 {
-    const struct metric_desc *d = row->desc;
+    const struct metric_desc *d = entry->desc;
     if (d->vec_labels) {
-        struct metric_vec *v = *vec_field(d, row->stats);
-        ASSERT(v != NULL); /* metric_stats_init was forgotten */
+        struct metric_vec *v = *vec_field(d, entry->stats);
+        ASSERT(v != NULL); /* The owner must have called metric_stats_init(). */
         visit_vec(d, v, visit, arg);
         return;
     }
+
     struct metric_sample s = { .desc = d };
     struct str rest = str_c(d->labels), pair;
     while (rest.n && str_split(&rest, ',', &pair)) {
@@ -490,17 +513,18 @@ static void visit_row(const struct row *row, metric_visit *visit, void *arg)
         s.label_names[s.labels_count] = str_of(pair.p, eq);
         s.label_values[s.labels_count++] = str_from(pair, eq + 1);
     }
-    read_value(&s, (const char *)row->stats + d->offset);
+
+    read_value(&s, (const char *)entry->stats + d->offset);
     visit(arg, &s);
 }
 
 void metric_registry_walk(struct metric_registry *r, metric_visit *visit, void *arg)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     for (size_t i = 0; i < r->groups_count; i++)
         if (r->groups[i].collect)
             r->groups[i].collect(r->groups[i].stats, r->groups[i].arg);
-    for (size_t i = 0; i < r->rows_count; i++)
-        visit_row(&r->rows[i], visit, arg);
-    lock_give(&r->lock);
+    for (size_t i = 0; i < r->entries_count; i++)
+        visit_entry(&r->entries[i], visit, arg);
+    mutex_unlock(&r->lock);
 }

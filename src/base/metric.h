@@ -1,15 +1,18 @@
-/* Metrics as tables. A folder keeps a struct of counters, gauges and histograms and describes it by rows; app adds
- * the table to the registry; expfmt/ writes the registry out. base/ describes, it does not format.
+/* Instrumentation: counters, gauges, histograms, summaries and the registry that collects them.
  *
- * Counters and gauges have one writer: a relaxed load and store, no lock prefix. Readers may be on any thread and see
- * each value whole. counter_add_shared() is for the few that several threads write.
+ * A module keeps its metrics in a struct and describes the fields in a table of struct metric_desc.
+ * The application adds the table to the registry. Formatting the registry for /metrics is left to
+ * the exposition format code.
  *
- * A vector (rows made with METRIC_VEC) has one child per set of label values. Children are created by
- * metric_vec_get() under the vector's lock and live until metric_vec_clear(), so a hot path looks its child up once
- * and keeps the pointer. Label values are bounded by the caller.
+ * A counter or gauge normally has one writing thread, so an update is a relaxed load and store
+ * without a locked instruction. Any thread may read a value atomically.
  *
- * A gauge that needs a walk is written by its owner in a collect callback, which the registry calls (on the thread
- * that scrapes, unless app arranges otherwise) before it is read. */
+ * A vector (METRIC_VEC) has one child per combination of label values. Looking up a child acquires
+ * the vector's lock, so hot paths do it once and keep the pointer. The caller must bound the number
+ * of distinct label values.
+ *
+ * A gauge that is expensive to maintain can be set in a collect callback, which the registry calls
+ * before it reads the values. */
 #ifndef TOCSIN_BASE_METRIC_H
 #define TOCSIN_BASE_METRIC_H
 
@@ -22,34 +25,52 @@
 struct counter {
     _Atomic uint64_t n;
 };
+
 struct gauge {
-    _Atomic uint64_t bits; /* of a double */
+    _Atomic uint64_t bits; /* The bit pattern of a double. */
 };
-struct fcounter { /* a counter of fractions: seconds */
+struct fcounter { /* A counter with a floating-point value. */
     _Atomic uint64_t bits;
 };
+
 #define HISTOGRAM_BUCKETS_MAX 24
 struct quantile_sketch;
 struct histogram {
-    const double *
-        bounds; /* upper bounds, ascending, +Inf left out; of a summary: its quantiles. NULL: none */
+    /* Ascending upper bounds of the buckets without +Inf, or the quantiles of a summary. May be
+     * NULL. The array is borrowed. */
+    const double *bounds;
     size_t bounds_count;
-    struct quantile_sketch
-        *sketch; /* of a summary with quantiles, which needs metric_stats_init() */
-    _Atomic uint64_t buckets[HISTOGRAM_BUCKETS_MAX + 1]; /* not cumulative; the last is +Inf */
+
+    /* Set only for a summary with quantiles. metric_stats_init() allocates it. */
+    struct quantile_sketch *sketch;
+
+    /* Non-cumulative counts. The bucket after the last bound is +Inf. */
+    _Atomic uint64_t buckets[HISTOGRAM_BUCKETS_MAX + 1];
     _Atomic uint64_t sum_bits;
 };
 
-void counter_add(struct counter *c, uint64_t n);        /* the owner thread */
-void counter_add_shared(struct counter *c, uint64_t n); /* any thread */
+/* Adds n. Only one thread may update the counter with this function. */
+void counter_add(struct counter *c, uint64_t n);
+
+/* Adds n atomically, for counters that several threads update. */
+void counter_add_shared(struct counter *c, uint64_t n);
 uint64_t counter_get(const struct counter *c);
+
 void gauge_set(struct gauge *g, double v);
 double gauge_get(const struct gauge *g);
-void fcounter_add(struct fcounter *c, double v); /* any thread */
+
+/* Adds v to a floating-point counter, such as a total of seconds. May be called on any thread. */
+void fcounter_add(struct fcounter *c, double v);
 double fcounter_get(const struct fcounter *c);
+
+/* Initializes an empty histogram. bounds must be strictly ascending and must outlive it. */
 void histogram_init(struct histogram *h, const double *bounds, size_t bounds_count);
-void histogram_observe(struct histogram *h, double v); /* any thread */
-/* Of what was observed in the last five to ten minutes, to 5 %; NaN: nothing was. Any thread. */
+
+/* Records a value in a histogram or summary. May be called on any thread. */
+void histogram_observe(struct histogram *h, double v);
+
+/* Estimates quantile q of the values observed in the last five to ten minutes, to about 5%. Returns
+ * NaN if there were none. h must be a summary with quantiles. May be called on any thread. */
 double histogram_quantile(const struct histogram *h, double q);
 
 enum metric_type {
@@ -61,29 +82,36 @@ enum metric_type {
 };
 #define METRIC_LABELS_MAX 8
 
-struct metric_vec; /* children by label values */
+struct metric_vec; /* A set of metrics that differ in their label values. */
 
+/* Describes one field of a module's metrics struct. Create it with the macros below. */
 struct metric_desc {
     enum metric_type type;
-    size_t offset; /* of the counter, gauge, histogram, or of a `struct metric_vec *` */
+    size_t offset; /* Offset of the counter, gauge, histogram or `struct metric_vec *`. */
     const char *name, *help;
-    const char *labels;     /* constant labels, "state=active,version=v2"; NULL: none */
-    const char *vec_labels; /* label names of a vector, "integration,reason"; NULL: no vector */
-    const double *bounds;   /* of a histogram vector's children; quantiles of summaries */
+    const char *labels;     /* Constant labels such as "state=active,version=v2", or NULL. */
+    const char *vec_labels; /* Label names of a vector, such as "integration,reason", or NULL. */
+    const double *bounds;   /* Bucket bounds of a histogram, or quantiles of a summary. */
     size_t bounds_count;
 };
+
+/* Describes a single metric. The optional last argument is a string of constant labels. */
 #define METRIC(kind, type_, field, name_, help_, ...)                                              \
     { .type = METRIC_##kind,                                                                       \
       .offset = offsetof(type_, field),                                                            \
       .name = (name_),                                                                             \
       .help = (help_),                                                                             \
       .labels = "" __VA_ARGS__ }
+
+/* Describes a vector. `names` is a comma-separated list of label names. */
 #define METRIC_VEC(kind, type_, field, name_, help_, names)                                        \
     { .type = METRIC_##kind,                                                                       \
       .offset = offsetof(type_, field),                                                            \
       .name = (name_),                                                                             \
       .help = (help_),                                                                             \
       .vec_labels = (names) }
+
+/* Describes a vector of histograms with the given array of bucket bounds. */
 #define METRIC_HIST_VEC(type_, field, name_, help_, names, bounds_)                                \
     { .type = METRIC_HISTOGRAM,                                                                    \
       .offset = offsetof(type_, field),                                                            \
@@ -93,7 +121,7 @@ struct metric_desc {
       .bounds = (bounds_),                                                                         \
       .bounds_count = ARRAY_LEN(bounds_) }
 
-/* Summaries with quantiles. */
+/* Describes a summary with the given array of quantiles. */
 #define METRIC_QUANTILES(type_, field, name_, help_, quantiles_)                                   \
     { .type = METRIC_SUMMARY,                                                                      \
       .offset = offsetof(type_, field),                                                            \
@@ -102,6 +130,8 @@ struct metric_desc {
       .labels = "",                                                                                \
       .bounds = (quantiles_),                                                                      \
       .bounds_count = ARRAY_LEN(quantiles_) }
+
+/* Describes a vector of summaries. */
 #define METRIC_QUANTILES_VEC(type_, field, name_, help_, names, quantiles_)                        \
     { .type = METRIC_SUMMARY,                                                                      \
       .offset = offsetof(type_, field),                                                            \
@@ -111,35 +141,51 @@ struct metric_desc {
       .bounds = (quantiles_),                                                                      \
       .bounds_count = ARRAY_LEN(quantiles_) }
 
-/* Creates the vectors that the rows name and the histograms whose row has bounds, inside *stats; call once before the
- * stats are used. Other histograms are the owner's to init. */
+/* Creates the vectors in *stats, and initializes the histograms and summaries whose descriptors
+ * have bounds. Call it once before the metrics are used. The owner must initialize other
+ * histograms. */
 void metric_stats_init(const struct metric_desc *descs, size_t count, void *stats);
+
+/* Frees the memory that metric_stats_init() and the vectors allocated. */
 void metric_stats_deinit(const struct metric_desc *descs, size_t count, void *stats);
 
-/* The child for these values (as many as the vector has labels), created at zero if new; stays valid until clear. */
+/* Return the child for the label values, and create it with the value zero if necessary. `values`
+ * has one element per label name and is copied. The pointer is valid until the child is removed.
+ * May be called on any thread. */
 struct counter *metric_vec_counter(struct metric_vec *v, const struct str *values);
 struct gauge *metric_vec_gauge(struct metric_vec *v, const struct str *values);
 struct histogram *metric_vec_histogram(struct metric_vec *v, const struct str *values);
+
+/* Frees all children, which invalidates pointers to them. */
 void metric_vec_clear(struct metric_vec *v);
+
+/* Frees the child with these label values, if it exists. */
 void metric_vec_remove(struct metric_vec *v, const struct str *values);
 
-/* All groups of a process, by family name. Thread: any; one walk at a time. */
+/* The metrics of a process, sorted by name. A lock serializes access, so any thread may use it. */
 struct metric_registry;
 struct metric_registry *metric_registry_new(void);
 void metric_registry_free(struct metric_registry *r);
-/* descs and stats must outlive the registry. A field may be in several tables, under as many names. collect (may be NULL) runs before the group is read. */
+
+/* Registers the metrics in *stats. descs and stats must outlive the registry. A field may appear in
+ * several tables under different names. If collect is not NULL, it is called before the values are
+ * read, on the thread that walks the registry. */
 void metric_registry_add(struct metric_registry *r, const struct metric_desc *descs, size_t count,
                          void *stats, void (*collect)(void *stats, void *arg), void *arg);
 
-/* Reading: the writer in expfmt/ walks families in name order; series of one family are contiguous. */
+/* One series as passed to a visitor. It is valid only during the callback. */
 struct metric_sample {
     const struct metric_desc *desc;
     size_t labels_count;
     struct str label_names[METRIC_LABELS_MAX], label_values[METRIC_LABELS_MAX];
-    double value;                      /* counter, gauge */
-    const struct histogram *histogram; /* histogram, summary */
+    double value;                      /* Set for counters and gauges. */
+    const struct histogram *histogram; /* Set for histograms and summaries. */
 };
+
 typedef void metric_visit(void *arg, const struct metric_sample *s);
+
+/* Calls visit for each series, in order of metric name, so the series of a family are adjacent. The
+ * callbacks run with the registry's lock held and must not call into the registry. */
 void metric_registry_walk(struct metric_registry *r, metric_visit *visit, void *arg);
 
 #endif

@@ -1,17 +1,18 @@
-/* The list is made before main(), and only read afterwards. */
+/* Keeps the list of process-wide metrics. Constructors build the list before main() starts, and it
+ * is read-only afterwards, so it needs no lock. */
 #include "base/metric_global.h"
 
-static struct metric_of_process *enlisted;
+static struct metric_global *global_metrics;
 
-void metric_of_process_enlist(struct metric_of_process *m)
+void metric_global_register(struct metric_global *m)
 {
     metric_stats_init(&m->desc, 1, m->variable);
-    m->next = enlisted;
-    enlisted = m;
+    m->next = global_metrics;
+    global_metrics = m;
 }
 
-void metric_registry_add_process(struct metric_registry *r)
+void metric_registry_add_globals(struct metric_registry *r)
 {
-    for (const struct metric_of_process *m = enlisted; m; m = m->next)
+    for (const struct metric_global *m = global_metrics; m; m = m->next)
         metric_registry_add(r, &m->desc, 1, m->variable, NULL, NULL);
 }

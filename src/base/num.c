@@ -1,5 +1,6 @@
-/* Text to numbers. Integers: digit by digit with a bound. Decimal floats: std::from_chars. Hex floats, and what is too large or
- * too small for a double, go to libc, which no locale changes because nothing here ever sets one. */
+/* Parses numbers. Integers are accumulated digit by digit with overflow checks. Decimal floats use
+ * std::from_chars. Hexadecimal floats, and values that overflow or underflow a double, use
+ * strtod(). That is independent of the environment because the program never sets a locale. */
 #include "base/num.h"
 
 #include "base/bytes.h"
@@ -20,7 +21,7 @@ static int digit_value(char c)
     return 255;
 }
 
-/* Go's underscoreOK: an underscore stands between digits or between the prefix and a digit. */
+/* Returns true if each underscore is between two digits, or between the base prefix and a digit. */
 static bool underscores_ok(struct str s, bool prefix)
 {
     bool digit_before = prefix;
@@ -36,12 +37,15 @@ static bool underscores_ok(struct str s, bool prefix)
     return true;
 }
 
+/* Determines the base and removes its prefix from *s. Returns false if nothing follows the prefix.
+ */
 static bool detect_base(struct str *s, int *base, bool *prefix)
 {
     *prefix = false;
     *base = 10;
     if (s->n < 2 || s->p[0] != '0')
         return true;
+
     char c = ascii_lower(s->p[1]);
     size_t skip = 2;
     if (c == 'x')
@@ -54,6 +58,7 @@ static bool detect_base(struct str *s, int *base, bool *prefix)
         *base = 8;
         skip = 1;
     }
+
     *prefix = true;
     *s = str_from(*s, skip);
     return s->n > 0;
@@ -70,6 +75,7 @@ bool num_parse_u64(struct str s, int base, uint64_t *v)
     }
     if (s.n == 0)
         return false;
+
     uint64_t sum = 0;
     for (size_t i = 0; i < s.n; i++) {
         if (s.p[i] == '_' && go_literal)
@@ -79,6 +85,7 @@ bool num_parse_u64(struct str s, int base, uint64_t *v)
             __builtin_add_overflow(sum, (uint64_t)d, &sum))
             return false;
     }
+
     *v = sum;
     return true;
 }
@@ -88,6 +95,7 @@ bool num_parse_i64(struct str s, int base, int64_t *v)
     bool negative = s.n && s.p[0] == '-';
     if (s.n && (s.p[0] == '-' || s.p[0] == '+'))
         s = str_from(s, 1);
+
     uint64_t u;
     if (!num_parse_u64(s, base, &u))
         return false;
@@ -99,6 +107,7 @@ bool num_parse_i64(struct str s, int base, int64_t *v)
 
 /* Floats */
 
+/* Parses s with strtod(). Returns true if all of s was consumed. */
 static bool parse_by_libc(struct str s, double *v)
 {
     char *copy = memcpy(mem_alloc(s.n + 1), s.p, s.n), *end;
@@ -108,7 +117,7 @@ static bool parse_by_libc(struct str s, double *v)
     return whole;
 }
 
-/* 0x1.8p3: Go wants the exponent, C does not. */
+/* Returns true for a hexadecimal float such as 0x1.8p3. Unlike C, Go requires the exponent. */
 static bool is_hex_float(struct str s)
 {
     return str_eq_nocase(str_sub(s, 0, 2), STR("0x")) &&
@@ -130,8 +139,8 @@ bool num_parse_f64(struct str s, double *v, bool *range)
             !((decimal || is_hex_float(body)) && parse_by_libc(body, &magnitude)))
             return false;
     } else if (str_eq_nocase(s, STR("nan"))) {
-        magnitude = f64_from_bits(
-            0x7FF8000000000001ull); /* Go's NaN, which is also Prometheus's normal one */
+        /* Go and Prometheus use this bit pattern for an ordinary NaN. */
+        magnitude = f64_from_bits(0x7FF8000000000001ull);
     } else if (!str_eq_nocase(body, STR("inf")) && !str_eq_nocase(body, STR("infinity"))) {
         return false;
     }

@@ -298,12 +298,12 @@ char *num_put_plain(char *p, double v)
     return put_plain(p, v);
 }
 
-char *num_put_row(char *p, const struct num_lead *leads, const double *v, size_t n)
+char *num_put_prefixed(char *p, const struct num_prefix *prefixes, const double *v, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         /* A copy of constant size needs no call. The value overwrites the excess. */
-        memcpy(p, &leads[i], sizeof leads[i]);
-        p = put_plain(p + leads[i].n, v[i]);
+        memcpy(p, &prefixes[i], sizeof prefixes[i]);
+        p = put_plain(p + prefixes[i].n, v[i]);
     }
     return p;
 }

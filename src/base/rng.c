@@ -1,5 +1,5 @@
-/* xoshiro256** 1.0 (Blackman, Vigna), seeded through splitmix64 so that similar seeds give unrelated streams and the
- * all-zero state cannot arise. */
+/* Implements xoshiro256** 1.0 by Blackman and Vigna. The seed is expanded with SplitMix64, so
+ * similar seeds produce unrelated sequences and the state is never all zero. */
 #include "base/rng.h"
 
 #include "base/compiler.h"
@@ -30,23 +30,25 @@ uint64_t rng_u64(struct rng *r)
     uint64_t *s = r->s;
     uint64_t result = rotl(s[1] * 5, 7) * 9;
     uint64_t t = s[1] << 17;
+
     s[2] ^= s[0];
     s[3] ^= s[1];
     s[1] ^= s[2];
     s[0] ^= s[3];
     s[2] ^= t;
     s[3] = rotl(s[3], 45);
+
     return result;
 }
 
-/* Lemire's multiplication method: unbiased, and almost never a second draw. */
+/* Uses Lemire's multiplication method, which is unbiased and rarely needs a second number. */
 uint64_t rng_below(struct rng *r, uint64_t n)
 {
     ASSERT(n > 0);
     unsigned __int128 product = (unsigned __int128)rng_u64(r) * n;
     if ((uint64_t)product < n) {
-        uint64_t floor = (0 - n) % n;
-        while ((uint64_t)product < floor)
+        uint64_t threshold = (0 - n) % n;
+        while ((uint64_t)product < threshold)
             product = (unsigned __int128)rng_u64(r) * n;
     }
     return (uint64_t)(product >> 64);
@@ -61,9 +63,9 @@ void rng_bytes(struct rng *r, void *p, size_t n)
 {
     for (char *at = p; n > 0;) {
         uint64_t v = rng_u64(r);
-        size_t piece = n < sizeof v ? n : sizeof v;
-        memcpy(at, &v, piece);
-        at += piece;
-        n -= piece;
+        size_t length = n < sizeof v ? n : sizeof v;
+        memcpy(at, &v, length);
+        at += length;
+        n -= length;
     }
 }

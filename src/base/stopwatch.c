@@ -1,4 +1,5 @@
-/* The one clock outside io/: CLOCK_MONOTONIC, for measuring how long something took. */
+/* Measures elapsed time with CLOCK_MONOTONIC. This is the only clock that is read outside I/O code.
+ */
 #include "base/stopwatch.h"
 
 #include <time.h>

@@ -1,6 +1,6 @@
-/* Slices. Everything here is a pure function of bytes; an empty str may have any pointer, NULL included, and none of
- * these functions hands such a pointer to libc. ASCII classes go through one table, so that no locale can change what
- * a parser accepts. */
+/* Implements string slices. An empty slice may have a NULL pointer, so the functions take care not
+ * to pass one to libc. ASCII characters are classified with a table, so that the locale cannot
+ * change what a parser accepts. */
 #include "base/str.h"
 
 #include "base/bytes.h"
@@ -89,15 +89,15 @@ int str_cmp(struct str a, struct str b)
     return a.n < b.n ? -1 : a.n > b.n;
 }
 
-static int by_text(const void *a, const void *b)
+static int compare_strs(const void *a, const void *b)
 {
     return str_cmp(*(const struct str *)a, *(const struct str *)b);
 }
 
 void str_sort(struct str *v, size_t n)
 {
-    if (n > 1) /* qsort() must not be given NULL */
-        qsort(v, n, sizeof *v, by_text);
+    if (n > 1) /* qsort() does not accept NULL. */
+        qsort(v, n, sizeof *v, compare_strs);
 }
 
 size_t str_sort_unique(struct str *v, size_t n, size_t limit)
@@ -175,7 +175,8 @@ bool str_contains(struct str s, struct str needle)
 
 struct str str_from(struct str s, size_t at)
 {
-    if (at >= s.n) /* still a place in s: callers measure what they have read by it */
+    /* The result still points into s, because callers subtract pointers to compute offsets. */
+    if (at >= s.n)
         return s.p ? str_of(s.p + s.n, 0) : STR_EMPTY;
     return str_of(s.p + at, s.n - at);
 }
@@ -204,7 +205,7 @@ struct str str_trim_set(struct str s, struct str set)
     return s;
 }
 
-/* "Exhausted" is written as a NULL pointer with length 0, which no piece of a text ever is. */
+/* A NULL pointer marks *rest as exhausted. An empty last field has a valid pointer. */
 bool str_split(struct str *rest, char sep, struct str *head)
 {
     if (!rest->p)
@@ -220,16 +221,15 @@ bool str_split(struct str *rest, char sep, struct str *head)
     return true;
 }
 
-/* A multiply-and-fold hash in the manner of wyhash: eight bytes a step, 128-bit products, good enough for tables
- * whose keys an outsider chooses only together with much else. */
+/* Multiplies to 128 bits and folds the halves together. */
 static uint64_t fold(uint64_t a, uint64_t b)
 {
     unsigned __int128 product = (unsigned __int128)a * b;
     return (uint64_t)product ^ (uint64_t)(product >> 64);
 }
 
-/* Up to seven bytes. */
-static uint64_t read_few(const char *p, size_t n)
+/* Packs up to seven bytes into an integer. */
+static uint64_t read_short(const char *p, size_t n)
 {
     uint32_t from, to;
     if (n == 0)
@@ -241,17 +241,21 @@ static uint64_t read_few(const char *p, size_t n)
     return (uint64_t)from << 32 | to;
 }
 
+/* This is a multiply-and-fold hash in the style of wyhash. It is not cryptographic, and is meant
+ * for tables whose keys an attacker controls at most in part. */
 uint64_t str_hash(struct str s, uint64_t seed)
 {
     const uint64_t k0 = 0xa0761d6478bd642full, k1 = 0xe7037ed1a0b428dbull,
                    k2 = 0x8ebc6af09c88c6e3ull;
     uint64_t h = seed ^ k0;
-    if (s.n < 8) /* may be no bytes at all, at NULL */
-        return fold(fold(read_few(s.p, s.n) ^ k1, h) ^ s.n, k2);
+    if (s.n < 8) /* s.p may be NULL if s is empty. */
+        return fold(fold(read_short(s.p, s.n) ^ k1, h) ^ s.n, k2);
+
     const char *p = s.p, *end = s.p + s.n;
     for (; end - p > 16; p += 16)
         h = fold(get_le64(p) ^ k1, get_le64(p + 8) ^ h);
-    /* What is left ends with the text; it may begin in what was read. */
+
+    /* The last reads are aligned to the end of the string and may overlap earlier ones. */
     h = fold(get_le64(s.n < 16 ? p : end - 16) ^ k1, get_le64(end - 8) ^ h);
     return fold(h ^ s.n, k2);
 }

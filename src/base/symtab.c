@@ -1,18 +1,18 @@
-/* Interned strings. Entries live in one array indexed by sym; a free list runs through the entries that are not in
- * use; an open-addressed index of syms finds an entry by its bytes.
+/* Implements the symbol table. The entries are an array indexed by symbol, and unused entries form
+ * a free list. An open-addressing hash index finds the symbol for a string.
  *
- * S1  Entry 0 is the empty string, never counted, never in the index.
- * S2  An entry is in the index exactly while its count is above zero.
- * S3  index_capacity is a power of two and at least 4/3 of count; runs are closed up on removal (no tombstones). */
+ * Entry 0 is the empty string; it is neither counted nor indexed. Any other entry is in the index
+ * exactly while it has references. The index has a power-of-two capacity and is at most 3/4 full.
+ * Removal shifts later slots back instead of leaving tombstones. */
 #include "base/symtab.h"
 
 #include "base/mem.h"
 
 struct symtab {
     struct symtab_entry *entries;
-    size_t entries_count, entries_capacity; /* entry 0 included */
-    uint32_t first_free;                    /* 0: none */
-    uint32_t *index;                        /* syms; 0: free slot */
+    size_t entries_count, entries_capacity; /* Both include entry 0. */
+    uint32_t first_free;                    /* First entry of the free list, or 0. */
+    uint32_t *index;                        /* Hash table of symbols. 0 marks a free slot. */
     size_t index_capacity, count;
 };
 
@@ -39,6 +39,7 @@ void symtab_free(struct symtab *t)
     mem_free(t);
 }
 
+/* Returns the index slot that holds s, or the free slot where it would be inserted. */
 static size_t find_slot(const struct symtab *t, struct str s, uint32_t hash)
 {
     size_t mask = t->index_capacity - 1;
@@ -59,6 +60,7 @@ static void grow_index(struct symtab *t)
     size_t old_capacity = t->index_capacity;
     t->index_capacity *= 2;
     t->index = mem_alloc_array(t->index_capacity, sizeof *t->index);
+
     size_t mask = t->index_capacity - 1;
     for (size_t i = 0; i < old_capacity; i++) {
         if (!old[i])
@@ -68,9 +70,11 @@ static void grow_index(struct symtab *t)
             to = (to + 1) & mask;
         t->index[to] = old[i];
     }
+
     mem_free(old);
 }
 
+/* Returns an unused symbol, from the free list if possible. */
 static uint32_t new_entry(struct symtab *t)
 {
     if (t->first_free) {
@@ -80,7 +84,7 @@ static uint32_t new_entry(struct symtab *t)
     }
     MEM_RESERVE(t->entries, t->entries_capacity, t->entries_count + 1);
     uint32_t id = u32_from_size(t->entries_count++);
-    ASSERT(id != UINT32_MAX); /* means "absent" */
+    ASSERT(id != UINT32_MAX); /* symtab_find() reserves this value for "not found". */
     return id;
 }
 
@@ -88,6 +92,7 @@ sym symtab_intern(struct symtab *t, struct str s)
 {
     if (s.n == 0)
         return 0;
+
     uint32_t hash = (uint32_t)str_hash(s, 0);
     size_t slot = find_slot(t, s, hash);
     if (t->index[slot]) {
@@ -96,10 +101,12 @@ sym symtab_intern(struct symtab *t, struct str s)
         e->count++;
         return t->index[slot];
     }
+
     if (t->count + 1 > t->index_capacity - t->index_capacity / 4) {
         grow_index(t);
         slot = find_slot(t, s, hash);
     }
+
     uint32_t id = new_entry(t);
     t->entries[id] = (struct symtab_entry){
         .p = mem_dup(s.p, s.n), .n = u32_from_size(s.n), .count = 1, .hash = hash
@@ -127,6 +134,7 @@ void symtab_retain(struct symtab *t, sym s)
     e->count++;
 }
 
+/* Frees a slot and shifts the following ones back, so that probing still finds them. */
 static void index_remove(struct symtab *t, size_t hole)
 {
     size_t mask = t->index_capacity - 1;
@@ -144,11 +152,13 @@ void symtab_release(struct symtab *t, sym s)
 {
     if (s == 0)
         return;
+
     ASSERT(s < t->entries_count);
     struct symtab_entry *e = &t->entries[s];
-    ASSERT(e->count > 0); /* S2: released more often than interned otherwise */
+    ASSERT(e->count > 0); /* A failure means that the symbol was released too often. */
     if (--e->count > 0)
         return;
+
     index_remove(t, find_slot(t, str_of(e->p, e->n), e->hash));
     mem_free(e->p);
     *e = (struct symtab_entry){ .next_free = t->first_free };

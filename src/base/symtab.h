@@ -1,8 +1,10 @@
-/* Interned strings: equal bytes, equal number. Names and values of labels that live long are kept once.
- * A sym is counted: each intern takes a reference, release gives it back, and the last one frees the bytes; numbers
- * are reused. 0 is the empty string and is never counted.
+/* A symbol table that interns strings, so that long-lived label names and values are stored once.
+ * Equal strings have the same number, called a symbol.
  *
- * Thread: one owner. */
+ * Symbols are reference counted. Releasing the last reference frees the string and makes its number
+ * available for reuse. Symbol 0 is the empty string and is not counted.
+ *
+ * A table must be used by one thread at a time. */
 #ifndef TOCSIN_BASE_SYMTAB_H
 #define TOCSIN_BASE_SYMTAB_H
 
@@ -14,22 +16,36 @@ typedef uint32_t sym;
 struct symtab;
 
 struct symtab *symtab_new(void);
+
+/* Frees the table and all strings, even if they are still referenced. t may be NULL. */
 void symtab_free(struct symtab *t);
-sym symtab_intern(struct symtab *t, struct str s);     /* takes a reference */
-sym symtab_find(const struct symtab *t, struct str s); /* no reference; UINT32_MAX if absent */
-void symtab_retain(struct symtab *t, sym s);           /* one more reference to what is held */
+
+/* Returns the symbol for s, copying s if it is new. The caller must release the reference. */
+sym symtab_intern(struct symtab *t, struct str s);
+
+/* Returns the symbol for s without adding a reference, or UINT32_MAX if s is not interned. */
+sym symtab_find(const struct symtab *t, struct str s);
+
+/* Adds a reference to a symbol that already has one. */
+void symtab_retain(struct symtab *t, sym s);
 void symtab_release(struct symtab *t, sym s);
-struct str symtab_str(const struct symtab *t, sym s); /* valid while the reference is held */
+
+/* Returns the string, which is valid while the symbol is referenced. */
+struct str symtab_str(const struct symtab *t, sym s);
+
+/* Returns the number of interned strings, excluding the empty string. */
 size_t symtab_count(const struct symtab *t);
 
-/* For who wants many texts at once: the entries by sym, valid until the next symtab_intern(). */
 struct symtab_entry {
-    char *p; /* owned */
+    char *p; /* The bytes, owned by the table. */
     uint32_t n;
-    uint32_t count; /* references; 0: free */
+    uint32_t count; /* Reference count, or 0 if the entry is free. */
     uint32_t hash;
     uint32_t next_free;
 };
+
+/* Returns the entries indexed by symbol, for callers that resolve many symbols at once. The array
+ * is valid until the next symtab_intern(). */
 const struct symtab_entry *symtab_entries(const struct symtab *t);
 
 #endif

@@ -1,4 +1,4 @@
-/* Ranges of runes, generated: see tools/gen_unicode.py. */
+/* The ranges of printable Unicode code points. tools/gen_unicode.py generates the table. */
 #ifndef TOCSIN_BASE_UNICODE_INT_H
 #define TOCSIN_BASE_UNICODE_INT_H
 

@@ -1,5 +1,6 @@
-/* UTF-8 as Go reads it: shortest forms only, no surrogates, nothing above U+10FFFF; every byte that does not start a
- * valid sequence stands alone as U+FFFD. */
+/* Implements UTF-8 and Go-style quoting. The decoder rejects overlong encodings, surrogates and
+ * values above U+10FFFF. A byte that does not start a valid sequence decodes on its own as U+FFFD.
+ */
 #include "base/utf8.h"
 
 #include "base/arena.h"
@@ -30,12 +31,14 @@ rune utf8_decode(struct str s, size_t *size)
         *size = 1;
         return lead;
     }
+
     if (lead < 0xC2 || lead > 0xF4 || s.n < 2 || !is_continuation(s.p[1]))
         return invalid(size);
     if (lead < 0xE0) {
         *size = 2;
         return ((lead & 0x1Fu) << 6) | low6(s.p[1]);
     }
+
     if (s.n < 3 || !is_continuation(s.p[2]))
         return invalid(size);
     if (lead < 0xF0) {
@@ -45,6 +48,7 @@ rune utf8_decode(struct str s, size_t *size)
         *size = 3;
         return r;
     }
+
     if (s.n < 4 || !is_continuation(s.p[3]))
         return invalid(size);
     rune r = ((lead & 0x07u) << 18) | (low6(s.p[1]) << 12) | (low6(s.p[2]) << 6) | low6(s.p[3]);
@@ -68,10 +72,11 @@ rune utf8_decode_last(struct str s, size_t *size)
         *size = got;
         return r;
     }
+
     return invalid(size);
 }
 
-/* Bytes at the front that are ASCII, eight at a time. */
+/* Returns the length of the ASCII prefix of s. Checks eight bytes at a time. */
 static size_t ascii_run(struct str s)
 {
     size_t i = 0;
@@ -116,12 +121,14 @@ void utf8_append(struct buf *b, rune r)
 {
     if (r > 0x10FFFF || (r >= 0xD800 && r <= 0xDFFF))
         r = RUNE_ERROR;
+
     char out[4];
     size_t n;
     if (r < 0x80) {
         buf_byte(b, (char)r);
         return;
     }
+
     if (r < 0x800) {
         out[0] = (char)(0xC0 | (r >> 6));
         n = 2;
@@ -132,6 +139,7 @@ void utf8_append(struct buf *b, rune r)
         out[0] = (char)(0xF0 | (r >> 18));
         n = 4;
     }
+
     for (size_t i = 1; i < n; i++)
         out[i] = (char)(0x80 | ((r >> (6 * (n - 1 - i))) & 0x3F));
     buf_append(b, out, n);
@@ -150,6 +158,7 @@ void utf8_append_valid(struct buf *b, struct str s)
         }
         at += size;
     }
+
     if (clean < s.n)
         buf_append(b, s.p + clean, s.n - clean);
 }
@@ -198,7 +207,7 @@ bool rune_is_white_space(rune r)
            r == 0x2029 || r == 0x202F || r == 0x205F || r == 0x3000;
 }
 
-/* Go's quoting */
+/* Go-style quoting */
 
 static const struct str escape_letters = STR_INIT("abfnrtv\\"),
                         escaped_bytes = STR_INIT("\a\b\f\n\r\t\v\\");
@@ -212,11 +221,13 @@ static void hex_escape(struct buf *b, char kind, uint32_t v, int digits)
     buf_append(b, out, 2 + (size_t)digits);
 }
 
-/* The first character of s as it is written between two `quote`s; returns its size. */
+/* Appends the first character of s, escaped for a literal delimited by `quote`. Returns the number
+ * of bytes consumed. */
 static size_t quote_char(struct buf *b, struct str s, char quote)
 {
     size_t size, letter = str_find_byte(escaped_bytes, s.p[0]);
     rune r = utf8_decode(s, &size);
+
     if (letter != STR_NPOS || s.p[0] == quote) {
         buf_byte(b, '\\');
         buf_byte(b, letter != STR_NPOS ? escape_letters.p[letter] : quote);
@@ -240,6 +251,7 @@ static bool is_plain(char c)
 void go_quote(struct buf *b, struct str s)
 {
     buf_byte(b, '"');
+
     size_t at = 0;
     while (at < s.n) {
         size_t from = at;
@@ -250,6 +262,7 @@ void go_quote(struct buf *b, struct str s)
         if (at < s.n)
             at += quote_char(b, str_from(s, at), '"');
     }
+
     buf_byte(b, '"');
 }
 
@@ -277,7 +290,7 @@ struct go_quoted go_quoted(struct str s)
     return q;
 }
 
-/* What follows a backslash, off *s. */
+/* Consumes the part of an escape sequence that follows the backslash, and appends its value. */
 static bool unescape(struct buf *b, struct str *s, char quote)
 {
     if (s->n == 0)
@@ -289,6 +302,8 @@ static bool unescape(struct buf *b, struct str *s, char quote)
         *s = str_from(*s, 1);
         return true;
     }
+
+    /* The remaining escapes are numeric: \xHH, \uHHHH, \UHHHHHHHH or three octal digits. */
     bool is_rune = c == 'u' || c == 'U', is_hex = is_rune || c == 'x';
     size_t count = c == 'U' ? 8 : c == 'u' ? 4 : c == 'x' ? 2 : 3;
     struct str digits = str_sub(*s, is_hex, count);
@@ -296,6 +311,7 @@ static bool unescape(struct buf *b, struct str *s, char quote)
     if (digits.n < count || !num_parse_u64(digits, is_hex ? 16 : 8, &v) ||
         v > (is_rune ? 0x10FFFFu : 0xFFu) || (v >= 0xD800 && v <= 0xDFFF))
         return false;
+
     if (is_rune)
         utf8_append(b, (rune)v);
     else

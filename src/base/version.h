@@ -1,11 +1,12 @@
-/* Which releases of the peers this is to clients: versionInfo, build_info, User-Agent, and what tocsinctl expects of a server. */
+/* The upstream versions that tocsin reports to clients in versionInfo, the build_info metrics and
+ * the User-Agent header. tocsinctl expects the same versions from a server. */
 #ifndef TOCSIN_BASE_VERSION_H
 #define TOCSIN_BASE_VERSION_H
 
 #define VERSION_OF_ALERTMANAGER "0.34.0"
 #define VERSION_OF_PROMETHEUS   "3.14.0"
 
-/* The processor by Go's name for it. */
+/* The CPU architecture, named as in GOARCH. */
 #if defined(__x86_64__)
 #define VERSION_ARCH "amd64"
 #elif defined(__aarch64__)

@@ -1,24 +1,33 @@
-/* Repair of alerts between tocsin nodes: digest, list, fetch, records (alert_sync.h tells why).
+/* The alert sync protocol. See alert_sync.h for its purpose.
  *
- *   A --DIGEST: hash per bucket, alerts about to expire--> B
- *   A <--LIST: fingerprint, endsAt, updatedAt of the buckets that differ, and of what lasts longer at B-- B
- *   A --FETCH: fingerprints--> B
- *   A <--NEWS: records-- B
+ *    A --DIGEST: hash per bucket, alerts about to expire--> B
+ *    A <--LIST: entries of the buckets that differ, and of alerts that last longer on B-- B
+ *    A --FETCH: fingerprints--> B
+ *    A <--RECORDS: encoded alerts-- B
  *
- * All integers are little-endian. Every message but NEWS starts with
- *     version:u8 = 1 | name_bytes:u8 | name of the sender | round:u32
- * and goes on
- *     DIGEST  hash:u64 x ALERT_SYNC_BUCKETS | entry x any        entry = fp:u64 | ends_at:i64 | updated_at:i64 (ms)
- *     LIST    entry x any
- *     FETCH   fp:u64 x any
+ * All integers are little-endian. Every message except RECORDS has a header and a body:
  *
- * A1  Answers that need work (LIST, NEWS) are jobs; a step does at most SLICE of it and asks to be called again.
- * A2  A peer has at most one list job (a newer digest replaces it) and FETCHES_MAX fetch jobs.
- * A3  Within one round an alert is asked for once, whoever lists it; the next round asks again if it did not come.
- * A4  A digest is dropped by who does not know its sender yet, or takes it for dead. So a peer whose own digest differs is asked back, until
- *     it has answered once since it came or this node slept. That ends: where hashes differ, one of the two has something to list.
- * Hashes do not contain times: alerts are re-sent every minute, to some replicas a moment earlier than to others, and
- * would always differ. Times matter only when an alert is about to be forgotten, and such alerts are named one by one. */
+ *    header  version:u8 = 1 | name_bytes:u8 | name of the sender | round:u32
+ *    DIGEST  hash:u64 x ALERT_SYNC_BUCKETS | entry x any
+ *    LIST    entry x any
+ *    FETCH   fp:u64 x any
+ *    entry   fp:u64 | ends_at:i64 | updated_at:i64 (ms)
+ *
+ * The code maintains these invariants:
+ *
+ * - A1: LIST and RECORDS responses are produced by jobs. A step performs at most one slice of a
+ *   job.
+ * - A2: A peer has at most one list job, which a newer digest replaces, and FETCHES_MAX fetch jobs.
+ * - A3: An alert is fetched at most once per round, however many peers list it. If it does not
+ *   arrive, the next round fetches it again.
+ * - A4: A peer drops a digest if it does not know the sender yet or considers it dead. A node
+ *   therefore replies to a differing digest with its own, until that peer has responded once since
+ *   it joined or since this process was suspended. The exchange terminates, because one of two
+ *   nodes with different hashes has something to list.
+ *
+ * Hashes exclude times. Alerts are re-sent every minute and reach the replicas at slightly
+ * different moments, so the hashes would always differ. Times matter only for alerts that are about
+ * to expire, and the digest lists those individually. */
 #include "cluster/alert_sync.h"
 
 #include "base/bytes.h"
@@ -30,16 +39,21 @@
 #define NAME_BYTES_MAX 255
 #define PEERS_MAX      8192
 #define PEERS_FEW      4
-#define PEERS_ROUND    16 /* asked in one round: all, in a usual cluster, else so many at random */
-#define ENTRIES_MAX    8192   /* in one message */
-#define EXPIRING_MAX   32768  /* named in one digest */
-#define FETCHES_MAX    8      /* jobs of one peer */
-#define WANTED_MAX     262144 /* asked for in one round */
-#define SLICE_ENTRIES  4096
-#define SLICE_RECORDS  256
-#define RECORDS_BYTES  (128u << 10) /* of one NEWS message */
-/* What ends within so many rounds is asked for. Two where everybody is asked each time; with more peers a re-send that one
- * replica heard spreads from few to all: by a factor of PEERS_ROUND a round, so six are ample for thousands. */
+
+/* The most peers that get a digest in one round. A larger cluster is sampled at random. */
+#define PEERS_ROUND   16
+#define ENTRIES_MAX   8192   /* The most entries in a LIST or FETCH message. */
+#define EXPIRING_MAX  32768  /* The most expiring alerts in a digest. */
+#define FETCHES_MAX   8      /* The most fetch jobs per peer. */
+#define WANTED_MAX    262144 /* The most alerts fetched in one round. */
+#define SLICE_ENTRIES 4096
+#define SLICE_RECORDS 256
+
+/* A RECORDS message is sent once it reaches this size. */
+#define RECORDS_BYTES (128u << 10)
+/* An alert counts as expiring if it ends within this many rounds. Two suffice if every peer gets
+ * each digest. With sampling, a re-send spreads by a factor of PEERS_ROUND per round, so six rounds
+ * cover thousands of peers. */
 #define ROUNDS_ALL    2
 #define ROUNDS_RANDOM 6
 
@@ -57,8 +71,8 @@ struct fetch_job {
     uint64_t fps[];
 };
 struct sync_peer {
-    struct str name; /* behind the struct */
-    bool knows_us;   /* A4 */
+    struct str name; /* Stored in the same allocation, after the struct. */
+    bool knows_us;   /* The peer has responded to one of this node's digests (A4). */
     struct list_job list;
     struct fetch_job *fetches; /* oldest first */
 };
@@ -75,8 +89,8 @@ struct alert_sync {
     struct map by_name;
     struct map64 wanted;
     uint32_t round;
-    size_t next_worker; /* peers take turns */
-    bool more;          /* work is left */
+    size_t next_worker; /* The round-robin position among the peers. */
+    bool more;          /* Jobs may remain. */
 };
 
 #define S struct alert_sync_stats
@@ -94,7 +108,7 @@ const struct metric_desc alert_sync_metrics[] = {
     METRIC(COUNTER, S, alerts_served, "tocsin_alert_sync_alerts_served_total",
            "Alerts sent to peers at their request."),
     METRIC(
-        COUNTER, S, refused, "tocsin_alert_sync_refused_total",
+        COUNTER, S, rejected, "tocsin_alert_sync_rejected_total",
         "Alert sync messages rejected because they were malformed or did not come from a member."),
 };
 #undef S
@@ -115,7 +129,7 @@ bool alert_sync_key(struct str key)
            str_eq(key, STR(ALERT_SYNC_FETCH));
 }
 
-/* ---- messages out ------------------------------------------------------------------------------------------------------ */
+/* ---- Outgoing messages ---- */
 
 void alert_sync_out_reset(struct alert_sync_out *out)
 {
@@ -130,6 +144,8 @@ void alert_sync_out_deinit(struct alert_sync_out *out)
     *out = (struct alert_sync_out){ 0 };
 }
 
+/* Converts the messages' data pointers to offsets, or back. Offsets are used during a step, because
+ * the buffer may be reallocated. */
 static void out_shift(struct alert_sync_out *out, bool to_pointers)
 {
     for (size_t i = 0; i < out->count; i++) {
@@ -139,8 +155,9 @@ static void out_shift(struct alert_sync_out *out, bool to_pointers)
     }
 }
 
-/* Opens a message with its header; its bytes are what is appended to out->bytes until end(). */
-static size_t begin(struct alert_sync *s, uint32_t round)
+/* Writes a message header and returns its offset. The caller appends the body to out->bytes and
+ * calls message_end(). */
+static size_t message_begin(struct alert_sync *s, uint32_t round)
 {
     struct buf *b = &s->out->bytes;
     size_t at = b->n;
@@ -151,30 +168,30 @@ static size_t begin(struct alert_sync *s, uint32_t round)
     return at;
 }
 
-static void end(struct alert_sync *s, const struct sync_peer *to, struct str key, size_t at)
+static void message_end(struct alert_sync *s, const struct sync_peer *to, struct str key, size_t at)
 {
     struct alert_sync_out *out = s->out;
-    ASSERT(at < out->bytes.n); /* no message is empty */
+    ASSERT(at < out->bytes.n); /* A message is never empty. */
     MEM_RESERVE(out->msgs, out->capacity, out->count + 1);
     out->msgs[out->count++] = (struct alert_sync_msg){
         .to = to->name, .key = key, .bytes = { (const char *)(uintptr_t)at, out->bytes.n - at }
     };
 }
 
-static void put_entry(struct buf *b, struct alert_sync_entry e)
+static void encode_entry(struct buf *b, struct alert_sync_entry e)
 {
     buf_le64(b, e.fp);
     buf_le64(b, (uint64_t)e.ends_at);
     buf_le64(b, (uint64_t)e.updated_at);
 }
 
-static struct alert_sync_entry get_entry(const char *p)
+static struct alert_sync_entry decode_entry(const char *p)
 {
     return (struct alert_sync_entry){ get_le64(p), (wall_ms)get_le64(p + 8),
                                       (wall_ms)get_le64(p + 16) };
 }
 
-/* ---- peers ---------------------------------------------------------------------------------------------------------------- */
+/* ---- Peers ---- */
 
 static void list_clear(struct list_job *job)
 {
@@ -198,6 +215,7 @@ static void peer_up(struct alert_sync *s, struct str name)
     if (name.n == 0 || name.n > NAME_BYTES_MAX || map_get(&s->by_name, name) ||
         s->peers_count == PEERS_MAX)
         return;
+
     struct sync_peer *p = mem_alloc(sizeof *p + name.n);
     memcpy(p + 1, name.p, name.n);
     p->name = str_of((const char *)(p + 1), name.n);
@@ -205,7 +223,9 @@ static void peer_up(struct alert_sync *s, struct str name)
     s->peers[s->peers_count++] = p;
     map_put(&s->by_name, p->name, p);
     ASSERT(s->by_name.count == s->peers_count);
-    /* A newcomer, or one that was away: do not wait for the round. Where many see it come, they do not all ask at once. */
+
+    /* Start a round early for a peer that joins. The random delay keeps a large cluster from
+     * contacting it all at once. */
     s->round_at = mono_min(
         s->round_at,
         mono_add(s->now, (int64_t)rng_below(&s->rng, s->peers_count <= PEERS_FEW ? 50 : 1000)));
@@ -250,40 +270,42 @@ void alert_sync_free(struct alert_sync *s)
     mem_free(s);
 }
 
-/* ---- the round --------------------------------------------------------------------------------------------------------------- */
+/* ---- Rounds ---- */
 
 struct entries {
     struct buf *out;
     size_t count;
 };
-static void visit_put(void *arg, struct alert_sync_entry e)
+static void append_entry(void *arg, struct alert_sync_entry e)
 {
     struct entries *to = arg;
-    put_entry(to->out, e);
+    encode_entry(to->out, e);
     to->count++;
 }
 
-static int64_t lasts_ms(const struct alert_sync *s)
+/* Returns the time span within which an alert counts as expiring. */
+static int64_t expiry_horizon_ms(const struct alert_sync *s)
 {
     return ALERT_SYNC_INTERVAL_MS * (s->peers_count <= PEERS_ROUND ? ROUNDS_ALL : ROUNDS_RANDOM);
 }
 
-/* To peers[0 .. n). */
+/* Sends a digest to the first n peers. */
 static void send_digest(struct alert_sync *s, struct sync_peer *const *peers, size_t n,
                         const uint64_t hashes[ALERT_SYNC_BUCKETS])
 {
     const struct alert_sync_store *st = &s->config.store;
-    size_t at = begin(s, s->round); /* the same bytes for all */
+    size_t at = message_begin(s, s->round); /* All messages share the same bytes. */
     struct entries entries = { &s->out->bytes, 0 };
     for (size_t b = 0; b < ALERT_SYNC_BUCKETS; b++)
         buf_le64(&s->out->bytes, hashes[b]);
-    st->expiring(st->arg, s->now_wall, s->now_wall + lasts_ms(s), EXPIRING_MAX, visit_put,
-                 &entries);
+    st->expiring(st->arg, s->now_wall, s->now_wall + expiry_horizon_ms(s), EXPIRING_MAX,
+                 append_entry, &entries);
     for (size_t i = 0; i < n; i++)
-        end(s, peers[i], STR(ALERT_SYNC_DIGEST), at);
+        message_end(s, peers[i], STR(ALERT_SYNC_DIGEST), at);
     counter_add(&s->stats->digests_sent, n);
 }
 
+/* Sends the digest to a random sample of up to PEERS_ROUND peers and schedules the next round. */
 static void round_begin(struct alert_sync *s)
 {
     const struct alert_sync_store *st = &s->config.store;
@@ -293,20 +315,23 @@ static void round_begin(struct alert_sync *s)
     map64_reset(&s->wanted); /* A3 */
     if (s->peers_count == 0)
         return;
-    size_t ask = s->peers_count < PEERS_ROUND ? s->peers_count : PEERS_ROUND;
-    for (size_t i = 0; i < ask; i++) {
+
+    size_t sample_count = s->peers_count < PEERS_ROUND ? s->peers_count : PEERS_ROUND;
+    for (size_t i = 0; i < sample_count; i++) {
         size_t j = i + rng_below(&s->rng, s->peers_count - i);
         struct sync_peer *p = s->peers[j];
         s->peers[j] = s->peers[i];
         s->peers[i] = p;
     }
+
     st->bucket_hashes(st->arg, s->now_wall, hashes);
-    send_digest(s, s->peers, ask, hashes);
+    send_digest(s, s->peers, sample_count, hashes);
 }
 
-/* ---- messages in ---------------------------------------------------------------------------------------------------------------- */
+/* ---- Incoming messages ---- */
 
-/* Cuts the header off; the sender must be a member. */
+/* Removes the header from *bytes and returns the sender, or NULL if the header is malformed or the
+ * sender is not a member. */
 static struct sync_peer *read_header(struct alert_sync *s, struct str *bytes, uint32_t *round)
 {
     if (bytes->n < 2 || bytes->p[0] != VERSION)
@@ -320,7 +345,9 @@ static struct sync_peer *read_header(struct alert_sync *s, struct str *bytes, ui
     return p;
 }
 
-static bool take_digest(struct alert_sync *s, struct sync_peer *p, struct str body, uint32_t round)
+/* Creates the list job for a peer's digest. Returns false if the message is malformed. */
+static bool handle_digest(struct alert_sync *s, struct sync_peer *p, struct str body,
+                          uint32_t round)
 {
     const struct alert_sync_store *st = &s->config.store;
     const size_t hashes_bytes = ALERT_SYNC_BUCKETS * sizeof(uint64_t);
@@ -328,6 +355,7 @@ static bool take_digest(struct alert_sync *s, struct sync_peer *p, struct str bo
     if (body.n < hashes_bytes || (body.n - hashes_bytes) % ENTRY_BYTES != 0 ||
         (body.n - hashes_bytes) / ENTRY_BYTES > EXPIRING_MAX)
         return false;
+
     counter_add(&s->stats->digests_received, 1);
     list_clear(&p->list); /* A2 */
     st->bucket_hashes(st->arg, s->now_wall, ours);
@@ -336,20 +364,21 @@ static bool take_digest(struct alert_sync *s, struct sync_peer *p, struct str bo
             p->list.active = p->list.buckets[b] = true;
     if (p->list.active && !p->knows_us) /* A4 */
         send_digest(s, &p, 1, ours);
+
     struct str rest = str_from(body, hashes_bytes);
     size_t count = rest.n / ENTRY_BYTES;
     if (count > 0) {
         p->list.active = true;
         p->list.expiring = mem_alloc_array(count, sizeof *p->list.expiring);
         for (size_t i = 0; i < count; i++)
-            p->list.expiring[i] = get_entry(rest.p + i * ENTRY_BYTES);
+            p->list.expiring[i] = decode_entry(rest.p + i * ENTRY_BYTES);
         p->list.expiring_count = count;
     }
     p->list.round = round;
     return true;
 }
 
-/* Is what they have worth asking for? */
+/* Returns true if the peer's version of an alert should be fetched. */
 static bool is_wanted(const struct alert_sync *s, struct alert_sync_entry theirs)
 {
     struct alert_sync_entry ours;
@@ -361,36 +390,43 @@ static bool is_wanted(const struct alert_sync *s, struct alert_sync_entry theirs
     bool they_resolved = theirs.ends_at <= s->now_wall, we_resolved = ours.ends_at <= s->now_wall;
     if (they_resolved != we_resolved)
         return true;
-    return !long_over && ours.ends_at <= s->now_wall + lasts_ms(s) && theirs.ends_at > ours.ends_at;
+    return !long_over && ours.ends_at <= s->now_wall + expiry_horizon_ms(s) &&
+           theirs.ends_at > ours.ends_at;
 }
 
-static bool take_list(struct alert_sync *s, struct sync_peer *p, struct str body, uint32_t round)
+/* Fetches the wanted alerts of a peer's list. Returns false if the message is malformed. */
+static bool handle_list(struct alert_sync *s, struct sync_peer *p, struct str body, uint32_t round)
 {
-    static char asked; /* the value that says "asked for" */
+    static char requested; /* Only its address is used, as the map value. */
     if (body.n % ENTRY_BYTES != 0 || body.n / ENTRY_BYTES > ENTRIES_MAX)
         return false;
-    p->knows_us = p->knows_us || round == s->round; /* an older one may have waited out the sleep */
-    size_t at = begin(s, s->round), count = 0;
+
+    /* A response from an older round may have been queued while the process was suspended. */
+    p->knows_us = p->knows_us || round == s->round;
+
+    size_t at = message_begin(s, s->round), count = 0;
     for (size_t i = 0; i < body.n / ENTRY_BYTES; i++) {
-        struct alert_sync_entry e = get_entry(body.p + i * ENTRY_BYTES);
+        struct alert_sync_entry e = decode_entry(body.p + i * ENTRY_BYTES);
         if (s->wanted.count >= WANTED_MAX || map64_get(&s->wanted, e.fp) || !is_wanted(s, e))
             continue;
-        map64_put(&s->wanted, e.fp, &asked);
+        map64_put(&s->wanted, e.fp, &requested);
         buf_le64(&s->out->bytes, e.fp);
         count++;
     }
+
     ASSERT(s->wanted.count <= WANTED_MAX);
     if (count == 0) {
         buf_truncate(&s->out->bytes, at);
         return true;
     }
-    end(s, p, STR(ALERT_SYNC_FETCH), at);
+    message_end(s, p, STR(ALERT_SYNC_FETCH), at);
     counter_add(&s->stats->fetches_sent, 1);
     counter_add(&s->stats->alerts_fetched, count);
     return true;
 }
 
-static bool take_fetch(struct sync_peer *p, struct str body)
+/* Queues a fetch job. Returns false if the message is malformed or the peer has too many jobs. */
+static bool handle_fetch(struct sync_peer *p, struct str body)
 {
     size_t count = body.n / sizeof(uint64_t), jobs = 0;
     struct fetch_job **last = &p->fetches;
@@ -398,6 +434,7 @@ static bool take_fetch(struct sync_peer *p, struct str body)
         jobs++;
     if (body.n % sizeof(uint64_t) != 0 || count == 0 || count > ENTRIES_MAX || jobs >= FETCHES_MAX)
         return false;
+
     struct fetch_job *job = mem_alloc(sizeof *job + body.n);
     job->count = count;
     for (size_t i = 0; i < count; i++)
@@ -406,45 +443,50 @@ static bool take_fetch(struct sync_peer *p, struct str body)
     return true;
 }
 
-static void take_message(struct alert_sync *s, struct str key, struct str bytes)
+static void handle_message(struct alert_sync *s, struct str key, struct str bytes)
 {
     uint32_t round = 0;
     struct sync_peer *p = read_header(s, &bytes, &round);
-    bool ok = p && (str_eq(key, STR(ALERT_SYNC_DIGEST))  ? take_digest(s, p, bytes, round)
-                    : str_eq(key, STR(ALERT_SYNC_LIST))  ? take_list(s, p, bytes, round)
-                    : str_eq(key, STR(ALERT_SYNC_FETCH)) ? take_fetch(p, bytes)
+    bool ok = p && (str_eq(key, STR(ALERT_SYNC_DIGEST))  ? handle_digest(s, p, bytes, round)
+                    : str_eq(key, STR(ALERT_SYNC_LIST))  ? handle_list(s, p, bytes, round)
+                    : str_eq(key, STR(ALERT_SYNC_FETCH)) ? handle_fetch(p, bytes)
                                                          : false);
     if (!ok)
-        counter_add(&s->stats->refused, 1);
+        counter_add(&s->stats->rejected, 1);
 }
 
-/* ---- jobs ------------------------------------------------------------------------------------------------------------------------- */
+/* ---- Jobs ---- */
 
-/* One LIST message's worth of the job. */
-static void work_list(struct alert_sync *s, struct sync_peer *p)
+/* Produces at most one LIST message from the peer's list job. */
+static void run_list_job(struct alert_sync *s, struct sync_peer *p)
 {
     const struct alert_sync_store *st = &s->config.store;
     struct list_job *job = &p->list;
     ASSERT(job->active && job->expiring_at <= job->expiring_count);
-    size_t at = begin(s, job->round), entries_at = s->out->bytes.n;
+    size_t at = message_begin(s, job->round), entries_at = s->out->bytes.n;
     struct entries entries = { &s->out->bytes, 0 };
+
     while (job->next_bucket < ALERT_SYNC_BUCKETS && entries.count < SLICE_ENTRIES) {
         unsigned b = job->next_bucket++;
         if (job->buckets[b])
-            st->bucket_list(st->arg, s->now_wall, b, visit_put, &entries);
+            st->bucket_list(st->arg, s->now_wall, b, append_entry, &entries);
     }
-    size_t looked = entries.count;
-    for (; job->expiring_at < job->expiring_count && looked < SLICE_ENTRIES; looked++) {
+
+    size_t examined = entries.count;
+    for (; job->expiring_at < job->expiring_count && examined < SLICE_ENTRIES; examined++) {
         struct alert_sync_entry theirs = job->expiring[job->expiring_at++], ours;
         if (!job->buckets[theirs.fp >> 56] && st->lookup(st->arg, theirs.fp, &ours) &&
             ours.updated_at > theirs.updated_at && ours.ends_at > theirs.ends_at)
-            visit_put(&entries, ours);
+            append_entry(&entries, ours);
     }
+
     bool done = job->next_bucket == ALERT_SYNC_BUCKETS && job->expiring_at == job->expiring_count;
-    if (entries.count > ENTRIES_MAX) /* a bucket of thousands: the rest differs next time too */
+
+    /* Truncate an oversized bucket. It will still differ in the next round. */
+    if (entries.count > ENTRIES_MAX)
         buf_truncate(&s->out->bytes, entries_at + ENTRIES_MAX * ENTRY_BYTES);
     if (entries.count > 0) {
-        end(s, p, STR(ALERT_SYNC_LIST), at);
+        message_end(s, p, STR(ALERT_SYNC_LIST), at);
         counter_add(&s->stats->lists_sent, 1);
     } else {
         buf_truncate(&s->out->bytes, at);
@@ -453,19 +495,22 @@ static void work_list(struct alert_sync *s, struct sync_peer *p)
         list_clear(job);
 }
 
-static void work_fetch(struct alert_sync *s, struct sync_peer *p)
+/* Produces at most one RECORDS message from the peer's oldest fetch job. */
+static void run_fetch_job(struct alert_sync *s, struct sync_peer *p)
 {
     const struct alert_sync_store *st = &s->config.store;
     struct fetch_job *job = p->fetches;
-    ASSERT(job->at < job->count); /* a job that is done was taken off */
-    size_t at = s->out->bytes.n;  /* records have no header */
+    ASSERT(job->at < job->count); /* Finished jobs are removed from the list. */
+    size_t at = s->out->bytes.n;  /* RECORDS messages have no header. */
     uint64_t served = 0;
+
     for (size_t i = 0;
          i < SLICE_RECORDS && job->at < job->count && s->out->bytes.n - at < RECORDS_BYTES; i++)
         served += st->encode(st->arg, job->fps[job->at++], &s->out->bytes);
     if (s->out->bytes.n > at)
-        end(s, p, STR(ALERT_SYNC_NEWS), at);
+        message_end(s, p, STR(ALERT_SYNC_RECORDS), at);
     counter_add(&s->stats->alerts_served, served);
+
     if (job->at < job->count)
         return;
     p->fetches = job->next;
@@ -477,8 +522,8 @@ static bool has_work(const struct sync_peer *p)
     return p->list.active || p->fetches != NULL;
 }
 
-/* One slice of whatever is to be done, the peers in turn (A1). */
-static void work(struct alert_sync *s)
+/* Performs one slice of a job, serving the peers in round-robin order (A1). */
+static void run_next_job(struct alert_sync *s)
 {
     for (size_t i = 0; i < s->peers_count; i++) {
         struct sync_peer *p = s->peers[(s->next_worker + i) % s->peers_count];
@@ -486,11 +531,12 @@ static void work(struct alert_sync *s)
             continue;
         s->next_worker = (s->next_worker + i + 1) % s->peers_count;
         if (p->fetches)
-            work_fetch(s, p);
+            run_fetch_job(s, p);
         else
-            work_list(s, p);
+            run_list_job(s, p);
         break;
     }
+
     s->more = false;
     for (size_t i = 0; i < s->peers_count; i++)
         s->more = s->more || has_work(s->peers[i]);
@@ -500,16 +546,17 @@ void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall,
                      const struct alert_sync_event *ev, struct alert_sync_out *out)
 {
     ASSERT(!mono_before(now, s->now));
-    ASSERT(s->out == NULL); /* the store does not call back */
+    ASSERT(s->out == NULL); /* Store callbacks must not re-enter this function. */
     s->now = now;
     s->now_wall = now_wall;
     s->out = out;
     out_shift(out, false);
+
     switch (ev->kind) {
     case ALERT_SYNC_TIMER:
-        work(s);
+        run_next_job(s);
         break;
-    case ALERT_SYNC_HURRY:
+    case ALERT_SYNC_RESUMED:
         s->round_at = now;
         for (size_t i = 0; i < s->peers_count; i++)
             s->peers[i]->knows_us = false;
@@ -521,10 +568,11 @@ void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall,
         peer_down(s, ev->name);
         break;
     case ALERT_SYNC_MESSAGE:
-        take_message(s, ev->key, ev->bytes);
+        handle_message(s, ev->key, ev->bytes);
         s->more = true;
         break;
     }
+
     if (!mono_before(now, s->round_at))
         round_begin(s);
     out_shift(out, true);

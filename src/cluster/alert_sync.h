@@ -1,17 +1,22 @@
-/* Alerts between tocsin nodes: what each of them was sent, the others get too. A pure state machine on the alert
- * thread; the store is behind a small callback interface and the mesh behind messages (key, bytes, node name).
+/* Anti-entropy for alerts: each tocsin node obtains the alerts that were sent only to its peers.
+ * This is a pure state machine that runs on the alert thread. It reads the store through callbacks
+ * and returns the messages to send. Alertmanager has no equivalent.
  *
- * News (an alert that is new, changed or resolved) is the owner's to broadcast under ALERT_SYNC_NEWS at once: encoded
- * records, as encode() makes them. What got lost, and re-sends, which are no news, are repaired here: every
- * ALERT_SYNC_INTERVAL_MS this node tells its tocsin peers, some in a large mesh (ALERT_SYNC_DIGEST) one hash for each bucket of
- * fingerprints, and which of its alerts would expire before the next exchange. The peer answers (ALERT_SYNC_LIST) with
- * fingerprint, endsAt and updatedAt of the buckets that differ, and of those of the expiring that it knows to last
- * longer; this node then asks (ALERT_SYNC_FETCH) for what it lacks or would lose, and gets records (ALERT_SYNC_NEWS).
- * Everything is pull: each node repairs itself.
+ * The caller broadcasts new, changed and resolved alerts immediately under ALERT_SYNC_RECORDS. This
+ * module repairs lost broadcasts and spreads re-sends, which are not broadcast. Each node pulls
+ * what it needs:
  *
- * Times in the messages are wall times of the peers' clocks, as in the alerts themselves. Bounds: work per step is
- * cut to slices; alert_sync_deadline() is then `now`. Messages over a bound are cut, the next exchange continues.
- * Names in a message are checked against the members given. Thread: the alert thread. Upstream: none. */
+ * 1. Every ALERT_SYNC_INTERVAL_MS, the node sends ALERT_SYNC_DIGEST to its tocsin peers, or to a
+ *    sample of them in a large cluster. The digest has one hash per bucket of fingerprints and
+ *    lists the alerts that are about to expire.
+ * 2. The peer responds with ALERT_SYNC_LIST. It contains fingerprint, endsAt and updatedAt for the
+ *    buckets that differ, and for expiring alerts that last longer on the peer.
+ * 3. The node sends ALERT_SYNC_FETCH for the alerts that it lacks or would lose, and receives
+ *    ALERT_SYNC_RECORDS.
+ *
+ * Messages carry wall-clock times, as the alerts do. Each step does a bounded amount of work, and
+ * alert_sync_deadline() is immediate while work remains. A message that would exceed a limit is
+ * truncated, and the next round continues the repair. Messages from unknown peers are rejected. */
 #ifndef TOCSIN_CLUSTER_ALERT_SYNC_H
 #define TOCSIN_CLUSTER_ALERT_SYNC_H
 
@@ -25,56 +30,66 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define ALERT_SYNC_NEWS   "tocsin.alert" /* records of alerts */
-#define ALERT_SYNC_DIGEST "tocsin.alert.digest"
-#define ALERT_SYNC_LIST   "tocsin.alert.list"
-#define ALERT_SYNC_FETCH  "tocsin.alert.fetch"
+#define ALERT_SYNC_RECORDS "tocsin.alert" /* Carries encoded alert records. */
+#define ALERT_SYNC_DIGEST  "tocsin.alert.digest"
+#define ALERT_SYNC_LIST    "tocsin.alert.list"
+#define ALERT_SYNC_FETCH   "tocsin.alert.fetch"
 
 #define ALERT_SYNC_INTERVAL_MS 15000
-#define ALERT_SYNC_RECENT_MS                                                                       \
-    60000 /* an end that is older matters only to who takes the alert for firing */
-#define ALERT_SYNC_BUCKETS 256 /* fingerprint >> 56 */
+
+/* An alert that resolved longer ago than this is fetched only by a node that still considers it
+ * firing. */
+#define ALERT_SYNC_RECENT_MS 60000
+#define ALERT_SYNC_BUCKETS   256 /* The bucket of an alert is the top byte of its fingerprint. */
 
 struct alert_sync_entry {
     uint64_t fp;
     wall_ms ends_at, updated_at;
 };
 
-/* The store. All calls come from inside alert_sync_step(). */
+/* Access to the alert store. The callbacks are only invoked from alert_sync_step(). */
 struct alert_sync_store {
     void *arg;
-    /* For each alert that is firing at now_wall, or was resolved less than ALERT_SYNC_RECENT_MS ago:
-     * out[fp >> 56] ^= alert_sync_mix(fp, resolved). Kept up to date or computed, as the store likes. */
+
+    /* Computes out[fp >> 56] ^= alert_sync_mix(fp, resolved) for each alert that is firing at
+     * now_wall or resolved less than ALERT_SYNC_RECENT_MS ago. */
     void (*bucket_hashes)(void *arg, wall_ms now_wall, uint64_t out[ALERT_SYNC_BUCKETS]);
-    /* Calls visit for every alert of the bucket, however long ago it ended: the peer may have been away since. */
+
+    /* Calls visit for every alert in the bucket, even if it resolved long ago, because the peer may
+     * have been down since then. */
     void (*bucket_list)(void *arg, wall_ms now_wall, unsigned bucket,
                         void (*visit)(void *visit_arg, struct alert_sync_entry e), void *visit_arg);
     /* Calls visit for firing alerts with ends_at <= before, at most `max` of them. */
     void (*expiring)(void *arg, wall_ms now_wall, wall_ms before, size_t max,
                      void (*visit)(void *visit_arg, struct alert_sync_entry e), void *visit_arg);
+
+    /* Fills *e and returns true if the alert is stored. */
     bool (*lookup)(void *arg, uint64_t fp, struct alert_sync_entry *e);
-    /* Appends the length-delimited record of the alert; false if it is not there. */
+
+    /* Appends the length-delimited record of the alert. Returns false if it is not stored. */
     bool (*encode)(void *arg, uint64_t fp, struct buf *out);
 };
-/* What a store XORs per alert. On the wire: never change it. */
+
+/* Returns an alert's contribution to its bucket hash. It is part of the wire format and must not
+ * change. */
 uint64_t alert_sync_mix(uint64_t fp, bool resolved);
 
 struct alert_sync_stats {
     struct counter digests_sent, digests_received, lists_sent, fetches_sent, alerts_fetched,
-        alerts_served, refused;
+        alerts_served, rejected;
 };
 extern const struct metric_desc alert_sync_metrics[];
 extern const size_t alert_sync_metrics_count;
 
 struct alert_sync_config {
-    struct str name; /* own node name */
+    struct str name; /* The name of this node. */
     uint64_t seed;
     struct alert_sync_store store;
 };
 
-/* Messages to send: to the node `to` under `key` (GOSSIP_SEND). */
+/* A message to send to the peer `to` under `key`. */
 struct alert_sync_msg {
-    struct str to, key, bytes; /* valid until the next step or reset */
+    struct str to, key, bytes; /* Valid until the next step or reset. */
 };
 struct alert_sync_out {
     struct alert_sync_msg *msgs;
@@ -86,10 +101,10 @@ void alert_sync_out_deinit(struct alert_sync_out *out);
 
 enum alert_sync_event_kind {
     ALERT_SYNC_TIMER,
-    ALERT_SYNC_HURRY,   /* this process did not run for a while: the next exchange is now */
-    ALERT_SYNC_PEER_UP, /* name: a tocsin member that is not this node */
+    ALERT_SYNC_RESUMED, /* The process was suspended, so a round must start now. */
+    ALERT_SYNC_PEER_UP, /* The tocsin peer `name` joined. */
     ALERT_SYNC_PEER_DOWN,
-    ALERT_SYNC_MESSAGE, /* key (digest, list or fetch), bytes */
+    ALERT_SYNC_MESSAGE, /* A digest, list or fetch message arrived in `key` and `bytes`. */
 };
 struct alert_sync_event {
     enum alert_sync_event_kind kind;
@@ -97,13 +112,20 @@ struct alert_sync_event {
 };
 
 struct alert_sync;
+
+/* Creates the state machine. config is copied, and stats must outlive the result. */
 struct alert_sync *alert_sync_new(const struct alert_sync_config *config,
                                   struct alert_sync_stats *stats);
 void alert_sync_free(struct alert_sync *s);
+
+/* Processes one event and appends the resulting messages to out. now must not decrease. */
 void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall,
                      const struct alert_sync_event *ev, struct alert_sync_out *out);
+
+/* Returns the time at which the next ALERT_SYNC_TIMER event is due. */
 mono_ms alert_sync_deadline(const struct alert_sync *s);
-bool alert_sync_key(
-    struct str key); /* one of the three that alert_sync_step() takes as ALERT_SYNC_MESSAGE */
+
+/* Returns true if messages with this key must be passed in as ALERT_SYNC_MESSAGE. */
+bool alert_sync_key(struct str key);
 
 #endif

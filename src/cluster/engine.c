@@ -1,236 +1,265 @@
-/* Events and effects.
+/* The alert engine's event handling, effects and lifecycle. The code maintains these invariants:
  *
- * K1  What a step of the dispatcher did to alerts, groups and the log is noted in the journal before the step's effects leave.
- * K2  Effects are lists: nothing is called while the keeper works, so nothing calls back into it.
- * K3  One call works for about a slice; what is left makes keeper_deadline() lie in the past. */
+ * - K1: Changes that a dispatcher step makes to alerts, groups and the notification log are
+ *   appended to the journal buffer before the caller sees the step's effects.
+ * - K2: Effects are returned as lists. The engine invokes no callbacks, so it is never re-entered.
+ * - K3: One call does about one slice of work. If work remains, alert_engine_deadline() lies in the
+ *   past. */
 #include "cluster/engine_int.h"
 
 #include "alert/record.h"
 #include "base/wire/varint.h"
 #include "cluster/alert_sync.h"
 
-static const size_t NEWS_BYTES_MAX = 256 * 1024; /* of one message to the peers */
+/* A broadcast of alerts is sent once it reaches this size. */
+static const size_t BROADCAST_BYTES_MAX = 256 * 1024;
 static const size_t GC_SLOTS = 2000;
 
-const struct metric_desc keeper_metrics[] = {
-    METRIC(GAUGE, struct keeper_stats, stalled_seconds, "tocsin_journal_stalled_seconds",
+const struct metric_desc alert_engine_metrics[] = {
+    METRIC(GAUGE, struct alert_engine_stats, stalled_seconds, "tocsin_journal_stalled_seconds",
            "How long the journal write in progress has been waiting for the disk."),
-    METRIC(COUNTER, struct keeper_stats, failures, "tocsin_journal_failures_total",
+    METRIC(COUNTER, struct alert_engine_stats, failures, "tocsin_journal_failures_total",
            "Failed writes of the journal or of a snapshot."),
-    METRIC(GAUGE, struct keeper_stats, clock_ahead_seconds, "tocsin_clock_ahead_seconds",
+    METRIC(GAUGE, struct alert_engine_stats, clock_ahead_seconds, "tocsin_peer_clock_skew_seconds",
            "How far recent timestamps from peers were ahead of the local clock. Skew below 5 "
            "seconds is reported as 0."),
-    METRIC(GAUGE, struct keeper_stats, clock_off_seconds, "tocsin_clock_off_seconds",
+    METRIC(GAUGE, struct alert_engine_stats, clock_off_seconds, "tocsin_clock_offset_seconds",
            "Correction added to the local clock for alerts and silences, to match the majority of "
            "replicas."),
 };
-const size_t keeper_metrics_count = ARRAY_LEN(keeper_metrics);
+const size_t alert_engine_metrics_count = ARRAY_LEN(alert_engine_metrics);
 
 /* ---- Effects ---- */
 
-struct keeper_effect *keeper_effect(struct keeper *k, enum keeper_effect_kind kind)
+struct engine_effect *engine_add_effect(struct alert_engine *engine, enum engine_effect_kind kind)
 {
-    struct keeper_out *out = &k->out;
+    struct engine_output *out = &engine->out;
     MEM_RESERVE(out->v, out->capacity, out->n + 1);
-    struct keeper_effect *e = &out->v[out->n++];
-    *e = (struct keeper_effect){ .kind = kind };
+    struct engine_effect *e = &out->v[out->n++];
+    *e = (struct engine_effect){ .kind = kind };
     return e;
 }
 
-void keeper_say(struct keeper *k, enum keeper_effect_kind kind, struct str key, struct str bytes)
+void engine_emit_record(struct alert_engine *engine, enum engine_effect_kind kind, struct str key,
+                        struct str bytes)
 {
-    if (!k->o.clustered)
+    if (!engine->o.clustered)
         return;
-    ASSERT((kind == KEEPER_BROADCAST || kind == KEEPER_RELAY) && bytes.n > 0);
-    struct keeper_effect *e = keeper_effect(k, kind);
+    ASSERT((kind == ENGINE_EFFECT_BROADCAST || kind == ENGINE_EFFECT_RELAY) && bytes.n > 0);
+    struct engine_effect *e = engine_add_effect(engine, kind);
     e->key = key;
-    e->bytes = arena_str(&k->out.arena, bytes);
+    e->bytes = arena_str(&engine->out.arena, bytes);
 }
 
-void keeper_answer(struct keeper *k, struct keeper_ask *ask, bool ok)
+void engine_respond(struct alert_engine *engine, struct engine_request *request, bool ok)
 {
-    ASSERT(ask->changes.n == 0); /* it is the caller's again */
-    ask->ok = ok;
-    keeper_effect(k, KEEPER_ANSWER)->ask = ask;
+    /* The caller gets the request back, so it must not hold any silences. */
+    ASSERT(request->changes.n == 0);
+    request->ok = ok;
+    engine_add_effect(engine, ENGINE_EFFECT_RESPONSE)->request = request;
 }
 
-void keeper_tell(struct keeper *k, enum log_level level, const char *text,
-                 const struct log_field *fields, size_t n)
+void engine_log(struct alert_engine *engine, enum log_level level, const char *text,
+                const struct log_field *fields, size_t n)
 {
-    struct log_field *copy = arena_alloc_array(&k->out.arena, n, sizeof *copy);
+    struct log_field *copy = arena_alloc_array(&engine->out.arena, n, sizeof *copy);
     for (size_t i = 0; i < n; i++) {
         copy[i] = fields[i];
         if (copy[i].kind == LOG_KIND_STR)
-            copy[i].u.s = arena_str(&k->out.arena, copy[i].u.s);
+            copy[i].u.s = arena_str(&engine->out.arena, copy[i].u.s);
     }
-    struct keeper_effect *e = keeper_effect(k, KEEPER_LOG);
+    struct engine_effect *e = engine_add_effect(engine, ENGINE_EFFECT_LOG);
     e->level = level;
     e->text = text;
     e->fields = copy;
     e->fields_count = n;
 }
 
-struct keeper_out *keeper_out(struct keeper *k)
+struct engine_output *alert_engine_output(struct alert_engine *engine)
 {
-    return &k->out;
+    return &engine->out;
 }
 
-void keeper_out_reset(struct keeper *k)
+void alert_engine_output_reset(struct alert_engine *engine)
 {
-    for (size_t i = 0; i < k->out.n; i++)
-        if (k->out.v[i].kind == KEEPER_CHANGED)
-            silence_release(k->out.v[i].change.silence);
-        else if (k->out.v[i].kind == KEEPER_ALERT)
-            alert_release(k->out.v[i].alert);
-    k->out.n = 0;
-    notify_out_reset(&k->out.notify);
-    arena_reset(&k->out.arena);
+    for (size_t i = 0; i < engine->out.n; i++)
+        if (engine->out.v[i].kind == ENGINE_EFFECT_SILENCE)
+            silence_release(engine->out.v[i].change.silence);
+        else if (engine->out.v[i].kind == ENGINE_EFFECT_ALERT)
+            alert_release(engine->out.v[i].alert);
+    engine->out.n = 0;
+    notify_out_reset(&engine->out.notify);
+    arena_reset(&engine->out.arena);
 }
 
-/* ---- The dispatcher's step ---- */
+/* ---- Dispatcher ---- */
 
-/* K1 */
-static void note_step(struct keeper *k, size_t from)
+/* Journals the results of a dispatcher step (K1): notification log entries from effect index `from`
+ * on, group timers, and markers of resolved notifications. */
+static void journal_dispatch_step(struct alert_engine *engine, size_t from)
 {
-    for (size_t i = from; i < k->out.notify.n; i++)
-        if (k->out.notify.v[i].kind == NOTIFY_RECORD)
-            keeper_note(k, JOURNAL_NFLOG, k->out.notify.v[i].bytes);
-    struct buf *timers = dispatch_timer_news(k->dispatch), *told = alert_store_told_news(k->alerts);
+    for (size_t i = from; i < engine->out.notify.n; i++)
+        if (engine->out.notify.v[i].kind == NOTIFY_RECORD)
+            engine_journal_append(engine, JOURNAL_NFLOG, engine->out.notify.v[i].bytes);
+
+    struct buf *timers = dispatch_timer_records(engine->dispatch),
+               *notified = alert_store_new_notified(engine->alerts);
     if (timers->n)
-        keeper_note(k, JOURNAL_ALERTS, buf_view(timers));
+        engine_journal_append(engine, JOURNAL_ALERTS, buf_view(timers));
     buf_reset(timers);
-    if (told->n) {
-        buf_reset(&k->scratch);
-        alert_record_write_told(&k->scratch, buf_view(told));
-        keeper_note(k, JOURNAL_ALERT, buf_view(&k->scratch));
+
+    if (notified->n) {
+        buf_reset(&engine->scratch);
+        alert_record_write_notified(&engine->scratch, buf_view(notified));
+        engine_journal_append(engine, JOURNAL_ALERT, buf_view(&engine->scratch));
     }
-    buf_reset(told);
+    buf_reset(notified);
 }
 
-void keeper_feed(struct keeper *k, struct keeper_now now, const struct dispatch_event *ev)
+void alert_engine_dispatch_event(struct alert_engine *engine, struct engine_time now,
+                                 const struct dispatch_event *ev)
 {
-    size_t from = k->out.notify.n;
-    dispatch_step(k->dispatch, now.mono, now.wall, ev, &k->out.notify);
-    note_step(k, from);
-    if (ev && ev->kind == DISPATCH_SHORT && !k->gc_under_way)
-        k->gc_under_way = k->gc_early = true;
+    size_t from = engine->out.notify.n;
+    dispatch_step(engine->dispatch, now.mono, now.wall, ev, &engine->out.notify);
+    journal_dispatch_step(engine, from);
+    if (ev && ev->kind == DISPATCH_LOW_MEMORY && !engine->gc_under_way)
+        engine->gc_under_way = engine->gc_early = true;
 }
 
 /* ---- Alerts ---- */
 
-static void tell_peers(struct keeper *k, struct buf *news)
+static void broadcast_alerts(struct alert_engine *engine, struct buf *updates)
 {
-    if (news->n)
-        keeper_say(k, KEEPER_BROADCAST, STR(ALERT_SYNC_NEWS), buf_view(news));
-    buf_reset(news);
+    if (updates->n)
+        engine_emit_record(engine, ENGINE_EFFECT_BROADCAST, STR(ALERT_SYNC_RECORDS),
+                           buf_view(updates));
+    buf_reset(updates);
 }
 
-/* What a step did to alerts, to the journal: a whole record for news, 24 bytes for a re-send. News of senders go to the peers,
- * too. */
-static void note_alerts(struct keeper *k, struct wire_time now, const struct dispatch_alert *alerts,
-                        size_t n, bool from_sender)
+/* Journals changed alerts as full records and unchanged re-sends as 24-byte time entries. If
+ * from_sender is set, changed alerts are also broadcast. Pending source updates are always
+ * broadcast. */
+static void journal_alerts(struct alert_engine *engine, struct wire_time now,
+                           const struct dispatch_alert *alerts, size_t n, bool from_sender)
 {
-    struct buf *times = &k->scratch_times, news = { 0 };
+    struct buf *times = &engine->scratch_times, updates = { 0 };
     buf_reset(times);
     alert_record_begin_times(times);
     size_t empty = times->n;
+
     for (size_t i = 0; i < n; i++) {
         enum alert_change change = alerts[i].change;
         struct alert_slot *s = alerts[i].slot;
         if (change == ALERT_OLDER || !s)
             continue;
-        ASSERT(s->listed && change != ALERT_REFUSED && change != ALERT_UNKNOWN);
+        ASSERT(s->listed && change != ALERT_REJECTED && change != ALERT_UNKNOWN);
         if (change == ALERT_RESENT && alert_record_append_times(times, s))
             continue;
+
         if (change != ALERT_RESENT) {
-            struct keeper_effect *e = keeper_effect(k, KEEPER_ALERT);
+            struct engine_effect *e = engine_add_effect(engine, ENGINE_EFFECT_ALERT);
             e->alert = alert_retain(s->value);
             e->fires = wire_time_cmp(s->ends_at, now) > 0;
             e->ended = wire_time_to_ms(
                 wire_time_cmp(s->ends_at, s->updated_at) > 0 ? s->ends_at : s->updated_at);
         }
-        buf_reset(&k->scratch);
-        alert_record_write(&k->scratch, s);
-        keeper_note(k, JOURNAL_ALERT, buf_view(&k->scratch));
-        if (!from_sender || !k->o.clustered || change == ALERT_RESENT)
+
+        buf_reset(&engine->scratch);
+        alert_record_write(&engine->scratch, s);
+        engine_journal_append(engine, JOURNAL_ALERT, buf_view(&engine->scratch));
+
+        if (!from_sender || !engine->o.clustered || change == ALERT_RESENT)
             continue;
-        uvarint_write(&news, k->scratch.n);
-        buf_str(&news, buf_view(&k->scratch));
-        if (news.n >= NEWS_BYTES_MAX)
-            tell_peers(k, &news);
+        uvarint_write(&updates, engine->scratch.n);
+        buf_str(&updates, buf_view(&engine->scratch));
+        if (updates.n >= BROADCAST_BYTES_MAX)
+            broadcast_alerts(engine, &updates);
     }
+
     if (times->n > empty)
-        keeper_note(k, JOURNAL_ALERT, buf_view(times));
-    struct alert_voice_news *voices = alert_store_voice_news(k->alerts);
-    if (k->o.clustered && voices->n) {
-        buf_reset(&k->scratch);
-        alert_record_write_voices(&k->scratch, voices->v, voices->n);
-        uvarint_write(&news, k->scratch.n);
-        buf_str(&news, buf_view(&k->scratch));
+        engine_journal_append(engine, JOURNAL_ALERT, buf_view(times));
+
+    struct alert_source_updates *sources = alert_store_source_updates(engine->alerts);
+    if (engine->o.clustered && sources->n) {
+        buf_reset(&engine->scratch);
+        alert_record_write_sources(&engine->scratch, sources->v, sources->n);
+        uvarint_write(&updates, engine->scratch.n);
+        buf_str(&updates, buf_view(&engine->scratch));
     }
-    voices->n = 0;
-    tell_peers(k, &news);
-    buf_deinit(&news);
+    sources->n = 0;
+    broadcast_alerts(engine, &updates);
+    buf_deinit(&updates);
 }
 
-static void put_alerts(struct keeper *k, struct keeper_now now, struct keeper_ask *ask)
+/* Stores posted alerts in slices and responds once their records are written. */
+static void put_alerts(struct alert_engine *engine, struct engine_time now,
+                       struct engine_request *request)
 {
     struct dispatch_alert slice[DISPATCH_ALERTS_MAX];
-    for (size_t at = 0; at < ask->specs_count;) {
-        size_t n =
-            ask->specs_count - at < ARRAY_LEN(slice) ? ask->specs_count - at : ARRAY_LEN(slice);
+    for (size_t at = 0; at < request->specs_count;) {
+        size_t n = request->specs_count - at < ARRAY_LEN(slice) ? request->specs_count - at
+                                                                : ARRAY_LEN(slice);
         for (size_t i = 0; i < n; i++)
-            slice[i] = (struct dispatch_alert){ .spec = &ask->specs[at + i] };
-        keeper_feed(k, now,
-                    &(struct dispatch_event){
-                        .kind = DISPATCH_ALERTS, .alerts = slice, .alerts_count = n });
-        note_alerts(k, now.wall, slice, n, true);
+            slice[i] = (struct dispatch_alert){ .spec = &request->specs[at + i] };
+        alert_engine_dispatch_event(engine, now,
+                                    &(struct dispatch_event){ .kind = DISPATCH_ALERTS,
+                                                              .alerts = slice,
+                                                              .alerts_count = n });
+        journal_alerts(engine, now.wall, slice, n, true);
         at += n;
     }
-    if (k->failing || k->given_up || k->lossy)
-        keeper_answer(k, ask,
-                      true); /* kept in memory, until a snapshot has it; the log has said so */
-    else if (journal_buffered_bytes(k->journal) == 0)
-        keeper_answer(k, ask, true); /* nothing was noted, so no batch comes that would answer */
+
+    if (engine->failing || engine->timed_out || engine->lossy)
+        /* The alerts stay in memory until a snapshot persists them. The failure is already logged.
+         */
+        engine_respond(engine, request, true);
+    else if (journal_buffered_bytes(engine->journal) == 0)
+        /* Nothing was buffered, so no batch would complete the request. */
+        engine_respond(engine, request, true);
     else
-        keeper_wait(k, ask);
+        engine_await_write(engine, request);
 }
 
-/* is_news: nobody else knows it. */
-static void merge_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *alerts,
-                         size_t n, bool is_news)
+/* Merges alerts with the rule for peer updates. If broadcast is set, the changes originate on this
+ * node and are sent to the peers. */
+static void merge_alerts(struct alert_engine *engine, struct engine_time now,
+                         struct dispatch_alert *alerts, size_t n, bool broadcast)
 {
     for (size_t at = 0; at < n; at += DISPATCH_ALERTS_MAX) {
         size_t count = n - at < DISPATCH_ALERTS_MAX ? n - at : DISPATCH_ALERTS_MAX;
-        keeper_feed(k, now,
-                    &(struct dispatch_event){ .kind = DISPATCH_PEER_ALERTS,
-                                              .alerts = alerts + at,
-                                              .alerts_count = count });
-        note_alerts(k, now.wall, alerts + at, count, is_news);
+        alert_engine_dispatch_event(engine, now,
+                                    &(struct dispatch_event){ .kind = DISPATCH_PEER_ALERTS,
+                                                              .alerts = alerts + at,
+                                                              .alerts_count = count });
+        journal_alerts(engine, now.wall, alerts + at, count, broadcast);
         for (size_t i = at; i < at + count; i++)
             if (alerts[i].spec)
-                keeper_compare_clocks(k, now, alerts[i].spec->updated_at);
+                engine_compare_clocks(engine, now, alerts[i].spec->updated_at);
     }
 }
 
-void keeper_merge_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *alerts,
-                         size_t n)
+void alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time now,
+                               struct dispatch_alert *alerts, size_t n)
 {
-    merge_alerts(k, now, alerts, n, false);
+    merge_alerts(engine, now, alerts, n, false);
 }
 
-/* Peers that have no source of their own for an alert that ends hear it from here. */
-static void move_ends(struct keeper *k, struct keeper_now now, struct dispatch_alert *moved,
-                      size_t *n)
+/* Applies and broadcasts a batch of new end times, and empties the batch. Peers that have no local
+ * source for an alert learn of its resolution this way. */
+static void apply_end_times(struct alert_engine *engine, struct engine_time now,
+                            struct dispatch_alert *moved, size_t *n)
 {
-    merge_alerts(k, now, moved, *n, true);
+    merge_alerts(engine, now, moved, *n, true);
     *n = 0;
 }
 
-static struct dispatch_alert ended_now(struct keeper_now now, const struct alert_slot *s)
+/* Returns an update that resolves the alert now and that wins over the stored version. */
+static struct dispatch_alert resolve_now(struct engine_time now, const struct alert_slot *s)
 {
-    ASSERT(s->listed);                                        /* or its times would not be taken */
-    bool ahead = wire_time_cmp(s->updated_at, now.wall) >= 0; /* a peer's clock was */
+    ASSERT(s->listed); /* The store ignores time updates for unlisted alerts. */
+
+    /* A peer whose clock is ahead may have set updated_at. */
+    bool ahead = wire_time_cmp(s->updated_at, now.wall) >= 0;
     return (struct dispatch_alert){
         .times = { .fp = s->fp,
                    .ends_at = now.wall,
@@ -238,252 +267,269 @@ static struct dispatch_alert ended_now(struct keeper_now now, const struct alert
     };
 }
 
-/* Re-sends are no news: the exchange of alerts brings them. That comes too late for an alert that lives for seconds. */
-static bool outlasts(const struct alert_voice *voice, const struct alert_slot *s,
-                     struct keeper_now now)
+/* Returns true if a source update extends an alert that is about to expire. Re-sends normally
+ * spread through the periodic alert sync, which is too slow for alerts that last only seconds. */
+static bool extends_expiring_alert(const struct alert_source_update *update,
+                                   const struct alert_slot *s, struct engine_time now)
 {
-    if (!s || !s->listed || !voice->source || alert_slot_state(s, now.wall) != ALERT_FIRING)
+    if (!s || !s->listed || !update->source || alert_slot_state(s, now.wall) != ALERT_FIRING)
         return false;
     wall_ms ends = wire_time_to_ms(s->ends_at);
-    return ends + 1 < voice->ends_at && ends <= wire_time_to_ms(now.wall) + ALERT_SYNC_INTERVAL_MS;
+    return ends + 1 < update->ends_at && ends <= wire_time_to_ms(now.wall) + ALERT_SYNC_INTERVAL_MS;
 }
 
-void keeper_hear_voices(struct keeper *k, struct keeper_now now, const struct alert_record *record)
+void alert_engine_merge_sources(struct alert_engine *engine, struct engine_time now,
+                                const struct alert_record *record)
 {
     struct dispatch_alert moved[DISPATCH_ALERTS_MAX];
     size_t n = 0;
-    ASSERT(record->kind == ALERT_RECORD_VOICES);
-    for (size_t i = 0; i < alert_voices_count(record); i++) {
-        struct alert_voice voice = alert_voice_at(record, i);
-        const struct alert_slot *s = alert_store_get(k->alerts, voice.fp);
-        if (alert_store_hear(k->alerts, now.wall, &voice))
-            moved[n++] = ended_now(now, s);
-        else if (outlasts(&voice, s, now))
-            moved[n++] =
-                (struct dispatch_alert){ .times = { .fp = s->fp,
-                                                    .ends_at = wire_time_from_ms(voice.ends_at - 1),
-                                                    .updated_at = s->updated_at } };
+    ASSERT(record->kind == ALERT_RECORD_SOURCES);
+
+    for (size_t i = 0; i < alert_source_updates_count(record); i++) {
+        struct alert_source_update update = alert_source_update_at(record, i);
+        const struct alert_slot *s = alert_store_get(engine->alerts, update.fp);
+        if (alert_store_merge_source(engine->alerts, now.wall, &update))
+            moved[n++] = resolve_now(now, s);
+        else if (extends_expiring_alert(&update, s, now))
+            moved[n++] = (struct dispatch_alert){ .times = { .fp = s->fp,
+                                                             .ends_at = wire_time_from_ms(
+                                                                 update.ends_at - 1),
+                                                             .updated_at = s->updated_at } };
         if (n == ARRAY_LEN(moved))
-            move_ends(k, now, moved, &n);
+            apply_end_times(engine, now, moved, &n);
     }
-    move_ends(k, now, moved, &n);
+    apply_end_times(engine, now, moved, &n);
 }
 
-void keeper_silence_source(struct keeper *k, struct keeper_now now, uint64_t source)
+void alert_engine_remove_source(struct alert_engine *engine, struct engine_time now,
+                                uint64_t source)
 {
     struct dispatch_alert ended[DISPATCH_ALERTS_MAX];
     const struct alert_slot *s;
     size_t n = 0;
     uint32_t cursor = 0;
-    while ((s = alert_store_silence(k->alerts, now.wall, source, &cursor)) != NULL) {
-        ended[n++] = ended_now(now, s);
+    while ((s = alert_store_remove_source(engine->alerts, now.wall, source, &cursor)) != NULL) {
+        ended[n++] = resolve_now(now, s);
         if (n == ARRAY_LEN(ended))
-            move_ends(k, now, ended, &n);
+            apply_end_times(engine, now, ended, &n);
     }
-    move_ends(k, now, ended, &n);
+    apply_end_times(engine, now, ended, &n);
 }
 
-void keeper_repeat_voice(struct keeper *k, struct keeper_now now, uint64_t source,
-                         enum alert_repeat which)
+void alert_engine_rebroadcast_source(struct alert_engine *engine, struct engine_time now,
+                                     uint64_t source, enum alert_repeat which)
 {
     uint32_t cursor = 0;
     for (bool more = true; more;) {
-        more = alert_store_repeat_voice(k->alerts, now.wall, source, which, &cursor,
-                                        DISPATCH_ALERTS_MAX);
-        note_alerts(k, now.wall, NULL, 0, true);
+        more = alert_store_requeue_source(engine->alerts, now.wall, source, which, &cursor,
+                                          DISPATCH_ALERTS_MAX);
+        journal_alerts(engine, now.wall, NULL, 0, true);
     }
 }
 
-void keeper_ask(struct keeper *k, struct keeper_now now, struct keeper_ask *ask)
+void alert_engine_submit(struct alert_engine *engine, struct engine_time now,
+                         struct engine_request *request)
 {
-    ask->since = now.mono;
-    if (k->stopping) {
-        err_set(ask->err, ERR_UNAVAILABLE, "the server is shutting down");
-        keeper_answer(k, ask, false);
-    } else if (ask->what == KEEPER_PUT_ALERTS) {
-        put_alerts(k, now, ask);
+    request->since = now.mono;
+    if (engine->stopping) {
+        err_set(request->err, ERR_UNAVAILABLE, "the server is shutting down");
+        engine_respond(engine, request, false);
+    } else if (request->kind == ENGINE_PUT_ALERTS) {
+        put_alerts(engine, now, request);
     } else {
-        keeper_plan(k, now, ask);
+        engine_plan_silence(engine, now, request);
     }
 }
 
 /* ---- Steps ---- */
 
-static bool is_due(mono_ms deadline, struct keeper_now now)
+static bool is_due(mono_ms deadline, struct engine_time now)
 {
     return !mono_before(now.mono, deadline);
 }
 
-static void collect_alerts(struct keeper *k, struct keeper_now now)
+/* Starts garbage collection of alerts when it is due, and performs one slice of it. */
+static void collect_alerts(struct alert_engine *engine, struct engine_time now)
 {
-    if (!k->gc_under_way) {
-        if (!is_due(k->gc_at, now))
+    if (!engine->gc_under_way) {
+        if (!is_due(engine->gc_at, now))
             return;
-        k->gc_at = mono_add(now.mono, k->o.alerts_gc_ms);
-        k->gc_early = false;
+        engine->gc_at = mono_add(now.mono, engine->o.alerts_gc_ms);
+        engine->gc_early = false;
     }
-    if (k->gc_early) /* not while groups are yet to take theirs, and none that peers would give back */
-        k->gc_under_way = dispatch_loaded(k->dispatch) &&
-                          alert_store_gc(k->alerts, ALERT_GC_UNUSED,
-                                         wire_time_add_ms(now.wall, -ALERT_SYNC_RECENT_MS),
-                                         &k->gc_cursor, GC_SLOTS);
+
+    /* An early collection, caused by memory pressure, waits until all alerts are routed. It keeps
+     * recently resolved alerts, which peers would otherwise send back. */
+    if (engine->gc_early)
+        engine->gc_under_way = dispatch_loaded(engine->dispatch) &&
+                               alert_store_gc(engine->alerts, ALERT_GC_UNUSED,
+                                              wire_time_add_ms(now.wall, -ALERT_SYNC_RECENT_MS),
+                                              &engine->gc_cursor, GC_SLOTS);
     else
-        k->gc_under_way =
-            alert_store_gc(k->alerts, ALERT_GC_ALL, now.wall, &k->gc_cursor, GC_SLOTS);
-    k->gc_cursor = k->gc_under_way ? k->gc_cursor : 0;
+        engine->gc_under_way =
+            alert_store_gc(engine->alerts, ALERT_GC_ALL, now.wall, &engine->gc_cursor, GC_SLOTS);
+    engine->gc_cursor = engine->gc_under_way ? engine->gc_cursor : 0;
 }
 
-void keeper_step(struct keeper *k, struct keeper_now now)
+void alert_engine_step(struct alert_engine *engine, struct engine_time now)
 {
-    if (is_due(dispatch_deadline(k->dispatch), now))
-        keeper_feed(k, now, NULL);
-    keeper_peers_step(k, now);
-    keeper_disk_step(k, now);
-    collect_alerts(k, now);
-    if (is_due(k->maintenance_at, now)) {
-        k->maintenance_at = mono_add(now.mono, k->o.maintenance_ms);
-        keeper_maintain(k);
+    if (is_due(dispatch_deadline(engine->dispatch), now))
+        alert_engine_dispatch_event(engine, now, NULL);
+    engine_merge_step(engine, now);
+    engine_disk_step(engine, now);
+    collect_alerts(engine, now);
+    if (is_due(engine->maintenance_at, now)) {
+        engine->maintenance_at = mono_add(now.mono, engine->o.maintenance_ms);
+        engine_snapshot_start(engine);
     }
-    keeper_snapshot_step(k, now);
+    engine_snapshot_step(engine, now);
 }
 
-mono_ms keeper_deadline(const struct keeper *k)
+mono_ms alert_engine_deadline(const struct alert_engine *engine)
 {
-    if (k->heard || k->gc_under_way)
+    if (engine->merge_queue || engine->gc_under_way)
         return (mono_ms){ 0 };
-    mono_ms own = mono_min(mono_min(k->maintenance_at, k->gc_at), k->begin_at);
-    return mono_min(mono_min(own, dispatch_deadline(k->dispatch)),
-                    mono_min(keeper_disk_deadline(k), keeper_snapshot_deadline(k)));
+    mono_ms own = mono_min(mono_min(engine->maintenance_at, engine->gc_at), engine->begin_at);
+    return mono_min(mono_min(own, dispatch_deadline(engine->dispatch)),
+                    mono_min(engine_disk_deadline(engine), engine_snapshot_deadline(engine)));
 }
 
-/* ---- Life ---- */
+/* ---- Lifecycle ---- */
 
-struct keeper *keeper_new(const struct keeper_options *options, mono_ms now)
+struct alert_engine *alert_engine_new(const struct alert_engine_options *options, mono_ms now)
 {
-    struct keeper *k = MEM_NEW(struct keeper);
-    k->o = *options;
-    k->alerts = alert_store_new(&options->alerts);
-    k->silences = silence_store_new(&options->silences);
-    k->nflog = nflog_new(options->retention_ms);
-    k->dispatch = dispatch_new(&options->dispatch, now, k->alerts, k->silences, k->nflog);
-    k->replicas[0] = silence_store_replica(k->silences);
-    k->replicas[1] = nflog_replica(k->nflog);
-    notify_out_init(&k->out.notify);
-    arena_init(&k->out.arena, ARENA_NO_LIMIT);
-    arena_init(&k->arena, ARENA_NO_LIMIT);
-    k->waiting.last = &k->waiting.first;
-    k->blocked.last = &k->blocked.first;
-    k->heard_last = &k->heard;
-    k->maintenance_at = mono_add(now, options->maintenance_ms);
-    k->gc_at = mono_add(now, options->alerts_gc_ms);
-    k->sync_at = k->look_at = k->begin_at = MONO_NEVER;
-    k->written_at = k->saved_at = now;
-    return k;
+    struct alert_engine *engine = MEM_NEW(struct alert_engine);
+    engine->o = *options;
+    engine->alerts = alert_store_new(&options->alerts);
+    engine->silences = silence_store_new(&options->silences);
+    engine->nflog = nflog_new(options->retention_ms);
+    engine->dispatch =
+        dispatch_new(&options->dispatch, now, engine->alerts, engine->silences, engine->nflog);
+    engine->replicas[0] = silence_store_replica(engine->silences);
+    engine->replicas[1] = nflog_replica(engine->nflog);
+
+    notify_out_init(&engine->out.notify);
+    arena_init(&engine->out.arena, ARENA_NO_LIMIT);
+    arena_init(&engine->arena, ARENA_NO_LIMIT);
+
+    engine->waiting.last = &engine->waiting.first;
+    engine->blocked.last = &engine->blocked.first;
+    engine->merge_queue_last = &engine->merge_queue;
+
+    engine->maintenance_at = mono_add(now, options->maintenance_ms);
+    engine->gc_at = mono_add(now, options->alerts_gc_ms);
+    engine->sync_at = engine->stall_check_at = engine->begin_at = MONO_NEVER;
+    engine->written_at = engine->saved_at = now;
+    return engine;
 }
 
-void keeper_free(struct keeper *k)
+void alert_engine_free(struct alert_engine *engine)
 {
-    if (!k)
+    if (!engine)
         return;
-    keeper_out_reset(k);
-    keeper_peers_free(k);
-    journal_close(k->journal);
-    if (k->lock)
-        k->fs->close(k->fs, k->lock);
-    dispatch_free(k->dispatch);
-    nflog_free(k->nflog);
-    silence_store_free(k->silences);
-    alert_store_free(k->alerts);
-    for (size_t i = 0; i < KEEPER_FILES; i++)
-        buf_deinit(&k->jobs[KEEPER_SNAPSHOT].files[i].bytes);
-    map_deinit(&k->busy);
-    notify_out_deinit(&k->out.notify);
-    arena_deinit(&k->out.arena);
-    arena_deinit(&k->arena);
-    buf_deinit(&k->scratch);
-    buf_deinit(&k->scratch_times);
-    buf_deinit(&k->trouble);
-    mem_free(k->out.v);
-    mem_free(k);
+    alert_engine_output_reset(engine);
+    engine_merge_queue_free(engine);
+
+    journal_close(engine->journal);
+    if (engine->lock)
+        engine->fs->close(engine->fs, engine->lock);
+    dispatch_free(engine->dispatch);
+    nflog_free(engine->nflog);
+    silence_store_free(engine->silences);
+    alert_store_free(engine->alerts);
+
+    for (size_t i = 0; i < ENGINE_FILES; i++)
+        buf_deinit(&engine->jobs[ENGINE_JOB_SNAPSHOT].files[i].bytes);
+    map_deinit(&engine->busy);
+
+    notify_out_deinit(&engine->out.notify);
+    arena_deinit(&engine->out.arena);
+    arena_deinit(&engine->arena);
+    buf_deinit(&engine->scratch);
+    buf_deinit(&engine->scratch_times);
+    buf_deinit(&engine->disk_error);
+    mem_free(engine->out.v);
+    mem_free(engine);
 }
 
-void keeper_stop(struct keeper *k, struct keeper_now now)
+void alert_engine_stop(struct alert_engine *engine, struct engine_time now)
 {
-    k->stopping = true;
-    keeper_maintain(k); /* if one is under way, its end is the end */
-    keeper_snapshot_step(k, now);
+    engine->stopping = true;
+    engine_snapshot_start(engine); /* If a snapshot is in progress, it serves as the final one. */
+    engine_snapshot_step(engine, now);
 }
 
-bool keeper_is_stopping(const struct keeper *k)
+bool alert_engine_is_stopping(const struct alert_engine *engine)
 {
-    return k->stopping;
+    return engine->stopping;
 }
 
-bool keeper_is_done(const struct keeper *k)
+bool alert_engine_is_done(const struct alert_engine *engine)
 {
-    ASSERT(k->stopping || !k->done);
-    return k->done;
+    ASSERT(engine->stopping || !engine->done);
+    return engine->done;
 }
 
-void keeper_end(struct keeper *k)
+void alert_engine_reject_pending(struct alert_engine *engine)
 {
-    struct keeper_ask *ask;
-    while ((ask = keeper_ask_take(&k->waiting)) != NULL ||
-           (ask = keeper_ask_take(&k->blocked)) != NULL) {
-        if (ask->what == KEEPER_PUT_ALERTS)
-            keeper_answer(k, ask, true);
+    struct engine_request *request;
+    while ((request = engine_request_list_pop(&engine->waiting)) != NULL ||
+           (request = engine_request_list_pop(&engine->blocked)) != NULL) {
+        if (request->kind == ENGINE_PUT_ALERTS)
+            engine_respond(engine, request, true);
         else
-            keeper_refuse(k, ask, ERR_UNAVAILABLE, "the server is shutting down");
+            engine_reject(engine, request, ERR_UNAVAILABLE, "the server is shutting down");
     }
-    ASSERT(k->busy.count == 0); /* C1 of silences.c */
+    ASSERT(engine->busy.count == 0); /* See invariant C1 in silences.c. */
 }
 
-/* ---- What it keeps ---- */
+/* ---- Accessors ---- */
 
-void keeper_collect(struct keeper *k, struct keeper_now now)
+void alert_engine_update_gauges(struct alert_engine *engine, struct engine_time now)
 {
-    int64_t since_ms = mono_min(keeper_oldest_job(k), now.mono).ms;
-    gauge_set(&k->stats.stalled_seconds, (double)(now.mono.ms - since_ms) / 1000);
-    gauge_set(&k->stats.clock_ahead_seconds, (double)k->ahead_ms / 1000);
-    dispatch_collect(k->dispatch, now.wall);
-    silence_store_collect(k->silences, now.wall);
+    int64_t since_ms = mono_min(engine_oldest_job_time(engine), now.mono).ms;
+    gauge_set(&engine->stats.stalled_seconds, (double)(now.mono.ms - since_ms) / 1000);
+    gauge_set(&engine->stats.clock_ahead_seconds, (double)engine->ahead_ms / 1000);
+    dispatch_collect(engine->dispatch, now.wall);
+    silence_store_collect(engine->silences, now.wall);
 }
 
-struct str keeper_trouble(const struct keeper *k)
+struct str alert_engine_disk_error(const struct alert_engine *engine)
 {
-    ASSERT((k->trouble.n > 0) == (k->failing || k->hanging));
-    return buf_view(&k->trouble);
+    ASSERT((engine->disk_error.n > 0) == (engine->failing || engine->stalled));
+    return buf_view(&engine->disk_error);
 }
 
-struct keeper_stats *keeper_stats(struct keeper *k)
+struct alert_engine_stats *alert_engine_stats(struct alert_engine *engine)
 {
-    return &k->stats;
+    return &engine->stats;
 }
 
-struct alert_store *keeper_alerts(struct keeper *k)
+struct alert_store *alert_engine_alerts(struct alert_engine *engine)
 {
-    return k->alerts;
+    return engine->alerts;
 }
 
-struct silence_store *keeper_silences(struct keeper *k)
+struct silence_store *alert_engine_silences(struct alert_engine *engine)
 {
-    return k->silences;
+    return engine->silences;
 }
 
-struct nflog *keeper_nflog(struct keeper *k)
+struct nflog *alert_engine_nflog(struct alert_engine *engine)
 {
-    return k->nflog;
+    return engine->nflog;
 }
 
-struct dispatch *keeper_dispatch(struct keeper *k)
+struct dispatch *alert_engine_dispatch(struct alert_engine *engine)
 {
-    return k->dispatch;
+    return engine->dispatch;
 }
 
-const struct replica *keeper_replica(const struct keeper *k, struct str key)
+const struct replicated_state *alert_engine_replicated_state(const struct alert_engine *engine,
+                                                             struct str key)
 {
-    for (size_t i = 0; i < ARRAY_LEN(k->replicas); i++)
-        if (str_eq(k->replicas[i].key, key))
-            return &k->replicas[i];
+    for (size_t i = 0; i < ARRAY_LEN(engine->replicas); i++)
+        if (str_eq(engine->replicas[i].key, key))
+            return &engine->replicas[i];
     return NULL;
 }

@@ -1,17 +1,20 @@
-/* What the alert half remembers, and what may be said of it before it is safe. The keeper owns the alert store, the silences,
- * the notification log and the dispatcher over them, and knows what of each is on the disk:
+/* The alert engine owns the alert store, the silences, the notification log and the dispatcher, and
+ * persists their state in a journal and in snapshots. It is a state machine:
  *
- *     event, now -> keeper_...() -> effects (keeper_out), keeper_deadline()
+ *      event, now -> alert_engine_*() -> effects (alert_engine_output()), alert_engine_deadline()
  *
- * The rule. A silence, its edit and its expiry are in force, passed on and answered once their record is synced, all three at
- * the same moment; refused, they leave no trace. Alerts and log entries are facts: they count at once, are written before the
- * answer and synced within KEEPER_SYNC_MS, and when the disk refuses them they are kept in memory until it does not.
+ * The creation, update or expiry of a silence is applied, broadcast and acknowledged only after its
+ * record has been synced. A rejected change leaves no trace. Alerts and notification log entries
+ * apply immediately, are written before the response, and are synced within
+ * ENGINE_SYNC_INTERVAL_MS. If the write fails, they stay in memory until the disk recovers.
  *
- * Every ask is answered within KEEPER_ANSWER_MS, whatever the disk does. Recovery is by itself: while the disk is in trouble it
- * is tried each KEEPER_SYNC_MS, and a snapshot then takes the place of what it may have lost.
+ * Every request gets a response within ENGINE_REQUEST_TIMEOUT_MS, even if the disk is stalled.
+ * Recovery is automatic: the engine retries a failing disk every ENGINE_SYNC_INTERVAL_MS, and then
+ * writes a snapshot to replace any records that were lost.
  *
- * Nothing here reads a clock, blocks, or works longer than a slice. The disk's work is a struct keeper_job that some other
- * thread performs. Thread: the alert thread, unless something else is said. */
+ * The engine takes the time as an argument, does not block after it has been opened, and divides
+ * long work into bounded slices. It describes disk I/O as a struct engine_job for another thread to
+ * perform. Unless noted, functions must be called on the alert thread. */
 #ifndef TOCSIN_CLUSTER_ENGINE_H
 #define TOCSIN_CLUSTER_ENGINE_H
 
@@ -29,176 +32,250 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define KEEPER_SYNC_MS   1000
-#define KEEPER_ANSWER_MS 4000 /* clients are promised 5 s */
-#define KEEPER_STALL_MS  1000 /* a disk that takes longer is told of */
-#define KEEPER_SKEW_MS   5000 /* so is a clock that differs by more */
+#define ENGINE_SYNC_INTERVAL_MS 1000
 
-struct keeper_now { /* one instant by both clocks */
+/* The longest that a request waits for the disk. Clients are promised a response in 5 seconds. */
+#define ENGINE_REQUEST_TIMEOUT_MS 4000
+
+/* A warning is logged when a journal write or sync takes longer than this. */
+#define ENGINE_STALL_MS 1000
+
+/* A warning is logged when a peer's clock is ahead by at least this much. */
+#define ENGINE_SKEW_MS 5000
+
+struct engine_time { /* One instant, read from both the monotonic and the wall clock. */
     mono_ms mono;
     struct wire_time wall;
 };
 
-struct keeper_options {
+struct alert_engine_options {
     struct alert_store_options alerts;
     struct silence_options silences;
     int64_t retention_ms; /* of the notification log */
     struct dispatch_options dispatch;
-    struct rng rng; /* ids of silences */
+    struct rng rng; /* Generates silence IDs. */
     int64_t maintenance_ms, alerts_gc_ms;
-    size_t
-        trouble_bytes_max; /* kept for a disk in trouble; a snapshot has what is beyond. 0: 8 MiB */
-    bool clustered;        /* what changes is news for peers */
+
+    /* The most bytes to buffer while the disk is failing, or 0 for 8 MiB. Further records are
+     * persisted only by the next snapshot. */
+    size_t failure_buffer_bytes_max;
+    bool clustered; /* Whether changes are broadcast to peers. */
 };
 
-/* ---- Asks ---- */
+/* ---- Requests ---- */
 
-enum keeper_what { KEEPER_PUT_ALERTS, KEEPER_SET_SILENCE, KEEPER_EXPIRE_SILENCE };
-struct
-    keeper_ask { /* the caller's, with all that it points to, until it is answered by KEEPER_ANSWER */
-    enum keeper_what what;
+enum engine_request_kind { ENGINE_PUT_ALERTS, ENGINE_SET_SILENCE, ENGINE_EXPIRE_SILENCE };
+
+/* A write request. The caller owns it and must keep it, and everything it points to, valid until
+ * ENGINE_EFFECT_RESPONSE returns it. */
+struct engine_request {
+    enum engine_request_kind kind;
     void *user;
-    const struct alert_spec *specs; /* KEEPER_PUT_ALERTS */
+    const struct alert_spec *specs; /* The input of ENGINE_PUT_ALERTS. */
     size_t specs_count;
-    const struct silence_spec *silence; /* KEEPER_SET_SILENCE */
-    struct str id;                      /* KEEPER_EXPIRE_SILENCE */
-    char *id_out;                       /* KEEPER_SET_SILENCE: SILENCE_ID_TEXT bytes */
-    bool ok;
-    struct err *err; /* ERR_IO: it could not be written. Else as silence_store_set() */
+    const struct silence_spec *silence; /* The input of ENGINE_SET_SILENCE. */
+    struct str id;                      /* The input of ENGINE_EXPIRE_SILENCE. */
 
-    /* the keeper's */
-    struct keeper_ask *next;
+    /* Receives the ID from ENGINE_SET_SILENCE. It must hold SILENCE_ID_TEXT bytes. */
+    char *id_out;
+    bool ok;
+
+    /* On failure, ERR_IO if the record could not be written, ERR_UNAVAILABLE during shutdown, or an
+     * error of silence_store_set(). */
+    struct err *err;
+
+    /* The remaining fields are private to the engine. */
+    struct engine_request *next;
     uint64_t ticket;
     mono_ms since;
     struct silence_changes changes;
 };
 
-/* ---- The disk's work ---- */
+/* ---- Disk jobs ---- */
 
-enum keeper_job_kind { KEEPER_WRITE, KEEPER_SYNC, KEEPER_SNAPSHOT, KEEPER_JOBS };
-enum keeper_file_kind { KEEPER_FILE_SILENCES, KEEPER_FILE_NFLOG, KEEPER_FILE_ALERTS, KEEPER_FILES };
-struct keeper_file {
+enum engine_job_kind { ENGINE_JOB_WRITE, ENGINE_JOB_SYNC, ENGINE_JOB_SNAPSHOT, ENGINE_JOB_KINDS };
+enum engine_file_kind { ENGINE_FILE_SILENCES, ENGINE_FILE_NFLOG, ENGINE_FILE_ALERTS, ENGINE_FILES };
+struct engine_file {
     struct str path;
     struct buf bytes;
 };
-struct keeper_job {
-    enum keeper_job_kind kind;
+
+/* A unit of disk I/O. The engine owns one job of each kind and lends it to the disk thread. */
+struct engine_job {
+    enum engine_job_kind kind;
     struct fs *fs;
     struct journal *journal;
-    struct journal_batch batch; /* KEEPER_WRITE */
+    struct journal_batch batch; /* The records that ENGINE_JOB_WRITE appends. */
     bool sync;
-    struct keeper_file
-        files[KEEPER_FILES]; /* KEEPER_SNAPSHOT: replaced one by one, then the journal is folded */
+
+    /* ENGINE_JOB_SNAPSHOT replaces these files one by one and then removes old journal segments. */
+    struct engine_file files[ENGINE_FILES];
     size_t files_done;
-    uint64_t drop_before; /* segments below this one are covered by the snapshot */
-    double seconds;       /* that a snapshot took */
+    uint64_t drop_before; /* The snapshot covers the journal segments below this number. */
+    double seconds;       /* The time spent writing the snapshot files. */
     bool ok;
     struct err err;
 };
-/* Does a part of the job; true while there is more, which may be done after other jobs. The disk thread. */
-bool keeper_job_step(struct keeper_job *job);
+
+/* Performs one part of the job and records the outcome in job->ok and job->err. Returns true if
+ * parts remain; other jobs may run in between. Must be called on the disk thread. */
+bool engine_job_step(struct engine_job *job);
 
 /* ---- Effects ---- */
 
-enum keeper_effect_kind {
-    KEEPER_ANSWER,    /* ask: it is the caller's again */
-    KEEPER_BROADCAST, /* key, bytes: news for the peers */
-    KEEPER_RELAY,     /* the same, heard from one of them */
-    KEEPER_DISK, /* job: to be performed after those before it, and given back by keeper_job_done() */
-    KEEPER_CHANGED, /* change: a silence that is in force now, or over */
-    KEEPER_ALERT, /* alert, fires: a new one, or one of which something else is said than before */
-    KEEPER_LOG,   /* level, text, fields: one line */
+enum engine_effect_kind {
+    ENGINE_EFFECT_RESPONSE,  /* The request is complete, and the engine no longer refers to it. */
+    ENGINE_EFFECT_BROADCAST, /* Broadcast bytes under key to the peers. */
+    ENGINE_EFFECT_RELAY,     /* Relay bytes, which were received from a peer, under key. */
+    /* Perform job after all earlier jobs, and return it with alert_engine_job_done(). */
+    ENGINE_EFFECT_DISK_JOB,
+    ENGINE_EFFECT_SILENCE, /* A silence was created, updated or expired, as described by change. */
+    /* An alert is new, or its content or state changed. See alert, fires and ended. */
+    ENGINE_EFFECT_ALERT,
+    ENGINE_EFFECT_LOG, /* Write one log line with level, text and fields. */
 };
-struct keeper_effect {
-    enum keeper_effect_kind kind;
-    struct keeper_ask *ask;
+
+/* An action for the caller to perform. Its data is valid until alert_engine_output_reset(). */
+struct engine_effect {
+    enum engine_effect_kind kind;
+    struct engine_request *request;
     struct str key, bytes;
-    struct keeper_job *job;
-    struct silence_change change; /* valid until the reset */
-    const struct alert *alert;    /* the same */
+    struct engine_job *job;
+    struct silence_change change;
+    const struct alert *alert;
     bool fires;
-    wall_ms ended; /* unless it fires: when it ran out, or the first replica heard of its end */
+
+    /* For a resolved alert, the time at which it expired or the first replica received its
+     * resolution. */
+    wall_ms ended;
     enum log_level level;
     const char *text;
     const struct log_field *fields;
     size_t fields_count;
 };
-/* Everything since the last reset. Of the dispatcher's effects, NOTIFY_RECORD and NOTIFY_RECORD_AGAIN are for the peers only:
- * what goes into the journal is there. */
-struct keeper_out {
+
+/* The effects produced since the last reset. The engine has already journaled the dispatcher's
+ * notification log records, so the caller only broadcasts NOTIFY_RECORD and NOTIFY_RECORD_AGAIN. */
+struct engine_output {
     struct notify_out notify;
-    struct keeper_effect *v;
+    struct engine_effect *v;
     size_t n, capacity;
     struct arena arena;
 };
 
-struct keeper_stats {
+struct alert_engine_stats {
     struct gauge stalled_seconds, clock_ahead_seconds, clock_off_seconds;
     struct counter failures;
 };
-extern const struct metric_desc keeper_metrics[];
-extern const size_t keeper_metrics_count;
+extern const struct metric_desc alert_engine_metrics[];
+extern const size_t alert_engine_metrics_count;
 
-/* ---- Life ---- */
+/* ---- Lifecycle ---- */
 
-struct keeper;
-struct keeper *keeper_new(const struct keeper_options *options, mono_ms now);
-void keeper_free(
-    struct keeper
-        *k); /* no job is out. Asks that still wait are forgotten: keeper_end() answers them */
-/* Takes the folder and restores what is in it; makes it if need be. `owner` says to others who has it. Before the first event.
- * Errors: the folder is another process's, cannot be written, or holds a snapshot that cannot be read. A disk that is full is
- * none: the alert half works without. */
-MUST_CHECK bool keeper_open(struct keeper *k, struct fs *fs, struct str dir, struct str owner,
-                            struct keeper_now now, struct err *err);
-/* The end is near: further asks are refused, and a last snapshot is made. keeper_is_done() says when. */
-void keeper_stop(struct keeper *k, struct keeper_now now);
-bool keeper_is_stopping(const struct keeper *k);
-bool keeper_is_done(const struct keeper *k);
-void keeper_end(struct keeper *k); /* refuses who still waits */
+struct alert_engine;
 
-struct keeper_out *keeper_out(struct keeper *k);
-void keeper_out_reset(struct keeper *k);
+/* Creates an engine with empty stores. The options are copied. */
+struct alert_engine *alert_engine_new(const struct alert_engine_options *options, mono_ms now);
+
+/* Frees the engine, which may be NULL. No disk job may be outstanding. Pending requests get no
+ * response, so call alert_engine_reject_pending() first. */
+void alert_engine_free(struct alert_engine *engine);
+
+/* Locks the storage directory, creating it if necessary, and restores the state in it. owner is
+ * written to the lock file to identify this process. Call it once, before the first event. It fails
+ * if another process holds the lock, the directory is not writable, or a snapshot cannot be read. A
+ * full disk is not an error. */
+MUST_CHECK bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str dir,
+                                  struct str owner, struct engine_time now, struct err *err);
+
+/* Starts the shutdown: new requests are rejected and a final snapshot is written.
+ * alert_engine_is_done() returns true when that snapshot has finished. */
+void alert_engine_stop(struct alert_engine *engine, struct engine_time now);
+bool alert_engine_is_stopping(const struct alert_engine *engine);
+bool alert_engine_is_done(const struct alert_engine *engine);
+
+/* Completes all pending requests. Posted alerts succeed, because they are already in memory, and
+ * silence requests fail with ERR_UNAVAILABLE. */
+void alert_engine_reject_pending(struct alert_engine *engine);
+
+/* Returns the accumulated effects. The caller performs them and then resets the output. */
+struct engine_output *alert_engine_output(struct alert_engine *engine);
+void alert_engine_output_reset(struct alert_engine *engine);
 
 /* ---- Events ---- */
 
-void keeper_ask(struct keeper *k, struct keeper_now now, struct keeper_ask *ask);
-/* Any event of the dispatcher's but alerts. NULL: a silence may have changed its state. DISPATCH_SHORT collects alerts, too. */
-void keeper_feed(struct keeper *k, struct keeper_now now, const struct dispatch_event *ev);
-/* Alerts that a peer told of. */
-void keeper_merge_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *alerts,
-                         size_t n);
-/* Who says that alerts fire, by a peer; and a source that is dead (alert/store.h, voices). */
-void keeper_hear_voices(struct keeper *k, struct keeper_now now, const struct alert_record *record);
-void keeper_silence_source(struct keeper *k, struct keeper_now now, uint64_t source);
-/* Now and then, for the source that only this node hears: alert_store_repeat_voice(). */
-void keeper_repeat_voice(struct keeper *k, struct keeper_now now, uint64_t source,
-                         enum alert_repeat which);
-/* What a peer says under a key; bytes are taken over. Records have passed their replica's check. */
-void keeper_hear(struct keeper *k, struct keeper_now now, struct str key, struct buf *bytes);
-/* All that peers were asked for by NOTIFY_HEAR `id` has been heard. */
-void keeper_heard(struct keeper *k, struct keeper_now now, uint64_t id);
-void keeper_job_done(struct keeper *k, struct keeper_now now, struct keeper_job *job);
-/* keeper_deadline() has come. */
-void keeper_step(struct keeper *k, struct keeper_now now);
-/* The end of a turn in which anything happened: what it left for the disk goes there as one batch, or a moment later. */
-void keeper_flush(struct keeper *k, struct keeper_now now);
-mono_ms keeper_deadline(const struct keeper *k); /* in the past while there is work left */
-/* Has the disk taken anything lately? If not, it is tried. For readiness probes of a node that is idle. */
-void keeper_probe(struct keeper *k, struct keeper_now now);
+/* Submits a write request. The result arrives as ENGINE_EFFECT_RESPONSE, possibly at once. */
+void alert_engine_submit(struct alert_engine *engine, struct engine_time now,
+                         struct engine_request *request);
 
-/* ---- What it keeps ---- */
+/* Passes an event to the dispatcher. Alerts must use alert_engine_submit() or
+ * alert_engine_merge_alerts() instead. A NULL event makes the dispatcher re-evaluate, for example
+ * after a silence changed state. An event that reports memory pressure also starts garbage
+ * collection of alerts. */
+void alert_engine_dispatch_event(struct alert_engine *engine, struct engine_time now,
+                                 const struct dispatch_event *ev);
 
-/* Why a silence would be refused now; empty: it would not. Valid until the next event. */
-struct str keeper_trouble(const struct keeper *k);
-void keeper_collect(struct keeper *k,
-                    struct keeper_now now); /* gauges that need a walk, or the time */
-struct keeper_stats *keeper_stats(struct keeper *k);
-struct alert_store *keeper_alerts(struct keeper *k);
-struct silence_store *keeper_silences(struct keeper *k);
-struct nflog *keeper_nflog(struct keeper *k);
-struct dispatch *keeper_dispatch(struct keeper *k);
-const struct replica *keeper_replica(const struct keeper *k,
-                                     struct str key); /* any thread; NULL: none has this key */
+/* Merges and journals n alerts that were received from a peer. */
+void alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time now,
+                               struct dispatch_alert *alerts, size_t n);
+
+/* Merges a peer's ALERT_RECORD_SOURCES record (see alert/store.h). Alerts whose last firing source
+ * has resolved are resolved. */
+void alert_engine_merge_sources(struct alert_engine *engine, struct engine_time now,
+                                const struct alert_record *record);
+
+/* Removes a failed source from all alerts, and resolves those that only it kept firing. */
+void alert_engine_remove_source(struct alert_engine *engine, struct engine_time now,
+                                uint64_t source);
+
+/* Broadcasts the state of a local source again. See alert_store_requeue_source(). */
+void alert_engine_rebroadcast_source(struct alert_engine *engine, struct engine_time now,
+                                     uint64_t source, enum alert_repeat which);
+
+/* Processes silences, notification log entries or lease messages from a peer, according to key. The
+ * engine takes ownership of bytes. Records must have passed the check function of their replicated
+ * state. */
+void alert_engine_receive(struct alert_engine *engine, struct engine_time now, struct str key,
+                          struct buf *bytes);
+
+/* Reports that the state pull with this ID, which the dispatcher requested, has been delivered in
+ * full. */
+void alert_engine_pull_done(struct alert_engine *engine, struct engine_time now, uint64_t id);
+
+/* Returns a job that the disk thread has finished. */
+void alert_engine_job_done(struct alert_engine *engine, struct engine_time now,
+                           struct engine_job *job);
+
+/* Performs one slice of the work that is due. Call it when alert_engine_deadline() has passed. */
+void alert_engine_step(struct alert_engine *engine, struct engine_time now);
+
+/* Submits the buffered journal records as one batch, now or after a short delay. Call it at the end
+ * of each loop iteration that processed an event. */
+void alert_engine_flush(struct alert_engine *engine, struct engine_time now);
+
+/* Returns the time of the next alert_engine_step(). It lies in the past while work remains. */
+mono_ms alert_engine_deadline(const struct alert_engine *engine);
+
+/* Starts a test write if nothing was written recently, so that readiness probes detect a failed
+ * disk on an idle node. */
+void alert_engine_probe_disk(struct alert_engine *engine, struct engine_time now);
+
+/* ---- Accessors ---- */
+
+/* Returns a description of the current disk failure, or an empty string if the disk is healthy. The
+ * string is valid until the next event. */
+struct str alert_engine_disk_error(const struct alert_engine *engine);
+
+/* Updates the gauges that depend on the time or require a scan of the stores. */
+void alert_engine_update_gauges(struct alert_engine *engine, struct engine_time now);
+struct alert_engine_stats *alert_engine_stats(struct alert_engine *engine);
+struct alert_store *alert_engine_alerts(struct alert_engine *engine);
+struct silence_store *alert_engine_silences(struct alert_engine *engine);
+struct nflog *alert_engine_nflog(struct alert_engine *engine);
+struct dispatch *alert_engine_dispatch(struct alert_engine *engine);
+
+/* Returns the replicated state with this gossip key, or NULL. It may be called on any thread. */
+const struct replicated_state *alert_engine_replicated_state(const struct alert_engine *engine,
+                                                             struct str key);
 
 #endif

@@ -1,11 +1,12 @@
-/* The keeper's state, grouped by the file that changes it, and what the files do for each other:
+/* The private state of the alert engine, and the functions that its source files share. The fields
+ * are grouped by the file that modifies them. Everything runs on the alert thread.
  *
- *     engine.c     events and effects, the dispatcher's step
- *     disk.c       what is written when, who waits for it, a disk in trouble
- *     silences.c   commands about silences: planned, written, in force
- *     merge.c      what peers say, and by which clock
- *     snapshot.c   collection, the files
- *     restore.c    the folder at start */
+ *      engine.c          events, effects and the dispatcher
+ *      journal_writer.c  journal batches, waiting requests and disk failures
+ *      silences.c        planning and committing silence requests
+ *      merge.c           state received from peers, and clock skew
+ *      snapshot.c        garbage collection and snapshots
+ *      restore.c         the storage directory at startup */
 #ifndef TOCSIN_CLUSTER_ENGINE_INT_H
 #define TOCSIN_CLUSTER_ENGINE_INT_H
 
@@ -14,29 +15,34 @@
 #include "base/stopwatch.h"
 #include "cluster/engine.h"
 
-enum journal_type { /* docs/formats/journal.md */
+enum journal_type { /* The types of journal records. See docs/formats/journal.md. */
                     JOURNAL_SILENCE = 1,
                     JOURNAL_NFLOG = 2,
                     JOURNAL_ALERT = 3,
                     JOURNAL_ALERTS = 4,
-                    JOURNAL_TRIAL = 5, /* nothing: does the disk take this much? */
+                    /* Padding that tests whether a write of this size succeeds. */
+                    JOURNAL_TEST_WRITE = 5,
 };
 
-enum { SLICE_RECORDS = 500 }; /* merged or collected in one go */
+enum { SLICE_RECORDS = 500 }; /* The most records that one step merges or garbage-collects. */
 
-struct ask_list { /* oldest first */
-    struct keeper_ask *first, **last;
+struct engine_request_list { /* A FIFO queue of requests. */
+    struct engine_request *first, **last;
     size_t n;
 };
 
-struct heard { /* a peer's state that is being merged */
-    struct heard *next;
-    const struct replica *replica;
+/* An entry of the merge queue, which holds peer state that is too large to merge in one step. */
+struct merge_entry {
+    struct merge_entry *next;
+    const struct replicated_state *replica;
     struct buf bytes;
     size_t at;
-    uint64_t answers; /* not 0: nothing to merge, but the end of the answer to this NOTIFY_HEAR */
+
+    /* If not 0, the entry has no data and marks the end of the state pull with this ID. */
+    uint64_t pull_id;
 };
 
+/* The phases of a snapshot, in the order in which they run. */
 enum snapshot_phase {
     SNAP_IDLE,
     SNAP_GC_SILENCES,
@@ -47,52 +53,54 @@ enum snapshot_phase {
     SNAP_ALERTS,
     SNAP_TIMERS,
     SNAP_WRITING
-}; /* one after the other */
+};
 
-struct keeper {
-    struct keeper_options o;
+struct alert_engine {
+    struct alert_engine_options o;
     struct fs *fs;
     struct fs_file *lock;
     struct alert_store *alerts;
     struct silence_store *silences;
     struct nflog *nflog;
     struct dispatch *dispatch;
-    struct replica replicas[2];
-    struct keeper_out out;
-    struct keeper_stats stats;
+    struct replicated_state replicas[2];
+    struct engine_output out;
+    struct alert_engine_stats stats;
     struct buf scratch, scratch_times;
     bool stopping, done;
 
-    /* disk.c */
+    /* Owned by journal_writer.c. */
     struct journal *journal;
-    struct keeper_job jobs[KEEPER_JOBS];
-    bool job_out[KEEPER_JOBS];
-    mono_ms job_since[KEEPER_JOBS];
-    bool has_command;        /* came since the last batch */
-    bool unsynced;           /* something was written and not synced */
-    bool lossy;              /* records were left out: only a snapshot has everything */
-    struct ask_list waiting; /* by ticket */
-    size_t gather_count;     /* how many the last synced batch answered */
+    struct engine_job jobs[ENGINE_JOB_KINDS];
+    bool job_out[ENGINE_JOB_KINDS];
+    mono_ms job_since[ENGINE_JOB_KINDS];
+    bool has_command; /* A silence record was proposed since the last batch. */
+    bool unsynced;    /* Data has been written but not synced. */
+    bool lossy;       /* Records were dropped, so only a snapshot can persist the full state. */
+    struct engine_request_list waiting; /* Requests that wait for a write, in ticket order. */
+    size_t gather_count; /* The number of requests that the last synced batch completed. */
     mono_ms gather_until, sync_at, saved_at, written_at;
     bool gathering;
-    bool failing;  /* the last write was refused */
-    bool hanging;  /* a job takes longer than KEEPER_STALL_MS */
-    bool given_up; /* who waited for it was answered */
-    mono_ms look_at;
-    size_t trial_bytes; /* as much as was refused */
-    struct buf trouble;
+    bool failing;   /* The last write failed. */
+    bool stalled;   /* A job has taken longer than ENGINE_STALL_MS. */
+    bool timed_out; /* The requests that waited for the stalled job have timed out. */
+    mono_ms stall_check_at;
+    size_t test_write_bytes; /* The size of the next test write, based on the write that failed. */
+    struct buf disk_error;
 
-    /* silences.c */
-    struct map busy;         /* id -> the ask that is about to change it */
-    struct ask_list blocked; /* by it */
+    /* Owned by silences.c. */
+    struct map busy; /* Maps a silence ID to the uncommitted request that changes it. */
+    struct engine_request_list blocked; /* Requests for an ID that is in busy. */
 
-    /* merge.c */
-    struct heard *heard, **heard_last;
-    int64_t ahead_ms; /* the most that a peer's clock was, lately */
+    /* Owned by merge.c. */
+    struct merge_entry *merge_queue, **merge_queue_last;
+    int64_t ahead_ms; /* The largest recent lead of a peer's clock over the local clock. */
     mono_ms ahead_seen;
-    mono_ms begin_at; /* silences that have begun by that clock are looked for */
 
-    /* snapshot.c */
+    /* The time of the next check for silences that have started by that peer's clock. */
+    mono_ms begin_at;
+
+    /* Owned by snapshot.c. */
     enum snapshot_phase phase;
     uint64_t settle_ticket;
     uint64_t replica_cursor;
@@ -101,64 +109,92 @@ struct keeper {
     struct stopwatch phase_watch;
     double phase_seconds[SNAP_WRITING];
     mono_ms maintenance_at, gc_at;
-    bool fold_again; /* once the one that is under way has ended */
+    bool snapshot_again; /* Another snapshot must start when the current one ends. */
     uint32_t gc_cursor;
     bool gc_under_way, gc_early;
-    struct arena arena; /* paths */
+    struct arena arena; /* Holds the file paths. */
 };
 
 /* ---- engine.c ---- */
 
-struct keeper_effect *keeper_effect(struct keeper *k, enum keeper_effect_kind kind);
-void keeper_say(struct keeper *k, enum keeper_effect_kind kind, struct str key,
-                struct str bytes); /* copied */
-void keeper_answer(struct keeper *k, struct keeper_ask *ask, bool ok);
-#define KEEPER_TELL(k, level, text, ...)                                                           \
-    keeper_tell(k, level, text, (const struct log_field[]){ __VA_ARGS__ },                         \
-                sizeof((const struct log_field[]){ __VA_ARGS__ }) / sizeof(struct log_field))
-void keeper_tell(struct keeper *k, enum log_level level, const char *text,
-                 const struct log_field *fields, size_t n);
+/* Appends an empty effect and returns it. The pointer is valid until the next effect is added. */
+struct engine_effect *engine_add_effect(struct alert_engine *engine, enum engine_effect_kind kind);
 
-/* ---- disk.c ---- */
+/* Emits a broadcast or relay effect with a copy of bytes, unless clustering is disabled. */
+void engine_emit_record(struct alert_engine *engine, enum engine_effect_kind kind, struct str key,
+                        struct str bytes);
 
-void keeper_ask_add(struct ask_list *l, struct keeper_ask *ask);
-struct keeper_ask *keeper_ask_take(struct ask_list *l);
-/* A fact: it happened, and is written when that is possible. */
-void keeper_note(struct keeper *k, enum journal_type type, struct str record);
-struct str keeper_saved_record(struct keeper *k,
-                               struct keeper_now now); /* "alive until now"; in k->scratch */
-/* Answers once the record numbered by ask->ticket, or for alerts the last one noted, is written. */
-void keeper_wait(struct keeper *k, struct keeper_ask *ask);
-mono_ms keeper_oldest_job(
-    const struct keeper
-        *k); /* since when the journal waits for the disk; MONO_NEVER: it does not */
-/* Trouble begins, or goes on; `bytes` were refused. */
-void keeper_disk_failed(struct keeper *k, const struct err *why, size_t bytes);
-void keeper_post(struct keeper *k, struct keeper_now now, enum keeper_job_kind kind);
-void keeper_disk_step(struct keeper *k, struct keeper_now now);
-mono_ms keeper_disk_deadline(const struct keeper *k);
+/* Completes a request. */
+void engine_respond(struct alert_engine *engine, struct engine_request *request, bool ok);
+
+/* Emits a log effect. The fields are copied, but text must be a static string. */
+#define ENGINE_LOG(engine, level, text, ...)                                                       \
+    engine_log(engine, level, text, (const struct log_field[]){ __VA_ARGS__ },                     \
+               sizeof((const struct log_field[]){ __VA_ARGS__ }) / sizeof(struct log_field))
+void engine_log(struct alert_engine *engine, enum log_level level, const char *text,
+                const struct log_field *fields, size_t n);
+
+/* ---- journal_writer.c ---- */
+
+void engine_request_list_push(struct engine_request_list *l, struct engine_request *request);
+struct engine_request *engine_request_list_pop(struct engine_request_list *l);
+
+/* Buffers the record of a change that has already been applied. If the buffer is full, the record
+ * is dropped and a later snapshot covers it. */
+void engine_journal_append(struct alert_engine *engine, enum journal_type type, struct str record);
+
+/* Encodes an ALERT_RECORD_SAVED record. The result points into the engine's scratch buffer. */
+struct str engine_saved_record(struct alert_engine *engine, struct engine_time now);
+
+/* Queues the request until the record with its ticket is written. Posted alerts wait for the most
+ * recent record. */
+void engine_await_write(struct alert_engine *engine, struct engine_request *request);
+
+/* Returns the start time of the oldest outstanding write or sync, or MONO_NEVER. */
+mono_ms engine_oldest_job_time(const struct alert_engine *engine);
+
+/* Enters or stays in the failing state after a write of the given size has failed. */
+void engine_disk_failed(struct alert_engine *engine, const struct err *why, size_t bytes);
+void engine_post_job(struct alert_engine *engine, struct engine_time now,
+                     enum engine_job_kind kind);
+void engine_disk_step(struct alert_engine *engine, struct engine_time now);
+mono_ms engine_disk_deadline(const struct alert_engine *engine);
 
 /* ---- silences.c ---- */
 
-void keeper_plan(struct keeper *k, struct keeper_now now, struct keeper_ask *ask);
-void keeper_carry_out(struct keeper *k, struct keeper_ask *ask);
-void keeper_refuse(struct keeper *k, struct keeper_ask *ask, enum err_code code, const char *why);
-void keeper_plan_blocked(struct keeper *k,
-                         struct keeper_now now); /* who waited for another command */
+/* Validates a silence request and proposes its records to the journal. */
+void engine_plan_silence(struct alert_engine *engine, struct engine_time now,
+                         struct engine_request *request);
+
+/* Applies, broadcasts and acknowledges a silence request whose records are synced. */
+void engine_commit_silence(struct alert_engine *engine, struct engine_request *request);
+
+/* Fails a silence request and discards its planned changes. */
+void engine_reject(struct alert_engine *engine, struct engine_request *request, enum err_code code,
+                   const char *why);
+
+/* Plans again the requests that waited for another request on the same silence. */
+void engine_plan_blocked(struct alert_engine *engine, struct engine_time now);
 
 /* ---- merge.c ---- */
 
-void keeper_peers_step(struct keeper *k, struct keeper_now now);
-void keeper_compare_clocks(struct keeper *k, struct keeper_now now, struct wire_time written);
-/* Those that have begun by the clock of a peer that is ahead. */
-void keeper_begin_silences(struct keeper *k, struct keeper_now now);
-void keeper_peers_free(struct keeper *k);
+void engine_merge_step(struct alert_engine *engine, struct engine_time now);
+
+/* Records clock skew if a peer's timestamp lies in the future. */
+void engine_compare_clocks(struct alert_engine *engine, struct engine_time now,
+                           struct wire_time written);
+
+/* Activates the silences that have started according to a peer whose clock is ahead. */
+void engine_begin_silences(struct alert_engine *engine, struct engine_time now);
+void engine_merge_queue_free(struct alert_engine *engine);
 
 /* ---- snapshot.c ---- */
 
-void keeper_maintain(struct keeper *k); /* begins a snapshot, if none is under way */
-void keeper_snapshot_step(struct keeper *k, struct keeper_now now);
-void keeper_snapshot_done(struct keeper *k, struct keeper_now now, struct keeper_job *job);
-mono_ms keeper_snapshot_deadline(const struct keeper *k);
+/* Starts a snapshot unless one is in progress. */
+void engine_snapshot_start(struct alert_engine *engine);
+void engine_snapshot_step(struct alert_engine *engine, struct engine_time now);
+void engine_snapshot_done(struct alert_engine *engine, struct engine_time now,
+                          struct engine_job *job);
+mono_ms engine_snapshot_deadline(const struct alert_engine *engine);
 
 #endif

@@ -1,374 +1,427 @@
-/* What goes to the disk when, who waits for it, and what happens while the disk is in trouble.
+/* Schedules the engine's journal writes, completes the requests that wait for them, and handles a
+ * failing or stalled disk. The code maintains these invariants:
  *
- * D1  An ask that changed something is answered after the batch that holds its records was written (commands: synced), or when
- *     the disk has failed or hangs: alerts as taken, commands as refused, their records recalled.
- * D2  One batch at a time. One that nobody waits for leaves not sooner than GATHER_MS after the last. A batch with a command is
- *     synced; what others left unsynced is, each KEEPER_SYNC_MS.
- * D3  Trouble is told once when it begins and once when it ends. While it lasts the disk is tried each KEEPER_SYNC_MS with as
- *     much as it refused; once it takes that, a snapshot covers what earlier segments may have lost, and what was not kept for
- *     it: memory is not the disk's to fill. */
+ * - D1: A request that changed state completes after the batch with its records has been written,
+ *   and for silences also synced. If the disk fails or stalls, posted alerts succeed anyway, and
+ *   silence requests fail and have their records cancelled.
+ * - D2: At most one batch is outstanding. A batch that no request waits for starts at least
+ *   GATHER_MS after the previous one. A batch with a silence request is synced at once, and other
+ *   data every ENGINE_SYNC_INTERVAL_MS.
+ * - D3: A disk failure is logged once when it begins and once when it ends. Meanwhile the buffer is
+ *   limited, and a test write of the size that failed runs every ENGINE_SYNC_INTERVAL_MS. When that
+ *   succeeds, a snapshot covers the records that were dropped or that earlier segments may have
+ *   lost. */
 #include "cluster/engine_int.h"
 
 #include "alert/record.h"
 
-static const int64_t SAVED_INTERVAL_MS = 15000, PROBE_INTERVAL_MS = 10000, LOOK_MS = 250;
-static const int64_t GATHER_MS = 2; /* that a batch waits for more */
-static const size_t GATHER_MIN = 4; /* answered by the batch before */
-static const size_t TRIAL_BYTES_MAX = 65536, TROUBLE_BYTES_MAX = 8 << 20;
+static const int64_t SAVED_INTERVAL_MS = 15000, PROBE_INTERVAL_MS = 10000, STALL_CHECK_MS = 250;
+static const int64_t GATHER_MS = 2; /* The longest that a batch waits for more records. */
 
-/* ---- Who waits ---- */
+/* A batch waits for more silence requests only if the previous one completed this many. */
+static const size_t GATHER_MIN = 4;
+static const size_t TEST_WRITE_BYTES_MAX = 65536, FAILURE_BUFFER_BYTES_MAX = 8 << 20;
 
-void keeper_ask_add(struct ask_list *l, struct keeper_ask *ask)
+/* ---- Waiting requests ---- */
+
+void engine_request_list_push(struct engine_request_list *l, struct engine_request *request)
 {
     ASSERT(!*l->last);
-    ask->next = NULL;
-    *l->last = ask;
-    l->last = &ask->next;
+    request->next = NULL;
+    *l->last = request;
+    l->last = &request->next;
     l->n++;
 }
 
-struct keeper_ask *keeper_ask_take(struct ask_list *l)
+struct engine_request *engine_request_list_pop(struct engine_request_list *l)
 {
-    struct keeper_ask *ask = l->first;
-    ASSERT(!ask == (l->n == 0));
-    if (!ask)
+    struct engine_request *request = l->first;
+    ASSERT(!request == (l->n == 0));
+    if (!request)
         return NULL;
-    l->first = ask->next;
+
+    l->first = request->next;
     if (!l->first)
         l->last = &l->first;
     l->n--;
-    return ask;
+    return request;
 }
 
-void keeper_wait(struct keeper *k, struct keeper_ask *ask)
+void engine_await_write(struct alert_engine *engine, struct engine_request *request)
 {
-    if (ask->what == KEEPER_PUT_ALERTS)
-        ask->ticket = journal_last_ticket(k->journal);
-    ASSERT(ask->ticket == journal_last_ticket(k->journal)); /* the list is by ticket */
-    ASSERT(!k->given_up &&
-           journal_buffered_bytes(k->journal) > 0); /* D1: a batch comes that answers it */
-    keeper_ask_add(&k->waiting, ask);
+    if (request->kind == ENGINE_PUT_ALERTS)
+        request->ticket = journal_last_ticket(engine->journal);
+
+    /* The list is ordered by ticket. */
+    ASSERT(request->ticket == journal_last_ticket(engine->journal));
+
+    /* A future batch will complete the request (D1). */
+    ASSERT(!engine->timed_out && journal_buffered_bytes(engine->journal) > 0);
+    engine_request_list_push(&engine->waiting, request);
 }
 
-/* Answers who waits for tickets up to `last`; returns how many. */
-static size_t answer_written(struct keeper *k, struct keeper_now now, uint64_t last)
+/* Completes the requests with tickets up to `last`, which have been written. Returns their number.
+ */
+static size_t complete_written(struct alert_engine *engine, struct engine_time now, uint64_t last)
 {
     size_t n = 0;
     bool changed = false;
-    while (k->waiting.first && k->waiting.first->ticket <= last) {
-        struct keeper_ask *ask = keeper_ask_take(&k->waiting);
+    while (engine->waiting.first && engine->waiting.first->ticket <= last) {
+        struct engine_request *request = engine_request_list_pop(&engine->waiting);
         n++;
-        if (ask->what == KEEPER_PUT_ALERTS) {
-            keeper_answer(k, ask, true);
+        if (request->kind == ENGINE_PUT_ALERTS) {
+            engine_respond(engine, request, true);
         } else {
-            ASSERT(!k->unsynced); /* D1 */
-            keeper_carry_out(k, ask);
+            ASSERT(!engine->unsynced); /* D1 */
+            engine_commit_silence(engine, request);
             changed = true;
         }
     }
+
     if (changed) {
-        keeper_begin_silences(k, now);
-        keeper_feed(k, now, NULL);
+        engine_begin_silences(engine, now);
+        alert_engine_dispatch_event(engine, now, NULL);
     }
-    keeper_plan_blocked(k, now);
+    engine_plan_blocked(engine, now);
     return n;
 }
 
-/* The same when they are not written: alerts are in memory, whoever waits for a later ticket too. */
-static void answer_refused(struct keeper *k, struct keeper_now now, uint64_t last,
-                           const struct err *why)
+/* Handles a failed write. Silence requests with tickets up to `last` fail. All posted alerts
+ * succeed, whatever their ticket, because they are already in memory. */
+static void complete_failed(struct alert_engine *engine, struct engine_time now, uint64_t last,
+                            const struct err *why)
 {
-    for (size_t n = k->waiting.n; n > 0; n--) {
-        struct keeper_ask *ask = keeper_ask_take(&k->waiting);
-        if (ask->what == KEEPER_PUT_ALERTS)
-            keeper_answer(k, ask, true);
-        else if (ask->ticket <= last)
-            keeper_refuse(k, ask, ERR_IO, why->text);
+    for (size_t n = engine->waiting.n; n > 0; n--) {
+        struct engine_request *request = engine_request_list_pop(&engine->waiting);
+        if (request->kind == ENGINE_PUT_ALERTS)
+            engine_respond(engine, request, true);
+        else if (request->ticket <= last)
+            engine_reject(engine, request, ERR_IO, why->text);
         else
-            keeper_ask_add(&k->waiting, ask);
+            engine_request_list_push(&engine->waiting, request);
     }
-    ASSERT(!k->waiting.first || k->waiting.first->ticket > last); /* D1 */
-    keeper_plan_blocked(k, now);
+    ASSERT(!engine->waiting.first || engine->waiting.first->ticket > last); /* D1 */
+    engine_plan_blocked(engine, now);
 }
 
 /* ---- Writing ---- */
 
-void keeper_note(struct keeper *k, enum journal_type type, struct str record)
+void engine_journal_append(struct alert_engine *engine, enum journal_type type, struct str record)
 {
     struct err err = { 0 };
-    size_t most = k->o.trouble_bytes_max ? k->o.trouble_bytes_max : TROUBLE_BYTES_MAX;
-    if ((k->failing || k->hanging) && journal_buffered_bytes(k->journal) + record.n > most) {
-        k->lossy = true;
+    size_t limit = engine->o.failure_buffer_bytes_max ? engine->o.failure_buffer_bytes_max
+                                                      : FAILURE_BUFFER_BYTES_MAX;
+    if ((engine->failing || engine->stalled) &&
+        journal_buffered_bytes(engine->journal) + record.n > limit) {
+        engine->lossy = true;
         return;
     }
-    if (journal_append(k->journal, (uint8_t)type, record, NULL, &err) || k->lossy)
+
+    if (journal_append(engine->journal, (uint8_t)type, record, NULL, &err) || engine->lossy)
         return;
-    k->lossy = true;
-    KEEPER_TELL(
-        k, LOG_ERROR,
-        "The journal takes no more records; what is not on disk would be lost with the process",
+    engine->lossy = true;
+    ENGINE_LOG(
+        engine, LOG_ERROR,
+        "Journal buffer is full, changes that are not on disk will be lost if the process exits",
         LOG_ERR(&err));
 }
 
-void keeper_post(struct keeper *k, struct keeper_now now, enum keeper_job_kind kind)
+void engine_post_job(struct alert_engine *engine, struct engine_time now, enum engine_job_kind kind)
 {
-    ASSERT(!k->job_out[kind]); /* D2 */
-    k->job_out[kind] = true;
-    k->job_since[kind] = now.mono;
-    k->jobs[kind].kind = kind;
-    k->jobs[kind].fs = k->fs;
-    k->jobs[kind].journal = k->journal;
-    keeper_effect(k, KEEPER_DISK)->job = &k->jobs[kind];
+    ASSERT(!engine->job_out[kind]); /* D2 */
+    engine->job_out[kind] = true;
+    engine->job_since[kind] = now.mono;
+    engine->jobs[kind].kind = kind;
+    engine->jobs[kind].fs = engine->fs;
+    engine->jobs[kind].journal = engine->journal;
+    engine_add_effect(engine, ENGINE_EFFECT_DISK_JOB)->job = &engine->jobs[kind];
 }
 
-static void write_batch(struct keeper *k, struct keeper_now now)
+static void write_batch(struct alert_engine *engine, struct engine_time now)
 {
-    struct keeper_job *job = &k->jobs[KEEPER_WRITE];
-    if (k->job_out[KEEPER_WRITE] || !journal_take(k->journal, &job->batch))
+    struct engine_job *job = &engine->jobs[ENGINE_JOB_WRITE];
+    if (engine->job_out[ENGINE_JOB_WRITE] || !journal_next_batch(engine->journal, &job->batch))
         return;
-    job->sync = job->batch.bytes.n > job->batch.noted_bytes; /* of several segments, each its own */
-    k->has_command = false;
-    keeper_post(k, now, KEEPER_WRITE);
+
+    /* Only a batch that contains proposed records is synced. Each segment has its own batch. */
+    job->sync = job->batch.bytes.n > job->batch.appended_bytes;
+    engine->has_command = false;
+    engine_post_job(engine, now, ENGINE_JOB_WRITE);
 }
 
-/* Clients that post one silence after the other come in step with the syncs: those that were just answered are about to ask
- * again. A batch that leaves with the first of them makes the others wait for a sync more. It waits for as many as were
- * answered, but not for long.
- * Records that nobody waits for, the log of a burst of notifications, need not wake the disk thread for each. */
-static bool gathers(const struct keeper *k, struct keeper_now now)
+/* Returns true if the next batch should wait briefly for more records (group commit). Clients that
+ * post silences in sequence synchronize with the syncs: those that just got a response are about to
+ * send again. If the batch left with the first of them, the others would wait for an extra sync. It
+ * therefore waits, for at most GATHER_MS, for as many requests as the previous batch completed.
+ * Records that no request waits for are also delayed, so that a burst of notifications does not
+ * wake the disk thread for each entry. */
+static bool should_delay_batch(const struct alert_engine *engine, struct engine_time now)
 {
-    bool more = k->waiting.n == 0;
-    if (k->has_command)
-        more = k->gather_count >= GATHER_MIN && k->waiting.n < k->gather_count;
-    return more && mono_before(now.mono, k->gather_until);
+    bool more = engine->waiting.n == 0;
+    if (engine->has_command)
+        more = engine->gather_count >= GATHER_MIN && engine->waiting.n < engine->gather_count;
+    return more && mono_before(now.mono, engine->gather_until);
 }
 
-/* An idle node with nothing to keep is not woken. */
-static void arm_sync(struct keeper *k, struct keeper_now now)
+/* Schedules the next sync, test write or ALERT_RECORD_SAVED record. An idle node without alerts
+ * needs no wakeup. */
+static void arm_sync(struct alert_engine *engine, struct engine_time now)
 {
-    mono_ms at = MONO_NEVER, soon = mono_add(now.mono, KEEPER_SYNC_MS);
-    if (k->unsynced || k->failing)
+    mono_ms at = MONO_NEVER, soon = mono_add(now.mono, ENGINE_SYNC_INTERVAL_MS);
+    if (engine->unsynced || engine->failing)
         at = soon;
-    else if (alert_store_count(k->alerts))
-        at = mono_before(soon, mono_add(k->saved_at, SAVED_INTERVAL_MS))
-                 ? mono_add(k->saved_at, SAVED_INTERVAL_MS)
+    else if (alert_store_count(engine->alerts))
+        at = mono_before(soon, mono_add(engine->saved_at, SAVED_INTERVAL_MS))
+                 ? mono_add(engine->saved_at, SAVED_INTERVAL_MS)
                  : soon;
-    k->sync_at = mono_min(k->sync_at, at);
+    engine->sync_at = mono_min(engine->sync_at, at);
 }
 
-void keeper_flush(struct keeper *k, struct keeper_now now)
+void alert_engine_flush(struct alert_engine *engine, struct engine_time now)
 {
-    arm_sync(k, now);
-    k->gathering =
-        !k->job_out[KEEPER_WRITE] && journal_buffered_bytes(k->journal) && gathers(k, now);
-    if (!k->gathering && (!k->failing || k->waiting.n)) /* else it waits for the next trial */
-        write_batch(k, now);
+    arm_sync(engine, now);
+    engine->gathering = !engine->job_out[ENGINE_JOB_WRITE] &&
+                        journal_buffered_bytes(engine->journal) && should_delay_batch(engine, now);
+
+    /* While the disk is failing, records that no request waits for are written with the next test
+     * write. */
+    if (!engine->gathering && (!engine->failing || engine->waiting.n))
+        write_batch(engine, now);
 }
 
-struct str keeper_saved_record(struct keeper *k, struct keeper_now now)
+struct str engine_saved_record(struct alert_engine *engine, struct engine_time now)
 {
-    buf_reset(&k->scratch);
-    alert_record_write_saved(&k->scratch, alert_store_alive(k->alerts, now.wall));
-    return buf_view(&k->scratch);
+    buf_reset(&engine->scratch);
+    alert_record_write_saved(&engine->scratch, alert_store_alive(engine->alerts, now.wall));
+    return buf_view(&engine->scratch);
 }
 
-/* Will the disk take this much? */
-static void try_disk(struct keeper *k, struct keeper_now now, size_t bytes)
+/* Starts a test write of the given size. */
+static void start_test_write(struct alert_engine *engine, struct engine_time now, size_t bytes)
 {
-    ASSERT(!k->job_out[KEEPER_WRITE] && bytes <= TRIAL_BYTES_MAX); /* D2, D3 */
+    ASSERT(!engine->job_out[ENGINE_JOB_WRITE] && bytes <= TEST_WRITE_BYTES_MAX); /* D2, D3 */
     struct err full;
-    buf_reset(&k->scratch);
-    buf_fill(&k->scratch, 0, bytes);
-    if (journal_propose(k->journal, JOURNAL_TRIAL, buf_view(&k->scratch), NULL, &full) ||
-        k->failing)
-        write_batch(k, now);
+    buf_reset(&engine->scratch);
+    buf_fill(&engine->scratch, 0, bytes);
+    if (journal_propose(engine->journal, JOURNAL_TEST_WRITE, buf_view(&engine->scratch), NULL,
+                        &full) ||
+        engine->failing)
+        write_batch(engine, now);
 }
 
-void keeper_probe(struct keeper *k, struct keeper_now now)
+void alert_engine_probe_disk(struct alert_engine *engine, struct engine_time now)
 {
-    bool idle = !mono_before(now.mono, mono_add(k->written_at, PROBE_INTERVAL_MS));
-    if (idle && !k->failing && !k->job_out[KEEPER_WRITE])
-        try_disk(k, now, 1);
+    bool idle = !mono_before(now.mono, mono_add(engine->written_at, PROBE_INTERVAL_MS));
+    if (idle && !engine->failing && !engine->job_out[ENGINE_JOB_WRITE])
+        start_test_write(engine, now, 1);
 }
 
-/* ---- Trouble ---- */
+/* ---- Disk failures ---- */
 
-mono_ms keeper_oldest_job(const struct keeper *k)
+mono_ms engine_oldest_job_time(const struct alert_engine *engine)
 {
     mono_ms since = MONO_NEVER;
-    for (size_t i = 0; i < KEEPER_SNAPSHOT; i++) /* a snapshot may take its time */
-        if (k->job_out[i])
-            since = mono_min(since, k->job_since[i]);
+
+    /* Snapshots are excluded because they may legitimately take long. */
+    for (size_t i = 0; i < ENGINE_JOB_SNAPSHOT; i++)
+        if (engine->job_out[i])
+            since = mono_min(since, engine->job_since[i]);
     return since;
 }
 
-static double seconds_since(struct keeper_now now, mono_ms since)
+static double seconds_since(struct engine_time now, mono_ms since)
 {
     return (double)(now.mono.ms - since.ms) / 1000;
 }
 
-/* D1: nobody is kept waiting for a disk that hangs. */
-static void give_up(struct keeper *k, struct keeper_now now, mono_ms since)
+/* Times out all requests that wait for a stalled disk (D1). */
+static void time_out_requests(struct alert_engine *engine, struct engine_time now, mono_ms since)
 {
     struct err why = { 0 };
-    if (k->job_out[KEEPER_WRITE] && !journal_recall(&k->jobs[KEEPER_WRITE].batch))
-        return; /* it is written: its end is on the way */
-    journal_withdraw(k->journal);
-    k->given_up = true;
-    err_set(&why, ERR_IO, "the disk has not answered for %.0f s", seconds_since(now, since));
-    answer_refused(k, now, UINT64_MAX, &why);
-    ASSERT(k->waiting.n == 0 && k->blocked.n == 0); /* D1 */
+    if (engine->job_out[ENGINE_JOB_WRITE] && !journal_cancel(&engine->jobs[ENGINE_JOB_WRITE].batch))
+        return; /* The batch has been written, and its completion is about to arrive. */
+
+    journal_withdraw(engine->journal);
+    engine->timed_out = true;
+    err_set(&why, ERR_IO, "the disk has been unresponsive for %.0f s", seconds_since(now, since));
+    complete_failed(engine, now, UINT64_MAX, &why);
+    ASSERT(engine->waiting.n == 0 && engine->blocked.n == 0); /* D1 */
 }
 
-static bool waits_too_long(const struct ask_list *l, struct keeper_now now)
+static bool waits_too_long(const struct engine_request_list *l, struct engine_time now)
 {
-    for (const struct keeper_ask *ask = l->first; ask; ask = ask->next)
-        if (!mono_before(now.mono, mono_add(ask->since, KEEPER_ANSWER_MS)))
+    for (const struct engine_request *request = l->first; request; request = request->next)
+        if (!mono_before(now.mono, mono_add(request->since, ENGINE_REQUEST_TIMEOUT_MS)))
             return true;
     return false;
 }
 
-static void look_at_jobs(struct keeper *k, struct keeper_now now)
+/* Detects a stalled write or sync, and times out requests that have waited too long. */
+static void check_stall(struct alert_engine *engine, struct engine_time now)
 {
-    mono_ms since = keeper_oldest_job(k);
-    if (mono_before(now.mono, mono_add(since, KEEPER_STALL_MS)))
+    mono_ms since = engine_oldest_job_time(engine);
+    if (mono_before(now.mono, mono_add(since, ENGINE_STALL_MS)))
         return;
-    if (!k->hanging) {
-        k->hanging = true;
-        buf_reset(&k->trouble);
-        buf_c(&k->trouble, "the disk does not answer");
-        KEEPER_TELL(
-            k, LOG_WARN,
-            "The disk does not answer; silences wait for it, and are refused if it takes long",
-            LOG_F64("seconds", seconds_since(now, since)));
+
+    if (!engine->stalled) {
+        engine->stalled = true;
+        buf_reset(&engine->disk_error);
+        buf_c(&engine->disk_error, "the disk is unresponsive");
+        ENGINE_LOG(engine, LOG_WARN,
+                   "Disk is unresponsive, silence requests are delayed and may be rejected",
+                   LOG_F64("seconds", seconds_since(now, since)));
     }
-    k->look_at = mono_add(now.mono, LOOK_MS);
-    if (!k->given_up && (waits_too_long(&k->waiting, now) || waits_too_long(&k->blocked, now)))
-        give_up(k, now, since);
+
+    engine->stall_check_at = mono_add(now.mono, STALL_CHECK_MS);
+    if (!engine->timed_out &&
+        (waits_too_long(&engine->waiting, now) || waits_too_long(&engine->blocked, now)))
+        time_out_requests(engine, now, since);
 }
 
-/* `recalled`: it answers, but whether it takes anything is found out next, and told then. */
-static void end_hanging(struct keeper *k, struct keeper_now now, mono_ms since, bool recalled)
+/* Leaves the stalled state if no job is overdue any more. If the finished batch was cancelled,
+ * nothing is logged yet, because only the next write shows whether the disk works. */
+static void end_stall(struct alert_engine *engine, struct engine_time now, mono_ms since,
+                      bool cancelled)
 {
-    ASSERT(k->hanging || !k->given_up);
-    if (!k->hanging || !mono_before(now.mono, mono_add(keeper_oldest_job(k), KEEPER_STALL_MS)))
+    ASSERT(engine->stalled || !engine->timed_out);
+    if (!engine->stalled ||
+        !mono_before(now.mono, mono_add(engine_oldest_job_time(engine), ENGINE_STALL_MS)))
         return;
-    k->hanging = k->given_up = false;
-    if (!k->failing)
-        buf_reset(&k->trouble);
-    if (!recalled)
-        KEEPER_TELL(k, LOG_INFO, "The disk answers again",
-                    LOG_F64("seconds", seconds_since(now, since)));
+    engine->stalled = engine->timed_out = false;
+    if (!engine->failing)
+        buf_reset(&engine->disk_error);
+
+    if (!cancelled)
+        ENGINE_LOG(engine, LOG_INFO, "Disk is responsive again",
+                   LOG_F64("seconds", seconds_since(now, since)));
 }
 
-void keeper_disk_failed(struct keeper *k, const struct err *why, size_t bytes)
+void engine_disk_failed(struct alert_engine *engine, const struct err *why, size_t bytes)
 {
-    bool told = k->failing;
-    k->failing = true;
-    ASSERT(bytes > 0); /* D3: a trial tries something */
-    k->trial_bytes = bytes < TRIAL_BYTES_MAX ? bytes : TRIAL_BYTES_MAX;
-    buf_reset(&k->trouble);
-    buf_printf(&k->trouble, "the disk does not take what is written: %s", why->text);
-    if (why->code ==
-        ERR_CANCELLED) /* it hung, which was told; whether it is well again is found out at once */
-        k->sync_at = (mono_ms){ 0 };
-    else if (!told)
-        KEEPER_TELL(k, LOG_ERROR,
-                    "Writing the journal failed; alerts are kept in memory, silences are refused",
-                    LOG_ERR(why));
+    bool was_failing = engine->failing;
+    engine->failing = true;
+    ASSERT(bytes > 0); /* A test write must not be empty (D3). */
+    engine->test_write_bytes = bytes < TEST_WRITE_BYTES_MAX ? bytes : TEST_WRITE_BYTES_MAX;
+
+    buf_reset(&engine->disk_error);
+    buf_printf(&engine->disk_error, "writing to disk failed: %s", why->text);
+
+    /* A cancelled write means that the disk stalled, which is already logged. Test it again at
+     * once. */
+    if (why->code == ERR_CANCELLED)
+        engine->sync_at = (mono_ms){ 0 };
+    else if (!was_failing)
+        ENGINE_LOG(engine, LOG_ERROR,
+                   "Writing the journal failed; alerts are kept in memory, silences are rejected",
+                   LOG_ERR(why));
 }
 
-static void disk_is_well(struct keeper *k, struct keeper_now now)
+/* Records a successful write and recovers from an earlier failure. */
+static void write_succeeded(struct alert_engine *engine, struct engine_time now)
 {
-    k->written_at = now.mono;
-    if (!k->failing && !k->lossy)
+    engine->written_at = now.mono;
+    if (!engine->failing && !engine->lossy)
         return;
-    k->failing = k->lossy = false;
-    if (!k->hanging)
-        buf_reset(&k->trouble);
-    KEEPER_TELL(k, LOG_INFO, "The journal is written again",
-                LOG_INT("waiting_bytes", journal_buffered_bytes(k->journal)));
-    k->fold_again = true; /* D3: one that is under way may have begun before */
-    keeper_maintain(k);
+    engine->failing = engine->lossy = false;
+    if (!engine->stalled)
+        buf_reset(&engine->disk_error);
+    ENGINE_LOG(engine, LOG_INFO, "Journal writes have recovered",
+               LOG_INT("waiting_bytes", journal_buffered_bytes(engine->journal)));
+
+    /* A snapshot in progress may have started before the failure, so another one is needed (D3). */
+    engine->snapshot_again = true;
+    engine_snapshot_start(engine);
 }
 
-/* ---- Jobs that are done ---- */
+/* ---- Finished jobs ---- */
 
-static void batch_done(struct keeper *k, struct keeper_now now, struct keeper_job *job)
+static void batch_done(struct alert_engine *engine, struct engine_time now, struct engine_job *job)
 {
     uint64_t last = job->batch.last;
     size_t bytes = job->batch.bytes.n;
+
     ASSERT(job->ok == job->batch.written); /* D1 */
-    journal_done(k->journal, &job->batch);
+    journal_done(engine->journal, &job->batch);
     if (!job->ok) {
-        keeper_disk_failed(k, &job->err, bytes);
-        answer_refused(k, now, last, &job->err);
+        engine_disk_failed(engine, &job->err, bytes);
+        complete_failed(engine, now, last, &job->err);
         return;
     }
-    disk_is_well(k, now);
-    k->unsynced = !job->sync;
-    size_t answered = answer_written(k, now, last);
-    k->gather_until = mono_add(now.mono, GATHER_MS);
+
+    write_succeeded(engine, now);
+    engine->unsynced = !job->sync;
+    size_t completed = complete_written(engine, now, last);
+    engine->gather_until = mono_add(now.mono, GATHER_MS);
     if (job->sync)
-        k->gather_count = answered;
+        engine->gather_count = completed;
 }
 
-void keeper_job_done(struct keeper *k, struct keeper_now now, struct keeper_job *job)
+void alert_engine_job_done(struct alert_engine *engine, struct engine_time now,
+                           struct engine_job *job)
 {
-    mono_ms since = k->job_since[job->kind];
-    ASSERT(job == &k->jobs[job->kind]);
-    ASSERT(k->job_out[job->kind]);
-    k->job_out[job->kind] = false;
-    counter_add(&k->stats.failures, !job->ok);
-    end_hanging(k, now, since,
-                job->kind == KEEPER_WRITE && !job->ok && job->err.code == ERR_CANCELLED);
-    if (job->kind == KEEPER_WRITE) {
-        batch_done(k, now, job);
-    } else if (job->kind == KEEPER_SNAPSHOT) {
-        keeper_snapshot_done(k, now, job);
+    mono_ms since = engine->job_since[job->kind];
+    ASSERT(job == &engine->jobs[job->kind]);
+    ASSERT(engine->job_out[job->kind]);
+    engine->job_out[job->kind] = false;
+
+    counter_add(&engine->stats.failures, !job->ok);
+    end_stall(engine, now, since,
+              job->kind == ENGINE_JOB_WRITE && !job->ok && job->err.code == ERR_CANCELLED);
+
+    if (job->kind == ENGINE_JOB_WRITE) {
+        batch_done(engine, now, job);
+    } else if (job->kind == ENGINE_JOB_SNAPSHOT) {
+        engine_snapshot_done(engine, now, job);
     } else if (!job->ok) {
-        k->unsynced = true;
-        keeper_disk_failed(k, &job->err, 1);
+        engine->unsynced = true;
+        engine_disk_failed(engine, &job->err, 1);
     }
 }
 
-/* ---- Time ---- */
+/* ---- Timers ---- */
 
-void keeper_disk_step(struct keeper *k, struct keeper_now now)
+void engine_disk_step(struct alert_engine *engine, struct engine_time now)
 {
-    look_at_jobs(k, now);
-    if (mono_before(now.mono, k->sync_at))
+    check_stall(engine, now);
+    if (mono_before(now.mono, engine->sync_at))
         return;
-    k->sync_at = MONO_NEVER;
-    if (alert_store_count(k->alerts) &&
-        !mono_before(now.mono, mono_add(k->saved_at, SAVED_INTERVAL_MS))) {
-        k->saved_at = now.mono;
-        keeper_note(k, JOURNAL_ALERT, keeper_saved_record(k, now));
+    engine->sync_at = MONO_NEVER;
+
+    if (alert_store_count(engine->alerts) &&
+        !mono_before(now.mono, mono_add(engine->saved_at, SAVED_INTERVAL_MS))) {
+        engine->saved_at = now.mono;
+        engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
     }
-    if (k->failing && !k->job_out[KEEPER_WRITE])
-        try_disk(k, now, k->trial_bytes);
-    if (k->unsynced && !k->failing && !k->job_out[KEEPER_SYNC]) {
-        k->unsynced = false;
-        keeper_post(k, now, KEEPER_SYNC);
+
+    if (engine->failing && !engine->job_out[ENGINE_JOB_WRITE])
+        start_test_write(engine, now, engine->test_write_bytes);
+    if (engine->unsynced && !engine->failing && !engine->job_out[ENGINE_JOB_SYNC]) {
+        engine->unsynced = false;
+        engine_post_job(engine, now, ENGINE_JOB_SYNC);
     }
 }
 
-mono_ms keeper_disk_deadline(const struct keeper *k)
+mono_ms engine_disk_deadline(const struct alert_engine *engine)
 {
-    mono_ms since = keeper_oldest_job(k), at = k->sync_at;
-    if (k->gathering)
-        at = mono_min(at, k->gather_until);
-    ASSERT(!k->hanging || mono_before(since, MONO_NEVER)); /* hanging ends with the last job */
-    return mono_min(at, k->hanging ? k->look_at : mono_add(since, KEEPER_STALL_MS));
+    mono_ms since = engine_oldest_job_time(engine), at = engine->sync_at;
+    if (engine->gathering)
+        at = mono_min(at, engine->gather_until);
+
+    /* The stalled state ends with the last outstanding job. */
+    ASSERT(!engine->stalled || mono_before(since, MONO_NEVER));
+    return mono_min(at,
+                    engine->stalled ? engine->stall_check_at : mono_add(since, ENGINE_STALL_MS));
 }
 
 /* ---- On the disk thread ---- */
 
-static bool snapshot_step(struct keeper_job *job)
+/* Writes the next snapshot file, or removes the covered journal segments once all files are
+ * written. */
+static bool snapshot_step(struct engine_job *job)
 {
     struct stopwatch watch = stopwatch_start();
-    if (job->files_done < KEEPER_FILES) {
-        const struct keeper_file *f = &job->files[job->files_done++];
+    if (job->files_done < ENGINE_FILES) {
+        const struct engine_file *f = &job->files[job->files_done++];
         job->ok = fs_replace_file(job->fs, f->path, buf_view(&f->bytes), &job->err) && job->ok;
         job->seconds += stopwatch_seconds(watch);
         return true;
@@ -377,11 +430,11 @@ static bool snapshot_step(struct keeper_job *job)
     return false;
 }
 
-bool keeper_job_step(struct keeper_job *job)
+bool engine_job_step(struct engine_job *job)
 {
-    if (job->kind == KEEPER_SNAPSHOT)
+    if (job->kind == ENGINE_JOB_SNAPSHOT)
         return snapshot_step(job);
-    job->ok = job->kind == KEEPER_WRITE
+    job->ok = job->kind == ENGINE_JOB_WRITE
                   ? journal_write(job->journal, &job->batch, job->sync, &job->err)
                   : journal_sync(job->journal, &job->err);
     return false;

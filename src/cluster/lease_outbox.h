@@ -1,24 +1,27 @@
-/* Claims on their way to the mesh: gathered for a moment, so that a burst of groups travels in a few packets.
- *
- * Thread: the alert thread. Bounds: a batch for all, and one for each member that was told something alone since the last
- * flush. */
+/* Batches outgoing lease messages briefly, so that a burst of groups needs few packets. The outbox
+ * holds one batch for broadcasts and one for each peer that was addressed since the last flush. It
+ * must be used on the alert thread. */
 #ifndef TOCSIN_CLUSTER_LEASE_OUTBOX_H
 #define TOCSIN_CLUSTER_LEASE_OUTBOX_H
 
 #include "dispatch/nflog/lease_message.h"
 
-struct claim_outbox {
-    void (*send)(void *arg, struct str to,
-                 struct str bytes); /* to: a member's name, or empty: all that take part */
+struct lease_outbox {
+    /* Sends a batch to the named peer, or to all peers that support leases if `to` is empty. */
+    void (*send)(void *arg, struct str to, struct str bytes);
     void *arg;
-    struct claim_batch all;
-    struct claim_target *targets;
+    struct lease_batch all;
+    struct lease_outbox_target *targets;
     size_t count, capacity;
 };
-void claim_outbox_add(struct claim_outbox *o, struct str to,
-                      const struct claim_message *m); /* sends what is full */
-void claim_outbox_flush(struct claim_outbox *o);
-bool claim_outbox_is_empty(const struct claim_outbox *o);
-void claim_outbox_deinit(struct claim_outbox *o);
+
+/* Adds a message for the named peer, or for all peers if `to` is empty. If the batch is full, it is
+ * sent first. */
+void lease_outbox_add(struct lease_outbox *o, struct str to, const struct lease_message *m);
+
+/* Sends all batches that are not empty. */
+void lease_outbox_flush(struct lease_outbox *o);
+bool lease_outbox_is_empty(const struct lease_outbox *o);
+void lease_outbox_deinit(struct lease_outbox *o);
 
 #endif

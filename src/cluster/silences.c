@@ -1,91 +1,105 @@
-/* Commands about silences. Each is planned against the store, its record proposed to the journal, and only what the disk has
- * taken is put in force, passed on and answered.
+/* Handles requests that create, update or expire a silence. Each request is planned against the
+ * store, and its records are proposed to the journal. The change is applied, broadcast and
+ * acknowledged only after they have been synced.
  *
- * C1  Between plan and answer an id belongs to one command; who names it meanwhile is planned after the answer. */
+ * Invariant C1: from planning until the response, a silence ID belongs to one request. Another
+ * request for the same ID is blocked and planned after that response. */
 #include "cluster/engine_int.h"
 
-static struct str named(const struct keeper_ask *ask)
+/* Returns the ID that the request refers to, which is empty for a new silence. */
+static struct str request_silence_id(const struct engine_request *request)
 {
-    ASSERT(ask->what != KEEPER_PUT_ALERTS);
-    return ask->what == KEEPER_SET_SILENCE ? ask->silence->id : ask->id;
+    ASSERT(request->kind != ENGINE_PUT_ALERTS);
+    return request->kind == ENGINE_SET_SILENCE ? request->silence->id : request->id;
 }
 
-void keeper_refuse(struct keeper *k, struct keeper_ask *ask, enum err_code code, const char *why)
+void engine_reject(struct alert_engine *engine, struct engine_request *request, enum err_code code,
+                   const char *why)
 {
-    struct str id = named(ask);
-    if (id.n && map_get(&k->busy, id) == ask)
-        map_remove(&k->busy, id);
-    silence_changes_deinit(&ask->changes);
-    err_set(ask->err, code, "%s", why);
-    keeper_answer(k, ask, false);
+    struct str id = request_silence_id(request);
+    if (id.n && map_get(&engine->busy, id) == request)
+        map_remove(&engine->busy, id);
+    silence_changes_deinit(&request->changes);
+    err_set(request->err, code, "%s", why);
+    engine_respond(engine, request, false);
 }
 
-/* The records of a command are one record of the journal: all or nothing. */
-static bool propose(struct keeper *k, struct keeper_ask *ask, struct err *err)
+/* Proposes all changes of a request as one journal record, which makes them atomic. */
+static bool propose(struct alert_engine *engine, struct engine_request *request, struct err *err)
 {
-    buf_reset(&k->scratch);
-    for (size_t i = 0; i < ask->changes.n; i++)
-        silence_record_append(&k->scratch, ask->changes.v[i].silence);
-    return journal_propose(k->journal, JOURNAL_SILENCE, buf_view(&k->scratch), &ask->ticket, err);
+    buf_reset(&engine->scratch);
+    for (size_t i = 0; i < request->changes.n; i++)
+        silence_record_append(&engine->scratch, request->changes.v[i].silence);
+    return journal_propose(engine->journal, JOURNAL_SILENCE, buf_view(&engine->scratch),
+                           &request->ticket, err);
 }
 
-void keeper_plan(struct keeper *k, struct keeper_now now, struct keeper_ask *ask)
+void engine_plan_silence(struct alert_engine *engine, struct engine_time now,
+                         struct engine_request *request)
 {
-    struct str id = named(ask);
+    struct str id = request_silence_id(request);
     struct err why = { 0 };
-    if (k->given_up) {
-        keeper_refuse(k, ask, ERR_IO, "the disk does not answer");
+    if (engine->timed_out) {
+        engine_reject(engine, request, ERR_IO, "the disk is unresponsive");
         return;
     }
-    if (id.n && map_get(&k->busy, id)) { /* C1 */
-        keeper_ask_add(&k->blocked, ask);
+    if (id.n && map_get(&engine->busy, id)) { /* C1 */
+        engine_request_list_push(&engine->blocked, request);
         return;
     }
-    bool ok = ask->what == KEEPER_SET_SILENCE
-                  ? silence_store_set(k->silences, now.wall, ask->silence, &k->o.rng, ask->id_out,
-                                      &ask->changes, ask->err)
-                  : silence_store_expire(k->silences, now.wall, id, &ask->changes, ask->err);
-    if (!ok || ask->changes.n == 0) {
-        keeper_answer(k, ask, ok);
+
+    bool ok =
+        request->kind == ENGINE_SET_SILENCE
+            ? silence_store_set(engine->silences, now.wall, request->silence, &engine->o.rng,
+                                request->id_out, &request->changes, request->err)
+            : silence_store_expire(engine->silences, now.wall, id, &request->changes, request->err);
+    if (!ok || request->changes.n == 0) {
+        engine_respond(engine, request, ok);
         return;
     }
-    if (!propose(k, ask, &why)) {
-        keeper_refuse(k, ask, ERR_IO, why.text);
+
+    if (!propose(engine, request, &why)) {
+        engine_reject(engine, request, ERR_IO, why.text);
         return;
     }
+
     if (id.n)
-        map_put(&k->busy, id, ask);
-    k->has_command = true;
-    keeper_wait(k, ask);
+        map_put(&engine->busy, id, request);
+    engine->has_command = true;
+    engine_await_write(engine, request);
 }
 
-void keeper_carry_out(struct keeper *k, struct keeper_ask *ask)
+void engine_commit_silence(struct alert_engine *engine, struct engine_request *request)
 {
-    struct str id = named(ask);
-    ASSERT(!id.n || map_get(&k->busy, id) == ask); /* C1 */
+    struct str id = request_silence_id(request);
+    ASSERT(!id.n || map_get(&engine->busy, id) == request); /* C1 */
     if (id.n)
-        map_remove(&k->busy, id);
-    ASSERT(ask->changes.n > 0 && ask->changes.planned); /* not in force before it is written */
-    silence_store_apply(k->silences, &ask->changes);
-    for (size_t i = 0; i < ask->changes.n; i++) {
-        struct keeper_effect *e = keeper_effect(k, KEEPER_CHANGED);
-        e->change = ask->changes.v[i];
+        map_remove(&engine->busy, id);
+
+    /* The changes must not have been applied before the write. */
+    ASSERT(request->changes.n > 0 && request->changes.planned);
+    silence_store_apply(engine->silences, &request->changes);
+    for (size_t i = 0; i < request->changes.n; i++) {
+        struct engine_effect *e = engine_add_effect(engine, ENGINE_EFFECT_SILENCE);
+        e->change = request->changes.v[i];
         silence_retain(e->change.silence);
-        buf_reset(&k->scratch);
-        silence_record_append(&k->scratch, ask->changes.v[i].silence);
-        keeper_say(k, KEEPER_BROADCAST, STR("sil"), buf_view(&k->scratch));
+        buf_reset(&engine->scratch);
+        silence_record_append(&engine->scratch, request->changes.v[i].silence);
+        engine_emit_record(engine, ENGINE_EFFECT_BROADCAST, STR("sil"), buf_view(&engine->scratch));
     }
-    silence_changes_deinit(&ask->changes);
-    keeper_answer(k, ask, true);
+
+    silence_changes_deinit(&request->changes);
+    engine_respond(engine, request, true);
 }
 
-void keeper_plan_blocked(struct keeper *k, struct keeper_now now)
+void engine_plan_blocked(struct alert_engine *engine, struct engine_time now)
 {
-    struct ask_list again = k->blocked;
-    k->blocked = (struct ask_list){ .last = &k->blocked.first };
-    struct keeper_ask *ask;
-    while ((ask = keeper_ask_take(&again)) != NULL)
-        keeper_plan(k, now, ask);
-    ASSERT(k->blocked.n == 0 ||
-           k->waiting.n > 0); /* C1: who is blocked is so by one that will be answered */
+    struct engine_request_list again = engine->blocked;
+    engine->blocked = (struct engine_request_list){ .last = &engine->blocked.first };
+    struct engine_request *request;
+    while ((request = engine_request_list_pop(&again)) != NULL)
+        engine_plan_silence(engine, now, request);
+
+    /* A request is only blocked by one that will get a response (C1). */
+    ASSERT(engine->blocked.n == 0 || engine->waiting.n > 0);
 }

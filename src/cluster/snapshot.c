@@ -1,116 +1,130 @@
-/* Collection of what is over, and the files that make the journal's old segments needless.
+/* Performs maintenance: it garbage-collects expired silences and notification log entries, and
+ * writes the snapshots that allow old journal segments to be removed. The code maintains these
+ * invariants:
  *
- * S1  One snapshot at a time; nothing here takes longer than a slice.
- * S2  The journal's segment is rotated before the first byte of a snapshot is encoded, so that what changes meanwhile is in
- *     the segments that stay.
- * S3  A command that was proposed before the rotation is not in the stores before it is written: the first byte waits for it. */
+ * - S1: At most one snapshot is in progress, and each step does at most one slice of work.
+ * - S2: The journal is rotated before encoding starts, so changes made during the snapshot are in
+ *   the segments that remain.
+ * - S3: A silence that was proposed before the rotation reaches the store only after it is written,
+ *   so encoding waits for it. */
 #include "cluster/engine_int.h"
 
 #include "alert/record.h"
 #include "base/wire/crc.h"
 
-static const int64_t TRY_AGAIN_MS = 60000;
-static const size_t SLICE_BYTES = 256 * 1024, SLICE_SLOTS = 2000, TOLD_BYTES = 1024 * 1024;
+static const int64_t RETRY_MS = 60000;
+static const size_t SLICE_BYTES = 256 * 1024, SLICE_SLOTS = 2000,
+                    NOTIFIED_RECORD_BYTES = 1024 * 1024;
 
-static void next_phase(struct keeper *k)
+static void next_phase(struct alert_engine *engine)
 {
-    ASSERT(k->phase < SNAP_WRITING); /* S1: that one ends with its job */
-    k->phase++;
-    k->cursor = 0;
-    k->replica_cursor = 0;
-    k->alert_cursor = 0;
-    k->phase_watch = stopwatch_start();
+    ASSERT(engine->phase <
+           SNAP_WRITING); /* The last phase ends only when its job completes (S1). */
+    engine->phase++;
+    engine->cursor = 0;
+    engine->replica_cursor = 0;
+    engine->alert_cursor = 0;
+    engine->phase_watch = stopwatch_start();
 }
 
-void keeper_maintain(struct keeper *k)
+void engine_snapshot_start(struct alert_engine *engine)
 {
-    if (k->phase != SNAP_IDLE)
+    if (engine->phase != SNAP_IDLE)
         return;
-    ASSERT(!k->job_out[KEEPER_SNAPSHOT]); /* S1 */
-    k->fold_again = false;
-    next_phase(k);
-    counter_add(&silence_store_stats(k->silences)->maintenance, 1);
-    counter_add(&nflog_stats(k->nflog)->maintenance, 1);
+    ASSERT(!engine->job_out[ENGINE_JOB_SNAPSHOT]); /* S1 */
+    engine->snapshot_again = false;
+    next_phase(engine);
+    counter_add(&silence_store_stats(engine->silences)->maintenance, 1);
+    counter_add(&nflog_stats(engine->nflog)->maintenance, 1);
 }
 
-static void begin_encoding(struct keeper *k)
+static void begin_encoding(struct alert_engine *engine)
 {
-    struct keeper_job *job = &k->jobs[KEEPER_SNAPSHOT];
-    ASSERT(!k->job_out[KEEPER_SNAPSHOT]);                  /* S1 */
-    ASSERT(job->files[KEEPER_FILE_SILENCES].bytes.n == 0); /* S2 */
-    job->drop_before = journal_rotate(k->journal);
+    struct engine_job *job = &engine->jobs[ENGINE_JOB_SNAPSHOT];
+    ASSERT(!engine->job_out[ENGINE_JOB_SNAPSHOT]);         /* S1 */
+    ASSERT(job->files[ENGINE_FILE_SILENCES].bytes.n == 0); /* S2 */
+    job->drop_before = journal_rotate(engine->journal);
     job->files_done = 0;
     job->ok = true;
     job->seconds = 0;
-    k->settle_ticket = journal_last_ticket(k->journal);
+    engine->settle_ticket = journal_last_ticket(engine->journal);
 }
 
-static bool is_settled(const struct keeper *k)
+/* Returns true when no request from before the rotation is still waiting (S3). */
+static bool is_settled(const struct alert_engine *engine)
 {
-    return !k->waiting.first || k->waiting.first->ticket > k->settle_ticket;
+    return !engine->waiting.first || engine->waiting.first->ticket > engine->settle_ticket;
 }
 
-static bool encode_alerts(struct keeper *k, struct keeper_now now)
+/* Encodes one slice of alerts. Returns true if more remain. */
+static bool encode_alerts(struct alert_engine *engine, struct engine_time now)
 {
-    struct buf *out = &k->jobs[KEEPER_SNAPSHOT].files[KEEPER_FILE_ALERTS].bytes;
+    struct buf *out = &engine->jobs[ENGINE_JOB_SNAPSHOT].files[ENGINE_FILE_ALERTS].bytes;
     if (out->n == 0) {
         alert_snapshot_begin(out);
-        alert_snapshot_add(out, keeper_saved_record(k, now));
+        alert_snapshot_add(out, engine_saved_record(engine, now));
     }
+
     for (size_t i = 0; i < SLICE_SLOTS; i++) {
-        struct alert_slot *s = alert_store_next(k->alerts, &k->alert_cursor);
+        struct alert_slot *s = alert_store_next(engine->alerts, &engine->alert_cursor);
         if (!s)
             return false;
-        buf_reset(&k->scratch);
-        alert_record_write(&k->scratch, s);
-        alert_snapshot_add(out, buf_view(&k->scratch));
+        buf_reset(&engine->scratch);
+        alert_record_write(&engine->scratch, s);
+        alert_snapshot_add(out, buf_view(&engine->scratch));
     }
     return true;
 }
 
-static uint32_t sum_of(const struct keeper_file *f)
+static uint32_t file_checksum(const struct engine_file *f)
 {
     return crc32c(0, f->bytes.p, f->bytes.n);
 }
 
-static void end_alerts(struct keeper *k, struct keeper_file *files)
+/* Completes the alerts file with the markers of resolved notifications and the checksums of the
+ * other two files. */
+static void end_alerts(struct alert_engine *engine, struct engine_file *files)
 {
-    struct buf told = { 0 }, *out = &files[KEEPER_FILE_ALERTS].bytes;
-    alert_store_write_told(k->alerts, &told);
-    for (struct str rest = buf_view(&told); rest.n; rest = str_from(rest, TOLD_BYTES)) {
-        buf_reset(&k->scratch);
-        alert_record_write_told(&k->scratch, str_sub(rest, 0, TOLD_BYTES));
-        alert_snapshot_add(out, buf_view(&k->scratch));
+    struct buf notified = { 0 }, *out = &files[ENGINE_FILE_ALERTS].bytes;
+    alert_store_write_notified(engine->alerts, &notified);
+    for (struct str rest = buf_view(&notified); rest.n;
+         rest = str_from(rest, NOTIFIED_RECORD_BYTES)) {
+        buf_reset(&engine->scratch);
+        alert_record_write_notified(&engine->scratch, str_sub(rest, 0, NOTIFIED_RECORD_BYTES));
+        alert_snapshot_add(out, buf_view(&engine->scratch));
     }
-    buf_deinit(&told);
-    buf_reset(&k->scratch);
-    alert_record_write_sums(&k->scratch, (struct alert_sums){ sum_of(&files[KEEPER_FILE_SILENCES]),
-                                                              sum_of(&files[KEEPER_FILE_NFLOG]) });
-    alert_snapshot_add(out, buf_view(&k->scratch));
+    buf_deinit(&notified);
+
+    buf_reset(&engine->scratch);
+    alert_record_write_sums(&engine->scratch,
+                            (struct alert_sums){ file_checksum(&files[ENGINE_FILE_SILENCES]),
+                                                 file_checksum(&files[ENGINE_FILE_NFLOG]) });
+    alert_snapshot_add(out, buf_view(&engine->scratch));
     alert_snapshot_end(out);
 }
 
-/* One slice; true while the phase goes on. */
-static bool work_on_phase(struct keeper *k, struct keeper_now now, struct keeper_file *files)
+/* Performs one slice of the current phase. Returns true if the phase is not finished. */
+static bool work_on_phase(struct alert_engine *engine, struct engine_time now,
+                          struct engine_file *files)
 {
-    switch (k->phase) {
+    switch (engine->phase) {
     case SNAP_GC_SILENCES:
-        return silence_store_gc(k->silences, now.wall, &k->cursor, SLICE_RECORDS);
+        return silence_store_gc(engine->silences, now.wall, &engine->cursor, SLICE_RECORDS);
     case SNAP_GC_NFLOG:
-        return nflog_gc(k->nflog, now.wall, &k->cursor, SLICE_RECORDS);
+        return nflog_gc(engine->nflog, now.wall, &engine->cursor, SLICE_RECORDS);
     case SNAP_SETTLE:
-        return !is_settled(k);
+        return !is_settled(engine);
     case SNAP_SILENCES:
-        return silence_store_snapshot(k->silences, &k->replica_cursor, SLICE_BYTES,
-                                      &files[KEEPER_FILE_SILENCES].bytes);
+        return silence_store_snapshot(engine->silences, &engine->replica_cursor, SLICE_BYTES,
+                                      &files[ENGINE_FILE_SILENCES].bytes);
     case SNAP_NFLOG:
-        return k->replicas[1].encode(k->replicas[1].state, &k->replica_cursor, SLICE_BYTES,
-                                     &files[KEEPER_FILE_NFLOG].bytes);
+        return engine->replicas[1].encode(engine->replicas[1].state, &engine->replica_cursor,
+                                          SLICE_BYTES, &files[ENGINE_FILE_NFLOG].bytes);
     case SNAP_ALERTS:
-        return encode_alerts(k, now);
+        return encode_alerts(engine, now);
     case SNAP_TIMERS:
-        return dispatch_snapshot_timers(k->dispatch, now.mono, now.wall, &k->cursor, SLICE_SLOTS,
-                                        &files[KEEPER_FILE_ALERTS].bytes);
+        return dispatch_snapshot_timers(engine->dispatch, now.mono, now.wall, &engine->cursor,
+                                        SLICE_SLOTS, &files[ENGINE_FILE_ALERTS].bytes);
     case SNAP_IDLE:
     case SNAP_WRITING:
         break;
@@ -118,56 +132,63 @@ static bool work_on_phase(struct keeper *k, struct keeper_now now, struct keeper
     return true;
 }
 
-/* With the last slice the files go to the disk. */
-void keeper_snapshot_step(struct keeper *k, struct keeper_now now)
+/* Advances the snapshot by one slice. After the last slice, the files are handed to the disk
+ * thread. */
+void engine_snapshot_step(struct alert_engine *engine, struct engine_time now)
 {
-    struct keeper_file *files = k->jobs[KEEPER_SNAPSHOT].files;
-    if (work_on_phase(k, now, files))
+    struct engine_file *files = engine->jobs[ENGINE_JOB_SNAPSHOT].files;
+    if (work_on_phase(engine, now, files))
         return;
-    k->phase_seconds[k->phase] = stopwatch_seconds(k->phase_watch);
-    if (k->phase == SNAP_GC_SILENCES) {
-        histogram_observe(&silence_store_stats(k->silences)->gc_duration,
-                          k->phase_seconds[k->phase]);
-    } else if (k->phase == SNAP_GC_NFLOG) {
-        histogram_observe(&nflog_stats(k->nflog)->gc_duration, k->phase_seconds[k->phase]);
-        begin_encoding(k);
-    } else if (k->phase == SNAP_TIMERS) {
-        end_alerts(k, files);
-        keeper_post(k, now, KEEPER_SNAPSHOT);
+
+    engine->phase_seconds[engine->phase] = stopwatch_seconds(engine->phase_watch);
+    if (engine->phase == SNAP_GC_SILENCES) {
+        histogram_observe(&silence_store_stats(engine->silences)->gc_duration,
+                          engine->phase_seconds[engine->phase]);
+    } else if (engine->phase == SNAP_GC_NFLOG) {
+        histogram_observe(&nflog_stats(engine->nflog)->gc_duration,
+                          engine->phase_seconds[engine->phase]);
+        begin_encoding(engine);
+    } else if (engine->phase == SNAP_TIMERS) {
+        end_alerts(engine, files);
+        engine_post_job(engine, now, ENGINE_JOB_SNAPSHOT);
     }
-    next_phase(k);
+    next_phase(engine);
 }
 
-void keeper_snapshot_done(struct keeper *k, struct keeper_now now, struct keeper_job *job)
+void engine_snapshot_done(struct alert_engine *engine, struct engine_time now,
+                          struct engine_job *job)
 {
-    struct silence_stats *sil = silence_store_stats(k->silences);
-    struct nflog_stats *nfl = nflog_stats(k->nflog);
-    ASSERT(k->phase == SNAP_WRITING && job->files_done == KEEPER_FILES); /* S1 */
-    k->phase = SNAP_IDLE;
+    struct silence_stats *sil = silence_store_stats(engine->silences);
+    struct nflog_stats *nfl = nflog_stats(engine->nflog);
+    ASSERT(engine->phase == SNAP_WRITING && job->files_done == ENGINE_FILES); /* S1 */
+    engine->phase = SNAP_IDLE;
+
     if (!job->ok) {
         counter_add(&sil->maintenance_errors, 1);
         counter_add(&nfl->maintenance_errors, 1);
-        k->maintenance_at = mono_min(k->maintenance_at, mono_add(now.mono, TRY_AGAIN_MS));
-        if (!k->failing) /* else it is told */
-            KEEPER_TELL(k, LOG_ERROR, "Running maintenance failed", LOG_ERR(&job->err));
+        engine->maintenance_at = mono_min(engine->maintenance_at, mono_add(now.mono, RETRY_MS));
+        if (!engine->failing) /* A disk that is known to be failing has already been logged. */
+            ENGINE_LOG(engine, LOG_ERROR, "Running maintenance failed", LOG_ERR(&job->err));
     } else {
-        gauge_set(&sil->snapshot_size, (double)job->files[KEEPER_FILE_SILENCES].bytes.n);
-        gauge_set(&nfl->snapshot_size, (double)job->files[KEEPER_FILE_NFLOG].bytes.n);
+        gauge_set(&sil->snapshot_size, (double)job->files[ENGINE_FILE_SILENCES].bytes.n);
+        gauge_set(&nfl->snapshot_size, (double)job->files[ENGINE_FILE_NFLOG].bytes.n);
         histogram_observe(&sil->snapshot_duration,
-                          k->phase_seconds[SNAP_SILENCES] + job->seconds / KEEPER_FILES);
+                          engine->phase_seconds[SNAP_SILENCES] + job->seconds / ENGINE_FILES);
         histogram_observe(&nfl->snapshot_duration,
-                          k->phase_seconds[SNAP_NFLOG] + job->seconds / KEEPER_FILES);
+                          engine->phase_seconds[SNAP_NFLOG] + job->seconds / ENGINE_FILES);
     }
-    for (size_t i = 0; i < KEEPER_FILES; i++)
-        buf_deinit(&job->files[i].bytes); /* idle memory counts; maintenance is rare */
-    k->done = k->stopping;
-    if (k->fold_again && !k->done)
-        keeper_maintain(k);
+
+    for (size_t i = 0; i < ENGINE_FILES; i++)
+        /* Snapshots are rare, so the buffers are freed rather than reused. */
+        buf_deinit(&job->files[i].bytes);
+    engine->done = engine->stopping;
+    if (engine->snapshot_again && !engine->done)
+        engine_snapshot_start(engine);
 }
 
-mono_ms keeper_snapshot_deadline(const struct keeper *k)
+mono_ms engine_snapshot_deadline(const struct alert_engine *engine)
 {
-    bool busy = k->phase != SNAP_IDLE && k->phase != SNAP_WRITING &&
-                (k->phase != SNAP_SETTLE || is_settled(k));
+    bool busy = engine->phase != SNAP_IDLE && engine->phase != SNAP_WRITING &&
+                (engine->phase != SNAP_SETTLE || is_settled(engine));
     return !busy ? MONO_NEVER : (mono_ms){ 0 };
 }

@@ -1,13 +1,15 @@
-/* The *_sd_configs of a job, of an Alertmanager section or of anything else that needs targets: one table of mechanisms, a
- * row each, whose configuration structs and tables stand in their own files (kinds/). The block is inlined into the object
- * that has it:
+/* Parses static_configs and the *_sd_configs lists of a scrape job, an Alertmanager section or any
+ * other object that needs targets. Each provider defines its configuration struct and fields in its
+ * own file under providers/.
  *
- *     BIND_INLINE(struct scrape_config, discovery, &discovery_configs_bind)        in the table
- *     discovery_configs_check(&c->discovery, err)                                   first thing in the object's check
- *     discovery_configs_resolve(&c->discovery, folder_of_the_file, arena)           once the file has been read
+ * The containing object uses this module in three steps:
+ * 1. Its field table includes discovery_configs_bind with BIND_INLINE.
+ * 2. Its check function calls discovery_configs_check() first.
+ * 3. It calls discovery_configs_resolve() after the file has been read.
  *
- * A mechanism that is not built stays a row: the rest of the file works, and the load says so with its line.
- * Immutable once resolved. Upstream: prometheus discovery/registry.go. */
+ * The configuration of an unimplemented provider is still accepted, so that the rest of the file
+ * works, and loading reports it with its line number. A resolved configuration is immutable and may
+ * be read by any thread. The upstream counterpart is discovery/registry.go in Prometheus. */
 #ifndef TOCSIN_DISCOVERY_DISCOVERY_CONFIG_H
 #define TOCSIN_DISCOVERY_DISCOVERY_CONFIG_H
 
@@ -20,33 +22,40 @@
 
 #define DISCOVERY_KINDS_MAX 40
 
-struct static_config {       /* static_configs[], and each element of a file_sd file */
-    struct str_list targets; /* addresses */
+struct static_config { /* One element of static_configs, or of a file_sd or http_sd target list. */
+    struct str_list targets; /* Addresses in the form host:port. */
     struct labels labels;
-    struct str_map written_labels; /* with the empty ones; borrowed from the document */
+
+    /* The labels as written, including empty ones. Borrowed from the YAML document. */
+    struct str_map written_labels;
     uint32_t line;
-    bool null; /* the element is null */
+    bool null; /* True if the YAML element is null. */
 };
 extern const struct bind_type static_config_bind;
 
 struct discovery_configs {
     struct static_config *statics;
     size_t statics_count;
-    struct discovery_list { /* for each row of the table the structs of its elements */
+    struct discovery_list { /* For each provider type, the array of its configuration structs. */
         void *v;
         size_t n;
     } kinds[DISCOVERY_KINDS_MAX];
 };
 extern const struct bind_type discovery_configs_bind;
 
-/* No element is null: "empty or null section in static_configs". */
+/* Rejects null list elements with ERR_INVALID, such as "empty or null section in static_configs".
+ */
 MUST_CHECK bool discovery_configs_check(const struct discovery_configs *c, struct err *err);
-/* File names relative to `folder` become absolute, in the arena. */
-void discovery_configs_resolve(struct discovery_configs *c, struct str folder, struct arena *a);
-/* The files of targets that file_sd_configs name, patterns as they are; in the arena. */
-struct str_list discovery_configs_lists(const struct discovery_configs *c, struct arena *a);
 
-/* Every mechanism by its short name, "kubernetes"; not built: its configuration is taken, and it finds nothing. */
+/* Resolves relative file names against base_dir. The new names are allocated in the arena. */
+void discovery_configs_resolve(struct discovery_configs *c, struct str base_dir, struct arena *a);
+
+/* Returns the file names of all file_sd_configs, with patterns unexpanded. The list is allocated in
+ * the arena. */
+struct str_list discovery_configs_target_files(const struct discovery_configs *c, struct arena *a);
+
+/* Calls visit() with the short name of each provider type, such as "kubernetes". If `built` is
+ * false, the type is unimplemented: its configuration is accepted but produces no targets. */
 void discovery_list_kinds(void (*visit)(void *arg, struct str name, bool built), void *arg);
 
 #endif

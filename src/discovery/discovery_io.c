@@ -1,7 +1,8 @@
-/* The edge: does what mechanisms ask for (HTTP, packets, folders, timers) and tells consumers. One flight for each ask that is
- * under way.
+/* The I/O driver of service discovery. It performs the HTTP requests, DNS exchanges, directory
+ * watches and timers that mechanisms need, and delivers updates to consumers. Each request in
+ * flight has one struct transfer.
  *
- * After every event of a mechanism, and never inside one, its notes are acted on by settle(). */
+ * apply_effects() acts on a mechanism's effects after each event, and never during one. */
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "discovery/discovery.h"
@@ -17,119 +18,123 @@
 #include <sys/queue.h>
 #include <unistd.h>
 
-#define SETTLE_MS_USUAL 5000
-#define CONNECTIONS_MAX 1024
+#define SETTLE_MS_DEFAULT 5000
+#define CONNECTIONS_MAX   1024
 
-struct flight {
+struct transfer {
     struct discovery *d;
     struct provider *p;
-    struct ask *ask;
-    LIST_ENTRY(flight) link; /* of its provider */
+    struct sd_request *request;
+    LIST_ENTRY(transfer) link; /* Link in the provider's list of transfers. */
     struct http_call call;
     struct udp *udp;
     struct tcp *tcp;
-    struct folder_watch *folder;
+    struct dir_watch *dir_watch;
     struct loop_timer timeout;
 };
-struct runner { /* provider.edge */
+struct runner { /* The driver's state for one provider. */
     struct discovery *d;
     struct provider *p;
-    LIST_HEAD(, flight) flights;
+    LIST_HEAD(, transfer) transfers;
     struct loop_timer timer;
 };
+
 struct discovery {
     struct manager manager;
     struct discovery_options options;
     struct http_client *http;
-    struct loop_timer tell;
+    struct loop_timer update_timer;
     char host[256];
-    struct discovery_stats *own_stats; /* NULL: somebody else's */
+    struct discovery_stats *own_stats; /* NULL if the caller supplied the metrics. */
 };
 
-static void settle(struct provider *p);
+static void apply_effects(struct provider *p);
 
-/* Before each event of a mechanism. */
-static struct mechanism *enter(struct provider *p)
+/* Updates the mechanism's clocks. Must be called before each event. */
+static struct mechanism *prepare_event(struct provider *p)
 {
-    struct runner *r = p->edge;
+    struct runner *r = p->driver;
     p->m->now = loop_now(r->d->options.loop);
     p->m->wall = clock_wall();
     return p->m;
 }
 
-/* ---- Flights ---- */
-
-static void end_flight(struct flight *f)
+/* ---- Transfers ---- */
+static void free_transfer(struct transfer *f)
 {
     http_client_cancel(f->d->http, &f->call);
     udp_close(f->udp);
     tcp_free(f->tcp);
-    folder_watch_free(f->folder);
+    dir_watch_free(f->dir_watch);
     loop_timer_stop(f->d->options.loop, &f->timeout);
     LIST_REMOVE(f, link);
-    f->ask->flight = NULL;
+    f->request->transfer = NULL;
     mem_free(f);
 }
 
-static void answered(struct flight *f)
+/* Frees the transfer and passes the completed request to its mechanism. */
+static void complete_transfer(struct transfer *f)
 {
     struct provider *p = f->p;
-    struct ask *a = f->ask;
-    end_flight(f);
-    struct mechanism *m = enter(p);
-    m->type->answer(m, a);
-    settle(p);
+    struct sd_request *a = f->request;
+    free_transfer(f);
+
+    struct mechanism *m = prepare_event(p);
+    m->type->on_response(m, a);
+    apply_effects(p);
 }
 
-static void failed(struct flight *f, const struct err *err)
+static void fail_transfer(struct transfer *f, const struct err *err)
 {
-    f->ask->answer.arrived = false;
-    f->ask->answer.err = *err;
-    answered(f);
+    f->request->response.arrived = false;
+    f->request->response.err = *err;
+    complete_transfer(f);
 }
 
 static void timed_out(void *arg)
 {
-    struct flight *f = arg;
+    struct transfer *f = arg;
     struct err err = { 0 };
-    err_set(&err, ERR_TIMEOUT, "read %s %.*s: i/o timeout", f->ask->kind == ASK_UDP ? "udp" : "tcp",
-            STR_ARG(f->ask->url));
-    failed(f, &err);
+    err_set(&err, ERR_TIMEOUT, "read %s %.*s: i/o timeout",
+            f->request->kind == SD_REQUEST_UDP ? "udp" : "tcp", STR_ARG(f->request->url));
+    fail_transfer(f, &err);
 }
 
 /* ---- HTTP ---- */
 
 static void http_done(void *arg, const struct http_result *r)
 {
-    struct flight *f = arg;
-    struct ask *a = f->ask;
-    struct answer *out = &a->answer;
+    struct transfer *f = arg;
+    struct sd_request *a = f->request;
+    struct sd_response *out = &a->response;
     out->arrived = r->arrived && r->err.code == ERR_NONE;
     out->status = r->status;
     out->err = r->err;
     out->url = arena_str(&a->arena, r->url);
+
     struct http_header *headers = arena_alloc_array(&a->arena, r->headers_count, sizeof *headers);
     for (size_t i = 0; i < r->headers_count; i++)
         headers[i] = (struct http_header){ arena_str(&a->arena, r->headers[i].name),
                                            arena_str(&a->arena, r->headers[i].value) };
     out->headers = headers;
     out->headers_count = r->headers_count;
-    answered(f);
+
+    complete_transfer(f);
 }
 
-static bool http_piece(void *arg, struct str bytes)
+static bool http_body_chunk(void *arg, struct str bytes)
 {
-    struct flight *f = arg;
+    struct transfer *f = arg;
     struct provider *p = f->p;
-    struct mechanism *m = enter(p);
-    bool more = m->type->piece(m, f->ask, bytes);
-    settle(p);
+    struct mechanism *m = prepare_event(p);
+    bool more = m->type->on_data(m, f->request, bytes);
+    apply_effects(p);
     return more;
 }
 
-static void fly_http(struct flight *f)
+static void start_http(struct transfer *f)
 {
-    struct ask *a = f->ask;
+    struct sd_request *a = f->request;
     f->call = (struct http_call){
         .method = a->method,
         .url = a->url,
@@ -140,147 +145,150 @@ static void fly_http(struct flight *f)
         .unix_socket = a->unix_socket,
         .config = a->http,
         .timeout_ms = a->timeout_ms,
-        .response_bytes_max = ANSWER_BYTES_MAX,
+        .response_bytes_max = SD_RESPONSE_BYTES_MAX,
         .endless = a->streamed,
-        .fail_if_cut = true,
-        .body_into = a->streamed ? NULL : &a->answer.body,
-        .piece = a->streamed ? http_piece : NULL,
+        .fail_if_truncated = true,
+        .body_into = a->streamed ? NULL : &a->response.body,
+        .on_body_chunk = a->streamed ? http_body_chunk : NULL,
         .done = http_done,
         .arg = f,
     };
     http_client_send(f->d->http, &f->call);
 }
 
-/* ---- Packets: DNS ---- */
-
+/* ---- DNS over UDP and TCP ---- */
 static void udp_packet(void *arg, const struct addr *from, struct str bytes)
 {
-    struct flight *f = arg;
-    struct addr asked;
-    if (!addr_parse(&asked, f->ask->url) || !addr_eq(from, &asked) || bytes.n < 2 ||
-        memcmp(bytes.p, f->ask->body.p, 2) != 0)
-        return; /* late, or forged */
-    buf_str(&f->ask->answer.body, bytes);
-    f->ask->answer.arrived = true;
-    answered(f);
+    struct transfer *f = arg;
+    struct addr server;
+    if (!addr_parse(&server, f->request->url) || !addr_eq(from, &server) || bytes.n < 2 ||
+        memcmp(bytes.p, f->request->body.p, 2) != 0)
+        return; /* Ignore late or forged datagrams. */
+    buf_str(&f->request->response.body, bytes);
+    f->request->response.arrived = true;
+    complete_transfer(f);
 }
 
-static void fly_udp(struct flight *f, const struct addr *to, struct err *err)
+static void start_udp(struct transfer *f, const struct addr *to, struct err *err)
 {
     const struct addr any = { .ip.n = to->ip.n };
     f->udp = udp_open(f->d->options.loop, &any, 0, udp_packet, f, err);
     if (f->udp)
-        (void)!udp_send(f->udp, to, f->ask->body, err);
+        (void)!udp_send(f->udp, to, f->request->body, err);
 }
 
 static void tcp_data(void *arg, struct str bytes)
 {
-    struct flight *f = arg;
-    struct buf *b = &f->ask->answer.body;
+    struct transfer *f = arg;
+    struct buf *b = &f->request->response.body;
     buf_str(b, bytes);
     if (b->n < 2)
         return;
     size_t n = get_be16(b->p);
     if (b->n < n + 2)
         return;
+
     buf_erase_front(b, 2);
     buf_truncate(b, n);
-    f->ask->answer.arrived = true;
-    answered(f);
+    f->request->response.arrived = true;
+    complete_transfer(f);
 }
 
 static void tcp_closed(void *arg, const struct err *why)
 {
-    struct flight *f = arg;
+    struct transfer *f = arg;
     struct err err = *why;
     if (err.code == ERR_NONE)
         err_set(&err, ERR_IO, "EOF");
-    failed(f, &err);
+    fail_transfer(f, &err);
 }
 
-static void fly_tcp(struct flight *f, const struct addr *to, struct err *err)
+static void start_tcp(struct transfer *f, const struct addr *to, struct err *err)
 {
     struct buf b = { 0 };
     struct tcp_options options = { .events = { .data = tcp_data, .closed = tcp_closed },
                                    .arg = f,
                                    .deadline = MONO_NEVER };
     f->tcp = tcp_connect(f->d->options.loop, to, &options);
-    buf_be16(&b, (uint16_t)f->ask->body.n);
-    buf_str(&b, f->ask->body);
+
+    buf_be16(&b, (uint16_t)f->request->body.n);
+    buf_str(&b, f->request->body);
     if (!tcp_write(f->tcp, buf_view(&b)))
-        err_set(err, ERR_IO, "write tcp %.*s: closed", STR_ARG(f->ask->url));
+        err_set(err, ERR_IO, "write tcp %.*s: closed", STR_ARG(f->request->url));
     buf_deinit(&b);
 }
 
-static void fly_packet(struct flight *f, struct err *err)
+static void start_dns(struct transfer *f, struct err *err)
 {
     struct addr to;
-    if (!addr_parse(&to, f->ask->url)) {
-        err_set(err, ERR_INVALID, "%.*s is no address", STR_ARG(f->ask->url));
+    if (!addr_parse(&to, f->request->url)) {
+        err_set(err, ERR_INVALID, "%.*s is not a valid address", STR_ARG(f->request->url));
         return;
     }
-    if (f->ask->kind == ASK_UDP)
-        fly_udp(f, &to, err);
+    if (f->request->kind == SD_REQUEST_UDP)
+        start_udp(f, &to, err);
     else
-        fly_tcp(f, &to, err);
+        start_tcp(f, &to, err);
 }
 
-/* ---- Folders ---- */
-
-static void folder_changed(void *arg)
+/* ---- Directory watches ---- */
+static void directory_changed(void *arg)
 {
-    struct flight *f = arg;
+    struct transfer *f = arg;
     struct provider *p = f->p;
-    struct mechanism *m = enter(p);
-    (void)m->type->piece(m, f->ask, STR_EMPTY);
-    settle(p);
+    struct mechanism *m = prepare_event(p);
+    (void)m->type->on_data(m, f->request, STR_EMPTY);
+    apply_effects(p);
 }
 
-/* ---- What a mechanism wants ---- */
-
-static void fail_soon(void *arg)
+/* ---- Applying effects ---- */
+static void report_start_failure(void *arg)
 {
-    struct flight *f = arg;
-    answered(f);
+    struct transfer *f = arg;
+    complete_transfer(f);
 }
 
-static void take_off(struct provider *p, struct ask *a)
+static void start_transfer(struct provider *p, struct sd_request *a)
 {
-    struct runner *r = p->edge;
-    struct flight *f = MEM_NEW(struct flight);
+    struct runner *r = p->driver;
+    struct transfer *f = MEM_NEW(struct transfer);
     struct err err = { 0 };
-    *f = (struct flight){ .d = r->d, .p = p, .ask = a };
-    LIST_INSERT_HEAD(&r->flights, f, link);
-    a->flight = f;
+    *f = (struct transfer){ .d = r->d, .p = p, .request = a };
+    LIST_INSERT_HEAD(&r->transfers, f, link);
+    a->transfer = f;
     f->timeout = (struct loop_timer){ .fire = timed_out, .arg = f };
+
     switch (a->kind) {
-    case ASK_HTTP:
-        fly_http(f);
+    case SD_REQUEST_HTTP:
+        start_http(f);
         return;
-    case ASK_UDP:
-    case ASK_TCP:
-        fly_packet(f, &err);
+    case SD_REQUEST_UDP:
+    case SD_REQUEST_TCP:
+        start_dns(f, &err);
         if (err.code == ERR_NONE && a->timeout_ms)
             loop_timer_in(r->d->options.loop, &f->timeout, a->timeout_ms);
         break;
-    case ASK_FOLDER:
-        f->folder = folder_watch_new(r->d->options.loop, a->url, folder_changed, f, &err);
+    case SD_REQUEST_WATCH_DIR:
+        f->dir_watch = dir_watch_new(r->d->options.loop, a->url, directory_changed, f, &err);
         break;
     }
+
     if (err.code == ERR_NONE)
         return;
-    a->answer.err = err;
-    f->timeout.fire = fail_soon; /* never from within the mechanism's event */
+    a->response.err = err;
+
+    /* Report the failure from a timer, so that the mechanism is not re-entered. */
+    f->timeout.fire = report_start_failure;
     loop_timer_in(r->d->options.loop, &f->timeout, 0);
 }
 
-static void land(struct provider *p)
+static void free_cancelled_requests(struct provider *p)
 {
-    for (struct ask *a; (a = p->m->dropped) != NULL;) {
+    for (struct sd_request *a; (a = p->m->dropped) != NULL;) {
         p->m->dropped = a->next;
-        if (a->flight)
-            end_flight(a->flight);
-        ask_free(a);
+        if (a->transfer)
+            free_transfer(a->transfer);
+        sd_request_free(a);
     }
 }
 
@@ -292,36 +300,40 @@ static void arm(struct discovery *d, struct loop_timer *timer, mono_ms at)
         loop_timer_at(d->options.loop, timer, at);
 }
 
-static void settle(struct provider *p)
+/* Applies the effects of an event: ends cancelled requests, starts new ones in creation order, arms
+ * the wake-up timer and reports changes to the manager. */
+static void apply_effects(struct provider *p)
 {
-    struct runner *r = p->edge;
+    struct runner *r = p->driver;
     struct mechanism *m = p->m;
-    land(p);
-    struct ask *oldest_first = NULL;
-    for (struct ask *a; (a = m->asks) != NULL;) {
-        m->asks = a->next;
+    free_cancelled_requests(p);
+
+    struct sd_request *oldest_first = NULL;
+    for (struct sd_request *a; (a = m->requests) != NULL;) {
+        m->requests = a->next;
         a->next = oldest_first;
         oldest_first = a;
     }
-    for (struct ask *a; (a = oldest_first) != NULL;) {
+    for (struct sd_request *a; (a = oldest_first) != NULL;) {
         oldest_first = a->next;
         a->next = NULL;
-        take_off(p, a);
+        start_transfer(p, a);
     }
+
     arm(r->d, &r->timer, m->wake);
     if (m->changed || m->received) {
-        manager_heard(&r->d->manager, p, m->now);
-        arm(r->d, &r->d->tell, manager_deadline(&r->d->manager));
+        manager_provider_updated(&r->d->manager, p, m->now);
+        arm(r->d, &r->d->update_timer, manager_deadline(&r->d->manager));
     }
 }
 
 static void wake(void *arg)
 {
     struct runner *r = arg;
-    struct mechanism *m = enter(r->p);
+    struct mechanism *m = prepare_event(r->p);
     m->wake = MONO_NEVER;
     m->type->wake(m);
-    settle(r->p);
+    apply_effects(r->p);
 }
 
 /* ---- Providers ---- */
@@ -330,53 +342,57 @@ static void start_provider(struct discovery *d, struct provider *p)
 {
     struct runner *r = MEM_NEW(struct runner);
     *r = (struct runner){ .d = d, .p = p, .timer = { .fire = wake, .arg = r } };
-    p->edge = r;
+    p->driver = r;
     p->started = true;
-    struct mechanism *m = enter(p);
+
+    struct mechanism *m = prepare_event(p);
     m->type->start(m);
-    settle(p);
+    apply_effects(p);
 }
 
 static void stop_provider(struct discovery *d, struct provider *p)
 {
-    struct runner *r = p->edge;
+    struct runner *r = p->driver;
     if (r) {
         mechanism_stop(p->m);
-        land(p);
-        ASSERT(LIST_EMPTY(&r->flights));
+        free_cancelled_requests(p);
+        ASSERT(LIST_EMPTY(&r->transfers));
         loop_timer_stop(d->options.loop, &r->timer);
         mem_free(r);
     }
     manager_free_provider(&d->manager, p);
 }
 
-static void tell(void *arg)
+static void send_updates(void *arg)
 {
     struct discovery *d = arg;
-    manager_tell(&d->manager, loop_now(d->options.loop),
-                 (double)wire_time_to_ms(clock_wall()) / 1e3, d->options.updated, d->options.arg);
-    arm(d, &d->tell, manager_deadline(&d->manager));
+    manager_send_updates(&d->manager, loop_now(d->options.loop),
+                         (double)wire_time_to_ms(clock_wall()) / 1e3, d->options.updated,
+                         d->options.arg);
+    arm(d, &d->update_timer, manager_deadline(&d->manager));
 }
 
 struct discovery *discovery_new(const struct discovery_options *options)
 {
     struct discovery *d = MEM_NEW(struct discovery);
     d->options = *options;
-    d->tell = (struct loop_timer){ .fire = tell, .arg = d };
+    d->update_timer = (struct loop_timer){ .fire = send_updates, .arg = d };
     if (!options->stats)
         d->own_stats = d->options.stats = discovery_stats_new(NULL);
     if (gethostname(d->host, sizeof d->host - 1) != 0)
         memcpy(d->host, "prometheus", sizeof "prometheus");
+
     struct http_client_options http = { .connections_max = CONNECTIONS_MAX,
                                         .user_agent = options->user_agent };
     d->http = http_client_new(options->loop, &http);
-    struct mechanism_world world = { .fs = options->fs,
-                                     .environ = (const char *const *)environ,
-                                     .host_name = str_c(d->host),
-                                     .stats = d->options.stats,
-                                     .seed = (uint64_t)clock_mono_ns() };
-    manager_init(&d->manager, &world, str_c(options->purpose),
-                 options->settle_ms ? options->settle_ms : SETTLE_MS_USUAL);
+
+    struct mechanism_env env = { .fs = options->fs,
+                                 .environ = (const char *const *)environ,
+                                 .host_name = str_c(d->host),
+                                 .stats = d->options.stats,
+                                 .seed = (uint64_t)clock_mono_ns() };
+    manager_init(&d->manager, &env, str_c(options->purpose),
+                 options->settle_ms ? options->settle_ms : SETTLE_MS_DEFAULT);
     return d;
 }
 
@@ -390,7 +406,7 @@ void discovery_apply(struct discovery *d, const struct discovery_consumer *consu
         else if (!p->started)
             start_provider(d, p);
     }
-    arm(d, &d->tell, manager_deadline(&d->manager));
+    arm(d, &d->update_timer, manager_deadline(&d->manager));
 }
 
 void discovery_free(struct discovery *d)
@@ -400,7 +416,7 @@ void discovery_free(struct discovery *d)
     while (d->manager.providers)
         stop_provider(d, d->manager.providers);
     manager_deinit(&d->manager);
-    loop_timer_stop(d->options.loop, &d->tell);
+    loop_timer_stop(d->options.loop, &d->update_timer);
     http_client_free(d->http);
     discovery_stats_free(d->own_stats);
     mem_free(d);

@@ -1,3 +1,5 @@
+/* Implements the DNS wire format of RFC 1035, section 4. Responses are untrusted, so the decoder
+ * checks every length and limits the number of compression pointers in a name. */
 #include "discovery/dns_message.h"
 
 #include <string.h>
@@ -33,11 +35,14 @@ bool dns_question_write(struct buf *b, uint16_t id, struct str name, enum dns_ty
     buf_be16(b, 0);
     buf_be16(b, 0);
     buf_be16(b, edns);
+
     if (!write_name(b, name, err))
         return false;
     buf_be16(b, (uint16_t)type);
     buf_be16(b, 1);
-    if (edns) { /* OPT: a root name, the size we take, no options */
+
+    /* The OPT record holds the root name and the accepted UDP payload size, and has no options. */
+    if (edns) {
         buf_byte(b, 0);
         buf_be16(b, 41);
         buf_be16(b, EDNS_BYTES_MAX);
@@ -52,13 +57,13 @@ bool dns_question_write(struct buf *b, uint16_t id, struct str name, enum dns_ty
 struct cursor {
     struct str message;
     size_t at;
-    bool short_of; /* it ended too early */
+    bool overrun; /* A read went past the end of the message. */
 };
 
-static uint16_t take16(struct cursor *c)
+static uint16_t read_u16(struct cursor *c)
 {
     if (c->message.n - c->at < 2) {
-        c->short_of = true;
+        c->overrun = true;
         return 0;
     }
     const uint8_t *p = (const uint8_t *)c->message.p + c->at;
@@ -66,6 +71,7 @@ static uint16_t take16(struct cursor *c)
     return (uint16_t)(p[0] << 8 | p[1]);
 }
 
+/* Appends a label in zone file syntax, followed by a dot. */
 static void put_label(struct buf *out, struct str label)
 {
     for (size_t i = 0; i < label.n; i++) {
@@ -80,8 +86,9 @@ static void put_label(struct buf *out, struct str label)
     buf_byte(out, '.');
 }
 
-/* The name at the cursor, which ends up behind it; out may be NULL. */
-static bool take_name(struct cursor *c, struct buf *out)
+/* Reads a possibly compressed name and advances the cursor past it. If out is NULL, the name is
+ * only skipped. */
+static bool read_name(struct cursor *c, struct buf *out)
 {
     size_t at = c->at, end = 0, pointers = 0, bytes = 0;
     for (;;) {
@@ -96,6 +103,7 @@ static bool take_name(struct cursor *c, struct buf *out)
             at = (size_t)(n & 0x3F) << 8 | (uint8_t)c->message.p[at];
             continue;
         }
+
         if (n > LABEL_BYTES || c->message.n - at < n || (bytes += n + 1u) > NAME_BYTES)
             return false;
         if (n == 0)
@@ -104,14 +112,15 @@ static bool take_name(struct cursor *c, struct buf *out)
             put_label(out, str_sub(c->message, at, n));
         at += n;
     }
+
     if (out && out->n == 0)
         buf_byte(out, '.');
     c->at = end ? end : at;
     return true;
 }
 
-/* The part of a record that depends on its type. */
-static bool take_data(struct arena *a, struct cursor *c, size_t length, struct dns_record *r)
+/* Decodes the type-specific data of a record. */
+static bool read_rdata(struct arena *a, struct cursor *c, size_t length, struct dns_record *r)
 {
     struct str data = str_sub(c->message, c->at, length);
     if (r->type == DNS_A || r->type == DNS_AAAA) {
@@ -121,32 +130,36 @@ static bool take_data(struct arena *a, struct cursor *c, size_t length, struct d
         memcpy(r->ip.b, data.p, data.n);
         return true;
     }
+
     if (r->type == DNS_MX || r->type == DNS_SRV)
-        (void)take16(c); /* preference; priority */
+        (void)read_u16(c); /* Skip the MX preference or SRV priority. */
     if (r->type == DNS_SRV) {
-        (void)take16(c); /* weight */
-        r->port = take16(c);
+        (void)read_u16(c); /* weight */
+        r->port = read_u16(c);
     }
+
     struct buf name = { 0 };
-    bool ok = !c->short_of && take_name(c, &name);
+    bool ok = !c->overrun && read_name(c, &name);
     r->name = arena_str_take(a, &name);
     return ok;
 }
 
-static bool take_record(struct arena *a, struct cursor *c, struct dns_record *r, bool *known)
+static bool read_record(struct arena *a, struct cursor *c, struct dns_record *r, bool *known)
 {
-    if (!take_name(c, NULL))
+    if (!read_name(c, NULL))
         return false;
-    r->type = take16(c);
-    (void)take16(c); /* class */
-    (void)take16(c); /* time to live */
-    (void)take16(c);
-    size_t length = take16(c), end = c->at + length;
-    if (c->short_of || end > c->message.n)
+
+    r->type = read_u16(c);
+    (void)read_u16(c); /* class */
+    (void)read_u16(c); /* time to live */
+    (void)read_u16(c);
+    size_t length = read_u16(c), end = c->at + length;
+    if (c->overrun || end > c->message.n)
         return false;
+
     *known = r->type == DNS_A || r->type == DNS_AAAA || r->type == DNS_NS || r->type == DNS_MX ||
              r->type == DNS_SRV;
-    bool ok = !*known || take_data(a, c, length, r);
+    bool ok = !*known || read_rdata(a, c, length, r);
     c->at = end;
     return ok;
 }
@@ -158,31 +171,36 @@ bool dns_reply_parse(struct arena *a, struct str message, uint16_t id, struct dn
     *out = (struct dns_reply){ 0 };
     if (message.n < HEADER_BYTES)
         return err_set(err, ERR_INVALID, "dns: overflow unpacking header");
-    if (take16(&c) != id)
+    if (read_u16(&c) != id)
         return err_set(err, ERR_INVALID, "dns: id mismatch");
-    uint16_t flags = take16(&c), questions = take16(&c), answers = take16(&c);
-    (void)take16(&c);
-    (void)take16(&c);
+
+    uint16_t flags = read_u16(&c), questions = read_u16(&c), answers = read_u16(&c);
+    (void)read_u16(&c);
+    (void)read_u16(&c);
     out->code = flags & 15;
     out->truncated = flags & 0x0200;
+
     for (size_t i = 0; i < questions; i++) {
-        if (!take_name(&c, NULL))
+        if (!read_name(&c, NULL))
             return err_set(err, ERR_INVALID, "dns: bad question");
-        (void)take16(&c);
-        (void)take16(&c);
+        (void)read_u16(&c);
+        (void)read_u16(&c);
     }
-    /* A record takes eleven bytes at least: the count in the header is not believed. */
+
+    /* A record occupies at least 11 bytes. This bounds the allocation even if the count in the
+     * header is false. */
     size_t most = (message.n - c.at) / 11;
     struct dns_record *records =
         arena_alloc_array(a, answers < most ? answers : most, sizeof *records);
     for (size_t i = 0; i < answers && !out->truncated; i++) {
         struct dns_record r = { 0 };
         bool known;
-        if (!take_record(a, &c, &r, &known))
+        if (!read_record(a, &c, &r, &known))
             return err_set(err, ERR_INVALID, "dns: bad record");
         if (known)
             records[out->records_count++] = r;
     }
+
     out->records = records;
     return true;
 }

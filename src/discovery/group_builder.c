@@ -1,3 +1,5 @@
+/* Collects labels in an arena and normalizes them when the group is finished. Exceeding a limit
+ * only sets a flag, so callers check for errors once, at the end. */
 #include "discovery/group_builder.h"
 
 #include "base/mem.h"
@@ -5,93 +7,99 @@
 
 #include <stdarg.h>
 
-void group_draft_init(struct group_draft *g, struct arena *a, struct str source)
+void group_builder_init(struct group_builder *g, struct arena *a, struct str source)
 {
-    *g = (struct group_draft){ .arena = a, .source = source, .bytes = source.n };
+    *g = (struct group_builder){ .arena = a, .source = source, .bytes = source.n };
     g->labels.group = g;
 }
 
-struct label_draft *group_draft_target(struct group_draft *g)
+struct target_labels *group_builder_add_target(struct group_builder *g)
 {
     ARENA_RESERVE(g->arena, g->targets, g->targets_capacity, g->targets_count + 1);
-    if (g->targets_count == DRAFT_TARGETS_MAX) {
+    if (g->targets_count == GROUP_BUILDER_TARGETS_MAX) {
         g->overflow = true;
         g->targets_count--;
     }
-    struct label_draft *t = &g->targets[g->targets_count++];
-    *t = (struct label_draft){ .group = g };
+
+    struct target_labels *t = &g->targets[g->targets_count++];
+    *t = (struct target_labels){ .group = g };
     return t;
 }
 
-const struct target_group *group_draft_finish(struct group_draft *g, struct err *err)
+const struct target_group *group_builder_finish(struct group_builder *g, struct err *err)
 {
     if (g->overflow) {
         err_set(err, ERR_LIMIT, "%.*s: more than %u targets or %u MiB of labels",
-                STR_ARG(g->source), DRAFT_TARGETS_MAX, DRAFT_BYTES_MAX >> 20);
+                STR_ARG(g->source), GROUP_BUILDER_TARGETS_MAX, GROUP_BUILDER_BYTES_MAX >> 20);
         return NULL;
     }
+
     struct labels *targets = arena_alloc_array(g->arena, g->targets_count, sizeof *targets);
     for (size_t i = 0; i < g->targets_count; i++)
         targets[i] = labels_normalize(g->targets[i].v, g->targets[i].n);
-    const struct target_group draft = { .source = g->source,
+
+    const struct target_group group = { .source = g->source,
                                         .labels = labels_normalize(g->labels.v, g->labels.n),
                                         .targets = targets,
                                         .targets_count = g->targets_count };
-    return target_group_new(&draft);
+    return target_group_new(&group);
 }
 
 /* ---- Labels ---- */
 
-#define LABELS_USUAL 16
+#define LABELS_INITIAL 16
 
-static void put(struct label_draft *l, struct str name, struct str value)
+static void append_label(struct target_labels *l, struct str name, struct str value)
 {
-    struct group_draft *g = l->group;
+    struct group_builder *g = l->group;
     if (value.n == 0)
         return;
+
     g->bytes += name.n + value.n + sizeof(struct label);
-    if (g->bytes > DRAFT_BYTES_MAX) {
+    if (g->bytes > GROUP_BUILDER_BYTES_MAX) {
         g->overflow = true;
         return;
     }
-    ARENA_RESERVE(g->arena, l->v, l->capacity, l->n < LABELS_USUAL ? LABELS_USUAL : l->n + 1);
+
+    ARENA_RESERVE(g->arena, l->v, l->capacity, l->n < LABELS_INITIAL ? LABELS_INITIAL : l->n + 1);
     l->v[l->n++] = (struct label){ name, value };
 }
 
-void label_put(struct label_draft *l, const char *name, struct str value)
+void label_put(struct target_labels *l, const char *name, struct str value)
 {
-    put(l, str_c(name), value);
+    append_label(l, str_c(name), value);
 }
 
-void label_putf(struct label_draft *l, const char *name, const char *fmt, ...)
+void label_putf(struct target_labels *l, const char *name, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    put(l, str_c(name), arena_vprintf(l->group->arena, fmt, ap));
+    append_label(l, str_c(name), arena_vprintf(l->group->arena, fmt, ap));
     va_end(ap);
 }
 
-void label_put_i64(struct label_draft *l, const char *name, int64_t value)
+void label_put_i64(struct target_labels *l, const char *name, int64_t value)
 {
     label_putf(l, name, "%lld", (long long)value);
 }
 
-void label_put_bool(struct label_draft *l, const char *name, bool value)
+void label_put_bool(struct target_labels *l, const char *name, bool value)
 {
-    put(l, str_c(name), value ? STR("true") : STR("false"));
+    append_label(l, str_c(name), value ? STR("true") : STR("false"));
 }
 
-void label_put_address(struct label_draft *l, struct str host, int64_t port)
+void label_put_address(struct target_labels *l, struct str host, int64_t port)
 {
     bool v6 = str_find_byte(host, ':') != STR_NPOS;
     label_putf(l, "__address__", v6 ? "[%.*s]:%lld" : "%.*s:%lld", STR_ARG(host), (long long)port);
 }
 
-void label_put_key(struct label_draft *l, const char *prefix, struct str key, struct str value)
+void label_put_key(struct target_labels *l, const char *prefix, struct str key, struct str value)
 {
     size_t prefix_bytes = strlen(prefix), n = prefix_bytes, bytes;
     char *name = arena_alloc(l->group->arena, prefix_bytes + key.n + 1);
     memcpy(name, prefix, prefix_bytes);
+
     for (size_t i = 0; i < key.n; i += bytes) {
         bytes = 1;
         if (ascii_is_alnum(key.p[i])) {
@@ -101,11 +109,12 @@ void label_put_key(struct label_draft *l, const char *prefix, struct str key, st
             name[n++] = '_';
         }
     }
-    put(l, str_of(name, n), value);
+
+    append_label(l, str_of(name, n), value);
 }
 
-void label_put_list(struct label_draft *l, const struct labels *all)
+void label_put_list(struct target_labels *l, const struct labels *all)
 {
     for (size_t i = 0; i < all->n; i++)
-        put(l, all->v[i].name, all->v[i].value);
+        append_label(l, all->v[i].name, all->v[i].value);
 }

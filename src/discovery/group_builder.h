@@ -1,7 +1,9 @@
-/* A target group in the making: labels are put one by one, in any order, and become a target_group in the end. Names and
- * values are borrowed until then, or made in the arena. An empty value is no label; of equal names the last one counts.
+/* Builds a target group from labels that are added in any order. Names and values are borrowed, or
+ * allocated in the arena, until group_builder_finish() copies them. A label with an empty value is
+ * ignored. If a name is added twice, the last value is used.
  *
- * Bounded by DRAFT_BYTES_MAX and DRAFT_TARGETS_MAX: what is put past them is dropped and group_draft_finish() refuses. */
+ * When GROUP_BUILDER_BYTES_MAX or GROUP_BUILDER_TARGETS_MAX is exceeded, further input is dropped
+ * and group_builder_finish() fails. A builder belongs to one thread. */
 #ifndef TOCSIN_DISCOVERY_GROUP_BUILDER_H
 #define TOCSIN_DISCOVERY_GROUP_BUILDER_H
 
@@ -9,39 +11,53 @@
 #include "base/err.h"
 #include "model/target_group.h"
 
-#define DRAFT_BYTES_MAX   (256u << 20) /* of names and values */
-#define DRAFT_TARGETS_MAX 200000u
+/* Limit on the memory for label names and values in one group. */
+#define GROUP_BUILDER_BYTES_MAX   (256u << 20)
+#define GROUP_BUILDER_TARGETS_MAX 200000u
 
-struct group_draft;
-struct label_draft { /* the labels of a target, or of all of a group */
-    struct group_draft *group;
+struct group_builder;
+struct target_labels { /* The labels of one target, or the labels common to a group. */
+    struct group_builder *group;
     struct label *v;
     size_t n, capacity;
 };
-struct group_draft {
+
+struct group_builder {
     struct arena *arena;
     struct str source;
-    struct label_draft labels;
-    struct label_draft *targets;
+    struct target_labels labels;
+    struct target_labels *targets;
     size_t targets_count, targets_capacity, bytes;
     bool overflow;
 };
 
-void group_draft_init(struct group_draft *g, struct arena *a,
-                      struct str source); /* the source is borrowed */
-struct label_draft *group_draft_target(
-    struct group_draft *g); /* the next one; valid until the next call */
-/* One reference; NULL with ERR_LIMIT. */
-const struct target_group *group_draft_finish(struct group_draft *g, struct err *err);
+/* Initializes an empty builder that allocates from the arena. The source, which identifies the
+ * group, is borrowed. */
+void group_builder_init(struct group_builder *g, struct arena *a, struct str source);
 
-void label_put(struct label_draft *l, const char *name, struct str value); /* the name is static */
-void label_putf(struct label_draft *l, const char *name, const char *fmt, ...) PRINTF_LIKE(3, 4);
-void label_put_i64(struct label_draft *l, const char *name, int64_t value);
-void label_put_bool(struct label_draft *l, const char *name, bool value); /* "true", "false" */
-/* "__address__" = host:port, brackets around IPv6. */
-void label_put_address(struct label_draft *l, struct str host, int64_t port);
-/* "__meta_x_label_" and the key, in which everything but letters, digits and _ becomes _. */
-void label_put_key(struct label_draft *l, const char *prefix, struct str key, struct str value);
-void label_put_list(struct label_draft *l, const struct labels *all); /* as they are */
+/* Adds a target and returns its label list. The pointer is valid until the next call. */
+struct target_labels *group_builder_add_target(struct group_builder *g);
+
+/* Returns the finished group with one reference, which the caller owns. Returns NULL with ERR_LIMIT
+ * if a limit was exceeded. */
+const struct target_group *group_builder_finish(struct group_builder *g, struct err *err);
+
+/* These functions add one label. The name is not copied. */
+void label_put(struct target_labels *l, const char *name, struct str value);
+void label_putf(struct target_labels *l, const char *name, const char *fmt, ...) PRINTF_LIKE(3, 4);
+void label_put_i64(struct target_labels *l, const char *name, int64_t value);
+
+/* Adds a label with the value "true" or "false". */
+void label_put_bool(struct target_labels *l, const char *name, bool value);
+
+/* Sets __address__ to host:port, with brackets around an IPv6 address. */
+void label_put_address(struct target_labels *l, struct str host, int64_t port);
+
+/* Adds a label whose name is prefix followed by key. Each character of key that is not an ASCII
+ * letter or digit becomes an underscore. */
+void label_put_key(struct target_labels *l, const char *prefix, struct str key, struct str value);
+
+/* Adds all the given labels unchanged. */
+void label_put_list(struct target_labels *l, const struct labels *all);
 
 #endif

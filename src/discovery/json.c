@@ -1,3 +1,4 @@
+/* Implements JSON parsing with a memory limit, and lenient accessors for jansson values. */
 #include "discovery/json.h"
 
 #include "base/buf.h"
@@ -7,7 +8,8 @@
 
 #define TREE_BYTES_MAX ((size_t)512 << 20)
 
-/* About what jansson makes of it beside its texts: "{}," becomes 250 bytes. */
+/* Estimates the memory that jansson needs for the document, excluding strings. For example, "{},"
+ * takes 250 bytes. */
 static size_t tree_bytes(struct str text)
 {
     static const uint8_t cost[256] = { ['{'] = 210, ['['] = 110, [','] = 40 };
@@ -26,10 +28,13 @@ json_t *js_parse(struct str text, struct err *err)
                 TREE_BYTES_MAX >> 20);
         return NULL;
     }
-    if (!utf8_valid(text)) { /* as Go: one bad byte does not cost the list */
+
+    /* Replace invalid UTF-8, as Go does, so that one bad byte does not reject the whole list. */
+    if (!utf8_valid(text)) {
         utf8_append_valid(&valid, text);
         text = buf_view(&valid);
     }
+
     json_t *document = json_loadb(text.p, text.n, JSON_DECODE_ANY | JSON_ALLOW_NUL, &e);
     buf_deinit(&valid);
     if (!document)

@@ -1,3 +1,5 @@
+/* Finds the ends of JSON values by tracking strings and bracket depth. The state persists between
+ * chunks, so a chunk may end at any byte. */
 #include "discovery/json_split.h"
 
 #include <string.h>
@@ -18,7 +20,7 @@ void json_split_deinit(struct json_split *s)
     buf_deinit(&s->rest);
 }
 
-/* Does the text end in `"items" :`? */
+/* Returns true if the text ends with `"items":`, ignoring whitespace. */
 static bool after_items(struct str text)
 {
     text = str_trim(text);
@@ -28,11 +30,11 @@ static bool after_items(struct str text)
     return str_ends(str_trim(text), STR("\"items\""));
 }
 
-/* The end of a string from i on, or of the piece. */
-static size_t skip_string(struct json_split *s, struct str piece, size_t i)
+/* Returns the offset after the closing quote of the current string, or the end of the chunk. */
+static size_t skip_string(struct json_split *s, struct str chunk, size_t i)
 {
-    for (; i < piece.n; i++) {
-        char c = piece.p[i];
+    for (; i < chunk.n; i++) {
+        char c = chunk.p[i];
         if (s->escaped) {
             s->escaped = false;
         } else if (c == '\\') {
@@ -45,23 +47,24 @@ static size_t skip_string(struct json_split *s, struct str piece, size_t i)
     return i;
 }
 
-/* Inside of values, as far as the stream has one now. */
+/* Returns true if the input currently belongs to the split values rather than to `rest`. */
 static bool in_values(const struct json_split *s)
 {
     return s->mode == SPLIT_VALUES || s->level;
 }
 
-bool json_split_feed(struct json_split *s, struct str piece,
-                     bool (*take)(void *arg, struct str value), void *arg)
+bool json_split_feed(struct json_split *s, struct str chunk,
+                     bool (*on_value)(void *arg, struct str value), void *arg)
 {
-    size_t kept = 0; /* what of the piece is stored already */
-    for (size_t i = 0; i < piece.n;) {
+    size_t kept = 0; /* The bytes before this offset have been stored or skipped. */
+    for (size_t i = 0; i < chunk.n;) {
         if (s->in_string) {
-            i = skip_string(s, piece, i);
+            i = skip_string(s, chunk, i);
             continue;
         }
+
         struct buf *to = in_values(s) ? &s->value : &s->rest;
-        char c = piece.p[i++];
+        char c = chunk.p[i++];
         switch (c) {
         case '"':
             s->in_string = true;
@@ -70,7 +73,7 @@ bool json_split_feed(struct json_split *s, struct str piece,
         case '[':
             s->depth++;
             if (s->mode == SPLIT_ITEMS && !s->level && s->depth == 2 && c == '[') {
-                buf_append(to, piece.p + kept, i - 1 - kept);
+                buf_append(to, chunk.p + kept, i - 1 - kept);
                 bool items = after_items(buf_view(to));
                 buf_byte(to, c);
                 kept = i;
@@ -83,18 +86,18 @@ bool json_split_feed(struct json_split *s, struct str piece,
                 return false;
             s->depth--;
             if (in_values(s) && s->depth == s->level) {
-                buf_append(to, piece.p + kept, i - kept);
+                buf_append(to, chunk.p + kept, i - kept);
                 kept = i;
-                if (to->overflow || !take(arg, buf_view(to)))
+                if (to->overflow || !on_value(arg, buf_view(to)))
                     return false;
                 buf_reset(to);
-            } else if (s->level && s->depth < s->level) { /* the list is over */
+            } else if (s->level && s->depth < s->level) { /* The "items" array has ended. */
                 s->level = 0;
                 buf_reset(&s->value);
                 kept = i - 1;
             }
             break;
-        case ',': /* between values */
+        case ',': /* Skip the comma between two values. */
             if (in_values(s) && s->depth == s->level)
                 kept = i;
             break;
@@ -102,7 +105,8 @@ bool json_split_feed(struct json_split *s, struct str piece,
             break;
         }
     }
+
     struct buf *to = in_values(s) ? &s->value : &s->rest;
-    buf_append(to, piece.p + kept, piece.n - kept);
+    buf_append(to, chunk.p + kept, chunk.n - kept);
     return !to->overflow;
 }

@@ -1,8 +1,12 @@
-/* Cuts a stream of JSON that comes in pieces into values of bounded size, so that a list of a hundred thousand objects never is
- * in memory as a whole. It finds where values end; whether they are right is their reader's business.
+/* Splits a JSON stream that arrives in chunks into values of bounded size, so that a list of
+ * 100,000 objects is never held in memory at once. The splitter only finds where each value ends.
+ * The caller parses and validates the values.
  *
- * SPLIT_VALUES: one value after the other, as watches send them. SPLIT_ITEMS: the elements of the member "items" of one
- * object; everything else of that object is in `rest` when the stream ends. Pure. */
+ * - SPLIT_VALUES reads a sequence of top-level values, as sent by a Kubernetes watch.
+ * - SPLIT_ITEMS reads the elements of the "items" member of one object. The remainder of that
+ *   object is in `rest` when the stream ends.
+ *
+ * The module performs no I/O. A splitter belongs to one thread. */
 #ifndef TOCSIN_DISCOVERY_JSON_SPLIT_H
 #define TOCSIN_DISCOVERY_JSON_SPLIT_H
 
@@ -16,16 +20,23 @@
 enum split_mode { SPLIT_VALUES, SPLIT_ITEMS };
 struct json_split {
     enum split_mode mode;
-    struct buf value;      /* the one that is not complete yet */
-    struct buf rest;       /* SPLIT_ITEMS */
-    unsigned depth, level; /* of values: 0, or 2 inside of "items" */
+    struct buf value; /* The value received so far. */
+    struct buf rest;  /* With SPLIT_ITEMS, the text outside the items. */
+
+    /* The current nesting depth, and the depth at which values are split: 0, or 2 inside "items".
+     */
+    unsigned depth, level;
     bool in_string, escaped;
 };
-void json_split_reset(struct json_split *s,
-                      enum split_mode mode); /* also the first time, on zeroes; keeps the memory */
+
+/* Prepares for a new stream and keeps the allocated buffers. Also initializes a zeroed struct. */
+void json_split_reset(struct json_split *s, enum split_mode mode);
 void json_split_deinit(struct json_split *s);
-/* Calls take() for each value that is complete now; false if take() said so, or a value is too long. */
-MUST_CHECK bool json_split_feed(struct json_split *s, struct str piece,
-                                bool (*take)(void *arg, struct str value), void *arg);
+
+/* Consumes a chunk and calls on_value() for each value that it completes. The value is valid only
+ * during the call. Returns false if the callback returns false, a value is too long, or a closing
+ * bracket has no opening one. */
+MUST_CHECK bool json_split_feed(struct json_split *s, struct str chunk,
+                                bool (*on_value)(void *arg, struct str value), void *arg);
 
 #endif

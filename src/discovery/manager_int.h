@@ -1,11 +1,15 @@
-/* Who listens to what, without doing anything: mechanisms, the consumers that share them, and when each consumer is to be told.
- * discovery_io.c runs the mechanisms and tells the consumers.
+/* The discovery manager tracks providers, the consumers that share them, and when each consumer is
+ * due for an update. It performs no I/O. The I/O driver in discovery_io.c runs the providers and
+ * calls the manager on the loop's thread.
  *
- * M1  Equal configurations are one provider, whatever consumers they belong to. It keeps the configuration it began with.
- * M2  A consumer is told what all of its providers and its static targets say, as groups that are the same pointers as long
- *     as they say the same.
- * M3  A consumer that was told something is not told less just because a reload replaced a provider: the new one gets
- *     settle_ms to answer. (Upstream drops the targets, and scrapes them anew when they are back.) */
+ * Invariants:
+ * - M1: Equal configurations share one provider, even across consumers. A provider keeps the
+ *   configuration with which it started.
+ * - M2: An update contains the groups of all the consumer's providers and its static targets. An
+ *   unchanged group keeps the same pointer.
+ * - M3: A consumer does not lose targets just because a reload replaced a provider. The update
+ *   waits up to settle_ms for the new provider's first result. Prometheus instead drops the targets
+ *   and restarts scraping when they return. */
 #ifndef TOCSIN_DISCOVERY_MANAGER_INT_H
 #define TOCSIN_DISCOVERY_MANAGER_INT_H
 
@@ -15,15 +19,18 @@
 struct consumer;
 struct provider {
     struct mechanism *m;
-    struct discovery_consumer owner; /* whose configuration it runs on; retained */
-    bool wanted;                     /* by somebody */
-    bool started;                    /* the edge's note */
-    bool answered;                   /* it has said something, if only that there is nothing */
+
+    /* The retained consumer whose configuration the provider uses. */
+    struct discovery_consumer owner;
+    bool wanted;     /* At least one consumer uses the provider. */
+    bool started;    /* Set by the I/O driver. */
+    bool has_result; /* The provider has reported a complete result, possibly an empty one. */
     struct provider *next;
-    void *edge; /* the edge's own */
+    void *driver; /* Private to the I/O driver. */
 };
+
 struct manager {
-    struct mechanism_world world;
+    struct mechanism_env env;
     struct str purpose;
     int64_t settle_ms;
     struct provider *providers;
@@ -31,18 +38,34 @@ struct manager {
     size_t consumers_count;
 };
 
-void manager_init(struct manager *m, const struct mechanism_world *world, struct str purpose,
+/* Initializes a manager. It copies *env and borrows purpose, the value of the metric label `name`.
+ */
+void manager_init(struct manager *m, const struct mechanism_env *env, struct str purpose,
                   int64_t settle_ms);
-/* Afterwards providers that are not wanted are the edge's to stop and to free. */
+
+/* Replaces the consumers and creates missing providers. The caller must then start the new
+ * providers, and stop and free those that are no longer wanted. */
 void manager_apply(struct manager *m, mono_ms now, const struct discovery_consumer *consumers,
                    size_t n);
-void manager_free_provider(struct manager *m, struct provider *p); /* stopped, its asks ended */
-void manager_heard(struct manager *m, struct provider *p,
-                   mono_ms now); /* its mechanism has received or changed something */
-mono_ms manager_deadline(const struct manager *m); /* when manager_tell() has something to do */
-void manager_tell(struct manager *m, mono_ms now, double wall_s,
-                  void (*updated)(void *arg, struct str consumer, const struct target_set *set),
-                  void *arg);
-void manager_deinit(struct manager *m); /* no providers are left */
+
+/* Unlinks and frees a provider. It must be stopped and have no requests in flight. */
+void manager_free_provider(struct manager *m, struct provider *p);
+
+/* Records that the provider received data or changed its groups, and schedules updates for its
+ * consumers. */
+void manager_provider_updated(struct manager *m, struct provider *p, mono_ms now);
+
+/* Returns the time at which the next update is due, or MONO_NEVER. */
+mono_ms manager_deadline(const struct manager *m);
+
+/* Calls updated() for each consumer whose update is due. The callback must release the set. wall_s
+ * is Unix time in seconds, for the metrics. */
+void manager_send_updates(struct manager *m, mono_ms now, double wall_s,
+                          void (*updated)(void *arg, struct str consumer,
+                                          const struct target_set *set),
+                          void *arg);
+
+/* Frees the consumers. All providers must have been freed. */
+void manager_deinit(struct manager *m);
 
 #endif

@@ -1,3 +1,5 @@
+/* Implements the parts that all mechanisms share: requests, response checks and the map of target
+ * groups. */
 #include "discovery/mechanism.h"
 
 #include "base/mem.h"
@@ -5,68 +7,69 @@
 
 /* ---- Requests ---- */
 
-struct ask *mechanism_ask(struct mechanism *m, enum ask_kind kind, struct str url)
+struct sd_request *mechanism_request(struct mechanism *m, enum sd_request_kind kind, struct str url)
 {
-    struct ask *a = MEM_NEW(struct ask);
+    struct sd_request *a = MEM_NEW(struct sd_request);
     arena_init(&a->arena, ARENA_NO_LIMIT);
     a->kind = kind;
     a->url = arena_str(&a->arena, url);
     a->method = STR("GET");
     a->http = &m->config->http;
-    a->next = m->asks;
-    m->asks = a;
+    a->next = m->requests;
+    m->requests = a;
     return a;
 }
 
-void ask_header(struct ask *a, const char *name, struct str value)
+void sd_request_add_header(struct sd_request *a, const char *name, struct str value)
 {
     ARENA_RESERVE(&a->arena, a->headers, a->headers_capacity, a->headers_count + 1);
     a->headers[a->headers_count++] =
         (struct http_header){ str_c(name), arena_str(&a->arena, value) };
 }
 
-void ask_post(struct ask *a, const char *content_type, struct str body)
+void sd_request_set_post(struct sd_request *a, const char *content_type, struct str body)
 {
     a->method = STR("POST");
     a->body = body;
-    ask_header(a, "Content-Type", str_c(content_type));
+    sd_request_add_header(a, "Content-Type", str_c(content_type));
 }
 
-void ask_free(struct ask *a)
+void sd_request_free(struct sd_request *a)
 {
     if (!a)
         return;
-    buf_deinit(&a->answer.body);
+    buf_deinit(&a->response.body);
     arena_deinit(&a->arena);
     mem_free(a);
 }
 
-static void free_asks(struct ask **first)
+static void free_requests(struct sd_request **first)
 {
-    for (struct ask *a; (a = *first) != NULL;) {
+    for (struct sd_request *a; (a = *first) != NULL;) {
         *first = a->next;
-        ask_free(a);
+        sd_request_free(a);
     }
 }
 
-void mechanism_drop_ask(struct mechanism *m, struct ask *a)
+void mechanism_cancel_request(struct mechanism *m, struct sd_request *a)
 {
-    for (struct ask **at = &m->asks; *at; at = &(*at)->next)
-        if (*at == a) { /* the edge has not seen it yet */
+    for (struct sd_request **at = &m->requests; *at; at = &(*at)->next)
+        if (*at == a) { /* The I/O driver has not started this request, so it can be freed now. */
             *at = a->next;
-            ask_free(a);
+            sd_request_free(a);
             return;
         }
+
     a->next = m->dropped;
     m->dropped = a;
 }
 
-struct str answer_header(const struct answer *r, struct str name)
+struct str sd_response_header(const struct sd_response *r, struct str name)
 {
     return http_header_get(r->headers, r->headers_count, name);
 }
 
-bool answer_check(const struct answer *r, struct err *err)
+bool sd_response_check(const struct sd_response *r, struct err *err)
 {
     if (!r->arrived)
         return err_copy(err, &r->err);
@@ -74,9 +77,10 @@ bool answer_check(const struct answer *r, struct err *err)
                                        r->status, STR_ARG(http_status_text(r->status)));
 }
 
-bool answer_check_is_json(const struct answer *r, struct err *err)
+bool sd_response_check_json(const struct sd_response *r, struct err *err)
 {
-    struct str type = str_trim(answer_header(r, STR("Content-Type"))), rest = str_from(type, 16);
+    struct str type = str_trim(sd_response_header(r, STR("Content-Type"))),
+               rest = str_from(type, 16);
     bool json = str_eq_nocase(str_sub(type, 0, 16), STR("application/json"));
     if (json && rest.n && rest.p[0] == ';') {
         rest = str_trim(str_from(rest, 1));
@@ -85,23 +89,24 @@ bool answer_check_is_json(const struct answer *r, struct err *err)
     } else {
         json = json && rest.n == 0;
     }
+
     return json || err_set(err, ERR_INVALID, "unsupported content type %s", bind_quote(type).text);
 }
 
-/* ---- Life ---- */
-
-struct mechanism *mechanism_new(const struct discovery_kind *kind, const struct kind_config *config,
-                                const struct mechanism_world *world, struct str consumer)
+/* ---- Lifecycle ---- */
+struct mechanism *mechanism_new(const struct discovery_kind *kind,
+                                const struct provider_config *config,
+                                const struct mechanism_env *env, struct str consumer)
 {
     const struct mechanism_type *type = kind->refresh ? &refresh_mechanism : kind->mechanism;
     struct mechanism *m = mem_alloc(type->size);
     m->type = type;
     m->kind = kind;
     m->config = config;
-    m->world = world;
+    m->env = env;
     m->consumer = (struct str){ mem_dup(consumer.p, consumer.n), consumer.n };
     m->wake = MONO_NEVER;
-    rng_seed(&m->rng, world->seed ^ str_hash(consumer, config->line));
+    rng_seed(&m->rng, env->seed ^ str_hash(consumer, config->line));
     return m;
 }
 
@@ -115,12 +120,14 @@ void mechanism_free(struct mechanism *m)
 {
     if (!m)
         return;
-    free_asks(&m->asks);
-    free_asks(&m->dropped);
+    free_requests(&m->requests);
+    free_requests(&m->dropped);
+
     const struct target_group *g;
     for (size_t i = 0; (g = map_next(&m->groups, &i)) != NULL;)
         target_group_release(g);
     map_deinit(&m->groups);
+
     mem_free((void *)(uintptr_t)m->consumer.p);
     mem_free(m);
 }
@@ -135,11 +142,14 @@ void mechanism_put_group(struct mechanism *m, const struct target_group *g)
         target_group_release(g);
         return;
     }
+
     if (before && target_group_eq(before, g)) {
         target_group_release(g);
         return;
     }
-    /* The key is the group's own text: the old one has to go before the new one comes. */
+
+    /* The map key points into the group, so the old entry must be removed before the old group is
+     * released. */
     if (before)
         map_remove(&m->groups, before->source);
     map_put(&m->groups, g->source, (void *)(uintptr_t)g);
@@ -156,7 +166,7 @@ void mechanism_drop_group(struct mechanism *m, struct str source)
     m->changed = true;
 }
 
-struct str world_env(const struct mechanism_world *w, const char *name)
+struct str mechanism_getenv(const struct mechanism_env *w, const char *name)
 {
     struct str wanted = str_c(name);
     for (const char *const *e = w->environ; e && *e; e++) {
@@ -167,8 +177,8 @@ struct str world_env(const struct mechanism_world *w, const char *name)
     return STR_EMPTY;
 }
 
-bool world_read(const struct mechanism_world *w, struct arena *a, struct str path, size_t bytes_max,
-                struct str *text, struct err *err)
+bool mechanism_read_file(const struct mechanism_env *w, struct arena *a, struct str path,
+                         size_t bytes_max, struct str *text, struct err *err)
 {
     struct buf b = { 0 };
     bool ok = fs_read_file(w->fs, path, bytes_max, &b, err);

@@ -1,8 +1,9 @@
-/* How a mechanism runs: a state machine without clock, sockets or files of its own. It is told what happened, and leaves in
- * `struct mechanism` what must happen next: requests to make, when to be woken, groups that changed. discovery_io.c is the
- * edge that does it; tests do it by hand.
+/* A mechanism is the state machine of one running provider. It has no clock or sockets of its own.
+ * The I/O driver (discovery_io.c, or a test) delivers events to it. The mechanism records its
+ * effects in struct mechanism: requests to send, the next wake-up time, and changed target groups.
  *
- * Most mechanisms look at something every so often and need not know this page: see refresh.h. */
+ * Most providers poll periodically and use the simpler interface in refresh.h. All functions run on
+ * the thread of the discovery loop. */
 #ifndef TOCSIN_DISCOVERY_MECHANISM_H
 #define TOCSIN_DISCOVERY_MECHANISM_H
 
@@ -18,107 +19,156 @@
 
 struct mechanism;
 
-#define ANSWER_BYTES_MAX ((size_t)64 << 20) /* of one answer */
+/* Limit on the body of one response. */
+#define SD_RESPONSE_BYTES_MAX ((size_t)64 << 20)
 
 /* ---- Requests ---- */
 
-enum ask_kind {
-    ASK_HTTP,
-    ASK_UDP, /* a DNS message there, and the packet back that begins with the same two bytes */
-    ASK_TCP, /* a DNS message with its length before it, there and back */
-    ASK_FOLDER, /* told of every change in a folder, by piece(); answered only if that is not possible */
+enum sd_request_kind {
+    SD_REQUEST_HTTP,
+    SD_REQUEST_UDP, /* Sends a DNS message and waits for a datagram with the same two-byte ID. */
+    SD_REQUEST_TCP, /* Exchanges length-prefixed DNS messages over TCP. */
+    /* Reports each change in a directory through on_data(). Completes only if the watch fails. */
+    SD_REQUEST_WATCH_DIR,
 };
-struct answer {
-    bool arrived; /* else err */
+
+struct sd_response {
+    bool arrived; /* If false, no response was received and err holds the reason. */
     int status;
     const struct http_header *headers;
     size_t headers_count;
-    struct str url; /* the last one, after redirects */
+    struct str url; /* The final URL, after redirects. */
     struct buf body;
     struct err err;
 };
-struct ask {
-    enum ask_kind kind;
-    struct arena arena;     /* of the ask; its texts live there or longer */
-    struct str url;         /* of HTTP; "127.0.0.1:53"; a folder's path */
-    struct str unix_socket; /* connect there instead; empty: no */
-    struct str method;      /* "GET" */
+
+struct sd_request {
+    enum sd_request_kind kind;
+
+    /* Freed with the request. The request's strings must live at least as long. */
+    struct arena arena;
+    struct str url; /* An HTTP URL, a DNS server such as "127.0.0.1:53", or a directory path. */
+    struct str unix_socket; /* If not empty, the client connects to this socket instead. */
+    struct str method;      /* Defaults to "GET". */
     struct http_header *headers;
     size_t headers_count, headers_capacity;
     struct str body;
     const struct http_client_config *http;
-    int64_t timeout_ms; /* 0: none */
-    bool streamed;      /* the body comes in pieces, and is not kept */
-    void *who;          /* the asker's own */
-    struct answer answer;
-    struct ask *next; /* in mechanism.asks or .dropped */
-    void *flight;     /* the edge's */
+    int64_t timeout_ms; /* Zero means no timeout. */
+    bool streamed;      /* The body is passed to on_data() in chunks and is not stored. */
+    void *user_data;    /* Private to the creator of the request. */
+    struct sd_response response;
+    struct sd_request *next; /* Link in mechanism.requests or mechanism.dropped. */
+    void *transfer;          /* Private to the I/O driver. */
 };
-struct ask *mechanism_ask(struct mechanism *m, enum ask_kind kind,
-                          struct str url); /* copies the url; made after this event */
-void ask_header(struct ask *a, const char *name, struct str value);      /* copies the value */
-void ask_post(struct ask *a, const char *content_type, struct str body); /* borrows the body */
-/* An ask is the mechanism's to end: by ask_free() once it has been answered, by mechanism_drop_ask() before. */
-void ask_free(struct ask *a); /* NULL is fine */
-void mechanism_drop_ask(struct mechanism *m, struct ask *a);
-struct str answer_header(const struct answer *r, struct str name); /* any case; empty if absent */
-/* False with what is wrong: no answer came, or its status is not 200. "server returned HTTP status 500 Internal Server Error" */
-MUST_CHECK bool answer_check(const struct answer *r, struct err *err);
-/* "unsupported content type \"text/plain\"": upstream is strict about it for some. */
-MUST_CHECK bool answer_check_is_json(const struct answer *r, struct err *err);
+
+/* Queues a request, which is sent after the current event, and copies the URL. The mechanism must
+ * free the request after it completes, or cancel it before that. */
+struct sd_request *mechanism_request(struct mechanism *m, enum sd_request_kind kind,
+                                     struct str url);
+
+/* Adds a header. The value is copied and the name is borrowed. */
+void sd_request_add_header(struct sd_request *a, const char *name, struct str value);
+
+/* Makes the request a POST. The body is borrowed. */
+void sd_request_set_post(struct sd_request *a, const char *content_type, struct str body);
+
+/* Frees a completed request. Accepts NULL. */
+void sd_request_free(struct sd_request *a);
+
+/* Cancels a request that has not completed. The caller must not use it afterwards. */
+void mechanism_cancel_request(struct mechanism *m, struct sd_request *a);
+
+/* Returns a response header, or an empty string if it is absent. The name is case-insensitive. */
+struct str sd_response_header(const struct sd_response *r, struct str name);
+
+/* Checks that a response arrived with status 200. Otherwise sets err to the transport error, or to
+ * ERR_UNAVAILABLE with a text such as "server returned HTTP status 500 Internal Server Error". */
+MUST_CHECK bool sd_response_check(const struct sd_response *r, struct err *err);
+
+/* Checks that the content type is JSON, which Prometheus requires for some providers. Fails with
+ * ERR_INVALID "unsupported content type". */
+MUST_CHECK bool sd_response_check_json(const struct sd_response *r, struct err *err);
 
 /* ---- Mechanisms ---- */
 
-struct mechanism_world { /* what all have; outlives them */
+struct mechanism_env { /* The environment that all mechanisms share. It outlives them. */
     struct fs *fs;
     const char *const *environ;
-    struct str host_name; /* of this machine */
+    struct str host_name; /* Name of the local host. */
     struct discovery_stats *stats;
     uint64_t seed;
 };
+
 struct mechanism_type {
-    size_t size; /* of the struct that begins with struct mechanism */
+    size_t size; /* Size of the provider's state struct, whose first member is struct mechanism. */
     void (*start)(struct mechanism *m);
-    void (*wake)(struct mechanism *m); /* m->wake has come; it is MONO_NEVER then */
-    /* False: no more of this; the ask is answered with ERR_CANCELLED. It is not dropped from within. */
-    bool (*piece)(struct mechanism *m, struct ask *a,
-                  struct str bytes);                    /* NULL: nothing is streamed */
-    void (*answer)(struct mechanism *m, struct ask *a); /* the ask is the mechanism's now */
-    void (*stop)(struct mechanism *m); /* frees what is its own, and ends its asks; may be NULL */
+
+    /* Called when the time in m->wake is reached. m->wake is reset to MONO_NEVER before the call.
+     */
+    void (*wake)(struct mechanism *m);
+
+    /* Receives a chunk of a streamed body. Returning false ends the request with ERR_CANCELLED. The
+     * callback must not cancel the request itself. May be NULL if nothing is streamed. */
+    bool (*on_data)(struct mechanism *m, struct sd_request *a, struct str bytes);
+
+    /* Called when a request completes or fails. The mechanism now owns the request. */
+    void (*on_response)(struct mechanism *m, struct sd_request *a);
+
+    /* Frees the provider's state and cancels its requests. May be NULL. */
+    void (*stop)(struct mechanism *m);
 };
+
 struct mechanism {
     const struct mechanism_type *type;
     const struct discovery_kind *kind;
-    const struct kind_config *config;
-    const struct mechanism_world *world;
-    struct str consumer; /* the first that wanted it, for logs and metrics */
+    const struct provider_config *config;
+    const struct mechanism_env *env;
+    struct str consumer; /* The first consumer that used this provider, for logs and metrics. */
     struct rng rng;
-    mono_ms now;           /* set before each event */
-    struct wire_time wall; /* as well */
+    mono_ms now; /* The I/O driver sets both times before each event. */
+    struct wire_time wall;
 
     /* What must happen now. */
-    struct ask *asks, *dropped; /* newest first */
+
+    /* Effects for the I/O driver to apply. New and cancelled requests are listed newest first. */
+    struct sd_request *requests, *dropped;
     mono_ms wake;
-    bool changed;  /* groups */
-    bool received; /* there was news, whether or not it changed anything */
-    bool partial;  /* it has begun to know: the rest is on its way */
+    bool changed;  /* The groups have changed. */
+    bool received; /* Data was received, whether or not the groups changed. */
+    bool partial;  /* The first result is still incomplete. */
 
-    struct map groups; /* source -> const struct target_group * */
+    struct map groups; /* Maps each source to its const struct target_group. */
 };
-struct mechanism *mechanism_new(const struct discovery_kind *kind, const struct kind_config *config,
-                                const struct mechanism_world *world, struct str consumer);
-/* First stop, then the edge ends what was dropped, then free. */
+
+/* Creates a mechanism without starting it. It copies consumer and borrows the other arguments. */
+struct mechanism *mechanism_new(const struct discovery_kind *kind,
+                                const struct provider_config *config,
+                                const struct mechanism_env *env, struct str consumer);
+
+/* Stops the mechanism. The I/O driver must then end the cancelled requests before it calls
+ * mechanism_free(). */
 void mechanism_stop(struct mechanism *m);
-void mechanism_free(struct mechanism *m); /* NULL is fine */
 
-/* Takes the reference. A group that is as before changes nothing; one without targets is dropped. */
+/* Frees a stopped mechanism and releases its groups. Accepts NULL. */
+void mechanism_free(struct mechanism *m);
+
+/* Adds or replaces the group with g's source, and takes over the caller's reference. An identical
+ * group causes no change. A group without targets removes the existing one. */
 void mechanism_put_group(struct mechanism *m, const struct target_group *g);
-void mechanism_drop_group(struct mechanism *m, struct str source);
-struct str world_env(const struct mechanism_world *w, const char *name); /* empty if unset */
-/* A file's text, in the arena. */
-MUST_CHECK bool world_read(const struct mechanism_world *w, struct arena *a, struct str path,
-                           size_t bytes_max, struct str *text, struct err *err);
 
-struct str url_without_slash(struct str url); /* at its end */
+/* Removes the group with this source, if there is one. */
+void mechanism_drop_group(struct mechanism *m, struct str source);
+
+/* Returns an environment variable, or an empty string if it is unset. */
+struct str mechanism_getenv(const struct mechanism_env *w, const char *name);
+
+/* Reads a file of at most bytes_max bytes into the arena. On failure, err holds the file system
+ * error. */
+MUST_CHECK bool mechanism_read_file(const struct mechanism_env *w, struct arena *a, struct str path,
+                                    size_t bytes_max, struct str *text, struct err *err);
+
+/* Returns the URL without trailing slashes. */
+struct str url_without_slash(struct str url);
 
 #endif

@@ -1,56 +1,90 @@
-/* Lists of objects from APIs that answer in pages: asked side by side, each page after page, until all is there. With these a
- * mechanism of a cloud is a table of lists and a function from an object to labels.
+/* Fetches lists from paginated APIs during a refresh. Several lists are fetched concurrently, and
+ * the pages of each list in sequence. A typical cloud provider only describes its lists and
+ * supplies a function that converts an item to labels:
  *
- *     static const struct list_form form = { .items = "servers", .next = "meta.pagination.next_page", .parameter = "page" };
- *     ...
- *     const struct list_query lists[] = { { .url = url, .form = &form } };
- *     return lists_each(r, lists, 1, put_server, err);
+ *     static const struct list_format format = {
+ *         .items = "servers", .next = "meta.pagination.next_page", .parameter = "page" };
+ *     const struct list_query lists[] = { { .url = url, .form = &format } };
+ *     return pagination_for_each(r, lists, 1, put_server, err);
  *
- * Bounds: those of a look. The next page is asked of the host of the first, whatever the answer says. */
+ * The limits and the thread are those of the refresh (refresh.h). Later pages are always requested
+ * from the host of the first page, even if a response links to another host. */
 #ifndef TOCSIN_DISCOVERY_PAGINATION_H
 #define TOCSIN_DISCOVERY_PAGINATION_H
 
 #include "discovery/refresh.h"
 
 struct list_query;
-struct list_form { /* how an API writes its lists */
-    const char *
-        items; /* path of the array; NULL: the answer itself (an object that is none counts as a list of one) */
-    const char *next;      /* path of what leads to the next page; NULL: there is but one */
-    const char *parameter; /* that takes it; NULL: it is the next page's URL */
-    const char *header;    /* instead of next: a header of the answer that leads to the next page */
-    const char *pages;     /* instead of next: path of how many pages there are, numbered from 1 */
-    const char *
-        count; /* instead of next: path of how many items there are in all, else header X-Total-Count says so */
-    const char
-        *rel; /* next is an array of links, and this the one: [{"rel": "next", "href": "..."}] */
-    bool xml; /* answers are XML, as xml_to_json() shows it */
-    /* How a page is asked for where it is not a GET of a URL: makes one request. `next` leads to the page, empty: the first. */
-    bool (*ask)(struct refresh *r, const struct list_query *q, struct str next, struct err *err);
-    const void *api; /* for ask */
+
+/* Describes how an API represents and paginates a list. Paths are dotted JSON paths. */
+struct list_format {
+    /* Path of the item array, or NULL for the whole response. An object counts as a list of one. */
+    const char *items;
+    const char *next; /* Path of the next page's token or URL. NULL if there is only one page. */
+
+    /* Query parameter for the token or page number. NULL if `next` is a URL. */
+    const char *parameter;
+
+    /* Alternative to next: the response header that identifies the next page. */
+    const char *header;
+
+    /* Alternative to next: path of the page count. Pages are numbered from 1. */
+    const char *pages;
+
+    /* Alternative to next: path of the total item count. If the member is missing, the
+     * X-Total-Count header is used. */
+    const char *count;
+
+    /* If set, `next` is an array of links such as [{"rel": "next", "href": "..."}], and this
+     * selects one. */
+    const char *rel;
+    bool xml; /* Responses are XML, converted with xml_to_json(). */
+
+    /* Optional. Creates exactly one request for a page, instead of a plain GET. `next` identifies
+     * the page and is empty for the first one. */
+    bool (*send_request)(struct refresh *r, const struct list_query *q, struct str next,
+                         struct err *err);
+    const void *api; /* Argument for send_request. */
 };
+
 struct list_query {
     struct str url;
-    const struct list_form *form;
-    bool may_be_missing; /* 404 is an empty list */
-    struct str body;     /* for form->ask */
+    const struct list_format *form;
+    bool may_be_missing; /* Status 404 is treated as an empty list. */
+    struct str body;     /* Argument for form->send_request. */
 };
-/* What every request of a look's lists carries; texts live in the look's arena. */
-void lists_header(struct refresh *r, const char *name, struct str value);
-/* To be called again after each round, with the same lists, until it is REFRESH_DONE; then others may be fetched. */
-enum refresh_next lists_fetch(struct refresh *r, const struct list_query *lists, size_t n,
-                              struct err *err);
-const json_t *lists_items(const struct refresh *r, size_t i); /* of what was fetched last */
-json_t *lists_all(struct refresh *r,
-                  const struct list_form *form); /* the same, of all lists of that form in one */
-/* lists_fetch(), and then put() of each item of the first list. */
-enum refresh_next lists_each(struct refresh *r, const struct list_query *lists, size_t n,
-                             void (*put)(struct refresh *r, const json_t *item), struct err *err);
 
-/* Where lists lead to more lists: each step reads what was fetched last, and adds what is to be fetched before the next.
- * NULL is after the last step; one that sets r->err fails the look. */
-typedef void lists_step(struct refresh *r);
-enum refresh_next lists_walk(struct refresh *r, lists_step *const *steps, struct err *err);
-void lists_add(struct refresh *r, struct list_query q);
+/* Adds a header to all plain GET list requests of this refresh. The strings must live until the
+ * refresh ends. */
+void pagination_add_header(struct refresh *r, const char *name, struct str value);
+
+/* Fetches n lists. The caller repeats the call with the same lists in each round while it returns
+ * REFRESH_PENDING. After REFRESH_DONE, other lists may be fetched. REFRESH_FAILED sets err. */
+enum refresh_next pagination_fetch(struct refresh *r, const struct list_query *lists, size_t n,
+                                   struct err *err);
+
+/* Returns the item array of list i of the last fetch. The refresh owns it. */
+const json_t *pagination_items(const struct refresh *r, size_t i);
+
+/* Returns one array with the items of all lists of the last fetch that use this format. The refresh
+ * owns it. */
+json_t *pagination_all_items(struct refresh *r, const struct list_format *form);
+
+/* Runs pagination_fetch() and, when it is done, calls put() for each item of the first list. */
+enum refresh_next pagination_for_each(struct refresh *r, const struct list_query *lists, size_t n,
+                                      void (*put)(struct refresh *r, const json_t *item),
+                                      struct err *err);
+
+/* One step of a sequence of dependent fetches. A step reads the last fetch and adds the queries for
+ * the next one. It fails the refresh by setting r->err. */
+typedef void pagination_step(struct refresh *r);
+
+/* Runs a NULL-terminated array of steps and fetches the added lists after each. Returns the same
+ * results as pagination_fetch(). */
+enum refresh_next pagination_run_steps(struct refresh *r, pagination_step *const *steps,
+                                       struct err *err);
+
+/* Adds a list to be fetched after the current step. */
+void pagination_add_query(struct refresh *r, struct list_query q);
 
 #endif

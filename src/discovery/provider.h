@@ -1,5 +1,7 @@
-/* What a mechanism's file in kinds/ says of itself: its configuration's struct and table, and how it runs. Every such struct
- * begins with `struct kind_config`. */
+/* The interface that each file in providers/ implements. A struct discovery_kind describes a
+ * provider type: its configuration fields and how it runs. Every provider's configuration struct
+ * begins with struct provider_config. The helper functions run on the thread that loads the
+ * configuration. */
 #ifndef TOCSIN_DISCOVERY_PROVIDER_H
 #define TOCSIN_DISCOVERY_PROVIDER_H
 
@@ -12,64 +14,82 @@
 struct mechanism_type; /* mechanism.h */
 struct refresh;        /* refresh.h */
 
-struct kind_config {
-    const struct yaml_node
-        *written;      /* where it is equal, and the folder too, one mechanism serves both */
-    struct str folder; /* that its file names are relative to */
+struct provider_config {
+    /* The YAML source. Configurations with equal YAML and equal base_dir share one provider. */
+    const struct yaml_node *written;
+    struct str base_dir; /* Directory against which relative file names are resolved. */
     uint32_t line;
     bool null;
     int64_t refresh_ms;
-    int64_t port; /* of targets whose source names none */
+    int64_t port; /* Port for targets whose source specifies none. */
     struct http_client_config http;
 };
 
-enum refresh_next { REFRESH_ASK, REFRESH_DONE, REFRESH_FAILED };
+/* Result of one round of a refresh. REFRESH_PENDING means that requests were queued and another
+ * round is needed. */
+enum refresh_next { REFRESH_PENDING, REFRESH_DONE, REFRESH_FAILED };
 
 struct discovery_kind {
-    struct bind_type bind; /* the first member: a row of the table leads from here to the kind */
-    const char *name;      /* "kubernetes": label `mechanism` of metrics */
-    void (*resolve)(void *config, struct str folder,
-                    struct arena *a); /* of its own file names; may be NULL */
-    bool keeps_paths; /* file names of `http` are opened as they are written, as upstream does */
-    struct str_list (*lists)(const void *config); /* files of targets that it reads; may be NULL */
-    /* How it runs: a look every so often, or else whatever mechanism.h allows. Neither: it is not built. */
+    /* Must be the first member, because the configuration table casts it to the descriptor. */
+    struct bind_type bind;
+    const char *name; /* Value of the metric label `mechanism`, such as "kubernetes". */
+
+    /* Resolves the provider's own file names. May be NULL. */
+    void (*resolve)(void *config, struct str base_dir, struct arena *a);
+    bool keeps_paths; /* File names in `http` are used unresolved, as in Prometheus. */
+
+    /* Returns the target files that the provider reads. May be NULL. */
+    struct str_list (*lists)(const void *config);
+
+    /* A provider sets either a periodic step function (refresh.h) or its own state machine
+     * (mechanism.h). If both are NULL, it is unimplemented. */
     enum refresh_next (*refresh)(struct refresh *r, struct err *err);
     const struct mechanism_type *mechanism;
 };
 
-/* What the struct of a kind's table begins with. */
-#define KIND_BIND(go_type, struct_, fields_, title_, check_)                                       \
+/* Initializes the `bind` member of a struct discovery_kind. */
+#define PROVIDER_BIND(go_type, struct_, fields_, title_, check_)                                   \
     { .name = (go_type),                                                                           \
       .title = (title_),                                                                           \
       .size = sizeof(struct_),                                                                     \
       .fields = (fields_),                                                                         \
       .fields_count = ARRAY_LEN(fields_),                                                          \
-      .init = kind_init,                                                                           \
+      .init = provider_config_init,                                                                \
       .check = (check_),                                                                           \
-      .parse_short = kind_written,                                                                 \
-      .line_offset = offsetof(struct kind_config, line),                                           \
-      .null_offset = offsetof(struct kind_config, null) }
+      .parse_short = provider_record_node,                                                         \
+      .line_offset = offsetof(struct provider_config, line),                                       \
+      .null_offset = offsetof(struct provider_config, null) }
 
-/* Rows that nearly all have. */
-#define KIND_HTTP(s) BIND_INLINE(s, common.http, &http_client_config_inline_bind)
-#define KIND_REFRESH(s, fallback_, ...)                                                            \
-    BIND_SCALAR(s, common.refresh_ms, "refresh_interval", "Time between two looks.",               \
+/* Configuration fields that most providers have. */
+#define PROVIDER_HTTP(s) BIND_INLINE(s, common.http, &http_client_config_inline_bind)
+#define PROVIDER_REFRESH(s, fallback_, ...)                                                        \
+    BIND_SCALAR(s, common.refresh_ms, "refresh_interval", "Interval between refreshes.",           \
                 &duration_scalar, .fallback = (fallback_), __VA_ARGS__)
-#define KIND_PORT(s, fallback_)                                                                    \
-    BIND_I64(s, common.port, "port", "Port of targets whose source names none.",                   \
+#define PROVIDER_PORT(s, fallback_)                                                                \
+    BIND_I64(s, common.port, "port", "Port to use for targets that do not specify one.",           \
              .fallback = (fallback_), .always = true)
 
-void kind_init(void *config); /* defaults of http */
-enum bind_result kind_written(struct binding *b, const struct yaml_node *node, void *config,
-                              bool *taken);
-/* bind_type.check of kinds that have nothing else to check; the last thing in the checks of the others. */
-MUST_CHECK bool kind_check_http(struct binding *b, void *config, struct err *err);
-/* The text as a URL with scheme http or https and a host, in upstream's words. */
-MUST_CHECK bool kind_check_url(struct binding *b, struct str url, struct err *err);
-MUST_CHECK bool kind_parse_url(struct binding *b, struct str url, struct http_url *u,
-                               struct err *err); /* any URL */
-/* A text of a few: *out is it, or the error is `<refusal> "<text>"`. */
-MUST_CHECK bool kind_parse_name(struct str text, const char *const *names, const char *refusal,
-                                struct str *out, struct err *err);
+/* Sets the defaults of the HTTP client configuration. */
+void provider_config_init(void *config);
+
+/* A bind_type.parse_short hook that records the YAML node and lets normal parsing continue. */
+enum bind_result provider_record_node(struct binding *b, const struct yaml_node *node, void *config,
+                                      bool *taken);
+
+/* Validates the HTTP client configuration. Providers use it as bind_type.check, or call it last in
+ * their own check. */
+MUST_CHECK bool provider_check_http(struct binding *b, void *config, struct err *err);
+
+/* Checks that url has the scheme http or https and a host. The error texts match Prometheus. */
+MUST_CHECK bool provider_check_url(struct binding *b, struct str url, struct err *err);
+
+/* Parses a URL with any scheme, allocating from the binding's arena. */
+MUST_CHECK bool provider_parse_url(struct binding *b, struct str url, struct http_url *u,
+                                   struct err *err);
+
+/* Sets *out to text if it is in the NULL-terminated list of names. Otherwise fails with
+ * ERR_INVALID, whose message is error_prefix followed by the quoted text. */
+MUST_CHECK bool provider_parse_enum(struct str text, const char *const *names,
+                                    const char *error_prefix, struct str *out, struct err *err);
 
 #endif

@@ -1,7 +1,11 @@
-/* R1  A look is under way or the next one is due at m->wake, never both.
- * R2  Groups that were put wait until the look is done; a failed look changes nothing.
- * R3  Asks, answers, JSON and the arena of a look live until it ends.
- * R4  At most ASKS_AT_ONCE of a look's asks are under way, in their order: APIs refuse who asks too much. */
+/* Runs the step function of a polling provider at each refresh interval.
+ *
+ * Invariants:
+ * - R1: Either a refresh is running, or the next one is due at m->wake, but never both.
+ * - R2: Groups are published only when the refresh succeeds. A failed refresh changes nothing.
+ * - R3: The requests, responses, JSON documents and arena of a refresh live until it ends.
+ * - R4: At most CONCURRENT_REQUESTS_MAX requests are in flight, because APIs reject clients that
+ *   send too many. Requests start in creation order. */
 #include "discovery/refresh.h"
 
 #include "base/json/xml.h"
@@ -13,61 +17,63 @@
 
 #include <stdarg.h>
 
-#define REFRESH_MS_USUAL 60000 /* where the configuration says 0 */
-#define ASKS_AT_ONCE     16
+#define REFRESH_MS_DEFAULT      60000 /* Used if the configured interval is 0. */
+#define CONCURRENT_REQUESTS_MAX 16
 
-struct kept {
-    char *text; /* the name, then the value */
+struct cache_entry {
+    char *text; /* The name, followed by the value. */
     size_t name_bytes, value_bytes;
 };
+
 struct refresher {
-    struct mechanism m; /* first */
-    struct kept kept[REFRESH_KEPT_MAX];
-    size_t kept_count;
-    struct refresh look;
+    struct mechanism m; /* Must be the first member. */
+    struct cache_entry cache[REFRESH_CACHE_MAX];
+    size_t cache_count;
+    struct refresh current;
     struct arena arena;
     struct stopwatch watch;
     mono_ms due;
-    struct ask **asks; /* of the whole look */
-    size_t asks_count, asks_capacity, round_start, open;
-    size_t released; /* of the asks: those that the edge has seen, or will next */
-    size_t bytes;    /* of answers */
+    struct sd_request **requests; /* All requests of the current refresh. */
+    size_t requests_count, requests_capacity, round_start, open;
+    size_t released; /* Number of requests passed to the I/O driver. */
+    size_t bytes;    /* Total size of the response bodies. */
     json_t **documents;
     size_t documents_count, documents_capacity;
-    const struct target_group **groups; /* put in this look */
+    const struct target_group **groups; /* The groups that the current refresh has produced. */
     size_t groups_count, groups_capacity;
 };
 
-static struct refresher *of(const struct refresh *r)
+static struct refresher *refresher_of(const struct refresh *r)
 {
-    return (struct refresher *)r->m; /* the mechanism is its first member */
+    return (struct refresher *)r->m; /* The mechanism is the first member. */
 }
 
-/* ---- The look ---- */
-
-static void forget_look(struct refresher *f)
+/* ---- Running a refresh ---- */
+static void reset_refresh(struct refresher *f)
 {
     for (size_t i = 0; i < f->documents_count; i++)
         json_decref(f->documents[i]);
-    for (size_t i = 0; i < f->asks_count; i++)
-        if (f->asks[i]->who || i >= f->released)
-            ask_free(f->asks[i]);
+    for (size_t i = 0; i < f->requests_count; i++)
+        if (f->requests[i]->user_data || i >= f->released)
+            sd_request_free(f->requests[i]);
         else
-            mechanism_drop_ask(&f->m, f->asks[i]);
+            mechanism_cancel_request(&f->m, f->requests[i]);
     for (size_t i = 0; i < f->groups_count; i++)
         target_group_release(f->groups[i]);
-    f->documents_count = f->asks_count = f->groups_count = f->open = f->round_start = f->released =
-        f->bytes = 0;
+
+    f->documents_count = f->requests_count = f->groups_count = f->open = f->round_start =
+        f->released = f->bytes = 0;
     arena_reset(&f->arena);
 }
 
-/* The groups of this look take the place of all others. */
+/* Replaces all the mechanism's groups with those of this refresh. */
 static void publish(struct refresher *f)
 {
     struct mechanism *m = &f->m;
     struct map now = { 0 };
     for (size_t i = 0; i < f->groups_count; i++)
         map_put(&now, f->groups[i]->source, f);
+
     const struct target_group *g,
         **gone = arena_alloc_array(&f->arena, m->groups.count, sizeof *gone);
     size_t gone_count = 0;
@@ -75,135 +81,147 @@ static void publish(struct refresher *f)
         if (!map_get(&now, g->source))
             gone[gone_count++] = g;
     map_deinit(&now);
+
     for (size_t i = 0; i < gone_count; i++)
         mechanism_drop_group(m, gone[i]->source);
+
     for (size_t i = 0; i < f->groups_count; i++)
         mechanism_put_group(m, f->groups[i]);
     f->groups_count = 0;
     m->received = true;
 }
 
-static void end_look(struct refresher *f, bool ok)
+/* Records metrics, publishes the groups or logs the error, and schedules the next refresh. */
+static void finish_refresh(struct refresher *f, bool ok)
 {
     struct mechanism *m = &f->m;
-    struct discovery_stats *stats = m->world->stats;
+    struct discovery_stats *stats = m->env->stats;
     const struct str labels[] = { m->consumer, str_c(m->kind->name) };
     double seconds = stopwatch_seconds(f->watch);
     histogram_observe(metric_vec_histogram(stats->refresh_duration, labels), seconds);
     histogram_observe(metric_vec_histogram(stats->refresh_duration_histogram, labels), seconds);
     struct counter *failures = metric_vec_counter(stats->refresh_failures, labels);
+
     if (ok) {
         publish(f);
     } else {
         counter_add_shared(failures, 1);
-        log_error("Unable to refresh target groups", LOG_ERR(&f->look.err),
+        log_error("Unable to refresh target groups", LOG_ERR(&f->current.err),
                   LOG_CSTR("discovery", m->kind->name), LOG_STR("config", m->consumer));
     }
-    forget_look(f);
-    int64_t interval = m->config->refresh_ms > 0 ? m->config->refresh_ms : REFRESH_MS_USUAL;
+
+    reset_refresh(f);
+    int64_t interval = m->config->refresh_ms > 0 ? m->config->refresh_ms : REFRESH_MS_DEFAULT;
     f->due = mono_add(f->due.ms ? f->due : m->now, interval);
     if (mono_before(f->due, m->now))
         f->due = m->now;
     m->wake = f->due;
 }
 
+/* Passes the next queued request to the I/O driver. */
 static void release_next(struct refresher *f)
 {
-    if (f->released == f->asks_count)
+    if (f->released == f->requests_count)
         return;
-    struct ask *a = f->asks[f->released++];
-    a->next = f->m.asks;
-    f->m.asks = a;
+    struct sd_request *a = f->requests[f->released++];
+    a->next = f->m.requests;
+    f->m.requests = a;
 }
 
-static void run(struct refresher *f)
+/* Calls the step function until it finishes or has requests to wait for. */
+static void run_rounds(struct refresher *f)
 {
-    struct refresh *r = &f->look;
+    struct refresh *r = &f->current;
     for (;;) {
         r->err.code = ERR_NONE;
         enum refresh_next next = f->m.kind->refresh(r, &r->err);
         r->round++;
-        if (next != REFRESH_ASK) {
+        if (next != REFRESH_PENDING) {
             bool ok = next == REFRESH_DONE &&
                       (r->targets.targets_count == 0 || refresh_put(r, &r->targets, &r->err));
             if (!ok && r->failures)
                 counter_add_shared(r->failures, 1);
-            end_look(f, ok);
+            finish_refresh(f, ok);
             return;
         }
-        if (f->asks_count > REFRESH_ASKS_MAX) {
-            err_set(&r->err, ERR_LIMIT, "more than %d requests are needed", REFRESH_ASKS_MAX);
-            end_look(f, false);
+
+        if (f->requests_count > REFRESH_REQUESTS_MAX) {
+            err_set(&r->err, ERR_LIMIT, "more than %d requests are needed", REFRESH_REQUESTS_MAX);
+            finish_refresh(f, false);
             return;
         }
-        r->answers_count = f->asks_count - f->round_start;
-        r->answers = arena_alloc_array(&f->arena, r->answers_count, sizeof *r->answers);
-        for (size_t i = 0; i < r->answers_count;
-             i++) /* a copy: f->asks moves when a step asks while it reads */
-            r->answers[i] = f->asks[f->round_start + i];
-        f->round_start = f->asks_count;
-        f->open = r->answers_count;
-        for (size_t i = 0; i < ASKS_AT_ONCE; i++)
+
+        r->completed_count = f->requests_count - f->round_start;
+        r->completed = arena_alloc_array(&f->arena, r->completed_count, sizeof *r->completed);
+
+        /* Copy the pointers, because the request array can be reallocated while the step function
+         * reads responses. */
+        for (size_t i = 0; i < r->completed_count; i++)
+            r->completed[i] = f->requests[f->round_start + i];
+
+        f->round_start = f->requests_count;
+        f->open = r->completed_count;
+        for (size_t i = 0; i < CONCURRENT_REQUESTS_MAX; i++)
             release_next(f);
         if (f->open)
             return;
     }
 }
 
-static void look(struct mechanism *m)
+static void begin_refresh(struct mechanism *m)
 {
     struct refresher *f = (struct refresher *)m;
     f->watch = stopwatch_start();
-    f->look = (struct refresh){ .m = m, .config = m->config, .arena = &f->arena };
-    group_draft_init(&f->look.targets, &f->arena, str_c(m->kind->name));
-    run(f);
+    f->current = (struct refresh){ .m = m, .config = m->config, .arena = &f->arena };
+    group_builder_init(&f->current.targets, &f->arena, str_c(m->kind->name));
+    run_rounds(f);
 }
 
 static void start(struct mechanism *m)
 {
     struct refresher *f = (struct refresher *)m;
     arena_init(&f->arena, ARENA_NO_LIMIT);
-    look(m);
+    begin_refresh(m);
 }
 
-static void answer(struct mechanism *m, struct ask *a)
+static void on_response(struct mechanism *m, struct sd_request *a)
 {
     struct refresher *f = (struct refresher *)m;
-    a->who = f; /* ours now */
-    f->bytes += a->answer.body.n;
+    a->user_data = f; /* Mark the request as completed. */
+    f->bytes += a->response.body.n;
     if (f->bytes > REFRESH_BYTES_MAX) {
-        buf_deinit(&a->answer.body);
-        a->answer.arrived = false;
-        err_set(&a->answer.err, ERR_LIMIT, "the answers hold more than %zu MiB",
+        buf_deinit(&a->response.body);
+        a->response.arrived = false;
+        err_set(&a->response.err, ERR_LIMIT, "the responses exceed %zu MiB",
                 REFRESH_BYTES_MAX >> 20);
     }
+
     release_next(f);
     if (--f->open == 0)
-        run(f);
+        run_rounds(f);
 }
 
 static void stop(struct mechanism *m)
 {
     struct refresher *f = (struct refresher *)m;
-    forget_look(f);
+    reset_refresh(f);
     arena_deinit(&f->arena);
-    mem_free(f->asks);
+    mem_free(f->requests);
     mem_free(f->documents);
     mem_free(f->groups);
-    for (size_t i = 0; i < f->kept_count; i++)
-        mem_free(f->kept[i].text);
+    for (size_t i = 0; i < f->cache_count; i++)
+        mem_free(f->cache[i].text);
 }
 
 const struct mechanism_type refresh_mechanism = {
     .size = sizeof(struct refresher),
     .start = start,
-    .wake = look,
-    .answer = answer,
+    .wake = begin_refresh,
+    .on_response = on_response,
     .stop = stop,
 };
 
-/* ---- For step functions ---- */
-
+/* ---- Helpers for step functions ---- */
 const char *refresh_segment(struct refresh *r, struct str text)
 {
     struct buf b = { 0 };
@@ -222,7 +240,7 @@ struct str refresh_url_with(struct refresh *r, struct str url, const char *name,
     return arena_str_take(r->arena, &b);
 }
 
-struct str refresh_commas(struct refresh *r, struct str_list texts)
+struct str refresh_join_commas(struct refresh *r, struct str_list texts)
 {
     struct buf b = { 0 };
     for (size_t i = 0; i < texts.n; i++)
@@ -230,25 +248,25 @@ struct str refresh_commas(struct refresh *r, struct str_list texts)
     return arena_str_take(r->arena, &b);
 }
 
-struct ask *refresh_get(struct refresh *r, struct str url)
+struct sd_request *refresh_get(struct refresh *r, struct str url)
 {
-    struct ask *a = refresh_ask(r, ASK_HTTP, url);
+    struct sd_request *a = refresh_request(r, SD_REQUEST_HTTP, url);
     a->timeout_ms = r->m->config->refresh_ms;
     return a;
 }
 
-struct ask *refresh_ask(struct refresh *r, enum ask_kind kind, struct str url)
+struct sd_request *refresh_request(struct refresh *r, enum sd_request_kind kind, struct str url)
 {
-    struct refresher *f = of(r);
-    struct ask *a = mechanism_ask(r->m, kind, url);
-    r->m->asks = a->next; /* until it is released */
+    struct refresher *f = refresher_of(r);
+    struct sd_request *a = mechanism_request(r->m, kind, url);
+    r->m->requests = a->next; /* Unlink the request until release_next() starts it. */
     a->next = NULL;
-    MEM_RESERVE(f->asks, f->asks_capacity, f->asks_count + 1);
-    f->asks[f->asks_count++] = a;
+    MEM_RESERVE(f->requests, f->requests_capacity, f->requests_count + 1);
+    f->requests[f->requests_count++] = a;
     return a;
 }
 
-struct ask *refresh_getf(struct refresh *r, const char *fmt, ...)
+struct sd_request *refresh_getf(struct refresh *r, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
@@ -259,16 +277,16 @@ struct ask *refresh_getf(struct refresh *r, const char *fmt, ...)
 
 bool refresh_body(struct refresh *r, size_t i, struct str *body, struct err *err)
 {
-    ASSERT(i < r->answers_count);
-    if (!answer_check(&r->answers[i]->answer, err))
+    ASSERT(i < r->completed_count);
+    if (!sd_response_check(&r->completed[i]->response, err))
         return false;
-    *body = buf_view(&r->answers[i]->answer.body);
+    *body = buf_view(&r->completed[i]->response.body);
     return true;
 }
 
 json_t *refresh_own(struct refresh *r, json_t *document)
 {
-    struct refresher *f = of(r);
+    struct refresher *f = refresher_of(r);
     MEM_RESERVE(f->documents, f->documents_capacity, f->documents_count + 1);
     f->documents[f->documents_count++] = document;
     return document;
@@ -279,16 +297,18 @@ const json_t *refresh_json(struct refresh *r, size_t i, struct err *err)
     struct str body;
     if (!refresh_body(r, i, &body, err))
         return NULL;
+
     json_t *document = js_parse(body, err);
     if (!document) {
         struct http_url url;
         struct buf shown = { 0 };
-        if (http_url_parse(r->arena, r->answers[i]->url, &url, &(struct err){ 0 }))
+        if (http_url_parse(r->arena, r->completed[i]->url, &url, &(struct err){ 0 }))
             http_url_write_redacted(&shown, &url);
         err_wrap(err, "%.*s", STR_ARG(buf_view(&shown)));
         buf_deinit(&shown);
         return NULL;
     }
+
     return refresh_own(r, document);
 }
 
@@ -314,63 +334,65 @@ json_t *refresh_index(struct refresh *r, const json_t *array, const char *key)
     return index;
 }
 
-struct label_draft *refresh_target(struct refresh *r)
+struct target_labels *refresh_target(struct refresh *r)
 {
-    return group_draft_target(&r->targets);
+    return group_builder_add_target(&r->targets);
 }
 
 void refresh_put_group(struct refresh *r, const struct target_group *g)
 {
-    struct refresher *f = of(r);
+    struct refresher *f = refresher_of(r);
     MEM_RESERVE(f->groups, f->groups_capacity, f->groups_count + 1);
     f->groups[f->groups_count++] = g;
 }
 
-bool refresh_put(struct refresh *r, struct group_draft *g, struct err *err)
+bool refresh_put(struct refresh *r, struct group_builder *g, struct err *err)
 {
-    const struct target_group *made = group_draft_finish(g, err);
+    const struct target_group *made = group_builder_finish(g, err);
     if (made)
         refresh_put_group(r, made);
     return made != NULL;
 }
 
-void refresh_put_same(struct refresh *r, struct str source)
+void refresh_put_unchanged(struct refresh *r, struct str source)
 {
     const struct target_group *before = map_get(&r->m->groups, source);
     if (before)
         refresh_put_group(r, target_group_retain(before));
 }
 
-static struct kept *find_kept(struct refresher *f, struct str name)
+static struct cache_entry *find_cache_entry(struct refresher *f, struct str name)
 {
-    for (size_t i = 0; i < f->kept_count; i++)
-        if (str_eq(name, str_of(f->kept[i].text, f->kept[i].name_bytes)))
-            return &f->kept[i];
+    for (size_t i = 0; i < f->cache_count; i++)
+        if (str_eq(name, str_of(f->cache[i].text, f->cache[i].name_bytes)))
+            return &f->cache[i];
     return NULL;
 }
 
-void refresh_keep(struct refresh *r, struct str name, struct str text)
+void refresh_cache_set(struct refresh *r, struct str name, struct str text)
 {
-    struct refresher *f = of(r);
-    struct kept *k = find_kept(f, name);
-    if (!k) /* the last one gives way where there are too many */
-        k = &f->kept[f->kept_count < REFRESH_KEPT_MAX ? f->kept_count++ : REFRESH_KEPT_MAX - 1];
+    struct refresher *f = refresher_of(r);
+    struct cache_entry *k = find_cache_entry(f, name);
+    if (!k) /* If the cache is full, overwrite its last entry. */
+        k = &f->cache[f->cache_count < REFRESH_CACHE_MAX ? f->cache_count++
+                                                         : REFRESH_CACHE_MAX - 1];
+
     struct buf b = { 0 };
     buf_str(&b, name);
     buf_str(&b, text);
     mem_free(k->text);
-    *k = (struct kept){ .name_bytes = name.n, .value_bytes = text.n };
+    *k = (struct cache_entry){ .name_bytes = name.n, .value_bytes = text.n };
     size_t n;
     k->text = buf_take(&b, &n);
 }
 
-struct str refresh_kept(const struct refresh *r, struct str name)
+struct str refresh_cache_get(const struct refresh *r, struct str name)
 {
-    const struct kept *k = find_kept(of(r), name);
+    const struct cache_entry *k = find_cache_entry(refresher_of(r), name);
     return k ? str_of(k->text + k->name_bytes, k->value_bytes) : STR_EMPTY;
 }
 
-void label_put_object(struct label_draft *l, const char *prefix, const json_t *object)
+void label_put_object(struct target_labels *l, const char *prefix, const json_t *object)
 {
     const char *key;
     size_t key_bytes;
@@ -379,7 +401,7 @@ void label_put_object(struct label_draft *l, const char *prefix, const json_t *o
         label_put_key(l, prefix, str_of(key, key_bytes), js_text(value));
 }
 
-void label_put_paths(struct label_draft *l, const struct label_path *paths, size_t n,
+void label_put_paths(struct target_labels *l, const struct label_path *paths, size_t n,
                      const json_t *object)
 {
     for (size_t i = 0; i < n; i++)

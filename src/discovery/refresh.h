@@ -1,12 +1,13 @@
-/* Mechanisms that look every so often: most of them. One look is a few rounds: the kind's step function is called, asks what
- * it needs to know, and is called again when all of that has been answered, until it is done. Then the targets it has put are
- * all there is; if it failed, what was known stays.
+/* The framework for providers that poll periodically, which most do. A refresh consists of rounds.
+ * In each round, the provider's step function queues requests, and it is called again when all of
+ * them have completed. A successful refresh replaces all the provider's targets. A failed refresh
+ * keeps the previous targets.
  *
  *     enum refresh_next step(struct refresh *r, struct err *err)
  *     {
  *         if (r->round == 0) {
  *             refresh_get(r, STR("https://api.x.com/v1/servers"));
- *             return REFRESH_ASK;
+ *             return REFRESH_PENDING;
  *         }
  *         const json_t *servers = refresh_json(r, 0, err);
  *         if (!servers)
@@ -15,7 +16,10 @@
  *         return REFRESH_DONE;
  *     }
  *
- * Bounds: REFRESH_ASKS_MAX requests in a look, REFRESH_BYTES_MAX of their answers. Upstream: discovery/refresh. */
+ * A refresh is limited to REFRESH_REQUESTS_MAX requests and REFRESH_BYTES_MAX bytes of responses.
+ * It owns the requests, strings and documents that these functions return, and frees them when it
+ * ends. All functions run on the thread of the discovery loop. The upstream counterpart is
+ * discovery/refresh in Prometheus. */
 #ifndef TOCSIN_DISCOVERY_REFRESH_H
 #define TOCSIN_DISCOVERY_REFRESH_H
 
@@ -23,70 +27,105 @@
 #include "discovery/json.h"
 #include "discovery/mechanism.h"
 
-#define REFRESH_ASKS_MAX  20000
-#define REFRESH_BYTES_MAX ((size_t)256 << 20)
-#define REFRESH_KEPT_MAX  64
+#define REFRESH_REQUESTS_MAX 20000
+#define REFRESH_BYTES_MAX    ((size_t)256 << 20)
+#define REFRESH_CACHE_MAX    64
 
-struct lists;
+struct pagination;
 struct xml_node;
 struct refresh {
     struct mechanism *m;
-    const void *config;  /* the kind's own struct */
-    struct arena *arena; /* of this look */
-    unsigned round;      /* from 0; how often the step has been called in this look */
-    int state;           /* the step's own, 0 at first */
-    void *memory;        /* the step's own, NULL at first */
-    struct lists *lists; /* pagination.h */
-    struct group_draft
-        targets; /* what it finds, where that is one group; the source is the kind's name at first */
-    struct counter *failures; /* the kind's own count of looks that failed; may be NULL */
-    struct err err;           /* what the step is given */
-    struct ask **answers;     /* to the asks of the last round, in their order */
-    size_t answers_count;
+    const void *config;       /* The provider's configuration struct. */
+    struct arena *arena;      /* Reset when the refresh ends. */
+    unsigned round;           /* Number of earlier calls of the step function in this refresh. */
+    int state;                /* For the step function's use. Initially 0. */
+    void *context;            /* For the step function's use. Initially NULL. */
+    struct pagination *lists; /* State of pagination.h. */
+
+    /* The result, for providers that produce one group. Its source defaults to the provider name.
+     */
+    struct group_builder targets;
+    struct counter *failures; /* The provider's own counter of failed refreshes. May be NULL. */
+    struct err err;           /* The error that is passed to the step function. */
+
+    /* The requests of the previous round with their responses, in creation order. */
+    struct sd_request **completed;
+    size_t completed_count;
 };
 
-/* Texts for URLs, in the look's arena. */
-const char *refresh_segment(struct refresh *r,
-                            struct str text); /* escaped as one segment of a path */
-/* The URL with one parameter more, unless its value is empty. */
-struct str refresh_url_with(struct refresh *r, struct str url, const char *name, struct str value);
-struct str refresh_commas(struct refresh *r, struct str_list texts); /* "a,b" */
-/* GET with the configuration's http block and the refresh interval as timeout. The caller may change all of it. */
-struct ask *refresh_get(struct refresh *r, struct str url);
-struct ask *refresh_ask(struct refresh *r, enum ask_kind kind,
-                        struct str url); /* of any kind, without timeout */
-struct ask *refresh_getf(struct refresh *r, const char *fmt, ...) PRINTF_LIKE(2, 3);
-/* Body of the i-th answer, whose status has to be 200. False with what is wrong. */
-MUST_CHECK bool refresh_body(struct refresh *r, size_t i, struct str *body, struct err *err);
-/* The same, read as JSON; borrowed until the look ends. */
-const json_t *refresh_json(struct refresh *r, size_t i, struct err *err);
-const json_t *refresh_array(struct refresh *r, size_t i,
-                            struct err *err); /* JSON that has to be an array */
-const struct xml_node *refresh_xml(struct refresh *r, size_t i, struct err *err);
-json_t *refresh_own(struct refresh *r,
-                    json_t *value); /* takes the reference: it lives until the look ends */
-/* The objects of an array by the text at `key`, for js_get(); of equal ones the last. */
-json_t *refresh_index(struct refresh *r, const json_t *array, const char *key);
-struct label_draft *refresh_target(struct refresh *r); /* one more of r->targets */
-/* For kinds that find several groups. */
-MUST_CHECK bool refresh_put(struct refresh *r, struct group_draft *g, struct err *err);
-void refresh_put_group(struct refresh *r, const struct target_group *g); /* takes the reference */
-void refresh_put_same(struct refresh *r,
-                      struct str source); /* as it was before this look, if it was there */
-/* Texts for the looks to come, by name; at most REFRESH_KEPT_MAX. Valid until the next refresh_keep(). */
-void refresh_keep(struct refresh *r, struct str name, struct str text);
-struct str refresh_kept(const struct refresh *r, struct str name); /* empty if there is none */
+/* Escapes text as one segment of a URL path. */
+const char *refresh_segment(struct refresh *r, struct str text);
 
+/* Returns url with a query parameter appended, or url itself if value is empty. */
+struct str refresh_url_with(struct refresh *r, struct str url, const char *name, struct str value);
+
+/* Joins strings with commas. */
+struct str refresh_join_commas(struct refresh *r, struct str_list texts);
+
+/* Queues a GET request that uses the provider's HTTP configuration and times out after the refresh
+ * interval. The caller may modify the request. */
+struct sd_request *refresh_get(struct refresh *r, struct str url);
+
+/* Queues a request of any kind, without a timeout. */
+struct sd_request *refresh_request(struct refresh *r, enum sd_request_kind kind, struct str url);
+
+/* Like refresh_get(), with a formatted URL. */
+struct sd_request *refresh_getf(struct refresh *r, const char *fmt, ...) PRINTF_LIKE(2, 3);
+
+/* Returns the body of response i of the previous round. Fails unless the response arrived with
+ * status 200. */
+MUST_CHECK bool refresh_body(struct refresh *r, size_t i, struct str *body, struct err *err);
+
+/* Like refresh_body(), but parses the body as JSON. Returns NULL on error. */
+const json_t *refresh_json(struct refresh *r, size_t i, struct err *err);
+
+/* Like refresh_json(), but the document must be an array or null. */
+const json_t *refresh_array(struct refresh *r, size_t i, struct err *err);
+
+/* Like refresh_body(), but parses the body as XML. Returns NULL on error. */
+const struct xml_node *refresh_xml(struct refresh *r, size_t i, struct err *err);
+
+/* Takes over a reference and releases it when the refresh ends. Returns value. */
+json_t *refresh_own(struct refresh *r, json_t *value);
+
+/* Indexes an array of objects by their string member `key`, for js_get(). The last duplicate wins.
+ */
+json_t *refresh_index(struct refresh *r, const json_t *array, const char *key);
+
+/* Adds a target to r->targets and returns its label list. */
+struct target_labels *refresh_target(struct refresh *r);
+
+/* Finishes a group and adds it to the result, for providers that produce several groups. Fails with
+ * ERR_LIMIT if the group is too large. */
+MUST_CHECK bool refresh_put(struct refresh *r, struct group_builder *g, struct err *err);
+
+/* Adds a group to the result and takes over the caller's reference. */
+void refresh_put_group(struct refresh *r, const struct target_group *g);
+
+/* Adds the existing group with this source to the result, if there is one. */
+void refresh_put_unchanged(struct refresh *r, struct str source);
+
+/* Stores a copy of a string for later refreshes. If the cache already has REFRESH_CACHE_MAX
+ * entries, a new name replaces the last one. */
+void refresh_cache_set(struct refresh *r, struct str name, struct str text);
+
+/* Returns a cached string, or an empty string if there is none. It is valid until the next
+ * refresh_cache_set(). */
+struct str refresh_cache_get(const struct refresh *r, struct str name);
+
+/* The state machine that runs the step function of every polling provider. */
 extern const struct mechanism_type refresh_mechanism;
 
-/* Every member of an object of texts, as label_put_key(). */
-void label_put_object(struct label_draft *l, const char *prefix, const json_t *object);
+/* Calls label_put_key() for each member of an object of strings. */
+void label_put_object(struct target_labels *l, const char *prefix, const json_t *object);
 
-/* Labels from members, whatever scalar they are: { "__meta_x_id", "id" }, { "__meta_x_image", "image.name" }. */
+/* Maps a label name to a JSON path, for example { "__meta_x_image", "image.name" }. */
 struct label_path {
     const char *label, *path;
 };
-void label_put_paths(struct label_draft *l, const struct label_path *paths, size_t n,
+
+/* Adds one label for each path that leads to a scalar in object. */
+void label_put_paths(struct target_labels *l, const struct label_path *paths, size_t n,
                      const json_t *object);
 
 #endif

@@ -1,3 +1,4 @@
+/* Defines and registers the prometheus_sd_* metrics. */
 #include "discovery/stats.h"
 
 #include "base/mem.h"

@@ -1,12 +1,13 @@
-/* prometheus_sd_*: what discovery counts. Names and meanings are upstream's. One for the process, shared by its engines; the
- * label `name` tells them apart where upstream does. Thread: counted by any. */
+/* The prometheus_sd_* metrics, with the same names and meanings as in Prometheus. All discovery
+ * engines of the process share one instance, and the label `name` distinguishes them where
+ * Prometheus does. Any thread may update the metrics. */
 #ifndef TOCSIN_DISCOVERY_STATS_H
 #define TOCSIN_DISCOVERY_STATS_H
 
 #include "base/metric.h"
 
 struct discovery_stats {
-    /* By engine (name), and by consumer (config). */
+    /* These have the label `name` (the engine). The per-consumer metrics also have `config`. */
     struct metric_vec *failed_configs, *received_updates, *delayed_updates, *updates;
     struct metric_vec *discovered_targets, *last_update;
 
@@ -25,8 +26,12 @@ struct discovery_stats {
     struct counter kuma_fetch_failures, kuma_fetch_skipped;
     struct histogram kuma_fetch_duration;
 };
-/* registry may be NULL. It must not be walked any more when the stats are freed. */
+
+/* Creates the metrics and registers them, unless registry is NULL. The registry must not be
+ * collected after the metrics are freed. */
 struct discovery_stats *discovery_stats_new(struct metric_registry *registry);
-void discovery_stats_free(struct discovery_stats *s); /* NULL is fine */
+
+/* Frees the metrics. Accepts NULL. */
+void discovery_stats_free(struct discovery_stats *s);
 
 #endif

@@ -1,3 +1,5 @@
+/* Rejects target addresses that contain a slash, which usually means that a URL was written instead
+ * of a host. */
 #include "discovery/target_address.h"
 
 bool target_address_check(struct str address, struct err *err)

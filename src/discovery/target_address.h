@@ -1,4 +1,5 @@
-/* Addresses of targets are hosts, not URLs. Upstream: prometheus config/config.go (CheckTargetAddress). */
+/* Checks that target addresses are hosts rather than URLs, like CheckTargetAddress in Prometheus's
+ * config/config.go. The functions may be called on any thread. */
 #ifndef TOCSIN_DISCOVERY_TARGET_ADDRESS_H
 #define TOCSIN_DISCOVERY_TARGET_ADDRESS_H
 
@@ -8,9 +9,11 @@
 
 #include <stdbool.h>
 
-/* ERR_INVALID "\"http://x\" is not a valid hostname". */
+/* Rejects an address that contains a slash with ERR_INVALID, "... is not a valid hostname". */
 MUST_CHECK bool target_address_check(struct str address, struct err *err);
-/* The same of static_configs, for the reading of a file: only where nothing relabels their targets. */
+
+/* Checks all addresses in static_configs and reports the line of an invalid one. Call it only for
+ * targets that are not relabeled. */
 MUST_CHECK bool static_targets_check(const struct discovery_configs *c, struct err *err);
 
 #endif

@@ -1,3 +1,5 @@
+/* Parses target lists from JSON and YAML and converts their items to target groups. The error texts
+ * follow those of Go's decoders. */
 #include "discovery/target_list.h"
 
 #include "base/yaml/doc.h"
@@ -5,7 +7,7 @@
 
 /* ---- JSON ---- */
 
-static bool refuse(struct err *err, const char *what, const char *go_type)
+static bool type_error(struct err *err, const char *what, const char *go_type)
 {
     return err_set(err, ERR_INVALID, "json: cannot unmarshal %s into Go value of type %s", what,
                    go_type);
@@ -22,12 +24,13 @@ static bool read_targets(struct arena *a, const json_t *value, struct static_con
     if (json_is_null(value))
         return true;
     if (!json_is_array(value))
-        return refuse(err, "value", "[]string");
+        return type_error(err, "value", "[]string");
+
     struct str *v = arena_alloc_array(a, json_array_size(value), sizeof *v);
     for (size_t i = 0; i < json_array_size(value); i++) {
         const json_t *target = json_array_get(value, i);
         if (!json_is_string(target) && !json_is_null(target))
-            return refuse(err, "value", "string");
+            return type_error(err, "value", "string");
         v[i] = copy_text(a, target);
     }
     out->targets = (struct str_list){ v, json_array_size(value) };
@@ -42,16 +45,18 @@ static bool read_labels(struct arena *a, json_t *value, struct static_config *ou
     if (json_is_null(value))
         return true;
     if (!json_is_object(value))
-        return refuse(err, "value", "model.LabelSet");
+        return type_error(err, "value", "model.LabelSet");
+
     struct label *v = arena_alloc_array(a, json_object_size(value), sizeof *v);
     json_object_keylen_foreach (value, key, key_bytes, text) {
         struct str name = str_of(key, key_bytes);
         if (!label_name_is_utf8(name))
             return err_set(err, ERR_INVALID, "%s is not a valid label name", bind_quote(name).text);
         if (!json_is_string(text) && !json_is_null(text))
-            return refuse(err, "value", "model.LabelValue");
+            return type_error(err, "value", "model.LabelValue");
         v[n++] = (struct label){ arena_str(a, name), copy_text(a, text) };
     }
+
     out->labels = labels_normalize(v, n);
     return true;
 }
@@ -64,9 +69,11 @@ static bool read_item(struct arena *a, json_t *item, struct static_config *out, 
     if (json_is_null(item))
         return err_set(err, ERR_INVALID, "nil target group item found");
     if (!json_is_object(item))
-        return refuse(err, "value", "targetgroup.Group");
+        return type_error(err, "value", "targetgroup.Group");
+
     json_object_keylen_foreach (item, key, key_bytes, value) {
-        struct str name = str_of(key, key_bytes); /* Go's decoder does not mind the case */
+        /* Go's decoder matches field names case-insensitively. */
+        struct str name = str_of(key, key_bytes);
         if (str_eq_nocase(name, STR("targets"))) {
             if (!read_targets(a, value, out, err))
                 return false;
@@ -86,19 +93,21 @@ bool target_list_read_json(struct arena *a, struct str text, struct target_list 
     json_t *document = js_parse(text, err);
     if (!document)
         return false;
+
     bool ok = json_is_array(document) || json_is_null(document) ||
-              refuse(err, "value", "[]*targetgroup.Group");
+              type_error(err, "value", "[]*targetgroup.Group");
     *out = (struct target_list){ 0 };
     out->v = arena_alloc_array(a, json_array_size(document), sizeof *out->v);
     for (; ok && out->n < json_array_size(document); out->n++)
         ok = read_item(a, json_array_get(document, out->n), &out->v[out->n], err);
+
     json_decref(document);
     return ok;
 }
 
 /* ---- YAML ---- */
 
-/* A list at the top of a document, where the binder expects an object. */
+/* Parses the top-level sequence. It needs this hook because the binder expects a mapping. */
 static enum bind_result read_list(struct binding *b, const struct yaml_node *node, void *object,
                                   bool *taken)
 {
@@ -126,17 +135,20 @@ bool target_list_read_yaml(struct arena *a, struct str text, struct target_list 
     struct binding b = { .arena = a };
     *out = (struct target_list){ 0 };
     bool ok = yaml_parse(&doc, text, err) && bind_document(&b, &list_bind, doc.root, out, err);
+
     for (size_t i = 0; ok && i < out->n; i++) {
         struct static_config *c = &out->v[i];
         if (c->null)
             ok = err_set(err, ERR_INVALID, "nil target group item found");
-        struct str *targets =
-            arena_alloc_array(a, c->targets.n, sizeof *targets); /* the document goes */
+
+        /* Copy the strings, because the document is freed below. */
+        struct str *targets = arena_alloc_array(a, c->targets.n, sizeof *targets);
         for (size_t k = 0; k < c->targets.n; k++)
             targets[k] = arena_str(a, c->targets.v[k]);
         c->targets.v = targets;
         c->labels = labels_copy(a, c->labels);
     }
+
     yaml_doc_deinit(&doc);
     return ok;
 }
@@ -152,11 +164,11 @@ const struct target_group *target_list_group(struct arena *a, const struct targe
                                              const char *label, struct str origin, struct err *err)
 {
     const struct static_config *c = &l->v[i];
-    struct group_draft g;
-    group_draft_init(&g, a, target_list_source(a, origin, i));
+    struct group_builder g;
+    group_builder_init(&g, a, target_list_source(a, origin, i));
     label_put_list(&g.labels, &c->labels);
     label_put(&g.labels, label, origin);
     for (size_t k = 0; k < c->targets.n; k++)
-        label_put(group_draft_target(&g), "__address__", c->targets.v[k]);
-    return group_draft_finish(&g, err);
+        label_put(group_builder_add_target(&g), "__address__", c->targets.v[k]);
+    return group_builder_finish(&g, err);
 }

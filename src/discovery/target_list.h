@@ -1,5 +1,6 @@
-/* [{targets: [...], labels: {...}}]: the form of file_sd's files and of http_sd's answers. Strict, as upstream: unknown keys,
- * null items and bad label names refuse the whole list. Pure; texts live in the arena or the text. */
+/* Parses the target list format of file_sd and http_sd: [{targets: [...], labels: {...}}]. As in
+ * Prometheus, an unknown key, a null item or an invalid label name rejects the whole list. The
+ * functions perform no I/O and may be called on any thread. */
 #ifndef TOCSIN_DISCOVERY_TARGET_LIST_H
 #define TOCSIN_DISCOVERY_TARGET_LIST_H
 
@@ -10,13 +11,20 @@ struct target_list {
     struct static_config *v;
     size_t n;
 };
+
+/* These functions parse a JSON or YAML list. The result points into the arena or into text. They
+ * return false and set err if the list is invalid. */
 MUST_CHECK bool target_list_read_json(struct arena *a, struct str text, struct target_list *out,
                                       struct err *err);
 MUST_CHECK bool target_list_read_yaml(struct arena *a, struct str text, struct target_list *out,
                                       struct err *err);
-/* The i-th item as a group of source "<origin>:<i>", the origin also as a label. NULL with ERR_LIMIT. */
+
+/* Builds the group for item i, with the source "<origin>:<i>" and with `label` set to origin. The
+ * caller owns the returned reference. Returns NULL with ERR_LIMIT if the group is too large. */
 const struct target_group *target_list_group(struct arena *a, const struct target_list *l, size_t i,
                                              const char *label, struct str origin, struct err *err);
+
+/* Returns "<origin>:<i>", allocated in the arena. */
 struct str target_list_source(struct arena *a, struct str origin, size_t i);
 
 #endif

@@ -1,33 +1,40 @@
-/* The dispatcher's step.
+/* Implements the dispatcher's state machine.
  *
- *   IDLE --config--> LOADING --all stored alerts taken in--> RUNNING --config--> LOADING ...
- *                                                                  \--stop--> STOPPED
+ *   IDLE --config--> LOADING --all stored alerts routed--> RUNNING --config--> LOADING ...
+ *                                                             \--stop--> STOPPED
  *
- * D1  Stored alerts are known to the inhibitor and in their groups before anything is flushed: LOADING closes the gate,
- *     and so do an unsettled cluster and the start delay. Timers run meanwhile; those that fired are looked at when the
- *     gate opens.
- * D2  An alert that arrives is merged into the store, offered to the inhibitor, and put into its groups, in this order,
- *     in every phase with a configuration.
- * D3  A step works for about SLICE alerts beside its event (whose size the caller bounds); with work left, the deadline
- *     has passed already. Per step: a slice of what old generations left behind, a slice of loading or of due groups, a
- *     slice of the pipeline, a slice of matching new silences.
- * D4  Generations are told by their stamp: memos of another are stale and are replaced when met. */
+ * Invariants:
+ * - D1: Nothing is flushed until all stored alerts are in the inhibitor and in their groups, the
+ *   cluster has settled and the start delay has passed. Timers that expire earlier are handled
+ *   afterwards.
+ * - D2: While a configuration is active, an incoming alert goes to the store, the inhibitor and its
+ *   groups, in that order.
+ * - D3: Besides its event, whose size the caller bounds, a step does one slice of about SLICE
+ *   alerts for each of these tasks: freeing the state of old configurations, loading or starting
+ *   flushes, running the pipeline, and matching new silences. If work remains, the deadline is
+ *   already due.
+ * - D4: Each configuration has a stamp. A route cache entry with another stamp is stale and is
+ *   replaced when it is next used. */
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
 #include "base/stopwatch.h"
 #include "silence/ack.h"
 
-/* Alerts looked at per step and kind of work, and alerts taken in per step of a load, which makes groups, memos and texts:
- * each about a millisecond in release (bench/alert_core.c), well under the 5 ms that an event may take. */
+/* Number of alerts per step and task. Loading uses a smaller slice because it creates groups, cache
+ * entries and strings. A slice takes about 1 ms in a release build (bench/alert_core.c), well below
+ * the 5 ms allowed per event. */
 static const size_t SLICE = 1000, LOAD_SLICE = 200;
-static const size_t GROUP_COST = 4; /* what a group costs beside its alerts */
+static const size_t GROUP_COST = 4; /* Fixed cost of a group, measured in alerts. */
 static const size_t LARGE_BLOCK_BYTES = 8192;
-static const int64_t PAUSE_MS =
-    1000; /* a step that comes so late says that the process was stopped */
-static const int64_t DOUBT_MS = 5000; /* after so long, what senders said before it is old */
 
-#define ROWS(alerts_labels)                                                                        \
+/* A step that is this late indicates that the process was suspended. */
+static const int64_t PAUSE_MS = 1000;
+
+/* After a suspension this long, the per-source alert state is marked as stale. */
+static const int64_t STALE_SOURCES_MS = 5000;
+
+#define DISPATCH_METRICS(alerts_labels)                                                            \
     METRIC_VEC(GAUGE, struct dispatch_stats, alerts, "alertmanager_alerts",                        \
                "Firing alerts on this replica, by whether they are muted.", alerts_labels),        \
         METRIC(GAUGE, struct dispatch_stats, groups, "alertmanager_dispatcher_aggregation_groups", \
@@ -54,13 +61,13 @@ static const int64_t DOUBT_MS = 5000; /* after so long, what senders said before
                "subscriber=inhibitor"),                                                            \
         METRIC(GAUGE, struct dispatch_stats, acknowledged, "tocsin_alerts_acknowledged",           \
                "Number of firing alerts that an acknowledgement covers."),                         \
-        METRIC(GAUGE, struct dispatch_stats, held, "tocsin_alerts_held",                           \
+        METRIC(GAUGE, struct dispatch_stats, unconfirmed, "tocsin_alerts_unconfirmed",             \
                "Alerts that expired while this process was down and are kept until their senders " \
                "have had time to repeat them.")
 
-const struct metric_desc dispatch_metrics[] = { ROWS("state") };
+const struct metric_desc dispatch_metrics[] = { DISPATCH_METRICS("state") };
 const size_t dispatch_metrics_count = ARRAY_LEN(dispatch_metrics);
-const struct metric_desc dispatch_metrics_keyed[] = { ROWS("group_key,state") };
+const struct metric_desc dispatch_metrics_keyed[] = { DISPATCH_METRICS("group_key,state") };
 const size_t dispatch_metrics_keyed_count = ARRAY_LEN(dispatch_metrics_keyed);
 
 /* ---- Life cycle ---- */
@@ -77,14 +84,16 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
     struct notify_options no = { options->peer_timeout_ms, options->receiver_names_in_metrics,
                                  options->events };
     d->notifier = notifier_new(&no, alerts, d->silencer, log, &d->options.rng);
+
     d->start_at = mono_add(now, options->start_delay_ms);
     d->inhibit_gc_at = mono_add(now, INHIBIT_GC_INTERVAL_MS);
     d->grace_until = MONO_NEVER;
     arena_init(&d->scratch, ARENA_NO_LIMIT);
+
     d->pool = dispatch_view_pool_new();
     metric_stats_init(options->group_keys_in_metrics ? dispatch_metrics_keyed : dispatch_metrics,
                       dispatch_metrics_count, &d->stats);
-    alert_store_on_end(alerts, ALERT_MEMO_DISPATCH, dispatch_group_memo_end, NULL);
+    alert_store_on_end(alerts, ALERT_CACHE_DISPATCH, dispatch_route_cache_clear, NULL);
     return d;
 }
 
@@ -96,24 +105,29 @@ static void free_restored(struct dispatch *d)
     map64_deinit(&d->timers_restored);
 }
 
-/* Everything that the configuration made, but for groups, which are retired. */
-static void free_generation(struct dispatch *d)
+/* Frees the state derived from the configuration. The groups must have been retired already. */
+static void free_config_state(struct dispatch *d)
 {
     if (d->phase == PHASE_IDLE)
         return;
-    ASSERT(d->groups_count == 0); /* they point into the tree */
+    ASSERT(d->groups_count == 0); /* Groups point into the routing tree. */
+
     for (size_t i = 0; i < route_tree_count(d->config.routes); i++)
         map64_deinit(&d->by_route[i]);
     mem_free(d->by_route);
     router_release(d->router);
-    if (d->old_inhibitors_count == OLD_INHIBITORS_MAX) /* reloads in a row: one of them pays */
+
+    /* After many reloads in quick succession, one inhibitor has to be freed at once. */
+    if (d->old_inhibitors_count == OLD_INHIBITORS_MAX)
         inhibitor_free(d->old_inhibitors[--d->old_inhibitors_count]);
     d->old_inhibitors[d->old_inhibitors_count++] = d->inhibitor;
+
     route_tree_release(d->config.routes);
     notify_receivers_release(d->config.receivers);
 }
 
-/* All groups leave the timers and the queue and wait in `retired` to be let go; their flushes are abandoned at once. */
+/* Moves all groups from the timers and the due queue to `retired`, to be freed incrementally. Their
+ * flushes are abandoned immediately. */
 static void retire_groups(struct dispatch *d, struct notify_out *out)
 {
     d->retired =
@@ -128,6 +142,7 @@ static void retire_groups(struct dispatch *d, struct notify_out *out)
             notifier_abandon(d->notifier, g->flush, out);
         g->flush = NULL;
     }
+
     ASSERT(d->timers.count == 0);
     d->stamp = (uint32_t)alert_store_stamp(d->alerts);
     d->due_first = d->due_last = NULL;
@@ -135,32 +150,35 @@ static void retire_groups(struct dispatch *d, struct notify_out *out)
     d->version++;
 }
 
-/* The slots outlive the dispatcher, their memos do not. */
-static void forget_memos(struct dispatch *d)
+/* Frees the route cache and clears the pointers to it, because the slots outlive the dispatcher. */
+static void free_route_cache(struct dispatch *d)
 {
     struct alert_slot *s;
     for (uint32_t i = 0; (s = alert_store_next(d->alerts, &i)) != NULL;)
-        dispatch_group_memo_end(NULL, s);
-    for (size_t i = 0; i < d->memos_count; i++)
-        mem_free(d->memos[i]);
-    mem_free(d->memos);
+        dispatch_route_cache_clear(NULL, s);
+    for (size_t i = 0; i < d->route_cache_chunks; i++)
+        mem_free(d->route_cache[i]);
+    mem_free(d->route_cache);
 }
 
 void dispatch_free(struct dispatch *d)
 {
     if (!d)
         return;
+
     struct notify_out out;
     notify_out_init(&out);
     retire_groups(d, &out);
     while (d->retired_count)
-        dispatch_group_let_go(d, d->retired[--d->retired_count]);
+        dispatch_group_free_retired(d, d->retired[--d->retired_count]);
     notify_out_deinit(&out);
+
     notifier_free(d->notifier);
-    free_generation(d);
+    free_config_state(d);
     while (d->old_inhibitors_count)
         inhibitor_free(d->old_inhibitors[--d->old_inhibitors_count]);
-    forget_memos(d);
+
+    free_route_cache(d);
     silencer_free(d->silencer);
     free_restored(d);
     dispatch_view_release(d->view);
@@ -168,11 +186,12 @@ void dispatch_free(struct dispatch *d)
     timer_heap_deinit(&d->timers);
     mem_free(d->groups);
     mem_free(d->retired);
+
     arena_deinit(&d->scratch);
     buf_deinit(&d->text);
-    buf_deinit(&d->timer_news);
+    buf_deinit(&d->timer_records);
     metric_stats_deinit(dispatch_metrics, dispatch_metrics_count,
-                        &d->stats); /* both tables have the same fields */
+                        &d->stats); /* Both metric tables have the same fields. */
     mem_free(d);
 }
 
@@ -197,7 +216,8 @@ static void on_config(struct dispatch *d, const struct dispatch_config *config,
                       struct notify_out *out)
 {
     retire_groups(d, out);
-    free_generation(d);
+    free_config_state(d);
+
     d->config = *config;
     route_tree_retain(config->routes);
     notify_receivers_retain(config->receivers);
@@ -205,16 +225,18 @@ static void on_config(struct dispatch *d, const struct dispatch_config *config,
     gauge_set(&d->inhibit_stats.rules, (double)config->rules_count);
     d->router = router_new(config->routes);
     d->by_route = mem_alloc_array(route_tree_count(config->routes), sizeof *d->by_route);
+
     d->phase = PHASE_LOADING;
     d->load_cursor = 0;
     notifier_configure(d->notifier, config->receivers);
 }
 
-static enum alert_change take_alert(struct dispatch *d, struct dispatch_alert *a, bool from_peer)
+/* Applies an incoming alert to the store and sets a->slot. */
+static enum alert_change store_alert(struct dispatch *d, struct dispatch_alert *a, bool from_peer)
 {
-    if (!from_peer && a->spec->pending && (!d->settled || d->hearing) &&
+    if (!from_peer && a->spec->pending && (!d->settled || d->sync_id) &&
         wire_time_cmp(a->spec->ends_at, d->wall) > 0)
-        return ALERT_OLDER; /* it would keep going what peers may know to have ended */
+        return ALERT_OLDER; /* It could prolong an alert that peers know has resolved. */
     if (!from_peer)
         return alert_store_put(d->alerts, d->wall, a->spec, &a->slot);
     if (a->spec)
@@ -223,7 +245,8 @@ static enum alert_change take_alert(struct dispatch *d, struct dispatch_alert *a
                                    a->times.updated_at, &a->slot);
 }
 
-static void take_in(struct dispatch *d, struct alert_slot *s)
+/* Passes a stored alert to the inhibitor and adds it to its groups. */
+static void route_alert(struct dispatch *d, struct alert_slot *s)
 {
     ASSERT(s->listed); /* D2 */
     inhibitor_put(d->inhibitor, s);
@@ -235,17 +258,19 @@ static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bo
 {
     struct stopwatch watch = stopwatch_start();
     for (size_t i = 0; i < n; i++) {
-        v[i].change = take_alert(d, &v[i], from_peer);
-        if (v[i].change == ALERT_REFUSED)
+        v[i].change = store_alert(d, &v[i], from_peer);
+        if (v[i].change == ALERT_REJECTED)
             notify_out_add(out, NOTIFY_NOTICE)->notice =
-                (struct notify_notice){ .kind = NOTIFY_NOTICE_ALERT_REFUSED,
+                (struct notify_notice){ .kind = NOTIFY_NOTICE_ALERT_REJECTED,
                                         .err = STR("alert limit reached") };
+
         if (v[i].change == ALERT_NEW)
             events_alert_created(d->options.events, d->wall, v[i].slot->value, v[i].slot->ends_at);
         if (v[i].slot && v[i].change != ALERT_OLDER && d->phase != PHASE_IDLE &&
             d->phase != PHASE_STOPPED)
-            take_in(d, v[i].slot);
+            route_alert(d, v[i].slot);
     }
+
     if (n == 0 || d->phase == PHASE_IDLE)
         return;
     counter_add(&d->stats.writes_dispatcher, n);
@@ -259,7 +284,9 @@ static void on_stop(struct dispatch *d, struct notify_out *out)
 {
     if (d->phase == PHASE_STOPPED)
         notifier_cancel_all(d->notifier, out);
-    /* Groups stay for the last snapshot. One that was being flushed is due at once in the next process. */
+
+    /* The groups are kept for the final snapshot. One that was being flushed becomes due, so that
+     * the next process flushes it at once. */
     for (size_t i = 0; i < d->groups_count; i++) {
         struct group *g = d->groups[i];
         if (!g->flush)
@@ -269,16 +296,18 @@ static void on_stop(struct dispatch *d, struct notify_out *out)
         if (!g->due)
             dispatch_group_make_due(d, g, d->now);
     }
+
     if (d->phase != PHASE_IDLE)
         d->phase = PHASE_STOPPED;
 }
 
-/* ---- Pauses ---- */
+/* ---- Suspension ---- */
 
-/* What ran out while nobody listened, or since the clock has jumped, may fire still: its senders get the time to say so. */
-static void hold_what_ran_out(struct dispatch *d)
+/* Marks the alerts that expired during a suspension or clock jump as unconfirmed, and restarts the
+ * grace period. They may still be firing, and their senders need time to resend them. */
+static void mark_expired_unconfirmed(struct dispatch *d)
 {
-    size_t held = alert_store_held_count(d->alerts);
+    size_t held = alert_store_unconfirmed_count(d->alerts);
     if (d->phase != PHASE_RUNNING ||
         alert_store_restored(d->alerts, d->stepped_wall, d->wall) == held || !d->grace_begun)
         return;
@@ -286,29 +315,34 @@ static void hold_what_ran_out(struct dispatch *d)
     d->grace_until = mono_add(d->now, d->config.resolve_timeout_ms);
 }
 
-static void hear_first(struct dispatch *d, struct notify_out *out)
+/* Handles a suspension. If there are peers, holds the pipeline and requests their missed updates.
+ */
+static void begin_sync(struct dispatch *d, struct notify_out *out)
 {
     notifier_paused(d->notifier, d->now);
-    hold_what_ran_out(d);
-    mono_ms until = mono_add(d->now, DISPATCH_HEAR_MS);
-    bool just_asked = d->hearing && until.ms == d->hear_until.ms;
-    if (!d->has_peers || d->phase == PHASE_STOPPED || just_asked)
+    mark_expired_unconfirmed(d);
+
+    mono_ms until = mono_add(d->now, DISPATCH_SYNC_MS);
+    bool just_requested = d->sync_id && until.ms == d->sync_until.ms;
+    if (!d->has_peers || d->phase == PHASE_STOPPED || just_requested)
         return;
-    if (!mono_before(d->now, mono_add(d->stepped_at, DOUBT_MS)))
-        alert_store_doubt_voices(d->alerts, d->wall);
-    d->hearing = ++d->last_hearing;
-    d->hear_until = until;
+
+    if (!mono_before(d->now, mono_add(d->stepped_at, STALE_SOURCES_MS)))
+        alert_store_mark_sources_stale(d->alerts, d->wall);
+    d->sync_id = ++d->last_sync_id;
+    d->sync_until = until;
     notifier_hold(d->notifier, d->now, true);
-    notify_out_add(out, NOTIFY_HEAR)->hear = d->hearing;
+    notify_out_add(out, NOTIFY_SYNC)->sync_id = d->sync_id;
 }
 
-static void heard(struct dispatch *d)
+static void end_sync(struct dispatch *d)
 {
-    d->hearing = 0;
+    d->sync_id = 0;
     notifier_hold(d->notifier, d->now, false);
 }
 
-/* The first step seems to end one, when there is nobody to hear and nothing to hold as yet. */
+/* Returns true if the wall clock has jumped forward or this step is late. The first step may also
+ * return true, which is harmless because there are no peers or unconfirmed alerts yet. */
 static bool was_paused(struct dispatch *d)
 {
     int64_t ahead_ms = wire_time_to_ms(d->wall) - d->now.ms, jump_ms = ahead_ms - d->wall_ahead_ms;
@@ -322,11 +356,11 @@ static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct
     case DISPATCH_TIMER:
         break;
     case DISPATCH_PAUSED:
-        hear_first(d, out);
+        begin_sync(d, out);
         break;
-    case DISPATCH_HEARD:
-        if (ev->heard == d->hearing)
-            heard(d);
+    case DISPATCH_SYNCED:
+        if (ev->sync_id == d->sync_id)
+            end_sync(d);
         break;
     case DISPATCH_CONFIG:
         if (d->phase != PHASE_STOPPED)
@@ -344,11 +378,11 @@ static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct
     case DISPATCH_RESULT:
         notifier_result(d->notifier, d->now, d->wall, ev->result, out);
         break;
-    case DISPATCH_CLAIMS:
-        for (size_t i = 0; i < ev->claims_count; i++)
-            notifier_hear_claim(d->notifier, d->now, &ev->claims[i], out);
+    case DISPATCH_LEASES:
+        for (size_t i = 0; i < ev->leases_count; i++)
+            notifier_receive_lease(d->notifier, d->now, &ev->leases[i], out);
         break;
-    case DISPATCH_SHORT:
+    case DISPATCH_LOW_MEMORY:
         dispatch_view_release(d->view);
         d->view = NULL;
         d->inhibit_gc_at = d->now;
@@ -361,67 +395,73 @@ static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct
 
 /* ---- Slices ---- */
 
-/* glibc puts freed blocks aside and sorts them all when next a large one is asked for, 8 ms after a reload of 100,000
- * alerts: asking once per slice makes it sort little by little. */
+/* glibc defers sorting freed blocks until the next large allocation, which takes 8 ms after a
+ * reload with 100,000 alerts. One large allocation per slice spreads that cost. */
 static void sort_free_memory(void)
 {
     mem_free(mem_alloc(LARGE_BLOCK_BYTES));
 }
 
-/* What old generations left behind; true if there was any. */
+/* Frees a slice of the groups and inhibitors of old configurations. Returns false if there were
+ * none. */
 static bool retire_slice(struct dispatch *d)
 {
     if (d->retired_count == 0 && d->old_inhibitors_count == 0)
         return false;
+
     if (d->retired_count == 0 &&
         !inhibitor_retire(d->old_inhibitors[d->old_inhibitors_count - 1], SLICE))
         d->old_inhibitors_count--;
     for (size_t work = 0; d->retired_count && work < SLICE;) {
         struct group *g = d->retired[--d->retired_count];
         work += GROUP_COST + g->members.count;
-        dispatch_group_let_go(d, g);
+        dispatch_group_free_retired(d, g);
     }
+
     sort_free_memory();
     return true;
 }
 
+/* Routes a slice of the stored alerts, and enters PHASE_RUNNING after the last one. */
 static void load_slice(struct dispatch *d)
 {
-    ASSERT(d->retired_count ==
-           0); /* their timers are remembered for the groups that are made now */
+    /* Retired groups must have saved their timers for the groups that are created here. */
+    ASSERT(d->retired_count == 0);
     for (size_t i = 0; i < LOAD_SLICE; i++) {
         struct alert_slot *s = alert_store_next(d->alerts, &d->load_cursor);
         if (!s) {
             d->phase = PHASE_RUNNING;
-            if (d->grace_over) /* after a start, late alerts still find their groups' timers */
+
+            /* During the grace period, alerts that arrive late still need the restored timers. */
+            if (d->grace_over)
                 free_restored(d);
             return;
         }
-        take_in(d, s);
+        route_alert(d, s);
     }
 }
 
-static bool gate_is_open(const struct dispatch *d)
+static bool can_flush(const struct dispatch *d)
 {
-    return d->phase == PHASE_RUNNING && d->settled && !d->hearing &&
+    return d->phase == PHASE_RUNNING && d->settled && !d->sync_id &&
            !mono_before(d->now, d->start_at);
 }
 
-/* The next group to be flushed: one that has waited for its turn, or one whose timer has fired. */
+/* Returns the next group to flush, or NULL. Groups that are already queued precede those whose
+ * timer has just fired. */
 static struct group *next_due(struct dispatch *d)
 {
     struct group *g;
     struct timer_entry *t;
     while ((g = dispatch_group_pop_due(d)) == NULL && (t = timer_pop(&d->timers, d->now)) != NULL)
-        /* timer_pop() leaves the deadline: the scheduled instant. */
+        /* timer_pop() preserves the deadline, which is the scheduled flush time. */
         dispatch_group_make_due(d, container_of(t, struct group, timer), t->deadline);
     return g;
 }
 
 static void flush_slice(struct dispatch *d)
 {
-    ASSERT(d->retired_count == 0 &&
-           d->old_inhibitors_count == 0); /* D1: loading comes after them */
+    ASSERT(d->retired_count == 0 && d->old_inhibitors_count == 0); /* D1 */
     size_t work = 0;
     struct group *g;
     while (work < SLICE && (g = next_due(d)) != NULL) {
@@ -430,31 +470,34 @@ static void flush_slice(struct dispatch *d)
     }
 }
 
-static void take_done(struct dispatch *d)
+static void collect_finished_flushes(struct dispatch *d)
 {
     struct notify_flush *f;
     while ((f = notifier_done(d->notifier)) != NULL) {
         struct group *g = notify_flush_owner(f);
-        ASSERT(g); /* abandoned flushes do not come here */
+        ASSERT(g); /* Abandoned flushes never enter the done list. */
         dispatch_group_flush_done(d, g, f);
         notify_flush_free(d->notifier, f);
     }
 }
 
-/* What has a time of its own: the grace of held alerts, the inhibitor's garbage. */
+/* Starts and ends the grace period of unconfirmed alerts, and runs the inhibitor's garbage
+ * collection when it is due. */
 static void housekeeping(struct dispatch *d)
 {
     if (!d->grace_begun && d->phase == PHASE_RUNNING && d->settled) {
         d->grace_begun = true;
         d->grace_until = mono_add(d->now, d->config.resolve_timeout_ms);
     }
+
     if (!mono_before(d->now, d->grace_until)) {
         ASSERT(d->grace_begun && !d->grace_over);
         d->grace_over = true;
         d->grace_until = MONO_NEVER;
-        alert_store_release_held(d->alerts);
+        alert_store_resolve_unconfirmed(d->alerts);
         free_restored(d);
     }
+
     if (!mono_before(d->now, d->inhibit_gc_at)) {
         d->inhibit_gc_at = mono_add(d->now, INHIBIT_GC_INTERVAL_MS);
         if (d->inhibitor)
@@ -467,42 +510,49 @@ void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
 {
     d->now = now;
     d->wall = wall;
+
     if (was_paused(d))
-        hear_first(d, out);
-    else if (d->hearing && !mono_before(now, d->hear_until))
-        heard(d);
+        begin_sync(d, out);
+    else if (d->sync_id && !mono_before(now, d->sync_until))
+        end_sync(d);
+
     if (ev)
         on_event(d, ev, out);
+
     if (!retire_slice(d) && d->phase == PHASE_LOADING)
         load_slice(d);
     housekeeping(d);
-    if (gate_is_open(d))
+    if (can_flush(d))
         flush_slice(d);
+
     notifier_step(d->notifier, now, wall, SLICE, out);
-    take_done(d);
+    collect_finished_flushes(d);
     silencer_step(d->silencer, SLICE);
+
     mono_ms next = dispatch_deadline(d);
     d->expected = mono_before(next, now) ? now : next;
     d->stepped_at = now;
     d->stepped_wall = wall;
 }
 
-mono_ms dispatch_next_turn(const struct dispatch *d)
+mono_ms dispatch_next_dedup_time(const struct dispatch *d)
 {
-    return notifier_next_turn(d->notifier);
+    return notifier_next_dedup_time(d->notifier);
 }
 
 mono_ms dispatch_deadline(const struct dispatch *d)
 {
-    bool may_flush = d->phase == PHASE_RUNNING && d->settled && !d->hearing;
+    bool may_flush = d->phase == PHASE_RUNNING && d->settled && !d->sync_id;
     if (d->phase == PHASE_LOADING || silencer_pending(d->silencer) || (d->due_first && may_flush))
         return (mono_ms){ 0 };
+
     mono_ms at =
         mono_min(notifier_deadline(d->notifier), mono_min(d->grace_until, d->inhibit_gc_at));
-    if (d->hearing)
-        at = mono_min(at, d->hear_until);
+    if (d->sync_id)
+        at = mono_min(at, d->sync_until);
+
     if (!may_flush)
-        return at; /* an event will open the gate */
+        return at; /* Only an event can allow flushing. */
     return mono_min(at, mono_before(d->now, d->start_at) ? d->start_at : timer_next(&d->timers));
 }
 
@@ -511,9 +561,9 @@ bool dispatch_loaded(const struct dispatch *d)
     return d->phase == PHASE_RUNNING;
 }
 
-bool dispatch_is_hearing(const struct dispatch *d)
+bool dispatch_is_syncing(const struct dispatch *d)
 {
-    return d->hearing != 0;
+    return d->sync_id != 0;
 }
 
 size_t dispatch_groups_count(const struct dispatch *d)
@@ -523,9 +573,9 @@ size_t dispatch_groups_count(const struct dispatch *d)
 
 /* ---- Restart ---- */
 
-struct buf *dispatch_timer_news(struct dispatch *d)
+struct buf *dispatch_timer_records(struct dispatch *d)
 {
-    return &d->timer_news;
+    return &d->timer_records;
 }
 
 void dispatch_restore_timer(struct dispatch *d, const struct alert_timer *timer)
@@ -546,16 +596,19 @@ bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire
                               size_t *cursor, size_t groups_max, struct buf *out)
 {
     struct buf record = { 0 };
+
     for (size_t i = 0; i < groups_max && *cursor < d->groups_count; i++) {
         const struct group *g = d->groups[(*cursor)++];
         ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 of group.c */
         mono_ms tick = g->due ? g->tick : g->flush || g->failed ? now : g->timer.deadline;
         struct alert_timer t = { g->route->id, g->fp, wire_time_add_ms(wall, tick.ms - now.ms),
                                  g->flushed, d->config.hash };
+
         buf_reset(&record);
         alert_record_write_timer(&record, &t);
         alert_snapshot_add(out, buf_view(&record));
     }
+
     buf_deinit(&record);
     return *cursor < d->groups_count;
 }
@@ -574,13 +627,14 @@ static void collect_by_group(struct dispatch *d, struct wire_time now)
     for (size_t i = 0; i < d->groups_count; i++) {
         ASSERT(d->groups[i]->at == i); /* G1 of group.c */
         size_t counts[ARRAY_LEN(state_names)] = { 0 };
-        struct member_at at = { 0 };
+        struct member_cursor at = { 0 };
         const struct alert_slot *s;
         while ((s = group_members_next(&d->groups[i]->members, &at)) != NULL)
             if (alert_slot_state(s, now) != ALERT_RESOLVED)
                 counts[s->mark]++;
+
         for (size_t k = 0; k < ARRAY_LEN(state_names); k++) {
-            struct str labels[] = { d->groups[i]->head->key, state_names[k] };
+            struct str labels[] = { d->groups[i]->identity->key, state_names[k] };
             gauge_set(metric_vec_gauge(d->stats.alerts, labels), (double)counts[k]);
         }
     }
@@ -599,21 +653,24 @@ static size_t count_acknowledged(struct dispatch *d, struct wire_time now)
 void dispatch_collect(struct dispatch *d, struct wire_time now)
 {
     gauge_set(&d->stats.groups, (double)d->groups_count);
-    gauge_set(&d->stats.held, (double)alert_store_held_count(d->alerts));
+    gauge_set(&d->stats.unconfirmed, (double)alert_store_unconfirmed_count(d->alerts));
     gauge_set(&d->stats.acknowledged, (double)count_acknowledged(d, now));
+
     if (d->phase == PHASE_IDLE)
         return;
     if (d->options.group_keys_in_metrics) {
         collect_by_group(d, now);
         return;
     }
+
     size_t counts[ARRAY_LEN(state_names)] = { 0 };
     const struct alert_slot *s;
     for (uint32_t i = 0; (s = alert_store_next(d->alerts, &i)) != NULL;) {
-        const struct route_memo *m = dispatch_group_memo(d, s);
+        const struct route_cache_entry *m = dispatch_route_cache_get(d, s);
         if (m && m->groups && alert_slot_state(s, now) != ALERT_RESOLVED)
             counts[s->mark]++;
     }
+
     for (size_t k = 0; k < ARRAY_LEN(state_names); k++)
         gauge_set(metric_vec_gauge(d->stats.alerts, &state_names[k]), (double)counts[k]);
 }

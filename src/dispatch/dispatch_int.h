@@ -1,4 +1,5 @@
-/* The dispatcher's own structs, shared by dispatch.c (events, phases), group.c (groups and membership) and view.c. */
+/* Internal structures of the dispatcher, shared by dispatch.c, group.c, view.c and
+ * history_events.c. They belong to the alert thread unless noted otherwise. */
 #ifndef TOCSIN_DISPATCH_DISPATCH_INT_H
 #define TOCSIN_DISPATCH_DISPATCH_INT_H
 
@@ -7,51 +8,59 @@
 #include "dispatch/dispatch.h"
 #include "dispatch/members_int.h"
 
-/* What of a group never changes, in one counted block that views share. */
-struct group_head {
+/* The immutable part of a group, in one reference-counted allocation that views share. */
+struct group_identity {
     atomic_uint refs;
     struct labels labels;
     struct str key;
 };
+
+/* An aggregation group. */
 struct group {
-    struct timer_entry timer; /* the next tick */
+    struct timer_entry timer; /* Fires at the next flush. */
     const struct route *route;
-    fingerprint fp; /* of the labels */
-    uint64_t id;    /* dispatch_group_id(): its name over restarts and reloads */
-    struct group_head *head;
+    fingerprint fp; /* Fingerprint of the group labels. */
+    uint64_t id;    /* dispatch_group_id(); stable across restarts and reloads. */
+    struct group_identity *identity;
     struct members members;
-    size_t at;                  /* in dispatch.groups */
-    struct notify_flush *flush; /* under way; NULL: none */
-    bool due; /* the timer has fired: in the queue of due groups, or waiting for `flush` to end */
+    size_t at;                  /* Index in dispatch.groups. */
+    struct notify_flush *flush; /* The flush in progress, or NULL. */
+    bool due; /* The timer has fired. The group is queued, or waits for `flush` to end. */
     bool queued;
-    bool flushed;  /* at least once */
-    bool failed;   /* the last time: due at once after a restart, which may be what mends it */
-    bool gained;   /* alerts, since its last flush */
-    bool has_beat; /* until the first flush after a restart */
-    mono_ms beat;  /* when that was due before the restart */
-    mono_ms tick;  /* when it was to fire */
+    bool flushed; /* It has been flushed at least once. */
+
+    /* The last flush failed. It is retried at once after a restart, which may have fixed the cause.
+     */
+    bool failed;
+    bool gained; /* Alerts were added since the last flush. */
+
+    /* restored_tick is valid; cleared by the first flush after a restart. */
+    bool has_restored_tick;
+    mono_ms restored_tick; /* When the flush was scheduled before the restart. */
+    mono_ms tick;          /* Scheduled time of the timer that has fired. */
     struct group *next_due;
-    struct str *muted_by; /* one block; NULL: not muted */
+    struct str *muted_by; /* Names of time intervals, in one allocation; NULL if not muted. */
     size_t muted_by_count;
 };
 
-/* An alert's routes, and its group at each: NULL where it is in none. Pointed at by the slot's ALERT_MEMO_DISPATCH word;
- * kept in the order of slots, since views walk them all. */
-struct route_memo {
+/* Caches the routes of an alert and its group at each route, or NULL where it is in none. The
+ * alert's slot points to the entry. Entries are stored in slot order because views scan all of
+ * them. */
+struct route_cache_entry {
     const struct route_set *set;
     union {
-        struct group *one; /* set->n <= 1 */
+        struct group *one; /* Used if set->n <= 1. */
         struct group **many;
     } u;
-    uint32_t stamp;       /* of the generation: others are stale */
-    uint32_t groups : 31; /* how many are set */
+    uint32_t stamp;       /* The entry is stale unless this equals dispatch.stamp. */
+    uint32_t groups : 31; /* Number of groups that are not NULL. */
     uint32_t is_many : 1;
 };
-#define ROUTE_MEMO_CHUNK 1024
+#define ROUTE_CACHE_CHUNK 1024
 
 enum phase {
-    PHASE_IDLE,    /* no configuration yet */
-    PHASE_LOADING, /* stored alerts are being taken in, in slices; nothing is flushed */
+    PHASE_IDLE,    /* There is no configuration yet. */
+    PHASE_LOADING, /* Stored alerts are being routed incrementally; nothing is flushed. */
     PHASE_RUNNING,
     PHASE_STOPPED,
 };
@@ -63,50 +72,53 @@ struct dispatch {
     struct alert_store *alerts;
     struct silence_store *silences;
     struct silencer *silencer;
-    struct history *history; /* NULL: none */
+    struct history *history; /* May be NULL. */
     struct notifier *notifier;
 
-    /* The generation: all that a configuration made. */
+    /* The configuration and the state that is derived from it. */
     struct dispatch_config config;
     struct inhibitor *inhibitor;
     struct router *router;
-    struct map64 *by_route; /* per route: fingerprint of group labels -> group */
+    struct map64 *by_route; /* Per route, maps the fingerprint of group labels to the group. */
     uint32_t stamp;
-    struct route_memo **memos; /* chunks of ROUTE_MEMO_CHUNK, by the slot's index */
-    size_t memos_count;
-    struct inhibitor
-        *old_inhibitors[OLD_INHIBITORS_MAX]; /* of generations before: retired in slices */
+
+    /* Chunks of ROUTE_CACHE_CHUNK entries, indexed by slot. */
+    struct route_cache_entry **route_cache;
+    size_t route_cache_chunks;
+
+    /* Inhibitors of previous configurations, which are freed incrementally. */
+    struct inhibitor *old_inhibitors[OLD_INHIBITORS_MAX];
     size_t old_inhibitors_count;
 
     enum phase phase;
     uint32_t load_cursor;
     struct group **groups;
     size_t groups_count, groups_capacity;
-    struct group **retired; /* of generations before: let go in slices */
+    struct group **retired; /* Groups of previous configurations, freed incrementally. */
     size_t retired_count;
     struct timer_heap timers;
     struct group *due_first, *due_last;
     bool settled, grace_begun, grace_over;
     bool has_peers;
-    uint64_t hearing; /* the question to the peers that is open; 0: none */
-    uint64_t last_hearing;
-    mono_ms hear_until;
-    mono_ms stepped_at; /* the last step */
+    uint64_t sync_id; /* ID of the synchronization in progress, or 0. */
+    uint64_t last_sync_id;
+    mono_ms sync_until;
+    mono_ms stepped_at; /* Time of the last step. */
     struct wire_time stepped_wall;
-    mono_ms expected;      /* when the next step was to come at the latest */
-    int64_t wall_ahead_ms; /* of the monotonic clock */
-    mono_ms start_at;      /* the start delay ends */
-    mono_ms grace_until;   /* held alerts are released */
+    mono_ms expected;      /* Deadline of the next step. */
+    int64_t wall_ahead_ms; /* Wall clock minus monotonic clock at the last step. */
+    mono_ms start_at;      /* End of the start delay. */
+    mono_ms grace_until;   /* End of the grace period of unconfirmed alerts. */
     mono_ms inhibit_gc_at;
-    struct map64 timers_restored; /* by group id: struct restored_timer */
-    struct buf timer_news;        /* dispatch_timer_news() */
-    uint64_t version;             /* of groups, membership and mutes */
+    struct map64 timers_restored; /* Group ID to struct restored_timer. */
+    struct buf timer_records;     /* See dispatch_timer_records(). */
+    uint64_t version;             /* Incremented when groups, members or muting intervals change. */
     struct dispatch_view *view;
     struct view_pool *pool;
-    uint64_t views; /* made so far */
+    uint64_t views; /* Number of views built. */
     struct arena scratch;
     struct buf text;
-    mono_ms now; /* of this step */
+    mono_ms now; /* Time of the current step. */
     struct wire_time wall;
     struct dispatch_stats stats;
     struct inhibit_stats inhibit_stats;
@@ -114,39 +126,61 @@ struct dispatch {
 
 struct view_pool;
 
+/* The timer that a group had before a restart or reload. */
 struct restored_timer {
     struct wire_time due;
     bool flushed;
-    bool reload;     /* of the configuration before, in this process */
-    uint64_t config; /* else: alert_timer.config */
+    bool reload;     /* The timer comes from a reload in this process. */
+    uint64_t config; /* Otherwise, the hash of the configuration it was saved with. */
 };
 
 /* ---- group.c ---- */
 
-/* Puts an alert into the groups of its routes where it is not in yet; makes groups. */
+/* Adds an alert to its group at each matching route where it is not a member yet, creating groups
+ * as needed. */
 void dispatch_group_route(struct dispatch *d, struct alert_slot *s);
+
+/* Marks g as due for the flush scheduled at `tick`, and queues it unless a flush is in progress. */
 void dispatch_group_make_due(struct dispatch *d, struct group *g, mono_ms tick);
+
+/* Dequeues the next due group, or returns NULL. */
 struct group *dispatch_group_pop_due(struct dispatch *d);
 void dispatch_group_start_flush(struct dispatch *d, struct group *g);
+
+/* Applies the outcome of flush f. Frees g if no alert remains in it. */
 void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notify_flush *f);
-/* Frees a group that is in nothing any more but the memos of its members, which are stale. Its timer is remembered for the
- * group that may take its place. */
-void dispatch_group_let_go(struct dispatch *d, struct group *g);
+
+/* Frees a group of a previous configuration, to which only stale cache entries still point. Its
+ * timer is saved for the group that may replace it. */
+void dispatch_group_free_retired(struct dispatch *d, struct group *g);
+
+/* Returns a group ID that is the same in every process, so that it can be stored in files. */
 uint64_t dispatch_group_id(struct str route_id, fingerprint labels);
-void dispatch_group_memo_end(void *arg, struct alert_slot *s);
-void dispatch_group_head_release(struct group_head *h); /* any thread */
-struct route_memo *dispatch_group_memo(
-    const struct dispatch *d, const struct alert_slot *s); /* NULL if there is none, or stale */
+
+/* Clears the route cache entry of s, if it has one. arg is unused. */
+void dispatch_route_cache_clear(void *arg, struct alert_slot *s);
+
+/* Drops a reference, on any thread. */
+void dispatch_group_identity_release(struct group_identity *h);
+
+/* Returns the route cache entry of s, or NULL if it has none or a stale one. */
+struct route_cache_entry *dispatch_route_cache_get(const struct dispatch *d,
+                                                   const struct alert_slot *s);
 
 /* ---- view.c ---- */
 
 struct view_pool *dispatch_view_pool_new(void);
 void dispatch_view_pool_release(struct view_pool *p);
 
-/* history_events.c: the alerts of a flush of this group that begins, and of one that has ended. */
-void dispatch_tell_due(struct dispatch *d, const struct group *g, const struct notify_alert *alerts,
-                       size_t n);
-void dispatch_tell_findings(struct dispatch *d, const struct group *g,
-                            const struct notify_alert *alerts, size_t n);
+/* ---- history_events.c ---- */
+
+/* Adds the start of a flush of g to the history. */
+void dispatch_history_flush_due(struct dispatch *d, const struct group *g,
+                                const struct notify_alert *alerts, size_t n);
+
+/* Adds to the history which alerts of a finished flush have resolved, are firing again or are
+ * muted. */
+void dispatch_history_flush_done(struct dispatch *d, const struct group *g,
+                                 const struct notify_alert *alerts, size_t n);
 
 #endif

@@ -1,8 +1,9 @@
-/* Ordered members: see members_int.h.
+/* Implements the sorted member set of a group.
  *
- * M1  Runs are not empty, and everything in a run is before everything in the next.
- * M2  A run holds at most RUN_MAX slots; a full one is split into halves, so a group of n has about n / 300 runs and an
- *     insertion moves a few KiB at most. */
+ * Invariants:
+ * - M1: No run is empty, and every slot of a run sorts before every slot of the next.
+ * - M2: A run holds at most RUN_MAX slots and is split in half when full. A group of n alerts thus
+ *   has about n / 300 runs, and an insertion moves at most a few KiB. */
 #include "dispatch/members_int.h"
 
 #include "base/mem.h"
@@ -22,7 +23,7 @@ static int compare(const struct alert_slot *a, const struct alert_slot *b)
     return alert_compare(a->value, b->value);
 }
 
-/* The last run whose first slot is not after s (0 if none is). */
+/* Returns the last run whose first slot does not sort after s, or 0 if there is none. */
 static uint32_t find_run(const struct members *m, const struct alert_slot *s)
 {
     uint32_t lo = 0, hi = m->runs_count;
@@ -37,8 +38,8 @@ static uint32_t find_run(const struct members *m, const struct alert_slot *s)
     return lo;
 }
 
-/* The first place in the run that is not before s. */
-static uint32_t find_place(const struct member_run *r, const struct alert_slot *s)
+/* Returns the first position in r whose slot does not sort before s. */
+static uint32_t find_position(const struct member_run *r, const struct alert_slot *s)
 {
     uint32_t lo = 0, hi = r->n;
     while (lo < hi) {
@@ -58,6 +59,7 @@ static void insert_run(struct members *m, uint32_t at, struct member_run r)
         m->runs_capacity = m->runs_capacity ? m->runs_capacity * 2 : 1;
         m->runs = mem_realloc_array(m->runs, m->runs_capacity, sizeof *m->runs);
     }
+
     memmove(m->runs + at + 1, m->runs + at, (m->runs_count - at) * sizeof *m->runs);
     m->runs[at] = r;
     m->runs_count++;
@@ -78,21 +80,24 @@ void group_members_add(struct members *m, struct alert_slot *s)
     ASSERT(m->runs_count <= m->count); /* M1 */
     if (m->runs_count == 0)
         insert_run(m, 0, (struct member_run){ 0 });
+
     uint32_t at = find_run(m, s);
     if (m->runs[at].n == RUN_MAX) {
         split_run(m, at);
         at = find_run(m, s);
     }
+
     struct member_run *r = &m->runs[at];
     ASSERT(r->n < RUN_MAX); /* M2 */
     if (r->n == r->capacity) {
         r->capacity = r->capacity ? r->capacity * 2 : 1;
         r->v = mem_realloc_array(r->v, r->capacity, sizeof *r->v);
     }
-    uint32_t place = find_place(r, s);
-    ASSERT(place == r->n || r->v[place] != s); /* not in yet */
-    memmove(r->v + place + 1, r->v + place, (r->n - place) * sizeof *r->v);
-    r->v[place] = s;
+
+    uint32_t position = find_position(r, s);
+    ASSERT(position == r->n || r->v[position] != s); /* s must not be a member yet. */
+    memmove(r->v + position + 1, r->v + position, (r->n - position) * sizeof *r->v);
+    r->v[position] = s;
     r->n++;
     m->count++;
 }
@@ -101,19 +106,22 @@ bool group_members_remove(struct members *m, const struct alert_slot *s)
 {
     if (m->runs_count == 0)
         return false;
-    struct member_at behind = { .run = find_run(m, s) };
-    behind.i = find_place(&m->runs[behind.run], s);
-    const struct alert_slot *found = group_members_next(m, &behind);
-    if (found != s) /* not where it belongs: it may be anywhere */
-        behind = (struct member_at){ 0 };
+
+    struct member_cursor cursor = { .run = find_run(m, s) };
+    cursor.i = find_position(&m->runs[cursor.run], s);
+    const struct alert_slot *found = group_members_next(m, &cursor);
+    if (found != s) /* If a fingerprint collision has disturbed the order, search the whole set. */
+        cursor = (struct member_cursor){ 0 };
     while (found != s)
-        if ((found = group_members_next(m, &behind)) == NULL)
+        if ((found = group_members_next(m, &cursor)) == NULL)
             return false;
-    ASSERT(m->count > 0 && behind.i > 0);
-    const uint32_t at = behind.run;
+
+    ASSERT(m->count > 0 && cursor.i > 0);
+    const uint32_t at = cursor.run;
     struct member_run *r = &m->runs[at];
-    memmove(r->v + behind.i - 1, r->v + behind.i, (r->n - behind.i) * sizeof *r->v);
+    memmove(r->v + cursor.i - 1, r->v + cursor.i, (r->n - cursor.i) * sizeof *r->v);
     m->count--;
+
     if (--r->n == 0) {
         mem_free(r->v);
         m->runs_count--;
@@ -122,7 +130,7 @@ bool group_members_remove(struct members *m, const struct alert_slot *s)
     return true;
 }
 
-struct alert_slot *group_members_next(const struct members *m, struct member_at *at)
+struct alert_slot *group_members_next(const struct members *m, struct member_cursor *at)
 {
     while (at->run < m->runs_count) {
         const struct member_run *r = &m->runs[at->run];

@@ -1,9 +1,11 @@
 /* The alerts of a group, in the order in which a notification lists them (alert_compare()).
- * Kept in order at all times, so that a flush of 100,000 alerts sorts nothing: runs of at most RUN_MAX slots, found by
- * binary search, split when full.
  *
- * The order depends on labels only. They change under a slot only if two sets have one fingerprint: that spoils the order, and
- * nothing else. Members hold a reference each: the caller's business. Thread: the alert thread. */
+ * The set is always sorted, so that a flush of 100,000 alerts needs no sort. It is an array of runs
+ * with at most RUN_MAX slots each, located by binary search and split when full.
+ *
+ * The order depends only on labels. The labels of a slot change only on a fingerprint collision,
+ * which disturbs the order but nothing else. The caller manages the slot references. The set must
+ * be used on the alert thread. */
 #ifndef TOCSIN_DISPATCH_MEMBERS_INT_H
 #define TOCSIN_DISPATCH_MEMBERS_INT_H
 
@@ -19,12 +21,20 @@ struct members {
     size_t count;
 };
 void group_members_deinit(struct members *m);
-void group_members_add(struct members *m, struct alert_slot *s); /* not in yet */
+
+/* Inserts s, which must not be a member yet. */
+void group_members_add(struct members *m, struct alert_slot *s);
+
+/* Removes s. Returns false if it is not a member. */
 bool group_members_remove(struct members *m, const struct alert_slot *s);
-/* In order: for (struct member_at at = {0}; (s = group_members_next(m, &at)) != NULL;). Not while changing. */
-struct member_at {
+
+/* An iteration cursor; initialize it to zero. */
+struct member_cursor {
     uint32_t run, i;
 };
-struct alert_slot *group_members_next(const struct members *m, struct member_at *at);
+
+/* Returns the next member in order, or NULL at the end. The set must not change during iteration.
+ */
+struct alert_slot *group_members_next(const struct members *m, struct member_cursor *at);
 
 #endif

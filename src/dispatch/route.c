@@ -1,9 +1,10 @@
-/* Compiling the routing tree.
+/* Compiles the routing tree.
  *
- * R1  Routes are numbered in preorder: a parent before its children, children in order, so the matches of an alert come
- *     out in rising order.
- * R2  Everything a route shows lives in the tree's arena, regexes (counted) and time intervals (borrowed) apart.
- * R3  Depth is bounded by the YAML parser's YAML_DEPTH_MAX: recursion over the tree is safe. */
+ * Invariants:
+ * - R1: Routes are numbered in preorder, so the matches of an alert are found in ascending order.
+ * - R2: All data of a route is in the tree's arena, except for regexes, which are reference
+ *   counted, and time intervals, which are borrowed.
+ * - R3: The YAML parser limits the depth to YAML_DEPTH_MAX, so recursion over the tree is safe. */
 #include "dispatch/route_int.h"
 
 #include "base/map.h"
@@ -14,13 +15,13 @@
 
 static const int64_t GROUP_WAIT_MS = 30 * 1000, GROUP_INTERVAL_MS = 5 * 60 * 1000,
                      REPEAT_INTERVAL_MS = 4 * 3600 * 1000;
-static const size_t INDEX_CHILDREN_MIN = 8; /* fewer are tried one by one */
+static const size_t INDEX_CHILDREN_MIN = 8; /* Fewer children are tried one by one. */
 
 struct compiler {
     struct route_tree *tree;
     const struct route_env *env;
     size_t next;
-    struct map regexes; /* text of an expression -> its number + 1, as a pointer */
+    struct map regexes; /* Regex text to its number plus 1, cast to a pointer. */
     struct map windows, receivers;
     struct buf text;
     struct err *err;
@@ -44,6 +45,7 @@ static void set_group_by(struct compiler *c, struct route *r, const struct route
     }
     if (!rc->group_by.v && rc->group_by_labels_count == 0)
         return;
+
     struct str *v = arena_alloc_array(&c->tree->arena, rc->group_by_labels_count, sizeof *v);
     for (size_t i = 0; i < rc->group_by_labels_count; i++)
         v[i] = arena_str(&c->tree->arena, rc->group_by_labels[i]);
@@ -53,11 +55,13 @@ static void set_group_by(struct compiler *c, struct route *r, const struct route
     r->group_by_all = false;
 }
 
-/* The parent's labels with the route's own over them; both sorted by name. */
+/* Returns the parent's labels overridden by the route's own. Both inputs and the result are sorted
+ * by name. */
 static struct labels merge_labels(struct arena *a, struct labels parent, struct labels own)
 {
     if (own.n == 0)
         return parent;
+
     struct label *v = arena_alloc_array(a, parent.n + own.n, sizeof *v);
     size_t n = 0, i = 0, k = 0;
     while (i < parent.n || k < own.n) {
@@ -73,11 +77,13 @@ static struct labels merge_labels(struct arena *a, struct labels parent, struct 
     return (struct labels){ v, n };
 }
 
+/* Resolves the names of time intervals. */
 static bool set_windows(struct compiler *c, const struct str_list *names,
                         const struct notify_window **out, size_t *count)
 {
     if (names->n == 0 || !c->env->windows)
         return true;
+
     struct notify_window *v = arena_alloc_array(&c->tree->arena, names->n, sizeof *v);
     for (size_t i = 0; i < names->n; i++) {
         const struct notify_window *w = map_get(&c->windows, names->v[i]);
@@ -87,6 +93,7 @@ static bool set_windows(struct compiler *c, const struct str_list *names,
         v[i] = *w;
         v[i].name = arena_str(&c->tree->arena, w->name);
     }
+
     *out = v;
     *count = names->n;
     return true;
@@ -105,17 +112,21 @@ static bool set_receiver(struct compiler *c, struct route *r)
     return true;
 }
 
+/* Copies the matchers and numbers their regexes, so that equal regexes share a cache in the router.
+ */
 static void set_matchers(struct compiler *c, struct route_node *node, const struct matchers *ms)
 {
     struct arena *a = &c->tree->arena;
     struct matcher *v = arena_alloc_array(a, ms->n, sizeof *v);
     uint32_t *regexes = arena_alloc_array(a, ms->n, sizeof *regexes);
+
     for (size_t i = 0; i < ms->n; i++) {
         v[i] = (struct matcher){ ms->v[i].op, arena_str(a, ms->v[i].name),
                                  arena_str(a, ms->v[i].value), NULL };
         regexes[i] = NO_REGEX;
         if (!ms->v[i].re)
             continue;
+
         v[i].re = regex_retain(ms->v[i].re);
         uintptr_t number = (uintptr_t)map_get(&c->regexes, v[i].value);
         if (!number) {
@@ -128,16 +139,19 @@ static void set_matchers(struct compiler *c, struct route_node *node, const stru
     node->regexes = regexes;
 }
 
+/* Sets the key and ID of r. `sibling` is its position among its parent's children. */
 static void set_names(struct compiler *c, struct route *r, size_t sibling)
 {
     struct arena *a = &c->tree->arena;
     buf_reset(&c->text);
     matchers_write(&c->text, &r->matchers);
     const struct str own = buf_view(&c->text);
+
     if (!r->parent) {
         r->id = r->key = arena_str(a, own);
         return;
     }
+
     r->key = arena_concat(a, (const struct str[]){ r->parent->key, STR("/"), own }, 3);
     buf_printf(&c->text, "/%zu", sibling);
     r->id = arena_concat(a, (const struct str[]){ r->parent->id, STR("/"), buf_view(&c->text) }, 3);
@@ -151,6 +165,7 @@ static void inherit(struct route *r, const struct route *parent)
         r->repeat_interval_ms = REPEAT_INTERVAL_MS;
         return;
     }
+
     ASSERT(parent->index < r->index); /* R1 */
     r->parent = parent;
     r->depth = parent->depth + 1;
@@ -187,6 +202,7 @@ static int compare_refs(const void *a, const void *b)
     return x->child < y->child ? -1 : x->child > y->child;
 }
 
+/* Builds the child index of node (see struct child_index). */
 static void index_children(struct compiler *c, struct route_node *node)
 {
     struct arena *a = &c->tree->arena;
@@ -197,10 +213,12 @@ static void index_children(struct compiler *c, struct route_node *node)
         x->plain_count = n;
         return;
     }
+
     struct child_ref *refs = arena_alloc_array(a, n, sizeof *refs);
     uint32_t *plain = arena_alloc_array(a, n, sizeof *plain);
     struct str *names = arena_alloc_array(a, n, sizeof *names);
     struct map seen = { 0 };
+
     for (size_t i = 0; i < n; i++) {
         uint32_t child = node->route.children[i];
         const struct matcher *m = exact_matcher(&c->tree->v[child].route);
@@ -212,7 +230,8 @@ static void index_children(struct compiler *c, struct route_node *node)
         if (!map_put(&seen, m->name, node))
             names[x->names_count++] = m->name;
     }
-    ASSERT(x->refs_count + x->plain_count == n); /* no child is lost */
+    ASSERT(x->refs_count + x->plain_count == n); /* Every child is in one of the lists. */
+
     map_deinit(&seen);
     qsort(refs, x->refs_count, sizeof *refs, compare_refs);
     x->refs = refs;
@@ -220,6 +239,8 @@ static void index_children(struct compiler *c, struct route_node *node)
     x->names = names;
 }
 
+/* Compiles rc and its descendants into the next free nodes, and sets *index to the index of rc's
+ * node. */
 static bool compile(struct compiler *c, const struct route_config *rc, const struct route *parent,
                     size_t sibling, uint32_t *index)
 {
@@ -228,6 +249,7 @@ static bool compile(struct compiler *c, const struct route_config *rc, const str
     struct route *r = &node->route;
     r->index = *index = u32_from_size(c->next++);
     inherit(r, parent);
+
     if (rc->receiver.n)
         r->receiver = arena_str(&c->tree->arena, rc->receiver);
     set_group_by(c, r, rc);
@@ -235,13 +257,16 @@ static bool compile(struct compiler *c, const struct route_config *rc, const str
     set_names(c, r, sibling);
     r->labels = merge_labels(&c->tree->arena, r->labels, rc->labels);
     r->continues = rc->continues;
+
     r->group_wait_ms = rc->group_wait.set ? rc->group_wait.v : r->group_wait_ms;
     r->group_interval_ms = rc->group_interval.set ? rc->group_interval.v : r->group_interval_ms;
     r->repeat_interval_ms = rc->repeat_interval.set ? rc->repeat_interval.v : r->repeat_interval_ms;
+
     if (!set_receiver(c, r) ||
         !set_windows(c, &rc->mute_time_intervals, &r->mute, &r->mute_count) ||
         !set_windows(c, &rc->active_time_intervals, &r->active, &r->active_count))
         return false;
+
     uint32_t *children = arena_alloc_array(&c->tree->arena, rc->routes_count, sizeof *children);
     for (size_t i = 0; i < rc->routes_count; i++)
         if (!compile(c, &rc->routes[i], r, i, &children[i]))
@@ -262,23 +287,28 @@ struct route_tree *route_tree_new(const struct route_config *root, const struct 
         err_set(err, ERR_LIMIT, "more than %d routes", ROUTES_MAX);
         return NULL;
     }
+
     struct route_tree *t = MEM_NEW(struct route_tree);
     atomic_init(&t->refs, 1);
     arena_init(&t->arena, ARENA_NO_LIMIT);
     t->v = mem_alloc_array(n, sizeof *t->v);
     t->n = n;
+
     struct compiler c = { .tree = t, .env = env, .err = err };
     for (size_t i = 0; env->windows && i < env->windows_count; i++)
         map_put(&c.windows, env->windows[i].name, (void *)(uintptr_t)&env->windows[i]);
     for (size_t i = 0; env->receivers && i < env->receivers_count; i++)
         map_put(&c.receivers, env->receivers[i].name, (void *)(uintptr_t)&env->receivers[i]);
+
     uint32_t index;
     bool ok = compile(&c, root, NULL, 0, &index);
     ASSERT(!ok || c.next == n);
+
     map_deinit(&c.regexes);
     map_deinit(&c.windows);
     map_deinit(&c.receivers);
     buf_deinit(&c.text);
+
     if (!ok) {
         route_tree_release(t);
         return NULL;
@@ -297,6 +327,7 @@ void route_tree_release(struct route_tree *t)
 {
     if (!t || atomic_fetch_sub_explicit(&t->refs, 1, memory_order_acq_rel) != 1)
         return;
+
     for (size_t i = 0; i < t->n; i++)
         for (size_t k = 0; k < t->v[i].route.matchers.n; k++)
             regex_release(t->v[i].route.matchers.v[k].re);
@@ -322,7 +353,7 @@ struct labels route_group_labels(struct arena *a, const struct route *r, struct 
         return ls;
     struct label *v = arena_alloc_array(a, r->group_by_count, sizeof *v);
     size_t n = 0, k = 0;
-    for (size_t i = 0; i < r->group_by_count; i++) { /* both sorted by name */
+    for (size_t i = 0; i < r->group_by_count; i++) { /* Both lists are sorted by name. */
         while (k < ls.n && str_cmp(ls.v[k].name, r->group_by[i]) < 0)
             k++;
         if (k < ls.n && str_eq(ls.v[k].name, r->group_by[i]))

@@ -1,6 +1,6 @@
-/* The table of routes, and the checks of a route and of the tree. The order of checks inside a route is upstream's
- * (Route.UnmarshalYAML); the tree's checks are called by config/ in the order of Config.UnmarshalYAML. Recursion follows
- * the tree, whose depth the parser has bounded. */
+/* Defines the schema of a route and validates routes and the tree. The checks run in the same order
+ * as in Alertmanager, so that both report the same first error. The YAML parser bounds the depth of
+ * the recursion. */
 #include "dispatch/route_config.h"
 
 #include "base/map.h"
@@ -8,20 +8,21 @@
 #define GROUP_BY_ALL STR("...")
 
 static const struct bind route_fields[] = {
-    BIND_STR(struct route_config, receiver, "receiver", "Who is notified.", .inherit = true),
+    BIND_STR(struct route_config, receiver, "receiver", "Name of the receiver to notify.",
+             .inherit = true),
     BIND_STRS(struct route_config, group_by, "group_by",
               "Labels whose values make a group; '...' for all labels; [] for one group.",
               .inherit = true),
-    BIND_SCALAR(struct route_config, match, "match", "Old form of matchers: equality.",
+    BIND_SCALAR(struct route_config, match, "match", "Deprecated form of equality matchers.",
                 &match_scalar),
     BIND_SCALAR(struct route_config, match_re, "match_re",
-                "Old form of matchers: regular expressions.", &match_re_scalar),
+                "Deprecated form of regular expression matchers.", &match_re_scalar),
     BIND_SCALAR(struct route_config, matchers, "matchers",
-                "What an alert must match to be routed here.", &matchers_scalar),
+                "Matchers that an alert must satisfy to use this route.", &matchers_scalar),
     BIND_STRS(struct route_config, mute_time_intervals, "mute_time_intervals",
-              "Intervals in which nothing is notified."),
+              "Time intervals during which no notifications are sent."),
     BIND_STRS(struct route_config, active_time_intervals, "active_time_intervals",
-              "Intervals outside of which nothing is notified."),
+              "Time intervals outside of which no notifications are sent."),
     BIND_BOOL(struct route_config, continues, "continue",
               "Whether later siblings are tried after this one matched.", .always = true),
     BIND_LIST(struct route_config, routes, "routes",
@@ -41,17 +42,20 @@ static const struct bind route_fields[] = {
                  .templated = true),
 };
 
-/* As upstream, a root route that is read again, beside a merged one, adds to its labels; an empty list clears them. */
+/* Validates group_by and derives group_by_labels. As in Alertmanager, a root route that is decoded
+ * a second time through a YAML merge adds to its labels, and an empty list clears them. */
 static bool check_group_by(struct binding *b, struct route_config *r, struct err *err)
 {
     if (r->group_by.v && r->group_by.n == 0) {
         r->group_by_labels_count = 0;
         r->group_by_all = false;
     }
+
     struct str *labels =
         arena_alloc_array(b->arena, r->group_by_labels_count + r->group_by.n, sizeof *labels);
     for (size_t i = 0; i < r->group_by_labels_count; i++)
         labels[i] = r->group_by_labels[i];
+
     struct map seen = { 0 };
     bool ok = true;
     for (size_t i = 0; ok && i < r->group_by.n; i++) {
@@ -64,6 +68,7 @@ static bool check_group_by(struct binding *b, struct route_config *r, struct err
             ok = err_set(err, ERR_INVALID, "invalid label name %s in group_by list",
                          bind_quote(name).text);
     }
+
     if (ok && r->group_by_all && r->group_by_labels_count)
         ok = err_set(err, ERR_INVALID,
                      "cannot have wildcard group_by (`...`) and other labels at the same time");
@@ -71,6 +76,7 @@ static bool check_group_by(struct binding *b, struct route_config *r, struct err
         if (map_put(&seen, labels[i], labels))
             ok = err_set(err, ERR_INVALID, "duplicated label %s in group_by",
                          bind_quote(labels[i]).text);
+
     map_deinit(&seen);
     r->group_by_labels = labels;
     return ok;
@@ -95,6 +101,7 @@ static bool route_check(struct binding *b, void *object, struct err *err)
     if (!match_map_check(b, &r->match, err) || !check_group_by(b, r, err) ||
         !check_labels(b, r, err))
         return false;
+
     if (r->group_interval.set && r->group_interval.v == 0)
         return err_set(err, ERR_INVALID, "group_interval cannot be zero");
     if (r->repeat_interval.set && r->repeat_interval.v == 0)
@@ -102,6 +109,7 @@ static bool route_check(struct binding *b, void *object, struct err *err)
     for (size_t i = 0; i < r->routes_count; i++)
         if (r->routes[i].is_null)
             return err_set(err, ERR_INVALID, "empty or null route in routes");
+
     const struct matchers *lists[] = { &r->match.matchers, &r->match_re.matchers, &r->matchers };
     r->all_matchers = matchers_merge(b->arena, lists, ARRAY_LEN(lists));
     return true;

@@ -1,6 +1,5 @@
-/* The routing tree as configured: nothing is inherited yet, dispatch/route.h compiles it.
- *
- * Immutable once bound; in the configuration's arena. */
+/* The routing tree as written in the configuration, before inheritance. dispatch/route.h compiles
+ * it. It is immutable after decoding and lives in the configuration's arena. */
 #ifndef TOCSIN_DISPATCH_ROUTE_CONFIG_H
 #define TOCSIN_DISPATCH_ROUTE_CONFIG_H
 
@@ -9,36 +8,45 @@
 #include "model/labels.h"
 
 struct route_config {
-    struct str receiver; /* empty: inherits */
+    struct str receiver; /* Inherited if empty. */
     uint32_t line;
     bool is_null;
-    struct str_list group_by; /* as written; v NULL: inherits, v non-NULL and n 0: no labels */
-    const struct str *group_by_labels; /* group_by without '...' */
+
+    /* As written. Inherited if v is NULL; otherwise n == 0 means no labels. */
+    struct str_list group_by;
+    const struct str *group_by_labels; /* group_by without '...'. */
     size_t group_by_labels_count;
-    bool group_by_all;                /* '...' was given */
-    struct match_map match, match_re; /* deprecated forms */
-    struct matchers matchers;         /* of `matchers` alone, sorted */
-    struct matchers
-        all_matchers; /* of match, match_re and matchers together, sorted by name, value, operator; borrows
-                                     the regexes of the three */
+    bool group_by_all;                /* group_by contains '...'. */
+    struct match_map match, match_re; /* Deprecated forms of matchers. */
+    struct matchers matchers;         /* The `matchers` field only, sorted. */
+
+    /* match, match_re and matchers combined, sorted by name, value and operator. The regexes are
+     * borrowed from them. */
+    struct matchers all_matchers;
     struct str_list mute_time_intervals, active_time_intervals;
     bool continues;
     struct route_config *routes;
     size_t routes_count;
-    struct opt_i64 group_wait, group_interval, repeat_interval; /* ms; not set: inherits */
-    struct str_map labels_map;                                  /* name -> template text */
-    struct labels labels;                                       /* the same, sorted by name */
+
+    /* Milliseconds; inherited if unset. */
+    struct opt_i64 group_wait, group_interval, repeat_interval;
+    struct str_map labels_map; /* Label name to template text. */
+    struct labels labels;      /* labels_map, sorted by name. */
 };
 extern const struct bind_type route_config_bind;
 
-/* Cross checks that need the names of the configuration; ERR_INVALID in upstream's words, children before parents. */
+/* Returns true if the configuration defines a receiver or time interval with this name. */
 typedef bool route_name_known(const void *arg, struct str name);
+
+/* These two functions check that the receivers and time intervals used in the tree exist, children
+ * before parents. They fail with ERR_INVALID and Alertmanager's error text. */
 MUST_CHECK bool route_config_check_receivers(const struct route_config *r, route_name_known *known,
                                              const void *arg, struct err *err);
 MUST_CHECK bool route_config_check_intervals(const struct route_config *r, route_name_known *known,
                                              const void *arg, struct err *err);
-/* The rules of the root: it has a receiver and no matchers and no intervals. (That it has no `continue` is checked last,
- * by the caller.) */
+
+/* Checks that the root has a receiver, no matchers and no time intervals. Fails with ERR_INVALID.
+ * The caller checks `continue`, after everything else. */
 MUST_CHECK bool route_config_check_root(const struct route_config *r, struct err *err);
 
 #endif

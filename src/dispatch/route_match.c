@@ -1,11 +1,13 @@
-/* Which routes an alert goes to: depth first, children in order, on after a match only if that child continues; a node
- * without a matching child stands for itself.
+/* Finds the routes that match an alert.
  *
- * The children of a node are tried in order, but only those that can match: the plain ones, and those whose exact matcher
- * is met, found by one lookup per label name that children are indexed by.
+ * The search is depth first and tries children in order. It goes on after a matching child only if
+ * that child has `continue` set. A route with no matching child is itself a match.
  *
- * A router remembers the answer of each expression for each value (VALUES_MAX of them, then it starts over), and keeps
- * one copy of each distinct answer of the tree. */
+ * Only children that can match are tried: those that are not indexed, and those whose equality
+ * matcher is satisfied. The latter are found with one lookup per indexed label name.
+ *
+ * A router caches the result of each regex for up to VALUES_MAX values and clears that cache when
+ * it is full. It also keeps one copy of each distinct set of routes. */
 #include "dispatch/route_int.h"
 
 #include "base/map.h"
@@ -13,39 +15,39 @@
 
 static const size_t VALUES_MAX = 8192;
 
-struct regex_memo {
-    struct map values; /* value -> the two addresses below */
+struct regex_cache {
+    struct map values; /* Label value to &result_match or &result_no_match. */
     struct arena texts;
 };
 struct router {
     atomic_uint refs;
     struct route_tree *tree;
-    struct regex_memo *memos;
-    struct map sets; /* bytes of the indexes -> struct route_set */
+    struct regex_cache *regex_caches;
+    struct map sets; /* The bytes of the route indexes to struct route_set. */
     uint32_t *scratch;
 };
 struct walk {
     const struct route_tree *tree;
-    struct router *router; /* NULL: nothing is remembered */
+    struct router *router; /* If NULL, regex results are not cached. */
     struct labels ls;
     uint32_t *out;
     size_t n, max;
 };
 
-static const char answer_yes, answer_no;
+static const char result_match, result_no_match;
 
-static bool memo_match(struct regex_memo *memo, const struct regex *re, struct str value)
+static bool cached_match(struct regex_cache *cache, const struct regex *re, struct str value)
 {
-    void *known = map_get(&memo->values, value);
+    void *known = map_get(&cache->values, value);
     if (!known) {
-        known = (void *)(uintptr_t)(regex_match(re, value) ? &answer_yes : &answer_no);
-        if (memo->values.count >= VALUES_MAX) {
-            map_reset(&memo->values);
-            arena_reset(&memo->texts);
+        known = (void *)(uintptr_t)(regex_match(re, value) ? &result_match : &result_no_match);
+        if (cache->values.count >= VALUES_MAX) {
+            map_reset(&cache->values);
+            arena_reset(&cache->texts);
         }
-        map_put(&memo->values, arena_str(&memo->texts, value), known);
+        map_put(&cache->values, arena_str(&cache->texts, value), known);
     }
-    return known == &answer_yes;
+    return known == &result_match;
 }
 
 static bool node_matches(const struct walk *w, const struct route_node *node)
@@ -56,7 +58,7 @@ static bool node_matches(const struct walk *w, const struct route_node *node)
         struct str value = labels_get(w->ls, m->name);
         bool matches;
         if (w->router && node->regexes[i] != NO_REGEX)
-            matches = memo_match(&w->router->memos[node->regexes[i]], m->re, value) ==
+            matches = cached_match(&w->router->regex_caches[node->regexes[i]], m->re, value) ==
                       (m->op == MATCH_RE);
         else
             matches = matcher_matches_value(m, value);
@@ -68,7 +70,8 @@ static bool node_matches(const struct walk *w, const struct route_node *node)
 
 static void walk_node(struct walk *w, const struct route_node *node);
 
-/* False: the walk over the siblings ends here. */
+/* Descends into the child if it matches, and then sets *any. Returns false if its later siblings
+ * must be skipped. */
 static bool try_child(struct walk *w, uint32_t child, bool *any)
 {
     const struct route_node *node = &w->tree->v[child];
@@ -79,7 +82,7 @@ static bool try_child(struct walk *w, uint32_t child, bool *any)
     return node->route.continues;
 }
 
-/* The first reference under this hash to a child not before `from`. */
+/* Returns the position of the first entry in x->refs that is not less than (hash, from). */
 static size_t first_ref(const struct child_index *x, uint64_t hash, uint32_t from)
 {
     size_t lo = 0, hi = x->refs_count;
@@ -94,7 +97,8 @@ static size_t first_ref(const struct child_index *x, uint64_t hash, uint32_t fro
     return lo;
 }
 
-/* The first child not before `from` that may match, or UINT32_MAX. */
+/* Returns the first child with an index of at least `from` that may match, or UINT32_MAX. *plain is
+ * the caller's cursor in x->plain. */
 static uint32_t next_candidate(const struct walk *w, const struct child_index *x, uint32_t from,
                                size_t *plain)
 {
@@ -103,6 +107,7 @@ static uint32_t next_candidate(const struct walk *w, const struct child_index *x
         ++*plain;
     if (*plain < x->plain_count)
         best = x->plain[*plain];
+
     for (size_t i = 0; i < x->names_count; i++) {
         struct str value = labels_get(w->ls, x->names[i]);
         if (value.n == 0)
@@ -112,7 +117,7 @@ static uint32_t next_candidate(const struct walk *w, const struct child_index *x
         if (k < x->refs_count && x->refs[k].hash == hash && x->refs[k].child < best)
             best = x->refs[k].child;
     }
-    ASSERT(best >= from); /* the walk gets on */
+    ASSERT(best >= from); /* The search makes progress. */
     return best;
 }
 
@@ -131,8 +136,10 @@ static void walk_node(struct walk *w, const struct route_node *node)
             at++;
         }
     }
+
     if (any)
         return;
+
     ASSERT(w->n == 0 || w->n > w->max || w->out[w->n - 1] < node->route.index); /* R1 of route.c */
     if (w->n < w->max)
         w->out[w->n] = node->route.index;
@@ -154,9 +161,9 @@ struct router *router_new(struct route_tree *t)
     struct router *r = MEM_NEW(struct router);
     atomic_init(&r->refs, 1);
     r->tree = route_tree_retain(t);
-    r->memos = mem_alloc_array(t->regexes_count, sizeof *r->memos);
+    r->regex_caches = mem_alloc_array(t->regexes_count, sizeof *r->regex_caches);
     for (size_t i = 0; i < t->regexes_count; i++)
-        arena_init(&r->memos[i].texts, ARENA_NO_LIMIT);
+        arena_init(&r->regex_caches[i].texts, ARENA_NO_LIMIT);
     r->scratch = mem_alloc_array(t->n, sizeof *r->scratch);
     return r;
 }
@@ -172,12 +179,14 @@ void router_release(struct router *r)
 {
     if (!r || atomic_fetch_sub_explicit(&r->refs, 1, memory_order_acq_rel) != 1)
         return;
+
     for (size_t i = 0; i < r->tree->regexes_count; i++) {
-        map_deinit(&r->memos[i].values);
-        arena_deinit(&r->memos[i].texts);
+        map_deinit(&r->regex_caches[i].values);
+        arena_deinit(&r->regex_caches[i].texts);
     }
-    mem_free(r->memos);
+    mem_free(r->regex_caches);
     mem_free(r->scratch);
+
     struct route_set *s;
     for (size_t i = 0; (s = map_next(&r->sets, &i)) != NULL;)
         mem_free(s);
@@ -193,11 +202,13 @@ const struct route_set *router_match(struct router *r, struct labels ls)
     };
     if (node_matches(&w, &r->tree->v[0]))
         walk_node(&w, &r->tree->v[0]);
-    ASSERT(w.n <= w.max); /* a route is reached by one path */
+    ASSERT(w.n <= w.max); /* Each route is visited at most once. */
+
     struct str key = { (const char *)r->scratch, w.n * sizeof *r->scratch };
     struct route_set *s = map_get(&r->sets, key);
     if (s)
         return s;
+
     s = mem_alloc(sizeof *s + key.n);
     s->n = w.n;
     memcpy(s->v, key.p, key.n);

@@ -1,5 +1,6 @@
-/* Drawing the tree as xlab/treeprint does for amtool: "├── " and "└── " before a branch; below it "│" and three
- * blanks for a branch that goes on, four blanks for the last one. */
+/* Draws the routing tree in the style of the treeprint library that amtool uses. A branch starts
+ * with "├── ", or with "└── " if it is the last. Its children are indented by "│" and three spaces,
+ * or by four spaces below the last branch. */
 #include "dispatch/route_print.h"
 
 #include "base/mem.h"
@@ -11,11 +12,12 @@ static const struct str LAST = STR_INIT("\xe2\x94\x94\xe2\x94\x80\xe2\x94\x80 ")
 struct printer {
     struct buf *out;
     const struct route_tree *t;
-    const struct labels *ls; /* only routes on the way to these labels' matches; NULL: all */
+    const struct labels *ls; /* Show only the paths to routes that match these; NULL shows all. */
     struct buf indent;
 };
 
-/* The children that are drawn, in order: writes up to all of them, returns how many. */
+/* Stores the children of r that are drawn in out, which must have room for all children, and
+ * returns their number. */
 static size_t shown_children(const struct printer *p, const struct route *r, uint32_t *out)
 {
     size_t n = 0;
@@ -36,6 +38,7 @@ static void print_line(const struct printer *p, const struct route *r, bool last
 {
     buf_str(p->out, buf_view(&p->indent));
     buf_str(p->out, last ? LAST : MIDDLE);
+
     if (r->matchers.n)
         matchers_write(p->out, &r->matchers);
     else
@@ -54,6 +57,7 @@ static void print_branch(struct printer *p, const struct route *r, bool last)
     uint32_t *children = mem_alloc_array(r->children_count, sizeof *children);
     size_t n = shown_children(p, r, children);
     print_line(p, r, last, !p->ls || n == 0);
+
     size_t indent = p->indent.n;
     buf_str(&p->indent, last ? GAP : LINK);
     for (size_t i = 0; i < n; i++)

@@ -1,17 +1,20 @@
-/* The routing tree as amtool draws it: box drawing, matchers, receivers.
- * Pure; any thread. */
+/* Prints the routing tree in amtool's format. The functions append to a buffer and may be called on
+ * any thread. */
 #ifndef TOCSIN_DISPATCH_ROUTE_PRINT_H
 #define TOCSIN_DISPATCH_ROUTE_PRINT_H
 
 #include "base/buf.h"
 #include "dispatch/route.h"
 
-/* All of `config routes show`: "Routing tree:", the tree, an empty line. */
+/* Writes the output of `config routes show`: a heading, the tree and an empty line. */
 void route_print_tree(struct buf *out, const struct route_tree *t);
-/* The tree part of `config routes test --tree`: "Matching routes:", the branches that lead to the routes that ls
- * matches, receivers on those only, two empty lines. */
+
+/* Writes the tree of `config routes test --tree`: a heading, the branches that lead to the routes
+ * matching ls, and two empty lines. Only matching routes show their receiver. */
 void route_print_match(struct buf *out, const struct route_tree *t, struct labels ls);
-/* "a,b": the receivers of the routes that ls matches, in order, without a newline. */
+
+/* Writes the receivers of the routes that match ls, in order, separated by commas and without a
+ * newline. */
 void route_print_receivers(struct buf *out, const struct route_tree *t, struct labels ls);
 
 #endif

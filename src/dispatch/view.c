@@ -1,45 +1,51 @@
-/* Views: everything clients may ask about alerts and groups at one moment, as counted, immutable rows over counted alert
- * values. Muting is asked of the same silencer and inhibitor as a flush would ask.
+/* Builds views: immutable, reference-counted snapshots of all alerts and groups for API clients. A
+ * view determines muting with the same silencer and inhibitor as a flush.
  *
- * V1  A view is made at most once per change: of the stores (version), of groups, or of the hour (an alert ends, a
- *     silence starts or ends: `valid_until`).
- * V2  Nothing in a view points into the dispatcher: silences' ids are copied; alert values, group heads, the router
- *     (which owns the lists of routes), tree and receivers are retained.
- * V3  Nothing changes in a view while anybody but the dispatcher holds it. When nobody does, its rows are written again
- *     in place: a row whose value is the same keeps its reference, so that a poll of 100,000 alerts walks slots and rows
- *     in order and touches no value. Otherwise the rows are those that the last view which was let go of left in the
- *     pool: fresh pages would cost more than writing them. */
+ * Invariants:
+ * - V1: A view is rebuilt only when a store or the groups have changed, or when `valid_until` has
+ *   passed because an alert ended or a silence started or ended.
+ * - V2: A view never points into the dispatcher. It copies silence IDs and retains the alerts,
+ *   group identities, routing tree, receivers and the router, which owns the route sets.
+ * - V3: A view does not change while anything other than the dispatcher holds it. If only the
+ *   dispatcher does, the rows are rewritten in place. An unchanged row keeps its reference, so
+ *   polling 100,000 alerts is a sequential scan that touches no alert. Otherwise the new view
+ *   reuses the rows of the last released view, because faulting in fresh pages costs more than
+ *   writing the rows. */
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
 
-static const uint32_t PREFETCH_AHEAD = 16; /* what slots point at lies scattered over memory */
+/* The data that slots point to is scattered in memory, so it is prefetched this many slots ahead.
+ */
+static const uint32_t PREFETCH_AHEAD = 16;
 
 struct row_block {
     size_t capacity;
     struct dispatch_alert_row v[];
 };
-/* Rows that wait for the next view. Counted: the dispatcher and its views share it. */
+
+/* Holds one block of rows for reuse by the next view. The dispatcher and its views share the pool
+ * by reference count. */
 struct view_pool {
     atomic_uint refs;
     _Atomic(struct row_block *) spare;
 };
-struct view_cache {            /* a view, with what only this file knows of it */
-    struct dispatch_view view; /* first */
+struct view_cache {            /* A view together with its private state. */
+    struct dispatch_view view; /* Must be the first member. */
     struct row_block *rows;
-    size_t retained; /* rows that hold a reference of their alert */
-    struct group_head **heads;
+    size_t retained; /* Number of rows that hold a reference to their alert. */
+    struct group_identity **identities;
     struct router *router;
     struct view_pool *pool;
     uint64_t alerts_version, silences_version, groups_version;
     struct wire_time valid_until;
 };
-struct maker {
+struct view_builder {
     struct dispatch *d;
     struct view_cache *c;
     struct wire_time now, valid_until;
     struct str ids[SILENCER_IDS_MAX];
-    uint32_t *row_of; /* by slot index; NULL: groups are not asked for */
+    uint32_t *row_of; /* Slot index to row index; NULL if groups were not requested. */
 };
 
 static struct view_cache *cache_of(struct dispatch_view *v)
@@ -66,11 +72,11 @@ void dispatch_view_pool_release(struct view_pool *p)
     mem_free(p);
 }
 
-/* Room for count rows; what is in the first ones stays if the block is kept. */
+/* Makes room for count rows. Existing rows of c are preserved. */
 static void reserve_rows(struct view_cache *c, size_t count)
 {
-    ASSERT(c->retained <=
-           (c->rows ? c->rows->capacity : 0)); /* V3: rows of the pool hold no references */
+    /* Rows from the pool hold no references (V3). */
+    ASSERT(c->retained <= (c->rows ? c->rows->capacity : 0));
     if (!c->rows)
         c->rows = atomic_exchange(&c->pool->spare, NULL);
     if (!c->rows || c->rows->capacity < count) {
@@ -93,7 +99,8 @@ static void set_alert(struct view_cache *c, size_t i, struct dispatch_alert_row 
     alert_release(before);
 }
 
-static void set_silences(struct maker *m, struct dispatch_alert_row *row, struct alert_slot *s)
+static void set_silences(struct view_builder *m, struct dispatch_alert_row *row,
+                         struct alert_slot *s)
 {
     struct arena *a = &m->c->view.arena;
     size_t n = silencer_query(m->d->silencer, m->now, s, m->ids, ARRAY_LEN(m->ids));
@@ -102,48 +109,55 @@ static void set_silences(struct maker *m, struct dispatch_alert_row *row, struct
     row->silenced_by = NULL;
     if (n == 0)
         return;
+
     struct str *ids = arena_alloc_array(a, n, sizeof *ids);
     for (size_t i = 0; i < n; i++)
         ids[i] = arena_str(a, m->ids[i]);
     row->silenced_by = ids;
 }
 
-static void set_row(struct maker *m, size_t i, struct alert_slot *s)
+static void set_row(struct view_builder *m, size_t i, struct alert_slot *s)
 {
     struct dispatch_alert_row *row = &m->c->rows->v[i];
     set_alert(m->c, i, row, s);
     row->ends_at = s->ends_at;
     row->updated_at = s->updated_at;
-    row->held = s->held;
+    row->unconfirmed = s->unconfirmed;
     row->inhibited_by = 0;
     row->inhibited = inhibitor_query(m->d->inhibitor, m->now, s, &row->inhibited_by);
     set_silences(m, row, s);
+
     if (wire_time_cmp(s->ends_at, m->valid_until) < 0 && wire_time_cmp(s->ends_at, m->now) > 0)
         m->valid_until = s->ends_at;
-    const struct route_memo *memo = dispatch_group_memo(m->d, s);
-    row->routes = memo ? memo->set : NULL;
+
+    const struct route_cache_entry *cached = dispatch_route_cache_get(m->d, s);
+    row->routes = cached ? cached->set : NULL;
     if (m->row_of)
         m->row_of[s->index] = (uint32_t)i;
 }
 
-static void set_alerts(struct maker *m)
+static void set_alerts(struct view_builder *m)
 {
     struct alert_store *alerts = m->d->alerts;
     struct view_cache *c = m->c;
     size_t count = alert_store_count(alerts), i = 0;
     bool fresh = c->retained == 0;
     reserve_rows(c, count);
+
     struct alert_slot *s;
     for (uint32_t cursor = 0; (s = alert_store_next(alerts, &cursor)) != NULL; i++) {
         const struct alert_slot *ahead = alert_store_at(alerts, cursor + PREFETCH_AHEAD);
-        if (ahead) { /* whatever the words hold: a prefetch of no address does nothing */
-            __builtin_prefetch(ahead->memo[ALERT_MEMO_INHIBIT]);
-            __builtin_prefetch(ahead->memo[ALERT_MEMO_SILENCE]);
+
+        /* The pointers need no check, because prefetching an invalid address is harmless. */
+        if (ahead) {
+            __builtin_prefetch(ahead->cache[ALERT_CACHE_INHIBIT]);
+            __builtin_prefetch(ahead->cache[ALERT_CACHE_SILENCE]);
             if (fresh)
                 __builtin_prefetch(ahead->value, 1);
         }
         set_row(m, i, s);
     }
+
     ASSERT(i == count);
     for (size_t k = count; k < c->retained; k++)
         alert_release(c->rows->v[k].alert);
@@ -155,31 +169,34 @@ static void set_alerts(struct maker *m)
 static void release_groups(struct view_cache *c)
 {
     for (size_t i = 0; i < c->view.groups_count; i++)
-        dispatch_group_head_release(c->heads[i]);
-    mem_free(c->heads);
+        dispatch_group_identity_release(c->identities[i]);
+    mem_free(c->identities);
     mem_free(c->view.groups);
-    c->heads = NULL;
+    c->identities = NULL;
     c->view.groups = NULL;
     c->view.groups_count = 0;
 }
 
-static void set_group(struct maker *m, size_t i, const struct group *g)
+static void set_group(struct view_builder *m, size_t i, const struct group *g)
 {
     struct arena *a = &m->c->view.arena;
     struct dispatch_group_row *row = &m->c->view.groups[i];
-    atomic_fetch_add_explicit(&g->head->refs, 1, memory_order_relaxed);
-    m->c->heads[i] = g->head;
+    atomic_fetch_add_explicit(&g->identity->refs, 1, memory_order_relaxed);
+    m->c->identities[i] = g->identity;
+
     ASSERT(route_tree_at(m->c->view.routes, g->route->index) == g->route); /* V2 */
     row->route = g->route;
-    row->labels = g->head->labels;
-    row->key = g->head->key;
+    row->labels = g->identity->labels;
+    row->key = g->identity->key;
+
     uint32_t *alerts = arena_alloc_array(a, g->members.count, sizeof *alerts);
-    struct member_at at = { 0 };
+    struct member_cursor at = { 0 };
     const struct alert_slot *s;
     while ((s = group_members_next(&g->members, &at)) != NULL)
         if (s->listed)
             alerts[row->alerts_count++] = m->row_of[s->index];
     row->alerts = alerts;
+
     struct str *names = arena_alloc_array(a, g->muted_by_count, sizeof *names);
     for (size_t k = 0; k < g->muted_by_count; k++)
         names[k] = arena_str(a, g->muted_by[k]);
@@ -187,13 +204,13 @@ static void set_group(struct maker *m, size_t i, const struct group *g)
     row->muted_by_count = g->muted_by_count;
 }
 
-static void set_groups(struct maker *m)
+static void set_groups(struct view_builder *m)
 {
     struct dispatch *d = m->d;
     struct view_cache *c = m->c;
-    ASSERT(!c->view.groups && !c->heads);
+    ASSERT(!c->view.groups && !c->identities);
     c->view.groups = mem_alloc_array(d->groups_count, sizeof *c->view.groups);
-    c->heads = mem_alloc_array(d->groups_count, sizeof(struct group_head *));
+    c->identities = mem_alloc_array(d->groups_count, sizeof(struct group_identity *));
     c->view.groups_count = d->groups_count;
     for (size_t i = 0; i < d->groups_count; i++)
         set_group(m, i, d->groups[i]);
@@ -218,18 +235,21 @@ static void release_config(struct view_cache *c)
     router_release(c->router);
 }
 
-static void make(struct dispatch *d, struct view_cache *c, struct wire_time now, bool groups)
+/* Fills c with the current state. The dispatcher must hold the only reference. */
+static void build_view(struct dispatch *d, struct view_cache *c, struct wire_time now, bool groups)
 {
     ASSERT(atomic_load_explicit(&c->view.refs, memory_order_relaxed) == 1); /* V3 */
     release_groups(c);
     release_config(c);
     arena_reset(&c->view.arena);
+
     c->view.now = now;
     c->view.routes = route_tree_retain(d->config.routes);
     c->view.receivers = notify_receivers_retain(d->config.receivers);
     c->router = router_retain(d->router);
-    struct maker m = {
-        .d = d, .c = c, .now = now, .valid_until = silence_store_next_edge(d->silences, now)
+
+    struct view_builder m = {
+        .d = d, .c = c, .now = now, .valid_until = silence_store_next_transition(d->silences, now)
     };
     if (groups)
         m.row_of = mem_alloc_array(alert_store_slots(d->alerts), sizeof *m.row_of);
@@ -237,6 +257,7 @@ static void make(struct dispatch *d, struct view_cache *c, struct wire_time now,
     if (groups)
         set_groups(&m);
     mem_free(m.row_of);
+
     c->valid_until = m.valid_until;
     c->alerts_version = alert_store_version(d->alerts);
     c->silences_version = silence_store_version(d->silences);
@@ -244,7 +265,7 @@ static void make(struct dispatch *d, struct view_cache *c, struct wire_time now,
     c->view.version = ++d->views;
 }
 
-/* Does what was made before still hold? */
+/* Returns true if c is still valid at `now` and includes the groups if they are requested. */
 static bool is_current(const struct dispatch *d, const struct view_cache *c, struct wire_time now,
                        bool groups)
 {
@@ -258,16 +279,18 @@ struct dispatch_view *dispatch_view(struct dispatch *d, struct wire_time now, bo
 {
     if (d->phase == PHASE_IDLE)
         return NULL;
+
     struct view_cache *c = d->view ? cache_of(d->view) : NULL;
     if (!c || !is_current(d, c, now, groups)) {
-        bool ours_alone = c && atomic_load_explicit(&c->view.refs, memory_order_acquire) == 1;
-        if (!ours_alone) {
+        bool is_exclusive = c && atomic_load_explicit(&c->view.refs, memory_order_acquire) == 1;
+        if (!is_exclusive) {
             dispatch_view_release(d->view);
             c = cache_new(d);
             d->view = &c->view;
         }
-        make(d, c, now, groups);
+        build_view(d, c, now, groups);
     }
+
     ASSERT(!groups || d->view->groups);
     atomic_fetch_add_explicit(&d->view->refs, 1, memory_order_relaxed);
     return d->view;
@@ -277,15 +300,18 @@ void dispatch_view_release(struct dispatch_view *v)
 {
     if (!v || atomic_fetch_sub_explicit(&v->refs, 1, memory_order_acq_rel) != 1)
         return;
+
     struct view_cache *c = cache_of(v);
     for (size_t i = 0; i < c->retained; i++) {
         if (i + PREFETCH_AHEAD < c->retained)
             __builtin_prefetch(c->rows->v[i + PREFETCH_AHEAD].alert, 1);
         alert_release(c->rows->v[i].alert);
     }
+
     release_groups(c);
     release_config(c);
     arena_deinit(&v->arena);
+
     mem_free(atomic_exchange(&c->pool->spare, c->rows));
     dispatch_view_pool_release(c->pool);
     mem_free(c);

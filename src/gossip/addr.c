@@ -1,5 +1,5 @@
-/* Addresses as the mesh keeps and prints them. Texts are Go's: net.IP.String() and net.JoinHostPort(), because they
- * show up in the status API. Pure; GOSSIP_ADDR_TEXT_MAX covers the longest "[v6]:port". */
+/* Conversion, parsing and formatting of gossip addresses. The text form matches Go's
+ * net.IP.String() and net.JoinHostPort(), because it appears in the status API. */
 #include "gossip/gossip.h"
 
 #include "base/bytes.h"
@@ -59,11 +59,16 @@ struct str gossip_addr_text(struct gossip_addr a, char text[GOSSIP_ADDR_TEXT_MAX
         ip = ip_unmap(&ip);
         ip_write(&host, &ip);
     }
+
     buf_u64(&port, a.port);
     host_port_join(&joined, buf_view(&host), buf_view(&port));
+
     size_t n = joined.n;
-    ASSERT(n < GOSSIP_ADDR_TEXT_MAX); /* 39 of an address, brackets, colon, 5 of a port */
+
+    /* The address has at most 39 bytes, the brackets and colon 3, and the port 5. */
+    ASSERT(n < GOSSIP_ADDR_TEXT_MAX);
     memcpy(text, joined.p, n + 1);
+
     buf_deinit(&host);
     buf_deinit(&port);
     buf_deinit(&joined);

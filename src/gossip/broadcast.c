@@ -1,24 +1,28 @@
-/* How messages travel in packets: what arrives is taken apart, what is queued rides on whatever is sent, the gossip tick
- * sends the rest, and a change of our own does not wait for the tick (memberlist net.go).
+/* Packet reception and the dissemination of messages. Queued messages are piggybacked on other
+ * packets, and the gossip tick sends the remainder, as in memberlist.
  *
- * A change of our own (spread_broadcast) becomes "fresh" and is flushed in the same step, or GOSSIP_FLUSH_GAP_MS after
- * the flush before: a trickle leaves at once, a burst gathers. A flush sends
- *   - little: packets of single records straight to every member (GOSSIP_DIRECT_MEMBERS of them in a larger mesh); the
- *     records then enter the queue as sent once, and the gossip tick sends them the other times, against loss;
- *   - much: Parts of many records, over 700 bytes, by TCP to every member. Upstream does not re-gossip those, so that a
- *     burst is not multiplied by the number of its members.
- * Messages under tocsin's own keys go to tocsin members only, by packet or, gathered under BATCH_KEY, by TCP.
+ * A local update does not wait for the tick. It is added to a pending list, which is flushed in the
+ * same step, or GOSSIP_FLUSH_GAP_MS after the previous flush. Isolated updates therefore leave
+ * immediately, and bursts are batched.
  *
- * What is passed on for others (relay) only enters the queue, except in a small mesh with upstream members: there it is
- * flushed like a change of our own, since upstream's own gossip is slow and leaves gaps.
+ * - A small batch is sent in packets, one message per record, directly to up to
+ *   GOSSIP_DIRECT_MEMBERS members. The records are then queued as transmitted once, and the gossip
+ *   tick retransmits them in case of packet loss.
+ * - A large batch is sent to every member over TCP, in Parts of more than 700 bytes. Alertmanager
+ *   does not relay Parts of that size, so a burst is not multiplied by the number of members.
+ * - Messages under tocsin's keys go only to tocsin members, in packets or batched under BATCH_KEY
+ *   over TCP.
  *
- * X1  Slices that a handler of a received message gets point into scratch.plain and scratch.inflated; sending uses the
- *     other scratch buffers, so a handler may send. */
+ * A relayed update is normally only queued. In a small cluster with Alertmanager members it is
+ * flushed like a local update, because Alertmanager's gossip is slow and can miss peers.
+ *
+ * The strings of a received message point into scratch.plain and scratch.inflated. Sending uses
+ * other scratch buffers, so a message handler may send. */
 #include "gossip/gossip_int.h"
 
-#define PART_OVERHEAD 2 /* the length of a compound's part */
-#define USER_OVERHEAD 3 /* and the type byte of a user message */
-#define PACKET_HEADER 2 /* of a compound */
+#define PART_OVERHEAD 2 /* The length field of a part of a compound. */
+#define USER_OVERHEAD 3 /* The length field and the type byte of a user message. */
+#define PACKET_HEADER 2 /* The type byte and the part count of a compound. */
 
 /* ---- receiving ---------------------------------------------------------------------------------------------------------- */
 
@@ -32,19 +36,22 @@ static void deliver(struct gossip *g, struct gossip_addr from, struct str key, s
     e->bytes = effect_bytes(g, data);
 }
 
-void spread_user(struct gossip *g, struct gossip_addr from, struct str payload)
+void broadcast_receive_user(struct gossip *g, struct gossip_addr from, struct str payload)
 {
     struct str key, data;
     counter_add(&g->stats->received_update, 1);
     counter_add(&g->stats->received_size_update, payload.n);
+
     if (!gossip_part_decode(payload, &key, &data)) {
         counter_add(&g->stats->packets_dropped_bad, 1);
         return;
     }
+
     if (!str_eq(key, STR(BATCH_KEY))) {
         deliver(g, from, key, data, false);
         return;
     }
+
     bool bad = false;
     struct str rest = data;
     while (gossip_full_state_next(&rest, &key, &data, &bad))
@@ -52,18 +59,20 @@ void spread_user(struct gossip *g, struct gossip_addr from, struct str payload)
             deliver(g, from, key, data, false);
 }
 
-void spread_full_state(struct gossip *g, struct gossip_addr from, struct str state)
+void broadcast_receive_state(struct gossip *g, struct gossip_addr from, struct str state)
 {
     struct str rest = state, key, data;
     bool bad = false;
     counter_add(&g->stats->received_full, 1);
     counter_add(&g->stats->received_size_full, state.n);
+
     while (gossip_full_state_next(&rest, &key, &data, &bad))
         deliver(g, from, key, data, true);
     if (bad)
-        effect_log(g, LOG_WARN, "Received a full state that does not decode");
+        effect_log(g, LOG_WARN, "Failed to decode full state received from peer");
 }
 
+/* Decodes one message of a packet and passes it to its handler. */
 static void dispatch(void *arg, uint8_t type, struct str body)
 {
     struct gossip *g = arg;
@@ -71,8 +80,9 @@ static void dispatch(void *arg, uint8_t type, struct str body)
     struct msg_indirect_ping indirect;
     struct msg_ack ack;
     struct msg_nack nack;
-    struct msg_accuse accuse;
+    struct msg_failure failure;
     struct msg_alive alive;
+
     if (type == MSG_PING && msg_ping_decode(body, &ping))
         ping_received(g, &ping);
     else if (type == MSG_INDIRECT_PING && msg_indirect_ping_decode(body, &indirect))
@@ -81,19 +91,19 @@ static void dispatch(void *arg, uint8_t type, struct str body)
         ping_ack_received(g, ack.seq);
     else if (type == MSG_NACK && msg_nack_decode(body, &nack))
         probe_nack(g, nack.seq);
-    else if (type == MSG_SUSPECT && msg_accuse_decode(body, &accuse))
-        members_suspect(g, &accuse);
-    else if (type == MSG_DEAD && msg_accuse_decode(body, &accuse))
-        members_dead(g, &accuse);
+    else if (type == MSG_SUSPECT && msg_failure_decode(body, &failure))
+        members_suspect(g, &failure);
+    else if (type == MSG_DEAD && msg_failure_decode(body, &failure))
+        members_dead(g, &failure);
     else if (type == MSG_ALIVE && msg_alive_decode(body, &alive))
         members_alive(g, &alive);
     else if (type == MSG_USER)
-        spread_user(g, g->packet_from, body);
+        broadcast_receive_user(g, g->packet_from, body);
     else
         counter_add(&g->stats->packets_dropped_bad, 1);
 }
 
-void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagram)
+void broadcast_receive_packet(struct gossip *g, struct gossip_addr from, struct str datagram)
 {
     struct str plain;
     counter_add(&g->stats->packets_received, 1);
@@ -101,6 +111,7 @@ void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagra
         counter_add(&g->stats->packets_dropped_bad, 1);
         return;
     }
+
     enum unseal opened = packet_open(&g->seal, &g->scratch, datagram, &plain);
     if (opened != UNSEAL_OK) {
         counter_add(opened == UNSEAL_LABEL   ? &g->stats->packets_dropped_label
@@ -109,6 +120,7 @@ void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagra
                     1);
         return;
     }
+
     g->packet_from = from;
     g->replies = 0;
     struct packet_walk walk = { .scratch = &g->scratch, .visit = dispatch, .arg = g };
@@ -117,15 +129,17 @@ void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagra
         counter_add(&g->stats->packets_dropped_bad, 1);
 }
 
-bool spread_stranger(struct gossip *g)
+bool broadcast_allow_unknown_addr(struct gossip *g)
 {
-    return ration_take(&g->stranger_replies, g->now, 1000 / GOSSIP_STRANGERS_PER_S,
-                       GOSSIP_STRANGERS_PER_S);
+    return token_bucket_consume(&g->unknown_addr_bucket, g->now,
+                                1000 / GOSSIP_UNKNOWN_ADDR_PACKETS_PER_S,
+                                GOSSIP_UNKNOWN_ADDR_PACKETS_PER_S);
 }
 
 /* ---- sending -------------------------------------------------------------------------------------------------------------- */
 
-static size_t budget(const struct gossip *g)
+/* Returns the number of bytes that are available for messages in one packet. */
+static size_t packet_budget(const struct gossip *g)
 {
     return GOSSIP_PACKET_BUDGET - PACKET_HEADER - seal_overhead(&g->seal);
 }
@@ -144,7 +158,7 @@ static void send_sealed(struct gossip *g, struct gossip_addr to, struct str seal
     counter_add(&g->stats->packets_sent, 1);
 }
 
-void spread_send_parts(struct gossip *g, struct gossip_addr to, bool crc)
+void broadcast_send_parts(struct gossip *g, struct gossip_addr to, bool crc)
 {
     send_sealed(g, to, seal_packet(g, crc));
 }
@@ -157,6 +171,7 @@ uint32_t transmit_limit(unsigned mult, size_t nodes)
     return limit;
 }
 
+/* Returns how often a user message is transmitted. */
 static uint32_t user_limit(const struct gossip *g)
 {
     unsigned mult =
@@ -165,7 +180,7 @@ static uint32_t user_limit(const struct gossip *g)
 }
 
 /* Adds as many queued messages to g->parts as fit into `room` bytes, membership messages first. */
-static void gather(struct gossip *g, size_t room)
+static void add_queued_messages(struct gossip *g, size_t room)
 {
     struct queue_item *items[GOSSIP_PARTS_MAX];
 
@@ -187,16 +202,18 @@ static void gather(struct gossip *g, size_t room)
     }
 }
 
-void spread_send(struct gossip *g, struct gossip_addr to, struct str message, bool piggyback)
+void broadcast_send_packet(struct gossip *g, struct gossip_addr to, struct str message,
+                           bool piggyback)
 {
     packet_parts_reset(&g->parts);
     packet_parts_add(&g->parts, -1, message);
-    size_t room = budget(g);
+    size_t room = packet_budget(g);
     if (piggyback && message.n < room)
-        gather(g, room - message.n);
-    spread_send_parts(g, to, false);
+        add_queued_messages(g, room - message.n);
+    broadcast_send_parts(g, to, false);
 }
 
+/* Accepts other members, and recently dead nodes so that they can refute their failure. */
 static bool gossip_target(const struct gossip *g, const struct node *n, const void *arg)
 {
     (void)arg;
@@ -204,32 +221,35 @@ static bool gossip_target(const struct gossip *g, const struct node *n, const vo
                                                   g->now.ms - n->changed.ms <= GOSSIP_TO_DEAD_MS));
 }
 
+/* Sends queued messages to g->gossip_nodes random nodes. */
 static void send_queued(struct gossip *g)
 {
     struct node *targets[GOSSIP_DIRECT_MEMBERS];
     if (g->membership.count == 0 && g->user.count == 0)
         return;
+
     size_t count = members_pick(g, g->gossip_nodes, gossip_target, NULL, targets);
     for (size_t i = 0; i < count; i++) {
-        /* While the queue is longer than a packet, several packets, each with messages that the ones before had not. */
-        size_t queued = g->membership.count + g->user.count, taken = 0;
-        for (size_t packets = 0; packets < GOSSIP_TICK_PACKETS && taken < queued; packets++) {
+        /* If the queue does not fit into one packet, send several packets with different messages.
+         */
+        size_t queued = g->membership.count + g->user.count, sent = 0;
+        for (size_t packets = 0; packets < GOSSIP_TICK_PACKETS && sent < queued; packets++) {
             packet_parts_reset(&g->parts);
-            gather(g, budget(g));
+            add_queued_messages(g, packet_budget(g));
             if (g->parts.count == 0)
                 return;
-            taken += g->parts.count;
-            spread_send_parts(g, targets[i]->addr, node_supports(targets[i], PROTOCOL_CRC));
+            sent += g->parts.count;
+            broadcast_send_parts(g, targets[i]->addr, node_supports(targets[i], PROTOCOL_CRC));
         }
     }
 }
 
-/* ---- changes of our own ------------------------------------------------------------------------------------------------------ */
+/* ---- local updates ---- */
 
-static void fresh_add(struct fresh_list *l, struct str key, struct str data)
+static void pending_add(struct pending_message_list *l, struct str key, struct str data)
 {
-    ASSERT(l->count < GOSSIP_QUEUE_MAX); /* a full list was flushed */
-    struct fresh *f = mem_alloc(sizeof *f + key.n + data.n);
+    ASSERT(l->count < GOSSIP_QUEUE_MAX); /* A full list is flushed immediately. */
+    struct pending_message *f = mem_alloc(sizeof *f + key.n + data.n);
     char *p = (char *)(f + 1);
     f->key = str_of(p, key.n);
     f->data = str_of(p + key.n, data.n);
@@ -241,7 +261,7 @@ static void fresh_add(struct fresh_list *l, struct str key, struct str data)
     l->bytes += key.n + data.n;
 }
 
-static void fresh_clear(struct fresh_list *l)
+static void pending_clear(struct pending_message_list *l)
 {
     for (size_t i = 0; i < l->count; i++)
         mem_free(l->items[i]);
@@ -254,7 +274,7 @@ static bool any_member(const struct gossip *g, const struct node *n, const void 
     return n != g->self && node_is_member(n);
 }
 
-/* One packet, sealed once, to each of them. */
+/* Encodes g->parts once and sends the packet to each target. */
 static void send_to_all(struct gossip *g, struct node *const *targets, size_t count)
 {
     ASSERT(count > 0);
@@ -266,16 +286,18 @@ static void send_to_all(struct gossip *g, struct node *const *targets, size_t co
         send_sealed(g, targets[i]->addr, sealed);
 }
 
-/* Sends the items that are not bulk, as single user messages, in as few packets as they fit into. */
-static void flush_packets(struct gossip *g, const struct fresh_list *l, struct node *const *targets,
-                          size_t count)
+/* Sends each item that is not marked as bulk as a separate user message, in as few packets as
+ * possible. */
+static void flush_packets(struct gossip *g, const struct pending_message_list *l,
+                          struct node *const *targets, size_t count)
 {
-    size_t used = 0, room = budget(g);
+    size_t used = 0, room = packet_budget(g);
     packet_parts_reset(&g->parts);
     for (size_t i = 0; i < l->count; i++) {
-        const struct fresh *f = l->items[i];
+        const struct pending_message *f = l->items[i];
         if (f->bulk)
             continue;
+
         gossip_part_encode(new_message(g), f->key, f->data);
         size_t need = USER_OVERHEAD + g->message.n;
         if (g->parts.count == GOSSIP_PARTS_MAX || (g->parts.count > 0 && used + need > room)) {
@@ -283,22 +305,26 @@ static void flush_packets(struct gossip *g, const struct fresh_list *l, struct n
             packet_parts_reset(&g->parts);
             used = 0;
         }
+
         packet_parts_add(&g->parts, MSG_USER, buf_view(&g->message));
         used += need;
-        ASSERT(used <= room); /* what is too long for a packet is bulk */
+        ASSERT(used <= room); /* Messages that are too long for a packet are marked as bulk. */
         counter_add(&g->stats->sent_update, count);
         counter_add(&g->stats->sent_size_update, count * g->message.n);
     }
+
     if (g->parts.count > 0)
         send_to_all(g, targets, count);
 }
 
+/* Queues a TCP message for every member that understands its key. */
 static void send_blob(struct gossip *g, struct str key, struct str data)
 {
     bool tocsin_only = gossip_key_is_own(key);
     struct blob *b = blob_new(g, key, data);
     if (!b)
         return;
+
     for (size_t i = 0; i < g->nodes_count; i++) {
         struct node *n = g->nodes[i];
         if (any_member(g, n, NULL) && (n->tocsin || !tocsin_only))
@@ -307,13 +333,15 @@ static void send_blob(struct gossip *g, struct str key, struct str data)
     blob_release(g, b);
 }
 
-/* What of a list goes by TCP: all of a key that does not fit into a few packets, and what is too long for one. */
-static void mark_bulk(struct gossip *g, struct fresh_list *l, size_t single_max)
+/* Marks the items that must go over TCP: all items of a key whose total exceeds
+ * GOSSIP_DIRECT_PACKETS packets, and any item that is longer than single_max when encoded. */
+static void mark_bulk(struct gossip *g, struct pending_message_list *l, size_t single_max)
 {
-    size_t packets_bytes = GOSSIP_DIRECT_PACKETS * (budget(g) - 64);
+    size_t packets_bytes = GOSSIP_DIRECT_PACKETS * (packet_budget(g) - 64);
     for (size_t i = 0; i < l->count; i++) {
-        struct fresh *f = l->items[i];
+        struct pending_message *f = l->items[i];
         size_t total = 0;
+
         for (size_t j = 0; j < l->count && total <= packets_bytes; j++)
             if (str_eq(l->items[j]->key, f->key))
                 total += l->items[j]->data.n + f->key.n + 8;
@@ -325,27 +353,32 @@ static void mark_bulk(struct gossip *g, struct fresh_list *l, size_t single_max)
     }
 }
 
-/* Upstream's keys: the records of one key one after another, as many as make a Part of the right size. */
-static void flush_bulk_records(struct gossip *g, struct fresh_list *l)
+/* Sends the bulk items under Alertmanager's keys. The records of each key are concatenated into
+ * Parts of about GOSSIP_BULK_BYTES. */
+static void flush_bulk_records(struct gossip *g, struct pending_message_list *l)
 {
     for (size_t first = 0; first < l->count; first++) {
         if (!l->items[first]->bulk)
             continue;
+
         struct str key = l->items[first]->key;
         size_t left = 0;
         for (size_t i = first; i < l->count; i++)
             if (l->items[i]->bulk && str_eq(l->items[i]->key, key))
                 left += l->items[i]->data.n;
+
         buf_reset(&g->body);
         for (size_t i = first; i < l->count; i++) {
-            struct fresh *f = l->items[i];
+            struct pending_message *f = l->items[i];
             if (!f->bulk || !str_eq(f->key, key))
                 continue;
+
             ASSERT(left >= f->data.n);
             buf_str(&g->body, f->data);
             left -= f->data.n;
             f->bulk = false;
-            /* A rest that upstream would gossip on stays with what went before. */
+
+            /* Do not split off a remainder that is small enough for Alertmanager to relay. */
             if (left == 0 || (g->body.n >= GOSSIP_BULK_BYTES && left > GOSSIP_OVERSIZE_BYTES)) {
                 send_blob(g, key, buf_view(&g->body));
                 buf_reset(&g->body);
@@ -354,12 +387,12 @@ static void flush_bulk_records(struct gossip *g, struct fresh_list *l)
     }
 }
 
-/* Our own keys: several messages in a FullState under BATCH_KEY. */
-static void flush_bulk_own(struct gossip *g, struct fresh_list *l)
+/* Sends the bulk items under tocsin's keys, combined into FullStates under BATCH_KEY. */
+static void flush_bulk_own(struct gossip *g, struct pending_message_list *l)
 {
     buf_reset(&g->body);
     for (size_t i = 0; i < l->count; i++) {
-        const struct fresh *f = l->items[i];
+        const struct pending_message *f = l->items[i];
         if (!f->bulk)
             continue;
         gossip_full_state_add(&g->body, f->key, f->data);
@@ -372,8 +405,9 @@ static void flush_bulk_own(struct gossip *g, struct fresh_list *l)
         send_blob(g, STR(BATCH_KEY), buf_view(&g->body));
 }
 
-/* Who failed a short time ago may only have paused, or be cut off in one direction. */
-static bool hears_packets(const struct gossip *g, const struct node *n)
+/* Returns whether the node is sent packets under tocsin's keys. That includes recently dead nodes,
+ * which may only be suspended or unreachable in one direction. */
+static bool receives_own_keys(const struct gossip *g, const struct node *n)
 {
     return n->tocsin && gossip_target(g, n, NULL);
 }
@@ -383,25 +417,30 @@ static void flush_own(struct gossip *g)
     size_t count = 0;
     struct node **targets = mem_alloc_array(g->nodes_count, sizeof(struct node *));
     for (size_t i = 0; i < g->nodes_count; i++)
-        if (hears_packets(g, g->nodes[i]))
+        if (receives_own_keys(g, g->nodes[i]))
             targets[count++] = g->nodes[i];
+
     if (count > 0) {
-        mark_bulk(g, &g->own, budget(g) - USER_OVERHEAD);
-        flush_packets(g, &g->own, targets, count);
-        flush_bulk_own(g, &g->own);
+        mark_bulk(g, &g->pending_own, packet_budget(g) - USER_OVERHEAD);
+        flush_packets(g, &g->pending_own, targets, count);
+        flush_bulk_own(g, &g->pending_own);
     }
+
     mem_free(targets);
-    fresh_clear(&g->own);
+    pending_clear(&g->pending_own);
 }
 
+/* Sends the pending records under Alertmanager's keys and queues the small ones for retransmission.
+ */
 static void flush_records(struct gossip *g)
 {
-    struct fresh_list *l = &g->fresh;
+    struct pending_message_list *l = &g->pending;
     struct node *targets[GOSSIP_DIRECT_MEMBERS];
     mark_bulk(g, l, GOSSIP_OVERSIZE_BYTES);
     size_t count = members_pick(g, GOSSIP_DIRECT_MEMBERS, any_member, NULL, targets);
     if (count > 0)
         flush_packets(g, l, targets, count);
+
     for (size_t i = 0; i < l->count; i++) {
         if (l->items[i]->bulk)
             continue;
@@ -410,23 +449,24 @@ static void flush_records(struct gossip *g)
         if (count > 0)
             queue_sent(&g->user, item, user_limit(g));
     }
+
     flush_bulk_records(g, l);
-    fresh_clear(l);
+    pending_clear(l);
 }
 
 static void flush(struct gossip *g, struct gtimer *t)
 {
     (void)t;
     g->flushed_at = g->now;
-    if (g->own.count > 0)
+    if (g->pending_own.count > 0)
         flush_own(g);
-    if (g->fresh.count > 0)
+    if (g->pending.count > 0)
         flush_records(g);
-    ASSERT(g->own.count == 0 && g->fresh.count == 0);
+    ASSERT(g->pending_own.count == 0 && g->pending.count == 0);
     gauge_set(&g->stats->messages_queued, (double)g->user.count);
 }
 
-/* While a member is behind with its streams, flushes are rarer and bigger. */
+/* Returns the minimum time between flushes, which is longer while a member has a TCP backlog. */
 static int64_t flush_gap(const struct gossip *g)
 {
     for (size_t i = 0; i < g->nodes_count; i++)
@@ -444,7 +484,8 @@ static void flush_soon(struct gossip *g)
     timer_arm(&g->timers, &g->flush_timer.entry, mono_before(at, g->now) ? g->now : at);
 }
 
-static bool relays_at_once(const struct gossip *g)
+/* Returns whether the cluster is small and has an Alertmanager member. */
+static bool relays_immediately(const struct gossip *g)
 {
     bool upstream = false;
     for (size_t i = 0; i < g->nodes_count && !upstream; i++)
@@ -452,13 +493,14 @@ static bool relays_at_once(const struct gossip *g)
     return upstream && g->members_count <= GOSSIP_RELAY_MEMBERS;
 }
 
-void spread_broadcast(struct gossip *g, struct str key, struct str data, bool relay)
+void broadcast_submit(struct gossip *g, struct str key, struct str data, bool relay)
 {
     if (key.n == 0 || key.n > GOSSIP_NAME_BYTES_MAX)
         return;
     if (relay && (data.n > GOSSIP_RELAY_BYTES_MAX || gossip_key_is_own(key)))
         return;
-    if (relay && !relays_at_once(g)) {
+
+    if (relay && !relays_immediately(g)) {
         gossip_part_encode(new_message(g), key, data);
         if (g->message.n <= GOSSIP_OVERSIZE_BYTES) {
             queue_put(&g->user, STR_EMPTY, buf_view(&g->message));
@@ -470,8 +512,9 @@ void spread_broadcast(struct gossip *g, struct str key, struct str data, bool re
         }
         return;
     }
-    struct fresh_list *l = gossip_key_is_own(key) ? &g->own : &g->fresh;
-    fresh_add(l, key, data);
+
+    struct pending_message_list *l = gossip_key_is_own(key) ? &g->pending_own : &g->pending;
+    pending_add(l, key, data);
     if (l->count >= GOSSIP_QUEUE_MAX || l->bytes >= GOSSIP_QUEUE_BYTES_MAX) {
         timer_disarm(&g->timers, &g->flush_timer.entry);
         flush(g, &g->flush_timer);
@@ -480,13 +523,14 @@ void spread_broadcast(struct gossip *g, struct str key, struct str data, bool re
     flush_soon(g);
 }
 
-void spread_direct(struct gossip *g, struct str name, struct str key, struct str data)
+void broadcast_send_direct(struct gossip *g, struct str name, struct str key, struct str data)
 {
     struct node *n = node_find(g, name);
-    if (!n || !hears_packets(g, n) || !gossip_key_is_own(key))
+    if (!n || !receives_own_keys(g, n) || !gossip_key_is_own(key))
         return;
+
     gossip_part_encode(new_message(g), key, data);
-    if (g->message.n + 1 > budget(g)) {
+    if (g->message.n + 1 > packet_budget(g)) {
         if (!node_is_member(n))
             return;
         struct blob *b = blob_new(g, key, data);
@@ -496,9 +540,10 @@ void spread_direct(struct gossip *g, struct str name, struct str key, struct str
         }
         return;
     }
+
     packet_parts_reset(&g->parts);
     packet_parts_add(&g->parts, MSG_USER, buf_view(&g->message));
-    spread_send_parts(g, n->addr, true);
+    broadcast_send_parts(g, n->addr, true);
 }
 
 /* ---- ticks -------------------------------------------------------------------------------------------------------------------- */
@@ -506,20 +551,20 @@ void spread_direct(struct gossip *g, struct str name, struct str key, struct str
 static void gossip_tick(struct gossip *g, struct gtimer *t)
 {
     (void)t;
-    g->gossip_beat = g->now;
+    g->last_tick = g->now;
     send_queued(g);
     gauge_set(&g->stats->messages_queued, (double)g->user.count);
 }
 
-/* The beat goes on while there is nothing to say, but nobody is woken for it. */
-void spread_arm(struct gossip *g)
+/* The timer runs only while messages are queued, but ticks stay aligned to the interval. */
+void broadcast_schedule_tick(struct gossip *g)
 {
-    int64_t interval = g->config.gossip_interval_ms, since = g->now.ms - g->gossip_beat.ms;
+    int64_t interval = g->config.gossip_interval_ms, since = g->now.ms - g->last_tick.ms;
     if (g->membership.count + g->user.count == 0 || timer_is_armed(&g->gossip_timer.entry))
         return;
-    ASSERT(since >= 0); /* G1 */
+    ASSERT(since >= 0); /* Time never goes backwards. */
     timer_arm(&g->timers, &g->gossip_timer.entry,
-              mono_add(g->gossip_beat, interval * (since / interval + 1)));
+              mono_add(g->last_tick, interval * (since / interval + 1)));
 }
 
 static void prune_tick(struct gossip *g, struct gtimer *t)
@@ -528,21 +573,21 @@ static void prune_tick(struct gossip *g, struct gtimer *t)
     counter_add(&g->stats->messages_pruned, queue_prune(&g->user, GOSSIP_QUEUE_PRUNE));
 }
 
-void spread_start(struct gossip *g)
+void broadcast_start(struct gossip *g)
 {
     g->gossip_timer.fire = gossip_tick;
-    g->gossip_beat = g->now;
+    g->last_tick = g->now;
     g->prune_timer.fire = prune_tick;
     gtimer_in(&g->timers, &g->prune_timer, g->now, GOSSIP_PRUNE_MS);
     g->flushed_at = mono_add(g->now, -GOSSIP_FLUSH_GAP_MS);
 }
 
-void spread_deinit(struct gossip *g)
+void broadcast_deinit(struct gossip *g)
 {
-    fresh_clear(&g->fresh);
-    fresh_clear(&g->own);
-    mem_free(g->fresh.items);
-    mem_free(g->own.items);
+    pending_clear(&g->pending);
+    pending_clear(&g->pending_own);
+    mem_free(g->pending.items);
+    mem_free(g->pending_own.items);
     queue_deinit(&g->membership);
     queue_deinit(&g->user);
 }

@@ -1,7 +1,8 @@
-/* The list of effects. What is appended stays valid over several steps, until the caller resets the list. */
+/* The list of effects that gossip_step() produces. Effects stay valid across steps until the caller
+ * resets the list. */
 #include "gossip/gossip_int.h"
 
-/* An out list that once carried a full state does not keep that much memory. */
+/* A reset releases the list's memory above this size, for example after a full state. */
 #define OUT_KEEP_BYTES (1u << 20)
 #define LOG_BYTES_MAX  511
 
@@ -24,7 +25,7 @@ void gossip_out_deinit(struct gossip_out *out)
 void out_begin(struct gossip *g, struct gossip_out *out)
 {
     g->out = out;
-    if (out->bytes.limit_bytes == 0) /* the caller's struct begins zeroed */
+    if (out->bytes.limit_bytes == 0) /* The caller's struct is initially zeroed. */
         arena_init(&out->bytes, ARENA_NO_LIMIT);
 }
 

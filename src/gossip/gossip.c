@@ -1,13 +1,14 @@
-/* Life cycle of a mesh, its events and timers. The rules are in the files beside (gossip_int.h lists them); here an
- * event finds its rule, and then everything that is due at this instant runs.
+/* The life cycle of a gossip instance and the dispatch of its events. A step passes the event to
+ * its handler in one of the files that gossip_int.h lists, and then runs all timers that are due.
  *
- * Membership follows SWIM (Das, Gupta and Motivala, 2002) with the Lifeguard extensions (Dadgar, Phillips and Currey,
- * 2018). The wire format is that of HashiCorp's memberlist.
+ * Membership follows SWIM (Das, Gupta and Motivala, 2002) with the Lifeguard extensions (Dadgar,
+ * Phillips and Currey, 2018). The wire format is that of HashiCorp's memberlist.
  *
- * G1  now never goes back. A step runs the timers that are due before it returns, so a deadline in the past exists only
- *     until the next step.
- * G2  Before GOSSIP_START nothing but a keyring is taken; effects are empty.
- * G3  Between steps g->out is NULL: no effect can be added outside. */
+ * - G1: Time never goes backwards. A step runs all due timers before it returns, so a deadline is
+ *   in the past only until the next step.
+ * - G2: Before GOSSIP_START, all events except GOSSIP_KEYRING are ignored, and there are no
+ *   effects.
+ * - G3: g->out is NULL between steps, so effects can be added only during a step. */
 #include "gossip/gossip_int.h"
 
 #include "base/utf8.h"
@@ -50,6 +51,7 @@ struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stat
 {
     if (!config_check(config, err))
         return NULL;
+
     struct gossip *g = MEM_NEW(struct gossip);
     g->config = *config;
     arena_init(&g->texts, ARENA_NO_LIMIT);
@@ -57,17 +59,20 @@ struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stat
     g->config.meta = arena_str(&g->texts, config->meta);
     g->config.label = arena_str(&g->texts, config->label);
     g->stats = stats;
+
     g->seal = (struct seal){ .label = g->config.label,
                              .keyring = config->keyring,
                              .nonce = config->nonce,
                              .nonce_arg = config->nonce_arg };
     rng_seed(&g->rng, config->seed);
     g->hash_seed = rng_u64(&g->rng);
+
     size_t half = config->peers_configured / 2;
     g->gossip_nodes = half <= 3                      ? 3
                       : half > GOSSIP_DIRECT_MEMBERS ? GOSSIP_DIRECT_MEMBERS
                                                      : (unsigned)half;
     g->next_stream = 1;
+
     gauge_set(&stats->enabled, 1);
     if (stats->peer_info)
         gauge_set(metric_vec_gauge(stats->peer_info, &g->config.name), 1);
@@ -78,18 +83,22 @@ void gossip_free(struct gossip *g)
 {
     if (!g)
         return;
-    timer_heap_deinit(&g->timers); /* before what the timers are part of */
-    exchange_deinit(g);
+
+    /* The heap must be freed before the objects that contain its timers. */
+    timer_heap_deinit(&g->timers);
+    streams_deinit(g);
     ping_deinit(g);
     nodes_deinit(g);
-    strangers_deinit(g);
-    spread_deinit(g);
+    admission_deinit(g);
+    broadcast_deinit(g);
+
     packet_scratch_deinit(&g->scratch);
     packet_parts_deinit(&g->parts);
     buf_deinit(&g->message);
     buf_deinit(&g->packet);
     buf_deinit(&g->body);
     buf_deinit(&g->sealed);
+
     gossip_keyring_free(g->seal.keyring);
     arena_deinit(&g->texts);
     mem_free(g);
@@ -101,69 +110,69 @@ static void start(struct gossip *g)
         return;
     g->started = true;
     members_start(g);
-    spread_start(g);
+    broadcast_start(g);
     probe_start(g);
-    strangers_start(g);
-    exchange_start(g);
+    admission_start(g);
+    streams_start(g);
 }
 
-static void take_keyring(struct gossip *g, struct gossip_keyring *keyring)
+static void replace_keyring(struct gossip *g, struct gossip_keyring *keyring)
 {
     ASSERT(keyring == NULL || g->seal.nonce != NULL);
     gossip_keyring_free(g->seal.keyring);
     g->seal.keyring = keyring;
 }
 
-static void take_event(struct gossip *g, const struct gossip_event *ev)
+static void handle_event(struct gossip *g, const struct gossip_event *ev)
 {
     switch (ev->kind) {
     case GOSSIP_START:
     case GOSSIP_TIMER:
         break;
     case GOSSIP_PACKET:
-        spread_packet(g, ev->addr, ev->bytes);
+        broadcast_receive_packet(g, ev->addr, ev->bytes);
         break;
     case GOSSIP_PACKET_FAILED:
         probe_packet_failed(g, ev->addr);
         break;
     case GOSSIP_STREAM_ACCEPTED:
-        exchange_accepted(g, ev->stream, ev->addr);
+        stream_handle_accepted(g, ev->stream, ev->addr);
         break;
     case GOSSIP_STREAM_OPENED:
-        exchange_opened(g, ev->stream);
+        stream_handle_opened(g, ev->stream);
         break;
     case GOSSIP_STREAM_BYTES:
-        exchange_bytes(g, ev->stream, ev->bytes);
+        stream_handle_bytes(g, ev->stream, ev->bytes);
         break;
     case GOSSIP_STREAM_EOF:
-        exchange_eof(g, ev->stream);
+        stream_handle_eof(g, ev->stream);
         break;
     case GOSSIP_STREAM_CLOSED:
-        exchange_closed(g, ev->stream, ev->bytes);
+        stream_handle_closed(g, ev->stream, ev->bytes);
         break;
     case GOSSIP_STREAM_REFUSED:
-        exchange_refused(g, ev->stream, ev->bytes);
+        stream_handle_refused(g, ev->stream, ev->bytes);
         break;
     case GOSSIP_BROADCAST:
-        spread_broadcast(g, ev->key, ev->bytes, ev->relay);
+        broadcast_submit(g, ev->key, ev->bytes, ev->relay);
         break;
     case GOSSIP_SEND:
-        spread_direct(g, ev->name, ev->key, ev->bytes);
+        broadcast_send_direct(g, ev->name, ev->key, ev->bytes);
         break;
     case GOSSIP_STATE:
-        exchange_state(g, ev->tag, ev->bytes);
+        stream_handle_state(g, ev->tag, ev->bytes);
         break;
     case GOSSIP_JOIN:
-        exchange_join(g, ev->addr, ev->tag);
+        stream_join(g, ev->addr, ev->tag);
         break;
     case GOSSIP_COMPARE:
-        exchange_compare(g, ev->tag);
+        stream_compare_states(g, ev->tag);
         break;
     case GOSSIP_LEAVE:
         members_leave(g);
         break;
     case GOSSIP_KEYRING:
-        take_keyring(g, ev->keyring);
+        replace_keyring(g, ev->keyring);
         break;
     }
 }
@@ -190,23 +199,28 @@ void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev,
 {
     ASSERT(g->out == NULL);            /* G3 */
     ASSERT(!mono_before(now, g->now)); /* G1 */
+
     g->now = now;
     g->logs = 0;
     g->sliced = false;
     out_begin(g, out);
+
     if (ev->kind == GOSSIP_START)
         start(g);
     if (g->started || ev->kind == GOSSIP_KEYRING)
-        take_event(g, ev); /* G2 */
+        handle_event(g, ev); /* G2 */
+
     struct timer_entry *t;
     while ((t = timer_pop(&g->timers, now)) != NULL) {
         struct gtimer *timer = container_of(t, struct gtimer, entry);
         timer->fire(g, timer);
     }
+
     if (g->started) {
         members_poll_leave(g);
-        spread_arm(g);
+        broadcast_schedule_tick(g);
     }
+
     ASSERT_SLOW(consistent(g));
     g->out = NULL;
 }

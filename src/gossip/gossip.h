@@ -1,20 +1,22 @@
-/* The mesh: who is a member, who is gone, and how (key, bytes) reach every member. This is hashicorp/memberlist's
- * protocol as Alertmanager 0.25 ... 0.34 speak it, as a pure core: events with a time go in, effects come out. It
- * knows nothing of silences or alerts; it carries bytes under keys.
+/* Cluster membership and message dissemination, compatible with the hashicorp/memberlist protocol
+ * that Alertmanager 0.25 to 0.34 use. Membership follows SWIM and Lifeguard; see members.c and
+ * probe.c. The module carries opaque bytes under keys and knows nothing about silences or alerts.
  *
- * Shape: the edge (gossip_io.c) or a simulator calls gossip_step() for each thing that happened, performs what was
- * appended to `out`, and calls again with GOSSIP_TIMER at gossip_deadline(). No clock is read, no socket touched; all
- * randomness comes from the seed, nonces of encrypted packets apart.
+ * The module is a state machine without I/O. Its owner (gossip_io.c or a simulator) calls
+ * gossip_step() for each event, performs the effects that were appended to `out`, and sends
+ * GOSSIP_TIMER at gossip_deadline(). The module reads no clock, and all randomness except
+ * encryption nonces derives from the seed.
  *
- * Keys. "sil" and "nfl" are upstream's and go to every member. A key that starts with GOSSIP_OWN_PREFIX is tocsin's:
- * it goes only to members whose Meta says tocsin, directly, and into push/pull only between such members.
+ * Alertmanager's keys "sil" and "nfl" go to every member. A key that starts with GOSSIP_OWN_PREFIX
+ * is a tocsin extension. Its messages go directly to members whose metadata identifies them as
+ * tocsin, and it is part of a push/pull only between such members.
  *
- * Bounds (limits.h): nodes, streams, stream bytes, queues, decompressed sizes, nesting. What is over a bound is
- * dropped and counted, never fatal. Bytes from outside are never asserted on.
+ * limits.h bounds nodes, streams, stream bytes, queues, decompressed sizes and nesting. Input that
+ * exceeds a limit is dropped and counted. External input never reaches an assertion.
  *
- * Ownership: gossip_new copies its configuration; event bytes are borrowed for the call; effect bytes are valid until
- * the next gossip_step() or gossip_out_reset(). Thread: the mesh thread. Times: monotonic ms.
- * Membership follows SWIM and Lifeguard; see members.c and probe.c. */
+ * gossip_new() copies its configuration. The bytes of an event are borrowed for the call. The bytes
+ * of an effect are valid until the next gossip_step() or gossip_out_reset(). An instance must be
+ * used only on the gossip thread. Times are monotonic milliseconds. */
 #ifndef TOCSIN_GOSSIP_GOSSIP_H
 #define TOCSIN_GOSSIP_GOSSIP_H
 
@@ -31,71 +33,95 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define GOSSIP_OWN_PREFIX "tocsin." /* keys of tocsin's own start with it */
-#define GOSSIP_META                                                                                \
-    "tc\1" /* first bytes of a tocsin node's Meta; the third is the version of what is ours */
+#define GOSSIP_OWN_PREFIX "tocsin." /* The prefix of keys that only tocsin nodes understand. */
+
+/* The first bytes of a tocsin node's metadata. The third byte is the version of the extensions. */
+#define GOSSIP_META       "tc\1"
 #define GOSSIP_META_BYTES 3
 
-/* What a peer said is passed on, unchanged and once, if it was news here and not longer than this in all: longer data came
- * by TCP to everybody already. */
+/* A received update that changed the local state is relayed once, unmodified, if it is no longer
+ * than this. The sender has already sent longer updates to every member over TCP. */
 #define GOSSIP_RELAY_BYTES_MAX 700
 
 /* ---- addresses ------------------------------------------------------------------------------------------------- */
 
 struct gossip_addr {
-    uint8_t ip
-        [16]; /* the first ip_bytes count; kept as received, so 4 and v4-in-16 differ, as upstream's do */
-    uint8_t ip_bytes; /* 4 or 16; 0: none */
+    /* Only the first ip_bytes are used. The form is kept as received, so an IPv4 address differs
+     * from its IPv4-mapped form, as it does in memberlist. */
+    uint8_t ip[16];
+    uint8_t ip_bytes; /* 4 or 16, or 0 for no address. */
     uint16_t port;
 };
 
-#define GOSSIP_ADDR_TEXT_MAX 64 /* "[v6]:port" and its NUL */
+#define GOSSIP_ADDR_TEXT_MAX 64 /* The size of the longest "[v6]:port", including its NUL. */
 
+/* Compare two addresses, with and without their ports. */
 bool gossip_addr_eq(struct gossip_addr a, struct gossip_addr b);
 bool gossip_addr_same_host(struct gossip_addr a, struct gossip_addr b);
+
+/* Convert between gossip addresses and IP addresses. */
 struct gossip_addr gossip_addr_of(struct ip ip, uint16_t port);
 struct ip gossip_addr_ip(struct gossip_addr a);
 struct gossip_addr gossip_addr_v4(uint32_t ip_host_order, uint16_t port);
-/* "1.2.3.4:9094", "[::1]:9094": a literal IP and a port. IPv4 and v4-mapped forms give 4 bytes. */
+
+/* Parses a literal IP address and a port, such as "1.2.3.4:9094" or "[::1]:9094". IPv4 and
+ * IPv4-mapped forms both yield 4 bytes. Returns false if the text is invalid. */
 MUST_CHECK bool gossip_addr_parse(struct str text, struct gossip_addr *addr);
-/* Go's IP.String() and a port; the result points into `text`. */
+
+/* Formats an address as Go does. The result points into `text` and is NUL-terminated. */
 struct str gossip_addr_text(struct gossip_addr addr, char text[GOSSIP_ADDR_TEXT_MAX]);
 
 /* ---- keys for encryption ---------------------------------------------------------------------------------------- */
 
-/* Ordered keys of 16, 24 or 32 bytes; the first encrypts, all decrypt. Immutable once made; the mesh is handed a new
- * one to rotate. The bytes are wiped when freed. */
+/* An immutable list of keys of 16, 24 or 32 bytes. The first key encrypts, and all keys decrypt. To
+ * rotate keys, the owner passes a new keyring with GOSSIP_KEYRING. */
 struct gossip_keyring;
 
-/* A key file: one base64 key a line, first = primary; blank lines and # lines skipped. ERR_INVALID names the line:
- * duplicates, other lengths, bad base64, no key at all. */
+/* Parses a key file with one base64 key per line, primary key first. Blank lines and lines that
+ * start with # are skipped. Returns NULL with ERR_INVALID for a duplicate key, a wrong length,
+ * invalid base64 or a file without keys. The error names the line. The caller owns the result. */
 MUST_CHECK struct gossip_keyring *gossip_keyring_parse(struct str file, struct err *err);
+
+/* Creates a keyring from 1 to 64 raw keys. Returns NULL and sets err if a key is unusable. */
 MUST_CHECK struct gossip_keyring *gossip_keyring_of(const struct str *keys, size_t count,
-                                                    struct err *err); /* 1 to 64 */
+                                                    struct err *err);
+
+/* Wipes the keys and frees the keyring. k may be NULL. */
 void gossip_keyring_free(struct gossip_keyring *k);
 
 /* ---- configuration ---------------------------------------------------------------------------------------------- */
 
 struct gossip_config {
-    struct str name; /* of this node, 1 ... 255 bytes of UTF-8 */
-    struct gossip_addr
-        advertise;    /* what others dial; its port is the default for records without one */
-    struct str meta;  /* GOSSIP_META, or empty to look like an upstream node; at most 512 bytes */
-    struct str label; /* at most 255 bytes */
+    struct str name; /* The local node's name: 1 to 255 bytes of UTF-8. */
+
+    /* The address that peers connect to. Its port is the default for messages that have none. */
+    struct gossip_addr advertise;
+
+    /* GOSSIP_META, or empty to appear as an Alertmanager node. At most 512 bytes. */
+    struct str meta;
+    struct str label; /* At most 255 bytes. */
     uint64_t seed;
-    size_t
-        at_word; /* new names that are members without having answered; 0: all, as upstream. With a key: all */
-    size_t
-        peers_configured; /* number of --cluster.peer: sets gossip nodes and the user messages' retransmits */
+
+    /* The number of new nodes that are admitted in a burst without a challenge ping (admission.c).
+     * If it is 0, or if there is a keyring, all are admitted, as in memberlist. */
+    size_t unverified_burst;
+
+    /* The number of --cluster.peer flags. It determines the gossip fanout and how often user
+     * messages are retransmitted. */
+    size_t peers_configured;
     int64_t gossip_interval_ms, probe_interval_ms, probe_timeout_ms, pushpull_interval_ms,
         tcp_timeout_ms;
-    struct gossip_keyring *keyring; /* taken over; NULL: no encryption */
-    void (*nonce)(
-        void *arg,
-        uint8_t nonce[12]); /* unpredictable is not needed, never repeated is; with a keyring */
+
+    /* gossip_new() takes ownership on success. NULL disables encryption. */
+    struct gossip_keyring *keyring;
+
+    /* Generates a nonce, which must never repeat but may be predictable. Required with a keyring.
+     */
+    void (*nonce)(void *arg, uint8_t nonce[12]);
     void *nonce_arg;
 };
-/* The flags' defaults; name, addresses, label and seed are the caller's to set. */
+
+/* Returns the defaults of the flags. The caller sets the name, address, label and seed. */
 struct gossip_config gossip_config_default(void);
 
 /* ---- statistics ------------------------------------------------------------------------------------------------- */
@@ -110,39 +136,48 @@ struct gossip_stats {
     struct counter packets_received, packets_sent, packets_dropped_label, packets_dropped_crypt,
         packets_dropped_bad;
     struct counter streams_dropped_label, streams_dropped_crypt, streams_dropped_bad,
-        streams_refused;
-    struct counter nodes_refused, merges_refused, outbox_dropped;
+        streams_rejected;
+    struct counter nodes_rejected, merges_rejected, outbox_dropped;
 };
 extern const struct metric_desc gossip_metrics[];
 extern const size_t gossip_metrics_count;
-void gossip_stats_init(
-    struct gossip_stats *s); /* creates the vectors and the children that exist from the start */
+
+/* Creates the metric vectors and the series that exist from startup. */
+void gossip_stats_init(struct gossip_stats *s);
 void gossip_stats_deinit(struct gossip_stats *s);
 
 /* ---- events ------------------------------------------------------------------------------------------------------ */
 
 enum gossip_event_kind {
-    GOSSIP_START,           /* once, first */
-    GOSSIP_TIMER,           /* gossip_deadline() has come */
-    GOSSIP_PACKET,          /* bytes from addr */
-    GOSSIP_PACKET_FAILED,   /* a datagram to addr could not be sent */
-    GOSSIP_STREAM_ACCEPTED, /* stream (even, never reused) from addr */
-    GOSSIP_STREAM_OPENED,   /* a dial worked */
-    GOSSIP_STREAM_BYTES,    /* bytes arrived on stream */
-    GOSSIP_STREAM_EOF,      /* the other side will send no more */
-    GOSSIP_STREAM_CLOSED, /* stream is gone, or could not be dialled; bytes = why (empty: normal) */
-    GOSSIP_STREAM_REFUSED, /* as CLOSED: the dial was refused, so nobody listens at the address */
-    GOSSIP_BROADCAST, /* key, bytes: tell everyone. Under upstream's keys one length-delimited record; under our
-                             * own any message. relay: heard from a peer, pass it on unchanged */
-    GOSSIP_SEND,  /* key, bytes: tell the node `name` only, which must be a tocsin */
-    GOSSIP_STATE, /* answer to GOSSIP_NEED_STATE `tag`: bytes = a serialised FullState */
-    GOSSIP_JOIN,  /* push/pull with addr, Join = true; answered by GOSSIP_JOINED `tag` */
-    GOSSIP_COMPARE, /* push/pull with the members that are no tocsin, and some that are: what was missed is needed now.
-                             * tag, if not 0: answered by GOSSIP_COMPARED when all of them are over */
-    GOSSIP_LEAVE,   /* say good-bye; answered by GOSSIP_LEFT */
-    GOSSIP_KEYRING, /* keyring replaces the present one (taken over) */
+    GOSSIP_START,         /* Must be the first event, and is sent once. */
+    GOSSIP_TIMER,         /* gossip_deadline() has been reached. */
+    GOSSIP_PACKET,        /* The datagram `bytes` arrived from addr. */
+    GOSSIP_PACKET_FAILED, /* A datagram to addr could not be sent. */
+    /* A connection from addr was accepted. `stream` is even and is never reused. */
+    GOSSIP_STREAM_ACCEPTED,
+    GOSSIP_STREAM_OPENED, /* A GOSSIP_DIAL succeeded. */
+    GOSSIP_STREAM_BYTES,  /* `bytes` arrived on `stream`. */
+    GOSSIP_STREAM_EOF,    /* The peer will send no more on `stream`. */
+    /* `stream` has closed or failed to connect. `bytes` is the error, or empty for a normal close.
+     */
+    GOSSIP_STREAM_CLOSED,
+    /* Like GOSSIP_STREAM_CLOSED, but the connection was refused, so no process listens there. */
+    GOSSIP_STREAM_REFUSED,
+    /* Broadcasts `bytes` under `key`. Alertmanager's keys take one length-delimited record, and
+     * tocsin's keys take any message. `relay` marks an update that was received from a peer. */
+    GOSSIP_BROADCAST,
+    GOSSIP_SEND,  /* Sends `bytes` under `key` to the tocsin node `name` only. */
+    GOSSIP_STATE, /* Responds to GOSSIP_NEED_STATE `tag`. `bytes` is an encoded FullState. */
+    /* Joins the cluster by a push/pull with addr. GOSSIP_JOINED reports the result with `tag`. */
+    GOSSIP_JOIN,
+    /* Fetches missed updates now, by push/pulls with several Alertmanager and tocsin members. If
+     * `tag` is not 0, GOSSIP_COMPARED reports when all of them have ended. */
+    GOSSIP_COMPARE,
+    GOSSIP_LEAVE,   /* Announces that the local node leaves. GOSSIP_LEFT reports completion. */
+    GOSSIP_KEYRING, /* Replaces the keyring and takes ownership of `keyring`. */
 };
 
+/* An input to gossip_step(). The kind determines which fields are used. */
 struct gossip_event {
     enum gossip_event_kind kind;
     bool relay;
@@ -155,24 +190,32 @@ struct gossip_event {
 /* ---- effects ----------------------------------------------------------------------------------------------------- */
 
 enum gossip_effect_kind {
-    GOSSIP_SEND_PACKET, /* bytes to addr, from the bound socket */
-    GOSSIP_DIAL,        /* open `stream` (odd) to addr; answer with OPENED or CLOSED */
-    GOSSIP_WRITE,       /* bytes on stream */
-    GOSSIP_CLOSE, /* when what was written has gone out, shut the stream; no further events about it */
-    GOSSIP_ABORT,         /* at once; no further events about it */
-    GOSSIP_DELIVER,       /* key, bytes from addr; full: part of a push/pull, else a user message */
-    GOSSIP_NEED_STATE,    /* answer with GOSSIP_STATE `tag`; own: include tocsin's own keys */
-    GOSSIP_MEMBER_JOINED, /* name, addr, bytes = Meta, tocsin; self counts */
-    GOSSIP_MEMBER_LEFT, /* name, addr, tocsin; dead: by failure, and its process may run still, only paused or cut off;
-                            * else it said good-bye, or nobody listens at its address any more */
-    GOSSIP_MEMBER_ENDED, /* name: of one that left dead is now known that its process does not run */
-    GOSSIP_MEMBER_UPDATED, /* Meta changed */
-    GOSSIP_JOINED,         /* tag, ok; bytes = why not */
-    GOSSIP_COMPARED,       /* tag */
-    GOSSIP_LEFT,           /* the good-bye is out, or its time is over */
-    GOSSIP_LOG,            /* level, bytes: worth a line */
+    GOSSIP_SEND_PACKET, /* Send `bytes` to addr from the bound socket. */
+    /* Connect `stream` (odd) to addr, and report GOSSIP_STREAM_OPENED, _CLOSED or _REFUSED. */
+    GOSSIP_DIAL,
+    GOSSIP_WRITE, /* Write `bytes` to `stream`. */
+    GOSSIP_CLOSE, /* Close `stream` after pending writes, and report no further events for it. */
+    GOSSIP_ABORT, /* Close `stream` immediately, and report no further events for it. */
+    /* `bytes` arrived under `key` from addr, in a push/pull if `full` is set, otherwise in a user
+     * message. */
+    GOSSIP_DELIVER,
+    /* Respond with GOSSIP_STATE `tag`. If `own` is set, the state includes tocsin's keys. */
+    GOSSIP_NEED_STATE,
+    /* The node `name` at addr, possibly the local one, became a member. `bytes` is its metadata. */
+    GOSSIP_MEMBER_JOINED,
+    /* The node `name` is no longer a member. If `dead` is set, it failed, and its process may only
+     * be suspended or partitioned. Otherwise it left gracefully or its address refuses connections.
+     */
+    GOSSIP_MEMBER_LEFT,
+    GOSSIP_MEMBER_ENDED,   /* The process of the dead node `name` is now known to have exited. */
+    GOSSIP_MEMBER_UPDATED, /* A member's metadata changed. */
+    GOSSIP_JOINED, /* The GOSSIP_JOIN `tag` has ended. Unless `ok` is set, `bytes` is the error. */
+    GOSSIP_COMPARED, /* The GOSSIP_COMPARE `tag` has ended. */
+    GOSSIP_LEFT,     /* The leave message was transmitted, or timed out. */
+    GOSSIP_LOG,      /* Log `bytes` at `level`. */
 };
 
+/* An output of gossip_step(). The kind determines which fields are used. */
 struct gossip_effect {
     enum gossip_effect_kind kind;
     enum log_level level;
@@ -182,62 +225,79 @@ struct gossip_effect {
     struct str key, name, bytes;
 };
 
-/* What must happen, in order. Zero-initialised is empty. */
+/* The effects that the owner must perform, in order. A zero-initialized list is empty. */
 struct gossip_out {
     struct gossip_effect *effects;
     size_t count, capacity;
-    struct arena bytes; /* what effects point into */
+    struct arena bytes; /* Holds the strings of the effects. */
 };
-void gossip_out_reset(struct gossip_out *out); /* keeps capacity */
+
+/* Empties the list and keeps its capacity. */
+void gossip_out_reset(struct gossip_out *out);
 void gossip_out_deinit(struct gossip_out *out);
 
 /* ---- life cycle --------------------------------------------------------------------------------------------------- */
 
 struct gossip;
 
-/* stats must outlive the mesh and may be shared by several of them on one thread; zeroed instead of initialised, it
- * goes without the vectors (simulations). ERR_INVALID: name, meta, label or
- * address out of range. */
+/* Creates an instance. Returns NULL with ERR_INVALID if a setting is out of range.
+ *
+ * stats must outlive the instance, and instances on one thread may share it. A simulation may pass
+ * zeroed stats, in which case the metric vectors are not updated. */
 MUST_CHECK struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stats *stats,
                                      struct err *err);
 void gossip_free(struct gossip *g);
 
-/* Advance the mesh by one event at `now`, which never goes back. Appends to `out` what must happen next. Never blocks;
- * bounded work. */
+/* Processes one event and the timers that are due, and appends the resulting effects to `out`.
+ * `now` must never decrease. The call does a bounded amount of work and never blocks. */
 void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev,
                  struct gossip_out *out);
 
-/* When gossip_step() wants to be called again even if nothing arrives; the past means at once. */
+/* Returns the time at which the owner must send GOSSIP_TIMER. It may be in the past. */
 mono_ms gossip_deadline(const struct gossip *g);
 
 /* ---- queries ------------------------------------------------------------------------------------------------------- */
 
-enum gossip_state { GOSSIP_ALIVE, GOSSIP_SUSPECT, GOSSIP_DEAD, GOSSIP_GONE /* left */ };
-
+enum gossip_state {
+    GOSSIP_ALIVE,
+    GOSSIP_SUSPECT,
+    GOSSIP_DEAD,
+    GOSSIP_GONE /* The state of a node. GOSSIP_GONE means that it left gracefully. */
+};
 struct gossip_member {
-    struct str name, meta; /* valid until the next step */
+    struct str name, meta; /* Valid until the next step. */
     struct gossip_addr addr;
     enum gossip_state state;
     uint32_t incarnation;
     bool tocsin, is_self;
 };
-size_t gossip_nodes_count(
-    const struct gossip *g); /* the whole list, dead and left ones not yet reaped included */
-size_t gossip_members_count(const struct gossip *g); /* not dead, not left; self counts */
-/* i < gossip_nodes_count(), in no particular order. */
+
+/* Returns the number of known nodes, including dead and departed ones that have not expired. */
+size_t gossip_nodes_count(const struct gossip *g);
+
+/* Returns the number of alive and suspect nodes, including the local one. */
+size_t gossip_members_count(const struct gossip *g);
+
+/* Describes node i, where i < gossip_nodes_count(). The order is arbitrary. */
 void gossip_node_at(const struct gossip *g, size_t i, struct gossip_member *m);
 
 /* ---- user state framing ---------------------------------------------------------------------------------------------- */
 
-/* Part {1 key, 2 data}. */
+/* Appends the protobuf message Part {1 key, 2 data}. */
 void gossip_part_encode(struct buf *out, struct str key, struct str data);
+
+/* Decodes a Part. *key and *data point into `part`. Returns false if it is malformed. */
 MUST_CHECK bool gossip_part_decode(struct str part, struct str *key, struct str *data);
-/* Appends one part to a FullState; an empty FullState is an empty buffer. */
+
+/* Appends one Part to a FullState. An empty buffer is an empty FullState. */
 void gossip_full_state_add(struct buf *out, struct str key, struct str data);
-/* Walks a FullState: cut one part off *rest. False at the end; *bad is set if the rest does not decode. */
+
+/* Decodes the first Part of the FullState *rest and advances *rest. Returns false at the end, and
+ * also sets *bad if the input is malformed. */
 MUST_CHECK bool gossip_full_state_next(struct str *rest, struct str *key, struct str *data,
                                        bool *bad);
 
+/* Returns whether the key starts with GOSSIP_OWN_PREFIX. */
 bool gossip_key_is_own(struct str key);
 
 #endif

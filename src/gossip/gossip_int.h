@@ -1,12 +1,12 @@
-/* The inside of the mesh, shared by this folder's files.
+/* Internal state and functions that the files of the gossip module share.
  *
- *   gossip.c   life cycle, events, timers          members.c  membership state machine
- *   nodes.c    node table                           probe.c    failure detector
- *   ping.c     responses to pings, indirect pings   broadcast.c   gossip tick, sending at once, packets
- *   stream.c streams: push/pull, pings, user      outbox.c   messages by TCP, one member's after another
- *   admission.c new names that have to answer before they are members
+ *   gossip.c     life cycle, events, timers    members.c    membership state machine
+ *   nodes.c      node table                    probe.c      failure detector
+ *   ping.c       ping responses and relays     broadcast.c  packets and dissemination
+ *   stream.c     TCP streams and push/pull     outbox.c     per-member TCP send queues
+ *   admission.c  verification of new nodes     effects.c    the list of effects
  *
- * One step at a time is in progress; g->now and g->out belong to it. */
+ * Only one step runs at a time, on the gossip thread. g->now and g->out belong to that step. */
 #ifndef TOCSIN_GOSSIP_GOSSIP_INT_H
 #define TOCSIN_GOSSIP_GOSSIP_INT_H
 
@@ -27,23 +27,29 @@
 
 #define RETRANSMIT_MULT   4
 #define GOSSIP_TO_DEAD_MS 30000
-#define PUSH_PULL_SCALE   32 /* nodes, above which push/pulls become rarer */
+#define PUSH_PULL_SCALE   32 /* Push/pulls become less frequent above this number of nodes. */
 
+/* A timer whose callback runs inside gossip_step(). */
 struct gtimer {
     struct timer_entry entry;
     void (*fire)(struct gossip *g, struct gtimer *t);
 };
+
+/* Arms a timer to fire `ms` after now. A negative delay counts as 0. */
 static inline void gtimer_in(struct timer_heap *h, struct gtimer *t, mono_ms now, int64_t ms)
 {
     timer_arm(h, &t->entry, mono_add(now, ms < 0 ? 0 : ms));
 }
 
-/* A ration: `most` at once, and one more each every_ms. *full_at is when all of it would be there again; zeroed, it is. */
-static inline bool ration_take(mono_ms *full_at, mono_ms now, int64_t every_ms, size_t most)
+/* Consumes one token from a bucket that holds `capacity` tokens and gains one every every_ms.
+ * Returns false if the bucket is empty. The only state is *full_at, the time at which the bucket is
+ * full again. A zeroed value is a full bucket. */
+static inline bool token_bucket_consume(mono_ms *full_at, mono_ms now, int64_t every_ms,
+                                        size_t capacity)
 {
-    ASSERT(most > 0);
+    ASSERT(capacity > 0);
     mono_ms from = mono_before(*full_at, now) ? now : *full_at;
-    if (from.ms - now.ms > every_ms * (int64_t)(most - 1))
+    if (from.ms - now.ms > every_ms * (int64_t)(capacity - 1))
         return false;
     *full_at = mono_add(from, every_ms);
     return true;
@@ -64,23 +70,26 @@ struct suspicion {
     uint64_t reporters[1 + SUSPICION_CONFIRMATIONS]; /* hashes of their names */
 };
 
-/* A member that is said to have left, and then to live elsewhere, while its old address is asked (admission.c). */
+/* A pending address change of a node that was reported to have left. It takes effect only if the
+ * old address does not respond to pings (admission.c). */
 struct move {
     struct gtimer timer;
     struct node *node;
-    struct buf alive; /* the message that told of the new address */
-    uint32_t seq;     /* of the last ping */
+    struct buf alive; /* The alive message with the new address. */
+    uint32_t seq;     /* The sequence number of the last ping. */
     unsigned pings;
 };
 
 struct blob;
+
+/* The messages that wait to be sent to one member over TCP. */
 struct outbox {
-    struct blob **ring; /* GOSSIP_OUTBOX_MAX */
+    struct blob **ring; /* Has GOSSIP_OUTBOX_MAX slots. */
     size_t head, count;
     unsigned streams;
 };
 
-/* Few nodes have one of these at a time. */
+/* State that is allocated on demand, because few nodes need it at a time. */
 struct node_extra {
     struct suspicion *suspicion;
     struct move *move;
@@ -93,13 +102,15 @@ struct node {
     uint8_t state; /* enum gossip_state */
     uint8_t name_bytes;
     bool tocsin;
-    bool
-        ended; /* refused a stream since it was heard of last: a process that is only paused would not */
+
+    /* A connection was refused since the node was last seen alive, so its process has exited. A
+     * suspended process would not refuse connections. */
+    bool ended;
     uint16_t meta_bytes;
     uint32_t incarnation;
-    uint32_t at;     /* in g->nodes */
-    char *meta;      /* owned, unless it is shared with g->self */
-    mono_ms changed; /* when the state became what it is */
+    uint32_t at;     /* The index in g->nodes. */
+    char *meta;      /* Owned, unless it is shared with g->self. */
+    mono_ms changed; /* The time of the last state change. */
     struct node_extra *extra;
     char name[];
 };
@@ -148,30 +159,33 @@ struct probe {
     uint64_t stream;  /* of the TCP ping while it is open, otherwise 0 */
 };
 
-/* ---- strangers --------------------------------------------------------------------------------------------------- */
+/* ---- admission ---- */
 
-struct stranger {
-    uint64_t name;    /* its hash */
-    struct buf alive; /* the message that told of it; empty: a free place */
-    uint32_t seq;     /* of the ping; 0: not asked yet */
-    mono_ms asked;
+/* A new node that must respond to a ping before it becomes a member. */
+struct unverified_node {
+    uint64_t name;    /* The hash of the node's name. */
+    struct buf alive; /* The alive message that announced the node. It is empty in a free slot. */
+    uint32_t seq;     /* The sequence number of the ping, or 0 before it is sent. */
+    mono_ms pinged_at;
 };
-struct strangers {
-    struct stranger *waiting; /* GOSSIP_WAITING_MAX, a ring */
-    struct map64 by_name;     /* who waits, by the hash of its name */
-    struct map64 moves;       /* struct move, by the number of its ping */
+struct gossip_admission {
+    struct unverified_node *waiting; /* A ring of GOSSIP_WAITING_MAX slots. */
+    struct map64 by_name;            /* Indexes `waiting` by the hash of the name. */
+
+    /* The pending address changes, by the sequence number of their last ping. */
+    struct map64 moves;
     size_t next;
     struct gtimer timer;
-    mono_ms words; /* the ration of names that are taken at their word */
+    mono_ms unverified_bucket; /* The token bucket for admission without a ping. */
 };
 
 /* ---- streams ------------------------------------------------------------------------------------------------------ */
 
 enum stream_role { STREAM_ACCEPTED, STREAM_PUSH_PULL, STREAM_PING, STREAM_USER };
 enum stream_phase {
-    STREAM_DIALLING, /* ours: waiting for OPENED */
-    STREAM_STATE,    /* waiting for the owner's state */
-    STREAM_READING,  /* waiting for the other side's bytes */
+    STREAM_DIALLING, /* An outgoing stream waits for GOSSIP_STREAM_OPENED. */
+    STREAM_STATE,    /* The stream waits for the owner's state. */
+    STREAM_READING,  /* The stream waits for bytes from the peer. */
 };
 
 struct stream {
@@ -179,52 +193,54 @@ struct stream {
     enum stream_role role;
     enum stream_phase phase;
     struct gtimer timer;
-    struct gtimer again; /* the reader has more to do */
+    struct gtimer again; /* Resumes decompression. */
     struct gossip_addr addr;
     struct stream_reader reader;
-    bool join;               /* push/pull by GOSSIP_JOIN: tell tag how it went */
-    bool own;                /* push/pull: tocsin's own keys go along */
-    bool accepted_push_pull; /* counts in g->push_pulls */
+    bool join; /* GOSSIP_JOIN started this push/pull, and the result is reported with `tag`. */
+    bool own;  /* The push/pull includes tocsin's keys. */
+    bool accepted_push_pull; /* The stream is counted in g->push_pulls. */
     uint64_t tag;
     mono_ms start;
-    struct blob *blob; /* STREAM_USER */
-    struct node *node; /* STREAM_USER: whose outbox; NULL once reaped */
+    struct blob *blob; /* The message of a STREAM_USER. */
+    struct node *node; /* The recipient of a STREAM_USER, or NULL once its record has expired. */
 };
 
-/* A message by TCP to several members: sealed once, counted. */
+/* A reference-counted TCP message that is encoded once and sent to several members. */
 struct blob {
     unsigned refs;
-    struct str key;   /* for the metrics */
-    struct buf bytes; /* what is written on the stream */
+    struct str key;   /* Used as a metric label. */
+    struct buf bytes; /* The bytes to write to each stream. */
 };
 
-/* ---- user messages that wait to be sent at once -------------------------------------------------------------------- */
+/* ---- user messages that wait for the next flush ---- */
 
+/* The key of a Part whose data is a FullState of several messages. tocsin nodes send it over TCP.
+ */
 #define BATCH_KEY                                                                                  \
     GOSSIP_OWN_PREFIX                                                                              \
-    "batch" /* a Part whose data is a FullState of several, between tocsin nodes by TCP */
+    "batch"
 
-struct fresh {
-    struct str key, data; /* behind the struct */
-    bool bulk;            /* goes by TCP; set when it is sent */
+struct pending_message {
+    struct str key, data; /* Both are stored after the struct. */
+    bool bulk;            /* The message goes over TCP. The flush decides this. */
 };
-struct fresh_list {
-    struct fresh **items;
+struct pending_message_list {
+    struct pending_message **items;
     size_t count, capacity, bytes;
 };
 
-/* ---- the mesh -------------------------------------------------------------------------------------------------------- */
+/* ---- the instance ---- */
 
 struct gossip {
-    struct gossip_config config; /* its texts are copies, in `texts` */
+    struct gossip_config config; /* Its strings are copies in `texts`. */
     struct arena texts;
     struct gossip_stats *stats;
     struct seal seal;
     struct rng rng;
     uint64_t hash_seed;
 
-    mono_ms now;            /* of the step */
-    struct gossip_out *out; /* of the step; NULL outside */
+    mono_ms now;            /* The time of the current step. */
+    struct gossip_out *out; /* The effects of the current step, or NULL between steps. */
     struct timer_heap timers;
 
     struct node **nodes;
@@ -236,48 +252,67 @@ struct gossip {
     unsigned gossip_nodes;
 
     struct queue membership, user;
-    struct fresh_list fresh, own; /* upstream's keys, tocsin's own */
+
+    /* Unflushed messages under Alertmanager's keys and under tocsin's keys. */
+    struct pending_message_list pending, pending_own;
     struct gtimer flush_timer;
     mono_ms flushed_at;
 
     struct gtimer gossip_timer, push_pull_timer, prune_timer, leave_timer;
-    mono_ms gossip_beat; /* one of the moments to gossip at; the others are whole intervals away */
+    mono_ms last_tick; /* Gossip ticks fall on whole intervals after this time. */
     struct probe probe;
-    struct map64 relays; /* by the number of our ping */
-    struct strangers strangers;
-    bool believing; /* the list in hand is taken whole: W4 */
 
-    struct map64 streams; /* by id */
+    /* Indirect pings in progress, by the sequence number of the relayed ping. */
+    struct map64 relays;
+    struct gossip_admission admission;
+
+    /* Admission checks are bypassed for the current message or node list (admission.c). */
+    bool bypass_admission;
+
+    struct map64 streams; /* Indexed by ID. */
     uint64_t next_stream;
     size_t streams_accepted, push_pulls, user_streams, stream_bytes;
     size_t blob_bytes;
 
     bool started;
     bool state_warned;
-    unsigned replies; /* to the packet in hand */
-    unsigned logs;    /* lines of the step */
-    bool sliced;      /* the step has read a slice of one stream: others wait for the next */
+    unsigned replies; /* The number of requests of the current packet that were served. */
+    unsigned logs;    /* The number of log messages in the current step. */
+
+    /* This step has decompressed a slice of one stream, so other streams wait for the next. */
+    bool sliced;
     struct gossip_addr packet_from;
-    mono_ms stranger_replies, heals; /* rations */
+
+    /* Token buckets for packets to unknown addresses and for push/pulls after a recovery. */
+    mono_ms unknown_addr_bucket, resync_bucket;
 
     struct packet_scratch scratch;
     struct packet_parts parts;
-    struct buf message, packet, body, sealed; /* scratch */
+    struct buf message, packet, body, sealed; /* Scratch buffers. */
 };
 
+/* Empties g->message and returns it. */
 static inline struct buf *new_message(struct gossip *g)
 {
     buf_reset(&g->message);
     return &g->message;
 }
 
-/* effects.c */
-void out_begin(struct gossip *g,
-               struct gossip_out *out); /* effects go there until g->out is NULL again */
+/* effects.c
+ *
+ * Directs effects to `out` until g->out is set to NULL. */
+void out_begin(struct gossip *g, struct gossip_out *out);
+
+/* Appends an effect. The pointer is valid until the next effect is added. */
 struct gossip_effect *effect_add(struct gossip *g, enum gossip_effect_kind kind);
-struct str effect_bytes(struct gossip *g,
-                        struct str s);      /* a copy that lives as long as the effects */
-struct str effect_sealed(struct gossip *g); /* the same of g->sealed, which is emptied */
+
+/* Returns a copy of s that lives as long as the effects. */
+struct str effect_bytes(struct gossip *g, struct str s);
+
+/* Like effect_bytes() for the content of g->sealed, which is emptied. */
+struct str effect_sealed(struct gossip *g);
+
+/* Adds a GOSSIP_LOG effect, unless the step already has GOSSIP_LOGS_MAX of them. */
 void effect_log(struct gossip *g, enum log_level level, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* nodes.c */
@@ -306,8 +341,8 @@ void nodes_deinit(struct gossip *g);
 void members_start(struct gossip *g);
 /* Apply a membership message. A malformed or outdated message is ignored. */
 void members_alive(struct gossip *g, const struct msg_alive *m);
-void members_suspect(struct gossip *g, const struct msg_accuse *m);
-void members_dead(struct gossip *g, const struct msg_accuse *m);
+void members_suspect(struct gossip *g, const struct msg_failure *m);
+void members_dead(struct gossip *g, const struct msg_failure *m);
 /* Records that a connection to addr was refused, which means that the process there has exited. */
 void members_refused(struct gossip *g, struct gossip_addr addr);
 /* Appends the node list of a push/pull, which has g->nodes_count entries. */
@@ -342,8 +377,9 @@ void health_add(struct gossip *g, int delta);
 uint32_t ping_next_seq(struct gossip *g);
 /* Encodes a ping from the local node to the node `name` into g->message, and returns a view of it. */
 struct str ping_encode(struct gossip *g, struct str name, uint32_t seq);
-/* Pings an unverified address and returns the sequence number, which is random so that only a host that receives the ping can
- * respond. The ack is passed to strangers_ack(). */
+
+/* Pings an unverified address and returns the sequence number, which is random so that only a host
+ * that receives the ping can respond. The ack is passed to admission_ack(). */
 uint32_t ping_challenge(struct gossip *g, struct str name, struct gossip_addr to);
 /* Handle a message of the packet from g->packet_from. */
 void ping_received(struct gossip *g, const struct msg_ping *m);
@@ -352,69 +388,119 @@ void ping_ack_received(struct gossip *g, uint32_t seq);
 void ping_deinit(struct gossip *g);
 
 /* admission.c */
-void strangers_start(struct gossip *g);
-/* Whether a new name becomes a member now; else it waits until it has answered. */
-bool strangers_admit(struct gossip *g, const struct msg_alive *m);
-/* Whether a node that has left may have another address now; else that is decided once its old one has been asked. */
-bool strangers_let_move(struct gossip *g, struct node *n, const struct msg_alive *m);
-void strangers_move_over(struct gossip *g, struct node *n);
-bool strangers_ack(struct gossip *g, uint32_t seq); /* was it one of theirs? */
-void strangers_deinit(struct gossip *g);
+void admission_start(struct gossip *g);
+
+/* Returns whether an unknown node may become a member now. Otherwise it is admitted when it
+ * responds to a ping. */
+bool admission_allow_node(struct gossip *g, const struct msg_alive *m);
+
+/* Returns whether a node that has left may change its address now. Otherwise the change is applied
+ * later, if the old address does not respond to pings. */
+bool admission_allow_move(struct gossip *g, struct node *n, const struct msg_alive *m);
+
+/* Discards the node's pending address change, if it has one. */
+void admission_cancel_move(struct gossip *g, struct node *n);
+
+/* Handles an ack. Returns whether it belongs to a challenge ping. */
+bool admission_ack(struct gossip *g, uint32_t seq);
+void admission_deinit(struct gossip *g);
 
 /* broadcast.c */
-void spread_start(struct gossip *g);
+void broadcast_start(struct gossip *g);
 /* Returns how often a message is transmitted in a cluster of `nodes`: mult * ceil(log10(nodes + 1)). */
 uint32_t transmit_limit(unsigned mult, size_t nodes);
-void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagram);
-/* A message by packet, with what the queues have piggybacked if there is room. */
-void spread_send(struct gossip *g, struct gossip_addr to, struct str message, bool piggyback);
-void spread_send_parts(struct gossip *g, struct gossip_addr to,
-                       bool crc); /* g->parts, and nothing of the queues */
-void spread_broadcast(struct gossip *g, struct str key, struct str data, bool relay);
-void spread_direct(struct gossip *g, struct str name, struct str key, struct str data);
-void spread_user(struct gossip *g, struct gossip_addr from,
-                 struct str payload); /* a Part arrived */
-void spread_arm(struct gossip *g);    /* after a step: the next gossip, if anything is queued */
-void spread_full_state(struct gossip *g, struct gossip_addr from, struct str state);
-void spread_deinit(struct gossip *g);
-/* May something be sent to an address that no member has? It counts. */
-bool spread_stranger(struct gossip *g);
+
+/* Decodes a received datagram and handles each message in it. */
+void broadcast_receive_packet(struct gossip *g, struct gossip_addr from, struct str datagram);
+
+/* Sends a message in a packet. If piggyback is set, queued messages fill the remaining space. */
+void broadcast_send_packet(struct gossip *g, struct gossip_addr to, struct str message,
+                           bool piggyback);
+
+/* Sends g->parts as one packet, without queued messages. */
+void broadcast_send_parts(struct gossip *g, struct gossip_addr to, bool crc);
+
+/* Handle GOSSIP_BROADCAST and GOSSIP_SEND. */
+void broadcast_submit(struct gossip *g, struct str key, struct str data, bool relay);
+void broadcast_send_direct(struct gossip *g, struct str name, struct str key, struct str data);
+
+/* Delivers a received user message, which is an encoded Part. */
+void broadcast_receive_user(struct gossip *g, struct gossip_addr from, struct str payload);
+
+/* Schedules the next gossip tick if a message is queued. Called after each step. */
+void broadcast_schedule_tick(struct gossip *g);
+
+/* Delivers each Part of a received FullState. */
+void broadcast_receive_state(struct gossip *g, struct gossip_addr from, struct str state);
+void broadcast_deinit(struct gossip *g);
+
+/* Applies the rate limit for packets to addresses that no member has. Returns whether one more
+ * packet may be sent, and counts it. */
+bool broadcast_allow_unknown_addr(struct gossip *g);
 
 /* stream.c */
-void exchange_start(struct gossip *g);
-void exchange_join(struct gossip *g, struct gossip_addr to, uint64_t tag);
-/* A node that we had lost is back: compare states now, not when the interval happens to choose it. */
-void exchange_heal(struct gossip *g, const struct node *n);
-void exchange_compare(struct gossip *g, uint64_t tag);
-void exchange_accepted(struct gossip *g, uint64_t id, struct gossip_addr from);
-void exchange_opened(struct gossip *g, uint64_t id);
-void exchange_bytes(struct gossip *g, uint64_t id, struct str bytes);
-void exchange_eof(struct gossip *g, uint64_t id);
-void exchange_closed(struct gossip *g, uint64_t id, struct str why);
-void exchange_refused(struct gossip *g, uint64_t id, struct str why);
-void exchange_state(struct gossip *g, uint64_t tag, struct str state);
-/* Opens a TCP ping to the probed node; returns its stream, which exchange_abort() ends without a result. */
-uint64_t exchange_ping(struct gossip *g, const struct node *n, uint32_t seq, mono_ms deadline);
-void exchange_abort(struct gossip *g, uint64_t id);
-bool exchange_user(struct gossip *g, struct node *n, struct blob *b);
-void exchange_forget_node(struct gossip *g, const struct node *n);
-void exchange_deinit(struct gossip *g);
+void streams_start(struct gossip *g);
 
-/* outbox.c */
-struct blob *blob_new(struct gossip *g, struct str key,
-                      struct str data); /* one reference; NULL: over a bound */
+/* Handles GOSSIP_JOIN. */
+void stream_join(struct gossip *g, struct gossip_addr to, uint64_t tag);
+
+/* Starts a rate-limited push/pull with a node that has recovered from being suspect or dead. */
+void stream_resync_node(struct gossip *g, const struct node *n);
+
+/* Handle the corresponding events of gossip.h. Events for a stream that has ended are ignored. */
+void stream_compare_states(struct gossip *g, uint64_t tag);
+void stream_handle_accepted(struct gossip *g, uint64_t id, struct gossip_addr from);
+void stream_handle_opened(struct gossip *g, uint64_t id);
+void stream_handle_bytes(struct gossip *g, uint64_t id, struct str bytes);
+void stream_handle_eof(struct gossip *g, uint64_t id);
+void stream_handle_closed(struct gossip *g, uint64_t id, struct str why);
+void stream_handle_refused(struct gossip *g, uint64_t id, struct str why);
+void stream_handle_state(struct gossip *g, uint64_t tag, struct str state);
+
+/* Opens a TCP ping to the probed node and returns the stream's ID. */
+uint64_t stream_open_ping(struct gossip *g, const struct node *n, uint32_t seq, mono_ms deadline);
+
+/* Ends a TCP ping without reporting a result. */
+void stream_abort_ping(struct gossip *g, uint64_t id);
+
+/* Opens a stream that sends b to n, and retains b. Returns false if too many are open. */
+bool stream_open_user(struct gossip *g, struct node *n, struct blob *b);
+
+/* Clears all references from streams to a node whose record is about to be freed. */
+void streams_forget_node(struct gossip *g, const struct node *n);
+void streams_deinit(struct gossip *g);
+
+/* outbox.c
+ *
+ * Encodes a user message for TCP and returns it with one reference. Returns NULL and counts the
+ * message as dropped if a size limit is exceeded. */
+struct blob *blob_new(struct gossip *g, struct str key, struct str data);
 void blob_release(struct gossip *g, struct blob *b);
-void outbox_put(struct gossip *g, struct node *n, struct blob *b); /* retains */
+
+/* Retains b and queues it for a member. The message is dropped if the outbox is full. */
+void outbox_put(struct gossip *g, struct node *n, struct blob *b);
+
+/* Records the end of a transfer that took `ms`, and starts the next one. */
 void outbox_sent(struct gossip *g, struct node *n, struct blob *b, bool ok, int64_t ms);
+
+/* Returns the number of messages to the node that are queued or in flight. */
 size_t outbox_backlog(const struct node *n);
+
+/* Discards the queued messages. Transfers in flight continue. */
 void outbox_drop(struct gossip *g, struct node *n);
 
 /* user_state.c */
-/* The answer to a push/pull: our FullState, where a part has the same records as theirs without its data. Between nodes that
- * agree, which is nearly always, only one of the two states travels. */
-void full_state_answer(struct buf *out, struct str own, struct str theirs, uint64_t seed);
 
-/* stats.c */
+/* user_state.c
+ *
+ * Appends the FullState for the response to a push/pull. It is `own`, without the data of each Part
+ * that has the same records in `theirs`. Nodes nearly always agree, so usually only one of the two
+ * states is transferred. */
+void full_state_response_encode(struct buf *out, struct str own, struct str theirs, uint64_t seed);
+
+/* stats.c
+ *
+ * Returns the counter of v for this key, or a dummy counter if v is NULL. */
 struct counter *stats_by_key(struct metric_vec *v, struct str key);
 
 #endif

@@ -1,10 +1,14 @@
-/* The mesh's edge: sockets, names and a timer around gossip_step() and peer_step(). Read, step, perform, arm one timer.
+/* The I/O driver that connects gossip_step() and peer_step() to sockets, DNS and one timer. For
+ * each input, it runs a step, performs the effects and rearms the timer.
  *
- * I1  Effects are performed in order, after the step that made them has returned. What performing causes (a peer that asks
- *     for a join) is another step, with a list of effects of its own.
- * I2  Commands of other threads come as mail, in the order of each sender; the answer to need_state is never refused.
- * I3  After gossip_io_free() nothing is called back.
- * I4  The view is told once an event, when all that it caused is done: one event can bring thousands of members. */
+ * - I1: Effects are performed in order, after the step that produced them has returned. If an
+ *   effect causes another event, such as a join, that event is a nested step with its own list of
+ *   effects.
+ * - I2: Commands from other threads arrive through a mailbox, in the order of each sender. The
+ *   response to need_state is exempt from the mailbox limit.
+ * - I3: No callback runs after gossip_io_free().
+ * - I4: The view is reported at most once per outermost event, after all nested steps, because one
+ *   event can add thousands of members. */
 #include "gossip/gossip_io.h"
 
 #include "base/crypto/aead.h"
@@ -24,11 +28,14 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
-#define MAIL_MAX                                                                                   \
-    65536 /* commands that wait; past it a broadcast is refused and push/pull repairs */
-#define MEMBERS_AT_WORD 8 /* of an open mesh: more than a usual cluster has */
-#define NAME_JOIN_TAG                                                                              \
-    (UINT64_C(1) << 63) /* joins made for PEER_JOIN_NAME; the peer layer's own tags are small */
+/* The number of queued commands above which further ones are rejected. */
+#define COMMANDS_MAX 65536
+
+/* New nodes admitted without verification. A typical cluster is smaller. */
+#define UNVERIFIED_BURST 8
+
+/* Marks the tags of joins for PEER_JOIN_NAME. The peer layer's own tags are small. */
+#define NAME_JOIN_TAG (UINT64_C(1) << 63)
 
 #define S struct gossip_io_stats
 const struct metric_desc gossip_io_metrics[] = {
@@ -52,29 +59,34 @@ const struct metric_desc gossip_io_metrics[] = {
 #undef S
 const size_t gossip_io_metrics_count = ARRAY_LEN(gossip_io_metrics);
 
-#define PAUSE_MS 1000 /* a timer that comes so late says that the process was stopped */
+#define PAUSE_MS 1000 /* A timer that is this late indicates that the process was suspended. */
 
-struct io_mail {
+struct io_command {
     struct mail mail;
-    struct gossip_event
-        event; /* its texts are behind the struct, but for a state; its keyring is owned */
+
+    /* The event's strings are stored after the struct, or in `state`. The message owns the keyring.
+     */
+    struct gossip_event event;
     struct buf state;
-    struct tls_client *client; /* not NULL: these two instead of an event */
+
+    /* If this is not NULL, the message carries TLS contexts instead of an event. */
+    struct tls_client *client;
     struct tls_server *server;
 };
 
-struct lookup { /* a name that is being looked up */
+struct lookup { /* A DNS lookup in progress. */
     struct gossip_io *io;
     struct dns_lookup *handle;
     uint64_t peer_tag;
-    bool join; /* then join every address, and answer once */
+    bool join; /* Join all resolved addresses and report one result. */
 };
 
+/* The joins for one PEER_JOIN_NAME. It succeeds if any of them does. */
 struct name_join {
     uint64_t peer_tag;
     size_t waiting;
     bool ok;
-    char why[200]; /* of the last failure */
+    char why[200]; /* The error of the last failed join. */
 };
 
 struct gossip_io {
@@ -95,10 +107,10 @@ struct gossip_io {
     struct gossip_addr advertised;
     char name[256], warning[200];
     size_t name_bytes;
-    bool started, told_started, closing;
-    unsigned depth;              /* of steps within steps */
-    bool view_due;               /* the view has changed since it was told */
-    _Atomic int64_t expected_ms; /* when the timer fires at the latest */
+    bool started, started_reported, closing;
+    unsigned depth;              /* The nesting depth of steps. */
+    bool view_due;               /* The view has changed since it was last reported. */
+    _Atomic int64_t expected_ms; /* The monotonic time at which the timer is due. */
     _Atomic uint64_t pauses;
 };
 
@@ -125,8 +137,8 @@ struct gossip_io_options gossip_io_options_default(void)
 
 /* ---- steps ---------------------------------------------------------------------------------------------------------------- */
 
-static void gossip_do(struct gossip_io *io, const struct gossip_event *ev);
-static void peer_do(struct gossip_io *io, const struct peer_event *ev);
+static void run_gossip_step(struct gossip_io *io, const struct gossip_event *ev);
+static void run_peer_step(struct gossip_io *io, const struct peer_event *ev);
 
 static bool is_late(const struct gossip_io *io, mono_ms now)
 {
@@ -136,13 +148,18 @@ static bool is_late(const struct gossip_io *io, mono_ms now)
 uint64_t gossip_io_pauses(const struct gossip_io *io, mono_ms now)
 {
     uint64_t pauses = atomic_load(&io->pauses);
-    return pauses + is_late(io, now); /* the mesh will count it in a moment */
+
+    /* Include a suspension that the gossip thread has not counted yet. */
+    return pauses + is_late(io, now);
 }
 
-static void arm(struct gossip_io *io)
+/* Sets the timer to the earlier deadline of the two state machines, and counts a suspension if the
+ * previous deadline is long past. */
+static void arm_timer(struct gossip_io *io)
 {
     mono_ms next = mono_min(gossip_deadline(io->gossip), peer_deadline(io->peer));
     mono_ms now = loop_now(io->loop);
+
     if (is_late(io, now))
         atomic_fetch_add(&io->pauses, 1);
     atomic_store(&io->expected_ms, mono_before(next, now) ? now.ms : next.ms);
@@ -154,20 +171,21 @@ static void on_timer(void *arg)
 {
     struct gossip_io *io = arg;
     struct gossip_event ev = { .kind = GOSSIP_TIMER };
-    gossip_do(io, &ev);
+    run_gossip_step(io, &ev);
     struct peer_event pev = { .kind = PEER_TIMER };
     if (!mono_before(loop_now(io->loop), peer_deadline(io->peer)))
-        peer_do(io, &pev);
-    arm(io);
+        run_peer_step(io, &pev);
+    arm_timer(io);
 }
 
-static void say(enum log_level level, struct str text)
+static void log_message(enum log_level level, struct str text)
 {
     char line[512];
     snprintf(line, sizeof line, "%.*s", STR_ARG(text));
     LOG_AT(level, line, LOG_CSTR("component", "cluster"));
 }
 
+/* Leaves one nesting level, and reports a changed view at the outermost one (I4). */
 static void end_event(struct gossip_io *io)
 {
     struct peer_view view;
@@ -179,7 +197,7 @@ static void end_event(struct gossip_io *io)
     io->events.view(io->events.arg, &view);
 }
 
-static void tell_member(struct gossip_io *io, const struct gossip_effect *e)
+static void report_member(struct gossip_io *io, const struct gossip_effect *e)
 {
     struct peer_event ev = { .kind = e->kind == GOSSIP_MEMBER_JOINED ? PEER_MEMBER_JOINED
                                      : e->kind == GOSSIP_MEMBER_LEFT ? PEER_MEMBER_LEFT
@@ -187,16 +205,17 @@ static void tell_member(struct gossip_io *io, const struct gossip_effect *e)
                              .name = e->name,
                              .addr = e->addr,
                              .dead = e->dead };
-    if (io->events.member) /* before the view that has it */
+    if (io->events.member) /* The member is reported before the view that contains it. */
         io->events.member(io->events.arg, e->name, e->kind != GOSSIP_MEMBER_LEFT, e->tocsin,
                           e->is_self);
-    peer_do(io, &ev);
+    run_peer_step(io, &ev);
     if (!e->is_self)
         LOG_AT(LOG_DEBUG, e->kind == GOSSIP_MEMBER_LEFT ? "NotifyLeave" : "NotifyJoin",
                LOG_CSTR("component", "cluster"), LOG_STR("node", e->name));
 }
 
-static void join_answer(struct gossip_io *io, uint64_t tag, bool ok, struct str why)
+/* Passes a join result to the peer layer. The results for one name are combined into one. */
+static void report_join_result(struct gossip_io *io, uint64_t tag, bool ok, struct str why)
 {
     struct peer_event ev = { .kind = PEER_JOIN_RESULT, .tag = tag, .ok = ok, .bytes = why };
     struct name_join *j = map64_remove(&io->name_joins, tag);
@@ -210,7 +229,8 @@ static void join_answer(struct gossip_io *io, uint64_t tag, bool ok, struct str 
             .kind = PEER_JOIN_RESULT, .tag = j->peer_tag, .ok = j->ok, .bytes = str_c(j->why)
         };
     }
-    peer_do(io, &ev);
+
+    run_peer_step(io, &ev);
     mem_free(j);
 }
 
@@ -241,15 +261,15 @@ static void perform(struct gossip_io *io, const struct gossip_effect *e)
     case GOSSIP_MEMBER_JOINED:
     case GOSSIP_MEMBER_LEFT:
     case GOSSIP_MEMBER_UPDATED:
-        tell_member(io, e);
+        report_member(io, e);
         break;
     case GOSSIP_MEMBER_ENDED: {
         struct peer_event ended = { .kind = PEER_MEMBER_ENDED, .name = e->name };
-        peer_do(io, &ended);
+        run_peer_step(io, &ended);
         break;
     }
     case GOSSIP_JOINED:
-        join_answer(io, e->tag, e->ok, e->bytes);
+        report_join_result(io, e->tag, e->ok, e->bytes);
         break;
     case GOSSIP_COMPARED:
         io->events.compared(io->events.arg, e->tag);
@@ -259,36 +279,42 @@ static void perform(struct gossip_io *io, const struct gossip_effect *e)
             io->events.left(io->events.arg);
         break;
     case GOSSIP_LOG:
-        say(e->level, e->bytes);
+        log_message(e->level, e->bytes);
         break;
     }
 }
 
-static void gossip_do(struct gossip_io *io, const struct gossip_event *ev)
+/* Runs one gossip step and performs its effects. The list is detached from io meanwhile, because
+ * steps can nest. */
+static void run_gossip_step(struct gossip_io *io, const struct gossip_event *ev)
 {
     struct gossip_out out = io->out; /* I1 */
     io->depth++;
     io->out = (struct gossip_out){ 0 };
     gossip_out_reset(&out);
+
     gossip_step(io->gossip, loop_now(io->loop), ev, &out);
     for (size_t i = 0; i < out.count; i++)
         perform(io, &out.effects[i]);
+
     gossip_out_deinit(&io->out);
     io->out = out;
-    arm(io);
+    arm_timer(io);
     end_event(io);
 }
 
 /* ---- names ------------------------------------------------------------------------------------------------------------------ */
 
+/* Joins all addresses of a name. If there is none, it reports the error `why`. */
 static void join_all(struct gossip_io *io, uint64_t peer_tag, const struct gossip_addr *addrs,
                      size_t count, struct str why)
 {
     if (count == 0) {
         struct peer_event ev = { .kind = PEER_JOIN_RESULT, .tag = peer_tag, .bytes = why };
-        peer_do(io, &ev);
+        run_peer_step(io, &ev);
         return;
     }
+
     struct name_join *j = MEM_NEW(struct name_join);
     j->peer_tag = peer_tag;
     j->waiting = count;
@@ -296,11 +322,12 @@ static void join_all(struct gossip_io *io, uint64_t peer_tag, const struct gossi
     io->next_name_join += count;
     for (size_t i = 0; i < count; i++)
         map64_put(&io->name_joins, NAME_JOIN_TAG | (first + i), j);
+
     for (size_t i = 0; i < count; i++) {
         struct gossip_event ev = { .kind = GOSSIP_JOIN,
                                    .addr = addrs[i],
                                    .tag = NAME_JOIN_TAG | (first + i) };
-        gossip_do(io, &ev);
+        run_gossip_step(io, &ev);
     }
 }
 
@@ -316,6 +343,7 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
     for (; ok && n < count && n < PEER_ADDRS_MAX; n++)
         found[n] = gossip_addr_of(addrs[n].ip, addrs[n].port);
     struct str why = ok ? STR_EMPTY : err_text(err);
+
     mem_free(map64_remove(&io->lookups, tag));
     if (join) {
         join_all(io, tag, found, n, why);
@@ -326,12 +354,12 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
                                  .addrs = found,
                                  .addrs_count = n,
                                  .bytes = why };
-        peer_do(io, &ev);
+        run_peer_step(io, &ev);
     }
-    arm(io);
+    arm_timer(io);
 }
 
-static void look_up(struct gossip_io *io, const struct peer_effect *e, bool join)
+static void start_lookup(struct gossip_io *io, const struct peer_effect *e, bool join)
 {
     struct lookup *l = MEM_NEW(struct lookup);
     *l = (struct lookup){ .io = io, .peer_tag = e->tag, .join = join };
@@ -340,12 +368,13 @@ static void look_up(struct gossip_io *io, const struct peer_effect *e, bool join
                             mono_add(loop_now(io->loop), io->resolve_timeout_ms), on_resolved, l);
 }
 
-static void tell_started(struct gossip_io *io, struct str fatal)
+/* Reports the outcome of startup once. `fatal` is the error, or empty on success. */
+static void report_started(struct gossip_io *io, struct str fatal)
 {
     struct err err = { 0 };
-    if (io->told_started)
+    if (io->started_reported)
         return;
-    io->told_started = true;
+    io->started_reported = true;
     if (fatal.n)
         err_set(&err, ERR_UNAVAILABLE, "%.*s", STR_ARG(fatal));
     if (io->events.started)
@@ -357,36 +386,39 @@ static void perform_peer(struct gossip_io *io, const struct peer_effect *e)
     switch (e->kind) {
     case PEER_RESOLVE:
     case PEER_JOIN_NAME:
-        look_up(io, e, e->kind == PEER_JOIN_NAME);
+        start_lookup(io, e, e->kind == PEER_JOIN_NAME);
         break;
     case PEER_JOIN: {
         struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = e->addr, .tag = e->tag };
-        gossip_do(io, &ev);
+        run_gossip_step(io, &ev);
         break;
     }
     case PEER_STARTED:
     case PEER_FATAL:
-        tell_started(io, e->bytes);
+        report_started(io, e->bytes);
         break;
     case PEER_READY:
     case PEER_CHANGED:
         io->view_due = true; /* I4 */
         break;
     case PEER_LOG:
-        say(e->level, e->bytes);
+        log_message(e->level, e->bytes);
         break;
     }
 }
 
-static void peer_do(struct gossip_io *io, const struct peer_event *ev)
+/* Runs one step of the peer layer and performs its effects. Steps can nest. */
+static void run_peer_step(struct gossip_io *io, const struct peer_event *ev)
 {
     struct peer_out out = io->peer_out; /* I1 */
     io->depth++;
     io->peer_out = (struct peer_out){ 0 };
     peer_out_reset(&out);
+
     peer_step(io->peer, loop_now(io->loop), ev, &out);
     for (size_t i = 0; i < out.count; i++)
         perform_peer(io, &out.effects[i]);
+
     peer_out_deinit(&io->peer_out);
     io->peer_out = out;
     end_event(io);
@@ -398,12 +430,12 @@ static void on_transport(void *arg, enum gossip_event_kind kind, uint64_t stream
                          struct gossip_addr addr, struct str bytes)
 {
     struct gossip_event ev = { .kind = kind, .stream = stream, .addr = addr, .bytes = bytes };
-    gossip_do(arg, &ev);
+    run_gossip_step(arg, &ev);
 }
 
 /* ---- commands --------------------------------------------------------------------------------------------------------------------- */
 
-static void mail_free(struct io_mail *m)
+static void command_free(struct io_command *m)
 {
     buf_deinit(&m->state);
     gossip_keyring_free(m->event.keyring);
@@ -414,24 +446,25 @@ static void mail_free(struct io_mail *m)
     mem_free(m);
 }
 
-static void on_mail(void *arg, struct mail *mail)
+static void on_command(void *arg, struct mail *mail)
 {
     struct gossip_io *io = arg;
-    struct io_mail *m = container_of(mail, struct io_mail, mail);
+    struct io_command *m = container_of(mail, struct io_command, mail);
     if (!io->closing && m->client) {
         transport_set_tls(io->transport, m->client, m->server);
     } else if (!io->closing) { /* I3 */
         if (m->event.kind == GOSSIP_LEAVE)
-            peer_do(io, &(struct peer_event){ .kind = PEER_STOP });
-        gossip_do(io, &m->event);
-        m->event.keyring = NULL; /* the core has taken it */
+            run_peer_step(io, &(struct peer_event){ .kind = PEER_STOP });
+        run_gossip_step(io, &m->event);
+        m->event.keyring = NULL; /* The state machine now owns the keyring. */
     }
-    mail_free(m);
+    command_free(m);
 }
 
-static struct io_mail *mail_new(struct gossip_event ev)
+/* Allocates a message with a copy of the event and its strings. */
+static struct io_command *command_new(struct gossip_event ev)
 {
-    struct io_mail *m = mem_alloc(sizeof *m + ev.name.n + ev.key.n + ev.bytes.n);
+    struct io_command *m = mem_alloc(sizeof *m + ev.name.n + ev.key.n + ev.bytes.n);
     struct str *const texts[] = { &m->event.name, &m->event.key, &m->event.bytes };
     char *p = (char *)(m + 1);
     m->event = ev;
@@ -440,59 +473,59 @@ static struct io_mail *mail_new(struct gossip_event ev)
     return m;
 }
 
-static bool post(struct gossip_io *io, struct io_mail *m)
+static bool post(struct gossip_io *io, struct io_command *m)
 {
     if (mailbox_post(io->mailbox, &m->mail))
         return true;
-    mail_free(m);
+    command_free(m);
     return false;
 }
 
 bool gossip_io_broadcast(struct gossip_io *io, struct str key, struct str bytes, bool relay)
 {
-    return post(io, mail_new((struct gossip_event){
+    return post(io, command_new((struct gossip_event){
                         .kind = GOSSIP_BROADCAST, .key = key, .bytes = bytes, .relay = relay }));
 }
 
 bool gossip_io_send(struct gossip_io *io, struct str name, struct str key, struct str bytes)
 {
-    return post(io, mail_new((struct gossip_event){
+    return post(io, command_new((struct gossip_event){
                         .kind = GOSSIP_SEND, .name = name, .key = key, .bytes = bytes }));
 }
 
-void gossip_io_state_take(struct gossip_io *io, uint64_t tag, struct buf *state)
+void gossip_io_provide_state(struct gossip_io *io, uint64_t tag, struct buf *state)
 {
-    struct io_mail *m = mail_new((struct gossip_event){ .kind = GOSSIP_STATE, .tag = tag });
+    struct io_command *m = command_new((struct gossip_event){ .kind = GOSSIP_STATE, .tag = tag });
     m->event.bytes = buf_view(state);
     m->state = *state;
     *state = (struct buf){ 0 };
-    if (!mailbox_post_answer(io->mailbox, &m->mail)) /* I2: only when all is being closed */
-        mail_free(m);
+    if (!mailbox_post_response(io->mailbox, &m->mail)) /* I2: this fails only during shutdown. */
+        command_free(m);
 }
 
 bool gossip_io_compare(struct gossip_io *io, uint64_t tag)
 {
-    return post(io, mail_new((struct gossip_event){ .kind = GOSSIP_COMPARE, .tag = tag }));
+    return post(io, command_new((struct gossip_event){ .kind = GOSSIP_COMPARE, .tag = tag }));
 }
 
 bool gossip_io_leave(struct gossip_io *io)
 {
-    return post(io, mail_new((struct gossip_event){ .kind = GOSSIP_LEAVE }));
+    return post(io, command_new((struct gossip_event){ .kind = GOSSIP_LEAVE }));
 }
 
 bool gossip_io_set_keyring(struct gossip_io *io, struct gossip_keyring *keyring)
 {
-    struct io_mail *m =
-        mail_new((struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = keyring });
+    struct io_command *m =
+        command_new((struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = keyring });
     if (mailbox_post(io->mailbox, &m->mail))
         return true;
-    mem_free(m); /* the keyring stays the caller's */
+    mem_free(m); /* The caller keeps ownership of the keyring. */
     return false;
 }
 
 bool gossip_io_set_tls(struct gossip_io *io, struct tls_client *client, struct tls_server *server)
 {
-    struct io_mail *m = MEM_NEW(struct io_mail);
+    struct io_command *m = MEM_NEW(struct io_command);
     m->client = tls_client_retain(client);
     m->server = tls_server_retain(server);
     return post(io, m);
@@ -500,9 +533,10 @@ bool gossip_io_set_tls(struct gossip_io *io, struct tls_client *client, struct t
 
 /* ---- addresses ------------------------------------------------------------------------------------------------------------------------ */
 
-/* No bytes of an address: all of them, of both families. That is what 0.0.0.0 means, too, and upstream takes a name for it. */
-static bool read_bind(struct gossip_io *io, struct str text, struct gossip_addr *bind,
-                      struct err *err)
+/* Parses the listen address. An empty or unspecified host yields ip_bytes 0, which means all IPv4
+ * and IPv6 addresses. A host name has the same effect, as in Alertmanager, and causes a warning. */
+static bool parse_listen_address(struct gossip_io *io, struct str text, struct gossip_addr *bind,
+                                 struct err *err)
 {
     struct str host, port;
     const char *why;
@@ -514,6 +548,7 @@ static bool read_bind(struct gossip_io *io, struct str text, struct gossip_addr 
     if (!num_parse_u64(port, 10, &n) || n > 65535)
         return err_set(err, ERR_INVALID, "invalid listen address: wrong port \"%.*s\"",
                        STR_ARG(port));
+
     *bind = (struct gossip_addr){ .port = (uint16_t)n };
     if (host.n == 0)
         return true;
@@ -529,8 +564,9 @@ static bool read_bind(struct gossip_io *io, struct str text, struct gossip_addr 
     return true;
 }
 
-/* ":9094", "[]:9094": a variable for the host was empty; only the port is given. */
-static bool port_alone(struct str text, uint16_t *port)
+/* Parses an address without a host, such as ":9094" or "[]:9094", which typically results from an
+ * empty variable. */
+static bool parse_port_only(struct str text, uint16_t *port)
 {
     struct str host, digits;
     const char *why;
@@ -542,22 +578,24 @@ static bool port_alone(struct str text, uint16_t *port)
     return true;
 }
 
-/* The address to advertise: the flag; else the bound address if it is one; else a private address of the machine; else,
- * if allowed, a public one. */
+/* Chooses the address to advertise. In order of preference, it is the flag, the bound address, a
+ * private address of the host, or a public one if that is allowed. */
 static bool choose_advertise(const struct gossip_io_options *o, struct gossip_addr bound,
                              struct gossip_addr *out, struct err *err)
 {
     struct ip ip = gossip_addr_ip(bound);
     uint16_t port = 0;
-    if (o->advertise.n > 0 && !port_alone(o->advertise, &port))
+    if (o->advertise.n > 0 && !parse_port_only(o->advertise, &port))
         return gossip_addr_parse(o->advertise, out) ||
                err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"",
                        STR_ARG(o->advertise));
+
     if (port)
         bound.port = port;
     *out = bound;
     if (ip.n != 0 && !ip_is_unspecified(&ip))
         return true;
+
     if (!netif_private_ip(&ip) && !(o->allow_public_advertise && netif_public_ip(&ip)))
         return err_set(err, ERR_UNAVAILABLE,
                        "couldn't deduce an advertise address: no private IP found, explicit "
@@ -568,12 +606,13 @@ static bool choose_advertise(const struct gossip_io_options *o, struct gossip_ad
     return true;
 }
 
-/* Others would be told an address at which they find themselves. */
+/* Sets a warning if the advertised address is loopback or unspecified although a peer is remote. */
 static void warn_of_loopback(struct gossip_io *io, const struct gossip_io_options *o)
 {
     struct ip own = gossip_addr_ip(io->advertised);
     if (!ip_is_loopback(&own) && !ip_is_unspecified(&own))
         return;
+
     for (size_t i = 0; i < o->peers_count; i++) {
         struct str host, port;
         const char *why;
@@ -581,6 +620,7 @@ static void warn_of_loopback(struct gossip_io *io, const struct gossip_io_option
         if (!host_port_split(o->peers[i], &host, &port, &why) || str_eq(host, STR("localhost")) ||
             (ip_parse(host, &ip) && (ip_is_loopback(&ip) || ip_is_unspecified(&ip))))
             continue;
+
         char text[GOSSIP_ADDR_TEXT_MAX];
         snprintf(io->warning, sizeof io->warning,
                  "this node advertises itself on an unroutable address %s, at which peer %.*s will "
@@ -593,7 +633,7 @@ static void warn_of_loopback(struct gossip_io *io, const struct gossip_io_option
 
 /* ---- life cycle --------------------------------------------------------------------------------------------------------------------------- */
 
-static void fresh_nonce(void *arg, uint8_t nonce[12])
+static void random_nonce(void *arg, uint8_t nonce[12])
 {
     (void)arg;
     crypto_random(nonce, 12);
@@ -612,8 +652,9 @@ static void choose_name(struct gossip_io *io, struct str name)
     memcpy(io->name, name.p, io->name_bytes);
 }
 
-static bool open_cores(struct gossip_io *io, const struct gossip_io_options *o,
-                       struct gossip_keyring **keyring, struct err *err)
+/* Creates both state machines. Sets *keyring to NULL once the gossip instance owns it. */
+static bool create_state_machines(struct gossip_io *io, const struct gossip_io_options *o,
+                                  struct gossip_keyring **keyring, struct err *err)
 {
     struct gossip_config g = gossip_config_default();
     g.name = gossip_io_name(io);
@@ -622,19 +663,21 @@ static bool open_cores(struct gossip_io *io, const struct gossip_io_options *o,
     g.peers_configured = o->peers_count;
     if (o->plain)
         g.meta = STR_EMPTY;
-    g.at_word = o->closed ? 0 : MEMBERS_AT_WORD;
+    g.unverified_burst = o->authenticated ? 0 : UNVERIFIED_BURST;
     g.gossip_interval_ms = o->gossip_interval_ms;
     g.probe_interval_ms = o->probe_interval_ms;
     g.probe_timeout_ms = o->probe_timeout_ms;
     g.pushpull_interval_ms = o->pushpull_interval_ms;
     g.tcp_timeout_ms = o->tcp_timeout_ms;
     g.keyring = *keyring;
-    g.nonce = fresh_nonce;
+    g.nonce = random_nonce;
     crypto_random(&g.seed, sizeof g.seed);
+
     io->gossip = gossip_new(&g, o->stats, err);
     if (!io->gossip)
         return false;
     *keyring = NULL;
+
     struct peer_config p = peer_config_default();
     p.name = gossip_io_name(io);
     p.advertise = io->advertised;
@@ -661,8 +704,10 @@ struct gossip_io *gossip_io_open(const struct gossip_io_options *o, struct err *
     io->resolve_timeout_ms = o->resolve_timeout_ms;
     io->timer = (struct loop_timer){ .fire = on_timer, .arg = io };
     choose_name(io, o->name);
-    if (!read_bind(io, o->bind, &bind, err))
+
+    if (!parse_listen_address(io, o->bind, &bind, err))
         goto bad;
+
     struct transport_options t = {
         .loop = o->loop,
         .bind = bind,
@@ -676,16 +721,19 @@ struct gossip_io *gossip_io_open(const struct gossip_io_options *o, struct err *
     io->transport = transport_open(&t, err);
     if (!io->transport)
         goto bad;
+
     bind.port = transport_address(io->transport).port;
     if (!choose_advertise(o, bind, &io->advertised, err))
         goto bad;
     if (io->advertised.port == 0)
         io->advertised.port = bind.port;
     warn_of_loopback(io, o);
-    if (!open_cores(io, o, &keyring, err))
+
+    if (!create_state_machines(io, o, &keyring, err))
         goto bad;
+
     io->dns = dns_new(o->loop);
-    io->mailbox = mailbox_new(o->loop, "mesh", MAIL_MAX, on_mail, io);
+    io->mailbox = mailbox_new(o->loop, "gossip", COMMANDS_MAX, on_command, io);
     return io;
 bad:
     gossip_keyring_free(keyring);
@@ -698,10 +746,10 @@ void gossip_io_start(struct gossip_io *io)
     ASSERT(!io->started);
     io->started = true;
     struct gossip_event ev = { .kind = GOSSIP_START };
-    gossip_do(io, &ev);
+    run_gossip_step(io, &ev);
     struct peer_event pev = { .kind = PEER_START };
-    peer_do(io, &pev);
-    arm(io);
+    run_peer_step(io, &pev);
+    arm_timer(io);
 }
 
 void gossip_io_free(struct gossip_io *io)
@@ -714,6 +762,7 @@ void gossip_io_free(struct gossip_io *io)
         mailbox_close(io->mailbox);
         mailbox_free(io->mailbox);
     }
+
     struct lookup *l;
     for (size_t at = 0; (l = map64_next(&io->lookups, &at)) != NULL;) {
         dns_cancel(l->handle);
@@ -722,12 +771,14 @@ void gossip_io_free(struct gossip_io *io)
     map64_deinit(&io->lookups);
     if (io->dns)
         dns_free(io->dns);
+
     transport_free(io->transport);
     struct name_join *j;
     for (size_t at = 0; (j = map64_next(&io->name_joins, &at)) != NULL;)
         if (--j->waiting == 0)
             mem_free(j);
     map64_deinit(&io->name_joins);
+
     gossip_free(io->gossip);
     peer_free(io->peer);
     gossip_out_deinit(&io->out);

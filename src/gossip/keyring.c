@@ -1,6 +1,7 @@
-/* Keys of the mesh's encryption: a file of base64 lines, or raw keys from a test. A keyring never changes; rotation is
- * a new file, read as a whole, so that a bad one changes nothing. The raw bytes pass through guarded memory
- * only: what was decoded here is wiped. */
+/* Keyrings for gossip encryption, created from a file of base64 lines or from raw keys.
+ *
+ * A keyring is immutable. Rotation parses the whole file into a new keyring, so an invalid file
+ * changes nothing. Buffers that held decoded keys are wiped before they are freed. */
 #include "gossip/packet_int.h"
 
 #include "base/base64.h"
@@ -35,17 +36,21 @@ struct gossip_keyring *gossip_keyring_parse(struct str file, struct err *err)
     struct gossip_keyring *k = NULL;
     size_t count = 0;
     uint32_t number = 0;
+
     while (str_split(&rest, '\n', &line)) {
         number++;
         line = str_trim(line);
         if (line.n == 0 || line.p[0] == '#')
             continue;
+
         if (count == KEYS_MAX) {
             err_set(err, ERR_INVALID, "line %u: too many keys", number);
             goto out;
         }
-        buf_reserve(&raw[count],
-                    64); /* decoding never moves the bytes and so leaves no copy behind */
+
+        /* Reserve enough space that decoding never reallocates and leaves a copy of the key behind.
+         */
+        buf_reserve(&raw[count], 64);
         bool ok = line.n <= 64 && base64_decode(line, BASE64_STD, &raw[count]);
         keys[count] = buf_view(&raw[count]);
         count++;
@@ -54,12 +59,14 @@ struct gossip_keyring *gossip_keyring_parse(struct str file, struct err *err)
                     ok ? "key size must be 16, 24 or 32 bytes" : "not a key in base64");
             goto out;
         }
+
         for (size_t j = 0; j + 1 < count; j++)
             if (crypto_equal(keys[j], keys[count - 1])) {
-                err_set(err, ERR_INVALID, "line %u: key is there twice", number);
+                err_set(err, ERR_INVALID, "line %u: duplicate key", number);
                 goto out;
             }
     }
+
     if (count > 0)
         k = gossip_keyring_of(keys, count, err);
     else

@@ -66,10 +66,10 @@ static void broadcast(struct gossip *g, const struct report *r)
         struct msg_alive m = alive_message(r);
         msg_alive_encode(new_message(g), &m);
     } else {
-        struct msg_accuse m = { .node = r->name,
-                                .from = r->reporter,
-                                .incarnation = r->incarnation };
-        msg_accuse_encode(new_message(g), r->state == GOSSIP_SUSPECT ? MSG_SUSPECT : MSG_DEAD, &m);
+        struct msg_failure m = { .node = r->name,
+                                 .from = r->reporter,
+                                 .incarnation = r->incarnation };
+        msg_failure_encode(new_message(g), r->state == GOSSIP_SUSPECT ? MSG_SUSPECT : MSG_DEAD, &m);
     }
     queue_put(&g->membership, r->name, buf_view(&g->message));
 }
@@ -179,7 +179,7 @@ static void transition(struct gossip *g, struct node *n, const struct report *r)
         n->addr = r->addr;
         memcpy(n->vsn, r->vsn, VSN_BYTES);
         n->ended = false;
-        strangers_move_over(g, n);
+        admission_cancel_move(g, n);
     }
     broadcast(g, r);
 
@@ -202,7 +202,7 @@ static void transition(struct gossip *g, struct node *n, const struct report *r)
 
     /* Either side may have missed updates while the node was unreachable. */
     if (to == GOSSIP_ALIVE && (from == GOSSIP_SUSPECT || from == GOSSIP_DEAD))
-        exchange_heal(g, n);
+        stream_resync_node(g, n);
 }
 
 /* Adds a node that has no record, unless the table is full or the node must be verified first. */
@@ -211,8 +211,8 @@ static void admit(struct gossip *g, struct node *none, const struct report *r)
     (void)none;
     const struct msg_alive m = alive_message(r);
     if (g->nodes_count >= GOSSIP_NODES_MAX)
-        counter_add(&g->stats->nodes_refused, 1);
-    else if (strangers_admit(g, &m))
+        counter_add(&g->stats->nodes_rejected, 1);
+    else if (admission_allow_node(g, &m))
         transition(g, node_add(g, r->name), r);
 }
 
@@ -220,7 +220,7 @@ static void admit(struct gossip *g, struct node *none, const struct report *r)
 static void relocate(struct gossip *g, struct node *n, const struct report *r)
 {
     const struct msg_alive m = alive_message(r);
-    if (strangers_let_move(g, n, &m))
+    if (admission_allow_move(g, n, &m))
         transition(g, n, r);
 }
 
@@ -265,7 +265,7 @@ static void refute(struct gossip *g, struct node *self, const struct report *r)
 
 /* ---- rules ---- */
 
-/* The rows of the table. The first four are the states of another node's record. */
+/* The first index of the table. The first four values are the states of another node's record. */
 enum record_kind {
     RECORD_ALIVE = GOSSIP_ALIVE,
     RECORD_SUSPECT = GOSSIP_SUSPECT,
@@ -277,7 +277,7 @@ enum record_kind {
     RECORD_KINDS
 };
 
-/* The columns of the table. */
+/* The second index of the table. */
 enum report_kind {
     REPORT_ALIVE,
     REPORT_ELSEWHERE, /* alive at another address than the recorded one */
@@ -422,7 +422,7 @@ void members_alive(struct gossip *g, const struct msg_alive *m)
     count_alive_message(g, m->node);
 }
 
-static void apply_message(struct gossip *g, enum gossip_state state, const struct msg_accuse *m)
+static void apply_message(struct gossip *g, enum gossip_state state, const struct msg_failure *m)
 {
     if (m->from.n <= GOSSIP_NAME_BYTES_MAX)
         apply(g, &(struct report){ .state = state,
@@ -431,14 +431,14 @@ static void apply_message(struct gossip *g, enum gossip_state state, const struc
                                    .reporter = m->from });
 }
 
-void members_suspect(struct gossip *g, const struct msg_accuse *m)
+void members_suspect(struct gossip *g, const struct msg_failure *m)
 {
     apply_message(g, GOSSIP_SUSPECT, m);
 }
 
-void members_dead(struct gossip *g, const struct msg_accuse *m)
+void members_dead(struct gossip *g, const struct msg_failure *m)
 {
-    /* The protocol has no leave message. A node that leaves reports its own death. */
+    /* The protocol has no leave message. A node that leaves reports itself as dead. */
     apply_message(g, str_eq(m->from, m->node) ? GOSSIP_GONE : GOSSIP_DEAD, m);
 }
 

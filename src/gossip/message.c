@@ -1,8 +1,10 @@
-/* memberlist's messages in msgpack. Keys are written in byte order, as go-msgpack does with structs, so that what we
- * send is byte-equal to upstream's. Reading goes through one field table per message: a key that is not in the table is
- * skipped, whatever it holds.
+/* MessagePack encoding and decoding of memberlist's messages.
  *
- * Lengths that peers say about the future (Nodes, UserStateLen) are only bounded by the caller, who knows the stream. */
+ * Keys are written in byte order, as go-msgpack does for structs, so the output is identical to
+ * memberlist's. Decoding is driven by a table of fields for each message. Keys that are not in the
+ * table are skipped, whatever their value.
+ *
+ * The caller must validate lengths that announce further data (Nodes and UserStateLen). */
 #include "gossip/message_int.h"
 
 #include "base/bytes.h"
@@ -12,17 +14,17 @@ const uint8_t vsn_own[VSN_BYTES] = { 1, 5, 2, 0, 0, 0 };
 
 /* ---- writing --------------------------------------------------------------------------------------------------- */
 
-static void begin(struct buf *b, enum message_type type, uint32_t pairs)
+static void begin_message(struct buf *b, enum message_type type, uint32_t pairs)
 {
     buf_byte(b, (char)(uint8_t)type);
     msgpack_write_map(b, pairs);
 }
-static void put_str(struct buf *b, struct str key, struct str v)
+static void write_str_field(struct buf *b, struct str key, struct str v)
 {
     msgpack_write_str(b, key);
     msgpack_write_str(b, v);
 }
-static void put_bin(struct buf *b, struct str key, struct str v, bool nil)
+static void write_bin_field(struct buf *b, struct str key, struct str v, bool nil)
 {
     msgpack_write_str(b, key);
     if (nil && v.n == 0)
@@ -30,12 +32,12 @@ static void put_bin(struct buf *b, struct str key, struct str v, bool nil)
     else
         msgpack_write_str(b, v);
 }
-static void put_u64(struct buf *b, struct str key, uint64_t v)
+static void write_u64_field(struct buf *b, struct str key, uint64_t v)
 {
     msgpack_write_str(b, key);
     msgpack_write_u64(b, v);
 }
-static void put_bool(struct buf *b, struct str key, bool v)
+static void write_bool_field(struct buf *b, struct str key, bool v)
 {
     msgpack_write_str(b, key);
     msgpack_write_bool(b, v);
@@ -45,83 +47,84 @@ static uint32_t source_pairs(struct str addr, struct str node, uint16_t port)
 {
     return (addr.n != 0 ? 1u : 0u) + (node.n != 0 ? 1u : 0u) + (port != 0 ? 1u : 0u);
 }
-static void put_source(struct buf *b, struct str addr, struct str node, uint16_t port)
+static void write_source_fields(struct buf *b, struct str addr, struct str node, uint16_t port)
 {
     if (addr.n != 0)
-        put_str(b, STR("SourceAddr"), addr);
+        write_str_field(b, STR("SourceAddr"), addr);
     if (node.n != 0)
-        put_str(b, STR("SourceNode"), node);
+        write_str_field(b, STR("SourceNode"), node);
     if (port != 0)
-        put_u64(b, STR("SourcePort"), port);
+        write_u64_field(b, STR("SourcePort"), port);
 }
 
 void msg_ping_encode(struct buf *out, const struct msg_ping *m)
 {
-    begin(out, MSG_PING, 2 + source_pairs(m->source_addr, m->source_node, m->source_port));
-    put_str(out, STR("Node"), m->node);
-    put_u64(out, STR("SeqNo"), m->seq);
-    put_source(out, m->source_addr, m->source_node, m->source_port);
+    begin_message(out, MSG_PING, 2 + source_pairs(m->source_addr, m->source_node, m->source_port));
+    write_str_field(out, STR("Node"), m->node);
+    write_u64_field(out, STR("SeqNo"), m->seq);
+    write_source_fields(out, m->source_addr, m->source_node, m->source_port);
 }
 
 void msg_indirect_ping_encode(struct buf *out, const struct msg_indirect_ping *m)
 {
-    begin(out, MSG_INDIRECT_PING, 5 + source_pairs(m->source_addr, m->source_node, m->source_port));
-    put_bool(out, STR("Nack"), m->nack);
-    put_str(out, STR("Node"), m->node);
-    put_u64(out, STR("Port"), m->port);
-    put_u64(out, STR("SeqNo"), m->seq);
-    put_source(out, m->source_addr, m->source_node, m->source_port);
-    put_str(out, STR("Target"), m->target);
+    begin_message(out, MSG_INDIRECT_PING,
+                  5 + source_pairs(m->source_addr, m->source_node, m->source_port));
+    write_bool_field(out, STR("Nack"), m->nack);
+    write_str_field(out, STR("Node"), m->node);
+    write_u64_field(out, STR("Port"), m->port);
+    write_u64_field(out, STR("SeqNo"), m->seq);
+    write_source_fields(out, m->source_addr, m->source_node, m->source_port);
+    write_str_field(out, STR("Target"), m->target);
 }
 
 void msg_ack_encode(struct buf *out, const struct msg_ack *m)
 {
-    begin(out, MSG_ACK, 2);
-    put_bin(out, STR("Payload"), m->payload, m->payload_nil);
-    put_u64(out, STR("SeqNo"), m->seq);
+    begin_message(out, MSG_ACK, 2);
+    write_bin_field(out, STR("Payload"), m->payload, m->payload_nil);
+    write_u64_field(out, STR("SeqNo"), m->seq);
 }
 
 void msg_nack_encode(struct buf *out, const struct msg_nack *m)
 {
-    begin(out, MSG_NACK, 1);
-    put_u64(out, STR("SeqNo"), m->seq);
+    begin_message(out, MSG_NACK, 1);
+    write_u64_field(out, STR("SeqNo"), m->seq);
 }
 
-void msg_accuse_encode(struct buf *out, enum message_type type, const struct msg_accuse *m)
+void msg_failure_encode(struct buf *out, enum message_type type, const struct msg_failure *m)
 {
     ASSERT(type == MSG_SUSPECT || type == MSG_DEAD);
-    begin(out, type, 3);
-    put_str(out, STR("From"), m->from);
-    put_u64(out, STR("Incarnation"), m->incarnation);
-    put_str(out, STR("Node"), m->node);
+    begin_message(out, type, 3);
+    write_str_field(out, STR("From"), m->from);
+    write_u64_field(out, STR("Incarnation"), m->incarnation);
+    write_str_field(out, STR("Node"), m->node);
 }
 
 void msg_alive_encode(struct buf *out, const struct msg_alive *m)
 {
-    ASSERT(m->vsn.n >=
-           VSN_BYTES); /* what is shorter kills others; a message that was received may have more */
-    begin(out, MSG_ALIVE, 6);
-    put_str(out, STR("Addr"), m->addr);
-    put_u64(out, STR("Incarnation"), m->incarnation);
-    put_bin(out, STR("Meta"), m->meta, m->meta_nil);
-    put_str(out, STR("Node"), m->node);
-    put_u64(out, STR("Port"), m->port);
-    put_str(out, STR("Vsn"), str_sub(m->vsn, 0, VSN_BYTES));
+    /* A shorter Vsn crashes memberlist peers. A received message may have a longer one. */
+    ASSERT(m->vsn.n >= VSN_BYTES);
+    begin_message(out, MSG_ALIVE, 6);
+    write_str_field(out, STR("Addr"), m->addr);
+    write_u64_field(out, STR("Incarnation"), m->incarnation);
+    write_bin_field(out, STR("Meta"), m->meta, m->meta_nil);
+    write_str_field(out, STR("Node"), m->node);
+    write_u64_field(out, STR("Port"), m->port);
+    write_str_field(out, STR("Vsn"), str_sub(m->vsn, 0, VSN_BYTES));
 }
 
 void msg_err_encode(struct buf *out, struct str text)
 {
-    begin(out, MSG_ERR, 1);
-    put_str(out, STR("Error"), text);
+    begin_message(out, MSG_ERR, 1);
+    write_str_field(out, STR("Error"), text);
 }
 
 void msg_push_pull_encode(struct buf *out, const struct msg_push_pull *m)
 {
     ASSERT(m->nodes >= 0 && m->user_state_bytes >= 0);
-    begin(out, MSG_PUSH_PULL, 3);
-    put_bool(out, STR("Join"), m->join);
-    put_u64(out, STR("Nodes"), (uint64_t)m->nodes);
-    put_u64(out, STR("UserStateLen"), (uint64_t)m->user_state_bytes);
+    begin_message(out, MSG_PUSH_PULL, 3);
+    write_bool_field(out, STR("Join"), m->join);
+    write_u64_field(out, STR("Nodes"), (uint64_t)m->nodes);
+    write_u64_field(out, STR("UserStateLen"), (uint64_t)m->user_state_bytes);
 }
 
 void msg_node_encode(struct buf *out, const struct msg_node *m)
@@ -129,26 +132,26 @@ void msg_node_encode(struct buf *out, const struct msg_node *m)
     ASSERT(m->vsn.n == VSN_BYTES);
     ASSERT(m->state >= 0);
     msgpack_write_map(out, 7);
-    put_str(out, STR("Addr"), m->addr);
-    put_u64(out, STR("Incarnation"), m->incarnation);
-    put_bin(out, STR("Meta"), m->meta, m->meta_nil);
-    put_str(out, STR("Name"), m->name);
-    put_u64(out, STR("Port"), m->port);
-    put_u64(out, STR("State"), (uint64_t)m->state);
-    put_str(out, STR("Vsn"), m->vsn);
+    write_str_field(out, STR("Addr"), m->addr);
+    write_u64_field(out, STR("Incarnation"), m->incarnation);
+    write_bin_field(out, STR("Meta"), m->meta, m->meta_nil);
+    write_str_field(out, STR("Name"), m->name);
+    write_u64_field(out, STR("Port"), m->port);
+    write_u64_field(out, STR("State"), (uint64_t)m->state);
+    write_str_field(out, STR("Vsn"), m->vsn);
 }
 
 void msg_user_header_encode(struct buf *out, size_t bytes)
 {
-    begin(out, MSG_USER, 1);
-    put_u64(out, STR("UserMsgLen"), bytes);
+    begin_message(out, MSG_USER, 1);
+    write_u64_field(out, STR("UserMsgLen"), bytes);
 }
 
 void msg_compress_encode(struct buf *out, struct str packed)
 {
-    begin(out, MSG_COMPRESS, 2);
-    put_u64(out, STR("Algo"), 0);
-    put_str(out, STR("Buf"), packed);
+    begin_message(out, MSG_COMPRESS, 2);
+    write_u64_field(out, STR("Algo"), 0);
+    write_str_field(out, STR("Buf"), packed);
 }
 
 /* ---- reading --------------------------------------------------------------------------------------------------- */
@@ -159,7 +162,9 @@ struct field {
     const char *key;
     enum field_kind kind;
     size_t offset;
-    size_t nil_offset; /* FIELD_STR: of a bool "was nil"; 0: nobody asks */
+
+    /* For FIELD_STR, the offset of a bool that records a nil value, or 0 if there is none. */
+    size_t nil_offset;
 };
 #define FIELD(type, member, key_, kind_)                                                           \
     { .key = (key_), .kind = (kind_), .offset = offsetof(type, member) }
@@ -201,12 +206,13 @@ static void read_value(struct msgpack_reader *r, const struct field *f, void *ou
     }
 }
 
-/* Reads one map at the front of `body` into *out, which is zeroed by the caller. */
+/* Decodes the map at the start of `body` into *out, which the caller has zeroed. */
 static bool read_map(struct str body, const struct field *fields, size_t fields_count, void *out)
 {
     struct msgpack_reader r;
     struct str key;
     msgpack_reader_init(&r, body);
+
     size_t pairs = msgpack_map(&r);
     for (; pairs > 0 && msgpack_str(&r, &key); pairs--) {
         size_t i = 0;
@@ -220,21 +226,23 @@ static bool read_map(struct str body, const struct field *fields, size_t fields_
     return !r.failed;
 }
 
-/* Values in one map of a stream, nested ones included: ours have seven pairs. Bounds what a map that never ends costs
- * each time that more of it arrives. */
+/* The maximum number of values in one map of a stream, including nested ones. Real maps have at
+ * most seven pairs. The limit bounds the cost of rescanning an endless map whenever more of it
+ * arrives. */
 #define SPAN_VALUES_MAX 4096
 
-/* How many bytes the value at the front of `s` takes, without looking into strings. */
-static enum msg_result span(struct str s, size_t *used)
+/* Sets *used to the length of the MessagePack value at the start of `s`, without decoding it. */
+static enum msg_result measure_value(struct str s, size_t *used)
 {
-    uint64_t values = 1; /* still to pass; a map of n pairs is 2n values */
+    uint64_t values = 1; /* The number of values that remain. A map of n pairs has 2n values. */
     size_t at = 0, passed = 0;
     while (values > 0) {
         if (at >= s.n)
             return MSG_SHORT;
         uint8_t c = (uint8_t)s.p[at++];
-        size_t length_bytes = 0, body = 0,
-               per = 0; /* per: values for each counted item of a container */
+
+        /* `per` is the number of values for each counted item of a container. */
+        size_t length_bytes = 0, body = 0, per = 0;
         uint64_t count = 0;
         if (c <= 0x7f || c >= 0xe0 || c == 0xc0 || c == 0xc2 || c == 0xc3) {
             body = 0;
@@ -265,8 +273,9 @@ static enum msg_result span(struct str s, size_t *used)
             length_bytes = c == 0xde ? 2 : 4;
             per = 2;
         } else {
-            return MSG_BAD; /* ext8 ... ext32 and the unused byte: never sent, and go-msgpack has no use for them */
+            return MSG_BAD; /* memberlist never sends ext8, ext16, ext32 or the reserved byte. */
         }
+
         if (length_bytes != 0) {
             if (s.n - at < length_bytes)
                 return MSG_SHORT;
@@ -279,6 +288,7 @@ static enum msg_result span(struct str s, size_t *used)
             else
                 body = (size_t)length;
         }
+
         if (s.n - at < body)
             return MSG_SHORT;
         at += body;
@@ -291,14 +301,16 @@ static enum msg_result span(struct str s, size_t *used)
     return MSG_OK;
 }
 
-/* As read_map for the front of a stream. */
-static enum msg_result read_front(struct str body, const struct field *fields, size_t fields_count,
-                                  void *out, size_t *used)
+/* Like read_map(), but for input that may be incomplete or continue after the map. */
+static enum msg_result read_map_prefix(struct str body, const struct field *fields,
+                                       size_t fields_count, void *out, size_t *used)
 {
-    enum msg_result result = span(body, used);
+    enum msg_result result = measure_value(body, used);
     if (result != MSG_OK)
         return result;
-    ASSERT(*used > 0 && *used <= body.n); /* who walks a list of maps gets on */
+
+    /* A caller that iterates over maps always makes progress. */
+    ASSERT(*used > 0 && *used <= body.n);
     return read_map(str_sub(body, 0, *used), fields, fields_count, out) ? MSG_OK : MSG_BAD;
 }
 
@@ -348,14 +360,14 @@ bool msg_nack_decode(struct str body, struct msg_nack *m)
     return read_map(body, fields, ARRAY_LEN(fields), m);
 }
 
-bool msg_accuse_decode(struct str body, struct msg_accuse *m)
+bool msg_failure_decode(struct str body, struct msg_failure *m)
 {
     static const struct field fields[] = {
-        FIELD(struct msg_accuse, from, "From", FIELD_STR),
-        FIELD(struct msg_accuse, incarnation, "Incarnation", FIELD_U32),
-        FIELD(struct msg_accuse, node, "Node", FIELD_STR),
+        FIELD(struct msg_failure, from, "From", FIELD_STR),
+        FIELD(struct msg_failure, incarnation, "Incarnation", FIELD_U32),
+        FIELD(struct msg_failure, node, "Node", FIELD_STR),
     };
-    *m = (struct msg_accuse){ 0 };
+    *m = (struct msg_failure){ 0 };
     return read_map(body, fields, ARRAY_LEN(fields), m);
 }
 
@@ -381,7 +393,7 @@ enum msg_result msg_push_pull_decode(struct str body, struct msg_push_pull *m, s
         FIELD(struct msg_push_pull, user_state_bytes, "UserStateLen", FIELD_I64),
     };
     *m = (struct msg_push_pull){ 0 };
-    return read_front(body, fields, ARRAY_LEN(fields), m, used);
+    return read_map_prefix(body, fields, ARRAY_LEN(fields), m, used);
 }
 
 enum msg_result msg_node_decode(struct str body, struct msg_node *m, size_t *used)
@@ -396,20 +408,21 @@ enum msg_result msg_node_decode(struct str body, struct msg_node *m, size_t *use
         FIELD(struct msg_node, vsn, "Vsn", FIELD_STR),
     };
     *m = (struct msg_node){ 0 };
-    return read_front(body, fields, ARRAY_LEN(fields), m, used);
+    return read_map_prefix(body, fields, ARRAY_LEN(fields), m, used);
 }
 
 enum msg_result msg_user_header_decode(struct str body, int64_t *bytes, size_t *used)
 {
     *bytes = 0;
-    return read_front(body, &(struct field){ .key = "UserMsgLen", .kind = FIELD_I64 }, 1, bytes,
-                      used);
+    return read_map_prefix(body, &(struct field){ .key = "UserMsgLen", .kind = FIELD_I64 }, 1,
+                           bytes, used);
 }
 
 enum msg_result msg_err_decode(struct str body, struct str *text, size_t *used)
 {
     *text = (struct str){ 0 };
-    return read_front(body, &(struct field){ .key = "Error", .kind = FIELD_STR }, 1, text, used);
+    return read_map_prefix(body, &(struct field){ .key = "Error", .kind = FIELD_STR }, 1, text,
+                           used);
 }
 
 enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str *packed,
@@ -423,7 +436,7 @@ enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str 
         FIELD(struct compress_body, algo, "Algo", FIELD_U64),
         FIELD(struct compress_body, packed, "Buf", FIELD_STR),
     };
-    enum msg_result result = read_front(body, fields, ARRAY_LEN(fields), &m, used);
+    enum msg_result result = read_map_prefix(body, fields, ARRAY_LEN(fields), &m, used);
     *algo = m.algo;
     *packed = m.packed;
     return result;

@@ -1,8 +1,9 @@
-/* memberlist's messages: values, and their msgpack bytes. A message on the wire is a type byte and a map;
- * encoders write both, decoders take what follows the type byte.
+/* The messages of the memberlist protocol and their MessagePack encoding.
  *
- * Decoders accept any key order, unknown keys and every form that go-msgpack reads; missing keys are zero or empty.
- * Slices of a decoded message point into the input. Pure. */
+ * A message on the wire is a type byte followed by a map. Encoders append both to `out`. Decoders
+ * receive the bytes after the type byte. They accept any key order, unknown keys and every
+ * representation that go-msgpack reads, and set missing fields to zero or empty. The strings of a
+ * decoded message point into the input. The functions have no shared state. */
 #ifndef TOCSIN_GOSSIP_MESSAGE_INT_H
 #define TOCSIN_GOSSIP_MESSAGE_INT_H
 
@@ -26,7 +27,8 @@ enum message_type {
     MSG_LABEL = 244,
 };
 
-#define VSN_BYTES 6 /* protocol min, max, current; delegate min, max, current */
+/* The minimum, maximum and current version of the protocol, then of the delegate. */
+#define VSN_BYTES 6
 extern const uint8_t vsn_own[VSN_BYTES];
 
 struct msg_ping {
@@ -42,13 +44,13 @@ struct msg_indirect_ping {
 };
 struct msg_ack {
     struct str payload;
-    bool payload_nil; /* nil and empty differ on the wire, and mean the same */
+    bool payload_nil; /* nil and empty are encoded differently but mean the same. */
     uint32_t seq;
 };
 struct msg_nack {
     uint32_t seq;
 };
-struct msg_accuse { /* suspect and dead */
+struct msg_failure { /* A suspect or dead message. */
     struct str node, from;
     uint32_t incarnation;
 };
@@ -58,7 +60,7 @@ struct msg_alive {
     uint32_t incarnation;
     uint16_t port;
 };
-struct msg_node { /* of a push/pull */
+struct msg_node { /* An entry in the node list of a push/pull. */
     struct str name, addr, meta, vsn;
     bool meta_nil;
     uint32_t incarnation;
@@ -74,25 +76,33 @@ void msg_ping_encode(struct buf *out, const struct msg_ping *m);
 void msg_indirect_ping_encode(struct buf *out, const struct msg_indirect_ping *m);
 void msg_ack_encode(struct buf *out, const struct msg_ack *m);
 void msg_nack_encode(struct buf *out, const struct msg_nack *m);
-void msg_accuse_encode(struct buf *out, enum message_type type, const struct msg_accuse *m);
+void msg_failure_encode(struct buf *out, enum message_type type, const struct msg_failure *m);
 void msg_alive_encode(struct buf *out, const struct msg_alive *m);
 void msg_err_encode(struct buf *out, struct str text);
-void msg_push_pull_encode(struct buf *out,
-                          const struct msg_push_pull *m); /* type byte and header; nodes follow */
-void msg_node_encode(struct buf *out, const struct msg_node *m); /* no type byte */
-void msg_user_header_encode(struct buf *out,
-                            size_t bytes); /* type byte and header; payload follows */
-/* {Algo, Buf} around `packed`, type byte first. */
+
+/* Appends the type byte and the header. The caller appends the nodes and the user state. */
+void msg_push_pull_encode(struct buf *out, const struct msg_push_pull *m);
+
+/* Appends an entry of a node list, which has no type byte. */
+void msg_node_encode(struct buf *out, const struct msg_node *m);
+
+/* Appends the type byte and the header of a user message on a stream. The caller appends the
+ * payload. */
+void msg_user_header_encode(struct buf *out, size_t bytes);
+
+/* Appends a compress message {Algo, Buf} that holds the LZW data `packed`. */
 void msg_compress_encode(struct buf *out, struct str packed);
 
+/* Decode a complete message. They return false if it is malformed or truncated. */
 MUST_CHECK bool msg_ping_decode(struct str body, struct msg_ping *m);
 MUST_CHECK bool msg_indirect_ping_decode(struct str body, struct msg_indirect_ping *m);
 MUST_CHECK bool msg_ack_decode(struct str body, struct msg_ack *m);
 MUST_CHECK bool msg_nack_decode(struct str body, struct msg_nack *m);
-MUST_CHECK bool msg_accuse_decode(struct str body, struct msg_accuse *m);
+MUST_CHECK bool msg_failure_decode(struct str body, struct msg_failure *m);
 MUST_CHECK bool msg_alive_decode(struct str body, struct msg_alive *m);
 
-/* Maps at the front of a longer text: *used is how much of it the map takes. MSG_SHORT: more bytes may complete it. */
+/* The following decoders read one map from the start of a stream and set *used to its length.
+ * MSG_SHORT means that more bytes may complete the map. */
 enum msg_result { MSG_OK, MSG_SHORT, MSG_BAD };
 enum msg_result msg_push_pull_decode(struct str body, struct msg_push_pull *m, size_t *used);
 enum msg_result msg_node_decode(struct str body, struct msg_node *m, size_t *used);
@@ -101,7 +111,8 @@ enum msg_result msg_err_decode(struct str body, struct str *text, size_t *used);
 enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str *packed,
                                     size_t *used);
 
-/* Addr and Port of a message as an address; a port of 0 is `port_default`. False: not 4 or 16 bytes. */
+/* Converts the Addr and Port fields of a message to an address. Port 0 becomes port_default.
+ * Returns false unless addr has 4 or 16 bytes. */
 MUST_CHECK bool msg_addr(struct str addr, uint16_t port, uint16_t port_default,
                          struct gossip_addr *out);
 

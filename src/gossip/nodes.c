@@ -124,7 +124,7 @@ void node_set_meta(struct gossip *g, struct node *n, struct str meta)
 static void node_free(struct gossip *g, struct node *n)
 {
     outbox_drop(g, n);
-    strangers_move_over(g, n);
+    admission_cancel_move(g, n);
     if (n->extra)
         mem_free(n->extra->suspicion);
     mem_free(n->extra);
@@ -138,7 +138,7 @@ static void forget(struct gossip *g, const struct node *n)
     const struct str name = node_name(n);
     map_remove(&g->by_name, name);
     queue_cancel(&g->membership, name);
-    exchange_forget_node(g, n);
+    streams_forget_node(g, n);
     if (g->stats->alive_messages)
         metric_vec_remove(g->stats->alive_messages, &name);
     if (g->stats->pings_seconds)

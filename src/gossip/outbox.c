@@ -1,11 +1,18 @@
-/* Messages by TCP: what is too long for a packet, and bursts. A message is sealed once into a blob that all receivers
- * share; each member takes its blobs in order over at most GOSSIP_OUTBOX_STREAMS connections at a time, so that one
- * that is slow or gone holds up nobody else and costs a bounded queue (upstream: one worker that waits for all).
+/* Per-member queues for user messages that are sent over TCP, which are oversized messages and
+ * bursts.
  *
- * O1  A blob is freed with its last reference: outboxes and streams hold one each.
- * O2  A member's outbox holds at most GOSSIP_OUTBOX_MAX blobs, all blobs together GOSSIP_OUTBOX_BYTES_MAX bytes; what is
- *     over is dropped and counted. The push/pull repairs it.
- * There is no retry: a failed message is repaired by push/pull, as upstream. */
+ * A message is encoded once into a blob that all recipients share. Each member's blobs are started
+ * in order, on at most GOSSIP_OUTBOX_STREAMS concurrent connections. A slow or unreachable member
+ * therefore delays no other member and costs only a bounded queue. Alertmanager instead has one
+ * worker that waits for all members.
+ *
+ * - O1: Each outbox entry and each stream holds one reference to its blob. The last release frees
+ *   it.
+ * - O2: An outbox holds at most GOSSIP_OUTBOX_MAX blobs, and all blobs together at most
+ *   GOSSIP_OUTBOX_BYTES_MAX bytes. Further messages are dropped and counted.
+ *
+ * As in Alertmanager, there are no retries. A later push/pull repairs a dropped or failed message.
+ */
 #include "gossip/gossip_int.h"
 
 static void count_dropped(struct gossip *g, struct str key)
@@ -22,11 +29,13 @@ struct blob *blob_new(struct gossip *g, struct str key, struct str data)
         count_dropped(g, key);
         return NULL;
     }
+
     struct buf part = { 0 }, plain = { 0 };
     gossip_part_encode(&part, key, data);
     msg_user_header_encode(&plain, part.n);
     buf_str(&plain, buf_view(&part));
     buf_deinit(&part);
+
     struct blob *b = mem_alloc(sizeof *b + key.n);
     char *p = (char *)(b + 1);
     memcpy(p, key.p, key.n);
@@ -62,12 +71,13 @@ static void drop_first(struct gossip *g, struct outbox *o)
     o->count--;
 }
 
+/* Starts transfers of queued messages until a stream limit is reached. */
 static void drain(struct gossip *g, struct node *n)
 {
     struct outbox *o = &n->extra->outbox;
     while (o->count > 0 && o->streams < GOSSIP_OUTBOX_STREAMS) {
-        if (!exchange_user(g, n, o->ring[o->head]))
-            return; /* too many streams; the next one that ends comes back here */
+        if (!stream_open_user(g, n, o->ring[o->head]))
+            return; /* Too many streams are open. Draining resumes when one ends. */
         o->streams++;
         drop_first(g, o);
     }
@@ -81,9 +91,10 @@ void outbox_put(struct gossip *g, struct node *n, struct blob *b)
         count_dropped(g, b->key);
         return;
     }
+
     if (!o->ring)
         o->ring = mem_alloc_array(GOSSIP_OUTBOX_MAX, sizeof(struct blob *));
-    ASSERT(b->refs > 0); /* O1: the caller's */
+    ASSERT(b->refs > 0); /* O1: the caller holds a reference. */
     o->ring[(o->head + o->count++) % GOSSIP_OUTBOX_MAX] = b;
     b->refs++;
     drain(g, n);
@@ -94,6 +105,7 @@ void outbox_sent(struct gossip *g, struct node *n, struct blob *b, bool ok, int6
     struct outbox *o = &n->extra->outbox;
     ASSERT(o->streams > 0 && o->streams <= GOSSIP_OUTBOX_STREAMS);
     o->streams--;
+
     if (!gossip_key_is_own(b->key)) {
         counter_add(
             stats_by_key(ok ? g->stats->oversized_sent : g->stats->oversized_failed, b->key), 1);
@@ -101,9 +113,11 @@ void outbox_sent(struct gossip *g, struct node *n, struct blob *b, bool ok, int6
             histogram_observe(metric_vec_histogram(g->stats->oversize_seconds, &b->key),
                               (double)ms / 1000.0);
     }
+
     drain(g, n);
-    if (g->user_streams + 1 >=
-        GOSSIP_DIALS_MAX) /* others may have been held back by the common bound */
+
+    /* Other members may have been blocked by the global stream limit. */
+    if (g->user_streams + 1 >= GOSSIP_DIALS_MAX)
         for (size_t i = 0; i < g->nodes_count; i++)
             if (g->nodes[i]->extra && g->nodes[i]->extra->outbox.count > 0)
                 drain(g, g->nodes[i]);

@@ -1,9 +1,10 @@
-/* Layers of packets. Sending goes inside out: messages, compound, compress, CRC, encryption, label; receiving
- * takes them off in the reverse order.
+/* The layers of a packet. From the inside out, they are messages, compound, compression, CRC,
+ * encryption and label. Sending adds them in that order, and receiving removes them in reverse.
  *
- * P1  Nothing empty is ever made: no zero-length part, CRC body, compressed body. packet_seal() and
- *     packet_parts_add() assert it, and what is received empty is left out before anyone could pass it on.
- * P2  A packet unpacks to at most GOSSIP_INFLATED_MAX bytes in all, through at most GOSSIP_NEST_MAX levels. */
+ * - P1: No part, CRC body or compressed body is ever empty. packet_seal() and packet_parts_add()
+ *   assert this, and received empty messages are dropped before they could be relayed.
+ * - P2: A packet decompresses to at most GOSSIP_INFLATED_MAX bytes in total and has at most
+ *   GOSSIP_NEST_MAX levels. */
 #include "gossip/packet_int.h"
 
 #include "base/bytes.h"
@@ -31,13 +32,13 @@ size_t seal_overhead(const struct seal *s)
 
 /* ---- encryption -------------------------------------------------------------------------------------------------- */
 
-#define CRYPT_BLOCK 16 /* version 0 pads to it, PKCS#7 */
+#define CRYPT_BLOCK 16 /* Encryption version 0 pads to this size with PKCS#7. */
 
 void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12],
                 struct str plain, struct str aad)
 {
     ASSERT(k->count > 0);
-    buf_byte(out, 1); /* the version: 0 is only read */
+    buf_byte(out, 1); /* The encryption version. Version 0 is accepted but never sent. */
     buf_append(out, nonce, AEAD_NONCE_BYTES);
     aead_seal(k->aeads[0], nonce, aad, plain, out);
 }
@@ -49,6 +50,7 @@ bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str unit, stru
     uint8_t version = (uint8_t)unit.p[0];
     if (version > 1)
         return false;
+
     const uint8_t *nonce = (const uint8_t *)unit.p + 1;
     struct str sealed = str_from(unit, 1 + AEAD_NONCE_BYTES);
     size_t before = out->n;
@@ -84,20 +86,24 @@ enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, st
         label = str_sub(rest, 2, n);
         rest = str_from(rest, 2 + n);
     }
+
     if (!str_eq(label, s->label))
         return UNSEAL_LABEL;
+
     if (s->keyring) {
         buf_reset(&scratch->plain);
         if (!crypt_open(&scratch->plain, s->keyring, rest, s->label))
             return UNSEAL_CRYPT;
         rest = buf_view(&scratch->plain);
     }
+
     if (rest.n >= CRC_HEADER && rest.p[0] == MSG_HAS_CRC) {
         uint32_t want = get_be32(rest.p + 1);
         rest = str_from(rest, CRC_HEADER);
         if (crc32_ieee(0, rest.p, rest.n) != want)
             return UNSEAL_BAD;
     }
+
     if (rest.n == 0)
         return UNSEAL_BAD;
     *plain = rest;
@@ -106,6 +112,8 @@ enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, st
 
 static void walk(struct packet_walk *w, struct str message, unsigned depth);
 
+/* Visits the parts of a compound, which is a count byte, a 16-bit length for each part, and the
+ * parts. */
 static void walk_compound(struct packet_walk *w, struct str body, unsigned depth)
 {
     size_t n = body.n > 0 ? (uint8_t)body.p[0] : 0;
@@ -113,12 +121,13 @@ static void walk_compound(struct packet_walk *w, struct str body, unsigned depth
         w->bad = true;
         return;
     }
+
     size_t at = 1 + 2 * n;
     for (size_t i = 0; i < n; i++) {
         size_t len = get_be16(body.p + 1 + 2 * i);
         ASSERT(at <= body.n);
         if (body.n - at < len) {
-            w->bad = true; /* this one and what follows are cut off */
+            w->bad = true; /* This part and all later ones are truncated. */
             return;
         }
         walk(w, str_sub(body, at, len), depth + 1);
@@ -140,6 +149,7 @@ static void walk_compress(struct packet_walk *w, struct str body, unsigned depth
         w->bad = true;
         return;
     }
+
     w->inflated_bytes += out->n;
     ASSERT(w->inflated_bytes <= GOSSIP_INFLATED_MAX); /* P2 */
     walk(w, buf_view(out), depth + 1);
@@ -151,6 +161,7 @@ static void walk(struct packet_walk *w, struct str message, unsigned depth)
         w->bad = true;
         return;
     }
+
     uint8_t type = (uint8_t)message.p[0];
     struct str body = str_from(message, 1);
     if (type == MSG_COMPOUND)
@@ -168,7 +179,7 @@ void packet_walk(struct packet_walk *w, struct str plain)
 
 /* ---- sending ------------------------------------------------------------------------------------------------------ */
 
-static void put_label(const struct seal *s, struct buf *out)
+static void write_label(const struct seal *s, struct buf *out)
 {
     if (s->label.n == 0)
         return;
@@ -178,7 +189,8 @@ static void put_label(const struct seal *s, struct buf *out)
     buf_str(out, s->label);
 }
 
-static struct str compressed(struct packet_scratch *scratch, struct str plain)
+/* Returns `plain` as a compress message, which is stored in scratch->packed. */
+static struct str compress_message(struct packet_scratch *scratch, struct str plain)
 {
     buf_reset(&scratch->packed);
     buf_reset(&scratch->work);
@@ -198,16 +210,18 @@ void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct bu
                  struct str plain, bool crc)
 {
     ASSERT(plain.n > 0); /* P1 */
-    const struct str packed = compressed(scratch, plain),
+    const struct str packed = compress_message(scratch, plain),
                      inner = packed.n < plain.n ? packed : plain;
     struct buf *body = s->keyring ? &scratch->sealed : out;
     buf_reset(&scratch->sealed);
-    put_label(s, out);
+
+    write_label(s, out);
     if (crc) {
         buf_byte(body, MSG_HAS_CRC);
         buf_be32(body, crc32_ieee(0, inner.p, inner.n));
     }
     buf_str(body, inner);
+
     if (s->keyring)
         encrypt_unit(s, out, buf_view(body), s->label);
 }
@@ -254,12 +268,16 @@ void stream_seal(const struct seal *s, struct packet_scratch *scratch, struct bu
 {
     ASSERT(plain.n > 0); /* P1 */
     if (opening)
-        put_label(s, out);
-    const struct str inner = plain.n <= GOSSIP_COMPRESS_MAX ? compressed(scratch, plain) : plain;
+        write_label(s, out);
+
+    const struct str inner =
+        plain.n <= GOSSIP_COMPRESS_MAX ? compress_message(scratch, plain) : plain;
     if (!s->keyring) {
         buf_str(out, inner);
         return;
     }
+
+    /* The header and the label are authenticated as additional data. */
     struct buf aad = { 0 };
     buf_byte(&aad, MSG_ENCRYPT);
     buf_be32(&aad, u32_from_size(inner.n + CRYPT_OVERHEAD));

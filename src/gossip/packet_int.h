@@ -1,7 +1,9 @@
-/* Layers of packets and streams: label, encryption, CRC, compression, compound. Pure; what is decoded
- * points into the input or into the scratch buffers, until their next use.
+/* The layers around the messages in packets and streams: label, encryption, CRC, compression and
+ * compound messages.
  *
- * Bounds: GOSSIP_NEST_MAX levels, GOSSIP_INFLATED_MAX bytes unpacked per packet, GOSSIP_STREAM_BYTES_MAX per stream. */
+ * The functions do no I/O. Decoded strings point into the input or into the scratch buffers, and
+ * are valid until those are reused. Decoding is limited to GOSSIP_NEST_MAX levels,
+ * GOSSIP_INFLATED_MAX decompressed bytes per packet and GOSSIP_STREAM_BYTES_MAX per stream. */
 #ifndef TOCSIN_GOSSIP_PACKET_INT_H
 #define TOCSIN_GOSSIP_PACKET_INT_H
 
@@ -14,102 +16,123 @@
 struct aead;
 struct gossip_keyring {
     size_t count;
-    struct aead *aeads[]; /* the first is the primary */
+    struct aead *aeads[]; /* The first key is the primary key. */
 };
 
-/* What every unit of this node is wrapped in. */
+/* The label and encryption that the local node applies to all packets and streams. */
 struct seal {
     struct str label;
-    struct gossip_keyring *keyring; /* NULL: none */
+    struct gossip_keyring *keyring; /* NULL disables encryption. */
     void (*nonce)(void *arg, uint8_t nonce[12]);
     void *nonce_arg;
 };
-size_t seal_overhead(const struct seal *s); /* bytes that label and encryption add to a packet */
+
+/* Returns the number of bytes that the label and encryption add to a packet. */
+size_t seal_overhead(const struct seal *s);
 
 enum unseal { UNSEAL_OK, UNSEAL_LABEL, UNSEAL_CRYPT, UNSEAL_BAD };
 
 /* ---- encryption ---- */
 
-#define CRYPT_OVERHEAD 29 /* version, nonce, tag */
+#define CRYPT_OVERHEAD 29 /* The size of the version, nonce and authentication tag. */
+
+/* Encrypts `plain` with the primary key and appends the version, nonce, ciphertext and tag. */
 void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12],
                 struct str plain, struct str aad);
-/* Tries every key; appends the plain text to out. */
+
+/* Tries each key and appends the plaintext to out. Returns false if decryption fails. */
 MUST_CHECK bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str unit,
                            struct str aad);
 
 /* ---- packets ---- */
 
-struct packet_scratch { /* reused, so that packets allocate nothing once warm */
+/* Buffers that are reused so that packets need no allocation in steady state. */
+struct packet_scratch {
     struct buf plain, inflated[GOSSIP_NEST_MAX], packed, work, sealed;
 };
 void packet_scratch_deinit(struct packet_scratch *s);
 
-/* Label, encryption and CRC off. */
+/* Verifies and removes the label, encryption and CRC of a datagram. Sets *plain on UNSEAL_OK. */
 enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, struct str datagram,
                         struct str *plain);
 
 struct packet_walk {
     struct packet_scratch *scratch;
-    void (*visit)(void *arg, uint8_t type,
-                  struct str body); /* each message that is no compound and not compressed */
+
+    /* Called for each message that is neither compound nor compressed. */
+    void (*visit)(void *arg, uint8_t type, struct str body);
     void *arg;
-    size_t inflated_bytes; /* so far */
-    bool bad;              /* something in it was not understood and left out */
+    size_t inflated_bytes; /* The number of bytes decompressed so far. */
+    bool bad;              /* A malformed part was skipped. */
 };
+
+/* Unpacks compound and compressed messages recursively and visits each contained message. */
 void packet_walk(struct packet_walk *w, struct str plain);
 
-/* Puts message (or compound) `plain` on the wire: compressed if that is shorter, with CRC if asked for. */
+/* Appends the datagram for a non-empty message or compound. It is compressed if that makes it
+ * shorter, and has a checksum if `crc` is set. */
 void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out,
                  struct str plain, bool crc);
 
-/* Gathers messages for one packet: none, one bare, or a compound. */
+/* Collects the messages for one packet. */
 struct packet_parts {
     uint16_t lengths[GOSSIP_PARTS_MAX];
     size_t count;
-    struct buf bytes; /* the parts one after another */
+    struct buf bytes; /* The concatenated messages. */
 };
 void packet_parts_reset(struct packet_parts *p);
 void packet_parts_deinit(struct packet_parts *p);
-void packet_parts_add(struct packet_parts *p, int type,
-                      struct str body); /* type < 0: body has its own */
-/* The packet's plain bytes, in `out` (which is reset). */
+
+/* Adds a message. A negative type means that body already starts with its type byte. */
+void packet_parts_add(struct packet_parts *p, int type, struct str body);
+
+/* Replaces the content of `out` with the single message, or with a compound of several, and returns
+ * a view of it. */
 struct str packet_parts_join(const struct packet_parts *p, struct buf *out);
 
 /* ---- streams ---- */
 
-/* Puts a stream's `plain` (type byte first) on the wire; `opening`: we made the connection, so the label goes first. */
+/* Appends the stream encoding of `plain`, which starts with its type byte. `opening` is set on the
+ * side that opened the connection, which sends the label first. */
 void stream_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out,
                  struct str plain, bool opening);
 
 enum stream_result {
-    STREAM_MORE,  /* not all there */
-    STREAM_BUSY,  /* read again soon, whether more comes or not */
-    STREAM_DONE,  /* body is whole */
-    STREAM_LABEL, /* wrong label */
-    STREAM_OUTER, /* layers cannot be read: the acceptor answers with err */
-    STREAM_BAD,   /* content is wrong */
+    STREAM_MORE,  /* More input is needed. */
+    STREAM_BUSY,  /* Decompression is in progress. Call again soon, even without new input. */
+    STREAM_DONE,  /* The body is complete. */
+    STREAM_LABEL, /* The label does not match. */
+    /* Decryption or decompression failed. The accepting side responds with an error message. */
+    STREAM_OUTER,
+    STREAM_BAD, /* The content is invalid. */
 };
-/* Reads one stream as it arrives. Zero-initialised, then stream_read() after every addition to `raw`. */
+
+/* An incremental decoder for one stream. The owner zero-initializes it and calls stream_read()
+ * after each addition to `raw`. */
 struct stream_reader {
-    struct buf raw;   /* as received; the owner appends */
-    struct buf plain; /* decrypted or inflated; the body points into it or into raw */
-    bool accepted;    /* the other side opened it: expect the label */
+    struct buf raw;   /* The received bytes, which the owner appends. */
+    struct buf plain; /* The output of decryption or decompression. */
+    bool accepted;    /* The peer opened the stream, so a label is expected. */
     bool label_done, crypt_done, outer_done, header_done;
-    struct lzw_decoder *inflating; /* in the middle of it: what it makes is in plain */
-    bool unwrapped;                /* raw is now what was inside; nothing is appended any more */
-    size_t at;                     /* in raw: read so far */
-    size_t body_at;  /* in the plain bytes: first byte not yet checked for completeness */
-    size_t nodes_at; /* in the plain bytes: the first node map */
+    struct lzw_decoder *inflating; /* Not NULL while decompression into `plain` is in progress. */
+    bool unwrapped;  /* `raw` has been replaced by its decoded content and is complete. */
+    size_t at;       /* The offset in `raw` of the first unconsumed byte. */
+    size_t body_at;  /* The offset in the body of the first byte that has not been validated. */
+    size_t nodes_at; /* The offset in the body of the node list. */
     int64_t nodes_left, tail_bytes;
-    size_t retry_at; /* raw.n that is worth another look */
-    struct str body; /* when done: type byte and content */
-    struct str nodes,
-        tail; /* of a push/pull: the node maps; of push/pull and user: the raw bytes at the end */
+    size_t retry_at; /* Decoding cannot advance until `raw` has this length. */
+    struct str body; /* After STREAM_DONE, the type byte and the content. */
+
+    /* `nodes` is the node list of a push/pull. `tail` is its user state, or the payload of a user
+     * message. */
+    struct str nodes, tail;
     struct msg_push_pull header;
-    const char *why; /* of OUTER and BAD: for the log and the err answer */
+    const char *why; /* The error text after a failure. */
     char why_text[64];
 };
 void stream_reader_deinit(struct stream_reader *r);
+
+/* Decodes as much of r->raw as possible. */
 enum stream_result stream_read(struct stream_reader *r, const struct seal *s);
 
 #endif

@@ -1,15 +1,20 @@
-/* Alertmanager's peer layer (alertmanager cluster/cluster.go).
+/* The state machine of the peer layer, which corresponds to Alertmanager's cluster/cluster.go.
  *
- *   RESOLVING --all names answered, or resolve timeout--> JOINING --all first joins answered--> RUNNING --stop--> STOPPED
- *       | a name stayed empty: fatal                      settling may begin                   it ends; reconnect, refresh
+ *   RESOLVING --all names resolved, or timeout--> JOINING --all initial joins ended--> RUNNING
  *
- * L1  members is sorted by name, without duplicates; position is the own name's index in it, or 0 while it is not there.
- * L2  failed holds each address at most once, and none at which a member lives.
- * L3  Every join that was asked for is in joins until its answer comes; at most JOINS_MAX are, further ones wait for the
- *     next round of their task.
- * L4  ghosts holds no name that a member has; at most GHOSTS_MAX, further ones are forgotten at once.
- * L5  At most FAILED_MAX failed peers are kept; the one that failed first goes. A node list full of forged names must
- *     not become a list of addresses that we dial for six hours. */
+ * Startup fails if a name still resolves to no address at the timeout. Settling may begin in
+ * JOINING and ends in RUNNING, which also reconnects to failed peers and resolves the names again
+ * periodically. PEER_STOP leads to STOPPED.
+ *
+ * - L1: `members` is sorted by name and has no duplicates. `position` is the local node's index in
+ *   it, or 0 if it is absent.
+ * - L2: `failed` holds each address at most once, and never the address of a member.
+ * - L3: A join stays in `joins` until its result arrives. Joins beyond JOINS_MAX are postponed to
+ *   the next round of their task.
+ * - L4: `lingering` holds no name of a member. Failed peers beyond LINGERING_MAX lose their
+ *   position immediately.
+ * - L5: At most FAILED_MAX failed peers are kept, and the oldest is evicted first. This prevents a
+ *   forged node list from causing six hours of connection attempts to arbitrary addresses. */
 #include "gossip/peer.h"
 
 #include "base/mem.h"
@@ -22,22 +27,22 @@
 #define RESOLVE_RETRY_MS 2000
 #define FORGET_EVERY_MS  (5 * 60 * 1000)
 #define SETTLE_OKAY      3
-#define SETTLE_INTERVALS 10 /* of gossip, between two polls */
+#define SETTLE_INTERVALS 10 /* Gossip intervals between two settle polls. */
 #define JOINS_MAX        256
 #define FAILED_MAX       1024
-#define GHOSTS_MAX       64
-#define RECONNECTS_MAX   128 /* in one round */
+#define LINGERING_MAX    64
+#define RECONNECTS_MAX   128 /* The limit per round. */
 
 enum phase { PEER_NEW, PEER_RESOLVING, PEER_JOINING, PEER_RUNNING, PEER_STOPPED };
 enum join_kind { JOIN_FIRST, JOIN_RECONNECT, JOIN_REFRESH };
 
-struct target { /* one --cluster.peer */
+struct target { /* One --cluster.peer value. */
     struct str text, host;
     uint16_t port;
-    uint64_t tag;  /* of the look-up in progress; 0: none */
-    bool answered; /* at start-up */
-    bool empty;    /* answered with no address: asked again */
-    bool as_text;  /* could not be looked up */
+    uint64_t tag;      /* Identifies the lookup in progress, or is 0. */
+    bool lookup_done;  /* The initial lookup has finished. */
+    bool empty;        /* The lookup returned no address and will be retried. */
+    bool join_by_name; /* The lookup failed, so the peer is joined by name. */
     struct gossip_addr *addrs;
     size_t addrs_count;
 };
@@ -45,7 +50,7 @@ struct target { /* one --cluster.peer */
 struct join {
     uint64_t tag;
     enum join_kind kind;
-    struct gossip_addr addr; /* ip_bytes 0: by name */
+    struct gossip_addr addr; /* ip_bytes is 0 for a join by name. */
 };
 
 struct member {
@@ -54,7 +59,7 @@ struct member {
     char address[GOSSIP_ADDR_TEXT_MAX];
 };
 
-struct ghost { /* a member that failed: keeps its turn for a while */
+struct lingering_peer { /* A recently failed member that keeps its position in the send order. */
     struct member *member;
     mono_ms until;
 };
@@ -67,7 +72,7 @@ struct failed_peer {
 struct peer {
     struct peer_config config;
     struct peer_stats *stats;
-    struct arena arena; /* name and targets */
+    struct arena arena; /* Holds the name and the targets. */
     struct str name;
     enum phase phase;
     struct target *targets;
@@ -78,8 +83,8 @@ struct peer {
 
     struct member **members;
     size_t members_count, members_capacity, position;
-    struct ghost ghosts[GHOSTS_MAX];
-    size_t ghosts_count;
+    struct lingering_peer lingering[LINGERING_MAX];
+    size_t lingering_count;
     struct failed_peer *failed;
     size_t failed_count, failed_capacity, reconnect_at;
 
@@ -90,8 +95,8 @@ struct peer {
     bool started, ready;
 
     struct peer_member *view;
-    struct str *turns;
-    size_t view_capacity, turns_capacity;
+    struct str *send_order;
+    size_t view_capacity, send_order_capacity;
     struct peer_out *out;
 };
 
@@ -122,7 +127,7 @@ void peer_out_deinit(struct peer_out *out)
     *out = (struct peer_out){ 0 };
 }
 
-static struct peer_effect *add(struct peer *p, enum peer_effect_kind kind)
+static struct peer_effect *add_effect(struct peer *p, enum peer_effect_kind kind)
 {
     struct peer_out *out = p->out;
     MEM_RESERVE(out->effects, out->capacity, out->count + 1);
@@ -131,12 +136,13 @@ static struct peer_effect *add(struct peer *p, enum peer_effect_kind kind)
     return e;
 }
 
-static void PRINTF_LIKE(4, 5)
-    say(struct peer *p, enum peer_effect_kind kind, enum log_level level, const char *fmt, ...)
+/* Adds an effect with a formatted message. */
+static void PRINTF_LIKE(4, 5) add_message(struct peer *p, enum peer_effect_kind kind,
+                                          enum log_level level, const char *fmt, ...)
 {
-    struct peer_effect *e = add(p, kind);
+    struct peer_effect *e = add_effect(p, kind);
     va_list ap;
-    if (p->out->texts.limit_bytes == 0) /* the caller's struct begins zeroed */
+    if (p->out->texts.limit_bytes == 0) /* The caller's struct is initially zeroed. */
         arena_init(&p->out->texts, ARENA_NO_LIMIT);
     va_start(ap, fmt);
     e->level = level;
@@ -175,6 +181,7 @@ struct peer *peer_new(const struct peer_config *config, struct peer_stats *stats
     p->config.peers = NULL;
     p->stats = stats;
     p->name = arena_str(&p->arena, config->name);
+
     p->targets = arena_alloc_array(&p->arena, config->peers_count, sizeof *p->targets);
     p->targets_count = config->peers_count;
     for (size_t i = 0; i < config->peers_count; i++) {
@@ -183,6 +190,7 @@ struct peer *peer_new(const struct peer_config *config, struct peer_stats *stats
             return NULL;
         }
     }
+
     p->retry_at = p->reconnect_next = p->forget_next = p->refresh_next = p->settle_next =
         p->settle_end = MONO_NEVER;
     return p;
@@ -194,19 +202,21 @@ void peer_free(struct peer *p)
         return;
     for (size_t i = 0; i < p->members_count; i++)
         mem_free(p->members[i]);
-    for (size_t i = 0; i < p->ghosts_count; i++)
-        mem_free(p->ghosts[i].member);
+    for (size_t i = 0; i < p->lingering_count; i++)
+        mem_free(p->lingering[i].member);
+
     arena_deinit(&p->arena);
     mem_free(p->members);
     mem_free(p->failed);
     mem_free(p->view);
-    mem_free(p->turns);
+    mem_free(p->send_order);
     mem_free(p);
 }
 
 /* ---- members and failed peers ------------------------------------------------------------------------------------------ */
 
-static size_t member_place(const struct peer *p, struct str name, bool *there)
+/* Returns the index at which `name` is, or would be inserted, in the sorted members. */
+static size_t member_search(const struct peer *p, struct str name, bool *found)
 {
     size_t lo = 0, hi = p->members_count;
     while (lo < hi) {
@@ -216,11 +226,11 @@ static size_t member_place(const struct peer *p, struct str name, bool *there)
         else
             hi = mid;
     }
-    *there = lo < p->members_count && str_eq(p->members[lo]->name, name);
+    *found = lo < p->members_count && str_eq(p->members[lo]->name, name);
     return lo;
 }
 
-static bool lives_at(const struct peer *p, struct gossip_addr addr)
+static bool has_member_at(const struct peer *p, struct gossip_addr addr)
 {
     for (size_t i = 0; i < p->members_count; i++)
         if (gossip_addr_eq(p->members[i]->addr, addr))
@@ -248,7 +258,7 @@ static bool failed_remove(struct peer *p, struct gossip_addr addr)
 
 static void failed_add(struct peer *p, struct gossip_addr addr)
 {
-    if (gossip_addr_eq(addr, p->config.advertise) || lives_at(p, addr))
+    if (gossip_addr_eq(addr, p->config.advertise) || has_member_at(p, addr))
         return; /* L2 */
     (void)failed_remove(p, addr);
     if (p->failed_count == FAILED_MAX)
@@ -259,39 +269,40 @@ static void failed_add(struct peer *p, struct gossip_addr addr)
     gauge_set(&p->stats->failed_peers, (double)p->failed_count);
 }
 
-static void changed(struct peer *p)
+/* Recomputes the local position and reports a changed view. */
+static void view_changed(struct peer *p)
 {
-    bool there;
-    size_t at = member_place(p, p->name, &there);
-    p->position = there ? at : 0; /* L1 */
+    bool found;
+    size_t at = member_search(p, p->name, &found);
+    p->position = found ? at : 0; /* L1 */
     for (size_t i = 1; i < p->members_count; i++)
         ASSERT_SLOW(str_cmp(p->members[i - 1]->name, p->members[i]->name) < 0); /* L1 */
     gauge_set(&p->stats->position, (double)p->position);
-    add(p, PEER_CHANGED);
+    add_effect(p, PEER_CHANGED);
 }
 
-static void ghost_remove_at(struct peer *p, size_t i)
+static void lingering_remove_at(struct peer *p, size_t i)
 {
-    ASSERT(i < p->ghosts_count);
-    mem_free(p->ghosts[i].member);
-    p->ghosts[i] = p->ghosts[--p->ghosts_count];
+    ASSERT(i < p->lingering_count);
+    mem_free(p->lingering[i].member);
+    p->lingering[i] = p->lingering[--p->lingering_count];
 }
 
-static void ghosts_expire(struct peer *p)
+static void lingering_expire(struct peer *p)
 {
-    size_t before = p->ghosts_count;
-    for (size_t i = p->ghosts_count; i-- > 0;)
-        if (!mono_before(p->now, p->ghosts[i].until))
-            ghost_remove_at(p, i);
-    if (p->ghosts_count < before)
-        changed(p);
+    size_t before = p->lingering_count;
+    for (size_t i = p->lingering_count; i-- > 0;)
+        if (!mono_before(p->now, p->lingering[i].until))
+            lingering_remove_at(p, i);
+    if (p->lingering_count < before)
+        view_changed(p);
 }
 
-static bool ghost_forget(struct peer *p, struct str name)
+static bool lingering_remove(struct peer *p, struct str name)
 {
-    for (size_t i = p->ghosts_count; i-- > 0;) {
-        if (str_eq(p->ghosts[i].member->name, name)) {
-            ghost_remove_at(p, i);
+    for (size_t i = p->lingering_count; i-- > 0;) {
+        if (str_eq(p->lingering[i].member->name, name)) {
+            lingering_remove_at(p, i);
             return true;
         }
     }
@@ -300,9 +311,9 @@ static bool ghost_forget(struct peer *p, struct str name)
 
 static void member_joined(struct peer *p, struct str name, struct gossip_addr addr)
 {
-    bool there;
-    size_t at = member_place(p, name, &there);
-    if (!there) {
+    bool found;
+    size_t at = member_search(p, name, &found);
+    if (!found) {
         struct member *m = mem_alloc(sizeof *m + name.n);
         memcpy(m + 1, name.p, name.n);
         m->name = str_of((const char *)(m + 1), name.n);
@@ -312,33 +323,38 @@ static void member_joined(struct peer *p, struct str name, struct gossip_addr ad
         p->members[at] = m;
         p->members_count++;
     }
-    bool was_missing = ghost_forget(p, name); /* L4 */
+
+    bool was_missing = lingering_remove(p, name); /* L4 */
     p->members[at]->addr = addr;
     (void)gossip_addr_text(addr, p->members[at]->address);
     if (failed_remove(p, addr) || was_missing)
-        say(p, PEER_LOG, LOG_INFO, "%.*s is back", STR_ARG(name));
-    changed(p);
+        add_message(p, PEER_LOG, LOG_INFO, "Peer %.*s has rejoined the cluster", STR_ARG(name));
+    view_changed(p);
 }
 
 static void member_left(struct peer *p, struct str name, bool dead)
 {
-    bool there;
-    size_t at = member_place(p, name, &there);
-    if (!there)
+    bool found;
+    size_t at = member_search(p, name, &found);
+    if (!found)
         return;
+
     struct gossip_addr addr = p->members[at]->addr;
-    if (dead && p->config.linger_ms > 0 && p->ghosts_count < GHOSTS_MAX)
-        p->ghosts[p->ghosts_count++] =
-            (struct ghost){ p->members[at], mono_add(p->now, p->config.linger_ms) };
+    if (dead && p->config.linger_ms > 0 && p->lingering_count < LINGERING_MAX)
+        p->lingering[p->lingering_count++] =
+            (struct lingering_peer){ p->members[at], mono_add(p->now, p->config.linger_ms) };
     else
         mem_free(p->members[at]);
+
     memmove(p->members + at, p->members + at + 1,
             (p->members_count - at - 1) * sizeof(struct member *));
     p->members_count--;
-    say(p, PEER_LOG, dead ? LOG_WARN : LOG_INFO,
-        dead ? "%.*s is missing: it does not answer any more" : "%.*s has left", STR_ARG(name));
+
+    add_message(p, PEER_LOG, dead ? LOG_WARN : LOG_INFO,
+                dead ? "Peer %.*s is missing: it stopped responding" : "%.*s has left",
+                STR_ARG(name));
     failed_add(p, addr);
-    changed(p);
+    view_changed(p);
 }
 
 /* ---- joins -------------------------------------------------------------------------------------------------------------- */
@@ -351,6 +367,7 @@ static bool joining(const struct peer *p, struct gossip_addr addr)
     return false;
 }
 
+/* Registers a join and adds its effect. Returns NULL if too many joins are in progress. */
 static struct peer_effect *join_begin(struct peer *p, enum peer_effect_kind effect,
                                       enum join_kind kind, struct gossip_addr addr)
 {
@@ -358,7 +375,7 @@ static struct peer_effect *join_begin(struct peer *p, enum peer_effect_kind effe
         return NULL; /* L3 */
     ASSERT(p->phase == (kind == JOIN_FIRST ? PEER_JOINING : PEER_RUNNING));
     p->joins[p->joins_count++] = (struct join){ .tag = ++p->next_tag, .kind = kind, .addr = addr };
-    struct peer_effect *e = add(p, effect);
+    struct peer_effect *e = add_effect(p, effect);
     e->tag = p->next_tag;
     e->addr = addr;
     return e;
@@ -379,8 +396,9 @@ static void join_name(struct peer *p, enum join_kind kind, const struct target *
     }
 }
 
-/* With the first join that succeeds, not after the last: that to a machine which is gone takes ten seconds, and no page leaves
- * until settling has ended. */
+/* Starts the settle timers, unless they are running. Settling begins at the first successful join,
+ * because a join to an unreachable host takes ten seconds and no notification is sent before
+ * settling ends. */
 static void begin_settling(struct peer *p)
 {
     if (mono_before(p->settle_next, MONO_NEVER))
@@ -390,14 +408,15 @@ static void begin_settling(struct peer *p)
     p->settle_end = mono_add(p->now, p->config.settle_timeout_ms);
 }
 
-static void tell_started(struct peer *p)
+static void report_started(struct peer *p)
 {
     if (!p->started)
-        add(p, PEER_STARTED);
+        add_effect(p, PEER_STARTED);
     p->started = true;
 }
 
-static void run(struct peer *p)
+/* Enters RUNNING and schedules the periodic tasks. */
+static void enter_running(struct peer *p)
 {
     ASSERT(p->phase == PEER_JOINING && p->joins_count == 0);
     p->phase = PEER_RUNNING;
@@ -407,9 +426,10 @@ static void run(struct peer *p)
         p->forget_next = mono_add(p->now, FORGET_EVERY_MS);
     if (p->config.refresh_interval_ms > 0)
         p->refresh_next = mono_add(p->now, p->config.refresh_interval_ms);
+
     begin_settling(p);
-    tell_started(p);
-    say(p, PEER_LOG, LOG_INFO, "Waiting for gossip to settle...");
+    report_started(p);
+    add_message(p, PEER_LOG, LOG_INFO, "Waiting for gossip to settle...");
 }
 
 static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
@@ -419,33 +439,38 @@ static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
         i++;
     if (i == p->joins_count)
         return;
+
     struct join j = p->joins[i];
     ASSERT(p->phase == PEER_STOPPED ||
            p->phase == (j.kind == JOIN_FIRST ? PEER_JOINING : PEER_RUNNING));
     p->joins[i] = p->joins[--p->joins_count];
+
     char text[GOSSIP_ADDR_TEXT_MAX] = "";
     if (j.addr.ip_bytes != 0)
         (void)gossip_addr_text(j.addr, text);
     switch (j.kind) {
     case JOIN_FIRST:
         if (!ok)
-            say(p, PEER_LOG, LOG_WARN, "failed to join cluster %s: %.*s", text, STR_ARG(why));
+            add_message(p, PEER_LOG, LOG_WARN, "failed to join cluster %s: %.*s", text,
+                        STR_ARG(why));
         else
             begin_settling(p);
-        if (ok && p->members_count > 1) /* the own address answers, too, and brings nothing */
-            tell_started(p);
+
+        /* A join with the local node's own address succeeds too, but fetches no state. */
+        if (ok && p->members_count > 1)
+            report_started(p);
         if (p->phase == PEER_JOINING && p->joins_count == 0)
-            run(p);
+            enter_running(p);
         break;
     case JOIN_RECONNECT:
         counter_add(ok ? &p->stats->reconnections : &p->stats->reconnections_failed, 1);
-        say(p, PEER_LOG, LOG_DEBUG, "reconnect %s to %s %.*s", ok ? "success" : "failure", text,
-            STR_ARG(why));
+        add_message(p, PEER_LOG, LOG_DEBUG, "reconnect %s to %s %.*s", ok ? "success" : "failure",
+                    text, STR_ARG(why));
         break;
     case JOIN_REFRESH:
         counter_add(ok ? &p->stats->refresh_join : &p->stats->refresh_join_failed, 1);
-        say(p, PEER_LOG, ok ? LOG_DEBUG : LOG_WARN, "refresh %s for %s %.*s",
-            ok ? "success" : "failure", text, STR_ARG(why));
+        add_message(p, PEER_LOG, ok ? LOG_DEBUG : LOG_WARN, "refresh %s for %s %.*s",
+                    ok ? "success" : "failure", text, STR_ARG(why));
         break;
     }
 }
@@ -454,80 +479,91 @@ static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
 
 static void resolve(struct peer *p, struct target *t)
 {
-    ASSERT(t->tag == 0); /* one look-up at a time */
+    ASSERT(t->tag == 0); /* A target has one lookup at a time. */
     t->tag = ++p->next_tag;
-    struct peer_effect *e = add(p, PEER_RESOLVE);
+    struct peer_effect *e = add_effect(p, PEER_RESOLVE);
     e->tag = t->tag;
     e->host = t->host;
     e->port = t->port;
 }
 
-/* Everything that start-up waits for has come, or will not come. */
+/* Starts the initial joins after all lookups have finished or timed out. Each address counts as
+ * failed until a member has it, so that it is retried. */
 static void first_joins(struct peer *p)
 {
     ASSERT(p->phase == PEER_RESOLVING && p->joins_count == 0);
     p->phase = PEER_JOINING;
+
     for (size_t i = 0; i < p->targets_count; i++) {
         struct target *t = &p->targets[i];
         for (size_t k = 0; k < t->addrs_count; k++)
             failed_add(p, t->addrs[k]);
     }
+
     for (size_t i = 0; i < p->targets_count; i++) {
         struct target *t = &p->targets[i];
-        if (t->as_text)
+        if (t->join_by_name)
             join_name(p, JOIN_FIRST, t);
         for (size_t k = 0; k < t->addrs_count; k++)
             join_addr(p, JOIN_FIRST, t->addrs[k]);
     }
+
     if (p->joins_count == 0)
-        run(p);
+        enter_running(p);
 }
 
+/* Ends the resolving phase. A name without addresses is fatal, and a name whose lookup is still
+ * pending is joined by name. */
 static void resolve_timeout(struct peer *p)
 {
     for (size_t i = 0; i < p->targets_count; i++) {
         struct target *t = &p->targets[i];
-        if (t->answered)
+        if (t->lookup_done)
             continue;
         if (t->empty) {
             p->phase = PEER_STOPPED;
-            say(p, PEER_FATAL, LOG_ERROR,
-                "unable to initialize gossip mesh: no address for peer %.*s", STR_ARG(t->text));
+            add_message(p, PEER_FATAL, LOG_ERROR,
+                        "unable to initialize gossip mesh: no address for peer %.*s",
+                        STR_ARG(t->text));
             return;
         }
-        t->as_text = t->answered = true;
+        t->join_by_name = t->lookup_done = true;
         t->tag = 0;
     }
+
     first_joins(p);
 }
 
 static void resolved_at_start(struct peer *p, struct target *t, const struct peer_event *ev)
 {
-    ASSERT(t->addrs_count == 0); /* only who had none is asked again */
+    ASSERT(t->addrs_count == 0); /* Only a target without addresses is resolved again. */
     size_t count = ev->addrs_count < PEER_ADDRS_MAX ? ev->addrs_count : PEER_ADDRS_MAX;
     if (!ev->ok) {
-        t->as_text = t->answered = true;
+        t->join_by_name = t->lookup_done = true;
     } else {
         t->addrs = arena_alloc_array(&p->arena, count, sizeof *t->addrs);
         for (size_t i = 0; i < count; i++) {
             struct gossip_addr a = ev->addrs[i];
             a.port = t->port;
             if (t->empty && gossip_addr_eq(a, p->config.advertise))
-                continue; /* as upstream: only where it had to wait */
+                /* Like Alertmanager, skip the local address only after an empty result. */
+                continue;
             t->addrs[t->addrs_count++] = a;
         }
-        t->answered = t->addrs_count > 0;
-        t->empty = !t->answered;
+        t->lookup_done = t->addrs_count > 0;
+        t->empty = !t->lookup_done;
     }
+
     bool all = true;
     for (size_t i = 0; i < p->targets_count; i++)
-        all = all && p->targets[i].answered;
+        all = all && p->targets[i].lookup_done;
     if (all)
         first_joins(p);
     else if (t->empty)
         p->retry_at = mono_min(p->retry_at, mono_add(p->now, RESOLVE_RETRY_MS));
 }
 
+/* Handles a lookup result. After startup, it joins the addresses that no member has. */
 static void resolved(struct peer *p, const struct peer_event *ev)
 {
     struct target *t = NULL;
@@ -536,11 +572,13 @@ static void resolved(struct peer *p, const struct peer_event *ev)
             t = &p->targets[i];
     if (!t)
         return;
+
     t->tag = 0;
     if (p->phase == PEER_RESOLVING) {
         resolved_at_start(p, t, ev);
         return;
     }
+
     if (p->phase != PEER_RUNNING)
         return;
     if (!ev->ok) {
@@ -550,13 +588,14 @@ static void resolved(struct peer *p, const struct peer_event *ev)
     for (size_t i = 0; i < ev->addrs_count && i < PEER_ADDRS_MAX; i++) {
         struct gossip_addr a = ev->addrs[i];
         a.port = t->port;
-        if (!lives_at(p, a))
+        if (!has_member_at(p, a))
             join_addr(p, JOIN_REFRESH, a);
     }
 }
 
 /* ---- tasks --------------------------------------------------------------------------------------------------------------------- */
 
+/* Returns whether a task is due, and if so reschedules it. An interval of 0 disables it. */
 static bool due(struct peer *p, mono_ms *next, int64_t interval_ms)
 {
     if (mono_before(p->now, *next))
@@ -572,39 +611,43 @@ static void reconnect(struct peer *p)
         join_addr(p, JOIN_RECONNECT, p->failed[p->reconnect_at++ % p->failed_count].addr);
 }
 
-static void forget(struct peer *p)
+static void expire_failed(struct peer *p)
 {
     for (size_t i = p->failed_count; i-- > 0;)
         if (p->now.ms - p->failed[i].since.ms >= p->config.reconnect_timeout_ms) {
             char text[GOSSIP_ADDR_TEXT_MAX];
-            say(p, PEER_LOG, LOG_DEBUG, "failed peer has timed out: %.*s",
-                STR_ARG(gossip_addr_text(p->failed[i].addr, text)));
+            add_message(p, PEER_LOG, LOG_DEBUG, "failed peer has timed out: %.*s",
+                        STR_ARG(gossip_addr_text(p->failed[i].addr, text)));
             failed_remove_at(p, i);
         }
 }
 
-static void be_ready(struct peer *p, const char *how)
+static void become_ready(struct peer *p, const char *how)
 {
-    ASSERT(!p->ready); /* it is told once */
+    ASSERT(!p->ready); /* Readiness is reported once. */
     p->ready = true;
-    say(p, PEER_LOG, LOG_INFO, "%s elapsed=%.3fs", how,
-        (double)(p->now.ms - p->settle_start.ms) / 1000.0);
-    add(p, PEER_READY);
+    add_message(p, PEER_LOG, LOG_INFO, "%s elapsed=%.3fs", how,
+                (double)(p->now.ms - p->settle_start.ms) / 1000.0);
+    add_effect(p, PEER_READY);
 }
 
+/* Declares the cluster settled after SETTLE_OKAY consecutive polls with the same number of members,
+ * or at the settle timeout. */
 static void settle(struct peer *p)
 {
     bool joined = p->phase == PEER_RUNNING;
     if (joined && !mono_before(p->now, p->settle_end)) {
-        be_ready(p, "gossip not settled but continuing anyway");
+        become_ready(p, "gossip not settled but continuing anyway");
         return;
     }
+
     if (!due(p, &p->settle_next, SETTLE_INTERVALS * p->config.gossip_interval_ms))
         return;
     if (joined && p->settle_okay >= SETTLE_OKAY) {
-        be_ready(p, "gossip settled; proceeding");
+        become_ready(p, "gossip settled; proceeding");
         return;
     }
+
     p->settle_okay = p->members_count == p->settle_peers ? p->settle_okay + 1 : 0;
     p->settle_peers = p->members_count;
 }
@@ -620,14 +663,16 @@ static void run_tasks(struct peer *p)
                     resolve(p, &p->targets[i]);
         }
     }
+
     if (p->phase == PEER_JOINING)
         settle(p);
     if (p->phase != PEER_RUNNING)
         return;
+
     if (due(p, &p->reconnect_next, p->config.reconnect_interval_ms))
         reconnect(p);
     if (due(p, &p->forget_next, FORGET_EVERY_MS))
-        forget(p);
+        expire_failed(p);
     if (due(p, &p->refresh_next, p->config.refresh_interval_ms))
         for (size_t i = 0; i < p->targets_count; i++)
             if (p->targets[i].tag == 0)
@@ -654,6 +699,7 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
     ASSERT(p->out == NULL);
     p->now = now;
     p->out = out;
+
     switch (ev->kind) {
     case PEER_START:
         start(p);
@@ -676,14 +722,15 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
         member_left(p, ev->name, ev->dead);
         break;
     case PEER_MEMBER_ENDED:
-        if (ghost_forget(p, ev->name))
-            changed(p);
+        if (lingering_remove(p, ev->name))
+            view_changed(p);
         break;
     case PEER_STOP:
         p->phase = PEER_STOPPED;
         break;
     }
-    ghosts_expire(p);
+
+    lingering_expire(p);
     run_tasks(p);
     p->out = NULL;
 }
@@ -691,33 +738,36 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
 mono_ms peer_deadline(const struct peer *p)
 {
     mono_ms next = MONO_NEVER;
-    for (size_t i = 0; i < p->ghosts_count; i++)
-        next = mono_min(next, p->ghosts[i].until);
+    for (size_t i = 0; i < p->lingering_count; i++)
+        next = mono_min(next, p->lingering[i].until);
+
     if (p->phase == PEER_RESOLVING)
         next = mono_min(
             next, mono_min(p->retry_at, mono_add(p->started_at, p->config.resolve_timeout_ms)));
     if (p->phase == PEER_JOINING)
         next = mono_min(next, p->settle_next);
+
     if (p->phase != PEER_RUNNING)
         return next;
     next = mono_min(next, mono_min(mono_min(p->reconnect_next, p->forget_next), p->refresh_next));
     return p->ready ? next : mono_min(next, mono_min(p->settle_next, p->settle_end));
 }
 
-/* Members and ghosts by name; returns the own one's index. */
-static size_t fill_turns(struct peer *p)
+/* Builds the sorted list of members and lingering peers, and returns the local node's index. */
+static size_t build_send_order(struct peer *p)
 {
     size_t n = p->members_count;
-    MEM_RESERVE(p->turns, p->turns_capacity, n + p->ghosts_count);
+    MEM_RESERVE(p->send_order, p->send_order_capacity, n + p->lingering_count);
     for (size_t i = 0; i < n; i++)
-        p->turns[i] = p->members[i]->name;
+        p->send_order[i] = p->members[i]->name;
+
     size_t own = p->position;
-    for (size_t k = 0; k < p->ghosts_count; k++) {
-        struct str name = p->ghosts[k].member->name;
+    for (size_t k = 0; k < p->lingering_count; k++) {
+        struct str name = p->lingering[k].member->name;
         size_t at = n++;
-        for (; at > 0 && str_cmp(name, p->turns[at - 1]) < 0; at--)
-            p->turns[at] = p->turns[at - 1];
-        p->turns[at] = name;
+        for (; at > 0 && str_cmp(name, p->send_order[at - 1]) < 0; at--)
+            p->send_order[at] = p->send_order[at - 1];
+        p->send_order[at] = name;
         own += str_cmp(name, p->name) < 0;
     }
     return own;
@@ -728,15 +778,16 @@ void peer_view_get(struct peer *p, struct peer_view *view)
     MEM_RESERVE(p->view, p->view_capacity, p->members_count);
     for (size_t i = 0; i < p->members_count; i++)
         p->view[i] = (struct peer_member){ p->members[i]->name, str_c(p->members[i]->address) };
+
     *view = (struct peer_view){
         .name = p->name,
         .ready = p->ready,
         .position = p->position,
         .members = p->view,
         .members_count = p->members_count,
-        .turn = fill_turns(p),
-        .turns_count = p->members_count + p->ghosts_count,
+        .send_position = build_send_order(p),
+        .send_order_count = p->members_count + p->lingering_count,
         .failed_count = p->failed_count,
     };
-    view->turns = p->turns;
+    view->send_order = p->send_order;
 }

@@ -1,31 +1,34 @@
-/* Alertmanager's layer above the mesh: which addresses to join and when, which peers have failed, when the cluster has
- * settled, and at which position this node stands. A pure core beside gossip.h: names are looked up and joins are made
- * by whoever performs its effects; the answers come back as events.
+/* The peer layer above the gossip protocol. It decides which addresses to join and when, tracks
+ * failed peers, detects when the cluster has settled, and computes the local node's position. It
+ * corresponds to Alertmanager's cluster/cluster.go.
  *
- * The owner feeds it what gossip_step() said about members and joins, performs PEER_RESOLVE by DNS and PEER_JOIN by
- * GOSSIP_JOIN, and reads the view. Ownership: everything is copied; effects and views are valid until the next step.
- * Thread: the mesh thread. Upstream: alertmanager cluster/cluster.go.
+ * Like gossip.h, this is a state machine without I/O. The owner forwards the membership and join
+ * effects of gossip_step(), performs PEER_RESOLVE with DNS and PEER_JOIN with GOSSIP_JOIN, and
+ * reports the results as events. All inputs are copied. Effects and views are valid until the next
+ * step. An instance must be used only on the gossip thread.
  *
- * Differs from upstream: failed peers are known by address and leave the list when anybody lives there, so a new name
- * at an old address does not leave a ghost that is "reconnected" for six hours. */
+ * Unlike Alertmanager, this layer identifies a failed peer by its address, and forgets it as soon
+ * as any member has that address. A peer that restarts under a new name therefore does not cause
+ * six hours of reconnection attempts. */
 #ifndef TOCSIN_GOSSIP_PEER_H
 #define TOCSIN_GOSSIP_PEER_H
 
 #include "base/arena.h"
 #include "gossip/gossip.h"
 
-#define PEER_ADDRS_MAX 256 /* addresses taken of one name */
+#define PEER_ADDRS_MAX 256 /* The maximum number of addresses used per DNS name. */
 
 struct peer_config {
-    struct str name;              /* own node name */
-    struct gossip_addr advertise; /* own address */
-    const struct str *peers;      /* --cluster.peer, "host:port" each */
+    struct str name;              /* The local node's name. */
+    struct gossip_addr advertise; /* The local node's address. */
+    const struct str *peers;      /* The --cluster.peer values, each "host:port". */
     size_t peers_count;
     int64_t resolve_timeout_ms, gossip_interval_ms, settle_timeout_ms, reconnect_interval_ms,
         reconnect_timeout_ms;
-    int64_t refresh_interval_ms; /* 15 s upstream, fixed */
-    int64_t
-        linger_ms; /* how long one that failed keeps its place in `turns`; 0, the default: not at all */
+    int64_t refresh_interval_ms; /* Alertmanager uses a fixed 15 s. */
+
+    /* How long a failed peer stays in the view's send order. The default is 0. */
+    int64_t linger_ms;
 };
 struct peer_config peer_config_default(void);
 
@@ -38,20 +41,22 @@ extern const struct metric_desc peer_metrics[];
 extern const size_t peer_metrics_count;
 
 enum peer_event_kind {
-    PEER_START, /* once, first: begins to resolve */
-    PEER_TIMER, /* peer_deadline() has come */
-    PEER_RESOLVED, /* answer to PEER_RESOLVE `tag`: ok and addrs (their ports are not looked at), or bytes = why not */
-    PEER_JOIN_RESULT, /* answer to PEER_JOIN `tag`: ok, bytes = why not */
+    PEER_START, /* Must be the first event, and is sent once. */
+    PEER_TIMER, /* peer_deadline() has been reached. */
+    /* The result of PEER_RESOLVE `tag`: `ok` and `addrs`, whose ports are ignored, or an error in
+     * `bytes`. */
+    PEER_RESOLVED,
+    PEER_JOIN_RESULT, /* The result of PEER_JOIN `tag`: `ok`, or an error in `bytes`. */
     PEER_MEMBER_JOINED,
     PEER_MEMBER_LEFT,
-    PEER_MEMBER_ENDED, /* one that left dead does not run: its turn is free */
+    PEER_MEMBER_ENDED, /* A failed peer's process has exited, so it loses its position. */
     PEER_MEMBER_UPDATED,
-    PEER_STOP, /* no more reconnects, refreshes, settling: we are leaving */
+    PEER_STOP, /* The node is leaving. Reconnecting, refreshing and settling stop. */
 };
 struct peer_event {
     enum peer_event_kind kind;
     bool ok;
-    bool dead; /* PEER_MEMBER_LEFT: it failed and may be running still */
+    bool dead; /* For PEER_MEMBER_LEFT: the peer failed and may still be running. */
     uint64_t tag;
     struct str name, bytes;
     struct gossip_addr addr;
@@ -60,13 +65,17 @@ struct peer_event {
 };
 
 enum peer_effect_kind {
-    PEER_RESOLVE,   /* look `host` up (A and AAAA) and answer with PEER_RESOLVED `tag` */
-    PEER_JOIN,      /* push/pull with addr; answer with PEER_JOIN_RESULT `tag` */
-    PEER_JOIN_NAME, /* as PEER_JOIN, but `host` could not be looked up: try again now, join every address, answer once */
-    PEER_STARTED, /* a first join has brought another member's state, or all have been tried: the node may serve */
-    PEER_READY,   /* settled */
-    PEER_CHANGED, /* the view is new: members or position */
-    PEER_FATAL,   /* bytes: start-up fails */
+    PEER_RESOLVE, /* Resolve `host` (A and AAAA) and report PEER_RESOLVED `tag`. */
+    PEER_JOIN,    /* Run a push/pull with addr and report PEER_JOIN_RESULT `tag`. */
+    /* Resolve `host` again after a failed lookup, join all its addresses and report one
+     * PEER_JOIN_RESULT. */
+    PEER_JOIN_NAME,
+    /* The node may serve requests: an initial join fetched another member's state, or all have
+     * ended. */
+    PEER_STARTED,
+    PEER_READY,   /* The cluster has settled. */
+    PEER_CHANGED, /* The members or the position changed. */
+    PEER_FATAL,   /* Startup must fail with the error in `bytes`. */
     PEER_LOG,
 };
 struct peer_effect {
@@ -85,36 +94,47 @@ struct peer_out {
 void peer_out_reset(struct peer_out *out);
 void peer_out_deinit(struct peer_out *out);
 
-/* A verdict comes no sooner than the shortest suspicion after the last sign of life: so much of the peer timeout, which others
- * wait for one that is silent, is over by then. */
+/* Returns how long a failed peer keeps its position: the peer timeout minus the shortest suspicion,
+ * or 0. At least that much of the peer timeout has already passed when a peer is declared dead. */
 int64_t peer_linger_ms(int64_t peer_timeout_ms, int64_t probe_interval_ms);
 
 struct peer;
-/* ERR_INVALID: a peer without a port. */
+
+/* Creates an instance. stats must outlive it. Returns NULL with ERR_INVALID if a peer has no valid
+ * port. */
 MUST_CHECK struct peer *peer_new(const struct peer_config *config, struct peer_stats *stats,
                                  struct err *err);
 void peer_free(struct peer *p);
+
+/* Processes one event and the tasks that are due, and appends the effects to `out`. `now` must
+ * never decrease. */
 void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct peer_out *out);
+
+/* Returns the time at which the owner must send PEER_TIMER, or MONO_NEVER. */
 mono_ms peer_deadline(const struct peer *p);
 
-/* ---- the view: what others may know -------------------------------------------------------------------------------- */
+/* ---- the cluster view ---- */
 
 struct peer_member {
     struct str name, address; /* "ip:port" */
 };
 struct peer_view {
-    struct str name; /* own */
+    struct str name; /* The local node's name. */
     bool ready;
-    size_t position;                   /* of the own name among members in name order, from 0 */
-    const struct peer_member *members; /* self included, by name */
+    size_t position;                   /* The zero-based index of the local node in `members`. */
+    const struct peer_member *members; /* Sorted by name, including the local node. */
     size_t members_count;
-    /* Names of the members, and of those that failed less than linger_ms ago, in order; turn: the own one's index. One that
-     * only paused may be sending still, so nobody takes its place before the time that everybody waits for it anyway. One
-     * whose address refuses connections has ended and keeps no place. */
-    const struct str *turns;
-    size_t turns_count, turn;
+
+    /* The sorted names of the members and of peers that failed less than linger_ms ago.
+     * send_position is the index of the local node. A suspended peer may still be sending, so no
+     * other peer moves into its position before the peer timeout has passed. A peer whose address
+     * refuses connections has exited and is not listed. */
+    const struct str *send_order;
+    size_t send_order_count, send_position;
     size_t failed_count;
 };
-void peer_view_get(struct peer *p, struct peer_view *view); /* valid until the next step */
+
+/* Fills in the current view, which is valid until the next step. */
+void peer_view_get(struct peer *p, struct peer_view *view);
 
 #endif

@@ -43,7 +43,7 @@ struct str ping_encode(struct gossip *g, struct str name, uint32_t seq)
 uint32_t ping_challenge(struct gossip *g, struct str name, struct gossip_addr to)
 {
     const uint32_t seq = (uint32_t)rng_u64(&g->rng) | SEQ_RANDOM;
-    spread_send(g, to, ping_encode(g, name, seq), false);
+    broadcast_send_packet(g, to, ping_encode(g, name, seq), false);
     return seq;
 }
 
@@ -54,7 +54,7 @@ static bool resolve(struct gossip *g, struct str ip, uint16_t port, struct desti
     if (!msg_addr(ip, port, g->config.advertise.port, &to->addr))
         return false;
     to->trusted = gossip_addr_same_host(to->addr, g->packet_from) || node_by_addr(g, to->addr);
-    return to->trusted || spread_stranger(g);
+    return to->trusted || broadcast_allow_unknown_addr(g);
 }
 
 /* Decides whether a request of the current packet is served, and where its response goes. */
@@ -74,7 +74,7 @@ static bool accept_request(struct gossip *g, struct str source_ip, uint16_t sour
 /* Sends the message in g->message. */
 static void send_message(struct gossip *g, const struct destination *to)
 {
-    spread_send(g, to->addr, buf_view(&g->message), to->trusted);
+    broadcast_send_packet(g, to->addr, buf_view(&g->message), to->trusted);
 }
 
 void ping_received(struct gossip *g, const struct msg_ping *m)
@@ -134,7 +134,7 @@ void ping_indirect_received(struct gossip *g, const struct msg_indirect_ping *m)
 void ping_ack_received(struct gossip *g, uint32_t seq)
 {
     if (seq & SEQ_RANDOM) {
-        strangers_ack(g, seq);
+        admission_ack(g, seq);
         return;
     }
 

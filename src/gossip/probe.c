@@ -57,11 +57,11 @@ static struct node *next_target(struct gossip *g)
  * It has the current incarnation, even if that has grown during the probe. After a partition, the
  * resulting refutation triggers a push/pull, which delivers missed updates sooner. In gossip_sim,
  * this shortens the mean time to convergence from about 7 s to 4 s. */
-static struct msg_accuse suspect_message(const struct gossip *g)
+static struct msg_failure suspect_message(const struct gossip *g)
 {
-    return (struct msg_accuse){ .node = node_name(g->probe.node),
-                                .incarnation = g->probe.node->incarnation,
-                                .from = g->config.name };
+    return (struct msg_failure){ .node = node_name(g->probe.node),
+                                 .incarnation = g->probe.node->incarnation,
+                                 .from = g->config.name };
 }
 
 static void send_direct_ping(struct gossip *g)
@@ -69,17 +69,17 @@ static void send_direct_ping(struct gossip *g)
     const struct node *target = g->probe.node;
     const struct str ping = ping_encode(g, node_name(target), g->probe.seq);
     if (target->state != GOSSIP_SUSPECT) {
-        spread_send(g, target->addr, ping, true);
+        broadcast_send_packet(g, target->addr, ping, true);
         return;
     }
 
-    /* A suspect is told of the suspicion so that it can refute it (Lifeguard's "buddy system"). */
-    const struct msg_accuse suspect = suspect_message(g);
+    /* Send the suspicion to the suspect so that it can refute it (Lifeguard's "buddy system"). */
+    const struct msg_failure suspect = suspect_message(g);
     packet_parts_reset(&g->parts);
     packet_parts_add(&g->parts, -1, ping);
-    msg_accuse_encode(new_message(g), MSG_SUSPECT, &suspect);
+    msg_failure_encode(new_message(g), MSG_SUSPECT, &suspect);
     packet_parts_add(&g->parts, -1, buf_view(&g->message));
-    spread_send_parts(g, target->addr, node_supports(target, PROTOCOL_CRC));
+    broadcast_send_parts(g, target->addr, node_supports(target, PROTOCOL_CRC));
 }
 
 static bool can_help(const struct gossip *g, const struct node *n, const void *target)
@@ -104,7 +104,7 @@ static void send_indirect_pings(struct gossip *g)
         request.nack = node_supports(helpers[i], PROTOCOL_NACK);
         p->nacks_requested += request.nack;
         msg_indirect_ping_encode(new_message(g), &request);
-        spread_send(g, helpers[i]->addr, buf_view(&g->message), true);
+        broadcast_send_packet(g, helpers[i]->addr, buf_view(&g->message), true);
     }
 }
 
@@ -141,7 +141,7 @@ static enum probe_phase escalate(struct gossip *g)
     struct probe *p = &g->probe;
     send_indirect_pings(g);
     if (node_supports(p->node, PROTOCOL_TCP_PING))
-        p->stream = exchange_ping(g, p->node, p->seq, p->deadline);
+        p->stream = stream_open_ping(g, p->node, p->seq, p->deadline);
     timer_arm(&g->timers, &p->timer.entry, p->deadline);
     return PROBE_INDIRECT;
 }
@@ -196,7 +196,7 @@ static enum probe_phase fail(struct gossip *g)
     const struct probe *p = &g->probe;
     health_add(g, p->nacks_requested > 0 ? p->nacks_requested - p->nacks_received : 1);
 
-    const struct msg_accuse suspect = suspect_message(g);
+    const struct msg_failure suspect = suspect_message(g);
     effect_log(g, LOG_INFO, "Probe of peer %.*s failed", STR_ARG(suspect.node));
     members_suspect(g, &suspect);
     return PROBE_IDLE;
@@ -238,7 +238,7 @@ static void handle(struct gossip *g, enum probe_event event)
     /* The probe has ended. */
     timer_disarm(&g->timers, &p->timer.entry);
     if (p->stream)
-        exchange_abort(g, p->stream);
+        stream_abort_ping(g, p->stream);
     p->stream = 0;
     p->node = NULL;
 

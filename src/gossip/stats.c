@@ -1,4 +1,5 @@
-/* The mesh's metrics: upstream's names and meanings, and tocsin's own for what is dropped and refused. */
+/* The metrics of the gossip and peer layers. The alertmanager_* metrics have Alertmanager's names
+ * and meanings. The tocsin_* metrics count packets and dropped or rejected input. */
 #include "gossip/gossip_int.h"
 #include "gossip/peer.h"
 
@@ -72,11 +73,11 @@ const struct metric_desc gossip_metrics[] = {
            "Incoming gossip streams that were closed unprocessed, by reason.", "reason=encryption"),
     METRIC(COUNTER, G, streams_dropped_bad, "tocsin_cluster_streams_dropped_total",
            "Incoming gossip streams that were closed unprocessed, by reason.", "reason=content"),
-    METRIC(COUNTER, G, streams_refused, "tocsin_cluster_streams_dropped_total",
+    METRIC(COUNTER, G, streams_rejected, "tocsin_cluster_streams_dropped_total",
            "Incoming gossip streams that were closed unprocessed, by reason.", "reason=limit"),
-    METRIC(COUNTER, G, nodes_refused, "tocsin_cluster_nodes_refused_total",
+    METRIC(COUNTER, G, nodes_rejected, "tocsin_cluster_nodes_rejected_total",
            "Peers rejected because the member list was full."),
-    METRIC(COUNTER, G, merges_refused, "tocsin_cluster_merges_refused_total",
+    METRIC(COUNTER, G, merges_rejected, "tocsin_cluster_merges_rejected_total",
            "State exchanges rejected because the peer's protocol versions are incompatible."),
     METRIC(COUNTER, G, outbox_dropped, "tocsin_cluster_messages_dropped_total",
            "Messages between tocsin replicas discarded because their queue was full."),
@@ -111,8 +112,8 @@ const size_t peer_metrics_count = ARRAY_LEN(peer_metrics);
 
 struct counter *stats_by_key(struct metric_vec *v, struct str key)
 {
-    static struct counter nowhere; /* for meshes whose statistics have no vectors: simulations */
-    return v ? metric_vec_counter(v, &key) : &nowhere;
+    static struct counter dummy; /* Simulations use statistics without vectors. */
+    return v ? metric_vec_counter(v, &key) : &dummy;
 }
 
 void gossip_stats_init(struct gossip_stats *s)

@@ -1,5 +1,6 @@
-/* Frames of the TLS transport. Unknown fields are skipped, as protobuf does; a version that is not ours, or a kind that
- * is neither of the two, ends the connection. Bound: TLS_FRAME_BYTES_MAX (upstream has none). */
+/* Encoding and decoding of the frames of the TLS transport. Unknown protobuf fields are skipped. A
+ * frame is invalid if it has an unknown version or kind, or exceeds TLS_FRAME_BYTES_MAX.
+ * Alertmanager has no such limit. */
 #include "gossip/tls_frame_int.h"
 
 #include "base/bytes.h"
@@ -48,6 +49,7 @@ enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size
     }
     if (r.failed)
         return TLS_FRAME_BAD;
+
     if (!str_eq(version, STR(VERSION))) {
         *why = "frame of another version";
         return TLS_FRAME_BAD;
@@ -59,7 +61,7 @@ enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size
     return kind == KIND_PACKET ? TLS_FRAME_PACKET : TLS_FRAME_STREAM;
 }
 
-/* Without a message it is the frame that opens a stream. */
+/* Appends a packet frame, or the frame that opens a stream if msg is empty. */
 static void write_frame(struct buf *out, struct str from, struct str msg)
 {
     size_t at = out->n;
@@ -80,6 +82,6 @@ void tls_frame_write_stream(struct buf *out)
 
 void tls_frame_write_packet(struct buf *out, struct str from, struct str msg)
 {
-    ASSERT(msg.n > 0); /* an empty one kills memberlist before 0.2.4 */
+    ASSERT(msg.n > 0); /* An empty packet crashes memberlist before 0.2.4. */
     write_frame(out, from, msg);
 }

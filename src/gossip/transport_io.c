@@ -1,13 +1,14 @@
-/* Sockets for the mesh.
+/* The UDP, TCP and TLS sockets of the gossip module.
  *
- * T1  A connection is in one of: streams (it has a number, and the core knows it), frames (TLS, accepted, nothing but
- *     frames so far), pool (TLS, ours, carries packets), draining (closed by the core, still writing). It is freed once,
- *     when its tcp says closed, or when it is aborted.
- * T2  Over TLS every frame is one tcp_write() of at most a record, and so one record; the body of a stream starts with
- *     another write.
- * T3  A packet never waits for another peer's dial: each address has its connection, and its frames wait there, at most
- *     POOL_WRITE_BYTES; what does not fit is lost, as a datagram is.
- * T4  The pool holds POOL_MAX connections; the one that was used longest ago goes. */
+ * - T1: A connection has one of four kinds. CONN_STREAM has an ID that the state machine knows.
+ *   CONN_FRAMES is an accepted TLS connection that has carried only frames so far. CONN_POOL is an
+ *   outgoing TLS connection for packets. CONN_DRAINING has been closed by the state machine and is
+ *   still writing. A connection is freed once, when it closes or is aborted.
+ * - T2: Over TLS, each frame is a single tcp_write() that fits into one record. The body of a
+ *   stream starts with a separate write.
+ * - T3: A packet never waits for a connection to another peer. Each address has its own connection,
+ *   which buffers at most POOL_WRITE_BYTES. Further packets are lost, as datagrams would be.
+ * - T4: The pool holds at most POOL_MAX connections and evicts the least recently used one. */
 #include "gossip/transport_int.h"
 
 #include "base/map.h"
@@ -18,10 +19,11 @@
 #include "io/net/udp.h"
 #include "io/os/loop.h"
 
-#define UDP_RECEIVE_BYTES  (2 << 20)
-#define BIND_TRIES         16 /* to find one free port for both, when any will do */
+#define UDP_RECEIVE_BYTES (2 << 20)
+/* Attempts to find an ephemeral port that is free for both TCP and UDP. */
+#define BIND_TRIES         16
 #define CONNECTIONS_PLAIN  512
-#define CONNECTIONS_TLS    8192 /* one that carries packets stays open for each member */
+#define CONNECTIONS_TLS    8192 /* Each member keeps one connection open for packets. */
 #define POOL_MAX           1024
 #define POOL_WRITE_BYTES   (256u << 10)
 #define FRAMES_IDLE_MS     (30 * 60 * 1000)
@@ -34,11 +36,11 @@ struct conn {
     enum conn_kind kind;
     struct tcp *tcp;
     struct conn *next, *prev;
-    uint64_t stream;         /* CONN_STREAM */
-    struct gossip_addr addr; /* the other side */
+    uint64_t stream;         /* The peer's address. */
+    struct gossip_addr addr; /* The local node opened the connection. */
     bool ours;               /* we dialled */
     struct buf in;           /* CONN_FRAMES: an incomplete frame */
-    uint64_t used;           /* CONN_POOL: when, in sends */
+    uint64_t used;           /* CONN_POOL: the value of transport.sends at the last use */
     char key[20];            /* CONN_POOL: address and port */
 };
 
@@ -50,6 +52,8 @@ struct transport {
     struct conn *conns;
     struct map64 streams;
     struct map pool;
+
+    /* The source address in outgoing TLS packet frames. */
     uint64_t next_stream, sends;
     char from[GOSSIP_ADDR_TEXT_MAX]; /* what TLS packets say they come from */
     struct buf frame;                /* scratch */
@@ -93,7 +97,7 @@ static struct conn *conn_new(struct transport *t, enum conn_kind kind, struct go
     return c;
 }
 
-/* Out of the tables that find it. */
+/* Removes the connection from the stream table or the pool. */
 static void conn_forget(struct conn *c)
 {
     if (c->kind == CONN_STREAM)
@@ -105,12 +109,14 @@ static void conn_forget(struct conn *c)
 static void conn_free(struct conn *c)
 {
     conn_forget(c);
+
     if (c->prev)
         c->prev->next = c->next;
     else
         c->t->conns = c->next;
     if (c->next)
         c->next->prev = c->prev;
+
     tcp_free(c->tcp);
     buf_deinit(&c->in);
     mem_free(c);
@@ -123,6 +129,7 @@ static void conn_dial(struct conn *c, size_t write_bytes_max)
     struct addr to = to_addr(c->addr);
     struct buf host = { 0 };
     ip_write(&host, &to.ip);
+
     struct tcp_options options = {
         .events = conn_events,
         .arg = c,
@@ -131,12 +138,14 @@ static void conn_dial(struct conn *c, size_t write_bytes_max)
         .tls = t->options.tls_client,
         .server_name = buf_view(&host),
     };
+
     c->ours = true;
     c->tcp = tcp_connect(t->options.loop, &to, &options);
     buf_deinit(&host);
 }
 
-/* On a stream; one that has no room, or is broken, ends in the next turn. */
+/* Writes to a stream. If the buffer is full or the connection is broken, the stream ends in the
+ * next loop iteration. */
 static void conn_write(struct conn *c, struct str bytes)
 {
     if (!tcp_write(c->tcp, bytes))
@@ -147,22 +156,25 @@ static void conn_opened(void *arg)
 {
     struct conn *c = arg;
     if (!c->ours || c->kind == CONN_DRAINING)
-        return;                           /* one that was accepted is open already */
-    tcp_set_deadline(c->tcp, MONO_NEVER); /* from here on the core's timers rule */
+        return;                           /* Accepted and draining connections need no setup. */
+    tcp_set_deadline(c->tcp, MONO_NEVER); /* The state machine enforces timeouts from here on. */
     if (c->kind != CONN_STREAM)
         return;
+
     if (with_tls(c->t)) {
         buf_reset(&c->t->frame);
         tls_frame_write_stream(&c->t->frame);
         conn_write(c, buf_view(&c->t->frame));
         counter_add(&c->t->options.stats->tls_streams_sent, 1);
     }
+
     c->t->options.event(c->t->options.arg, GOSSIP_STREAM_OPENED, c->stream, c->addr, STR_EMPTY);
 }
 
+/* Assigns a stream ID to an accepted connection and reports it. The callback may free c. */
 static void become_stream(struct conn *c)
 {
-    ASSERT(!c->ours); /* even numbers are for what was accepted */
+    ASSERT(!c->ours); /* Even IDs are reserved for accepted streams. */
     c->kind = CONN_STREAM;
     c->stream = c->t->next_stream;
     c->t->next_stream += 2;
@@ -171,7 +183,7 @@ static void become_stream(struct conn *c)
     c->t->options.event(c->t->options.arg, GOSSIP_STREAM_ACCEPTED, c->stream, c->addr, STR_EMPTY);
 }
 
-/* Frames, until one says that a stream follows. What came with it belongs to the stream. */
+/* Decodes frames until one opens a stream. The bytes after that frame belong to the stream. */
 static void conn_frames(struct conn *c, struct str bytes)
 {
     struct transport *t = c->t;
@@ -201,7 +213,8 @@ static void conn_frames(struct conn *c, struct str bytes)
             counter_add(&t->options.stats->tls_streams_received, 1);
             become_stream(c);
             struct str rest = str_from(buf_view(&in), at + used);
-            /* The core may have refused it: then c is gone. */
+
+            /* If the state machine rejected the stream, c has been freed. */
             uint64_t stream = t->next_stream - 2;
             if (rest.n > 0 && map64_get(&t->streams, stream))
                 t->options.event(t->options.arg, GOSSIP_STREAM_BYTES, stream,
@@ -227,8 +240,8 @@ static void conn_data(void *arg, struct str bytes)
     case CONN_FRAMES:
         conn_frames(c, bytes);
         break;
-    case CONN_POOL:     /* one-way: nobody answers on it */
-    case CONN_DRAINING: /* the core has what it wanted */
+    case CONN_POOL:     /* Packet connections are one-way. */
+    case CONN_DRAINING: /* The state machine has finished with the stream. */
         break;
     }
 }
@@ -252,6 +265,7 @@ static void conn_closed(void *arg, const struct err *why)
                          stream, addr, reason.code == ERR_NONE ? STR_EMPTY : err_text(&reason));
         return;
     }
+
     if (c->kind == CONN_POOL && reason.code != ERR_NONE)
         counter_add(&t->options.stats->tls_write_errors_packet, 1);
     if (c->kind == CONN_FRAMES && reason.code != ERR_NONE)
@@ -284,7 +298,8 @@ static void on_packet(void *arg, const struct addr *from, struct str bytes)
     t->options.event(t->options.arg, GOSSIP_PACKET, 0, from_addr(from), bytes);
 }
 
-/* Both on one port. With port 0 the listener picks one, which may be taken for datagrams: then another. */
+/* Binds TCP and, without TLS, UDP to the same port. With port 0, it retries if the port that the
+ * listener chose is in use for UDP. */
 static bool bind_both(struct transport *t, const struct addr *at, struct err *err)
 {
     struct tcp_listener_options options = {
@@ -294,6 +309,7 @@ static bool bind_both(struct transport *t, const struct addr *at, struct err *er
         .deadline_ms = t->options.timeout_ms,
         .connections_max = with_tls(t) ? CONNECTIONS_TLS : CONNECTIONS_PLAIN,
     };
+
     for (int tries = 0; tries < (at->port == 0 ? BIND_TRIES : 1); tries++) {
         t->listener = tcp_listen(t->options.loop, at, &options, err);
         if (!t->listener)
@@ -301,6 +317,7 @@ static bool bind_both(struct transport *t, const struct addr *at, struct err *er
         t->address = from_addr(tcp_listener_address(t->listener));
         if (with_tls(t))
             return true;
+
         struct addr same = to_addr(t->address);
         same.ip = at->ip;
         t->udp = udp_open(t->options.loop, &same, UDP_RECEIVE_BYTES, on_packet, t, err);
@@ -322,6 +339,7 @@ struct transport *transport_open(const struct transport_options *options, struct
         t->options.tls_server = tls_server_retain(options->tls_server);
     }
     t->next_stream = 2;
+
     struct addr at = { .port = options->bind.port };
     bool ok;
     if (options->bind.ip_bytes != 0) {
@@ -329,14 +347,15 @@ struct transport *transport_open(const struct transport_options *options, struct
         ok = bind_both(t, &at, err);
     } else {
         struct err v4;
-        at.ip = (struct ip){
-            .n = 16
-        }; /* [::], which takes IPv4 as well; a machine without IPv6 has only the other */
+
+        /* Try [::], which also accepts IPv4, and fall back to 0.0.0.0 on a host without IPv6. */
+        at.ip = (struct ip){ .n = 16 };
         ok = bind_both(t, &at, err);
         at.ip.n = 4;
         if (!ok)
             ok = bind_both(t, &at, &v4);
     }
+
     if (!ok) {
         transport_free(t);
         return NULL;
@@ -349,10 +368,12 @@ void transport_free(struct transport *t)
 {
     if (!t)
         return;
+
     while (t->conns)
         conn_free(t->conns);
     tcp_listener_free(t->listener);
     udp_close(t->udp);
+
     map64_deinit(&t->streams);
     map_deinit(&t->pool);
     buf_deinit(&t->frame);
@@ -391,6 +412,7 @@ static void pool_make_room(struct transport *t)
     conn_free(oldest); /* T4 */
 }
 
+/* Returns the pooled connection to an address, and opens one if necessary. */
 static struct conn *pool_conn(struct transport *t, struct gossip_addr to)
 {
     char key[20] = { 0 };
@@ -398,6 +420,7 @@ static struct conn *pool_conn(struct transport *t, struct gossip_addr to)
     key[16] = (char)to.ip_bytes;
     key[17] = (char)(to.port >> 8);
     key[18] = (char)(to.port & 0xff);
+
     struct conn *c = map_get(&t->pool, str_of(key, sizeof key));
     if (!c) {
         pool_make_room(t);
@@ -420,9 +443,12 @@ void transport_send(struct transport *t, struct gossip_addr to, struct str packe
             t->options.event(t->options.arg, GOSSIP_PACKET_FAILED, 0, to, STR_EMPTY);
         return;
     }
+
     buf_reset(&t->frame);
     tls_frame_write_packet(&t->frame, str_c(t->from), packet);
-    ASSERT(t->frame.n <= TLS_RECORD_BYTES_MAX); /* T2: packets keep to their budget */
+
+    /* T2: packets never exceed GOSSIP_PACKET_BUDGET. */
+    ASSERT(t->frame.n <= TLS_RECORD_BYTES_MAX);
     if (tcp_write(pool_conn(t, to)->tcp, buf_view(&t->frame)))
         counter_add(&t->options.stats->tls_packet_bytes_sent, packet.n);
     else
@@ -433,7 +459,7 @@ void transport_send(struct transport *t, struct gossip_addr to, struct str packe
 
 void transport_dial(struct transport *t, uint64_t stream, struct gossip_addr to)
 {
-    ASSERT(stream % 2 == 1); /* it cannot meet one that was accepted */
+    ASSERT(stream % 2 == 1); /* An odd ID cannot collide with an accepted stream. */
     struct conn *c = conn_new(t, CONN_STREAM, to);
     c->stream = stream;
     map64_put(&t->streams, stream, c);

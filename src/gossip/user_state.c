@@ -1,6 +1,7 @@
-/* User messages and states: Part and FullState (alertmanager cluster/clusterpb). Fields of an unknown number
- * are skipped; a wire type that is not the expected one makes the message undecodable, as in Go. Empty data is left
- * out, as proto3 does. */
+/* Alertmanager's protobuf messages Part and FullState (cluster/clusterpb).
+ *
+ * As in Go, unknown fields are skipped, and a field with the wrong wire type makes the message
+ * invalid. Empty fields are omitted, as proto3 specifies. */
 #include "gossip/gossip_int.h"
 
 #include "base/wire/pb.h"
@@ -52,14 +53,16 @@ bool gossip_full_state_next(struct str *rest, struct str *key, struct str *data,
         *bad = true;
         return false;
     }
+
     if (r.failed)
         *bad = true;
     rest->n = 0;
     return false;
 }
 
-/* A set of length-delimited records as a number; whether it could be read. Two of equal numbers are taken for equal: 64 bits
- * of a seeded hash, and push/pulls go on. */
+/* Computes an order-independent hash of length-delimited records. Returns false if they are
+ * malformed. Equal hashes are treated as equal sets, which is safe enough because the hash has 64
+ * bits and is seeded, and push/pulls repeat. */
 static bool records_hash(struct str data, uint64_t seed, uint64_t *hash)
 {
     struct str record;
@@ -70,7 +73,8 @@ static bool records_hash(struct str data, uint64_t seed, uint64_t *hash)
     return !failed;
 }
 
-static bool part_of(struct str state, struct str wanted, struct str *data)
+/* Finds the data of the Part with the key `wanted` in a FullState. */
+static bool find_part(struct str state, struct str wanted, struct str *data)
 {
     struct str key;
     bool bad = false;
@@ -80,17 +84,19 @@ static bool part_of(struct str state, struct str wanted, struct str *data)
     return false;
 }
 
-void full_state_answer(struct buf *out, struct str own, struct str theirs, uint64_t seed)
+void full_state_response_encode(struct buf *out, struct str own, struct str theirs, uint64_t seed)
 {
     struct str rest = own, key, data, other;
     bool bad = false;
     size_t begin = out->n;
     while (gossip_full_state_next(&rest, &key, &data, &bad)) {
         uint64_t a, b;
-        bool same = part_of(theirs, key, &other) && records_hash(data, seed, &a) &&
+        bool same = find_part(theirs, key, &other) && records_hash(data, seed, &a) &&
                     records_hash(other, seed, &b) && a == b;
         gossip_full_state_add(out, key, same ? STR_EMPTY : data);
     }
+
+    /* If the local state does not decode, send it unchanged. */
     if (!bad)
         return;
     buf_truncate(out, begin);

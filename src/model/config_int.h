@@ -1,12 +1,15 @@
-/* What the hooks of this folder's scalars share. */
+/* Helpers for the configuration scalar types of this directory. */
 #ifndef TOCSIN_MODEL_CONFIG_INT_H
 #define TOCSIN_MODEL_CONFIG_INT_H
 
 #include "base/yaml/bind.h"
 
-void config_emit_take(struct yaml_emitter *e,
-                      struct buf *b); /* what b holds, as a string; b is freed */
+void config_emit_and_free(
+    struct yaml_emitter *e,
+    struct buf *b); /* Emits the contents of b as a YAML string and frees b. */
+
+/* Return true if an int64_t is 0, or if a struct opt_i64 is unset. */
 bool config_i64_is_zero(const void *value);
-bool config_opt_is_zero(const void *value); /* of a struct opt_i64 */
+bool config_opt_is_zero(const void *value);
 
 #endif

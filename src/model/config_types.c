@@ -1,7 +1,9 @@
-/* Values of this floor as configuration fields: durations, matchers, the old match and match_re maps.
+/* Parses and dumps configuration fields for durations, matchers and the deprecated match and
+ * match_re maps.
  *
- * Regexes are counted references inside arena memory: each list registers a cleanup with its binding, so that they go
- * with the configuration, or with the failed attempt to load one. */
+ * Matchers are in the binding's arena, but their regexes are reference counted. Each list therefore
+ * registers a cleanup with the binding, which releases the regexes when the configuration is freed
+ * or fails to load. */
 #include "model/config_types.h"
 
 #include "model/config_int.h"
@@ -9,7 +11,7 @@
 
 /* ---- Durations ---- */
 
-void config_emit_take(struct yaml_emitter *e, struct buf *b)
+void config_emit_and_free(struct yaml_emitter *e, struct buf *b)
 {
     yaml_emit_str(e, buf_view(b));
     buf_deinit(b);
@@ -25,7 +27,7 @@ static void duration_emit(struct yaml_emitter *e, const void *value)
 {
     struct buf b = { 0 };
     duration_write(&b, *(const int64_t *)value);
-    config_emit_take(e, &b);
+    config_emit_and_free(e, &b);
 }
 
 bool config_i64_is_zero(const void *value)
@@ -61,7 +63,7 @@ static void go_duration_emit(struct yaml_emitter *e, const void *value)
 {
     struct buf b = { 0 };
     go_duration_write(&b, *(const int64_t *)value);
-    config_emit_take(e, &b);
+    config_emit_and_free(e, &b);
 }
 
 const struct bind_scalar duration_scalar = {
@@ -90,16 +92,17 @@ static void release_matchers(void *what)
     matchers_deinit(what);
 }
 
-/* The list belongs to the arena; its regexes go with the configuration. */
-static void keep_matchers(struct binding *b, struct matchers ms)
+/* Registers a cleanup that releases the list's regexes together with the configuration. */
+static void register_regex_cleanup(struct binding *b, struct matchers ms)
 {
     struct matchers *kept = ARENA_NEW(b->arena, struct matchers);
     *kept = ms;
     bind_cleanup_add(b, release_matchers, kept);
 }
 
-static void notice_matchers(struct binding *b, const struct yaml_node *node,
-                            const struct matcher_notice *n)
+/* Adds a warning if the input depends on the classic matcher syntax. */
+static void add_syntax_warning(struct binding *b, const struct yaml_node *node,
+                               const struct matcher_notice *n)
 {
     struct notice_field fields[] = {
         { "input", node->text },
@@ -119,18 +122,21 @@ static void notice_matchers(struct binding *b, const struct yaml_node *node,
             "backslash twice.");
 }
 
-static enum bind_result read_line(struct binding *b, const struct yaml_node *node,
-                                  struct matchers *out)
+/* Parses one element of a `matchers` list, which may contain several matchers. */
+static enum bind_result read_matcher_string(struct binding *b, const struct yaml_node *node,
+                                            struct matchers *out)
 {
     const struct config_env *env = b->env;
     struct matcher_notice notice = { 0 };
     struct err err = { 0 };
     struct str text = bind_is_null(node) ? STR_EMPTY : node->text;
+
     if (!matchers_parse(b->arena, env ? env->matcher_mode : MATCHER_FALLBACK, text, out, &notice,
                         &err))
         return bind_fail(b, node, "%s", err.text);
-    keep_matchers(b, *out);
-    notice_matchers(b, node, &notice);
+
+    register_regex_cleanup(b, *out);
+    add_syntax_warning(b, node, &notice);
     return BIND_OK;
 }
 
@@ -140,10 +146,12 @@ struct matchers matchers_merge(struct arena *a, const struct matchers *const *li
     size_t total = 0, n = 0;
     for (size_t i = 0; i < lists_count; i++)
         total += lists[i]->n;
+
     struct matcher *v = arena_alloc_array(a, total, sizeof *v);
     for (size_t i = 0; i < lists_count; i++)
         for (size_t j = 0; j < lists[i]->n; j++)
             v[n++] = lists[i]->v[j];
+
     struct matchers all = { v, n };
     matchers_sort(&all);
     return all;
@@ -155,15 +163,18 @@ static enum bind_result matchers_read(struct binding *b, const struct yaml_node 
     enum bind_result r = bind_read_strs(b, node, &lines);
     if (r != BIND_OK)
         return r;
+
     struct matchers *each = arena_alloc_array(b->arena, node->n, sizeof *each);
     const struct matchers **lists = arena_alloc_array(b->arena, node->n + 1, sizeof *lists);
-    lists[0] = out; /* the one list that adds to what a merge has brought */
+    lists[0] = out; /* A YAML merge key may already have added matchers. They are kept. */
+
     for (size_t i = 0; i < node->n; i++) {
-        r = read_line(b, node->items[i], &each[i]);
+        r = read_matcher_string(b, node->items[i], &each[i]);
         if (r != BIND_OK)
             return r;
         lists[i + 1] = &each[i];
     }
+
     *(struct matchers *)out = matchers_merge(b->arena, lists, node->n + 1);
     return BIND_OK;
 }
@@ -175,7 +186,7 @@ static void matchers_emit(struct yaml_emitter *e, const void *value)
     for (size_t i = 0; i < ms->n; i++) {
         struct buf b = { 0 };
         matcher_write(&b, &ms->v[i]);
-        config_emit_take(e, &b);
+        config_emit_and_free(e, &b);
     }
     yaml_emit_list_end(e);
 }
@@ -200,15 +211,17 @@ static bool add_match(struct binding *b, struct match_map *m, enum match_op op, 
 {
     if (!label_name_is_classic(name))
         return err_set(err, ERR_INVALID, "invalid label name %s", bind_quote(name).text);
+
     struct matchers one = { &m->matchers.v[m->matchers.n], 1 };
     if (!matcher_init(one.v, op, name, value, err))
         return false;
-    keep_matchers(b, one);
+
+    register_regex_cleanup(b, one);
     m->matchers.n++;
     return true;
 }
 
-/* Sorting moves matchers: the cleanups hold copies. */
+/* Sorts a copy of the matchers, because the registered cleanups point into the original array. */
 static void sort_matches(struct binding *b, struct match_map *m)
 {
     const struct matchers *list = &m->matchers;
@@ -231,7 +244,8 @@ bool match_map_check(struct binding *b, struct match_map *m, struct err *err)
     return true;
 }
 
-/* Upstream compiles each regex while it reads the map, and looks at names and nulls afterwards. */
+/* Checks that every regex compiles. Upstream reports regex errors before invalid names and null
+ * values, so this is a separate first pass. */
 static enum bind_result match_re_compile(struct binding *b, const struct yaml_node *node)
 {
     for (size_t i = 0; i < node->n; i++) {
@@ -255,6 +269,7 @@ static enum bind_result match_re_read(struct binding *b, const struct yaml_node 
         r = bind_read_str_map(b, node, "config.plain", &m->texts);
     if (r != BIND_OK)
         return r;
+
     m->matchers =
         (struct matchers){ arena_alloc_array(b->arena, m->texts.n, sizeof *m->matchers.v), 0 };
     for (size_t i = 0; i < m->texts.n; i++) {

@@ -1,4 +1,5 @@
-/* What values of this floor look like as fields of configuration objects (base/yaml/bind.h), and what their hooks need. */
+/* Configuration field types for durations and matchers, for use with base/yaml/bind.h. Parsed
+ * values belong to the binding. The functions run on the thread that loads the configuration. */
 #ifndef TOCSIN_MODEL_CONFIG_TYPES_H
 #define TOCSIN_MODEL_CONFIG_TYPES_H
 
@@ -7,39 +8,50 @@
 #include "model/matcher.h"
 #include "model/timezone.h"
 
-/* binding.env of every configuration that holds matchers or time zones. Lives as long as the binding. */
+/* The value of binding.env for a configuration that contains matchers or time zones. It must live
+ * as long as the binding. */
 struct config_env {
     enum matcher_mode matcher_mode;
-    struct fs *fs;      /* time zones; NULL: names are not checked and mean UTC */
-    struct zone *local; /* of "Local"; NULL: UTC */
+
+    /* The source of time zone files. If it is NULL, zone names are not checked and mean UTC. */
+    struct fs *fs;
+    struct zone *local; /* The zone named "Local", or NULL for UTC. */
 };
 
-bool config_label_name_ok(const struct binding *b, struct str name); /* by its matcher_mode */
-MUST_CHECK bool config_label_set_check(const struct str_map *labels,
-                                       struct err *err); /* the names are UTF-8 and not empty */
+/* Returns true if the label name is valid in the binding's matcher mode. */
+bool config_label_name_ok(const struct binding *b, struct str name);
 
-/* int64_t ms: a Prometheus duration. */
+/* Fails with ERR_INVALID if a label name is empty or is not valid UTF-8. */
+MUST_CHECK bool config_label_set_check(const struct str_map *labels, struct err *err);
+
+/* A Prometheus duration, stored as int64_t milliseconds. */
 extern const struct bind_scalar duration_scalar;
-/* struct opt_i64 in ms: the same, with absence. */
+
+/* An optional Prometheus duration, stored as a struct opt_i64 in milliseconds. */
 extern const struct bind_scalar opt_duration_scalar;
-/* int64_t ns: Go's duration as text only; its errors end the load. */
+
+/* A Go duration string, stored as int64_t nanoseconds. A parse error aborts the load. */
 extern const struct bind_scalar go_duration_scalar;
-/* struct matchers: a list of texts, each holding any number of matchers; sorted. */
+
+/* A list of strings with any number of matchers each, stored as one sorted struct matchers. */
 extern const struct bind_scalar matchers_scalar;
 
-/* match: {name: value}; match_re: {name: regex}. Keys are classic label names ("invalid label name \"x\""); regexes
- * become the matcher value ^(?:x)$, a null one is refused ("invalid regexp value for \"x\""). The texts are kept as
- * written for the dump. The names of `match` are checked and its matchers made by match_map_check(), which the object
- * that holds it calls in its own check, as upstream does; match_re is complete once it is read. */
+/* The deprecated `match` and `match_re` maps. Keys must be classic label names. A regex x becomes
+ * the matcher value ^(?:x)$, and a null regex is rejected. `texts` keeps the original strings for
+ * the configuration dump. */
 struct match_map {
     struct str_map texts;
     struct matchers matchers; /* sorted */
 };
 extern const struct bind_scalar match_scalar;
 extern const struct bind_scalar match_re_scalar;
+
+/* Validates the names of a `match` map and builds its matchers. The enclosing object calls this
+ * from its own check, so that errors appear in upstream's order. `match_re` needs no such call. */
 MUST_CHECK bool match_map_check(struct binding *b, struct match_map *m, struct err *err);
 
-/* All matchers of the three forms in one sorted list; regexes are borrowed. */
+/* Concatenates the lists into one sorted list in the arena. The result borrows strings and regexes.
+ */
 struct matchers matchers_merge(struct arena *a, const struct matchers *const *lists,
                                size_t lists_count);
 

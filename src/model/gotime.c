@@ -1,8 +1,8 @@
-/* Go's layouts: the table of elements, and formatting. Parsing is in gotime_parse.c.
+/* Tokenizes Go time layouts and formats times. Parsing is in gotime_parse.c.
  *
- * A layout is read left to right, element by element; an element is recognised by its first byte and the longest form
- * that fits, exactly as Go does it, quirks included: "Janet" holds no month because a small letter follows, "_2006"
- * is an underscore and a year. */
+ * A layout is scanned from left to right, and the longest element that matches at a position is
+ * used. Go's special cases apply: "Janet" contains no month, because a lower-case letter follows
+ * "Jan", and "_2006" is an underscore followed by a year. */
 #include "model/gotime.h"
 
 #include "model/gotime_int.h"
@@ -40,12 +40,12 @@ struct str go_weekday_name(int weekday)
     return weekday >= 0 && weekday <= 6 ? weekday_names[weekday] : STR_EMPTY;
 }
 
-/* Elements by their text. Of two that fit the earlier row wins. */
-static const struct row {
+/* The layout elements. If two entries match, the earlier one is used. */
+static const struct element_entry {
     struct str text;
     enum layout_element element;
-    bool no_lower_after; /* not an element if a small letter follows */
-} rows[] = {
+    bool no_lower_after; /* No lower-case letter may follow the element. */
+} elements[] = {
     { STR_INIT("January"), LAYOUT_MONTH_NAME, false },
     { STR_INIT("Jan"), LAYOUT_MONTH_NAME, true },
     { STR_INIT("Monday"), LAYOUT_WEEKDAY_NAME, false },
@@ -62,7 +62,8 @@ static const struct row {
     { STR_INIT("1"), LAYOUT_MONTH, false },
     { STR_INIT("2006"), LAYOUT_YEAR, false },
     { STR_INIT("2"), LAYOUT_DAY, false },
-    { STR_INIT("_2006"), LAYOUT_END, false }, /* an underscore, then the year: see layout_at() */
+    /* The underscore is literal text. The year is matched at the next position. */
+    { STR_INIT("_2006"), LAYOUT_END, false },
     { STR_INIT("_2"), LAYOUT_DAY, false },
     { STR_INIT("__2"), LAYOUT_YEARDAY, false },
     { STR_INIT("3"), LAYOUT_HOUR12, false },
@@ -72,44 +73,47 @@ static const struct row {
     { STR_INIT("pm"), LAYOUT_PM, false },
 };
 
-/* Forms of an offset behind '-' or 'Z', in the order Go tries them. */
-static const struct offset_row {
+/* The forms of an offset after '-' or 'Z', longest first. */
+static const struct offset_form {
     struct str text;
     bool colon, minutes, seconds;
-} offset_rows[] = {
+} offset_forms[] = {
     { STR_INIT("070000"), false, true, true }, { STR_INIT("07:00:00"), true, true, true },
     { STR_INIT("0700"), false, true, false },  { STR_INIT("07:00"), true, true, false },
     { STR_INIT("07"), false, false, false },
 };
 
-static bool offset_at(struct str s, struct layout_chunk *chunk)
+static bool match_offset(struct str s, struct layout_chunk *chunk)
 {
-    struct str behind = str_from(s, 1);
-    for (size_t i = 0; i < ARRAY_LEN(offset_rows); i++) {
-        const struct offset_row *row = &offset_rows[i];
-        if (!str_starts(behind, row->text))
+    struct str rest = str_from(s, 1);
+    for (size_t i = 0; i < ARRAY_LEN(offset_forms); i++) {
+        const struct offset_form *entry = &offset_forms[i];
+        if (!str_starts(rest, entry->text))
             continue;
+
         chunk->element = LAYOUT_OFFSET;
-        chunk->text = str_sub(s, 0, row->text.n + 1);
+        chunk->text = str_sub(s, 0, entry->text.n + 1);
         chunk->z = s.p[0] == 'Z';
-        chunk->colon = row->colon;
-        chunk->minutes = row->minutes;
-        chunk->seconds = row->seconds;
+        chunk->colon = entry->colon;
+        chunk->minutes = entry->minutes;
+        chunk->seconds = entry->seconds;
         return true;
     }
     return false;
 }
 
-/* .000 or ,999: one digit repeated, and no other digit behind. */
-static bool fraction_at(struct str s, struct layout_chunk *chunk)
+/* Matches a fraction such as .000 or ,999: a run of one digit that no other digit follows. */
+static bool match_fraction(struct str s, struct layout_chunk *chunk)
 {
     if (s.n < 2 || (s.p[1] != '0' && s.p[1] != '9'))
         return false;
+
     size_t n = 1;
     while (n < s.n && s.p[n] == s.p[1])
         n++;
     if (n < s.n && ascii_is_digit(s.p[n]))
         return false;
+
     chunk->element = s.p[1] == '0' ? LAYOUT_FRACTION_0 : LAYOUT_FRACTION_9;
     chunk->text = str_sub(s, 0, n);
     chunk->digits = n - 1;
@@ -117,23 +121,26 @@ static bool fraction_at(struct str s, struct layout_chunk *chunk)
     return true;
 }
 
-static bool layout_at(struct str s, struct layout_chunk *chunk)
+/* Returns true and fills in *chunk if s starts with a layout element. */
+static bool match_element(struct str s, struct layout_chunk *chunk)
 {
     char first = s.p[0];
     if (first == '-' || first == 'Z')
-        return offset_at(s, chunk);
+        return match_offset(s, chunk);
     if (first == '.' || first == ',')
-        return fraction_at(s, chunk);
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        const struct row *row = &rows[i];
-        if (!str_starts(s, row->text))
+        return match_fraction(s, chunk);
+
+    for (size_t i = 0; i < ARRAY_LEN(elements); i++) {
+        const struct element_entry *entry = &elements[i];
+        if (!str_starts(s, entry->text))
             continue;
-        char after = s.n > row->text.n ? s.p[row->text.n] : '\0';
-        if (row->no_lower_after && after >= 'a' && after <= 'z')
+        char after = s.n > entry->text.n ? s.p[entry->text.n] : '\0';
+        if (entry->no_lower_after && after >= 'a' && after <= 'z')
             continue;
-        chunk->element = row->element;
-        chunk->text = str_sub(s, 0, row->text.n);
-        return row->element != LAYOUT_END;
+
+        chunk->element = entry->element;
+        chunk->text = str_sub(s, 0, entry->text.n);
+        return entry->element != LAYOUT_END;
     }
     return false;
 }
@@ -142,12 +149,13 @@ void layout_next(struct str *layout, struct layout_chunk *chunk)
 {
     for (size_t i = 0; i < layout->n; i++) {
         *chunk = (struct layout_chunk){ .element = LAYOUT_END };
-        if (!layout_at(str_from(*layout, i), chunk))
+        if (!match_element(str_from(*layout, i), chunk))
             continue;
         chunk->literal = str_sub(*layout, 0, i);
         *layout = str_from(*layout, i + chunk->text.n);
         return;
     }
+
     *chunk = (struct layout_chunk){ .literal = *layout, .text = STR_EMPTY };
     *layout = STR_EMPTY;
 }
@@ -275,6 +283,7 @@ void go_time_format(struct buf *b, struct str layout, const struct go_time *t)
     struct civil c;
     struct zone_offset o = go_time_offset(t);
     civil_from_unix(t->t.s, t->t.ns, o.offset_s, &c);
+
     struct layout_chunk chunk;
     do {
         layout_next(&layout, &chunk);

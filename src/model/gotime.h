@@ -1,5 +1,5 @@
-/* Go's time layouts: time.Format and time.Parse for any layout, zone names included. Templates and amtool's
- * --date.format use them. Upstream: Go time/format.go. Pure; any thread. */
+/* Formats and parses times with Go layouts, for templates and amtool's --date.format. The layout
+ * syntax is that of Go's time package. All functions may be called on any thread. */
 #ifndef TOCSIN_MODEL_GOTIME_H
 #define TOCSIN_MODEL_GOTIME_H
 
@@ -11,21 +11,24 @@
 
 #include <stdbool.h>
 
-/* A time with its location, as Go's time.Time has one: a zone, or a fixed offset with a name that may be empty. */
+/* An instant and its location, which is either a zone or a fixed offset with an optional name. */
 struct go_time {
     struct wire_time t;
-    const struct zone *zone; /* borrowed; NULL: UTC unless fixed */
-    bool fixed;              /* offset_s and abbreviation instead of zone */
+    const struct zone *zone; /* Borrowed. NULL means UTC, unless `fixed` is set. */
+    bool fixed;              /* If set, offset_s and abbreviation replace zone. */
     int32_t offset_s;
     struct str abbreviation;
 };
 
-#define GO_TIME_DEFAULT                                                                            \
-    STR("2006-01-02 15:04:05.999999999 -0700 MST") /* Time.String() without the monotonic part */
+/* The layout of Go's Time.String(), without the monotonic clock reading. */
+#define GO_TIME_DEFAULT    STR("2006-01-02 15:04:05.999999999 -0700 MST")
 #define GO_TIME_RFC3339    STR("2006-01-02T15:04:05Z07:00")
-#define GO_TIME_LAYOUT_MAX 1024 /* longer layouts and values are refused by go_time_parse */
+#define GO_TIME_LAYOUT_MAX 1024 /* The longest layout or text that is parsed, in bytes. */
 
+/* Returns the UTC offset and abbreviation that apply to t. */
 struct zone_offset go_time_offset(const struct go_time *t);
+
+/* Appends t, formatted according to the layout. */
 void go_time_format(struct buf *b, struct str layout, const struct go_time *t);
 /* Parses a time according to a layout. A text without a numeric offset is read as UTC. The
  * abbreviation in *out points into `text`, and out->zone is NULL.
@@ -35,8 +38,10 @@ void go_time_format(struct buf *b, struct str layout, const struct go_time *t);
 MUST_CHECK bool go_time_parse(struct str layout, struct str text, struct go_time *out,
                               struct err *err);
 
-struct str go_month_name(
-    int month); /* 1..12; else "%!Month(n)" is the caller's business: the empty str */
-struct str go_weekday_name(int weekday); /* 0 Sunday .. 6 */
+/* Returns the English name of month 1 to 12, or an empty string for any other number. */
+struct str go_month_name(int month);
+
+/* Returns the English name of weekday 0 (Sunday) to 6, or an empty string. */
+struct str go_weekday_name(int weekday);
 
 #endif

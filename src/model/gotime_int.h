@@ -1,4 +1,4 @@
-/* Shared by the texts of Go's time package. Inside the folder only. */
+/* The layout tokenizer and error quoting that the time and duration code shares. */
 #ifndef TOCSIN_MODEL_GOTIME_INT_H
 #define TOCSIN_MODEL_GOTIME_INT_H
 
@@ -6,12 +6,13 @@
 #include "base/str.h"
 #include "base/utf8.h"
 
-/* The time package's own quoting: every byte of what is not printable ASCII as \xHH. For errors, as go_quoted(). */
+/* Quotes s for an error message as Go's time package does. Control and non-ASCII bytes become \xHH.
+ */
 struct go_quoted go_time_quoted(struct str s);
 
 /* An element of a layout. */
 enum layout_element {
-    LAYOUT_END, /* no element: the rest is literal */
+    LAYOUT_END, /* No element remains; the rest is literal text. */
     LAYOUT_MONTH_NAME,
     LAYOUT_WEEKDAY_NAME,
     LAYOUT_MONTH,
@@ -24,28 +25,31 @@ enum layout_element {
     LAYOUT_YEAR,
     LAYOUT_PM,
     LAYOUT_ZONE_NAME,
-    LAYOUT_OFFSET, /* -07 and its kin; see struct layout_chunk */
+    LAYOUT_OFFSET, /* -07, -07:00, Z0700 and similar forms. */
     LAYOUT_FRACTION_0,
     LAYOUT_FRACTION_9,
 };
 struct layout_chunk {
-    struct str literal; /* before the element */
-    struct str
-        text; /* the element as written: its length is the width of a number, 3 that of a short name */
+    struct str literal; /* The text before the element. */
+
+    /* The element as written. Its length is the width of a number, or 3 for an abbreviated name. */
+    struct str text;
     enum layout_element element;
-    bool z;     /* LAYOUT_OFFSET: 'Z' for UTC */
+    bool z;     /* For LAYOUT_OFFSET: UTC is written as 'Z'. */
     bool colon; /* hh:mm */
     bool minutes, seconds;
-    size_t digits; /* of a fraction */
+    size_t digits; /* The number of digits in a fraction. */
     char point;    /* '.' or ',' */
 };
-/* The other half of the day than that of a LAYOUT_PM. */
+
+/* Returns "AM" or "am", in the case of the given LAYOUT_PM element. */
 static inline struct str layout_am(const struct layout_chunk *chunk)
 {
     return chunk->text.p[0] == 'P' ? STR("AM") : STR("am");
 }
 
-/* Cuts the next literal and element off the front; LAYOUT_END with the whole rest as literal if there is none. */
+/* Removes the next literal text and element from the front of *layout. If no element remains, the
+ * chunk is LAYOUT_END and its literal is the rest of the layout. */
 void layout_next(struct str *layout, struct layout_chunk *chunk);
 
 #endif

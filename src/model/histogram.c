@@ -1,9 +1,11 @@
-/* Histograms as values: copies, comparison, bounds, walks, text. Arithmetic is in histogram_math.c and
- * validation in histogram_check.c.
+/* Copies, compares, iterates over and prints native histograms. Arithmetic is in histogram_math.c
+ * and validation is in histogram_check.c.
  *
- *   H1  A side's spans hold as many buckets as its array (float_histogram_check says so of outside data; walks stop at
- *       whichever ends first).
- *   H2  Indexes rise along a side; a gap of 0 between spans is allowed, empty spans too, and neither means anything. */
+ * Invariants:
+ *
+ * - The spans of a side describe as many buckets as its array holds. Validation checks this for
+ *   external data, and iteration stops at whichever ends first.
+ * - Indexes increase along a side. Empty spans and gaps of 0 are allowed and have no meaning. */
 #include "model/histogram.h"
 
 #include "base/num.h"
@@ -79,11 +81,14 @@ static struct float_side side_from_int(struct arena *a, const struct int_side *s
 {
     double *buckets =
         s->deltas_count > 0 ? arena_alloc_array(a, s->deltas_count, sizeof *buckets) : NULL;
-    uint64_t count = 0; /* unsigned: damaged deltas wrap, as upstream's do */
+
+    /* The sum is unsigned so that corrupt deltas wrap around, as they do in Prometheus. */
+    uint64_t count = 0;
     for (size_t i = 0; i < s->deltas_count; i++) {
         count += (uint64_t)s->deltas[i];
         buckets[i] = (double)(int64_t)count;
     }
+
     return (struct float_side){
         .spans = copy_array(a, s->spans, s->spans_count, sizeof *s->spans),
         .spans_count = s->spans_count,
@@ -110,7 +115,7 @@ void float_histogram_from_int(struct arena *a, const struct int_histogram *h,
     };
 }
 
-/* Walks */
+/* Iteration */
 
 struct side_cursor side_start(const struct histogram_span *spans, size_t spans_count,
                               size_t buckets_count)
@@ -131,8 +136,10 @@ bool side_next(struct side_cursor *c)
         if (c->span < c->spans_count)
             c->next_index = index_add(c->next_index, c->spans[c->span].offset);
     }
+
     if (c->span == c->spans_count || c->next_bucket == c->buckets_count)
         return false;
+
     c->index = c->next_index;
     c->bucket = c->next_bucket++;
     c->in_span++;
@@ -140,6 +147,7 @@ bool side_next(struct side_cursor *c)
     return true;
 }
 
+/* Returns mantissa * 2^exponent, saturating at 0 and infinity. */
 static double scale(double mantissa, int64_t exponent)
 {
     return exponent > 4096    ? (double)INFINITY
@@ -155,16 +163,20 @@ double histogram_bound(int32_t schema, int32_t index, const double *custom_value
             return -INFINITY;
         return (size_t)index < custom_values_count ? custom_values[index] : (double)INFINITY;
     }
+
     ASSERT(histogram_schema_is_exponential(schema));
     if (schema < 0) {
         int64_t exponent = (int64_t)index * (INT64_C(1) << -schema);
         return exponent == 1024 ? DBL_MAX : scale(1, exponent);
     }
+
     int32_t steps = 1 << schema;
     int32_t step = index & (steps - 1);
     int64_t exponent = ((int64_t)index - step) / steps + 1;
     double mantissa = histogram_mantissas[step << (HISTOGRAM_SCHEMA_MAX - schema)];
-    /* What would be 2^1024 is the largest number there is, so that the last finite bucket has an end. */
+
+    /* The bound 2^1024 is replaced by DBL_MAX, so that the last finite bucket has a finite upper
+     * bound. */
     return step == 0 && exponent == 1025 ? DBL_MAX : scale(mantissa, exponent);
 }
 
@@ -175,6 +187,7 @@ static void fill_bucket(const struct float_histogram *h, const struct float_side
     double outer = histogram_bound(h->schema, index, h->custom_values, h->custom_values_count);
     double inner =
         histogram_bound(h->schema, index_add(index, -1), h->custom_values, h->custom_values_count);
+
     *b = (struct histogram_bucket){
         .lower = positive ? inner : -outer,
         .upper = positive ? outer : -inner,
@@ -182,6 +195,7 @@ static void fill_bucket(const struct float_histogram *h, const struct float_side
         .index = index,
         .side = positive ? 1 : -1,
     };
+
     bool custom = h->schema == HISTOGRAM_SCHEMA_CUSTOM;
     b->lower_inclusive = custom ? index == 0 : b->lower < 0;
     b->upper_inclusive = custom || b->upper > 0;
@@ -193,6 +207,7 @@ void histogram_walk_start(struct histogram_walk *w, const struct float_histogram
     *w = (struct histogram_walk){ .h = h, .descending = descending };
 }
 
+/* Returns the index after the last bucket of a side. */
 static int32_t side_end(const struct float_side *s)
 {
     int32_t index = 0;
@@ -201,7 +216,7 @@ static int32_t side_end(const struct float_side *s)
     return index;
 }
 
-/* in_span counts what is done of the span. */
+/* Advances away from zero. in_span counts the buckets of the span that have been visited. */
 static bool walk_outwards(struct histogram_walk *w, const struct float_side *s, int32_t *index,
                           size_t *bucket)
 {
@@ -210,13 +225,16 @@ static bool walk_outwards(struct histogram_walk *w, const struct float_side *s, 
         w->span = w->in_span = w->bucket = 0;
         w->index = s->spans_count > 0 ? s->spans[0].offset : 0;
     }
+
     while (w->span < s->spans_count && w->in_span == s->spans[w->span].length) {
         w->in_span = 0;
         if (++w->span < s->spans_count)
             w->index = index_add(w->index, s->spans[w->span].offset);
     }
+
     if (w->span == s->spans_count || w->bucket == s->buckets_count)
         return false;
+
     *index = w->index;
     *bucket = w->bucket++;
     w->in_span++;
@@ -224,7 +242,8 @@ static bool walk_outwards(struct histogram_walk *w, const struct float_side *s, 
     return true;
 }
 
-/* in_span counts what is left of the span; index is one above the next bucket. */
+/* Advances towards zero. in_span counts the buckets that remain in the span, and index is one more
+ * than that of the next bucket. */
 static bool walk_inwards(struct histogram_walk *w, const struct float_side *s, int32_t *index,
                          size_t *bucket)
 {
@@ -235,6 +254,7 @@ static bool walk_inwards(struct histogram_walk *w, const struct float_side *s, i
         w->bucket = s->buckets_count;
         w->index = side_end(s);
     }
+
     while (w->in_span == 0) {
         if (w->span == 0)
             return false;
@@ -242,8 +262,10 @@ static bool walk_inwards(struct histogram_walk *w, const struct float_side *s, i
             w->index = (int32_t)((uint32_t)w->index - (uint32_t)s->spans[w->span].offset);
         w->in_span = s->spans[--w->span].length;
     }
+
     if (w->bucket == 0)
         return false;
+
     w->in_span--;
     w->index = index_add(w->index, -1);
     *index = w->index;
@@ -251,7 +273,7 @@ static bool walk_inwards(struct histogram_walk *w, const struct float_side *s, i
     return true;
 }
 
-/* Next bucket of the side whose turn it is; the inner bound is moved out of the zero bucket. */
+/* Returns the next bucket of the current side, clipped at the zero threshold. */
 static bool walk_side(struct histogram_walk *w, struct histogram_bucket *b)
 {
     const struct float_histogram *h = w->h;
@@ -260,11 +282,13 @@ static bool walk_side(struct histogram_walk *w, struct histogram_bucket *b)
     const struct float_side *side = negative ? &h->negative : &h->positive;
     int32_t index;
     size_t bucket;
+
     if (!(first ? walk_inwards(w, side, &index, &bucket) : walk_outwards(w, side, &index, &bucket)))
         return false;
     fill_bucket(h, side, index, bucket, b);
     if (h->schema == HISTOGRAM_SCHEMA_CUSTOM)
         return true;
+
     if (b->upper < 0 && b->upper > -h->zero_threshold)
         b->upper = -h->zero_threshold;
     if (b->lower > 0 && b->lower < h->zero_threshold)
@@ -308,12 +332,14 @@ bool same_bounds(const struct float_histogram *a, const struct float_histogram *
     return true;
 }
 
-/* The sides say which buckets there are; what is in them, doubles or deltas, is compared by its bits. */
+/* Compares two sides. a and b give the layouts, and in_a and in_b give the doubles or deltas, which
+ * are compared bit for bit. */
 static bool same_side(const struct float_side *a, const void *in_a, const struct float_side *b,
                       const void *in_b)
 {
     struct side_cursor x = side_start(a->spans, a->spans_count, a->buckets_count);
     struct side_cursor y = side_start(b->spans, b->spans_count, b->buckets_count);
+
     for (;;) {
         bool more = side_next(&x);
         if (more != side_next(&y))
@@ -378,15 +404,18 @@ void float_histogram_write(struct buf *b, const struct float_histogram *h)
 {
     struct histogram_walk w;
     struct histogram_bucket bucket;
+
     buf_c(b, "{count:");
     num_write_f64(b, h->count, 'g', -1);
     buf_c(b, ", sum:");
     num_write_f64(b, h->sum, 'g', -1);
+
     histogram_walk_start(&w, h, false);
     while (histogram_walk_next(&w, &bucket)) {
         if (bucket.count == 0)
             continue;
-        /* The text shows a bucket's own bounds, also where they reach into the zero bucket. */
+
+        /* The text shows the unclipped bounds of a bucket that overlaps the zero bucket. */
         if (bucket.side != 0 && h->schema != HISTOGRAM_SCHEMA_CUSTOM) {
             double inner = histogram_bound(h->schema, index_add(bucket.index, -1), NULL, 0);
             if (bucket.side > 0)
@@ -394,8 +423,10 @@ void float_histogram_write(struct buf *b, const struct float_histogram *h)
             else
                 bucket.upper = -inner;
         }
+
         write_bucket(b, &bucket);
         num_write_f64(b, bucket.count, 'g', -1);
     }
+
     buf_byte(b, '}');
 }

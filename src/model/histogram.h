@@ -1,13 +1,16 @@
-/* Native histograms as values. Two forms: float_histogram is what queries work with (absolute counts); int_histogram
- * is what scrapes deliver and chunks and the WAL store (counts as deltas between neighbouring buckets).
+/* Native histograms. Queries use float_histogram, which has absolute bucket counts. Scrapes, chunks
+ * and the WAL also use int_histogram, which stores each count as the delta from the previous
+ * bucket.
  *
- * Schemas -4..8 are exponential: positive bucket i covers (2^((i-1)*2^-s), 2^(i*2^-s)], negative ones mirror it, the zero
- * bucket is [-threshold, threshold]. Schema -53 has custom upper bounds, no zero bucket and no negative side.
- * Spans name which buckets exist: the first offset is the index of the first bucket, later ones are gaps.
+ * Schemas s = -4..8 are exponential. Positive bucket i covers (2^((i-1)*2^-s), 2^(i*2^-s)],
+ * negative buckets mirror the positive ones, and the zero bucket is [-threshold, threshold]. Schema
+ * -53 has custom upper bounds, no zero bucket and no negative side. Spans list the buckets that
+ * exist: the first offset is the index of the first bucket, and later offsets are gaps.
  *
- * Ownership: values are shallow; arrays belong to whoever made them, operations allocate theirs in the given arena and
- * never write into arrays of an operand but the receiver's own. Whoever decodes a histogram bounds its buckets.
- * Upstream: prometheus model/histogram. Pure; any thread. */
+ * The structs do not own their arrays. An operation allocates new arrays in the given arena and
+ * writes only to the arrays of the histogram that it modifies. A decoder must limit the number of
+ * buckets. All functions may be called on any thread. The semantics are those of Prometheus's
+ * model/histogram. */
 #ifndef TOCSIN_MODEL_HISTOGRAM_H
 #define TOCSIN_MODEL_HISTOGRAM_H
 
@@ -25,7 +28,7 @@
 /* Stored schemas up to this one are reduced to 8 when read. */
 #define HISTOGRAM_SCHEMA_STORED_MAX 52
 
-/* The numbers are those of the WAL. */
+/* The numeric values are stored in the WAL. */
 enum counter_reset_hint { RESET_UNKNOWN = 0, RESET_YES = 1, RESET_NO = 2, RESET_GAUGE = 3 };
 
 struct histogram_span {
@@ -43,7 +46,7 @@ struct float_histogram {
     int32_t schema;
     double zero_threshold, zero_count, count, sum;
     struct float_side positive, negative;
-    const double *custom_values; /* upper bounds, schema -53 only; +Inf left out */
+    const double *custom_values; /* The upper bounds of schema -53, without +Inf. */
     size_t custom_values_count;
 };
 
@@ -64,64 +67,77 @@ struct int_histogram {
     size_t custom_values_count;
 };
 
-/* Copies: nothing of *out points into h. */
+/* These three functions make deep copies in the arena. The last also converts deltas to absolute
+ * counts. */
 void float_histogram_copy(struct arena *a, const struct float_histogram *h,
                           struct float_histogram *out);
 void int_histogram_copy(struct arena *a, const struct int_histogram *h, struct int_histogram *out);
 void float_histogram_from_int(struct arena *a, const struct int_histogram *h,
                               struct float_histogram *out);
 
-/* Spans against buckets, no negative count, count against the sum of buckets, bounds. ERR_INVALID, upstream's texts. */
+/* Validate the schema, spans, bounds and counts of untrusted input. For an integer histogram, the
+ * total count must also agree with the buckets. Both fail with ERR_INVALID and Prometheus's
+ * messages. */
 MUST_CHECK bool float_histogram_check(const struct float_histogram *h, struct err *err);
 MUST_CHECK bool int_histogram_check(const struct int_histogram *h, struct err *err);
 
 bool float_histogram_is_stale(
-    const struct float_histogram *h); /* the sum is the staleness marker */
+    const struct float_histogram *h); /* Returns true if the sum is the staleness marker. */
 bool histogram_schema_is_exponential(int32_t schema);
-/* Equal by bits in all but the hint; empty spans and how buckets are cut into spans do not matter. */
+
+/* Compare everything except the hint. Counts and sums are compared bit for bit. Empty spans and the
+ * division of buckets into spans are ignored. */
 bool float_histogram_eq(const struct float_histogram *a, const struct float_histogram *b);
 bool int_histogram_eq(const struct int_histogram *a, const struct int_histogram *b);
-/* Bytes a histogram is reckoned at in sample accounting. */
+
+/* Returns the size in bytes that query sample accounting assigns to the histogram. */
 size_t float_histogram_size(const struct float_histogram *h);
 
-/* What add and sub have to say beside the result. */
+/* Conditions that occurred during an addition or subtraction. */
 struct histogram_notes {
-    bool reset_collision;   /* a "reset" met a "not reset" */
-    bool bounds_reconciled; /* custom bounds differed */
+    bool reset_collision;   /* One hint was RESET_YES and the other RESET_NO. */
+    bool bounds_reconciled; /* The custom bounds differed. */
 };
-/* h += other, h -= other; *h gets new arrays in the arena. false, with h unchanged: exponential with custom buckets. */
+
+/* Compute h += other and h -= other. *h may receive new arrays from the arena, and notes may be
+ * NULL. Both return false and leave h unchanged if only one operand has custom buckets. */
 MUST_CHECK bool float_histogram_add(struct arena *a, struct float_histogram *h,
                                     const struct float_histogram *other,
                                     struct histogram_notes *notes);
 MUST_CHECK bool float_histogram_sub(struct arena *a, struct float_histogram *h,
                                     const struct float_histogram *other,
                                     struct histogram_notes *notes);
-/* As add with Kahan-Neumaier compensation of every number: *c holds what rounding lost and has h's layout; start it as
- * zero with float_histogram_kahan_init(). The true sum is h + c (float_histogram_add without notes). */
+
+/* Addition with Kahan-Neumaier compensation. *c has the layout of h and accumulates the rounding
+ * errors. Initialize it with float_histogram_kahan_init(). The compensated sum is h + c. */
 void float_histogram_kahan_init(struct arena *a, const struct float_histogram *h,
                                 struct float_histogram *c);
 MUST_CHECK bool float_histogram_kahan_add(struct arena *a, struct float_histogram *h,
                                           struct float_histogram *c,
                                           const struct float_histogram *other,
                                           struct histogram_notes *notes);
-void float_histogram_kahan_finish(struct float_histogram *h,
-                                  const struct float_histogram *c); /* h += c, in place */
 
-/* In place: counts change, arrays do not. A negative factor makes a gauge. Dividing by 0 removes the buckets. */
+/* Adds the compensation c to h in place. */
+void float_histogram_kahan_finish(struct float_histogram *h, const struct float_histogram *c);
+
+/* Scale the counts and the sum in place. A negative operand makes the histogram a gauge. Division
+ * by 0 removes the buckets. */
 void float_histogram_mul(struct float_histogram *h, double factor);
 void float_histogram_div(struct float_histogram *h, double divisor);
-/* Removes empty buckets and joins spans. */
+
+/* Remove empty buckets and join adjacent spans. New arrays are allocated in the arena. */
 void float_histogram_compact(struct arena *a, struct float_histogram *h);
 void int_histogram_compact(struct arena *a, struct int_histogram *h);
-/* To a lower exponential schema; bucket counts are added up. */
+
+/* Reduce the resolution to a lower exponential schema by adding the counts of merged buckets. */
 void float_histogram_reduce(struct arena *a, struct float_histogram *h, int32_t schema);
 void int_histogram_reduce(struct arena *a, struct int_histogram *h, int32_t schema);
 
-/* Is cur, coming after prev, a fresh start of the counter? */
+/* Returns true if the counter was reset between prev and cur. */
 bool float_histogram_is_reset(struct arena *scratch, const struct float_histogram *cur,
                               const struct float_histogram *prev);
 
-/* Upper bound of bucket `index` of the positive side. */
+/* Returns the upper bound of the positive bucket with the given index. */
 double histogram_bound(int32_t schema, int32_t index, const double *custom_values,
                        size_t custom_values_count);
 
@@ -129,24 +145,28 @@ struct histogram_bucket {
     double lower, upper;
     bool lower_inclusive, upper_inclusive;
     double count;
-    int32_t index; /* on its side; 0 for the zero bucket */
-    int side;      /* -1, 0, 1 */
+    int32_t index; /* The index within its side, or 0 for the zero bucket. */
+    int side;      /* -1 is negative, 0 is the zero bucket, 1 is positive. */
 };
-/* A walk over all buckets, empty ones included (the zero bucket only if its count is > 0): ascending from the most
- * negative one, or descending. A bucket that is partly inside the zero bucket has its inner bound at its edge. */
+
+/* An iterator over all buckets in ascending or descending order. It includes empty buckets, but the
+ * zero bucket only if its count is positive. A bucket that overlaps the zero bucket is clipped at
+ * the threshold. */
 struct histogram_walk {
     const struct float_histogram *h;
     bool descending;
-    int stage; /* which of the three parts */
+    int stage; /* 0 is the first side, 1 the zero bucket, 2 the other side. */
     bool side_open;
     size_t span, in_span, bucket;
     int32_t index;
 };
 void histogram_walk_start(struct histogram_walk *w, const struct float_histogram *h,
                           bool descending);
+
+/* Stores the next bucket in *b. Returns false after the last bucket. */
 bool histogram_walk_next(struct histogram_walk *w, struct histogram_bucket *b);
 
-/* {count:12, sum:18.4, [-0.001,0.001]:2, (0.5,1]:4}: Prometheus's String(). */
+/* Appends Prometheus's text form: {count:12, sum:18.4, [-0.001,0.001]:2, (0.5,1]:4}. */
 void float_histogram_write(struct buf *b, const struct float_histogram *h);
 
 #endif

@@ -1,8 +1,10 @@
-/* Mantissas of the bounds of exponential buckets: 2^(k/256) / 2 for k = 0 .. 255, for schema 8; schema s < 8 uses every
- * 2^(8-s)-th. These are the doubles that Prometheus 2.42 shows as bounds over its API. About two in three are one or two
- * units in the last place below the nearest double of the true value, and no formula that was tried (exp, pow, repeated
- * multiplication, reciprocals) gives them; but bounds that differ in one bit make different series and different
- * quantiles, so they are kept as they are. */
+/* The mantissas of the exponential bucket bounds: 2^(k/256) / 2 for k = 0..255. Schema 8 uses all
+ * of them, and a schema s < 8 uses every 2^(8-s)-th.
+ *
+ * The values are the bounds that Prometheus 2.42 returns through its API. About two thirds of them
+ * are one or two units in the last place below the correctly rounded value, and exp, pow, repeated
+ * multiplication and reciprocals do not reproduce them. A difference of one bit would change series
+ * and quantiles, so the exact values are listed here. */
 #include "model/histogram_int.h"
 
 const double histogram_mantissas[HISTOGRAM_MANTISSAS] = {

@@ -1,14 +1,17 @@
-/* What computes with float histograms.
+/* Arithmetic on native histograms.
  *
- * Two histograms of one layout are added number by number, in place. All other cases go through a sparse form: a list
- * of (index, count, compensation) per side, on which raising the zero threshold, lowering the resolution, mapping to
- * other bounds and merging are short loops; at the end the list becomes spans and buckets again.
+ * Two histograms with the same layout are added in place. Otherwise each side is converted to a
+ * sparse list of (index, count, compensation). On that form, raising the zero threshold, reducing
+ * the resolution, mapping to other bounds and merging are short loops. The result is then converted
+ * back to spans and buckets.
  *
- * Compensation: with Kahan-Neumaier summation every number x of h has a partner in c that holds what rounding lost.
- * Plain addition is the same code with c == NULL.
+ * In Kahan-Neumaier summation, every number has a compensation term, named `lost`, that accumulates
+ * its rounding error. Plain addition uses the same code with lost == NULL.
  *
- *   X1  A sparse list rises strictly in its index.
- *   X2  Swallowing into the zero bucket and lowering the resolution never change the sum of all counts. */
+ * Invariants:
+ *
+ * - The indexes of a sparse list increase strictly.
+ * - Raising the zero threshold and reducing the resolution preserve the sum of all counts. */
 #include "model/histogram.h"
 
 #include "model/histogram_int.h"
@@ -24,14 +27,15 @@ struct sparse {
     struct entry *v;
     size_t n;
 };
-/* A histogram in the sparse form, as far as arithmetic needs it. */
+
+/* The parts of a histogram that arithmetic needs, in sparse form. */
 struct operand {
     int32_t schema;
     double zero_threshold, zero_count, zero_lost;
     struct sparse positive, negative;
 };
 
-/* *sum += x, what is lost to rounding goes to *lost (if there is one). */
+/* Adds x to *sum and, if lost is not NULL, adds the rounding error to *lost. */
 static void add_to(double *sum, double *lost, double x)
 {
     double t = *sum + x;
@@ -58,7 +62,8 @@ static struct sparse to_sparse(struct arena *a, const struct float_side *s,
     return out;
 }
 
-/* Spans for runs of neighbouring indexes; the buckets of *lost get the same spans. */
+/* Converts a sparse list back to a side, with one span per run of consecutive indexes. *lost shares
+ * the spans. */
 static void from_sparse(struct arena *a, const struct sparse *in, struct float_side *s,
                         struct float_side *lost)
 {
@@ -67,13 +72,16 @@ static void from_sparse(struct arena *a, const struct sparse *in, struct float_s
         *lost = *s;
     if (in->n == 0)
         return;
+
     size_t runs = 1;
     for (size_t i = 1; i < in->n; i++)
         runs += in->v[i].index != index_add(in->v[i - 1].index, 1);
+
     struct histogram_span *spans = arena_alloc_array(a, runs, sizeof *spans);
     s->buckets = arena_alloc_array(a, in->n, sizeof *s->buckets);
     if (lost != NULL)
         lost->buckets = arena_alloc_array(a, in->n, sizeof *lost->buckets);
+
     int32_t end = 0;
     for (size_t i = 0; i < in->n; i++) {
         const struct entry *e = &in->v[i];
@@ -86,6 +94,7 @@ static void from_sparse(struct arena *a, const struct sparse *in, struct float_s
         if (lost != NULL)
             lost->buckets[i] = e->lost;
     }
+
     ASSERT(s->spans_count == runs);
     s->spans = spans;
     if (lost != NULL) {
@@ -112,8 +121,9 @@ static double outer_bound(int32_t schema, int32_t index)
     return histogram_bound(schema, index, NULL, 0);
 }
 
-/* The smallest threshold >= wanted that cuts through no populated bucket of the side. */
-static double clear_threshold(const struct sparse *s, int32_t schema, double wanted)
+/* Returns the smallest threshold >= wanted that does not fall inside a populated bucket of the
+ * side. */
+static double align_threshold(const struct sparse *s, int32_t schema, double wanted)
 {
     for (size_t i = 0; i < s->n; i++) {
         double outer = outer_bound(schema, s->v[i].index);
@@ -126,8 +136,8 @@ static double clear_threshold(const struct sparse *s, int32_t schema, double wan
     return wanted;
 }
 
-/* Moves what lies below the threshold into the zero bucket. */
-static void swallow(struct operand *o, struct sparse *s, bool compensated)
+/* Moves the buckets that start below the threshold into the zero bucket. */
+static void merge_into_zero_bucket(struct operand *o, struct sparse *s, bool compensated)
 {
     size_t n = 0;
     while (n < s->n && outer_bound(o->schema, index_add(s->v[n].index, -1)) < o->zero_threshold) {
@@ -139,20 +149,26 @@ static void swallow(struct operand *o, struct sparse *s, bool compensated)
     s->n -= n;
 }
 
+/* Raises the zero threshold to at least `wanted`. */
 static void raise_threshold(struct operand *o, double wanted, bool compensated)
 {
     ASSERT(wanted > o->zero_threshold);
     double before;
-    do { /* a side may push the threshold into a bucket of the other */
+
+    /* Adjusting for one side may move the threshold into a bucket of the other, so repeat until it
+     * is stable. */
+    do {
         before = wanted;
-        wanted = clear_threshold(&o->positive, o->schema, wanted);
-        wanted = clear_threshold(&o->negative, o->schema, wanted);
+        wanted = align_threshold(&o->positive, o->schema, wanted);
+        wanted = align_threshold(&o->negative, o->schema, wanted);
     } while (wanted > before);
+
     o->zero_threshold = wanted;
-    swallow(o, &o->positive, compensated);
-    swallow(o, &o->negative, compensated);
+    merge_into_zero_bucket(o, &o->positive, compensated);
+    merge_into_zero_bucket(o, &o->negative, compensated);
 }
 
+/* Returns the index of a bucket after the schema is lowered by `steps`. */
 static int32_t reduced_index(int32_t index, int32_t steps)
 {
     int64_t below = (int64_t)index - 1;
@@ -187,7 +203,8 @@ static void reduce_operand(struct operand *o, int32_t schema, bool compensated)
     o->schema = schema;
 }
 
-/* x := x + sign * y. Buckets of y inside the zero bucket have been counted there. */
+/* Computes x += sign * y. Buckets of y below the zero threshold are skipped, because the zero
+ * bucket already counts them. */
 static void merge(struct arena *a, struct sparse *x, const struct sparse *y, double sign,
                   bool compensated, int32_t schema, double zero_threshold)
 {
@@ -196,6 +213,7 @@ static void merge(struct arena *a, struct sparse *x, const struct sparse *y, dou
     bool exponential = schema != HISTOGRAM_SCHEMA_CUSTOM;
     while (exponential && k < y->n && outer_bound(schema, y->v[k].index) <= zero_threshold)
         k++;
+
     while (i < x->n || k < y->n) {
         if (k == y->n || (i < x->n && x->v[i].index < y->v[k].index)) {
             out.v[out.n++] = x->v[i++];
@@ -208,6 +226,7 @@ static void merge(struct arena *a, struct sparse *x, const struct sparse *y, dou
             out.v[out.n++] = e;
         }
     }
+
     *x = out;
 }
 
@@ -218,6 +237,7 @@ struct bounds {
     size_t n;
 };
 
+/* Returns the intersection of two lists of custom bounds. */
 static struct bounds common_bounds(struct arena *a, const struct float_histogram *h,
                                    const struct float_histogram *other)
 {
@@ -233,7 +253,7 @@ static struct bounds common_bounds(struct arena *a, const struct float_histogram
     return (struct bounds){ v, n };
 }
 
-/* Each bucket goes to the first common bound at or above its own, or to the bucket that ends in +Inf. */
+/* Moves each bucket to the first common bound at or above its own, or to the +Inf bucket. */
 static void map_to_bounds(struct sparse *s, const struct float_histogram *h, struct bounds common,
                           bool compensated)
 {
@@ -289,6 +309,8 @@ static void add_totals(struct float_histogram *h, struct float_histogram *lost,
     add_to(&h->sum, lost != NULL ? &lost->sum : NULL, sign * other->sum);
 }
 
+/* Adds exponential histograms with different layouts, at the lower schema and a common zero
+ * threshold. */
 static void add_exponential(struct arena *a, struct float_histogram *h,
                             struct float_histogram *lost, const struct float_histogram *other,
                             double sign)
@@ -297,20 +319,24 @@ static void add_exponential(struct arena *a, struct float_histogram *h,
     operand_from(a, h, lost, &x);
     operand_from(a, other, NULL, &y);
     bool compensated = lost != NULL;
+
     while (x.zero_threshold != y.zero_threshold) {
         if (isnan(x.zero_threshold) || isnan(y.zero_threshold))
-            break; /* damaged data: there is nothing to reconcile */
+            break; /* A corrupt threshold cannot be reconciled. */
         if (x.zero_threshold > y.zero_threshold)
             raise_threshold(&y, x.zero_threshold, false);
         else
             raise_threshold(&x, y.zero_threshold, compensated);
     }
+
     add_to(&x.zero_count, compensated ? &x.zero_lost : NULL, sign * y.zero_count);
     int32_t schema = x.schema < y.schema ? x.schema : y.schema;
     reduce_operand(&x, schema, compensated);
     reduce_operand(&y, schema, false);
+
     merge(a, &x.positive, &y.positive, sign, compensated, schema, x.zero_threshold);
     merge(a, &x.negative, &y.negative, sign, compensated, schema, x.zero_threshold);
+
     h->schema = schema;
     h->zero_threshold = x.zero_threshold;
     h->zero_count = x.zero_count;
@@ -323,12 +349,14 @@ static void add_exponential(struct arena *a, struct float_histogram *h,
     }
 }
 
+/* Adds histograms with custom buckets, using only the bounds that both have. */
 static void add_custom(struct arena *a, struct float_histogram *h, struct float_histogram *lost,
                        const struct float_histogram *other, double sign,
                        struct histogram_notes *notes)
 {
     struct sparse x = to_sparse(a, &h->positive, lost != NULL ? &lost->positive : NULL);
     struct sparse y = to_sparse(a, &other->positive, NULL);
+
     if (!same_bounds(h, other)) {
         notes->bounds_reconciled = true;
         struct bounds common = common_bounds(a, h, other);
@@ -341,21 +369,26 @@ static void add_custom(struct arena *a, struct float_histogram *h, struct float_
             lost->custom_values_count = common.n;
         }
     }
+
     merge(a, &x, &y, sign, lost != NULL, HISTOGRAM_SCHEMA_CUSTOM, 0);
     from_sparse(a, &x, &h->positive, lost != NULL ? &lost->positive : NULL);
 }
 
+/* Computes h += sign * other. Returns false if the bucket types are incompatible. */
 static bool combine(struct arena *a, struct float_histogram *h, struct float_histogram *lost,
                     const struct float_histogram *other, double sign, struct histogram_notes *notes)
 {
     struct histogram_notes ignored;
     notes = notes != NULL ? notes : &ignored;
     *notes = (struct histogram_notes){ 0 };
+
     bool custom = h->schema == HISTOGRAM_SCHEMA_CUSTOM;
     if (custom != (other->schema == HISTOGRAM_SCHEMA_CUSTOM))
         return false;
+
     h->hint = join_hints(h->hint, other->hint, &notes->reset_collision);
     add_totals(h, lost, other, sign);
+
     bool same = h->schema == other->schema && h->zero_threshold == other->zero_threshold &&
                 same_spans(&h->positive, &other->positive) &&
                 same_spans(&h->negative, &other->negative) && (!custom || same_bounds(h, other));
@@ -423,7 +456,7 @@ void float_histogram_kahan_finish(struct float_histogram *h, const struct float_
     add_side(&h->negative, NULL, &c->negative, 1);
 }
 
-/* One operand */
+/* Operations on one histogram */
 
 static void scale_side(struct float_side *s, double factor, bool divide)
 {
@@ -447,10 +480,12 @@ void float_histogram_div(struct float_histogram *h, double divisor)
     h->zero_count /= divisor;
     h->count /= divisor;
     h->sum /= divisor;
+
     if (divisor == 0) {
         h->positive = h->negative = (struct float_side){ 0 };
         return;
     }
+
     scale_side(&h->positive, divisor, true);
     scale_side(&h->negative, divisor, true);
     if (divisor < 0)
@@ -472,12 +507,14 @@ static void compact_side(struct arena *a, struct float_side *s)
 {
     if (side_is_compact(s))
         return;
+
     struct sparse all = to_sparse(a, s, NULL);
     size_t n = 0;
     for (size_t i = 0; i < all.n; i++)
         if (all.v[i].count != 0)
             all.v[n++] = all.v[i];
     all.n = n;
+
     from_sparse(a, &all, s, NULL);
 }
 
@@ -493,26 +530,34 @@ void float_histogram_reduce(struct arena *a, struct float_histogram *h, int32_t 
     ASSERT(schema >= HISTOGRAM_SCHEMA_MIN);
     if (h->schema == schema)
         return;
+
     struct operand o;
     operand_from(a, h, NULL, &o);
     reduce_operand(&o, schema, false);
+
     from_sparse(a, &o.positive, &h->positive, NULL);
     from_sparse(a, &o.negative, &h->negative, NULL);
     h->schema = schema;
 }
 
+/* Rebuilds one side with the schema lowered by `steps`. Empty buckets are dropped unless keep_empty
+ * is set. */
 static void reduce_int_side(struct arena *a, struct int_side *s, int32_t steps, bool keep_empty)
 {
     struct histogram_span *spans = arena_alloc_array(a, s->deltas_count + 1, sizeof *spans);
     int64_t *deltas = arena_alloc_array(a, s->deltas_count + 1, sizeof *deltas);
     struct side_cursor c = side_start(s->spans, s->spans_count, s->deltas_count);
     size_t spans_count = 0, n = 0;
-    uint64_t count = 0, sum = 0, previous = 0; /* unsigned: damaged deltas wrap */
+
+    /* The sums are unsigned so that corrupt deltas wrap around. */
+    uint64_t count = 0, sum = 0, previous = 0;
     int32_t last = 0;
+
     while (side_next(&c)) {
         count += (uint64_t)s->deltas[c.bucket];
         if (count == 0 && !keep_empty)
             continue;
+
         int32_t index = reduced_index(c.index, steps);
         if (n == 0 || index != last) {
             if (n > 0)
@@ -525,9 +570,11 @@ static void reduce_int_side(struct arena *a, struct int_side *s, int32_t steps, 
             last = index;
             n++;
         }
+
         sum += count;
         deltas[n - 1] = (int64_t)(sum - previous);
     }
+
     *s = (struct int_side){ spans, spans_count, deltas, n };
 }
 
@@ -551,9 +598,9 @@ void int_histogram_compact(struct arena *a, struct int_histogram *h)
 
 /* Counter resets */
 
-/* Any bucket of prev that is missing or larger than in cur? */
-static bool side_shrank(const struct sparse *cur, const struct sparse *prev, int32_t schema,
-                        double zero_threshold)
+/* Returns true if a bucket of prev has a higher count than in cur. A missing bucket counts as 0. */
+static bool side_decreased(const struct sparse *cur, const struct sparse *prev, int32_t schema,
+                           double zero_threshold)
 {
     bool exponential = schema != HISTOGRAM_SCHEMA_CUSTOM;
     size_t i = 0;
@@ -561,17 +608,18 @@ static bool side_shrank(const struct sparse *cur, const struct sparse *prev, int
         const struct entry *p = &prev->v[k];
         if (exponential && outer_bound(schema, p->index) <= zero_threshold)
             continue;
+
         while (i < cur->n && cur->v[i].index < p->index)
             i++;
-        bool there = i < cur->n && cur->v[i].index == p->index;
-        if (there ? cur->v[i].count < p->count : p->count != 0)
+        bool found = i < cur->n && cur->v[i].index == p->index;
+        if (found ? cur->v[i].count < p->count : p->count != 0)
             return true;
     }
     return false;
 }
 
-static bool custom_shrank(struct arena *scratch, const struct float_histogram *cur,
-                          const struct float_histogram *prev)
+static bool custom_buckets_decreased(struct arena *scratch, const struct float_histogram *cur,
+                                     const struct float_histogram *prev)
 {
     struct sparse x = to_sparse(scratch, &cur->positive, NULL),
                   y = to_sparse(scratch, &prev->positive, NULL);
@@ -580,7 +628,7 @@ static bool custom_shrank(struct arena *scratch, const struct float_histogram *c
         map_to_bounds(&x, cur, common, false);
         map_to_bounds(&y, prev, common, false);
     }
-    return side_shrank(&x, &y, HISTOGRAM_SCHEMA_CUSTOM, 0);
+    return side_decreased(&x, &y, HISTOGRAM_SCHEMA_CUSTOM, 0);
 }
 
 bool float_histogram_is_reset(struct arena *scratch, const struct float_histogram *cur,
@@ -590,22 +638,26 @@ bool float_histogram_is_reset(struct arena *scratch, const struct float_histogra
         return cur->hint == RESET_YES;
     if (cur->count < prev->count)
         return true;
+
     bool custom = cur->schema == HISTOGRAM_SCHEMA_CUSTOM;
     if (custom && prev->schema == HISTOGRAM_SCHEMA_CUSTOM)
-        return custom_shrank(scratch, cur, prev);
+        return custom_buckets_decreased(scratch, cur, prev);
     if (custom || cur->schema > prev->schema || cur->zero_threshold < prev->zero_threshold)
         return true;
+
     struct operand x, y;
     operand_from(scratch, cur, NULL, &x);
     operand_from(scratch, prev, NULL, &y);
+
     if (cur->zero_threshold > prev->zero_threshold) {
         raise_threshold(&y, cur->zero_threshold, false);
         if (y.zero_threshold != cur->zero_threshold)
-            return true; /* it cuts through a populated bucket of prev */
+            return true; /* The new threshold is inside a populated bucket of prev. */
     }
     if (cur->zero_count < y.zero_count)
         return true;
+
     reduce_operand(&y, cur->schema, false);
-    return side_shrank(&x.positive, &y.positive, cur->schema, cur->zero_threshold) ||
-           side_shrank(&x.negative, &y.negative, cur->schema, cur->zero_threshold);
+    return side_decreased(&x.positive, &y.positive, cur->schema, cur->zero_threshold) ||
+           side_decreased(&x.negative, &y.negative, cur->schema, cur->zero_threshold);
 }

@@ -1,5 +1,6 @@
-/* The tables of named time intervals. Parsing of single ranges is model/timeinterval.h's; here are the rows, the rule
- * that a present but empty list contains nothing, and the compiled form that borrows the rows' ranges. */
+/* The configuration tables for named time intervals. timeinterval.c parses the individual ranges.
+ * This file declares the fields and builds a struct time_interval that borrows the parsed ranges. A
+ * list that is present but empty matches no time. */
 #include "model/interval_config.h"
 
 #include "model/config_int.h"
@@ -34,14 +35,14 @@ static void weekdays_emit(struct yaml_emitter *e, const void *value)
 {
     struct buf b = { 0 };
     interval_write_weekdays(&b, *(const struct interval_range *)value);
-    config_emit_take(e, &b);
+    config_emit_and_free(e, &b);
 }
 
 static void numbers_emit(struct yaml_emitter *e, const void *value)
 {
     struct buf b = { 0 };
     interval_write_numbers(&b, *(const struct interval_range *)value);
-    config_emit_take(e, &b);
+    config_emit_and_free(e, &b);
 }
 
 static const struct bind_scalar weekdays_scalar = {
@@ -85,7 +86,7 @@ static void emit_minute(struct yaml_emitter *e, struct str key, int64_t minute)
     struct buf b = { 0 };
     interval_write_minute(&b, minute);
     yaml_emit_str(e, key);
-    config_emit_take(e, &b);
+    config_emit_and_free(e, &b);
 }
 
 static bool time_emit(struct yaml_emitter *e, const void *object)
@@ -109,14 +110,17 @@ static void release_zone(void *what)
     zone_release(what);
 }
 
+/* Reads the zone name and loads the zone, if the environment provides a file system. */
 static enum bind_result location_read(struct binding *b, const struct yaml_node *node, void *out)
 {
     struct interval_config *c = container_of(out, struct interval_config, location);
     const struct config_env *env = b->env;
     struct err err = { 0 };
+
     enum bind_result r = bind_read_str(b, node, &c->location);
     if (r != BIND_OK || !env || !env->fs)
         return r;
+
     c->zone = zone_load(env->fs, c->location, env->local, &err);
     if (!c->zone)
         return bind_fail(b, node, "%s", err.text);
@@ -151,41 +155,47 @@ static const struct bind_type interval_bind = BIND_TYPE(
 /* ---- Named lists ---- */
 
 static const struct bind named_fields[] = {
-    BIND_STR(struct named_interval_config, name, "name", "What routes call it.", .always = true),
+    BIND_STR(struct named_interval_config, name, "name",
+             "The name by which routes refer to this interval.", .always = true),
     BIND_LIST(struct named_interval_config, intervals, "time_intervals",
-              "It is in if any of these contains the time.", &interval_bind, .always = true,
-              .go_type = "[]timeinterval.TimeInterval"),
+              "A time matches if any of these intervals contains it.", &interval_bind,
+              .always = true, .go_type = "[]timeinterval.TimeInterval"),
 };
 
-static struct interval_ranges ranges(const struct interval_range *v, size_t n)
+static struct interval_ranges make_ranges(const struct interval_range *v, size_t n)
 {
     return (struct interval_ranges){ v, n, v != NULL };
 }
 
-static void compile(struct arena *a, const struct interval_config *c, struct time_interval *out)
+static void compile_interval(struct arena *a, const struct interval_config *c,
+                             struct time_interval *out)
 {
     struct interval_range *times =
         c->times ? arena_alloc_array(a, c->times_count, sizeof *times) : NULL;
     for (size_t i = 0; i < c->times_count; i++)
         times[i] = c->times[i].range;
+
     *out = (struct time_interval){
-        .times = ranges(times, c->times_count),
-        .weekdays = ranges(c->weekdays, c->weekdays_count),
-        .days_of_month = ranges(c->days_of_month, c->days_of_month_count),
-        .months = ranges(c->months, c->months_count),
-        .years = ranges(c->years, c->years_count),
+        .times = make_ranges(times, c->times_count),
+        .weekdays = make_ranges(c->weekdays, c->weekdays_count),
+        .days_of_month = make_ranges(c->days_of_month, c->days_of_month_count),
+        .months = make_ranges(c->months, c->months_count),
+        .years = make_ranges(c->years, c->years_count),
         .zone = c->zone,
     };
 }
 
+/* Validates a named list and builds its compiled form. `unnamed` is the error for a missing name.
+ */
 static bool named_check(struct binding *b, struct named_interval_config *c, const char *unnamed,
                         struct err *err)
 {
     if (c->name.n == 0)
         return err_set(err, ERR_INVALID, "%s", unnamed);
+
     c->compiled = arena_alloc_array(b->arena, c->intervals_count, sizeof *c->compiled);
     for (size_t i = 0; i < c->intervals_count; i++)
-        compile(b->arena, &c->intervals[i], &c->compiled[i]);
+        compile_interval(b->arena, &c->intervals[i], &c->compiled[i]);
     return true;
 }
 

@@ -1,10 +1,12 @@
-/* Label sets. A set is a sorted slice, so comparing, hashing and looking up are walks over memory that is mostly in one
- * place; sets of alerts and series have ten to thirty labels, where a scan beats any index.
+/* Label sets. A set is a sorted array, so comparison, hashing and lookup are sequential scans.
+ * Alerts and series have about ten to thirty labels, and at that size a scan is faster than an
+ * index.
  *
- *   L1  Names are unique and in byte order, no value is empty: labels_normalize() makes it so, everything else relies
- *       on it.
- *   L2  The byte sequence name 0xFF value 0xFF ... is the same for both hashes; 0xFF is in no UTF-8 text, so no two
- *       sets share it. */
+ * Names are unique and in byte order, and no value is empty. labels_normalize() establishes this
+ * invariant, and the other functions rely on it.
+ *
+ * Both hashes cover the bytes name 0xFF value 0xFF ... The byte 0xFF cannot occur in UTF-8, so
+ * different sets have different encodings. */
 #include "model/labels.h"
 
 #include "base/crypto/hash.h"
@@ -27,21 +29,24 @@ static void sort_by_insertion(struct label *v, size_t n)
     }
 }
 
-/* Stable, because of equal names the last one given wins. */
+/* Sorts by name. The sort must be stable, because the last of several equal names is kept. `spare`
+ * has room for n / 2 labels. */
 static void sort_by_merging(struct label *v, struct label *spare, size_t n)
 {
     if (n <= INSERTION_SORT_MAX) {
         sort_by_insertion(v, n);
         return;
     }
-    size_t half = n / 2;
-    sort_by_merging(v, spare, half);
-    sort_by_merging(v + half, spare, n - half);
-    memcpy(spare, v, half * sizeof *v);
-    size_t left = 0, right = half, to = 0;
-    while (left < half && right < n)
+
+    size_t middle = n / 2;
+    sort_by_merging(v, spare, middle);
+    sort_by_merging(v + middle, spare, n - middle);
+
+    memcpy(spare, v, middle * sizeof *v);
+    size_t left = 0, right = middle, to = 0;
+    while (left < middle && right < n)
         v[to++] = str_cmp(spare[left].name, v[right].name) <= 0 ? spare[left++] : v[right++];
-    while (left < half)
+    while (left < middle)
         v[to++] = spare[left++];
 }
 
@@ -62,6 +67,7 @@ struct labels labels_normalize(struct label *v, size_t n)
     } else {
         sort_by_insertion(v, n);
     }
+
     size_t kept = 0;
     for (size_t i = 0; i < n; i++) {
         bool last = i + 1 == n || !str_eq(v[i].name, v[i + 1].name);
@@ -71,7 +77,7 @@ struct labels labels_normalize(struct label *v, size_t n)
     return (struct labels){ v, kept };
 }
 
-static size_t texts_bytes(struct labels ls)
+static size_t strings_size(struct labels ls)
 {
     size_t bytes = 0;
     for (size_t i = 0; i < ls.n; i++)
@@ -79,7 +85,8 @@ static size_t texts_bytes(struct labels ls)
     return bytes;
 }
 
-static struct str put_text(char **to, struct str s)
+/* Copies s to *to, advances *to and returns the copy. */
+static struct str copy_text(char **to, struct str s)
 {
     struct str copy = str_of(*to, s.n);
     if (s.n > 0)
@@ -88,32 +95,34 @@ static struct str put_text(char **to, struct str s)
     return copy;
 }
 
-/* Texts right behind the slice: one block, one cache walk. */
+/* Copies a set into one block, with the strings directly after the array for locality. */
 static struct labels copy_into(void *block, struct labels ls)
 {
     struct label *v = block;
     char *texts = (char *)(v + ls.n);
     for (size_t i = 0; i < ls.n; i++) {
-        v[i].name = put_text(&texts, ls.v[i].name);
-        v[i].value = put_text(&texts, ls.v[i].value);
+        v[i].name = copy_text(&texts, ls.v[i].name);
+        v[i].value = copy_text(&texts, ls.v[i].value);
     }
     return (struct labels){ v, ls.n };
 }
 
 struct labels labels_copy(struct arena *a, struct labels ls)
 {
-    return copy_into(arena_alloc(a, ls.n * sizeof *ls.v + texts_bytes(ls)), ls);
+    return copy_into(arena_alloc(a, ls.n * sizeof *ls.v + strings_size(ls)), ls);
 }
 
 struct labels labels_dup(struct labels ls)
 {
-    return copy_into(mem_alloc(ls.n * sizeof *ls.v + texts_bytes(ls)), ls);
+    return copy_into(mem_alloc(ls.n * sizeof *ls.v + strings_size(ls)), ls);
 }
 
 void labels_free(struct labels ls)
 {
     void *block;
-    memcpy(&block, &ls.v, sizeof block); /* the block is ours: labels_dup() made it */
+
+    /* labels_dup() allocated the block, so removing const is safe. */
+    memcpy(&block, &ls.v, sizeof block);
     mem_free(block);
 }
 
@@ -147,10 +156,12 @@ int labels_cmp(struct labels a, struct labels b)
 {
     if (a.n != b.n)
         return a.n < b.n ? -1 : 1;
+
     for (size_t i = 0; i < a.n; i++) {
         int names = str_cmp(a.v[i].name, b.v[i].name);
-        if (names !=
-            0) /* the smaller name is missing in the other set, and the lacking set comes first */
+
+        /* The other set lacks the smaller name, and the set that lacks a label sorts first. */
+        if (names != 0)
             return names < 0 ? 1 : -1;
         int values = str_cmp(a.v[i].value, b.v[i].value);
         if (values != 0)
@@ -254,6 +265,7 @@ void labels_read_json(struct json_reader *r, struct arena *a, struct labels *out
     struct label *v = NULL;
     size_t n = 0, capacity = 0;
     struct str name, value;
+
     jr_object(r);
     while (jr_member(r, &name) && jr_str(r, &value)) {
         if (n == JSON_LABELS_MAX) {
@@ -263,6 +275,7 @@ void labels_read_json(struct json_reader *r, struct arena *a, struct labels *out
         MEM_RESERVE(v, capacity, n + 1);
         v[n++] = (struct label){ name, value };
     }
+
     *out = labels_copy(a, labels_normalize(v, n));
     mem_free(v);
 }
@@ -271,9 +284,9 @@ static bool name_is_classic(struct str name, bool colons)
 {
     for (size_t i = 0; i < name.n; i++) {
         char c = name.p[i];
-        bool fits =
+        bool valid =
             ascii_is_alpha(c) || c == '_' || (colons && c == ':') || (i > 0 && ascii_is_digit(c));
-        if (!fits)
+        if (!valid)
             return false;
     }
     return name.n > 0;

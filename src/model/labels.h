@@ -1,8 +1,9 @@
-/* Label sets as values: a slice of (name, value) pairs sorted by name, names unique, no empty values. A slice borrows;
- * whoever keeps a set copies it into one block. Formats that other programs compare are here: the fingerprint, the
- * hash of the notification log, the text forms.
+/* Label sets. A set is a slice of (name, value) pairs that is sorted by name and has unique names
+ * and no empty values. The slice borrows its memory, so a caller that keeps a set must copy it. All
+ * functions may be called on any thread.
  *
- * Upstream: prometheus/common model/labelset.go, model/signature.go; alertmanager nflog hash. */
+ * Other programs compare the fingerprint, the notification log hash and the text forms. These match
+ * prometheus/common (model/labelset.go, model/signature.go) and Alertmanager. */
 #ifndef TOCSIN_MODEL_LABELS_H
 #define TOCSIN_MODEL_LABELS_H
 
@@ -23,40 +24,67 @@ struct labels {
 };
 typedef uint64_t fingerprint;
 
-/* Sorts v in place, drops empty values, keeps the last of equal names; returns the set over v. */
+/* Sorts v in place, keeps the last of several equal names and drops empty values. The result points
+ * into v. */
 struct labels labels_normalize(struct label *v, size_t n);
+
+/* Copies the set and its strings into the arena. */
 struct labels labels_copy(struct arena *a, struct labels ls);
-/* A copy in one heap block (mem_free((void *)ls.v) frees names and values too). */
+
+/* Copies the set and its strings into one heap block, which labels_free() frees. */
 struct labels labels_dup(struct labels ls);
 void labels_free(struct labels ls);
 
-struct str labels_get(struct labels ls, struct str name); /* empty if absent */
+/* Returns the value of a label, or an empty string if the label is absent. */
+struct str labels_get(struct labels ls, struct str name);
 bool labels_has(struct labels ls, struct str name);
 bool labels_eq(struct labels a, struct labels b);
-int labels_cmp(struct labels a, struct labels b); /* Alertmanager's order: fewer labels first ... */
-int labels_cmp_prometheus(struct labels a,
-                          struct labels b); /* pairwise name then value, shorter first */
 
-fingerprint labels_fingerprint(struct labels ls); /* FNV-1a 64 over name 0xFF value 0xFF */
-uint64_t labels_nflog_hash(struct labels ls);     /* XXH64 over the same bytes */
+/* Compares two sets in Alertmanager's order, in which the set with fewer labels comes first. */
+int labels_cmp(struct labels a, struct labels b);
+
+/* Compares two sets in Prometheus's order: label by label, name before value, and then by length.
+ */
+int labels_cmp_prometheus(struct labels a, struct labels b);
+
+/* Returns the 64-bit FNV-1a hash of the sequence name 0xFF value 0xFF ... */
+fingerprint labels_fingerprint(struct labels ls);
+
+/* Returns the XXH64 hash of the same bytes, which the notification log uses. */
+uint64_t labels_nflog_hash(struct labels ls);
 #define FINGERPRINT_TEXT 16
-void fingerprint_write(struct buf *b, fingerprint f); /* 16 lower-case hex digits */
 
-/* {a="x", b="y"}: Go-quoted values, names raw. Group keys and API logs. */
+/* Appends the fingerprint as 16 lower-case hexadecimal digits. */
+void fingerprint_write(struct buf *b, fingerprint f);
+
+/* Appends {a="x", b="y"}, with Go-quoted values and unquoted names, as used in group keys and API
+ * logs. */
 void labels_write(struct buf *b, struct labels ls);
-/* Prometheus's Labels.String(): names that are no legacy names are quoted too. */
+
+/* Like labels_write(), but also quotes names that are not classic, as Prometheus's Labels.String()
+ * does. */
 void labels_write_prometheus(struct buf *b, struct labels ls);
-/* {"a":"x","b":"y"} */
+
 struct json_reader;
 struct json_writer;
+
+/* Writes the set as a JSON object: {"a":"x","b":"y"}. */
 void labels_write_json(struct json_writer *w, struct labels ls);
-/* An object of texts, in the arena. Errors stay with the reader. */
+
+/* Reads a JSON object of strings into a normalized set in the arena. Errors are recorded in the
+ * reader. */
 void labels_read_json(struct json_reader *r, struct arena *a, struct labels *out);
-/* As a repeated field of messages { 1 name, 2 value }. */
+
+/* Appends the set as a repeated protobuf field of messages { 1 name, 2 value }. */
 void labels_write_pb(struct buf *b, uint32_t field, struct labels ls);
 
-bool label_name_is_classic(struct str name);  /* [a-zA-Z_][a-zA-Z0-9_]* */
-bool label_name_is_utf8(struct str name);     /* non-empty valid UTF-8 */
-bool metric_name_is_classic(struct str name); /* [a-zA-Z_:][a-zA-Z0-9_:]* */
+/* Returns true if the name matches [a-zA-Z_][a-zA-Z0-9_]*. */
+bool label_name_is_classic(struct str name);
+
+/* Returns true if the name is valid UTF-8 and is not empty. */
+bool label_name_is_utf8(struct str name);
+
+/* Returns true if the name matches [a-zA-Z_:][a-zA-Z0-9_:]*. */
+bool metric_name_is_classic(struct str name);
 
 #endif

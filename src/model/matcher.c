@@ -1,7 +1,9 @@
-/* Matchers as values, and the rules that decide which of the two parsers has the last word.
+/* Operations on matchers, and the selection between the classic and the UTF-8 parser.
  *
- *   M1  re is set exactly for =~ and !~.
- *   M2  A list that a parser failed on holds no regex: callers never see half a list. */
+ * Invariants:
+ *
+ * - `re` is set if and only if the operator is =~ or !~.
+ * - A failed parse releases its regexes and returns an empty list. */
 #include "model/matcher.h"
 
 #include "base/mem.h"
@@ -70,14 +72,15 @@ static void write_list(struct buf *b, const struct matchers *ms)
     }
 }
 
-static struct str suggest(struct arena *a, const struct matchers *ms)
+/* Formats the matchers in a syntax that both parsers accept. */
+static struct str format_suggestion(struct arena *a, const struct matchers *ms)
 {
     struct buf text = { 0 };
     write_list(&text, ms);
     return arena_str_take(a, &text);
 }
 
-/* On failure *out is empty and nothing is held. */
+/* Runs one parser. On failure, *out is empty and no regex is retained. */
 static bool parse_with(matcher_parser *parser, struct arena *a, struct str text, bool one,
                        struct matchers *out, struct err *err)
 {
@@ -89,19 +92,22 @@ static bool parse_with(matcher_parser *parser, struct arena *a, struct str text,
     return ok;
 }
 
-static bool parse(struct arena *a, enum matcher_mode mode, struct str text, bool one,
-                  struct matchers *out, struct matcher_notice *notice, struct err *err)
+/* Parses a list, or exactly one matcher if `one` is set, according to the mode. */
+static bool parse_in_mode(struct arena *a, enum matcher_mode mode, struct str text, bool one,
+                          struct matchers *out, struct matcher_notice *notice, struct err *err)
 {
     if (notice != NULL)
         *notice = (struct matcher_notice){ .suggestion = STR_EMPTY };
     *out = (struct matchers){ 0 };
+
     if (one && mode != MATCHER_CLASSIC && (str_starts(text, STR("{")) || str_ends(text, STR("}"))))
         return err_set(err, ERR_INVALID, "unexpected open or close brace: %.*s", STR_ARG(text));
+
     if (mode != MATCHER_FALLBACK)
         return parse_with(mode == MATCHER_CLASSIC ? matchers_parse_classic : matchers_parse_utf8, a,
                           text, one, out, err);
 
-    /* Both parsers run; one of the two results is kept and the other given back. */
+    /* In fallback mode, both parsers run. One result is kept and the other is released. */
     struct matchers utf8, classic;
     struct err utf8_err = { 0 }, classic_err = { 0 };
     bool utf8_ok = parse_with(matchers_parse_utf8, a, text, one, &utf8, &utf8_err);
@@ -115,31 +121,32 @@ static bool parse(struct arena *a, enum matcher_mode mode, struct str text, bool
         notice->classic_used = !utf8_ok;
         if (!utf8_ok) {
             notice->utf8_err = utf8_err;
-            notice->suggestion = suggest(a, &classic);
+            notice->suggestion = format_suggestion(a, &classic);
         }
     }
-    bool take_classic = !utf8_ok || disagreement;
-    *out = take_classic ? classic : utf8;
-    matchers_deinit(take_classic ? &utf8 : &classic);
+
+    bool use_classic = !utf8_ok || disagreement;
+    *out = use_classic ? classic : utf8;
+    matchers_deinit(use_classic ? &utf8 : &classic);
     return true;
 }
 
 bool matchers_parse(struct arena *a, enum matcher_mode mode, struct str text, struct matchers *out,
                     struct matcher_notice *notice, struct err *err)
 {
-    return parse(a, mode, text, false, out, notice, err);
+    return parse_in_mode(a, mode, text, false, out, notice, err);
 }
 
 bool matcher_parse(struct arena *a, enum matcher_mode mode, struct str text, struct matcher *out,
                    struct matcher_notice *notice, struct err *err)
 {
     struct matchers ms;
-    bool ok = parse(a, mode, text, true, &ms, notice, err);
+    bool ok = parse_in_mode(a, mode, text, true, &ms, notice, err);
     *out = ok ? ms.v[0] : (struct matcher){ 0 };
     return ok;
 }
 
-static struct str put_text(char **to, struct str s)
+static struct str copy_text(char **to, struct str s)
 {
     struct str copy = str_of(*to, s.n);
     if (s.n > 0)
@@ -153,15 +160,17 @@ struct matchers matchers_dup(const struct matchers *ms)
     size_t bytes = ms->n * sizeof *ms->v;
     for (size_t i = 0; i < ms->n; i++)
         bytes += ms->v[i].name.n + ms->v[i].value.n;
+
     struct matcher *v = mem_alloc(bytes);
     char *texts = (char *)(v + ms->n);
     for (size_t i = 0; i < ms->n; i++) {
         const struct matcher *from = &ms->v[i];
         v[i] = (struct matcher){ .op = from->op,
                                  .re = from->re != NULL ? regex_retain(from->re) : NULL };
-        v[i].name = put_text(&texts, from->name);
-        v[i].value = put_text(&texts, from->value);
+        v[i].name = copy_text(&texts, from->name);
+        v[i].value = copy_text(&texts, from->value);
     }
+
     return (struct matchers){ v, ms->n };
 }
 
@@ -207,7 +216,7 @@ bool matcher_matches_value(const struct matcher *m, struct str value)
     case MATCH_NRE:
         return !regex_match(m->re, value);
     }
-    ASSERT(!"an operator without a rule");
+    ASSERT(!"unknown match operator");
     return false;
 }
 
@@ -268,7 +277,7 @@ static bool has_reserved(struct str s)
     return false;
 }
 
-/* The form of the exposition formats: only what would end the text or the line is escaped. */
+/* Quotes a value as the exposition formats do, escaping only quotes, backslashes and newlines. */
 static void write_value(struct buf *b, struct str value)
 {
     buf_byte(b, '"');
@@ -293,6 +302,7 @@ void matcher_write(struct buf *b, const struct matcher *m)
         go_quote(b, m->value);
         return;
     }
+
     buf_str(b, m->name);
     buf_str(b, match_op_text(m->op));
     write_value(b, m->value);

@@ -1,9 +1,10 @@
-/* Matchers: (name, operator, value), as routes, inhibition, silences, the API and the CLI use them, with the classic
- * and the UTF-8 parser and the rules of which one runs. Upstream: alertmanager pkg/labels,
- * matcher/parse, matcher/compat.
+/* Label matchers for routes, inhibition rules, silences, the API and the CLI. A matcher is a name,
+ * an operator and a value. The two syntaxes and the fallback between them are compatible with
+ * Alertmanager.
  *
- * A matcher borrows its texts from the arena it was parsed into, and holds one reference of its regex; matchers that
- * live longer are copied with matchers_dup(). Thread: immutable once made. */
+ * A matcher borrows its strings from the arena into which it was parsed and holds one reference to
+ * its regex. Use matchers_dup() to keep matchers longer. An initialized matcher is immutable and
+ * may be shared between threads. */
 #ifndef TOCSIN_MODEL_MATCHER_H
 #define TOCSIN_MODEL_MATCHER_H
 
@@ -16,53 +17,76 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-enum match_op { MATCH_EQ, MATCH_NE, MATCH_RE, MATCH_NRE }; /* sort order: = != =~ !~ */
+/* The operators =, !=, =~ and !~, in sort order. */
+enum match_op { MATCH_EQ, MATCH_NE, MATCH_RE, MATCH_NRE };
 struct str match_op_text(enum match_op op);
 
 struct matcher {
     enum match_op op;
     struct str name, value;
-    struct regex *re; /* MATCH_RE, MATCH_NRE; compiled as ^(?:value)$ */
+    struct regex *re; /* Set for MATCH_RE and MATCH_NRE, compiled as ^(?:value)$. */
 };
 struct matchers {
     struct matcher *v;
     size_t n;
 };
 
+/* Selects the parser. MATCHER_FALLBACK runs both and uses the classic result if they differ. */
 enum matcher_mode { MATCHER_FALLBACK, MATCHER_CLASSIC, MATCHER_UTF8 };
 
-/* What the fallback rules have to say beside the result; the caller logs it (input, origin, err, suggestion). */
+/* Warnings from parsing in fallback mode. The caller logs them. */
 struct matcher_notice {
-    bool disagreement; /* "Matchers input has disagreement" */
-    bool classic_used; /* the UTF-8 parser refused what the classic one took */
+    bool disagreement; /* Both parsers accepted the input, with different results. */
+    bool classic_used; /* Only the classic parser accepted the input. */
     struct err utf8_err;
-    struct str suggestion; /* in the arena */
+    struct str suggestion; /* The input rewritten for the UTF-8 parser, in the arena. */
 };
 
-/* Compiles the regex if the operator needs one. Texts are borrowed. */
+/* Initializes a matcher that borrows name and value. Fails if the operator needs a regex and the
+ * value does not compile. matcher_deinit() releases the regex. */
 MUST_CHECK bool matcher_init(struct matcher *m, enum match_op op, struct str name, struct str value,
                              struct err *err);
 void matcher_deinit(struct matcher *m);
-/* A list "{a=b,c!=d}" (configuration), in input order; notice may be NULL. */
+
+/* Parses a list such as "{a=b,c!=d}" into the arena, in input order. notice may be NULL. On
+ * success, the caller must call matchers_deinit(). On failure, *out is empty. */
 MUST_CHECK bool matchers_parse(struct arena *a, enum matcher_mode mode, struct str text,
                                struct matchers *out, struct matcher_notice *notice,
                                struct err *err);
-/* Exactly one matcher (API filters, amtool arguments); refuses braces except in classic mode. */
+
+/* Parses exactly one matcher, such as an API filter or amtool argument. Surrounding braces are
+ * rejected except in classic mode. */
 MUST_CHECK bool matcher_parse(struct arena *a, enum matcher_mode mode, struct str text,
                               struct matcher *out, struct matcher_notice *notice, struct err *err);
-struct matchers matchers_dup(const struct matchers *ms); /* one heap block, regexes retained */
-void matchers_free(struct matchers *ms);                 /* what matchers_dup made */
-void matchers_deinit(struct matchers *ms); /* releases regexes of a list in an arena */
-void matchers_sort(struct matchers *ms);   /* name, value, operator */
+
+/* Copies a list into one heap block and retains its regexes. */
+struct matchers matchers_dup(const struct matchers *ms);
+
+/* Frees a list that matchers_dup() returned. */
+void matchers_free(struct matchers *ms);
+
+/* Releases the regexes of a list that is in an arena. */
+void matchers_deinit(struct matchers *ms);
+
+/* Sorts a list by name, value and operator. */
+void matchers_sort(struct matchers *ms);
 
 bool matcher_matches_value(const struct matcher *m, struct str value);
-bool matcher_matches(const struct matcher *m,
-                     struct labels ls); /* a missing label is the empty string */
+
+/* Tests a label set. A missing label is treated as the empty string. */
+bool matcher_matches(const struct matcher *m, struct labels ls);
+
+/* Returns true if every matcher matches. */
 bool matchers_match(const struct matchers *ms, struct labels ls);
 bool matcher_eq(const struct matcher *a, const struct matcher *b);
-bool matchers_eq(const struct matchers *a, const struct matchers *b); /* in order */
 
-void matcher_write(struct buf *b, const struct matcher *m);    /* nameop"value" */
-void matchers_write(struct buf *b, const struct matchers *ms); /* {m1,m2} */
+/* Returns true if both lists have equal matchers in the same order. */
+bool matchers_eq(const struct matchers *a, const struct matchers *b);
+
+/* Appends one matcher, such as name=~"value". */
+void matcher_write(struct buf *b, const struct matcher *m);
+
+/* Appends a list in the form {m1,m2}. */
+void matchers_write(struct buf *b, const struct matchers *ms);
 
 #endif

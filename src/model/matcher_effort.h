@@ -1,12 +1,14 @@
-/* Matching where strangers have written both sides: silences and filters against the labels of alerts.
- * Thread: any. Upstream has no such bound. */
+/* Matching with a cost limit, for cases in which untrusted clients supply both the matchers
+ * (silences and filters) and the labels. Upstream has no such limit. The function may be called on
+ * any thread. */
 #ifndef TOCSIN_MODEL_MATCHER_EFFORT_H
 #define TOCSIN_MODEL_MATCHER_EFFORT_H
 
 #include "model/matcher.h"
 
-/* As matchers_match(), but false, whatever the operators, where the expressions together could take more than their share of
- * REGEX_STEPS_MAX. That depends on matchers and labels alone, so all replicas agree. shares: how many lists there are, at least 1. */
+/* Like matchers_match(), but returns false for any operator if the regexes together could need more
+ * than REGEX_STEPS_MAX / shares steps. `shares` is the number of lists that share the budget, at
+ * least 1. The result depends only on the arguments, so all replicas agree. */
 bool matchers_match_bounded(const struct matchers *ms, struct labels ls, size_t shares);
 
 #endif

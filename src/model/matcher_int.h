@@ -1,4 +1,4 @@
-/* What the two matcher parsers and the rules above them share. Inside the folder only. */
+/* The interface between the two matcher parsers and the code that selects one of them. */
 #ifndef TOCSIN_MODEL_MATCHER_INT_H
 #define TOCSIN_MODEL_MATCHER_INT_H
 
@@ -10,11 +10,14 @@ struct matcher_list {
     struct matchers ms;
     size_t capacity, effort;
 };
-/* Makes a matcher at the end. After an error the list is only to be released. Texts are in the arena already. */
+
+/* Appends a matcher whose strings are already in the arena. After an error, the caller may only
+ * release the list. */
 MUST_CHECK bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str name,
                                  struct str value, struct err *err);
 
-/* A list, or with `one` exactly one matcher, into an empty list, which after an error is only to be released. */
+/* Parses a list, or exactly one matcher if `one` is set, into an empty list. After an error, the
+ * caller may only release the list. */
 typedef bool matcher_parser(struct matcher_list *list, struct str text, bool one, struct err *err);
 MUST_CHECK matcher_parser matchers_parse_classic;
 MUST_CHECK matcher_parser matchers_parse_utf8;
@@ -23,7 +26,8 @@ MUST_CHECK matcher_parser matchers_parse_utf8;
  * text does not start with an operator. */
 size_t match_op_parse_prefix(struct str text, enum match_op *op);
 
-/* White space (Unicode) or one of {}!=~,\"'` : ends an unquoted text, and makes a name be printed quoted. */
+/* Returns true for Unicode white space and the characters {}!=~,\"'`. Such a character ends an
+ * unquoted string, and a name that contains one is printed in quotes. */
 bool matcher_rune_is_reserved(uint32_t r);
 
 #endif

@@ -1,3 +1,4 @@
+/* Encodes matchers for Alertmanager's API v2, which represents the operator as two flags. */
 #include "model/matcher_json.h"
 
 void matchers_write_json(struct json_writer *w, const struct matcher *v, size_t n)

@@ -1,3 +1,4 @@
+/* Encodes and decodes the protobuf matcher message of remote read and the StoreAPI. */
 #include "model/matcher_message.h"
 
 #include "base/regex/regex.h"
@@ -13,13 +14,15 @@ bool matcher_message_read(struct str message, struct matcher *m, struct err *err
         return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
     if (f[1].value > MATCH_NRE)
         return err_set(err, ERR_INVALID, "invalid matcher type");
+
     *m = (struct matcher){ .op = (enum match_op)f[1].value,
                            .name = f[2].bytes,
                            .value = f[3].bytes };
     if (m->op == MATCH_EQ || m->op == MATCH_NE)
         return true;
-    m->re = regex_compile(m->value, REGEX_ANCHORED | REGEX_DOTALL,
-                          err); /* as PromQL has it, where they come from */
+
+    /* These matchers come from PromQL, in which a dot also matches a newline. */
+    m->re = regex_compile(m->value, REGEX_ANCHORED | REGEX_DOTALL, err);
     return m->re != NULL;
 }
 

@@ -1,12 +1,17 @@
-/* A matcher as remote read and StoreAPI send it: type=1, name=2, value=3; types are EQ 0, NEQ 1, RE 2, NRE 3. Pure. */
+/* The protobuf matcher message of remote read and the StoreAPI. Its fields are type = 1, name = 2
+ * and value = 3, and the types are EQ = 0, NEQ = 1, RE = 2 and NRE = 3. The functions may be called
+ * on any thread. */
 #ifndef TOCSIN_MODEL_MATCHER_MESSAGE_H
 #define TOCSIN_MODEL_MATCHER_MESSAGE_H
 
 #include "model/matcher.h"
 
-/* Texts are slices of the message. ERR_INVALID: damage, an unknown type, a bad regular expression. */
+/* Decodes a matcher whose strings point into the message. The caller must call matcher_deinit().
+ * Fails with ERR_INVALID if the message is malformed, the type is unknown or the regex is invalid.
+ */
 MUST_CHECK bool matcher_message_read(struct str message, struct matcher *m, struct err *err);
-/* As field `number` of the message around it. */
+
+/* Appends the matcher as field `number` of the enclosing message. */
 void matcher_message_write(struct buf *b, uint32_t number, const struct matcher *m);
 
 #endif

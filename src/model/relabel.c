@@ -1,9 +1,11 @@
-/* Relabeling. A list of rules runs over a builder that starts as the caller's own slice and becomes a copy in the arena
- * with the first change; it stays sorted and without empty values throughout (labels.c, L1), so that every rule sees
- * what upstream's builder would show it and nothing is sorted at the end.
+/* Validates and applies relabeling rules.
  *
- * Most rules in the field copy, compare or set constants: relabel_rule_prepare() notes what needs no automaton
- * (plain_target, plain_replacement, copies). */
+ * The rules operate on a builder that initially borrows the caller's labels and copies them into
+ * the arena on the first change. The builder is always sorted and has no empty values. Each rule
+ * therefore sees the same labels as in Prometheus, and the result needs no final sort.
+ *
+ * Most rules only copy, compare or set constants. relabel_rule_prepare() detects these cases
+ * (plain_target, plain_replacement and copies), so that they need no capture groups. */
 #include "model/relabel.h"
 
 #include "base/buf.h"
@@ -46,7 +48,7 @@ static bool has_variable(struct str template)
     return str_find_byte(template, '$') != STR_NPOS;
 }
 
-/* [a-zA-Z_] then [a-zA-Z0-9_], with ${name} or $name anywhere: what a legacy name may be built from. */
+/* Returns true if s is a legacy label name in which $name or ${name} may appear anywhere. */
 static bool is_legacy_template(struct str s)
 {
     bool first = true;
@@ -64,6 +66,7 @@ static bool is_legacy_template(struct str s)
         } else if (!ascii_is_alpha(c) && c != '_' && (first || !ascii_is_digit(c))) {
             return false;
         }
+
         first = false;
         s = str_from(s, n);
     }
@@ -86,6 +89,7 @@ static bool needs_target(enum relabel_action a)
            a == RELABEL_UPPERCASE || a == RELABEL_KEEPEQUAL || a == RELABEL_DROPEQUAL;
 }
 
+/* Validates the target label and the replacement for the rule's action. */
 static bool check_names(const struct relabel_rule *r, struct err *err)
 {
     struct str action = action_texts[r->action];
@@ -95,18 +99,21 @@ static bool check_names(const struct relabel_rule *r, struct err *err)
             return err_set(err, ERR_INVALID, "%s is invalid 'target_label' for %s action",
                            go_quoted(r->target_label).text, action.p);
     }
+
     bool no_replacement =
         needs_target(r->action) && r->action != RELABEL_REPLACE && r->action != RELABEL_HASHMOD;
     if (no_replacement && !str_eq(r->replacement, STR("$1")))
         return err_set(err, ERR_INVALID, "'replacement' can not be set for %.*s action",
                        STR_ARG(action));
+
     if (r->action == RELABEL_LABELMAP && !template_is_valid(r, r->replacement))
         return err_set(err, ERR_INVALID, "%s is invalid 'replacement' for %s action",
                        go_quoted(r->replacement).text, action.p);
     return true;
 }
 
-static bool check(const struct relabel_rule *r, struct err *err)
+/* Checks that the rule has the fields that its action requires, and no forbidden ones. */
+static bool check_rule(const struct relabel_rule *r, struct err *err)
 {
     struct str action = action_texts[r->action];
     if (r->action == RELABEL_HASHMOD && r->modulus == 0)
@@ -116,8 +123,10 @@ static bool check(const struct relabel_rule *r, struct err *err)
         return err_set(err, ERR_INVALID,
                        "relabel configuration for %.*s action requires 'target_label' value",
                        STR_ARG(action));
+
     if (!check_names(r, err))
         return false;
+
     bool plain =
         r->modulus == 0 && str_eq(r->separator, STR(";")) && str_eq(r->replacement, STR("$1"));
     if ((r->action == RELABEL_KEEPEQUAL || r->action == RELABEL_DROPEQUAL) &&
@@ -126,8 +135,9 @@ static bool check(const struct relabel_rule *r, struct err *err)
             err, ERR_INVALID,
             "%.*s action requires only 'source_labels' and `target_label`, and no other fields",
             STR_ARG(action));
-    bool alone = plain && r->source_labels == NULL && r->target_label.n == 0;
-    if ((r->action == RELABEL_LABELDROP || r->action == RELABEL_LABELKEEP) && !alone)
+
+    bool regex_only = plain && r->source_labels == NULL && r->target_label.n == 0;
+    if ((r->action == RELABEL_LABELDROP || r->action == RELABEL_LABELKEEP) && !regex_only)
         return err_set(err, ERR_INVALID, "%.*s action requires only 'regex', and no other fields",
                        STR_ARG(action));
     return true;
@@ -138,28 +148,33 @@ bool relabel_rule_prepare(struct relabel_rule *r, enum name_validation names, st
     r->names = names;
     if (!r->has_separator)
         r->separator = STR(";");
-    if (!r->has_regex &&
-        !r->re) /* a rule of a file has it, and its dump knows the default by the address */
+
+    /* A rule from a file already has its regex. Its text must stay in place, because the dump
+     * recognizes the default by its address. */
+    if (!r->has_regex && !r->re)
         r->regex_text = STR("(.*)");
     if (!r->has_replacement)
         r->replacement = STR("$1");
     if (!r->has_action)
         r->action_text = STR("replace");
+
     if (r->action_text.n == 0)
         return err_set(err, ERR_INVALID, "relabel action cannot be empty");
     if (!relabel_action_parse(r->action_text, &r->action, err))
         return false;
-    /* The regex's own error comes first, as upstream reads the field before it looks at the rule. */
+
+    /* Prometheus reports an invalid regex before it validates the rest of the rule. */
     struct regex *re =
         r->re ? r->re
               : regex_compile(r->regex_text, REGEX_ANCHORED | REGEX_DOTALL | REGEX_LARGE, err);
     if (re == NULL)
         return false;
-    if (!check(r, err)) {
+    if (!check_rule(r, err)) {
         if (r->re == NULL)
             regex_release(re);
         return false;
     }
+
     r->re = re;
     r->plain_target = !has_variable(r->target_label);
     r->plain_replacement = !has_variable(r->replacement);
@@ -178,21 +193,22 @@ void relabel_rule_deinit(struct relabel_rule *r)
 
 struct builder {
     struct arena *arena;
-    struct labels now; /* what rules see */
-    struct label *own; /* the array behind it once it is a copy */
+    struct labels current; /* The current labels. */
+    struct label *copy;    /* The writable copy, or NULL before the first change. */
     size_t capacity;
 };
 
-/* Where the name is, or would be. */
-static size_t find(const struct builder *b, struct str name, bool *there)
+/* Returns the position of the name, or the position at which it would be inserted. */
+static size_t builder_find(const struct builder *b, struct str name, bool *found)
 {
-    size_t low = 0, high = b->now.n;
-    *there = false;
+    size_t low = 0, high = b->current.n;
+    *found = false;
+
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        int order = str_cmp(b->now.v[middle].name, name);
+        int order = str_cmp(b->current.v[middle].name, name);
         if (order == 0) {
-            *there = true;
+            *found = true;
             return middle;
         }
         if (order < 0)
@@ -203,67 +219,74 @@ static size_t find(const struct builder *b, struct str name, bool *there)
     return low;
 }
 
-static void own(struct builder *b, size_t room)
+/* Makes the labels writable, with capacity for `room` more. */
+static void builder_reserve(struct builder *b, size_t room)
 {
-    if (b->own != NULL && b->now.n + room <= b->capacity)
+    if (b->copy != NULL && b->current.n + room <= b->capacity)
         return;
-    b->capacity = b->now.n + room + GROWTH;
+    b->capacity = b->current.n + room + GROWTH;
     struct label *v = arena_alloc_array(b->arena, b->capacity, sizeof *v);
-    if (b->now.n > 0)
-        memcpy(v, b->now.v, b->now.n * sizeof *v);
-    b->own = v;
-    b->now.v = v;
+    if (b->current.n > 0)
+        memcpy(v, b->current.v, b->current.n * sizeof *v);
+    b->copy = v;
+    b->current.v = v;
 }
 
 static void delete_at(struct builder *b, size_t at)
 {
-    own(b, 0);
-    memmove(b->own + at, b->own + at + 1, (b->now.n - at - 1) * sizeof *b->own);
-    b->now.n--;
+    builder_reserve(b, 0);
+    memmove(b->copy + at, b->copy + at + 1, (b->current.n - at - 1) * sizeof *b->copy);
+    b->current.n--;
 }
 
-/* Name and value must outlive the result; an empty value deletes. */
-static void set(struct builder *b, struct str name, struct str value)
+/* Sets a label, or deletes it if the value is empty. The strings must outlive the result. */
+static void builder_set(struct builder *b, struct str name, struct str value)
 {
-    bool there;
-    size_t at = find(b, name, &there);
+    bool found;
+    size_t at = builder_find(b, name, &found);
+
     if (value.n == 0) {
-        if (there)
+        if (found)
             delete_at(b, at);
         return;
     }
-    if (there) {
-        if (str_eq(b->now.v[at].value, value))
+
+    if (found) {
+        if (str_eq(b->current.v[at].value, value))
             return;
-        own(b, 0);
-        b->own[at].value = value;
+        builder_reserve(b, 0);
+        b->copy[at].value = value;
         return;
     }
-    own(b, 1);
-    memmove(b->own + at + 1, b->own + at, (b->now.n - at) * sizeof *b->own);
-    b->own[at] = (struct label){ name, value };
-    b->now.n++;
+
+    builder_reserve(b, 1);
+    memmove(b->copy + at + 1, b->copy + at, (b->current.n - at) * sizeof *b->copy);
+    b->copy[at] = (struct label){ name, value };
+    b->current.n++;
 }
 
-static struct str get(const struct builder *b, struct str name)
+static struct str builder_get(const struct builder *b, struct str name)
 {
-    bool there;
-    size_t at = find(b, name, &there);
-    return there ? b->now.v[at].value : STR_EMPTY;
+    bool found;
+    size_t at = builder_find(b, name, &found);
+    return found ? b->current.v[at].value : STR_EMPTY;
 }
 
-static struct str join(const struct builder *b, const struct relabel_rule *r)
+/* Joins the values of the source labels with the separator. */
+static struct str join_source_labels(const struct builder *b, const struct relabel_rule *r)
 {
     if (r->source_labels_count == 0)
         return STR_EMPTY;
     if (r->source_labels_count == 1)
-        return get(b, r->source_labels[0]);
+        return builder_get(b, r->source_labels[0]);
+
     size_t n = (r->source_labels_count - 1) * r->separator.n;
     for (size_t i = 0; i < r->source_labels_count; i++)
-        n += get(b, r->source_labels[i]).n;
+        n += builder_get(b, r->source_labels[i]).n;
+
     char *joined = arena_alloc(b->arena, n + 1), *to = joined;
     for (size_t i = 0; i < r->source_labels_count; i++) {
-        struct str value = get(b, r->source_labels[i]);
+        struct str value = builder_get(b, r->source_labels[i]);
         if (i > 0 && r->separator.n > 0) {
             memcpy(to, r->separator.p, r->separator.n);
             to += r->separator.n;
@@ -275,15 +298,16 @@ static struct str join(const struct builder *b, const struct relabel_rule *r)
     return str_of(joined, n);
 }
 
-static struct str expand(const struct builder *b, const struct relabel_rule *r, struct str template,
-                         const struct str *groups, size_t groups_count)
+static struct str expand_template(const struct builder *b, const struct relabel_rule *r,
+                                  struct str template, const struct str *groups,
+                                  size_t groups_count)
 {
     struct buf text = { 0 };
     regex_expand(r->re, template, groups, groups_count, &text);
     return arena_str_take(b->arena, &text);
 }
 
-static void replace(struct builder *b, const struct relabel_rule *r, struct str value)
+static void apply_replace(struct builder *b, const struct relabel_rule *r, struct str value)
 {
     bool needs_groups = !r->plain_target || !(r->plain_replacement || r->copies);
     struct str groups[GROUPS_MAX];
@@ -291,18 +315,21 @@ static void replace(struct builder *b, const struct relabel_rule *r, struct str 
     struct str *found = groups;
     if (count > GROUPS_MAX)
         found = arena_alloc_array(b->arena, count, sizeof *found);
+
     bool match =
         needs_groups ? regex_find(r->re, value, 0, found, count) : regex_match(r->re, value);
     if (!match)
         return;
+
     struct str target =
-        r->plain_target ? r->target_label : expand(b, r, r->target_label, found, count);
+        r->plain_target ? r->target_label : expand_template(b, r, r->target_label, found, count);
     if (!name_is_valid(r, target))
         return;
+
     struct str result = r->plain_replacement ? r->replacement
                         : r->copies          ? value
-                                             : expand(b, r, r->replacement, found, count);
-    set(b, target, result);
+                                             : expand_template(b, r, r->replacement, found, count);
+    builder_set(b, target, result);
 }
 
 static struct str change_case(const struct builder *b, struct str value, bool upper)
@@ -317,6 +344,7 @@ static struct str change_case(const struct builder *b, struct str value, bool up
     return arena_str_take(b->arena, &text);
 }
 
+/* Returns the last eight bytes of the value's MD5 hash, modulo `modulus`, in decimal. */
 static struct str hash_mod(const struct builder *b, struct str value, uint64_t modulus)
 {
     uint8_t digest[MD5_BYTES];
@@ -324,55 +352,58 @@ static struct str hash_mod(const struct builder *b, struct str value, uint64_t m
     return arena_printf(b->arena, "%llu", (unsigned long long)(get_be64(digest + 8) % modulus));
 }
 
-/* Over the labels as they were before the rule; later names win. */
+/* Applies labelmap to a snapshot of the labels. If two names map to the same target, the later one
+ * takes precedence. */
 static void map_names(struct builder *b, const struct relabel_rule *r)
 {
-    struct label *v = arena_alloc_array(b->arena, b->now.n + 1, sizeof *v);
-    if (b->now.n > 0)
-        memcpy(v, b->now.v, b->now.n * sizeof *v);
-    struct labels before = { v, b->now.n };
+    struct label *v = arena_alloc_array(b->arena, b->current.n + 1, sizeof *v);
+    if (b->current.n > 0)
+        memcpy(v, b->current.v, b->current.n * sizeof *v);
+    struct labels before = { v, b->current.n };
+
     struct buf name = { 0 };
     for (size_t i = 0; i < before.n; i++) {
         if (!regex_match(r->re, before.v[i].name))
             continue;
         buf_reset(&name);
         regex_replace_all(r->re, before.v[i].name, r->replacement, &name);
-        set(b, arena_str(b->arena, buf_view(&name)), before.v[i].value);
+        builder_set(b, arena_str(b->arena, buf_view(&name)), before.v[i].value);
     }
+
     buf_deinit(&name);
 }
 
 static void drop_names(struct builder *b, const struct relabel_rule *r, bool matching)
 {
-    for (size_t i = b->now.n; i-- > 0;)
-        if (regex_match(r->re, b->now.v[i].name) == matching)
+    for (size_t i = b->current.n; i-- > 0;)
+        if (regex_match(r->re, b->current.v[i].name) == matching)
             delete_at(b, i);
 }
 
-/* False: dropped. */
+/* Applies one rule. Returns false if the rule drops the label set. */
 static bool apply_one(struct builder *b, const struct relabel_rule *r)
 {
-    struct str value = join(b, r);
+    struct str value = join_source_labels(b, r);
     switch (r->action) {
     case RELABEL_KEEP:
         return regex_match(r->re, value);
     case RELABEL_DROP:
         return !regex_match(r->re, value);
     case RELABEL_KEEPEQUAL:
-        return str_eq(get(b, r->target_label), value);
+        return str_eq(builder_get(b, r->target_label), value);
     case RELABEL_DROPEQUAL:
-        return !str_eq(get(b, r->target_label), value);
+        return !str_eq(builder_get(b, r->target_label), value);
     case RELABEL_REPLACE:
-        replace(b, r, value);
+        apply_replace(b, r, value);
         break;
     case RELABEL_HASHMOD:
-        set(b, r->target_label, hash_mod(b, value, r->modulus));
+        builder_set(b, r->target_label, hash_mod(b, value, r->modulus));
         break;
     case RELABEL_LOWERCASE:
-        set(b, r->target_label, change_case(b, value, false));
+        builder_set(b, r->target_label, change_case(b, value, false));
         break;
     case RELABEL_UPPERCASE:
-        set(b, r->target_label, change_case(b, value, true));
+        builder_set(b, r->target_label, change_case(b, value, true));
         break;
     case RELABEL_LABELMAP:
         map_names(b, r);
@@ -390,10 +421,10 @@ static bool apply_one(struct builder *b, const struct relabel_rule *r)
 bool relabel_apply(const struct relabel_rule *rules, size_t rules_count, struct labels in,
                    struct arena *a, struct labels *out)
 {
-    struct builder b = { .arena = a, .now = in };
+    struct builder b = { .arena = a, .current = in };
     for (size_t i = 0; i < rules_count; i++)
         if (!apply_one(&b, &rules[i]))
             return false;
-    *out = b.now;
+    *out = b.current;
     return true;
 }

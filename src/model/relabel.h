@@ -1,9 +1,10 @@
-/* Relabeling: Prometheus's rules that rewrite or drop label sets. A rule is plain data that a binding table fills with
- * texts; relabel_rule_prepare() checks it, fills in the defaults and compiles the regex; relabel_apply() runs a list.
+/* Prometheus relabeling rules, which rewrite or drop label sets. The configuration loader fills in
+ * the strings of a rule. relabel_rule_prepare() then applies the defaults, validates the rule and
+ * compiles its regex, and relabel_apply() runs a list of rules.
  *
- * Ownership: a rule borrows its texts (the configuration's arena) and holds a reference of its regex; deinit gives it
- * back. relabel_apply() allocates in the caller's arena only when a rule changes something.
- * Upstream: prometheus model/relabel/relabel.go. Pure; prepared rules may be shared. */
+ * A rule borrows its strings from the configuration's arena and holds a reference to its regex,
+ * which relabel_rule_deinit() releases. Prepared rules may be shared between threads. The behaviour
+ * is that of <relabel_config> in the Prometheus manual. */
 #ifndef TOCSIN_MODEL_RELABEL_H
 #define TOCSIN_MODEL_RELABEL_H
 
@@ -31,7 +32,8 @@ enum relabel_action {
     RELABEL_UPPERCASE,
 };
 struct str relabel_action_text(enum relabel_action a);
-/* Case-insensitive. ERR_INVALID `unknown relabel action "x"`. */
+
+/* Parses an action name, ignoring case. Fails with ERR_INVALID if the name is unknown. */
 MUST_CHECK bool relabel_action_parse(struct str text, enum relabel_action *a, struct err *err);
 
 enum name_validation { NAMES_UTF8, NAMES_LEGACY };
@@ -40,27 +42,31 @@ struct relabel_rule {
     const struct str *source_labels;
     size_t source_labels_count;
     struct str separator, target_label, regex_text, replacement, action_text;
-    /* Which of the texts were given; the others get their defaults ( ; (.*) $1 replace ). */
+
+    /* These flags mark the fields that were specified. The defaults are ";", "(.*)", "$1" and
+     * "replace". */
     bool has_separator, has_regex, has_replacement, has_action;
     uint64_t modulus;
-    uint32_t line; /* in the configuration file; 0: unknown */
-    bool is_null;  /* a null element of a list */
+    uint32_t line; /* The line in the configuration file, or 0 if unknown. */
+    bool is_null;  /* The list element was null. */
 
-    /* Made by relabel_rule_prepare(); the regex may be there before. */
+    /* relabel_rule_prepare() sets the following fields. The regex may already be set. */
     struct regex *re;
     enum relabel_action action;
     enum name_validation names;
-    bool plain_target, plain_replacement; /* without variables */
-    bool copies;                          /* the value is taken over as it is */
+    bool plain_target, plain_replacement; /* The string contains no $ variables. */
+    bool copies;                          /* The replacement is the unchanged source value. */
 };
 
-/* ERR_INVALID with upstream's texts; a regex's own error as it is. */
+/* Applies the defaults, validates the rule and compiles its regex. Fails with ERR_INVALID and
+ * Prometheus's message, or with the error of the regex compiler. */
 MUST_CHECK bool relabel_rule_prepare(struct relabel_rule *r, enum name_validation names,
                                      struct err *err);
 void relabel_rule_deinit(struct relabel_rule *r);
 
-/* Runs the rules over `in`; false: dropped. *out is `in` itself if nothing changed, else lives in the arena (names and
- * values may still point into `in` and into the rules). */
+/* Applies the rules to `in`, and returns false if one of them drops the set. If nothing changes,
+ * *out is `in`. Otherwise its array is in the arena, and its strings may still point into `in` and
+ * into the rules. */
 bool relabel_apply(const struct relabel_rule *rules, size_t rules_count, struct labels in,
                    struct arena *a, struct labels *out);
 

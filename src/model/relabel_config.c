@@ -1,5 +1,7 @@
-/* The table of a relabeling rule. Upstream tells a regex that was given from the default by the pointer, for `keepequal`
- * wants none at all, and a dump shows what was given; so does this table, by the address of the default's text. */
+/* The configuration table of a relabeling rule.
+ *
+ * An explicit regex must be distinguished from the default, because `keepequal` forbids one and the
+ * dump shows only explicit ones. The default is recognized by the address of its text. */
 #include "model/relabel_config.h"
 
 static const char default_regex[] = "(.*)";
@@ -68,16 +70,20 @@ static const struct bind rule_fields[] = {
     BIND_SCALARS(struct relabel_rule, source_labels, "source_labels",
                  "Labels whose values are joined.", &label_name_scalar,
                  .go_type = "model.LabelNames", .flow = true),
-    BIND_STR(struct relabel_rule, separator, "separator", "What is put between the values.",
-             .fallback = ";", .always = true),
-    BIND_SCALAR(struct relabel_rule, regex_text, "regex",
-                "What the joined values, or names of labels, must match; (.*).", &regex_scalar),
-    BIND_U64(struct relabel_rule, modulus, "modulus", "Of the hash of the joined values."),
+    BIND_STR(struct relabel_rule, separator, "separator",
+             "The string that separates the joined values.", .fallback = ";", .always = true),
+    BIND_SCALAR(
+        struct relabel_rule, regex_text, "regex",
+        "The regex that the joined values or the label names must match. The default is (.*).",
+        &regex_scalar),
+    BIND_U64(struct relabel_rule, modulus, "modulus",
+             "The modulus to apply to the hash of the joined values."),
     BIND_STR(struct relabel_rule, target_label, "target_label", "The label that is written."),
     BIND_STR(struct relabel_rule, replacement, "replacement",
-             "Its value; groups of the regex as $1.", .fallback = "$1", .always = true),
-    BIND_SCALAR(struct relabel_rule, action_text, "action", "What is done.", &action_scalar,
-                .fallback = "replace"),
+             "The value to write. Capture groups are available as $1, $2 and so on.",
+             .fallback = "$1", .always = true),
+    BIND_SCALAR(struct relabel_rule, action_text, "action", "The action to perform.",
+                &action_scalar, .fallback = "replace"),
 };
 
 static void rule_init(void *object)
@@ -90,6 +96,7 @@ static void release_regex(void *re)
     regex_release(re);
 }
 
+/* Compiles the regex. The other checks run later, in relabel_rules_finish(). */
 static bool rule_check(struct binding *b, void *object, struct err *err)
 {
     struct relabel_rule *r = object;

@@ -1,11 +1,14 @@
-/* The contract of a state that peers replicate: silences, the notification log. The mesh knows only (key, bytes); app
- * keeps a table of these rows and hands bytes from one side to the other.
+/* The interface to state that peers replicate, such as silences and the notification log. The
+ * gossip layer sees only a key and opaque bytes. The application keeps a table of these descriptors
+ * and passes the bytes between the two.
  *
- * Bytes are records, each with a varint length before it, as upstream's Part.data. Merging is commutative, associative
- * and idempotent: newer wins by the record's own rule, so order, repetition and slicing of the input do not matter.
+ * The bytes are a sequence of records, each prefixed with its varint length, as in Alertmanager's
+ * Part.data. Merging is commutative, associative and idempotent. The newer record wins, so the
+ * order, repetition and division of the input do not matter.
  *
- * Thread: check() on any thread (pure); the rest on the state's owner. No callback blocks. One call handles at most
- * the slice it is given, so that the owner can read its mailbox in between. */
+ * check() may be called on any thread. The other callbacks run on the thread that owns the state.
+ * No callback blocks, and each call does a limited amount of work, so the owner can read its
+ * mailbox between calls. */
 #ifndef TOCSIN_MODEL_REPLICA_H
 #define TOCSIN_MODEL_REPLICA_H
 
@@ -18,28 +21,32 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* A record (with its length before it) that changed the state, as received: what is passed on to other peers and
- * written to the journal. The bytes are valid during the call only. */
+/* Receives a record that changed the state, with its length prefix, for broadcast and for the
+ * journal. The bytes are valid only during the call. */
 typedef void replica_changed(void *arg, struct str record);
 
-struct replica {
-    struct str key; /* "sil", "nfl" */
+struct replicated_state {
+    struct str key; /* The gossip key, such as "sil" or "nfl". */
     void *state;
 
-    /* Are these bytes whole and every record decodable? All or nothing: what fails here is not merged at all.
-     * ERR_CORRUPT. */
+    /* Fails with ERR_CORRUPT unless the bytes are complete and every record can be decoded. Input
+     * that fails must not be merged at all. */
     MUST_CHECK bool (*check)(struct str bytes, struct err *err);
-    /* Merges records from the front of checked bytes, at most records_max of them, and returns how many bytes they
-     * took; the caller comes back with the rest. `changed` is called once for each record that was news. */
+
+    /* Merges at most records_max records from the front of checked bytes, and returns the number of
+     * bytes consumed. The caller passes the rest in a later call. `changed` is called once for each
+     * record that changed the state. */
     size_t (*merge)(void *state, struct wire_time now, struct str bytes, size_t records_max,
                     replica_changed *changed, void *arg);
-    /* Appends the state's records from *cursor on (0 at first) until all are written or `out` has grown by bytes_max;
-     * true while there is more. What changes between two calls may or may not be in: its own broadcast carries it. */
+
+    /* Appends records, starting at *cursor (initially 0), until all are written or `out` has grown
+     * by bytes_max. Returns true if more remain. A change between two calls may be omitted, because
+     * it is broadcast separately. */
     bool (*encode)(const void *state, uint64_t *cursor, size_t bytes_max, struct buf *out);
 };
 
-/* In one go: for small states and tests. */
-static inline void replica_encode_all(const struct replica *r, struct buf *out)
+/* Encodes the whole state at once. This is meant for small states and for tests. */
+static inline void replica_encode_all(const struct replicated_state *r, struct buf *out)
 {
     uint64_t cursor = 0;
     while (r->encode(r->state, &cursor, SIZE_MAX, out))

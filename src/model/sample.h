@@ -1,5 +1,5 @@
-/* A sample, and the two NaNs that mean something: the staleness marker, and the one that every other NaN becomes when
- * it is stored. Upstream: prometheus model/value/value.go. */
+/* A float sample and the two special NaN values of Prometheus (model/value/value.go). One is the
+ * staleness marker. The other is the canonical form in which ordinary NaNs are stored. */
 #ifndef TOCSIN_MODEL_SAMPLE_H
 #define TOCSIN_MODEL_SAMPLE_H
 
@@ -18,7 +18,8 @@ struct sample {
 #define STALE_NAN_BITS  UINT64_C(0x7ff0000000000002)
 #define NORMAL_NAN_BITS UINT64_C(0x7ff8000000000001)
 
-/* The marker is a signalling NaN: it survives moves and memcpy, but no arithmetic. */
+/* Returns the staleness marker. It is a signalling NaN, so copying preserves it but arithmetic does
+ * not. */
 static inline double stale_nan(void)
 {
     return f64_from_bits(STALE_NAN_BITS);

@@ -1,5 +1,5 @@
-/* Parsing is a sum of number-and-unit pieces, as upstream's library does it; a bare number needs a unit unless it is 0. Units with
- * and without the i do not mix in one text. */
+/* Parses and formats byte sizes. A size is a sum of terms that each have a number and a unit; only
+ * 0 needs no unit. One text cannot mix units with and without the "i". */
 #include "model/sizes.h"
 
 #include "base/num.h"
@@ -16,7 +16,7 @@ static const struct unit units[] = {
     { STR_INIT("GiB"), INT64_C(1) << 30 },
     { STR_INIT("MiB"), INT64_C(1) << 20 },
     { STR_INIT("KiB"), INT64_C(1) << 10 },
-    { STR_INIT("B"), 1 }, /* of both */
+    { STR_INIT("B"), 1 }, /* Both spellings share this unit. */
     { STR_INIT("EB"), INT64_C(1) << 60 },
     { STR_INIT("PB"), INT64_C(1) << 50 },
     { STR_INIT("TB"), INT64_C(1) << 40 },
@@ -24,27 +24,33 @@ static const struct unit units[] = {
     { STR_INIT("MB"), INT64_C(1) << 20 },
     { STR_INIT("KB"), INT64_C(1) << 10 },
 };
-#define IEC_COUNT 7 /* the first of them, largest first; those are printed */
+
+/* The number of leading entries that are IEC units. Output uses these, largest first. */
+#define IEC_COUNT 7
 
 static bool is_number_byte(char c)
 {
     return ascii_is_digit(c) || c == '.';
 }
 
-/* One number and its unit. */
-static bool cut_piece(struct str all, struct str *rest, size_t from, size_t to, double *sum,
-                      struct err *err)
+/* Consumes one number and its unit from *rest and adds it to *sum. The unit must be in
+ * units[from..to). */
+static bool parse_term(struct str all, struct str *rest, size_t from, size_t to, double *sum,
+                       struct err *err)
 {
     size_t n = 0, u;
     while (n < rest->n && is_number_byte(rest->p[n]))
         n++;
     for (u = n; u < rest->n && !is_number_byte(rest->p[u]);)
         u++;
+
     struct str number = str_sub(*rest, 0, n), name = str_sub(*rest, n, u - n);
     double value;
     *rest = str_from(*rest, u);
+
     if (!num_parse_f64(number, &value, NULL))
         return err_set(err, ERR_INVALID, "units: invalid %.*s", STR_ARG(all));
+
     for (size_t i = from; i < to; i++)
         if (str_eq(units[i].name, name)) {
             *sum += value * (double)units[i].bytes;
@@ -54,12 +60,12 @@ static bool cut_piece(struct str all, struct str *rest, size_t from, size_t to, 
                    STR_ARG(all));
 }
 
-static bool sum_pieces(struct str all, struct str rest, size_t from, size_t to, double *sum,
-                       struct err *err)
+static bool sum_terms(struct str all, struct str rest, size_t from, size_t to, double *sum,
+                      struct err *err)
 {
     *sum = 0;
     while (rest.n)
-        if (!cut_piece(all, &rest, from, to, sum, err))
+        if (!parse_term(all, &rest, from, to, sum, err))
             return false;
     return true;
 }
@@ -71,15 +77,19 @@ bool size_parse(struct str text, int64_t *bytes, struct err *err)
     bool negative = text.n && text.p[0] == '-';
     if (text.n && (text.p[0] == '-' || text.p[0] == '+'))
         rest = str_from(rest, 1);
+
     if (str_eq(rest, STR("0"))) {
         *bytes = 0;
         return true;
     }
     if (rest.n == 0)
         return err_set(err, ERR_INVALID, "units: invalid %.*s", STR_ARG(text));
-    if (!sum_pieces(text, rest, 0, IEC_COUNT, &sum, &(struct err){ 0 }) &&
-        !sum_pieces(text, rest, IEC_COUNT - 1, ARRAY_LEN(units), &sum, err))
+
+    /* Try the IEC spelling first, and then the spelling without the "i". */
+    if (!sum_terms(text, rest, 0, IEC_COUNT, &sum, &(struct err){ 0 }) &&
+        !sum_terms(text, rest, IEC_COUNT - 1, ARRAY_LEN(units), &sum, err))
         return false;
+
     if (sum >= 9223372036854775808.0)
         return err_set(err, ERR_INVALID, "units: overflow parsing unit");
     *bytes = negative ? -(int64_t)sum : (int64_t)sum;
@@ -93,6 +103,7 @@ void size_write(struct buf *out, int64_t bytes)
         buf_byte(out, '-');
     if (rest == 0)
         buf_c(out, "0B");
+
     for (size_t i = 0; i < IEC_COUNT && rest; i++) {
         uint64_t unit = (uint64_t)units[i].bytes, n = rest / unit;
         if (n == 0)
@@ -113,7 +124,7 @@ static void size_emit(struct yaml_emitter *e, const void *value)
 {
     struct buf b = { 0 };
     size_write(&b, *(const int64_t *)value);
-    config_emit_take(e, &b);
+    config_emit_and_free(e, &b);
 }
 
 static bool opt_size_read(struct binding *b, struct str text, void *out, struct err *err)

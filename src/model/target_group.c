@@ -1,5 +1,8 @@
-/* A group is one block: the struct, its arrays of labels, then the texts. Label names repeat from target to target, so a
- * name that is the same slice as the one in the same place of the target before is kept once. */
+/* Reference-counted target groups and sets.
+ *
+ * A group is one allocation: the struct, its label arrays, and then the strings. Label names repeat
+ * between targets, so a name is stored once if it is the same slice as the name at that position in
+ * the previous target. */
 #include "model/target_group.h"
 
 #include "base/mem.h"
@@ -9,12 +12,12 @@
 /* ---- One block ---- */
 
 struct block {
-    struct label *labels; /* next free */
-    char *texts;          /* next free; NULL: only measured */
+    struct label *labels; /* The next free label. */
+    char *texts;          /* The next free byte, or NULL while measuring. */
     size_t labels_count, bytes;
 };
 
-static struct str put_text(struct block *b, struct str s)
+static struct str copy_text(struct block *b, struct str s)
 {
     b->bytes += s.n;
     if (!b->texts)
@@ -31,38 +34,44 @@ static bool same_slice(struct str a, struct str b)
     return a.p == b.p && a.n == b.n;
 }
 
-/* `before` is the set whose names may be shared, `copied` what became of it. */
-static struct labels put_labels(struct block *b, struct labels from, struct labels before,
-                                struct labels copied)
+/* Measures or copies one label set. `before` is the previous set, whose names may be shared, and
+ * `copied` is its copy. */
+static struct labels copy_labels(struct block *b, struct labels from, struct labels before,
+                                 struct labels copied)
 {
     struct label *v = b->labels;
     b->labels_count += from.n;
     if (b->texts)
         b->labels += from.n;
+
     for (size_t i = 0; i < from.n; i++) {
         bool shared = i < before.n && same_slice(from.v[i].name, before.v[i].name);
-        struct str name = !shared    ? put_text(b, from.v[i].name)
+        struct str name = !shared    ? copy_text(b, from.v[i].name)
                           : b->texts ? copied.v[i].name
                                      : STR_EMPTY;
-        struct str value = put_text(b, from.v[i].value);
+        struct str value = copy_text(b, from.v[i].value);
         if (b->texts)
             v[i] = (struct label){ name, value };
     }
+
     return (struct labels){ b->texts ? v : NULL, from.n };
 }
 
-/* Measures, or copies into `copy`. The same walk for both, so that they cannot disagree. */
-static void put_group(struct block *b, const struct target_group *g, struct target_group *copy,
-                      struct labels *targets)
+/* Measures the group, or copies it if `copy` is not NULL. Both passes use this function, so their
+ * sizes always agree. */
+static void copy_group(struct block *b, const struct target_group *g, struct target_group *copy,
+                       struct labels *targets)
 {
     struct labels none = { 0 }, last = none;
-    struct str source = put_text(b, g->source);
-    struct labels labels = put_labels(b, g->labels, none, none);
+    struct str source = copy_text(b, g->source);
+    struct labels labels = copy_labels(b, g->labels, none, none);
+
     for (size_t i = 0; i < g->targets_count; i++) {
-        last = put_labels(b, g->targets[i], i ? g->targets[i - 1] : none, last);
+        last = copy_labels(b, g->targets[i], i ? g->targets[i - 1] : none, last);
         if (targets)
             targets[i] = last;
     }
+
     if (copy) {
         copy->source = source;
         copy->labels = labels;
@@ -74,16 +83,19 @@ static void put_group(struct block *b, const struct target_group *g, struct targ
 const struct target_group *target_group_new(const struct target_group *g)
 {
     struct block measure = { 0 };
-    put_group(&measure, g, NULL, NULL);
+    copy_group(&measure, g, NULL, NULL);
+
     size_t targets_bytes = g->targets_count * sizeof(struct labels),
            labels_bytes = measure.labels_count * sizeof(struct label);
     char *memory =
         mem_alloc(sizeof(struct target_group) + targets_bytes + labels_bytes + measure.bytes + 1);
+
     struct target_group *copy = (void *)memory;
     struct labels *targets = (void *)(copy + 1);
     struct block b = { .labels = (void *)((char *)targets + targets_bytes) };
     b.texts = (char *)b.labels + labels_bytes;
-    put_group(&b, g, copy, targets);
+
+    copy_group(&b, g, copy, targets);
     atomic_init(&copy->refs, 1);
     return copy;
 }

@@ -1,10 +1,11 @@
-/* What service discovery says, and scraping, alert forwarding and queries listen to: groups of targets. A target is a label
- * set with __address__; a group is what one source (a file, a pod, a host's answer) says at a time, and replaces what the
- * same source said before.
+/* Target groups, which service discovery produces for scraping, the notifier and queries. A target
+ * is a label set that has __address__. A group is the current output of one source, such as a file,
+ * a pod or a DNS response, and it replaces the previous group from that source.
  *
- * Groups and sets are immutable and counted, so that they pass between threads. A set is all that is known for one consumer
- * (a job, a list of Alertmanagers) at an instant; a group that did not change is the same pointer in the next set, so that
- * who keeps the last set can tell by pointers what is new. Upstream: prometheus discovery/targetgroup. */
+ * Groups and sets are immutable and reference counted, so they can be passed between threads. A set
+ * is a snapshot of all groups for one consumer, such as a job or a list of Alertmanagers. An
+ * unchanged group has the same address in the next set, so a consumer can detect changes by
+ * comparing pointers. */
 #ifndef TOCSIN_MODEL_TARGET_GROUP_H
 #define TOCSIN_MODEL_TARGET_GROUP_H
 
@@ -16,27 +17,35 @@
 #include <stddef.h>
 
 struct target_group {
-    struct str source;            /* "pod/ns/name"; unique within one mechanism */
-    struct labels labels;         /* of every target that has not its own of that name */
-    const struct labels *targets; /* each with __address__ */
+    struct str source;            /* Unique within one provider: "pod/ns/name". */
+    struct labels labels;         /* Defaults for labels that a target does not set. */
+    const struct labels *targets; /* Each target has __address__. */
     size_t targets_count;
-    atomic_uint refs; /* only of those made by target_group_new() */
+    atomic_uint refs; /* Used only in groups from target_group_new(). */
 };
-/* A copy in one block of memory; one reference. */
+
+/* Returns a deep copy in one heap block. The caller owns one reference. */
 const struct target_group *target_group_new(const struct target_group *g);
 const struct target_group *target_group_retain(const struct target_group *g);
-void target_group_release(const struct target_group *g); /* any thread; NULL is fine */
+
+/* Drops a reference. g may be NULL. */
+void target_group_release(const struct target_group *g);
 bool target_group_eq(const struct target_group *a, const struct target_group *b);
 
 struct target_set {
     atomic_uint refs;
     size_t groups_count;
-    const struct target_group *groups[]; /* by source */
+    const struct target_group *groups[]; /* Sorted by source. */
 };
-/* Retains the groups; one reference. */
+
+/* Creates a set that retains the groups. The caller owns one reference. */
 const struct target_set *target_set_new(const struct target_group *const *groups, size_t n);
 const struct target_set *target_set_retain(const struct target_set *s);
-void target_set_release(const struct target_set *s);   /* any thread; NULL is fine */
-size_t target_set_targets(const struct target_set *s); /* how many targets in all */
+
+/* Drops a reference. s may be NULL. */
+void target_set_release(const struct target_set *s);
+
+/* Returns the total number of targets in all groups. */
+size_t target_set_targets(const struct target_set *s);
 
 #endif

@@ -1,7 +1,8 @@
-/* Time intervals: texts to ranges, and the question whether a time is inside.
+/* Parses time interval fields and tests whether an interval contains a time.
  *
- * Every field is a list of ranges of small numbers. Texts of all fields but times go through one function: lower case,
- * split at the colon, read each side by the field's own reader, then check the pair. */
+ * Every field is a list of integer ranges. All fields except `times` use parse_range(), which
+ * converts the text to lower case, splits it at the colon and parses each end with a field-specific
+ * function. The caller then validates the pair. */
 #include "model/timeinterval.h"
 
 #include "base/num.h"
@@ -10,19 +11,22 @@
 
 #include <unicase.h>
 
+/* Parses "HH:MM", from 00:00 to 24:00, into minutes since midnight. */
 static bool parse_minute(struct str text, int64_t *minute, struct err *err)
 {
-    bool shaped = text.n == 5 && text.p[2] == ':' && ascii_is_digit(text.p[0]) &&
-                  ascii_is_digit(text.p[1]) && ascii_is_digit(text.p[3]) &&
-                  ascii_is_digit(text.p[4]);
+    bool well_formed = text.n == 5 && text.p[2] == ':' && ascii_is_digit(text.p[0]) &&
+                       ascii_is_digit(text.p[1]) && ascii_is_digit(text.p[3]) &&
+                       ascii_is_digit(text.p[4]);
     int64_t hours = 0, minutes = 0;
-    if (shaped) {
+    if (well_formed) {
         hours = (text.p[0] - '0') * 10 + (text.p[1] - '0');
         minutes = (text.p[3] - '0') * 10 + (text.p[4] - '0');
     }
-    if (!shaped || hours > 24 || minutes > 59 || (hours == 24 && minutes > 0))
+
+    if (!well_formed || hours > 24 || minutes > 59 || (hours == 24 && minutes > 0))
         return err_set(err, ERR_INVALID, "couldn't parse timestamp %.*s, invalid format",
                        STR_ARG(text));
+
     *minute = hours * 60 + minutes;
     return true;
 }
@@ -45,6 +49,7 @@ static bool read_integer(struct str text, int64_t *v, struct err *err)
 {
     if (num_parse_i64(text, 10, v))
         return true;
+
     struct str digits =
         str_starts(text, STR("-")) || str_starts(text, STR("+")) ? str_from(text, 1) : text;
     bool all_digits = digits.n > 0;
@@ -75,7 +80,7 @@ static bool read_month(struct str text, int64_t *v, struct err *err)
            err_set(err, ERR_INVALID, "%.*s is not a valid month", STR_ARG(text));
 }
 
-static void lower(struct buf *out, struct str text)
+static void append_lower(struct buf *out, struct str text)
 {
     while (text.n > 0) {
         size_t size;
@@ -85,6 +90,7 @@ static void lower(struct buf *out, struct str text)
     }
 }
 
+/* Parses "a" or "a:b" from text that is already in lower case. */
 static bool parse_lower(struct str text, read_member *read, struct interval_range *r,
                         struct err *err)
 {
@@ -96,6 +102,7 @@ static bool parse_lower(struct str text, read_member *read, struct interval_rang
         r->end = r->begin;
         return true;
     }
+
     if (str_split(&rest, ':', &tail))
         return err_set(err, ERR_INVALID, "couldn't parse range %.*s, invalid format",
                        STR_ARG(text));
@@ -106,7 +113,7 @@ static bool parse_range(struct str text, read_member *read, struct interval_rang
                         struct err *err)
 {
     struct buf low = { 0 };
-    lower(&low, text);
+    append_lower(&low, text);
     bool ok = parse_lower(buf_view(&low), read, r, err);
     buf_deinit(&low);
     return ok;
@@ -136,7 +143,9 @@ bool interval_parse_days_of_month(struct str text, struct interval_range *r, str
         return false;
     if (r->begin < 0 && r->end > 0)
         return err_set(err, ERR_INVALID, "end day must be negative if start day is negative");
-    /* The shortest month decides what is always wrong. */
+
+    /* Negative days count from the end of the month. The order is checked against the shortest
+     * month. */
     int64_t begin = r->begin < 0 ? 28 + r->begin : r->begin;
     int64_t end = r->end < 0 ? 28 + r->end : r->end;
     if (begin > end)
@@ -151,11 +160,14 @@ bool interval_parse_months(struct str text, struct interval_range *r, struct err
         return false;
     if (r->begin <= r->end)
         return true;
+
     struct buf message = { 0 };
     buf_c(&message, "end month ");
-    lower(&message, r->end >= 1 && r->end <= 12 ? go_month_name((int)r->end) : STR_EMPTY);
+    append_lower(&message, r->end >= 1 && r->end <= 12 ? go_month_name((int)r->end) : STR_EMPTY);
     buf_c(&message, " is before start month ");
-    lower(&message, r->begin >= 1 && r->begin <= 12 ? go_month_name((int)r->begin) : STR_EMPTY);
+    append_lower(&message,
+                 r->begin >= 1 && r->begin <= 12 ? go_month_name((int)r->begin) : STR_EMPTY);
+
     err_set(err, ERR_INVALID, "%s", message.p);
     buf_deinit(&message);
     return false;
@@ -171,7 +183,7 @@ bool interval_parse_years(struct str text, struct interval_range *r, struct err 
     return true;
 }
 
-/* Does one of the ranges hold all from `from` to `to`? */
+/* Returns true if the field is absent or one of its ranges contains all of [from, to]. */
 static bool in_ranges(const struct interval_ranges *ranges, int64_t from, int64_t to)
 {
     if (!ranges->present)
@@ -186,6 +198,7 @@ static bool in_days_of_month(const struct interval_ranges *ranges, const struct 
 {
     if (!ranges->present)
         return true;
+
     int length = days_in_month(c->year, c->month);
     for (size_t i = 0; i < ranges->n; i++) {
         struct interval_range r = ranges->v[i];
@@ -214,10 +227,10 @@ void interval_write_minute(struct buf *b, int64_t minute)
 
 void interval_write_weekdays(struct buf *b, struct interval_range r)
 {
-    lower(b, go_weekday_name((int)r.begin));
+    append_lower(b, go_weekday_name((int)r.begin));
     if (r.end != r.begin) {
         buf_byte(b, ':');
-        lower(b, go_weekday_name((int)r.end));
+        append_lower(b, go_weekday_name((int)r.end));
     }
 }
 

@@ -1,9 +1,10 @@
-/* Time intervals: "weekdays nine to five in Berlin". Parsed field by field from the texts of a configuration
- * (with the error texts of alertmanager timeinterval/timeinterval.go), asked with a Unix time.
+/* Alertmanager's time intervals, such as "weekdays from nine to five in Berlin". This module parses
+ * the fields of an interval, with Alertmanager's error messages, and tests whether an interval
+ * contains a time.
  *
- * A field that is absent allows everything; a field that is present and empty allows nothing. The ranges belong to the
- * caller's arena; the zone is counted: zone_release() gives it back. Upstream: alertmanager timeinterval/.
- * Pure; any thread. */
+ * An absent field matches every time, and a field that is present but empty matches none. The
+ * caller owns the ranges and the reference to the zone. All functions may be called on any thread.
+ */
 #ifndef TOCSIN_MODEL_TIMEINTERVAL_H
 #define TOCSIN_MODEL_TIMEINTERVAL_H
 
@@ -16,7 +17,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct interval_range { /* both inclusive, but for times: [begin, end) in minutes of the day */
+/* An inclusive range. Times of day are the exception: they are [begin, end), in minutes since
+ * midnight. */
+struct interval_range {
     int64_t begin, end;
 };
 struct interval_ranges {
@@ -26,10 +29,11 @@ struct interval_ranges {
 };
 struct time_interval {
     struct interval_ranges times, weekdays, days_of_month, months, years;
-    struct zone *zone; /* NULL: UTC */
+    struct zone *zone; /* NULL means UTC. */
 };
 
-/* One text of a field; ERR_INVALID. Texts are read in lower case. A pair that is refused as a pair is in *r. */
+/* Each function parses one range of a field, ignoring case, and fails with ERR_INVALID. If both
+ * ends are valid but their combination is rejected, *r still contains them. */
 MUST_CHECK bool interval_parse_times(struct str start, struct str end, struct interval_range *r,
                                      struct err *err);
 MUST_CHECK bool interval_parse_weekdays(struct str text, struct interval_range *r, struct err *err);
@@ -38,9 +42,10 @@ MUST_CHECK bool interval_parse_days_of_month(struct str text, struct interval_ra
 MUST_CHECK bool interval_parse_months(struct str text, struct interval_range *r, struct err *err);
 MUST_CHECK bool interval_parse_years(struct str text, struct interval_range *r, struct err *err);
 
+/* Returns true if the Unix time, in seconds, is within one range of every field that is present. */
 bool time_interval_contains(const struct time_interval *iv, int64_t unix_s);
 
-/* The printed form of one range: "HH:MM", "monday:friday" or "sunday", "1:5" or "7". */
+/* These functions append "HH:MM", "monday:friday" or "sunday", and "1:5" or "7", respectively. */
 void interval_write_minute(struct buf *b, int64_t minute);
 void interval_write_weekdays(struct buf *b, struct interval_range r);
 void interval_write_numbers(struct buf *b, struct interval_range r);

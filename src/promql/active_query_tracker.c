@@ -1,5 +1,6 @@
-/* Slots of a fixed size behind a header byte '[', as upstream's file has them. A slot is claimed by an atomic flag, so that
- * begin and end need no lock; each writes its own bytes only. */
+/* Implements the active query file. As in Prometheus, the file is the byte '[' followed by
+ * fixed-size slots. An atomic flag guards each slot, and a query writes only its own slot, so no
+ * lock is needed. */
 #include "promql/active_query_tracker.h"
 
 #include "base/json/writer.h"
@@ -7,18 +8,19 @@
 
 #include <stdatomic.h>
 
-#define SLOT_BYTES 1000 /* as upstream's entries */
+#define SLOT_BYTES 1000 /* The entry size that Prometheus uses. */
 #define FILE_MAX   ((size_t)4 << 20)
 
-struct active_log {
+struct active_query_tracker {
     struct fs *fs;
     struct fs_file *file;
     size_t slots;
-    atomic_bool *taken;
+    atomic_bool *in_use;
 };
 
-static void show_left(struct fs *fs, struct str path, void (*seen)(void *arg, struct str json),
-                      void *arg)
+/* Calls `seen` for each occupied slot in an existing file. Ignores a file that cannot be read. */
+static void report_unfinished_queries(struct fs *fs, struct str path,
+                                      void (*seen)(void *arg, struct str json), void *arg)
 {
     struct buf text = { 0 };
     struct err ignored = { 0 };
@@ -37,17 +39,19 @@ static void show_left(struct fs *fs, struct str path, void (*seen)(void *arg, st
     buf_deinit(&text);
 }
 
-bool active_log_open(struct fs *fs, struct str dir, size_t slots,
-                     void (*seen)(void *arg, struct str json), void *arg, struct active_log **out,
-                     struct err *err)
+bool active_query_tracker_open(struct fs *fs, struct str dir, size_t slots,
+                               void (*seen)(void *arg, struct str json), void *arg,
+                               struct active_query_tracker **out, struct err *err)
 {
     struct buf path = { 0 }, empty = { 0 };
-    struct active_log *l = MEM_NEW(struct active_log);
+    struct active_query_tracker *l = MEM_NEW(struct active_query_tracker);
     l->fs = fs;
     l->slots = slots;
-    l->taken = mem_alloc_array(slots, sizeof *l->taken);
+    l->in_use = mem_alloc_array(slots, sizeof *l->in_use);
+
     buf_printf(&path, "%.*s/queries.active", STR_ARG(dir));
-    show_left(fs, buf_view(&path), seen, arg);
+    report_unfinished_queries(fs, buf_view(&path), seen, arg);
+
     buf_byte(&empty, '[');
     buf_fill(&empty, '\0', slots * SLOT_BYTES);
     bool ok = fs->open(fs, buf_view(&path), FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &l->file,
@@ -55,33 +59,37 @@ bool active_log_open(struct fs *fs, struct str dir, size_t slots,
               fs->write(fs, l->file, 0, empty.p, empty.n, err);
     buf_deinit(&path);
     buf_deinit(&empty);
+
     if (!ok) {
-        active_log_close(l);
+        active_query_tracker_close(l);
         return false;
     }
     *out = l;
     return true;
 }
 
-void active_log_close(struct active_log *l)
+void active_query_tracker_close(struct active_query_tracker *l)
 {
     if (!l)
         return;
     if (l->file)
         l->fs->close(l->fs, l->file);
-    mem_free(l->taken);
+    mem_free(l->in_use);
     mem_free(l);
 }
 
-size_t active_log_begin(struct active_log *l, struct str query, wall_ms now)
+size_t active_query_tracker_begin(struct active_query_tracker *l, struct str query, wall_ms now)
 {
     struct err ignored = { 0 };
     char slot[SLOT_BYTES] = { 0 };
+
     size_t i = 0;
-    while (i < l->slots && atomic_exchange(&l->taken[i], true))
+    while (i < l->slots && atomic_exchange(&l->in_use[i], true))
         i++;
     if (i == l->slots)
         return SIZE_MAX;
+
+    /* Halve the query text until its JSON encoding fits into the slot. */
     struct buf b = { 0 };
     struct str shown = query;
     for (size_t room = query.n < SLOT_BYTES ? query.n : SLOT_BYTES;; room /= 2) {
@@ -97,19 +105,21 @@ size_t active_log_begin(struct active_log *l, struct str query, wall_ms now)
         if (b.n < SLOT_BYTES)
             break;
     }
+
     memcpy(slot, b.p, b.n);
     buf_deinit(&b);
     (void)!l->fs->write(l->fs, l->file, 1 + i * SLOT_BYTES, slot, sizeof slot, &ignored);
     return i;
 }
 
-void active_log_end(struct active_log *l, size_t slot)
+void active_query_tracker_end(struct active_query_tracker *l, size_t slot)
 {
     static const char zeros[SLOT_BYTES];
     struct err ignored = { 0 };
     if (slot == SIZE_MAX)
         return;
+
     ASSERT(slot < l->slots);
     (void)!l->fs->write(l->fs, l->file, 1 + slot * SLOT_BYTES, zeros, sizeof zeros, &ignored);
-    atomic_store(&l->taken[slot], false);
+    atomic_store(&l->in_use[slot], false);
 }

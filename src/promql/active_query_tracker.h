@@ -1,8 +1,11 @@
-/* The queries that run now, in a file, so that a crash leaves a trace: at the next start those that were running are told to
- * the log. A file of fixed slots, one a query; a slot is one line of JSON padded with NUL bytes, written when the query begins
- * and emptied when it ends. Nothing is synced: the file is for a process that dies, not for a machine that does.
+/* Records the running queries in a file, so that the next start can log which queries were running
+ * when the process crashed. The file is compatible with Prometheus's `queries.active`.
  *
- * Thread: any; slots are claimed without a lock. Upstream: prometheus promql/query_logger.go, `queries.active`. */
+ * The file has a fixed-size slot for each query. A slot holds a JSON object padded with NUL bytes.
+ * It is written when the query begins and cleared when it ends. The file is never synced, so it
+ * survives a process crash but not necessarily a machine crash.
+ *
+ * Queries may begin and end on any thread. Slots are acquired without a lock. */
 #ifndef TOCSIN_PROMQL_ACTIVE_QUERY_TRACKER_H
 #define TOCSIN_PROMQL_ACTIVE_QUERY_TRACKER_H
 
@@ -13,17 +16,23 @@
 
 #include <stddef.h>
 
-struct active_log;
+struct active_query_tracker;
 
-/* Opens <dir>/queries.active with a slot for each of `slots` queries. What an earlier process left running is shown to `seen`
- * (may be NULL), one call with the JSON of each. */
-MUST_CHECK bool active_log_open(struct fs *fs, struct str dir, size_t slots,
-                                void (*seen)(void *arg, struct str json), void *arg,
-                                struct active_log **out, struct err *err);
-void active_log_close(struct active_log *l); /* NULL is fine */
+/* Creates <dir>/queries.active with the given number of slots. First calls `seen`, unless it is
+ * NULL, with the JSON of each query that the previous process did not finish. Fails if the file
+ * cannot be written. The caller must close *out. */
+MUST_CHECK bool active_query_tracker_open(struct fs *fs, struct str dir, size_t slots,
+                                          void (*seen)(void *arg, struct str json), void *arg,
+                                          struct active_query_tracker **out, struct err *err);
 
-/* The slot, or SIZE_MAX if none is free (then the query is not logged). */
-size_t active_log_begin(struct active_log *l, struct str query, wall_ms now);
-void active_log_end(struct active_log *l, size_t slot);
+/* Closes the file and frees the tracker, which may be NULL. */
+void active_query_tracker_close(struct active_query_tracker *l);
+
+/* Records a query, truncated if necessary, and returns its slot. Returns SIZE_MAX and records
+ * nothing if all slots are in use. Write errors are ignored. */
+size_t active_query_tracker_begin(struct active_query_tracker *l, struct str query, wall_ms now);
+
+/* Clears and releases a slot. Does nothing for SIZE_MAX. */
+void active_query_tracker_end(struct active_query_tracker *l, size_t slot);
 
 #endif

@@ -1,8 +1,11 @@
-/* Aggregations that fold: each series is added to its group's column as it comes and is gone; what is held is one
- * accumulator a group and step. quantile keeps its columns, because it has to see the values of a step together; count_values
- * makes its groups from values.
+/* Aggregations that combine their inputs: sum, avg, count, min, max, group, stddev, stdvar,
+ * quantile and count_values.
  *
- * Groups are in order of first appearance. G1: a group that exists has seen at least one cell. */
+ * Each series is added to its group as it arrives and is then discarded, so memory use is one
+ * accumulator per group and step. quantile is the exception: it retains its columns because it
+ * needs all values of a step together. count_values forms its groups from the sample values.
+ *
+ * Groups are emitted in order of first appearance. Every group has received at least one sample. */
 #include "promql/eval_int.h"
 
 #include "base/num.h"
@@ -13,18 +16,21 @@
 struct group {
     struct labels labels;
     bool drop_name;
-    uint8_t *kind; /* bits: 1 floats seen, 2 histograms seen */
-    double *a, *b,
-        *n; /* by operation: sum and compensation, mean and M2 of Welford's algorithm (1962), value, count */
+    uint8_t *kind; /* Per step: bit 0 is set after a float, bit 1 after a histogram. */
+
+    /* Per-step accumulators. For sum, a is the sum and b its compensation. For stddev and stdvar,
+     * a, b and n are the mean, M2 and count of Welford's algorithm (1962). min, max, count and
+     * group use only a. */
+    double *a, *b, *n;
     struct average *avg;
     struct histogram_total **totals;
-    struct vector members; /* quantile: its columns */
+    struct vector members; /* The input columns, for quantile. */
 };
 
 #define SEEN_BITS 7
 #define SHAPE_MAX 32
 
-struct folding {
+struct aggregation_state {
     struct eval *ev;
     const struct frame *f;
     const struct promql_node *node;
@@ -33,18 +39,18 @@ struct folding {
     struct group **groups;
     size_t n, capacity;
     struct buf key;
-    struct str shape[SHAPE_MAX]; /* the names of the last series */
+    struct str shape[SHAPE_MAX]; /* The label names of the previous series. */
     size_t shape_n;
-    uint64_t grouped;                   /* a bit for each of them that groups */
-    struct group *seen[1 << SEEN_BITS]; /* by the addresses of their values */
-    struct str label;                   /* count_values */
-    double *values;                     /* quantile: of a step */
+    uint64_t grouped;                   /* Bit i is set if shape[i] is a grouping label. */
+    struct group *seen[1 << SEEN_BITS]; /* A cache indexed by label value addresses. */
+    struct str label;                   /* The output label of count_values. */
+    double *values;                     /* The values of one step, for quantile. */
     size_t values_capacity;
     bool histograms_ignored;
 };
 
-/* The group under z->key, NULL: none yet. */
-static struct group *group_find(struct folding *z, const struct column *c)
+/* Returns the group for z->key, or NULL. The group inherits the drop_name flag of c. */
+static struct group *group_find(struct aggregation_state *z, const struct column *c)
 {
     struct group *g = map_get(&z->by_labels, buf_view(&z->key));
     if (g)
@@ -52,14 +58,17 @@ static struct group *group_find(struct folding *z, const struct column *c)
     return g;
 }
 
-static struct group *group_make(struct folding *z, const struct column *c, struct labels labels)
+/* Creates the group for z->key with the accumulators that the operation needs. */
+static struct group *group_make(struct aggregation_state *z, const struct column *c,
+                                struct labels labels)
 {
     struct eval *ev = z->ev;
     struct group *g = ARENA_NEW(ev->a, struct group);
     g->labels = labels;
     g->drop_name = c->drop_name;
+
     size_t n = z->f->n;
-    bool two = z->op == AGG_SUM || z->op == AGG_STDDEV || z->op == AGG_STDVAR;
+    bool needs_extra_arrays = z->op == AGG_SUM || z->op == AGG_STDDEV || z->op == AGG_STDVAR;
     if (!(g->kind = eval_alloc(ev, n, 1)))
         return NULL;
     if (z->op == AGG_AVG) {
@@ -68,9 +77,10 @@ static struct group *group_make(struct folding *z, const struct column *c, struc
     } else if (z->op != AGG_QUANTILE && !(g->a = eval_alloc(ev, n, sizeof *g->a))) {
         return NULL;
     }
-    if (two &&
+    if (needs_extra_arrays &&
         (!(g->b = eval_alloc(ev, n, sizeof *g->b)) || !(g->n = eval_alloc(ev, n, sizeof *g->n))))
         return NULL;
+
     if (!(z->groups = eval_grow(ev, z->groups, z->n, &z->capacity, sizeof(struct group *))))
         return NULL;
     z->groups[z->n++] = g;
@@ -78,7 +88,7 @@ static struct group *group_make(struct folding *z, const struct column *c, struc
     return g;
 }
 
-static struct labels grouping_labels(struct folding *z, struct labels ls)
+static struct labels grouping_labels(struct aggregation_state *z, struct labels ls)
 {
     const struct promql_node *n = z->node;
     if (!n->u.aggregate.without && n->u.aggregate.grouping.n == 0)
@@ -86,22 +96,22 @@ static struct labels grouping_labels(struct folding *z, struct labels ls)
     return labels_project(z->ev, ls, &n->u.aggregate.grouping, !n->u.aggregate.without);
 }
 
-/* A store hands out the same bytes for the same text, and they live as long as the query. So most series find their group by
- * addresses, without a look at any text. */
-static inline bool is_same(struct str a, struct str b)
+/* Compares strings by address. The storage interns label strings for the duration of the query, so
+ * most series can find their group without reading any text. */
+static inline bool same_address(struct str a, struct str b)
 {
     return a.p == b.p && a.n == b.n;
 }
 
-static bool has_shape(const struct folding *z, struct labels ls)
+static bool has_shape(const struct aggregation_state *z, struct labels ls)
 {
     bool same = ls.n == z->shape_n;
     for (size_t i = 0; same && i < ls.n; i++)
-        same = is_same(ls.v[i].name, z->shape[i]);
+        same = same_address(ls.v[i].name, z->shape[i]);
     return same;
 }
 
-static void take_shape(struct folding *z, struct labels ls)
+static void cache_label_names(struct aggregation_state *z, struct labels ls)
 {
     z->shape_n = ls.n;
     z->grouped = 0;
@@ -113,31 +123,34 @@ static void take_shape(struct folding *z, struct labels ls)
     }
 }
 
-static struct group **seen_place(struct folding *z, struct labels ls)
+/* Returns the cache slot for the addresses of the grouping label values in ls. */
+static struct group **group_cache_slot(struct aggregation_state *z, struct labels ls)
 {
     uint64_t hash = 0;
     if (!has_shape(z, ls))
-        take_shape(z, ls);
+        cache_label_names(z, ls);
     for (uint64_t rest = z->grouped; rest; rest &= rest - 1)
         hash =
             (hash + (uintptr_t)ls.v[__builtin_ctzll(rest)].value.p) * UINT64_C(0x9e3779b97f4a7c15);
     return &z->seen[hash >> (64 - SEEN_BITS)];
 }
 
-static bool surely_belongs(const struct folding *z, struct labels ls, const struct group *g)
+/* Returns true if an address comparison proves that ls belongs to g. False is inconclusive. */
+static bool surely_belongs(const struct aggregation_state *z, struct labels ls,
+                           const struct group *g)
 {
     size_t n = 0;
     for (uint64_t rest = z->grouped; rest; rest &= rest - 1, n++) {
         const struct label *l = &ls.v[__builtin_ctzll(rest)];
-        if (n == g->labels.n || !is_same(l->value, g->labels.v[n].value) ||
-            !is_same(l->name, g->labels.v[n].name))
+        if (n == g->labels.n || !same_address(l->value, g->labels.v[n].value) ||
+            !same_address(l->name, g->labels.v[n].name))
             return false;
     }
     return n == g->labels.n;
 }
 
-/* Labels are put together for the first series of a group only. */
-static struct group *group_of(struct folding *z, const struct column *c)
+/* Finds or creates the group of c. The group's label set is built only for its first series. */
+static struct group *group_of(struct aggregation_state *z, const struct column *c)
 {
     const struct promql_node *n = z->node;
     struct group *g;
@@ -147,16 +160,21 @@ static struct group *group_of(struct folding *z, const struct column *c)
         z->groups[0]->drop_name |= c->drop_name;
         return z->groups[0];
     }
-    struct group *none = NULL, **seen = c->labels.n <= SHAPE_MAX ? seen_place(z, c->labels) : &none;
+
+    struct group *none = NULL,
+                 **seen = c->labels.n <= SHAPE_MAX ? group_cache_slot(z, c->labels) : &none;
     if (*seen && surely_belongs(z, c->labels, *seen)) {
         (*seen)->drop_name |= c->drop_name;
         return *seen;
     }
+
     labels_project_bytes(&z->key, c->labels, &n->u.aggregate.grouping, !n->u.aggregate.without);
     return *seen = (g = group_find(z, c)) ? g : group_make(z, c, grouping_labels(z, c->labels));
 }
 
-static bool fold_histogram(struct folding *z, struct group *g, size_t i, const struct column *c)
+/* Adds the histogram at step i to the group, or records that the operation ignores histograms. */
+static bool fold_histogram(struct aggregation_state *z, struct group *g, size_t i,
+                           const struct column *c)
 {
     struct eval *ev = z->ev;
     if (z->op == AGG_COUNT || z->op == AGG_GROUP) {
@@ -169,16 +187,18 @@ static bool fold_histogram(struct folding *z, struct group *g, size_t i, const s
         bool failed = g->totals[i]->failed;
         histogram_total_add(ev, g->totals[i], c->h[i], z->op == AGG_AVG);
         if (g->totals[i]->failed != failed)
-            note_mixed_schemas(ev, z->node->u.aggregate.expr->start, metric_name(c->labels));
+            annotate_mixed_schemas(ev, z->node->u.aggregate.expr->start, metric_name(c->labels));
     } else {
         z->histograms_ignored = true;
         return true;
     }
+
     g->kind[i] |= 2;
     return true;
 }
 
-/* Floats in every cell, and the group has floats in every cell: the loop without questions. */
+/* Performs compensated addition without type checks. Both g and c must have a float at every step.
+ */
 static void fold_sum_dense(struct group *g, const struct column *c, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
@@ -189,10 +209,12 @@ static void fold_sum_dense(struct group *g, const struct column *c, size_t n)
         g->a[i] = t;
     }
 }
+
 static bool all_are(const uint8_t *p, size_t n, uint8_t value)
 {
     return n == 0 || (p[0] == value && memcmp(p, p + 1, n - 1) == 0);
 }
+
 static void fold_sum(struct group *g, const struct column *c, size_t n)
 {
     if (n > 1 && all_are(c->kind, n, CELL_FLOAT)) {
@@ -206,6 +228,7 @@ static void fold_sum(struct group *g, const struct column *c, size_t n)
             return;
         }
     }
+
     for (size_t i = 0; i < n; i++) {
         if (c->kind[i] != CELL_FLOAT)
             continue;
@@ -220,6 +243,7 @@ static void fold_sum(struct group *g, const struct column *c, size_t n)
         g->kind[i] |= 1;
     }
 }
+
 static void fold_extreme(struct group *g, const struct column *c, size_t n, bool max)
 {
     for (size_t i = 0; i < n; i++) {
@@ -231,7 +255,9 @@ static void fold_extreme(struct group *g, const struct column *c, size_t n, bool
         g->kind[i] |= 1;
     }
 }
-static void fold_spread(struct group *g, const struct column *c, size_t n)
+
+/* Updates the mean and the sum of squared deviations with Welford's algorithm. */
+static void fold_variance(struct group *g, const struct column *c, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         if (c->kind[i] != CELL_FLOAT)
@@ -250,17 +276,21 @@ static void fold_spread(struct group *g, const struct column *c, size_t n)
         g->kind[i] |= 1;
     }
 }
-/* All values of a step have to be seen together. */
-static bool fold_quantile(struct folding *z, struct group *g, const struct column *c, size_t n)
+
+/* Retains a copy of c, because a quantile needs all values of a step together. */
+static bool fold_quantile(struct aggregation_state *z, struct group *g, const struct column *c,
+                          size_t n)
 {
     size_t floats = 0;
     for (size_t i = 0; i < n; i++) {
         floats += c->kind[i] == CELL_FLOAT;
         g->kind[i] |= c->kind[i] == CELL_FLOAT;
     }
-    return floats == 0 || vector_add(z->ev, &g->members, column_keep(z->ev, c, n));
+    return floats == 0 || vector_add(z->ev, &g->members, column_copy(z->ev, c, n));
 }
-static bool quantile_at(struct folding *z, const struct group *g, size_t i, double q, double *out)
+
+static bool quantile_at(struct aggregation_state *z, const struct group *g, size_t i, double q,
+                        double *out)
 {
     size_t n = 0;
     if (g->members.n > z->values_capacity) {
@@ -268,13 +298,17 @@ static bool quantile_at(struct folding *z, const struct group *g, size_t i, doub
         if (!(z->values = eval_alloc(z->ev, z->values_capacity, sizeof *z->values)))
             return false;
     }
+
     for (size_t k = 0; k < g->members.n; k++)
         if (g->members.v[k]->kind[i] == CELL_FLOAT)
             z->values[n++] = g->members.v[k]->v[i];
     *out = math_quantile(q, z->values, n);
     return true;
 }
-static void fold_others(struct folding *z, struct group *g, const struct column *c, size_t n)
+
+/* Adds the floats of c for count, group and avg. */
+static void fold_others(struct aggregation_state *z, struct group *g, const struct column *c,
+                        size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         if (c->kind[i] != CELL_FLOAT)
@@ -289,22 +323,24 @@ static void fold_others(struct folding *z, struct group *g, const struct column 
     }
 }
 
-static bool fold_one(void *arg, struct column *c)
+static bool fold_column(void *arg, struct column *c)
 {
-    struct folding *z = arg;
+    struct aggregation_state *z = arg;
     struct group *g = group_of(z, c);
     size_t n = z->f->n;
     if (!g)
         return false;
+
     for (size_t i = 0; c->h && i < n; i++)
         if (c->kind[i] == CELL_HISTOGRAM && !fold_histogram(z, g, i, c))
             return false;
+
     if (z->op == AGG_SUM)
         fold_sum(g, c, n);
     else if (z->op == AGG_MIN || z->op == AGG_MAX)
         fold_extreme(g, c, n, z->op == AGG_MAX);
     else if (z->op == AGG_STDDEV || z->op == AGG_STDVAR)
-        fold_spread(g, c, n);
+        fold_variance(g, c, n);
     else if (z->op == AGG_QUANTILE)
         return fold_quantile(z, g, c, n);
     else
@@ -314,7 +350,9 @@ static bool fold_one(void *arg, struct column *c)
 
 /* ---- count_values ---- */
 
-static bool count_value(struct folding *z, const struct column *c, size_t i, struct labels base)
+/* Counts the sample at step i in the group that is labelled with its value. */
+static bool count_value(struct aggregation_state *z, const struct column *c, size_t i,
+                        struct labels base)
 {
     struct buf text = { 0 };
     if (c->kind[i] == CELL_HISTOGRAM)
@@ -323,6 +361,7 @@ static bool count_value(struct folding *z, const struct column *c, size_t i, str
         num_write_f64(&text, c->v[i], 'f', -1);
     struct labels ls = labels_set(z->ev, base, z->label, arena_str_take(z->ev->a, &text));
     struct column marks = { .drop_name = false };
+
     labels_bytes_buf(&z->key, ls);
     struct group *g = group_find(z, &marks);
     if (!g && !(g = group_make(z, &marks, ls)))
@@ -331,9 +370,10 @@ static bool count_value(struct folding *z, const struct column *c, size_t i, str
     g->kind[i] |= 1;
     return true;
 }
+
 static bool count_values_one(void *arg, struct column *c)
 {
-    struct folding *z = arg;
+    struct aggregation_state *z = arg;
     struct labels base = grouping_labels(z, c->labels);
     for (size_t i = 0; i < z->f->n; i++)
         if (c->kind[i] != CELL_NONE && !count_value(z, c, i, base))
@@ -341,28 +381,31 @@ static bool count_values_one(void *arg, struct column *c)
     return true;
 }
 
-/* ---- results ---- */
+/* ---- Results ---- */
 
-static bool finish_histogram(struct folding *z, struct group *g, size_t i, struct column *out)
+/* Stores the histogram result of step i, or adds a warning if the inputs were incompatible. */
+static bool finish_histogram(struct aggregation_state *z, struct group *g, size_t i,
+                             struct column *out)
 {
     struct eval *ev = z->ev;
     uint32_t at = z->node->u.aggregate.expr->start;
     struct histogram_total *t = g->totals[i];
     if (g->kind[i] & 1) {
-        note_warning(ev, at, "encountered a mix of histograms and floats for aggregation");
+        annotate_warning(ev, at, "encountered a mix of histograms and floats for aggregation");
         return true;
     }
     if (t->failed)
         return true;
+
     if (t->seen_reset && t->seen_no_reset)
-        note_warning(ev, at, "conflicting counter resets during histogram aggregation");
+        annotate_warning(ev, at, "conflicting counter resets during histogram aggregation");
     if (t->reconciled)
-        note_info(ev, at, "mismatched custom buckets were reconciled during aggregation");
+        annotate_info(ev, at, "mismatched custom buckets were reconciled during aggregation");
     return column_set_histogram(ev, out, z->f->n, i,
                                 histogram_total_value(ev, t, z->op == AGG_AVG));
 }
 
-static double finish_float(struct folding *z, struct group *g, size_t i)
+static double finish_float(struct aggregation_state *z, struct group *g, size_t i)
 {
     if (z->op == AGG_SUM)
         return g->a[i] + g->b[i];
@@ -373,7 +416,9 @@ static double finish_float(struct folding *z, struct group *g, size_t i)
     return z->op == AGG_STDDEV ? sqrt(g->b[i] / g->n[i]) : g->a[i];
 }
 
-static bool finish_groups(struct folding *z, const double *q, column_emit *emit, void *arg)
+/* Emits one column per group. q holds the parameter of quantile for each step. */
+static bool finish_groups(struct aggregation_state *z, const double *q, column_emit *emit,
+                          void *arg)
 {
     size_t n = z->f->n;
     struct column *out = z->n ? column_new(z->ev, n) : NULL;
@@ -384,6 +429,7 @@ static bool finish_groups(struct folding *z, const double *q, column_emit *emit,
         column_clear(out, n);
         out->labels = g->labels;
         out->drop_name = g->drop_name;
+
         for (size_t i = 0; i < n; i++) {
             if (g->totals && g->totals[i]) {
                 if (!finish_histogram(z, g, i, out))
@@ -397,6 +443,7 @@ static bool finish_groups(struct folding *z, const double *q, column_emit *emit,
                 column_set(out, i, v);
             }
         }
+
         size_t cost = column_cost(out, n);
         if (cost && (!eval_count(z->ev, cost) || !emit(arg, out)))
             return false;
@@ -404,7 +451,7 @@ static bool finish_groups(struct folding *z, const double *q, column_emit *emit,
     return true;
 }
 
-/* One warning for NaN, one for the largest above 1, one for the smallest below 0. */
+/* Adds at most three warnings: for NaN, for the largest q above 1 and for the smallest below 0. */
 static void warn_quantiles(struct eval *ev, const double *q, size_t n, uint32_t at)
 {
     double lo = 0, hi = 1;
@@ -414,18 +461,20 @@ static void warn_quantiles(struct eval *ev, const double *q, size_t n, uint32_t 
         lo = q[i] < lo ? q[i] : lo;
         hi = q[i] > hi ? q[i] : hi;
     }
-    note_bad_quantile(ev, at, nan ? F64_NAN : 0);
-    note_bad_quantile(ev, at, hi);
-    note_bad_quantile(ev, at, lo);
+
+    annotate_bad_quantile(ev, at, nan ? F64_NAN : 0);
+    annotate_bad_quantile(ev, at, hi);
+    annotate_bad_quantile(ev, at, lo);
 }
 
 bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
                     column_emit *emit, void *arg)
 {
-    struct folding z = { .ev = ev, .f = f, .node = n, .op = n->u.aggregate.op };
+    struct aggregation_state z = { .ev = ev, .f = f, .node = n, .op = n->u.aggregate.op };
     double *q = NULL;
     size_t before = ev->samples;
     const struct promql_node *param = n->u.aggregate.param;
+
     if (z.op == AGG_QUANTILE) {
         if (!(q = eval_scalar_new(ev, f, param)))
             return false;
@@ -434,16 +483,19 @@ bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_
     if (z.op == AGG_COUNT_VALUES) {
         z.label = promql_unparen(param)->u.string.value;
         if (!label_name_is_utf8(z.label))
-            return eval_fail(ev, "invalid label name %s", note_quoted(ev, z.label));
+            return eval_fail(ev, "invalid label name %s", eval_quote(ev, z.label));
     }
-    column_emit *take = z.op == AGG_COUNT_VALUES ? count_values_one : fold_one;
-    bool ok =
-        (z.op == AGG_QUANTILE ? eval_vector : eval_passing)(ev, f, n->u.aggregate.expr, take, &z);
+
+    column_emit *accumulate = z.op == AGG_COUNT_VALUES ? count_values_one : fold_column;
+    bool ok = (z.op == AGG_QUANTILE ? eval_vector : eval_streaming)(ev, f, n->u.aggregate.expr,
+                                                                    accumulate, &z);
     eval_uncount(ev, before);
+
     if (ok && z.histograms_ignored)
-        note_info(ev, n->u.aggregate.expr->start, "ignored histogram in %.*s aggregation",
-                  STR_ARG(promql_aggregation_text(z.op)));
+        annotate_info(ev, n->u.aggregate.expr->start, "ignored histogram in %.*s aggregation",
+                      STR_ARG(promql_aggregation_text(z.op)));
     ok = ok && finish_groups(&z, q, emit, arg);
+
     map_deinit(&z.by_labels);
     buf_deinit(&z.key);
     return ok;

@@ -1,4 +1,4 @@
-/* Names of the tree's enums, and the walk over it. */
+/* Names of the syntax tree's enum values, tree traversal, and the lookup of feature flags. */
 #include "promql/ast.h"
 
 #include "promql/promql.h"
@@ -121,7 +121,7 @@ unsigned promql_feature(struct str name)
     static const struct {
         struct str name;
         unsigned bit;
-    } rows[] = {
+    } flags[] = {
         { STR_INIT("promql-experimental-functions"), PROMQL_EXPERIMENTAL_FUNCTIONS },
         { STR_INIT("promql-delayed-name-removal"), PROMQL_DELAYED_NAME_REMOVAL },
         { STR_INIT("promql-extended-range-selectors"), PROMQL_EXTENDED_RANGES },
@@ -130,8 +130,9 @@ unsigned promql_feature(struct str name)
         { STR_INIT("type-and-unit-labels"), PROMQL_TYPE_AND_UNIT },
         { STR_INIT("promql-per-step-stats"), PROMQL_PER_STEP_STATS },
     };
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        if (str_eq(rows[i].name, name))
-            return rows[i].bit;
+
+    for (size_t i = 0; i < ARRAY_LEN(flags); i++)
+        if (str_eq(flags[i].name, name))
+            return flags[i].bit;
     return 0;
 }

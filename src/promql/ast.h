@@ -1,8 +1,9 @@
-/* The PromQL syntax tree: typed nodes as the parser makes and checks them. Everything a tree points at lives in the arena
- * of its promql_expr; regexes of selectors are released with it. Trees are immutable once parsed and may be shared by
- * threads; the engine clones what it resolves.
+/* The PromQL syntax tree, as built and type-checked by the parser.
  *
- * Positions are byte offsets into the query text. Times and durations are ms. Upstream: prometheus promql/parser/ast.go. */
+ * A tree and its regular expressions belong to a promql_expr and are freed with it. A parsed tree
+ * is immutable and may be shared between threads. The planner works on a copy.
+ *
+ * Positions are byte offsets into the query text. Times and durations are in milliseconds. */
 #ifndef TOCSIN_PROMQL_AST_H
 #define TOCSIN_PROMQL_AST_H
 
@@ -14,9 +15,12 @@
 #include <stdint.h>
 
 enum promql_type { PROMQL_NONE, PROMQL_SCALAR, PROMQL_STRING, PROMQL_VECTOR, PROMQL_MATRIX };
-struct str promql_type_text(enum promql_type t); /* "vector", "matrix": as results say */
-struct str promql_type_documented(
-    enum promql_type t); /* "instant vector", "range vector": as errors say */
+
+/* Returns the name that query results use, such as "vector" or "matrix". */
+struct str promql_type_text(enum promql_type t);
+
+/* Returns the name that error messages use, such as "instant vector" or "range vector". */
+struct str promql_type_documented(enum promql_type t);
 
 enum promql_kind {
     NODE_NUMBER,
@@ -29,7 +33,7 @@ enum promql_kind {
     NODE_BINARY,
     NODE_CALL,
     NODE_AGGREGATE,
-    NODE_DURATION, /* an operation inside [] or after offset */
+    NODE_DURATION, /* An operation inside [] or after `offset`. */
 };
 
 enum promql_op {
@@ -52,11 +56,14 @@ enum promql_op {
     OP_OR,
     OP_UNLESS,
 };
+
 struct str promql_op_text(enum promql_op op);
+
 static inline bool promql_op_is_comparison(enum promql_op op)
 {
     return op >= OP_EQ && op <= OP_GE;
 }
+
 static inline bool promql_op_is_trim(enum promql_op op)
 {
     return op == OP_TRIM_UPPER || op == OP_TRIM_LOWER;
@@ -83,9 +90,10 @@ enum promql_aggregation {
     AGG_LIMITK,
     AGG_LIMIT_RATIO,
 };
+
 struct str promql_aggregation_text(enum promql_aggregation a);
 
-/* Does it choose among its inputs, instead of folding them? */
+/* Returns whether the aggregation selects among its input series instead of combining them. */
 static inline bool promql_aggregation_selects(enum promql_aggregation a)
 {
     return a == AGG_TOPK || a == AGG_BOTTOMK || a == AGG_LIMITK || a == AGG_LIMIT_RATIO;
@@ -95,22 +103,26 @@ struct promql_node;
 
 struct promql_duration {
     int64_t ms;
-    struct promql_node *expr; /* NULL: ms is it; else evaluated once per query */
+    struct promql_node *expr; /* If not NULL, evaluated once per query to obtain ms. */
 };
+
 enum promql_at { AT_NONE, AT_TIME, AT_START, AT_END };
 
-/* Where in time a selector or subquery looks. */
-struct promql_place {
+/* The modifiers that determine which times a selector or subquery reads. */
+struct promql_time_modifiers {
     struct promql_duration offset;
     enum promql_at at;
-    int64_t at_ms; /* AT_TIME */
+    int64_t at_ms; /* Valid for AT_TIME. */
     bool anchored, smoothed;
 };
 
 enum promql_card { CARD_ONE_TO_ONE, CARD_MANY_TO_ONE, CARD_ONE_TO_MANY, CARD_MANY_TO_MANY };
+
+/* The vector matching clauses of a binary operator. `include` holds the labels of group_left() or
+ * group_right(). */
 struct promql_matching {
     enum promql_card card;
-    bool on; /* labels are those of on(); else of ignoring() */
+    bool on; /* True for on(labels), false for ignoring(labels). */
     struct str_list labels, include;
     bool fill_left, fill_right;
     double fill_left_value, fill_right_value;
@@ -131,25 +143,29 @@ struct promql_function; /* functions_int.h */
 struct cached;          /* eval_int.h */
 
 struct promql_selector {
-    struct str name;          /* outside the braces; empty: none */
-    struct matchers matchers; /* with __name__ of `name` */
-    struct promql_place place;
-    bool skip_empty_check; /* second argument of info() */
-    bool stats_only;       /* set by the planner: histograms need only count and sum */
-    bool with_times;       /* set by the planner: timestamp() wants the samples' own times */
-    bool with_starts;      /* set by the planner: start_timestamp() */
-    const struct promql_node *
-        around; /* set by the planner: the innermost call or aggregation of this alone; NULL: none */
-    bool is_argument; /* set by the planner: nothing stands between the two */
+    struct str name;          /* The metric name outside the braces, if any. */
+    struct matchers matchers; /* Includes a __name__ matcher for `name`. */
+    struct promql_time_modifiers modifiers;
+    bool skip_empty_check; /* Set for the second argument of info(). */
+
+    /* The planner sets the remaining fields. stats_only means that only the count and sum of
+     * histograms are needed. */
+    bool stats_only;
+    bool with_times;  /* Yield sample timestamps, for timestamp(). */
+    bool with_starts; /* Yield start timestamps, for start_timestamp(). */
+
+    /* The innermost enclosing call or aggregation with no binary operator in between, or NULL. */
+    const struct promql_node *enclosing;
+    bool is_argument; /* The selector is a direct argument of that node. */
 };
 
 struct promql_node {
     enum promql_kind kind;
     enum promql_type type;
-    uint32_t start, end;   /* byte offsets, end is past the last */
-    uint32_t depth;        /* of the tree below, this node included */
-    bool invariant;        /* set by the planner: evaluated once, repeated for all steps */
-    struct cached *shared; /* set by the planner: the query says it more than once */
+    uint32_t start, end;   /* Byte offsets; end is exclusive. */
+    uint32_t depth;        /* Height of the subtree, including this node. */
+    bool invariant;        /* Set by the planner if all steps have the same value. */
+    struct cached *shared; /* Set by the planner for a repeated subexpression. */
     union {
         struct {
             double value;
@@ -167,7 +183,7 @@ struct promql_node {
             struct promql_node *expr;
             struct promql_duration range, step;
             bool has_step;
-            struct promql_place place;
+            struct promql_time_modifiers place;
         } subquery;
         struct {
             struct promql_node *expr;
@@ -179,8 +195,8 @@ struct promql_node {
         struct {
             enum promql_op op;
             bool return_bool;
-            bool grouped;   /* on, ignoring or group_x was written */
-            uint32_t op_at; /* byte offset of the operator */
+            bool grouped;   /* The query has an on() or ignoring() clause. */
+            uint32_t op_at; /* Byte offset of the operator. */
             struct promql_node *l, *r;
             struct promql_matching matching;
         } binary;
@@ -188,8 +204,10 @@ struct promql_node {
             const struct promql_function *fn;
             struct promql_node **args;
             size_t args_count;
-            struct regex *
-                re; /* of label_replace(); NULL: it does not compile, which is an error of the run */
+
+            /* The pattern of label_replace(). If it is invalid, this is NULL and evaluation fails.
+             */
+            struct regex *re;
         } call;
         struct {
             enum promql_aggregation op;
@@ -205,15 +223,22 @@ struct promql_node {
     } u;
 };
 
-/* Line and column, from 1, of a byte offset into a query. */
+/* Converts a byte offset in the query to a line and column, both counted from 1. */
 void promql_position(struct str text, uint32_t at, uint32_t *line, uint32_t *column);
-/* The inner expression without its parentheses. */
+
+/* Returns n without any enclosing parentheses. */
 const struct promql_node *promql_unparen(const struct promql_node *n);
-/* The i-th operand or argument in the order of the text; NULL behind the last. Durations are none. */
+
+/* Returns operand or argument i in text order, or NULL after the last one. Duration expressions are
+ * not children. */
 struct promql_node *promql_child(const struct promql_node *n, size_t i);
-/* Calls visit for n and everything below in the order of the text; false from visit skips the children. */
+
+/* promql_walk() calls visit for n and its descendants in text order. If visit returns false, the
+ * children of that node are skipped. */
 typedef bool promql_visit(void *arg, const struct promql_node *n);
 void promql_walk(const struct promql_node *n, promql_visit *visit, void *arg);
+
+/* Returns the number of selectors in the subtree. */
 size_t promql_selectors_count(const struct promql_node *n);
 
 #endif

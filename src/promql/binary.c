@@ -1,19 +1,21 @@
-/* Binary operators between scalars and vectors: element by element, and what one element does to another.
- * Matching of two vectors is in matching.c. */
+/* Applies binary operators to a pair of samples, and to a vector and a scalar. Operators between
+ * two vectors are in matching.c. */
 #include "promql/eval_int.h"
 
 #include <math.h>
 
-static void incompatible(struct eval *ev, const struct promql_node *n, const struct point *l,
-                         const struct point *r)
+static void annotate_incompatible_types(struct eval *ev, const struct promql_node *n,
+                                        const struct point *l, const struct point *r)
 {
-    note_info(
+    annotate_info(
         ev, n->start,
         "incompatible sample types encountered for binary operator \"%.*s\": %s %.*s %s",
         STR_ARG(promql_op_text(n->u.binary.op)), l->kind == CELL_HISTOGRAM ? "histogram" : "float",
         STR_ARG(promql_op_text(n->u.binary.op)), r->kind == CELL_HISTOGRAM ? "histogram" : "float");
 }
 
+/* Adds or subtracts two histograms. Adds a warning and leaves *out unchanged if they are
+ * incompatible. */
 static void add_histograms(struct eval *ev, const struct promql_node *n, const struct point *l,
                            const struct point *r, struct point *out)
 {
@@ -23,27 +25,28 @@ static void add_histograms(struct eval *ev, const struct promql_node *n, const s
     bool ok = sub ? float_histogram_sub(ev->a, h, r->h, &notes)
                   : float_histogram_add(ev->a, h, r->h, &notes);
     if (!ok) {
-        note_warning(ev, n->start,
-                     "incompatible bucket layout encountered for binary operator %.*s",
-                     STR_ARG(promql_op_text(n->u.binary.op)));
+        annotate_warning(ev, n->start,
+                         "incompatible bucket layout encountered for binary operator %.*s",
+                         STR_ARG(promql_op_text(n->u.binary.op)));
         return;
     }
 
     const char *what = sub ? "subtraction" : "addition";
     if (notes.bounds_reconciled)
-        note_info(ev, n->start, "mismatched custom buckets were reconciled during %s", what);
+        annotate_info(ev, n->start, "mismatched custom buckets were reconciled during %s", what);
     if (notes.reset_collision) {
-        note_warning(ev, n->start, "conflicting counter resets during histogram %s", what);
+        annotate_warning(ev, n->start, "conflicting counter resets during histogram %s", what);
         return;
     }
+
     if (sub)
         h->hint = RESET_GAUGE;
     float_histogram_compact(ev->a, h);
     *out = (struct point){ CELL_HISTOGRAM, 0, h };
 }
 
-static void scale(struct eval *ev, const struct float_histogram *h, double by, bool divide,
-                  struct point *out)
+static void scale_histogram(struct eval *ev, const struct float_histogram *h, double by,
+                            bool divide, struct point *out)
 {
     struct float_histogram *copy = histogram_clone(ev, h);
     if (divide)
@@ -61,6 +64,7 @@ void binary_points(struct eval *ev, const struct promql_node *n, const struct po
     bool lh = l->kind == CELL_HISTOGRAM, rh = r->kind == CELL_HISTOGRAM;
     out->kind = CELL_NONE;
     *keep = true;
+
     if (!lh && !rh && !promql_op_is_trim(op)) {
         double v = math_op(op, l->v, r->v);
         if (promql_op_is_comparison(op)) {
@@ -74,18 +78,18 @@ void binary_points(struct eval *ev, const struct promql_node *n, const struct po
     } else if (lh && rh && (op == OP_ADD || op == OP_SUB)) {
         add_histograms(ev, n, l, r, out);
     } else if (lh && !rh && (op == OP_MUL || op == OP_DIV)) {
-        scale(ev, l->h, r->v, op == OP_DIV, out);
+        scale_histogram(ev, l->h, r->v, op == OP_DIV, out);
     } else if (!lh && rh && op == OP_MUL) {
-        scale(ev, r->h, l->v, false, out);
+        scale_histogram(ev, r->h, l->v, false, out);
     } else if (lh && !rh && promql_op_is_trim(op)) {
         *out = (struct point){ CELL_HISTOGRAM, 0,
                                histogram_trim(ev, l->h, r->v, op == OP_TRIM_UPPER) };
     } else {
-        incompatible(ev, n, l, r);
+        annotate_incompatible_types(ev, n, l, r);
     }
 }
 
-/* ---- vector with scalar ---- */
+/* ---- Operators between a vector and a scalar ---- */
 
 struct by_scalar {
     struct eval *ev;
@@ -98,8 +102,8 @@ struct by_scalar {
     void *arg;
 };
 
-/* Gives the number of cells that are left. */
-static size_t scalar_cells(struct by_scalar *b, struct column *c)
+/* Applies the operator to each cell in place. Returns the number of samples that remain. */
+static size_t apply_to_cells(struct by_scalar *b, struct column *c)
 {
     size_t cells = 0;
     const struct promql_node *n = b->node;
@@ -113,12 +117,14 @@ static size_t scalar_cells(struct by_scalar *b, struct column *c)
         bool keep;
         binary_points(b->ev, n, b->scalar_left ? &other : &own, b->scalar_left ? &own : &other,
                       &out, &keep);
+
         if (compare && out.kind != CELL_NONE) {
             if (n->u.binary.return_bool)
                 out = (struct point){ CELL_FLOAT, keep, NULL };
             else
                 out = keep ? own : (struct point){ CELL_NONE, 0, NULL };
         }
+
         c->kind[i] = (uint8_t)out.kind;
         if (out.kind == CELL_FLOAT)
             memcpy(&c->v[i], &out.v, sizeof out.v);
@@ -129,8 +135,9 @@ static size_t scalar_cells(struct by_scalar *b, struct column *c)
     return cells;
 }
 
-/* Floats and arithmetic: the loop most queries are in. */
-static bool plain_cells(const struct by_scalar *b, struct column *c)
+/* The fast path for arithmetic on floats. Returns false, without changing c, if it does not apply.
+ */
+static bool try_float_arithmetic(const struct by_scalar *b, struct column *c)
 {
     enum promql_op op = b->node->u.binary.op;
     if (c->h || promql_op_is_comparison(op) || promql_op_is_trim(op))
@@ -141,10 +148,10 @@ static bool plain_cells(const struct by_scalar *b, struct column *c)
     return true;
 }
 
-static bool scalar_one(void *arg, struct column *c)
+static bool apply_to_column(void *arg, struct column *c)
 {
     struct by_scalar *b = arg;
-    if (!plain_cells(b, c) && scalar_cells(b, c) == 0)
+    if (!try_float_arithmetic(b, c) && apply_to_cells(b, c) == 0)
         return true;
     if (b->drops)
         column_drop_name(b->ev, c);
@@ -158,6 +165,7 @@ bool binary_eval(struct eval *ev, const struct frame *f, const struct promql_nod
     if (l->type == PROMQL_VECTOR && r->type == PROMQL_VECTOR)
         return promql_op_is_set(n->u.binary.op) ? sets_eval(ev, f, n, emit, arg)
                                                 : matching_eval(ev, f, n, emit, arg);
+
     enum promql_op op = n->u.binary.op;
     struct by_scalar b = { .ev = ev,
                            .f = f,
@@ -167,8 +175,9 @@ bool binary_eval(struct eval *ev, const struct frame *f, const struct promql_nod
                            .arg = arg };
     b.drops = n->u.binary.return_bool || !(promql_op_is_comparison(op) || promql_op_is_trim(op));
     b.unique.armed = b.drops && !ev->delayed && names_may_differ(b.scalar_left ? r : l);
+
     b.scalar = eval_scalar_new(ev, f, b.scalar_left ? l : r);
-    bool ok = b.scalar && eval_vector(ev, f, b.scalar_left ? r : l, scalar_one, &b);
+    bool ok = b.scalar && eval_vector(ev, f, b.scalar_left ? r : l, apply_to_column, &b);
     uniqueness_deinit(&b.unique);
     return ok;
 }

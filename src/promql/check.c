@@ -1,9 +1,11 @@
-/* Static checks of a parsed tree: types, arity, modifiers. Errors are upstream's, in its order: parents before their
- * children where upstream looks at the parent first. */
+/* Checks the types, argument counts and modifiers of a parsed tree. The messages and the order of
+ * the checks match Prometheus, so that both report the same error for a query with several
+ * mistakes. */
 #include "promql/parse_int.h"
 
 #include "promql/functions_int.h"
 
+/* Checks n and requires it to have the type `want`. */
 static bool check_expect(struct parser *p, struct promql_node *n, enum promql_type want,
                          const char *context)
 {
@@ -14,6 +16,7 @@ static bool check_expect(struct parser *p, struct promql_node *n, enum promql_ty
                                          STR_ARG(promql_type_documented(n->type)));
 }
 
+/* Rejects a selector whose matchers all match the empty string. */
 static bool check_selector(struct parser *p, struct promql_node *n)
 {
     if (n->u.selector.name.n || n->u.selector.skip_empty_check)
@@ -32,6 +35,7 @@ static bool check_call(struct parser *p, struct promql_node *n)
     size_t least = fn->variadic > 0   ? most - (size_t)fn->variadic
                    : fn->variadic < 0 ? most - 1
                                       : most;
+
     if (fn->variadic == 0 && got != most)
         return parse_fail(p, n->start, "expected %zu argument(s) in call to \"%s\", got %zu", most,
                           fn->name, got);
@@ -43,6 +47,7 @@ static bool check_call(struct parser *p, struct promql_node *n)
         return parse_fail(p, n->start,
                           "expected at most %zu argument(s) in call to \"%s\", got %zu", most,
                           fn->name, got);
+
     bool is_info = str_eq(str_c(fn->name), STR("info"));
     if (is_info && got > 1) {
         struct promql_node *sel = n->u.call.args[1];
@@ -56,6 +61,7 @@ static bool check_call(struct parser *p, struct promql_node *n)
     if (str_eq(str_c(fn->name), STR("histogram_quantiles")) && got > 12)
         return parse_fail(p, n->start, "expected at most 12 argument(s) in call to \"%s\", got %zu",
                           fn->name, got);
+
     for (size_t i = 0; i < got; i++) {
         enum promql_type want = fn->args[i < most ? i : most - 1];
         struct promql_node *arg = n->u.call.args[i];
@@ -67,6 +73,8 @@ static bool check_call(struct parser *p, struct promql_node *n)
                               STR_ARG(promql_type_documented(want)), fn->name,
                               STR_ARG(promql_type_documented(arg->type)));
     }
+
+    /* Compile the pattern once per expression. An invalid pattern is reported during evaluation. */
     if (!str_eq(str_c(fn->name), STR("label_replace")))
         return true;
     const struct promql_node *pattern = promql_unparen(n->u.call.args[4]);
@@ -92,11 +100,13 @@ static bool check_binary(struct parser *p, struct promql_node *n)
     enum promql_op op = n->u.binary.op;
     if (!parse_check(p, l) || !parse_check(p, r))
         return false;
+
     bool scalars = l->type == PROMQL_SCALAR && r->type == PROMQL_SCALAR;
     bool vectors = l->type == PROMQL_VECTOR && r->type == PROMQL_VECTOR;
     if (promql_op_is_comparison(op) && !n->u.binary.return_bool && scalars)
         return parse_fail(p, n->u.binary.op_at,
                           "comparisons between scalars must use BOOL modifier");
+
     if (m->on)
         for (size_t i = 0; i < m->labels.n; i++)
             if (str_list_has(&m->include, m->labels.v[i]))
@@ -106,6 +116,7 @@ static bool check_binary(struct parser *p, struct promql_node *n)
     if (promql_op_is_set(op) && m->card != CARD_MANY_TO_MANY)
         return parse_fail(p, n->start, "no grouping allowed for \"%.*s\" operation",
                           STR_ARG(promql_op_text(op)));
+
     if ((l->type != PROMQL_SCALAR && l->type != PROMQL_VECTOR) ||
         (r->type != PROMQL_SCALAR && r->type != PROMQL_VECTOR))
         return parse_fail(
@@ -116,6 +127,7 @@ static bool check_binary(struct parser *p, struct promql_node *n)
     if (!vectors && (m->fill_left || m->fill_right))
         return parse_fail(p, n->start,
                           "filling in missing series only allowed between instant vectors");
+
     if (promql_op_is_set(op) && !vectors)
         return parse_fail(p, n->start,
                           "set operator \"%.*s\" not allowed in binary scalar expression",

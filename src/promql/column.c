@@ -1,5 +1,5 @@
-/* Columns and label sets: making, keeping, joining them. Everything is in the query's arena; what may be large is asked
- * for by eval_alloc(), which knows the limit. */
+/* Operations on columns and label sets. Results are allocated in the query's arena. Arrays that can
+ * be large are allocated with eval_alloc(), which enforces the memory limits. */
 #include "promql/eval_int.h"
 
 struct column *column_new(struct eval *ev, size_t n)
@@ -12,8 +12,9 @@ struct column *column_new(struct eval *ev, size_t n)
 
 void column_clear(struct column *c, size_t n)
 {
-    if (n ==
-        1) /* an instant query does this for each series, and the call would cost more than all else here */
+    /* An instant query clears one cell per series, for which a call of memset() would dominate the
+     * cost. */
+    if (n == 1)
         c->kind[0] = CELL_NONE;
     else
         memset(c->kind, CELL_NONE, n);
@@ -53,11 +54,12 @@ bool column_set_histogram(struct eval *ev, struct column *c, size_t n, size_t i,
     return true;
 }
 
-struct column *column_keep(struct eval *ev, const struct column *c, size_t n)
+struct column *column_copy(struct eval *ev, const struct column *c, size_t n)
 {
     struct column *k = column_new(ev, n);
     if (!k)
         return NULL;
+
     k->labels = c->labels;
     k->drop_name = c->drop_name;
     memcpy(k->kind, c->kind, n * sizeof *k->kind);
@@ -87,9 +89,10 @@ bool vector_count(struct eval *ev, size_t n, const struct vector *vec)
     return true;
 }
 
-/* ---- label sets ---- */
+/* ---- Label sets ---- */
 
-static void put_label(struct buf *b, struct label l)
+/* Appends the name and value, each followed by 0xff, which cannot occur in UTF-8. */
+static void append_label_key(struct buf *b, struct label l)
 {
     size_t n = l.name.n + l.value.n + 2;
     buf_reserve(b, n);
@@ -106,7 +109,7 @@ struct str labels_bytes_buf(struct buf *b, struct labels ls)
 {
     buf_reset(b);
     for (size_t i = 0; i < ls.n; i++)
-        put_label(b, ls.v[i]);
+        append_label_key(b, ls.v[i]);
     return buf_view(b);
 }
 
@@ -115,6 +118,7 @@ struct str labels_bytes(struct eval *ev, struct labels ls)
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++)
         n += ls.v[i].name.n + ls.v[i].value.n + 2;
+
     char *p = arena_alloc(ev->a, n + 1), *at = p;
     for (size_t i = 0; i < ls.n; i++) {
         memcpy(at, ls.v[i].name.p, ls.v[i].name.n);
@@ -137,17 +141,21 @@ static bool is_name_label(struct str name)
 struct labels labels_without_name(struct eval *ev, struct labels ls)
 {
     size_t found = 0, at = 0;
+
+    /* Labels are sorted, so the search can stop after the names that begin with an underscore. */
     for (size_t i = 0; i < ls.n && (ls.v[i].name.n == 0 || (uint8_t)ls.v[i].name.p[0] <= '_');
-         i++) { /* they are sorted */
+         i++) {
         if (is_name_label(ls.v[i].name)) {
             found++;
             at = i;
         }
     }
+
     if (found == 0)
         return ls;
     if (found == 1 && at == 0)
         return (struct labels){ ls.v + 1, ls.n - 1 };
+
     struct label *v = arena_alloc_array(ev->a, ls.n - found + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++)
@@ -161,17 +169,18 @@ struct labels labels_set(struct eval *ev, struct labels ls, struct str name, str
     size_t at = 0;
     while (at < ls.n && str_cmp(ls.v[at].name, name) < 0)
         at++;
-    bool there = at < ls.n && str_eq(ls.v[at].name, name);
-    if (!there && value.n == 0)
+    bool exists = at < ls.n && str_eq(ls.v[at].name, name);
+    if (!exists && value.n == 0)
         return ls;
-    size_t n = ls.n - (there ? 1 : 0) + (value.n ? 1 : 0);
+
+    size_t n = ls.n - (exists ? 1 : 0) + (value.n ? 1 : 0);
     struct label *v = arena_alloc_array(ev->a, n + 1, sizeof *v);
     if (at)
         memcpy(v, ls.v, at * sizeof *v);
     size_t k = at;
     if (value.n)
         v[k++] = (struct label){ name, value };
-    size_t from = at + (there ? 1 : 0);
+    size_t from = at + (exists ? 1 : 0);
     if (from < ls.n)
         memcpy(v + k, ls.v + from, (ls.n - from) * sizeof *v);
     return (struct labels){ v, n };
@@ -207,7 +216,7 @@ struct str labels_project_bytes(struct buf *b, struct labels ls, const struct st
     buf_reset(b);
     for (size_t i = 0; i < ls.n; i++)
         if (label_is_projected(ls.v[i].name, names, keep))
-            put_label(b, ls.v[i]);
+            append_label_key(b, ls.v[i]);
     return buf_view(b);
 }
 
@@ -219,7 +228,7 @@ void column_drop_name(struct eval *ev, struct column *c)
         c->labels = labels_without_name(ev, c->labels);
 }
 
-/* ---- equal labels ---- */
+/* ---- Columns with equal labels ---- */
 
 bool eval_collision(struct eval *ev)
 {
@@ -235,6 +244,7 @@ bool vector_merge(struct eval *ev, size_t n, struct vector *vec)
         struct column *c = vec->v[k], *first;
         if (!(ok = eval_poll(ev)))
             break;
+
         struct str key = labels_bytes(ev, c->labels);
         first = map_get(&seen, key);
         if (!first) {
@@ -242,6 +252,7 @@ bool vector_merge(struct eval *ev, size_t n, struct vector *vec)
             vec->v[kept++] = c;
             continue;
         }
+
         for (size_t i = 0; i < n && ok; i++) {
             if (c->kind[i] == CELL_NONE)
                 continue;
@@ -253,6 +264,7 @@ bool vector_merge(struct eval *ev, size_t n, struct vector *vec)
                 column_set(first, i, c->v[i]);
         }
     }
+
     map_deinit(&seen);
     vec->n = kept;
     return ok;
@@ -262,6 +274,7 @@ bool uniqueness_check(struct eval *ev, struct uniqueness *u, const struct column
 {
     if (!u->armed)
         return true;
+
     struct str key = labels_bytes(ev, c->labels);
     uint8_t *cells = map_get(&u->seen, key);
     if (!cells) {
@@ -272,6 +285,7 @@ bool uniqueness_check(struct eval *ev, struct uniqueness *u, const struct column
         map_put(&u->seen, key, cells);
         return true;
     }
+
     for (size_t i = 0; i < n; i++) {
         if (c->kind[i] == CELL_NONE)
             continue;

@@ -1,11 +1,11 @@
-/* Durations as the language has them: literals, numbers of seconds, and expressions over both with step(), range(),
- * min_of() and max_of(). Literals are folded while parsing; what needs the query's step or range stays a tree that the
- * planner evaluates once. */
+/* Parses durations: literals, numbers of seconds, and arithmetic on them with step(), range(),
+ * min_of() and max_of(). A signed literal is converted during parsing. Any other expression remains
+ * a tree, which the planner evaluates once per query. */
 #include "promql/parse_int.h"
 
 #include <math.h>
 
-static struct promql_node *parse_dur(struct parser *p, int min_level);
+static struct promql_node *parse_duration_expr(struct parser *p, int min_level);
 
 static struct promql_node *dur_node(struct parser *p, enum promql_duration_op what, uint32_t start)
 {
@@ -15,7 +15,7 @@ static struct promql_node *dur_node(struct parser *p, enum promql_duration_op wh
     return n;
 }
 
-/* step(), range(), min_of(a, b), max_of(a, b) */
+/* Parses step(), range(), min_of(a, b) or max_of(a, b). */
 static struct promql_node *dur_call(struct parser *p)
 {
     const struct token *t = parse_next(p);
@@ -28,11 +28,12 @@ static struct promql_node *dur_call(struct parser *p)
                                      t->start);
     if (!n)
         return NULL;
-    bool ok = parse_take(p, T_LPAREN);
+
+    bool ok = parse_accept(p, T_LPAREN);
     if (ok && two)
-        ok = (n->u.duration.l = parse_dur(p, 0)) && parse_take(p, T_COMMA) &&
-             (n->u.duration.r = parse_dur(p, 0));
-    if (!ok || !parse_take(p, T_RPAREN))
+        ok = (n->u.duration.l = parse_duration_expr(p, 0)) && parse_accept(p, T_COMMA) &&
+             (n->u.duration.r = parse_duration_expr(p, 0));
+    if (!ok || !parse_accept(p, T_RPAREN))
         return parse_unexpected(p, "subquery or range selector",
                                 "number, duration, step(), or range()");
     return parse_close(p, n, NULL);
@@ -47,14 +48,15 @@ static struct promql_node *dur_paren(struct parser *p)
 {
     const struct token *t = parse_next(p);
     struct promql_node *n = dur_node(p, DUR_PAREN, t->start);
-    if (!n || !(n->u.duration.l = parse_dur(p, 0)))
+    if (!n || !(n->u.duration.l = parse_duration_expr(p, 0)))
         return NULL;
-    if (!parse_take(p, T_RPAREN))
+    if (!parse_accept(p, T_RPAREN))
         return parse_unexpected(p, "subquery or range selector",
                                 "number, duration, step(), or range()");
     return parse_close(p, n, NULL);
 }
 
+/* Applies a sign to inner. The sign of a literal is folded into its value. */
 static struct promql_node *dur_signed(struct parser *p, const struct token *sign,
                                       struct promql_node *inner)
 {
@@ -66,6 +68,7 @@ static struct promql_node *dur_signed(struct parser *p, const struct token *sign
         inner->start = sign->start;
         return inner;
     }
+
     struct promql_node *n = dur_node(p, sign->kind == T_SUB ? DUR_NEG : DUR_POS, sign->start);
     if (!n)
         return NULL;
@@ -78,10 +81,11 @@ static struct promql_node *dur_primary(struct parser *p)
     const struct token *t = parse_peek(p);
     if (++p->depth > PROMQL_DEPTH_MAX)
         return parse_too_deep(p, t->start);
+
     struct promql_node *n = NULL;
     if (t->kind == T_ADD || t->kind == T_SUB) {
         parse_next(p);
-        n = dur_signed(p, t, parse_dur(p, 6));
+        n = dur_signed(p, t, parse_duration_expr(p, 6));
     } else if (t->kind == T_NUMBER || t->kind == T_DURATION) {
         n = parse_number(p, true);
     } else if (starts_call(t->kind)) {
@@ -91,22 +95,28 @@ static struct promql_node *dur_primary(struct parser *p)
     } else {
         parse_unexpected(p, "subquery or range selector", "number, duration, step(), or range()");
     }
+
     p->depth--;
     return n;
 }
 
+/* Parses the binary operators of at least min_level that follow the operand n. */
 static struct promql_node *dur_operations(struct parser *p, struct promql_node *n, int min_level)
 {
     while (n) {
-        const struct binary_row *row = parse_binary_row(parse_peek(p)->kind);
-        if (!row || row->op > OP_POW || row->level < min_level) /* arithmetic only, and no atan2 */
+        const struct binary_operator *oper = parse_find_operator(parse_peek(p)->kind);
+
+        /* Durations allow only arithmetic operators, excluding atan2. */
+        if (!oper || oper->op > OP_POW || oper->level < min_level)
             break;
-        enum promql_op op = row->op;
+
+        enum promql_op op = oper->op;
         uint32_t at = parse_next(p)->start;
-        struct promql_node *r = parse_dur(p, row->right ? row->level : row->level + 1);
+        struct promql_node *r = parse_duration_expr(p, oper->right ? oper->level : oper->level + 1);
         struct promql_node *out = r ? dur_node(p, DUR_OP, n->start) : NULL;
         if (!out)
             return NULL;
+
         if (r->kind == NODE_NUMBER && r->u.number.value == 0 && (op == OP_DIV || op == OP_MOD))
             return parse_fail(p, at, op == OP_DIV ? "division by zero" : "modulo by zero");
         out->u.duration.op = op;
@@ -117,19 +127,21 @@ static struct promql_node *dur_operations(struct parser *p, struct promql_node *
     return n;
 }
 
-static struct promql_node *parse_dur(struct parser *p, int min_level)
+static struct promql_node *parse_duration_expr(struct parser *p, int min_level)
 {
     return dur_operations(p, dur_primary(p), min_level);
 }
 
-/* After `offset`: a literal, a call, each with one sign; a sign and a parenthesis; or an unsigned parenthesis, which goes
- * on as an expression (upstream's grammar). */
-static struct promql_node *parse_odur(struct parser *p)
+/* Parses the duration after `offset`, following Prometheus's grammar. A literal, a call or a signed
+ * parenthesis ends the duration, and later operators apply to the selector. After an unsigned
+ * parenthesis or two signs, operators continue the duration. */
+static struct promql_node *parse_offset_duration(struct parser *p)
 {
     const struct token *t = parse_peek(p);
     bool sign = t->kind == T_ADD || t->kind == T_SUB;
     if (sign)
         parse_next(p);
+
     enum token_kind k = parse_peek(p)->kind;
     struct promql_node *n = NULL;
     if (k == T_NUMBER || k == T_DURATION)
@@ -137,7 +149,7 @@ static struct promql_node *parse_odur(struct parser *p)
     else if (starts_call(k))
         n = dur_call(p);
     else if (k == T_LPAREN)
-        n = sign ? dur_paren(p) : parse_dur(p, 0);
+        n = sign ? dur_paren(p) : parse_duration_expr(p, 0);
     else if (sign && (k == T_ADD || k == T_SUB))
         return dur_operations(p, dur_signed(p, t, dur_primary(p)), 0);
     else
@@ -147,9 +159,10 @@ static struct promql_node *parse_odur(struct parser *p)
 
 bool parse_duration(struct parser *p, bool offset, struct promql_duration *out)
 {
-    struct promql_node *n = offset ? parse_odur(p) : parse_dur(p, 0);
+    struct promql_node *n = offset ? parse_offset_duration(p) : parse_duration_expr(p, 0);
     if (!n)
         return false;
+
     *out = (struct promql_duration){ 0 };
     if (n->kind != NODE_NUMBER) {
         out->expr = n;
@@ -157,6 +170,8 @@ bool parse_duration(struct parser *p, bool offset, struct promql_duration *out)
     }
     if (!(fabs(n->u.number.value) < 9223372036.854775))
         return parse_fail(p, n->start, "duration out of range");
-    out->ms = (int64_t)(round(n->u.number.value * 1e9) / 1e6); /* as upstream converts literals */
+
+    /* Round to nanoseconds and then truncate, as Prometheus does. */
+    out->ms = (int64_t)(round(n->u.number.value * 1e9) / 1e6);
     return true;
 }

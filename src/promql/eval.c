@@ -1,17 +1,18 @@
-/* The engine's heart: dispatch by node, and the run from a planned tree to a result.
+/* Runs a query and dispatches evaluation by node kind.
  *
- * Life of a run: plan (plan.c) -> open a querier over the times the plan reads -> evaluate the root over the query's
- * frame, its columns becoming series of the result one by one (result.c) -> close the querier.
+ * A query is planned (plan.c), and a querier is opened for the time range that the plan reads. The
+ * root is then evaluated over the query's frame, and each of its columns becomes a series of the
+ * result (result.c). Finally the querier is closed.
  *
- * Samples are counted as upstream's limit means them: what is held at a time. A node that has consumed its operands gives
- * their samples back (eval_uncount) and counts its own.
- * Bounds: samples_max, memory_max_bytes, PROMQL_DEPTH_MAX of the tree (the recursion), stop. */
+ * As in Prometheus, the sample limit applies to the samples that are held at one time. A node that
+ * has consumed its operands releases their samples with eval_uncount() and counts its own. Memory
+ * is limited by memory_max_bytes, and recursion by PROMQL_DEPTH_MAX. */
 #include "promql/eval_int.h"
 
 #include "base/mem.h"
 #include "base/stopwatch.h"
 
-/* ---- failing and limits ---- */
+/* ---- Errors and limits ---- */
 
 bool eval_fail(struct eval *ev, const char *fmt, ...)
 {
@@ -27,45 +28,48 @@ static bool out_of_memory(struct eval *ev)
     return err_set(ev->err, ERR_LIMIT, "query needs more than %zu bytes of memory", ev->memory_max);
 }
 
-bool promql_budget_book(struct promql_budget *b, size_t *booked, size_t needed, struct err *err)
+bool promql_budget_reserve(struct promql_budget *b, size_t *reserved, size_t needed,
+                           struct err *err)
 {
     enum { AHEAD = 1 << 20 };
-    if (needed <= *booked)
+    if (needed <= *reserved)
         return true;
-    size_t missing = needed + AHEAD - *booked;
+
+    size_t missing = needed + AHEAD - *reserved;
     size_t before = atomic_fetch_add_explicit(&b->used_bytes, missing, memory_order_relaxed);
-    *booked += missing;
-    return *booked <= PROMQL_BUDGET_SMALL || before + missing <= b->max_bytes ||
+    *reserved += missing;
+    return *reserved <= PROMQL_BUDGET_SMALL || before + missing <= b->max_bytes ||
            err_set(err, ERR_LIMIT, "all queries together need more than %zu bytes of memory",
                    b->max_bytes);
 }
 
-void promql_budget_keep(struct promql_budget *b, size_t *booked, size_t kept)
+void promql_budget_shrink(struct promql_budget *b, size_t *reserved, size_t kept)
 {
-    if (kept >= *booked)
+    if (kept >= *reserved)
         return;
-    atomic_fetch_sub_explicit(&b->used_bytes, *booked - kept, memory_order_relaxed);
-    *booked = kept;
+    atomic_fetch_sub_explicit(&b->used_bytes, *reserved - kept, memory_order_relaxed);
+    *reserved = kept;
 }
 
-/* What the arena holds and `more`. */
-static bool book(struct eval *ev, size_t more)
+/* Reserves the arena's current size plus `more` bytes from the shared budget. */
+static bool reserve_memory(struct eval *ev, size_t more)
 {
     struct promql_budget *b = ev->run->budget;
     size_t needed = ev->a->used_bytes + more;
-    return !b || LIKELY(needed <= ev->booked) ||
-           promql_budget_book(b, &ev->booked, needed, ev->err);
+    return !b || LIKELY(needed <= ev->reserved_bytes) ||
+           promql_budget_reserve(b, &ev->reserved_bytes, needed, ev->err);
 }
 
 bool eval_poll(struct eval *ev)
 {
     int stop =
-        ev->run->stop ? atomic_load_explicit(ev->run->stop, memory_order_relaxed) : PROMQL_GO_ON;
+        ev->run->stop ? atomic_load_explicit(ev->run->stop, memory_order_relaxed) : PROMQL_CONTINUE;
     if (UNLIKELY(stop == PROMQL_CANCELLED))
         return err_set(ev->err, ERR_CANCELLED, "query was canceled in expression evaluation");
     if (UNLIKELY(stop == PROMQL_TIMED_OUT))
         return err_set(ev->err, ERR_TIMEOUT, "query timed out in expression evaluation");
-    return (ev->a->used_bytes <= ev->memory_max || out_of_memory(ev)) && book(ev, 0);
+
+    return (ev->a->used_bytes <= ev->memory_max || out_of_memory(ev)) && reserve_memory(ev, 0);
 }
 
 bool eval_count(struct eval *ev, size_t samples)
@@ -78,7 +82,7 @@ bool eval_count(struct eval *ev, size_t samples)
                    "query processing would load too many samples into memory in query execution");
 }
 
-/* Whatever grows comes by here, so that it is also told to stop here. */
+/* Every large allocation passes through here, so this is also where a growing query is stopped. */
 void *eval_alloc(struct eval *ev, size_t count, size_t size)
 {
     if (!eval_poll(ev))
@@ -89,7 +93,8 @@ void *eval_alloc(struct eval *ev, size_t count, size_t size)
         out_of_memory(ev);
         return NULL;
     }
-    return book(ev, count * size) ? arena_alloc_array(ev->a, count ? count : 1, size) : NULL;
+    return reserve_memory(ev, count * size) ? arena_alloc_array(ev->a, count ? count : 1, size)
+                                            : NULL;
 }
 
 void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t size)
@@ -101,25 +106,27 @@ void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t siz
     return grown && n ? memcpy(grown, v, n * size) : grown;
 }
 
-/* ---- vectors ---- */
+/* ---- Vectors ---- */
 
 struct collector {
     struct eval *ev;
     size_t n;
     struct vector *out;
 };
+
 static bool collect_one(void *arg, struct column *c)
 {
     struct collector *k = arg;
-    return vector_add(k->ev, k->out, column_keep(k->ev, c, k->n));
+    return vector_add(k->ev, k->out, column_copy(k->ev, c, k->n));
 }
-bool eval_passing(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                  column_emit *emit, void *arg)
+
+bool eval_streaming(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                    column_emit *emit, void *arg)
 {
-    const void *outer = ev->keeps_nothing;
-    ev->keeps_nothing = arg;
+    const void *outer = ev->streaming_arg;
+    ev->streaming_arg = arg;
     bool ok = eval_vector(ev, f, n, emit, arg);
-    ev->keeps_nothing = outer;
+    ev->streaming_arg = outer;
     return ok;
 }
 
@@ -139,17 +146,19 @@ bool eval_collect(struct eval *ev, const struct frame *f, const struct promql_no
     return eval_vector(ev, f, n, collect_one, &k);
 }
 
-/* The kept columns stay as they are: receivers change copies. */
+/* Callbacks may modify the column that they receive, so they get a scratch copy. */
 bool emit_vector(struct eval *ev, size_t n, const struct vector *vec, column_emit *emit, void *arg)
 {
     struct column *scratch = vec->n ? column_new(ev, n) : NULL;
     const struct float_histogram **h = NULL;
     if (vec->n && !scratch)
         return false;
+
     for (size_t k = 0; k < vec->n; k++) {
         const struct column *c = vec->v[k];
         if ((k & 63) == 63 && !eval_poll(ev))
             return false;
+
         scratch->labels = c->labels;
         scratch->drop_name = c->drop_name;
         memcpy(scratch->kind, c->kind, n);
@@ -161,13 +170,14 @@ bool emit_vector(struct eval *ev, size_t n, const struct vector *vec, column_emi
             memcpy(h, c->h, n * sizeof *h);
             scratch->h = h;
         }
+
         if (!emit(arg, scratch))
             return false;
     }
     return true;
 }
 
-/* One step repeated for all. */
+/* Expands the single-step result of a step-invariant expression to all n steps. */
 struct repeater {
     struct eval *ev;
     size_t n;
@@ -175,15 +185,18 @@ struct repeater {
     column_emit *emit;
     void *arg;
 };
+
 static bool repeat_one(void *arg, struct column *c)
 {
     struct repeater *r = arg;
     if (!r->out && !(r->out = column_new(r->ev, r->n)))
         return false;
+
     struct column *o = r->out;
     o->labels = c->labels;
     o->drop_name = c->drop_name;
     o->h = NULL;
+
     memset(o->kind, c->kind[0], r->n);
     for (size_t i = 0; i < r->n; i++)
         o->v[i] = c->v[0];
@@ -195,13 +208,13 @@ static bool repeat_one(void *arg, struct column *c)
     return eval_count(r->ev, r->n - 1) && r->emit(r->arg, o);
 }
 
-/* What was looked at for one step stands for all of f; always true. */
+/* Attributes the samples read since `before` to every step of f. Always returns true. */
 static bool repeat_statistics(struct eval *ev, const struct frame *f, uint64_t before)
 {
     uint64_t once = ev->samples_total - before;
     ev->samples_total = before;
     for (size_t i = 0; i < f->n; i++)
-        eval_looked_at(ev, f, i, once);
+        eval_record_read(ev, f, i, once);
     return true;
 }
 
@@ -212,6 +225,7 @@ struct negator {
     column_emit *emit;
     void *arg;
 };
+
 static bool negate_one(void *arg, struct column *c)
 {
     struct negator *g = arg;
@@ -223,6 +237,7 @@ static bool negate_one(void *arg, struct column *c)
             c->h[i] = h;
         }
     }
+
     column_drop_name(g->ev, c);
     return uniqueness_check(g->ev, &g->unique, c, g->n) && g->emit(g->arg, c);
 }
@@ -273,6 +288,8 @@ bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_nod
         return true;
     if (!eval_poll(ev))
         return false;
+
+    /* A repeated subexpression is evaluated once and then served from the cache. */
     if (n->shared && f == ev->query_frame) {
         struct cached *c = n->shared;
         struct promql_node own = *n;
@@ -282,16 +299,18 @@ bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_nod
         c->ready = true;
         return emit_vector(ev, f->n, &c->vector, emit, arg);
     }
+
+    /* A step-invariant expression is evaluated at the first step only. */
     if (n->invariant && f->n > 1) {
         const struct frame one = { f->start, f->step, 1 };
         struct repeater r = { .ev = ev, .n = f->n, .emit = emit, .arg = arg };
-        uint64_t looked_at = ev->samples_total;
-        return vector_node(ev, &one, n, repeat_one, &r) && repeat_statistics(ev, f, looked_at);
+        uint64_t read_before = ev->samples_total;
+        return vector_node(ev, &one, n, repeat_one, &r) && repeat_statistics(ev, f, read_before);
     }
     return vector_node(ev, f, n, emit, arg);
 }
 
-/* ---- scalars ---- */
+/* ---- Scalars ---- */
 
 static bool scalar_node(struct eval *ev, const struct frame *f, const struct promql_node *n,
                         double *out)
@@ -341,11 +360,13 @@ bool eval_scalar(struct eval *ev, const struct frame *f, const struct promql_nod
         return false;
     if (!n->invariant || f->n <= 1)
         return f->n == 0 || scalar_node(ev, f, n, out);
+
     const struct frame one = { f->start, f->step, 1 };
-    uint64_t looked_at = ev->samples_total;
+    uint64_t read_before = ev->samples_total;
     if (!scalar_node(ev, &one, n, out))
         return false;
-    repeat_statistics(ev, f, looked_at);
+    repeat_statistics(ev, f, read_before);
+
     for (size_t i = 1; i < f->n; i++)
         out[i] = out[0];
     return true;
@@ -357,6 +378,7 @@ double *eval_scalar_new(struct eval *ev, const struct frame *f, const struct pro
     return v && eval_scalar(ev, f, n, v) ? v : NULL;
 }
 
+/* Returns whether the output of an aggregation can carry metric names. */
 static bool grouped_by_name(const struct promql_node *n)
 {
     if (promql_aggregation_selects(n->u.aggregate.op))
@@ -364,7 +386,7 @@ static bool grouped_by_name(const struct promql_node *n)
     for (size_t i = 0; i < n->u.aggregate.grouping.n; i++)
         if (!n->u.aggregate.without && str_eq(n->u.aggregate.grouping.v[i], STR("__name__")))
             return true;
-    return n->u.aggregate.op == AGG_COUNT_VALUES; /* whose label may be the name */
+    return n->u.aggregate.op == AGG_COUNT_VALUES; /* Its output label may be __name__. */
 }
 
 bool names_may_differ(const struct promql_node *n)
@@ -388,7 +410,7 @@ bool names_may_differ(const struct promql_node *n)
     case NODE_CALL:
         return n->u.call.fn->keeps_name;
     case NODE_BINARY:
-        return n->u.binary.op >= OP_EQ; /* all but arithmetic keep them */
+        return n->u.binary.op >= OP_EQ; /* Only arithmetic always drops names. */
     case NODE_AGGREGATE:
         return grouped_by_name(n);
     case NODE_NUMBER:
@@ -399,8 +421,8 @@ bool names_may_differ(const struct promql_node *n)
     return true;
 }
 
-/* What sources failed with that the answer could do without. */
-static void add_warnings_of_sources(struct eval *ev, struct promql_result *r)
+/* Appends the storage's warnings, which report failures that did not abort the query. */
+static void add_storage_warnings(struct eval *ev, struct promql_result *r)
 {
     struct strs more = ev->querier ? querier_warnings(ev->querier) : (struct strs){ 0 };
     if (more.n == 0)
@@ -411,9 +433,10 @@ static void add_warnings_of_sources(struct eval *ev, struct promql_result *r)
     r->warnings = (struct str_list){ v, r->warnings.n + more.n };
 }
 
-/* ---- runs ---- */
+/* ---- Query execution ---- */
 
-static bool run_all(struct eval *ev, const struct promql_expr *e, struct promql_result *r)
+/* Plans and evaluates the expression, and fills in the annotations and statistics. */
+static bool plan_and_evaluate(struct eval *ev, const struct promql_expr *e, struct promql_result *r)
 {
     const struct promql_run *run = ev->run;
     struct stopwatch watch = stopwatch_start();
@@ -425,24 +448,28 @@ static bool run_all(struct eval *ev, const struct promql_expr *e, struct promql_
     if ((ev->features & PROMQL_PER_STEP_STATS) &&
         !(ev->per_step = eval_alloc(ev, f.n, sizeof *ev->per_step)))
         return false;
+
     const struct promql_node *root = plan_tree(ev, promql_root(e));
     if (!root)
         return false;
+
     int64_t mint, maxt;
     if (plan_bounds(ev, root, &f, &mint, &maxt) &&
         !storage_querier(run->storage, ev->a, mint, maxt, &ev->querier, ev->err))
         return false;
     r->stats.prepare_s = stopwatch_seconds(watch);
+
     struct stopwatch inner = stopwatch_start();
     bool ok = eval_poll(ev) && result_of_root(ev, root, &f, r);
     r->stats.inner_s = stopwatch_seconds(inner);
     if (ok) {
-        notes_finish(ev, true, &r->warnings);
-        notes_finish(ev, false, &r->infos);
-        add_warnings_of_sources(ev, r);
+        annotations_format(ev, true, &r->warnings);
+        annotations_format(ev, false, &r->infos);
+        add_storage_warnings(ev, r);
     }
     if (ev->querier)
         querier_close(ev->querier);
+
     r->stats.samples_total = r->stats.samples_read = ev->samples_total;
     r->stats.samples_peak = ev->samples_peak;
     r->stats.per_step = ev->per_step;
@@ -463,6 +490,7 @@ bool promql_run(const struct promql_expr *e, const struct promql_run *run,
             err, ERR_INVALID,
             "invalid expression type \"%.*s\" for range query, must be Scalar or instant Vector",
             STR_ARG(promql_type_documented(type)));
+
     struct promql_result *r = MEM_NEW(struct promql_result);
     arena_init_recycled(&r->arena, ARENA_NO_LIMIT);
     struct eval ev = {
@@ -478,11 +506,13 @@ bool promql_run(const struct promql_expr *e, const struct promql_run *run,
         .memory_max = run->memory_max_bytes ? run->memory_max_bytes : PROMQL_MEMORY_MAX,
         .err = err,
     };
-    bool ok = run_all(&ev, e, r);
+
+    bool ok = plan_and_evaluate(&ev, e, r);
     r->budget = run->budget;
-    r->booked_bytes = ev.booked;
-    map_deinit(&ev.notes.by_gist);
+    r->reserved_bytes = ev.reserved_bytes;
+    map_deinit(&ev.annotations.by_key);
     map_deinit(&ev.cache);
+
     if (!ok) {
         promql_result_free(r);
         return false;
@@ -497,6 +527,6 @@ void promql_result_free(struct promql_result *r)
         return;
     arena_deinit(&r->arena);
     if (r->budget)
-        promql_budget_keep(r->budget, &r->booked_bytes, 0);
+        promql_budget_shrink(r->budget, &r->reserved_bytes, 0);
     mem_free(r);
 }

@@ -1,12 +1,21 @@
-/* What the engine's files share: frames of steps, columns of cells, windows, annotations.
+/* Internal interface of the PromQL evaluator.
  *
- * A frame is the list of times an expression is evaluated at. A column is one series over a frame: per step a cell that
- * is empty, a float or a histogram. Evaluation pushes columns: eval_vector() calls emit once per series, and a column is
- * valid during that call; who wants to keep it copies it (column_keep). Whoever gets a column may change its cells and
- * labels, but never what its histograms point at: those are shared.
+ * A frame is the list of timestamps (steps) at which an expression is evaluated. A column is one
+ * series over a frame. It has one cell per step, which is empty or holds a float or a histogram.
  *
- * E1  An emitted column has at least one cell.
- * E2  Columns of one expression with equal labels never have a cell at the same step. */
+ * Evaluation pushes columns towards the root: eval_vector() calls an emit callback once per series.
+ * The column is valid only during that call, so a callback that needs it later must use
+ * column_copy(). The callback may change the cells and replace the labels. It must not modify the
+ * histograms, because they are shared.
+ *
+ * Invariants:
+ * - E1: An emitted column has at least one non-empty cell.
+ * - E2: Two columns of one expression that have equal labels never have a sample at the same step.
+ *
+ * Unless a comment states otherwise, times are in milliseconds, results are allocated in the
+ * query's arena, a size_t parameter n is the number of steps, and `at` is a byte offset into the
+ * query text. A function that fails returns false or NULL and sets ev->err. A struct eval is used
+ * only by the thread that runs the query. */
 #ifndef TOCSIN_PROMQL_EVAL_INT_H
 #define TOCSIN_PROMQL_EVAL_INT_H
 
@@ -14,14 +23,16 @@
 #include "promql/functions_int.h"
 #include "promql/promql.h"
 
-/* math.h's are floats. */
+/* NAN and INFINITY in math.h have type float. These constants have type double. */
 #define F64_NAN ((double)__builtin_nanf(""))
 #define F64_INF ((double)__builtin_inff())
 
+/* The n evaluation timestamps start, start + step, and so on. */
 struct frame {
     int64_t start, step;
     size_t n;
 };
+
 static inline int64_t frame_time(const struct frame *f, size_t i)
 {
     return f->start + (int64_t)i * f->step;
@@ -30,197 +41,294 @@ static inline int64_t frame_time(const struct frame *f, size_t i)
 enum cell { CELL_NONE, CELL_FLOAT, CELL_HISTOGRAM };
 struct column {
     struct labels labels;
-    bool drop_name; /* delayed name removal: the name goes at the end */
-    uint8_t *kind;  /* enum cell, one a step */
+
+    /* With delayed name removal, marks the name for removal from the final result. */
+    bool drop_name;
+    uint8_t *kind; /* One enum cell per step. */
     double *v;
-    const struct float_histogram **h; /* NULL while there is none */
+    const struct float_histogram **h; /* One entry per step, or NULL if there are no histograms. */
 };
+
+/* The contents of one cell. */
 struct point {
     enum cell kind;
     double v;
     const struct float_histogram *h;
 };
+
+/* A growable list of columns over the same frame. */
 struct vector {
     struct column **v;
     size_t n, capacity;
 };
 
-struct note {
+/* A warning or an informational message that is returned with the query result. */
+struct query_annotation {
     bool is_warning;
-    uint32_t at; /* byte offset of the expression meant */
-    struct str gist;
-    /* forced monotonicity, merged over the query */
+    uint32_t at; /* Byte offset of the expression that raised it. */
+
+    /* The deduplication key. Unless `forced` is set, it is also the message. */
+    struct str key;
+
+    /* These fields summarize all forced monotonicity repairs of one metric in the query. */
     bool forced;
     double bucket_min, bucket_max, diff_max;
     uint64_t count;
     int64_t t_first, t_last;
     struct str metric;
 };
-struct notes {
-    struct note *v;
+
+/* The annotations of a query, in order of first appearance. */
+struct query_annotations {
+    struct query_annotation *v;
     size_t n, capacity;
-    struct map by_gist;
+    struct map by_key;
 };
 
+/* The cached result of a subexpression that occurs more than once in the query. */
 struct cached {
     struct str key;
-    int uses; /* in the text */
+    int uses; /* Number of occurrences in the query. */
     bool ready;
     struct vector vector;
 };
 
+/* The state of one query evaluation. */
 struct eval {
     const struct promql_run *run;
     struct arena *a;
     struct querier *querier;
     struct str text;
     unsigned features;
-    bool delayed; /* PROMQL_DELAYED_NAME_REMOVAL */
+    bool delayed; /* PROMQL_DELAYED_NAME_REMOVAL is enabled. */
     int64_t lookback, subquery_step;
-    struct notes notes;
+    struct query_annotations annotations;
     struct err *err;
     size_t samples, samples_peak, samples_max, memory_max;
-    size_t booked; /* of run->budget */
+    size_t reserved_bytes; /* Bytes reserved from run->budget. */
     uint64_t samples_total;
-    uint64_t *per_step; /* of query_frame; NULL: not asked for */
+    uint64_t *per_step; /* Samples read per step of query_frame, or NULL if disabled. */
     const struct frame *query_frame;
-    struct map cache;          /* canonical text -> struct cached, for what the query says twice */
-    const void *keeps_nothing; /* eval_passing(): the `arg` of that emit */
+    struct map cache;          /* Maps canonical query text to struct cached. */
+    const void *streaming_arg; /* The callback argument of the active eval_streaming() call. */
     unsigned polls;
 };
 
-/* ---- failing and limits ---- */
+/* ---- Errors and limits ---- */
 
-bool eval_fail(struct eval *ev, const char *fmt, ...)
-    PRINTF_LIKE(2, 3);                                       /* an execution error; always false */
-MUST_CHECK bool eval_poll(struct eval *ev);                  /* stopped? memory? */
-MUST_CHECK bool eval_count(struct eval *ev, size_t samples); /* held from now on */
-/* Samples that were looked at for step i of f, for the statistics. */
-static inline void eval_looked_at(struct eval *ev, const struct frame *f, size_t i, size_t samples)
+/* Sets an execution error (ERR_INVALID) and returns false. */
+bool eval_fail(struct eval *ev, const char *fmt, ...) PRINTF_LIKE(2, 3);
+
+/* Fails if the query was cancelled, has timed out or exceeds a memory limit. */
+MUST_CHECK bool eval_poll(struct eval *ev);
+
+/* Adds to the number of samples held in memory. Fails if the sample limit is exceeded. */
+MUST_CHECK bool eval_count(struct eval *ev, size_t samples);
+
+/* Records in the query statistics that samples were read for step i of f. */
+static inline void eval_record_read(struct eval *ev, const struct frame *f, size_t i,
+                                    size_t samples)
 {
     ev->samples_total += samples;
     if (UNLIKELY(ev->per_step != NULL) && f == ev->query_frame)
         ev->per_step[i] += samples;
 }
+
+/* Restores the number of held samples to an earlier value of ev->samples. */
 static inline void eval_uncount(struct eval *ev, size_t to)
 {
     ev->samples = to;
 }
-MUST_CHECK void *eval_alloc(struct eval *ev, size_t count,
-                            size_t size); /* NULL: failed, the error is set */
-/* The array v of n elements, with room for one more. NULL: as above. */
+
+/* Allocates a zeroed array after checking for cancellation and against the memory limits. */
+MUST_CHECK void *eval_alloc(struct eval *ev, size_t count, size_t size);
+
+/* Returns v, or a larger copy of its n elements, with room for one more element. */
 MUST_CHECK void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t size);
-bool eval_collision(struct eval *ev); /* the error of E2; always false */
 
-/* ---- annotations (annotations.c) ---- */
+/* Sets the error for a violation of E2 and returns false. */
+bool eval_collision(struct eval *ev);
 
-void note_warning(struct eval *ev, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
-void note_info(struct eval *ev, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
-void note_forced(struct eval *ev, uint32_t at, struct str metric, double lo, double hi, double diff,
-                 int64_t t);
-void notes_finish(struct eval *ev, bool warnings, struct str_list *out);
-/* ` for metric name "M"`, empty without a name. */
-struct str note_metric(struct eval *ev, struct str metric);
+/* ---- Annotations (annotations.c) ---- */
+
+/* These two functions add an annotation. A repeated message only updates the position. */
+void annotate_warning(struct eval *ev, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
+void annotate_info(struct eval *ev, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
+
+/* Records that the classic buckets with bounds from lo to hi were made monotonic at time t. diff is
+ * the largest decrease that was repaired. */
+void annotate_forced_monotonicity(struct eval *ev, uint32_t at, struct str metric, double lo,
+                                  double hi, double diff, int64_t t);
+
+/* Formats either the warnings or the informational messages into *out. */
+void annotations_format(struct eval *ev, bool warnings, struct str_list *out);
+
+/* Returns the message suffix ` for metric name "M"`, or an empty string if metric is empty. */
+struct str annotation_metric_suffix(struct eval *ev, struct str metric);
+
+/* Returns the value of the __name__ label, or an empty string. */
 struct str metric_name(struct labels ls);
-const char *note_quoted(struct eval *ev, struct str s); /* %q of Go */
-const char *note_labels(struct eval *ev, struct labels ls);
-/* The warnings that several functions give. */
-void note_mixed_types(struct eval *ev, uint32_t at, struct str metric);
-void note_mixed_schemas(struct eval *ev, uint32_t at, struct str metric);
-void note_bad_quantile(struct eval *ev, uint32_t at, double q); /* if it is one */
 
-/* ---- columns (column.c) ---- */
+/* Returns s quoted like Go's %q verb. */
+const char *eval_quote(struct eval *ev, struct str s);
 
-struct column *column_new(struct eval *ev, size_t n); /* NULL: memory */
+/* Returns the label set in Prometheus notation. */
+const char *eval_format_labels(struct eval *ev, struct labels ls);
+
+/* These functions add warnings that are common to several PromQL functions. */
+void annotate_mixed_types(struct eval *ev, uint32_t at, struct str metric);
+void annotate_mixed_schemas(struct eval *ev, uint32_t at, struct str metric);
+
+/* Adds a warning if q is NaN or outside [0, 1]. */
+void annotate_bad_quantile(struct eval *ev, uint32_t at, double q);
+
+/* ---- Columns (column.c) ---- */
+
+/* Allocates a column of n empty cells. */
+struct column *column_new(struct eval *ev, size_t n);
+
+/* Empties all cells and clears drop_name. The labels are not changed. */
 void column_clear(struct column *c, size_t n);
+
+/* Returns the number of non-empty cells. */
 size_t column_cells(const struct column *c, size_t n);
-size_t column_cost(const struct column *c, size_t n); /* samples as the limit counts them */
-struct column *column_keep(struct eval *ev, const struct column *c, size_t n);
-MUST_CHECK bool vector_count(struct eval *ev, size_t n,
-                             const struct vector *vec); /* eval_count() of all its columns */
+
+/* Returns the size of c for the sample limit: 1 per float, and 1 per 16 bytes of a histogram. */
+size_t column_cost(const struct column *c, size_t n);
+
+/* Copies the cells of c. The copy shares the labels and histograms of the original. */
+struct column *column_copy(struct eval *ev, const struct column *c, size_t n);
+
+/* Calls eval_count() for every column of vec. */
+MUST_CHECK bool vector_count(struct eval *ev, size_t n, const struct vector *vec);
+
+/* Stores h in cell i without copying it. */
 MUST_CHECK bool column_set_histogram(struct eval *ev, struct column *c, size_t n, size_t i,
                                      const struct float_histogram *h);
+
 static inline void column_set(struct column *c, size_t i, double v)
 {
     c->kind[i] = CELL_FLOAT;
     c->v[i] = v;
 }
+
+/* Appends c without copying it. Fails if c is NULL, so an allocation can be passed unchecked. */
 MUST_CHECK bool vector_add(struct eval *ev, struct vector *vec, struct column *c);
-/* Joins columns with equal labels; upstream's error if they meet at a step. */
+
+/* Merges columns with equal labels. Fails if two of them have a sample at the same step. */
 MUST_CHECK bool vector_merge(struct eval *ev, size_t n, struct vector *vec);
-struct str labels_bytes(struct eval *ev, struct labels ls); /* a key for maps, in the arena */
+
+/* These two functions encode a label set as a map key, in the arena or in b, which is reset first.
+ */
+struct str labels_bytes(struct eval *ev, struct labels ls);
 struct str labels_bytes_buf(struct buf *b, struct labels ls);
-struct labels labels_without_name(struct eval *ev, struct labels ls); /* also __type__, __unit__ */
+
+/* Returns ls without the labels __name__, __type__ and __unit__. */
+struct labels labels_without_name(struct eval *ev, struct labels ls);
+
+/* Returns ls without the named label. */
 struct labels labels_drop(struct eval *ev, struct labels ls, struct str name);
-struct labels labels_set(struct eval *ev, struct labels ls, struct str name,
-                         struct str value); /* "" removes */
-/* What `by`/`on` or `without`/`ignoring` leaves of a label set. `names` sorted is not needed. */
+
+/* Returns ls with the label set to value. An empty value removes the label. */
+struct labels labels_set(struct eval *ev, struct labels ls, struct str name, struct str value);
+
+/* Returns the labels that are listed in names if keep is true (`by`, `on`). Otherwise returns those
+ * that are not listed, except for __name__ (`without`, `ignoring`). names may be unsorted. */
 struct labels labels_project(struct eval *ev, struct labels ls, const struct str_list *names,
                              bool keep);
+
+/* Returns whether labels_project() would retain the named label. */
 bool label_is_projected(struct str name, const struct str_list *names, bool keep);
-/* labels_bytes() of it, without making it; in b. */
+
+/* Writes the map key of the projected label set to b without building the label set. */
 struct str labels_project_bytes(struct buf *b, struct labels ls, const struct str_list *names,
                                 bool keep);
 
-/* Names go: at once, or marked. */
+/* Removes the metric name, or marks it for removal if name removal is delayed. */
 void column_drop_name(struct eval *ev, struct column *c);
 
-/* Watches that what a function emits does not collide (E2). */
+/* Detects violations of E2 among the columns that one node emits. The check is disabled unless
+ * `armed` is set. */
 struct uniqueness {
     struct map seen;
     bool armed;
 };
+
+/* Records c. Fails if an earlier column with equal labels has a sample at one of its steps. */
 MUST_CHECK bool uniqueness_check(struct eval *ev, struct uniqueness *u, const struct column *c,
                                  size_t n);
+
 void uniqueness_deinit(struct uniqueness *u);
-/* eval_vector() for an emit that drops names, and asks uniqueness_check() of u. */
+
+/* Calls eval_vector() with a callback that drops metric names and calls uniqueness_check() on u.
+ * Enables u only if a collision is possible, and releases it afterwards. */
 MUST_CHECK bool eval_dropping_names(struct eval *ev, const struct frame *f,
                                     const struct promql_node *n, struct uniqueness *u,
                                     column_emit *emit, void *arg);
 
-/* ---- evaluation (eval.c) ---- */
+/* ---- Evaluation (eval.c) ---- */
 
+/* Evaluates the instant vector expression n over f and calls emit for each series. Fails as soon as
+ * emit returns false. */
 MUST_CHECK bool eval_vector(struct eval *ev, const struct frame *f, const struct promql_node *n,
                             column_emit *emit, void *arg);
-/* For an emit that keeps no column's array of labels: series that go straight to it then take no memory of their own. */
-MUST_CHECK bool eval_passing(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                             column_emit *emit, void *arg);
+
+/* Like eval_vector(), for a callback that does not retain a column's label array. The storage can
+ * then reuse one array for all series that go directly to the callback. */
+MUST_CHECK bool eval_streaming(struct eval *ev, const struct frame *f, const struct promql_node *n,
+                               column_emit *emit, void *arg);
+
+/* Evaluates the scalar expression n and stores one value per step in out. */
 MUST_CHECK bool eval_scalar(struct eval *ev, const struct frame *f, const struct promql_node *n,
                             double *out);
+
+/* Evaluates the instant vector expression n and appends copies of its columns to out. */
 MUST_CHECK bool eval_collect(struct eval *ev, const struct frame *f, const struct promql_node *n,
                              struct vector *out);
+
+/* Calls emit with a temporary copy of each column, so vec remains unchanged. */
 MUST_CHECK bool emit_vector(struct eval *ev, size_t n, const struct vector *vec, column_emit *emit,
                             void *arg);
-double *eval_scalar_new(struct eval *ev, const struct frame *f,
-                        const struct promql_node *n); /* NULL: failed */
-/* May the columns of n carry different metric names? */
+
+/* Like eval_scalar(), but allocates and returns the array of values. */
+double *eval_scalar_new(struct eval *ev, const struct frame *f, const struct promql_node *n);
+
+/* Returns whether the columns of n can have different metric names. */
 bool names_may_differ(const struct promql_node *n);
 
-/* The whole result of a planned tree (result.c). */
+/* Evaluates a planned tree and stores its value in *r (result.c). */
 MUST_CHECK bool result_of_root(struct eval *ev, const struct promql_node *root,
                                const struct frame *f, struct promql_result *r);
 
-/* ---- selectors and windows (selector.c, window.c) ---- */
+/* ---- Selectors and windows (selector.c, window.c) ---- */
 
-struct str selector_function(const struct promql_selector *
-                                 sel); /* the innermost around it, or an aggregation; empty: none */
-/* What a source is told of a selector: what surrounds it, and what of it is read. */
+/* Returns the name of the innermost function or aggregation around sel, or an empty string. */
+struct str selector_function(const struct promql_selector *sel);
+
+/* Builds the storage hints for reading (mint, maxt]. range_ms is 0 for an instant selector. */
 struct select_hints selector_hints(const struct frame *f, const struct promql_selector *sel,
                                    int64_t mint, int64_t maxt, int64_t range_ms);
+
+/* Evaluates an instant vector selector. */
 MUST_CHECK bool selector_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
                               column_emit *emit, void *arg);
-void place_bounds(const struct frame *f, const struct promql_place *p, int64_t *first,
-                  int64_t *last);
-static inline int64_t place_time(const struct frame *f, const struct promql_place *p, size_t i)
+
+/* Computes modified_time() for the first and last steps of f, which must not be empty. */
+void modified_time_bounds(const struct frame *f, const struct promql_time_modifiers *p,
+                          int64_t *first, int64_t *last);
+
+/* Returns the timestamp of step i after applying the @ and offset modifiers. */
+static inline int64_t modified_time(const struct frame *f, const struct promql_time_modifiers *p,
+                                    size_t i)
 {
     return (p->at == AT_TIME ? p->at_ms : frame_time(f, i)) - p->offset.ms;
 }
 
-/* Of a range selector or a subquery. */
-static inline const struct promql_place *range_place(const struct promql_node *n)
+/* Returns the time modifiers of a range selector or subquery. */
+static inline const struct promql_time_modifiers *range_modifiers(const struct promql_node *n)
 {
     return n->kind == NODE_SUBQUERY ? &n->u.subquery.place
-                                    : &n->u.matrix.selector->u.selector.place;
+                                    : &n->u.matrix.selector->u.selector.modifiers;
 }
 
 static inline int64_t range_length(const struct promql_node *n)
@@ -228,7 +336,8 @@ static inline int64_t range_length(const struct promql_node *n)
     return n->kind == NODE_SUBQUERY ? n->u.subquery.range.ms : n->u.matrix.range.ms;
 }
 
-/* One series below a range function: stale markers are gone. */
+/* One input series of a range function, without staleness markers. t and v hold n floats; ht and h
+ * hold hn histograms. */
 struct range_series {
     struct labels labels;
     bool drop_name;
@@ -238,13 +347,16 @@ struct range_series {
     const int64_t *ht;
     struct float_histogram *const *h;
     size_t hn;
-    const int64_t *st, *hst; /* start times; NULL: none are known */
+    const int64_t *st, *hst; /* Start timestamps, or NULL if they are unknown. */
 };
 typedef bool range_visit(void *arg, const struct range_series *s);
-/* Every series of a range selector or subquery, for all steps of f. */
+
+/* Calls visit for each series of a range selector or subquery, with the samples for all steps of f.
+ * The sample arrays are valid only during the call. */
 MUST_CHECK bool range_each(struct eval *ev, const struct frame *f, const struct promql_node *n,
                            range_visit *visit, void *arg);
 
+/* The samples of a range_series that belong to one step. */
 struct window {
     const int64_t *t;
     const double *v;
@@ -253,59 +365,73 @@ struct window {
     struct float_histogram *const *h;
     size_t hn;
     const int64_t *st, *hst;
-    size_t first, h_first; /* index of t[0], ht[0] in the series */
-    int64_t start, end;    /* the range is (start, end] */
-    int64_t now;           /* the step */
+    size_t first, h_first; /* Indexes of t[0] and ht[0] in the series. */
+    int64_t start, end;    /* The range is (start, end]. */
+    int64_t now;           /* The timestamp of the step. */
 };
-/* The windows of all steps over a series of floats: samples [from, to). Series of one target share their times, so what was
- * found for one often serves the next. */
+
+/* The sample indexes [from, to) of every window over a float series. The series of one target have
+ * the same timestamps, so the indexes can often be reused for the next series. */
 struct spans {
-    uint32_t *from, *to; /* per step */
-    int64_t *t;          /* the times they were found for */
+    uint32_t *from, *to; /* One entry per step. */
+    int64_t *t;          /* The timestamps that the indexes were computed for. */
     size_t n, capacity;
-    uint32_t least, most; /* samples of a window */
+    uint32_t least, most; /* Sizes of the smallest and largest windows. */
     uint64_t total;
-    bool fresh; /* found for the series at hand, not for one before it */
+    bool fresh; /* The indexes were recomputed for the current series. */
 };
 struct rate_step;
+
+/* The state of one call of a range function. */
 struct range_call {
     struct eval *ev;
     const struct frame *frame;
-    const struct promql_node *node; /* the call */
+    const struct promql_node *node; /* The call expression. */
     const struct promql_function *fn;
-    const struct promql_node *matrix; /* its range argument, without parentheses */
-    const struct promql_place *place;
+    const struct promql_node *matrix; /* The range argument, without parentheses. */
+    const struct promql_time_modifiers *modifiers;
     int64_t range_ms;
-    double *params[FUNCTION_ARGS_MAX]; /* of scalar arguments */
+    double *params[FUNCTION_ARGS_MAX]; /* Values of the scalar arguments per step. */
     const struct range_series *series;
     struct str metric;
-    struct str judged; /* the last metric whose name was looked at for being a counter's */
+    struct str checked_metric; /* The last metric name that was checked for a counter suffix. */
     size_t step;
-    /* prepared per series */
+
+    /* Indexes of the counter resets in the current series. */
     uint32_t *resets;
     size_t resets_count, resets_capacity, resets_at;
     struct spans spans;
-    struct rate_step *rate_steps; /* per step, for these spans (rate.c) */
-    uint32_t *queue;              /* numbers of samples (over_time.c) */
+    struct rate_step *rate_steps; /* Extrapolation terms per step (rate.c). */
+    uint32_t *queue;              /* Sample indexes (over_time.c). */
     size_t queue_capacity;
     struct column *out;
     column_emit *emit;
     void *emit_arg;
     struct uniqueness unique;
     struct frame sub;
-    double *scratch; /* of scratch_capacity values, for those that sort */
+    double *scratch; /* Working space for functions that reorder values. */
     size_t scratch_capacity;
 };
+
+/* The implementation of a range function. */
 struct range_function {
+    /* Evaluates one non-empty window. Leaves *out unchanged if there is no result. */
     bool (*eval)(struct range_call *c, const struct window *w, struct point *out);
-    void (*series)(struct range_call *c); /* may be NULL */
-    /* All steps of a series that has floats only, from c->spans into c->out; gives the number of cells. May be NULL, and may
-     * decline by SIZE_MAX: then eval is called step by step. */
+    void (*series)(struct range_call *c); /* Optional. Prepares for a new series. */
+
+    /* Optional. Evaluates all steps of a float-only series from c->spans into c->out and returns
+     * the number of results. If it returns SIZE_MAX, eval is called for each step instead. */
     size_t (*column)(struct range_call *c);
 };
+
+/* Evaluates a call of a function that has a range_function implementation. */
 MUST_CHECK bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
                                 column_emit *emit, void *arg);
-double *range_scratch(struct range_call *c, size_t n); /* NULL: memory */
+
+/* Returns working space for n values, which the next call reuses. */
+double *range_scratch(struct range_call *c, size_t n);
+
+/* Returns the byte offset of an argument in the query text. */
 static inline uint32_t range_arg_at(const struct range_call *c, size_t arg)
 {
     return c->node->u.call.args[arg]->start;
@@ -317,7 +443,8 @@ static inline uint32_t range_arg_at(const struct range_call *c, size_t arg)
  * query's arena. A false result from a function marked MUST_CHECK means that ev->err is set. */
 
 /* Fails if p has a modifier that the named function does not support. */
-MUST_CHECK bool extended_check(struct eval *ev, const char *function, const struct promql_place *p);
+MUST_CHECK bool extended_check(struct eval *ev, const char *function,
+                               const struct promql_time_modifiers *p);
 
 /* Evaluates delta(), increase() or rate() over a window that holds only floats or only histograms.
  * Leaves *out unchanged if there is no result. */
@@ -338,7 +465,7 @@ MUST_CHECK bool extended_matrix(struct eval *ev, const struct promql_node *n,
 struct point smoothed_instant(struct eval *ev, const struct promql_node *n, const struct window *w,
                               int64_t at_ms, struct str metric);
 
-/* Start times say that the counter restarted between two samples. */
+/* Returns whether the start timestamps of two consecutive samples indicate a counter reset. */
 static inline bool start_time_reset(int64_t prev_t, int64_t prev_st, int64_t t, int64_t st)
 {
     if (st == 0 || st >= t)
@@ -346,7 +473,7 @@ static inline bool start_time_reset(int64_t prev_t, int64_t prev_st, int64_t t, 
     return st > prev_t || (st == prev_t && prev_st <= prev_t && prev_st != 0 && prev_st != prev_t);
 }
 
-/* ---- arithmetic (math.c) ---- */
+/* ---- Arithmetic (math.c) ---- */
 
 /* A compensated sum after Kahan (1965), with Neumaier's improvement (1974). c holds the rounding error of sum. */
 struct kahan {
@@ -363,13 +490,24 @@ static inline void kahan_add(struct kahan *k, double x)
         k->c += (x - t) + k->sum;
     k->sum = t;
 }
-double math_quantile(double q, double *values, size_t n); /* reorders values */
-bool math_almost_equal(double a, double b, double eps);
-double math_min(double a, double b); /* NaN unless -Inf */
-double math_max(double a, double b);
-double math_op(enum promql_op op, double l, double r); /* arithmetic; comparisons give 1 or 0 */
 
-/* avg: sums until they would overflow, then a running mean. */
+/* Returns the q-quantile of n values by linear interpolation, and reorders the values. NaN sorts
+ * first. The result is -Inf for q < 0, +Inf for q > 1, and NaN if q is NaN or n is 0. */
+double math_quantile(double q, double *values, size_t n);
+
+/* Returns whether a and b are equal within the relative tolerance eps. */
+bool math_almost_equal(double a, double b, double eps);
+
+/* Minimum and maximum. NaN propagates unless the other operand is -Inf (minimum) or +Inf (maximum).
+ */
+double math_min(double a, double b);
+double math_max(double a, double b);
+
+/* Applies an arithmetic or comparison operator. A comparison returns 1 or 0. */
+double math_op(enum promql_op op, double l, double r);
+
+/* An accumulator for an average. It holds a compensated sum until that would overflow, and a
+ * running mean from then on. Initialize it with zeros. */
 struct average {
     struct kahan k;
     size_t n;
@@ -378,19 +516,29 @@ struct average {
 void average_add(struct average *a, double v);
 double average_value(const struct average *a);
 
-/* ---- histograms (histogram_sum.c, histogram_fn.c) ---- */
+/* ---- Histograms (histogram_sum.c, histogram_fn.c) ---- */
 
-struct histogram_total { /* sum or avg of histograms */
+/* An accumulator for the sum or average of histograms. c holds the rounding error of h. */
+struct histogram_total {
     struct float_histogram *h, *c;
     size_t n;
     bool running;
     bool seen_reset, seen_no_reset, failed, reconciled;
 };
+
+/* Adds h. Sets t->failed if exponential and custom buckets are mixed. */
 void histogram_total_add(struct eval *ev, struct histogram_total *t,
                          const struct float_histogram *h, bool avg);
+
+/* Finishes a non-empty accumulator and returns its value. Must be called only once. */
 const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t,
                                                     bool avg);
+
+/* Returns a deep copy of h. */
 struct float_histogram *histogram_clone(struct eval *ev, const struct float_histogram *h);
+
+/* Returns a copy of h without the observations above the value `at` if upper is true, or without
+ * those below it otherwise. */
 const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h,
                                              double at, bool upper);
 
@@ -427,7 +575,7 @@ struct native_estimate native_quantile(double q, const struct float_histogram *h
 struct native_estimate native_fraction(double lower, double upper, const struct float_histogram *h);
 double native_variance(const struct float_histogram *h);
 
-/* ---- nodes by kind ---- */
+/* ---- Evaluators for each node kind, with the contract of eval_vector() or eval_scalar() ---- */
 
 MUST_CHECK bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
                                column_emit *emit, void *arg);
@@ -439,7 +587,9 @@ MUST_CHECK bool matching_eval(struct eval *ev, const struct frame *f, const stru
                               column_emit *emit, void *arg);
 MUST_CHECK bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
                           column_emit *emit, void *arg);
-/* One element against another; kind NONE: the two do not go together. *keep: a filter comparison holds. */
+
+/* Applies the operator of n to two samples. out->kind is CELL_NONE if they are incompatible. *keep
+ * is false if the operator is a comparison that does not hold. */
 void binary_points(struct eval *ev, const struct promql_node *n, const struct point *l,
                    const struct point *r, struct point *out, bool *keep);
 #define VECTOR_FN(name)                                                                            \
@@ -461,7 +611,9 @@ VECTOR_FN(fn_sort_by_label);
 VECTOR_FN(fn_label_replace);
 VECTOR_FN(fn_label_join);
 VECTOR_FN(fn_info);
-struct promql_place info_place(const struct promql_node *call); /* when it looks at info series */
+
+/* Returns the time modifiers with which an info() call selects its info series. */
+struct promql_time_modifiers info_modifiers(const struct promql_node *call);
 VECTOR_FN(fn_histogram_value);
 VECTOR_FN(fn_histogram_quantile);
 VECTOR_FN(fn_histogram_quantiles);
@@ -480,17 +632,22 @@ double fn_ln(double v);
 double fn_deg(double v);
 double fn_rad(double v);
 
-/* The literal text of a string argument. */
+/* Returns the value of the string literal that is argument i of the call. */
 struct str string_arg(const struct promql_node *call, size_t i);
 
-/* ---- planning (plan.c) ---- */
+/* ---- Planning (plan.c) ---- */
 
-/* A private copy of the tree with durations, @ and step() resolved and invariant parts marked. NULL: failed. */
+/* Returns a copy of the tree in which duration expressions and @ modifiers are resolved, and
+ * step-invariant and repeated subexpressions are marked. */
 struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root);
-/* Times that the tree reads. False: it reads nothing. */
+
+/* Computes the time range that the tree reads. Returns false, without an error, if it reads no
+ * data. */
 bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint,
                  int64_t *maxt);
-/* Where a subquery's inner expression is evaluated for the steps of f. */
+
+/* Computes the frame over which the inner expression of subquery n is evaluated for the steps of f.
+ */
 void subquery_frame(const struct eval *ev, const struct frame *f, const struct promql_node *n,
                     struct frame *out);
 

@@ -44,8 +44,8 @@ static size_t count_until(const int64_t *t, size_t n, int64_t at_ms)
 }
 
 /* Locates an instant among n > 0 timestamps. */
-static inline struct edge edge_find(const struct promql_place *p, const int64_t *t, size_t n,
-                                    int64_t at_ms)
+static inline struct edge edge_find(const struct promql_time_modifiers *p, const int64_t *t,
+                                    size_t n, int64_t at_ms)
 {
     size_t before = count_until(t, n, at_ms);
     if (before == 0)
@@ -63,7 +63,7 @@ struct range_edges {
 
 /* Finds the edges of a window whose samples all have one type. Returns false if no sample is
  * newer than the start of the range, in which case the range has no result. */
-static bool range_edges_find(const struct promql_place *p, const struct window *w,
+static bool range_edges_find(const struct promql_time_modifiers *p, const struct window *w,
                              struct range_edges *out)
 {
     const int64_t *t = w->hn ? w->ht : w->t;
@@ -128,14 +128,14 @@ static bool check_compatible(const struct histogram_calc *k, size_t first, size_
     if (custom == 0 || custom == last - first + 1)
         return true;
 
-    note_mixed_schemas(k->ev, k->at, k->metric);
+    annotate_mixed_schemas(k->ev, k->at, k->metric);
     return false;
 }
 
 static void warn_not_a(const struct histogram_calc *k, const char *type)
 {
-    note_warning(k->ev, k->at, "this native histogram metric is not a %s: %s", type,
-                 note_quoted(k->ev, k->metric));
+    annotate_warning(k->ev, k->at, "this native histogram metric is not a %s: %s", type,
+                     eval_quote(k->ev, k->metric));
 }
 
 /* Computes h += other or h -= other. The operands must have passed check_compatible(). */
@@ -147,8 +147,8 @@ static void combine(const struct histogram_calc *k, struct float_histogram *h, e
                            : float_histogram_sub(k->ev->a, h, other, &notes);
     ASSERT(ok);
     if (notes.bounds_reconciled)
-        note_info(k->ev, k->at, "mismatched custom buckets were reconciled during %s",
-                  op == OP_ADD ? "addition" : "subtraction");
+        annotate_info(k->ev, k->at, "mismatched custom buckets were reconciled during %s",
+                      op == OP_ADD ? "addition" : "subtraction");
 }
 
 /* Returns true if the edge is interpolated between two samples with a counter reset between. */
@@ -230,12 +230,12 @@ static struct float_histogram *histogram_change(const struct histogram_calc *k,
 
 /* ---- The uses of a modifier ---- */
 
-static const char *modifier_name(const struct promql_place *p)
+static const char *modifier_name(const struct promql_time_modifiers *p)
 {
     return p->anchored ? "anchored" : "smoothed";
 }
 
-bool extended_check(struct eval *ev, const char *function, const struct promql_place *p)
+bool extended_check(struct eval *ev, const char *function, const struct promql_time_modifiers *p)
 {
     static const char *const anchored[] = {
         "changes", "delta", "increase", "rate", "resets", NULL
@@ -256,7 +256,7 @@ bool extended_rate(struct range_call *c, const struct window *w, bool is_counter
                    struct point *out)
 {
     struct range_edges edges;
-    if (!range_edges_find(c->place, w, &edges) || (w->n ? w->t : w->ht)[0] > w->end)
+    if (!range_edges_find(c->modifiers, w, &edges) || (w->n ? w->t : w->ht)[0] > w->end)
         return true;
 
     double divisor = is_rate ? (double)c->range_ms / 1000 : 1;
@@ -322,7 +322,7 @@ bool extended_matrix(struct eval *ev, const struct promql_node *n, const struct 
         window_skip(w, count_until(w->t, w->n, too_old_ms), count_until(w->ht, w->hn, too_old_ms));
     w = &recent;
 
-    const struct promql_place *p = range_place(n);
+    const struct promql_time_modifiers *p = range_modifiers(n);
     struct range_edges edges;
     *count = 0;
     if (w->hn)
@@ -354,7 +354,7 @@ struct point smoothed_instant(struct eval *ev, const struct promql_node *n, cons
 {
     const struct point none = { CELL_NONE, 0, NULL };
     if (w->n && w->hn) {
-        note_mixed_types(ev, n->start, metric);
+        annotate_mixed_types(ev, n->start, metric);
         return none;
     }
 
@@ -362,18 +362,18 @@ struct point smoothed_instant(struct eval *ev, const struct promql_node *n, cons
     size_t count = w->n + w->hn;
     if (count == 0 || t[0] > at_ms)
         return none;
-    struct edge e = edge_find(&n->u.selector.place, t, count, at_ms);
+    struct edge e = edge_find(&n->u.selector.modifiers, t, count, at_ms);
     if (w->n)
         return (struct point){ CELL_FLOAT, float_at(w, e, false), NULL };
 
-    /* No function says whether the series is a counter, so the hints of the samples decide. */
+    /* No enclosing function identifies the series as a counter, so the reset hints decide. */
     bool is_gauge = w->h[e.left]->hint == RESET_GAUGE && w->h[e.right]->hint == RESET_GAUGE;
     const struct histogram_calc k = { ev, w, !is_gauge, metric, n->start };
     if (!check_compatible(&k, e.left, e.right))
         return none;
     struct float_histogram *h = histogram_at(&k, e);
 
-    /* The hint of the newest sample says nothing about a later instant. */
+    /* The hint of the newest sample does not apply to a later instant. */
     if (t[e.right] < at_ms)
         h->hint = RESET_UNKNOWN;
     return (struct point){ CELL_HISTOGRAM, 0, h };

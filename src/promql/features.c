@@ -1,4 +1,4 @@
-/* What the language has, as /api/v1/features lists it. */
+/* Lists the keywords, operators and functions of PromQL for /api/v1/features. */
 #include "promql/functions_int.h"
 #include "promql/promql.h"
 
@@ -6,7 +6,7 @@
 
 static const struct {
     const char *word;
-    unsigned needs; /* enum promql_features */
+    unsigned needs; /* The required bits of enum promql_features. */
 } keywords[] = {
     { "anchored", PROMQL_EXTENDED_RANGES }, { "at_modifier", ALWAYS }, { "bool", ALWAYS }, { "by", ALWAYS },
     { "delayed_name_removal", PROMQL_DELAYED_NAME_REMOVAL }, { "duration_expr", ALWAYS },
@@ -30,9 +30,11 @@ void promql_list_features(unsigned features, promql_feature_visit *visit, void *
     for (size_t i = 0; i < ARRAY_LEN(keywords); i++)
         visit(arg, "promql", str_c(keywords[i].word),
               (features & keywords[i].needs) == keywords[i].needs);
+
     for (size_t i = 0; i < ARRAY_LEN(operators); i++)
         visit(arg, "promql_operators", str_c(operators[i].word),
               (features & operators[i].needs) == operators[i].needs);
+
     size_t count;
     const struct promql_function *functions = promql_functions(&count);
     for (size_t i = 0; i < count; i++)

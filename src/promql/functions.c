@@ -1,4 +1,5 @@
-/* The functions of PromQL, one row each. */
+/* The table of PromQL functions, sorted by name. In the signatures, S is a scalar, V an instant
+ * vector, M a range vector and T a string. */
 #include "promql/eval_int.h"
 
 #include <math.h>

@@ -1,5 +1,5 @@
-/* The table of functions: names, arguments, and what evaluates them. One row a function (functions.c); the parser reads
- * the left half, the engine the right half. */
+/* Descriptors of the PromQL functions. The parser uses the name and signature, and the evaluator
+ * uses the implementation. The table in functions.c is constant and may be read on any thread. */
 #ifndef TOCSIN_PROMQL_FUNCTIONS_INT_H
 #define TOCSIN_PROMQL_FUNCTIONS_INT_H
 
@@ -11,6 +11,8 @@ struct eval;
 struct frame;
 struct column;
 struct range_function;
+
+/* Receives one result series. Returns false, with the evaluation error set, to stop the query. */
 typedef bool column_emit(void *arg, struct column *c);
 
 #define FUNCTION_ARGS_MAX 6
@@ -19,19 +21,26 @@ struct promql_function {
     enum promql_type returns;
     enum promql_type args[FUNCTION_ARGS_MAX];
     size_t args_count;
-    int variadic; /* 0: exactly these; n > 0: the last n may be missing (n == 1: or only the last); -1: the last repeats, or is missing */
+
+    /* 0 means that exactly args_count arguments are required. A positive value is the number of
+     * optional trailing arguments. -1 means that the last argument may be repeated or omitted. */
+    int variadic;
     bool experimental;
     bool keeps_name;
-    bool at_unsafe; /* depends on the evaluation time even if its selectors are pinned */
+    bool at_unsafe; /* Depends on the evaluation time even if all selectors use @. */
 
-    double (*math)(double);             /* element by element over floats */
-    const struct range_function *range; /* over windows */
+    double (*math)(double);             /* Applied to each float by fn_math(). */
+    const struct range_function *range; /* Applied to each window. */
     bool (*vector)(struct eval *ev, const struct frame *f, const struct promql_node *n,
                    column_emit *emit, void *arg);
     bool (*scalar)(struct eval *ev, const struct frame *f, const struct promql_node *n,
                    double *out);
 };
-const struct promql_function *promql_function_find(struct str name); /* NULL: unknown */
-const struct promql_function *promql_functions(size_t *count);       /* all, by name */
+
+/* Returns the named function, or NULL if there is none. */
+const struct promql_function *promql_function_find(struct str name);
+
+/* Returns all functions, sorted by name, and sets *count. */
+const struct promql_function *promql_functions(size_t *count);
 
 #endif

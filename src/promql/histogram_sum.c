@@ -1,4 +1,4 @@
-/* Sums and averages of histograms with compensation, and trimming. */
+/* Compensated sums and averages of native histograms, and the trim operators </ and >/. */
 #include "promql/eval_int.h"
 
 #include <math.h>
@@ -10,7 +10,7 @@ struct float_histogram *histogram_clone(struct eval *ev, const struct float_hist
     return copy;
 }
 
-/* ---- sums ---- */
+/* ---- Sums and averages ---- */
 
 static bool any_infinite(const struct float_histogram *h)
 {
@@ -36,8 +36,11 @@ void histogram_total_add(struct eval *ev, struct histogram_total *t,
         float_histogram_kahan_init(ev->a, t->h, t->c);
         return;
     }
+
     struct histogram_notes notes = { 0 };
     double k = (double)t->n;
+
+    /* An average is accumulated as a sum until that overflows, and then as a running mean. */
     if (avg && !t->running) {
         struct float_histogram sum = { 0 }, c = { 0 };
         float_histogram_copy(ev->a, t->h, &sum);
@@ -56,6 +59,7 @@ void histogram_total_add(struct eval *ev, struct histogram_total *t,
         float_histogram_div(t->h, k - 1);
         float_histogram_div(t->c, k - 1);
     }
+
     const struct float_histogram *add = h;
     if (t->running) {
         double q = (k - 1) / k;
@@ -65,6 +69,7 @@ void histogram_total_add(struct eval *ev, struct histogram_total *t,
         float_histogram_div(part, k);
         add = part;
     }
+
     if (!float_histogram_kahan_add(ev->a, t->h, t->c, add, &notes))
         t->failed = true;
     t->reconciled |= notes.bounds_reconciled;
@@ -83,49 +88,58 @@ const struct float_histogram *histogram_total_value(struct eval *ev, struct hist
     return t->h;
 }
 
-/* ---- trim ---- */
+/* ---- Trimming ---- */
 
-struct kept {
+/* The observations of a bucket that remain after trimming, and their estimated mean. */
+struct trimmed_bucket {
     double count, midpoint;
 };
 
-/* What of a bucket whose bounds are finite, or zero bucket, stays when cut at v. */
-static struct kept cut_inside(const struct histogram_bucket *b, double v, bool upper, bool linear)
+/* Trims a bucket with finite bounds at a value v inside it. */
+static struct trimmed_bucket trim_inside(const struct histogram_bucket *b, double v, bool upper,
+                                         bool linear)
 {
     double p = bucket_share(b, v, linear);
     double lo = upper ? b->lower : v, hi = upper ? v : b->upper;
-    struct kept k = { b->count * (upper ? p : 1 - p), (lo + hi) / 2 };
+    struct trimmed_bucket k = { b->count * (upper ? p : 1 - p), (lo + hi) / 2 };
     if (!linear)
         k.midpoint = hi < 0 ? -sqrt(lo * hi) : sqrt(lo * hi);
     return k;
 }
 
-static struct kept cut_first_custom(const struct histogram_bucket *b, double v, bool upper)
+/* Trims the custom bucket that starts at -Inf. If its upper bound is positive, it is assumed to
+ * start at 0. */
+static struct trimmed_bucket trim_first_custom(const struct histogram_bucket *b, double v,
+                                               bool upper)
 {
     double whole = b->upper > 0 ? b->upper / 2 : b->upper;
     if (upper) {
         if (v >= b->upper)
-            return (struct kept){ b->count, whole };
+            return (struct trimmed_bucket){ b->count, whole };
         if (b->upper <= 0)
-            return (struct kept){ isinf(v) ? 0 : b->count, v };
+            return (struct trimmed_bucket){ isinf(v) ? 0 : b->count, v };
         if (v > 0)
-            return (struct kept){ b->count * v / b->upper, v / 2 };
-        return (struct kept){ 0, 0 };
+            return (struct trimmed_bucket){ b->count * v / b->upper, v / 2 };
+        return (struct trimmed_bucket){ 0, 0 };
     }
+
     if (isinf(v) && v < 0)
-        return (struct kept){ b->count, whole };
+        return (struct trimmed_bucket){ b->count, whole };
     if (v >= 0 && b->upper > v)
-        return (struct kept){ b->count * (1 - v / b->upper), (v + b->upper) / 2 };
-    return (struct kept){ 0, 0 };
+        return (struct trimmed_bucket){ b->count * (1 - v / b->upper), (v + b->upper) / 2 };
+    return (struct trimmed_bucket){ 0, 0 };
 }
 
-static struct kept cut_last_custom(const struct histogram_bucket *b, double v, bool upper)
+/* Trims the custom bucket that ends at +Inf, in which interpolation is impossible. */
+static struct trimmed_bucket trim_last_custom(const struct histogram_bucket *b, double v,
+                                              bool upper)
 {
     if (upper)
-        return isinf(v) && v > 0 ? (struct kept){ b->count, b->lower } : (struct kept){ 0, 0 };
+        return isinf(v) && v > 0 ? (struct trimmed_bucket){ b->count, b->lower }
+                                 : (struct trimmed_bucket){ 0, 0 };
     if (isinf(v) && v > 0)
-        return (struct kept){ 0, 0 };
-    return (struct kept){ b->count, v > b->lower ? v : b->lower };
+        return (struct trimmed_bucket){ 0, 0 };
+    return (struct trimmed_bucket){ b->count, v > b->lower ? v : b->lower };
 }
 
 static double whole_midpoint(const struct float_histogram *h, const struct histogram_bucket *b)
@@ -135,21 +149,24 @@ static double whole_midpoint(const struct float_histogram *h, const struct histo
     return b->upper < 0 ? -sqrt(b->lower * b->upper) : sqrt(b->lower * b->upper);
 }
 
-static struct kept cut(const struct float_histogram *h, const struct histogram_bucket *b, double v,
-                       bool upper)
+/* Trims any bucket at v. Removes the part above v if upper is true, or the part below it otherwise.
+ */
+static struct trimmed_bucket trim_bucket(const struct float_histogram *h,
+                                         const struct histogram_bucket *b, double v, bool upper)
 {
     bool custom = h->schema == HISTOGRAM_SCHEMA_CUSTOM;
     if (custom && isinf(b->lower) && isinf(b->upper))
-        return (struct kept){ isinf(v) && (v > 0) == upper ? b->count : 0, 0 };
+        return (struct trimmed_bucket){ isinf(v) && (v > 0) == upper ? b->count : 0, 0 };
     if (custom && isinf(b->lower) && b->lower < 0)
-        return cut_first_custom(b, v, upper);
+        return trim_first_custom(b, v, upper);
     if (custom && isinf(b->upper))
-        return cut_last_custom(b, v, upper);
+        return trim_last_custom(b, v, upper);
+
     if (upper ? b->upper <= v : b->lower >= v)
-        return (struct kept){ b->count, whole_midpoint(h, b) };
+        return (struct trimmed_bucket){ b->count, whole_midpoint(h, b) };
     if (upper ? b->lower >= v : b->upper <= v)
-        return (struct kept){ 0, 0 };
-    return cut_inside(b, v, upper, custom || b->side == 0);
+        return (struct trimmed_bucket){ 0, 0 };
+    return trim_inside(b, v, upper, custom || b->side == 0);
 }
 
 static bool populated(const struct float_side *s)
@@ -169,6 +186,7 @@ const struct float_histogram *histogram_trim(struct eval *ev, const struct float
     bool negatives = populated(&h->negative), positives = populated(&h->positive), changed = false;
     struct kahan count = { 0, 0 }, sum = { 0, 0 };
     size_t negative = h->negative.buckets_count, positive = 0;
+
     histogram_walk_start(&w, h, false);
     while (histogram_walk_next(&w, &b)) {
         if (b.side == 0) {
@@ -177,7 +195,8 @@ const struct float_histogram *histogram_trim(struct eval *ev, const struct float
             else if (!positives && negatives)
                 b.upper = 0;
         }
-        struct kept k = cut(h, &b, at, upper);
+
+        struct trimmed_bucket k = trim_bucket(h, &b, at, upper);
         if (b.count == 0)
             k.count = 0;
         changed |= k.count != b.count;
@@ -185,6 +204,7 @@ const struct float_histogram *histogram_trim(struct eval *ev, const struct float
             count.sum += k.count;
             kahan_add(&sum, k.midpoint * k.count);
         }
+
         if (b.side < 0)
             out->negative.buckets[--negative] = k.count;
         else if (b.side == 0)
@@ -192,6 +212,8 @@ const struct float_histogram *histogram_trim(struct eval *ev, const struct float
         else
             out->positive.buckets[positive++] = k.count;
     }
+
+    /* The exact sum is unknown after trimming, so it is estimated from the bucket midpoints. */
     if (changed) {
         out->count = count.sum;
         out->sum = sum.sum + sum.c;

@@ -1,8 +1,10 @@
-/* info(v, {matchers}): labels of info series joined to v's series by instance and job.
+/* Implements info(v, {matchers}), which adds the labels of info series to the series of v that have
+ * the same instance and job.
  *
- * v is collected; the info series that can matter are selected once, with instance and job limited to what v has, and indexed
- * by (name, instance, job). Then each series of v is taken step by step; where the labels it gets change, another result
- * begins, so that one input may give several columns that never share a step. */
+ * The function collects v and then selects only the info series with an instance and job that occur
+ * in v. Those are keyed by name, instance and job. Each series of v is then joined step by step.
+ * Its added labels can change over time, so one input may produce several columns, which never have
+ * a sample at the same step. */
 #include "promql/eval_int.h"
 
 #define IDENTITY_COUNT 2
@@ -10,14 +12,14 @@ static const struct str identity[IDENTITY_COUNT] = { STR_INIT("instance"), STR_I
 
 struct info_series {
     struct labels labels;
-    struct str key; /* name, instance, job */
+    struct str key; /* The metric name, instance and job. */
     struct column *values, *times;
 };
 struct info_call {
     struct eval *ev;
     const struct frame *f;
     const struct promql_node *node;
-    struct matcher *names, *data; /* of the second argument, and implied ones */
+    struct matcher *names, *data; /* Matchers for __name__ and for the data labels. */
     size_t names_count, data_count;
     struct vector in, out;
     struct info_series *infos;
@@ -32,6 +34,9 @@ static bool all_accept(const struct matcher *v, size_t n, struct str value)
     return true;
 }
 
+/* Separates the name matchers of the second argument from the data label matchers. The default name
+ * is target_info. If all name matchers are negative, .+_info is added, and the caller must release
+ * *implied. */
 static bool split_matchers(struct info_call *z, struct regex **implied)
 {
     struct eval *ev = z->ev;
@@ -43,6 +48,7 @@ static bool split_matchers(struct info_call *z, struct regex **implied)
     bool positive = false;
     z->names = arena_alloc_array(ev->a, count + 2, sizeof *z->names);
     z->data = arena_alloc_array(ev->a, count + 1, sizeof *z->data);
+
     for (size_t i = 0; i < count; i++) {
         if (!str_eq(ms->v[i].name, STR("__name__"))) {
             z->data[z->data_count++] = ms->v[i];
@@ -51,6 +57,7 @@ static bool split_matchers(struct info_call *z, struct regex **implied)
         positive |= ms->v[i].op == MATCH_EQ || ms->v[i].op == MATCH_RE;
         z->names[z->names_count++] = ms->v[i];
     }
+
     if (z->names_count == 0) {
         z->names[z->names_count++] = (struct matcher){ .op = MATCH_EQ,
                                                        .name = STR("__name__"),
@@ -66,40 +73,45 @@ static bool split_matchers(struct info_call *z, struct regex **implied)
     return true;
 }
 
-/* The first selector of v decides when info series are looked at. */
-struct first_place {
-    struct promql_place place;
+/* The modifiers of the first selector in v determine the time at which info series are read. */
+struct first_modifiers {
+    struct promql_time_modifiers place;
     bool found;
 };
-static void find_place(const struct promql_node *n, int64_t offset, struct first_place *out)
+
+static void find_first_modifiers(const struct promql_node *n, int64_t offset,
+                                 struct first_modifiers *out)
 {
     if (out->found)
         return;
     if (n->kind == NODE_SELECTOR) {
         out->found = true;
-        out->place.at = n->u.selector.place.at;
-        out->place.at_ms = n->u.selector.place.at_ms;
-        out->place.offset.ms =
-            n->u.selector.place.offset.ms + (n->u.selector.place.at == AT_TIME ? 0 : offset);
+        out->place.at = n->u.selector.modifiers.at;
+        out->place.at_ms = n->u.selector.modifiers.at_ms;
+        out->place.offset.ms = n->u.selector.modifiers.offset.ms +
+                               (n->u.selector.modifiers.at == AT_TIME ? 0 : offset);
         return;
     }
+
     if (n->kind == NODE_SUBQUERY) {
-        const struct promql_place *p = &n->u.subquery.place;
-        find_place(n->u.subquery.expr, p->offset.ms + (p->at == AT_TIME ? 0 : offset), out);
+        const struct promql_time_modifiers *p = &n->u.subquery.place;
+        find_first_modifiers(n->u.subquery.expr, p->offset.ms + (p->at == AT_TIME ? 0 : offset),
+                             out);
         if (out->found && out->place.at != AT_TIME && p->at == AT_TIME) {
             out->place.at = AT_TIME;
             out->place.at_ms = p->at_ms;
         }
         return;
     }
+
     for (size_t i = 0; promql_child(n, i); i++)
-        find_place(promql_child(n, i), offset, out);
+        find_first_modifiers(promql_child(n, i), offset, out);
 }
 
-struct promql_place info_place(const struct promql_node *call)
+struct promql_time_modifiers info_modifiers(const struct promql_node *call)
 {
-    struct first_place first = { 0 };
-    find_place(call->u.call.args[0], 0, &first);
+    struct first_modifiers first = { 0 };
+    find_first_modifiers(call->u.call.args[0], 0, &first);
     return first.place;
 }
 
@@ -114,43 +126,50 @@ static struct str info_key(struct info_call *z, struct str name, struct labels l
     return arena_str_take(z->ev->a, &b);
 }
 
-static bool info_take(void *arg, struct column *c)
+static bool collect_info_series(void *arg, struct column *c)
 {
     struct info_call *z = arg;
     struct eval *ev = z->ev;
     for (size_t i = 0; i < z->f->n; i++)
         if (c->kind[i] == CELL_HISTOGRAM)
             return eval_fail(ev, "this should be an info metric, with float samples: %s",
-                             note_labels(ev, c->labels));
+                             eval_format_labels(ev, c->labels));
+
     if (!(z->infos = eval_grow(ev, z->infos, z->infos_count, &z->infos_capacity, sizeof *z->infos)))
         return false;
     struct info_series *s = &z->infos[z->infos_count++];
     s->labels = c->labels;
     s->key = info_key(z, metric_name(c->labels), c->labels);
-    s->values = column_keep(ev, c, z->f->n);
+    s->values = column_copy(ev, c, z->f->n);
     return s->values != NULL;
 }
-struct times_take {
+
+struct timestamp_collector {
     struct info_call *z;
     size_t at;
 };
-static bool info_take_times(void *arg, struct column *c)
+
+/* Attaches sample timestamps to the info series, which arrive in the same order as before. */
+static bool collect_info_timestamps(void *arg, struct column *c)
 {
-    struct times_take *t = arg;
+    struct timestamp_collector *t = arg;
     while (t->at < t->z->infos_count && !labels_eq(t->z->infos[t->at].labels, c->labels))
         t->at++;
     if (t->at == t->z->infos_count)
         return true;
-    t->z->infos[t->at].times = column_keep(t->z->ev, c, t->z->f->n);
+    t->z->infos[t->at].times = column_copy(t->z->ev, c, t->z->f->n);
     return t->z->infos[t->at].times != NULL;
 }
 
+/* Builds a matcher for the values that the named label has in the input. *constrained is false if
+ * no input series has the label. The caller must release *re. */
 static bool identity_pattern(struct info_call *z, struct str name, struct matcher *m,
                              struct regex **re, bool *constrained)
 {
     struct buf b = { 0 };
     struct map seen = { 0 };
     bool any = false;
+
     for (size_t k = 0; k < z->in.n; k++) {
         struct str v = labels_get(z->in.v[k]->labels, name);
         any |= v.n > 0;
@@ -163,6 +182,7 @@ static bool identity_pattern(struct info_call *z, struct str name, struct matche
             buf_byte(&b, v.p[i]);
         }
     }
+
     bool ok = true;
     *constrained = any;
     if (any) {
@@ -173,11 +193,13 @@ static bool identity_pattern(struct info_call *z, struct str name, struct matche
         m->re = *re = regex_compile(m->value, REGEX_ANCHORED | REGEX_DOTALL, &err);
         ok = m->re || eval_fail(z->ev, "%s", err.text);
     }
+
     map_deinit(&seen);
     buf_deinit(&b);
     return ok;
 }
 
+/* Reads the info series twice: first their values, then their sample timestamps. */
 static bool select_infos(struct info_call *z, struct regex **res)
 {
     struct eval *ev = z->ev;
@@ -189,31 +211,34 @@ static bool select_infos(struct info_call *z, struct regex **res)
     size_t n = z->names_count + z->data_count;
     memcpy(v, z->names, z->names_count * sizeof *v);
     memcpy(v + z->names_count, z->data, z->data_count * sizeof *v);
+
     for (size_t i = 0; i < IDENTITY_COUNT; i++) {
         bool constrained;
         if (!identity_pattern(z, identity[i], &v[n], &res[i], &constrained))
             return false;
         n += constrained;
     }
+
     sel.u.selector.matchers = (struct matchers){ v, n };
-    sel.u.selector.place = info_place(z->node);
-    if (!eval_vector(ev, z->f, &sel, info_take, z))
+    sel.u.selector.modifiers = info_modifiers(z->node);
+    if (!eval_vector(ev, z->f, &sel, collect_info_series, z))
         return false;
-    struct times_take t = { z, 0 };
+
+    struct timestamp_collector t = { z, 0 };
     sel.u.selector.with_times = true;
-    return eval_vector(ev, z->f, &sel, info_take_times, &t);
+    return eval_vector(ev, z->f, &sel, collect_info_timestamps, &t);
 }
 
 static bool duplicate_info(struct info_call *z, const struct info_series *a,
                            const struct info_series *b, size_t i)
 {
     long long t = (long long)(a->times->v[i] * 1000);
-    return eval_fail(z->ev,
-                     "found duplicate series for info metric: existing %s @ %lld, new %s @ %lld",
-                     note_labels(z->ev, a->labels), t, note_labels(z->ev, b->labels), t);
+    return eval_fail(
+        z->ev, "found duplicate series for info metric: existing %s @ %lld, new %s @ %lld",
+        eval_format_labels(z->ev, a->labels), t, eval_format_labels(z->ev, b->labels), t);
 }
 
-/* Labels of the info series of one name that fits the series at a step. */
+/* Adds the requested labels of s to *ls, except for those in base. Fails on a conflicting value. */
 static bool add_info(struct info_call *z, const struct info_series *s, struct labels base,
                      struct labels *ls)
 {
@@ -232,6 +257,8 @@ static bool add_info(struct info_call *z, const struct info_series *s, struct la
     return true;
 }
 
+/* Computes the labels at step i from the newest candidate of each metric name. Fails if two
+ * candidates with one name have the same timestamp. */
 static bool join_step(struct info_call *z, const size_t *candidates, size_t count,
                       struct labels base, size_t i, struct labels *ls, bool *matched)
 {
@@ -241,17 +268,19 @@ static bool join_step(struct info_call *z, const size_t *candidates, size_t coun
         const struct info_series *s = &z->infos[candidates[k]];
         if (s->values->kind[i] == CELL_NONE)
             continue;
-        bool beaten = false;
-        for (size_t m = 0; m < count && !beaten; m++) {
+
+        bool superseded = false;
+        for (size_t m = 0; m < count && !superseded; m++) {
             const struct info_series *o = &z->infos[candidates[m]];
             if (m == k || o->values->kind[i] == CELL_NONE || !str_eq(o->key, s->key))
                 continue;
             if (o->times->v[i] == s->times->v[i])
                 return duplicate_info(z, m < k ? o : s, m < k ? s : o, i);
-            beaten = o->times->v[i] > s->times->v[i];
+            superseded = o->times->v[i] > s->times->v[i];
         }
-        if (beaten)
+        if (superseded)
             continue;
+
         *matched = true;
         if (!add_info(z, s, base, ls))
             return false;
@@ -259,6 +288,7 @@ static bool join_step(struct info_call *z, const size_t *candidates, size_t coun
     return true;
 }
 
+/* Joins c with its info series and appends one column per distinct label set to z->out. */
 static bool join_series(struct info_call *z, struct column *c)
 {
     struct eval *ev = z->ev;
@@ -269,9 +299,10 @@ static bool join_series(struct info_call *z, struct column *c)
     for (size_t k = 0; k < z->infos_count; k++)
         if (str_eq(info_key(z, metric_name(z->infos[k].labels), c->labels), z->infos[k].key))
             candidates[count++] = k;
+
     bool keep_unmatched = all_accept(z->data, z->data_count, STR_EMPTY);
     struct column *out = NULL;
-    const size_t first = z->out.n; /* of this series' results */
+    const size_t first = z->out.n; /* Index of this series' first result. */
     for (size_t i = 0; i < n; i++) {
         if (c->kind[i] == CELL_NONE)
             continue;
@@ -281,6 +312,7 @@ static bool join_series(struct info_call *z, struct column *c)
             return false;
         if (!matched && !keep_unmatched)
             continue;
+
         if (!out || !labels_eq(out->labels, ls)) {
             out = NULL;
             for (size_t k = first; k < z->out.n && !out; k++)
@@ -293,6 +325,7 @@ static bool join_series(struct info_call *z, struct column *c)
                 out->drop_name = c->drop_name;
             }
         }
+
         if (c->kind[i] == CELL_FLOAT)
             column_set(out, i, c->v[i]);
         else if (!column_set_histogram(ev, out, n, i, c->h[i]))
@@ -309,17 +342,20 @@ bool fn_info(struct eval *ev, const struct frame *f, const struct promql_node *n
     size_t before = ev->samples;
     bool ok =
         split_matchers(&z, &res[IDENTITY_COUNT]) && eval_collect(ev, f, n->u.call.args[0], &z.in);
+
     bool identified = false;
     for (size_t k = 0; ok && k < z.in.n; k++)
         for (size_t i = 0; i < IDENTITY_COUNT; i++)
             identified |= labels_has(z.in.v[k]->labels, identity[i]);
     if (ok && identified)
         ok = select_infos(&z, res);
+
     for (size_t k = 0; k < z.in.n && ok; k++) {
         struct column *c = z.in.v[k];
         bool is_info = all_accept(z.names, z.names_count, metric_name(c->labels));
         ok = eval_poll(ev) && (is_info ? vector_add(ev, &z.out, c) : join_series(&z, c));
     }
+
     for (size_t i = 0; i < ARRAY_LEN(res); i++)
         regex_release(res[i]);
     eval_uncount(ev, before);

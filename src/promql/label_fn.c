@@ -1,4 +1,4 @@
-/* Functions on labels, and sorting: label_replace, label_join, sort, sort_by_label. */
+/* Implements label_replace(), label_join() and the sort functions. */
 #include "promql/eval_int.h"
 
 #include "base/regex/effort.h"
@@ -12,15 +12,16 @@ struct relabeling {
     struct eval *ev;
     size_t n;
     struct str dst;
-    const struct regex *re; /* label_replace */
+    const struct regex *re; /* Used by label_replace(). */
     struct str src, replacement;
-    const struct promql_node *call; /* label_join */
+    const struct promql_node *call; /* Used by label_join(). */
     struct vector out;
 };
 
-/* Nested calls can make texts that grow with every one of them. */
+/* Limits a generated label value, which nested calls could otherwise grow exponentially. */
 #define VALUE_BYTES_MAX ((size_t)16 << 20)
 
+/* Sets the destination label to text and appends a copy of the column to r->out. */
 static bool relabel_keep(struct relabeling *r, struct column *c, const struct buf *text)
 {
     struct eval *ev = r->ev;
@@ -30,10 +31,11 @@ static bool relabel_keep(struct relabeling *r, struct column *c, const struct bu
                        VALUE_BYTES_MAX);
     if (!eval_poll(ev))
         return false;
+
     c->labels = labels_set(ev, c->labels, r->dst, arena_str(ev->a, value));
     if (str_eq(r->dst, STR("__name__")))
         c->drop_name = false;
-    return vector_add(ev, &r->out, column_keep(ev, c, r->n));
+    return vector_add(ev, &r->out, column_copy(ev, c, r->n));
 }
 
 #define GROUPS_MAX 64
@@ -44,13 +46,15 @@ static bool replace_one(void *arg, struct column *c)
     size_t count = regex_groups_count(r->re);
     struct str value = labels_get(c->labels, r->src);
     count = count > GROUPS_MAX ? GROUPS_MAX : count;
+
     if (regex_steps(r->re, value.n) > REGEX_STEPS_MAX)
         return err_set(
             r->ev->err, ERR_LIMIT,
             "a label value of %zu bytes is too long for the regular expression of label_replace()",
             value.n);
+
     if (!regex_find(r->re, value, 0, groups, count))
-        return vector_add(r->ev, &r->out, column_keep(r->ev, c, r->n));
+        return vector_add(r->ev, &r->out, column_copy(r->ev, c, r->n));
     struct buf b = { .limit_bytes = VALUE_BYTES_MAX };
     regex_expand(r->re, r->replacement, groups, count, &b);
     bool ok = relabel_keep(r, c, &b);
@@ -73,6 +77,7 @@ static bool join_one(void *arg, struct column *c)
     return ok;
 }
 
+/* Relabels every series with `one`, merges those whose labels became equal, and emits them. */
 static bool relabel_run(struct relabeling *r, const struct frame *f,
                         const struct promql_node *operand, column_emit *one, column_emit *emit,
                         void *arg)
@@ -90,6 +95,7 @@ bool fn_label_replace(struct eval *ev, const struct frame *f, const struct promq
                             .replacement = string_arg(n, 2),
                             .src = string_arg(n, 3),
                             .re = n->u.call.re };
+
     if (!r.re)
         return eval_fail(ev, "invalid regular expression in label_replace(): %.*s",
                          STR_ARG(string_arg(n, 4)));
@@ -113,13 +119,14 @@ bool fn_label_join(struct eval *ev, const struct frame *f, const struct promql_n
     return relabel_run(&r, f, n->u.call.args[0], join_one, emit, arg);
 }
 
-/* ---- sorting ---- */
+/* ---- Sorting ---- */
 
 struct sorting {
     bool descending;
     const struct promql_node *call;
 };
 
+/* Orders columns by their first value. NaN sorts last in both directions. */
 static int by_value(const void *a, const void *b, void *arg)
 {
     const struct sorting *s = arg;
@@ -130,6 +137,7 @@ static int by_value(const void *a, const void *b, void *arg)
     return s->descending ? -order : order;
 }
 
+/* Returns the length of the leading run of digits or of non-digits. */
 static size_t run_length(struct str s, bool *digits)
 {
     size_t n = 0;
@@ -138,6 +146,8 @@ static size_t run_length(struct str s, bool *digits)
         n++;
     return n;
 }
+
+/* Compares strings in natural order, in which runs of digits compare as numbers. */
 static int natural_cmp(struct str a, struct str b)
 {
     while (a.n && b.n) {
@@ -155,6 +165,7 @@ static int natural_cmp(struct str a, struct str b)
         } else {
             order = str_cmp(x, y);
         }
+
         if (order)
             return order;
         a = str_from(a, na);
@@ -162,6 +173,7 @@ static int natural_cmp(struct str a, struct str b)
     }
     return a.n ? 1 : b.n ? -1 : 0;
 }
+
 static int by_label(const void *a, const void *b, void *arg)
 {
     const struct sorting *s = arg;
@@ -173,12 +185,13 @@ static int by_label(const void *a, const void *b, void *arg)
         struct str p = labels_get(x, name), q = labels_get(y, name);
         order = str_eq(p, q) ? 0 : natural_cmp(p, q);
     }
+
     if (!order)
         order = labels_cmp_prometheus(x, y);
     return s->descending ? -order : order;
 }
 
-/* Equal elements keep their order: qsort_r of glibc merges, which is stable, but says so nowhere. */
+/* A bottom-up merge sort that can be cancelled. qsort_r() does not guarantee stability. */
 static bool stable_sort(struct eval *ev, struct column **v, struct column **scratch, size_t n,
                         int (*cmp)(const void *, const void *, void *), void *arg)
 {
@@ -196,6 +209,8 @@ static bool stable_sort(struct eval *ev, struct column **v, struct column **scra
     return true;
 }
 
+/* Collects, sorts and emits the argument. Range queries are not sorted, because their results are
+ * ordered by labels. */
 static bool sort_run(struct eval *ev, const struct frame *f, const struct promql_node *n,
                      int (*cmp)(const void *, const void *, void *), bool floats_only,
                      column_emit *emit, void *arg)
@@ -205,10 +220,12 @@ static bool sort_run(struct eval *ev, const struct frame *f, const struct promql
     struct vector vec = { 0 };
     if (!eval_collect(ev, f, n->u.call.args[0], &vec))
         return false;
+
     if (f->n > 1 || (f == ev->query_frame && ev->run->start_ms != ev->run->end_ms))
-        note_warning(
+        annotate_warning(
             ev, n->start,
             "sort is ineffective for range queries since results are always ordered by labels");
+
     size_t kept = 0;
     for (size_t k = 0; k < vec.n; k++) {
         struct column *c = vec.v[k];
@@ -219,6 +236,7 @@ static bool sort_run(struct eval *ev, const struct frame *f, const struct promql
             vec.v[kept++] = c;
     }
     vec.n = kept;
+
     if (f->n == 1 && !ev->run->is_range) {
         struct column **scratch = eval_alloc(ev, vec.n, sizeof(struct column *));
         if (!scratch || !stable_sort(ev, vec.v, scratch, vec.n, cmp, &s))
@@ -226,11 +244,13 @@ static bool sort_run(struct eval *ev, const struct frame *f, const struct promql
     }
     return emit_vector(ev, f->n, &vec, emit, arg);
 }
+
 bool fn_sort(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit,
              void *arg)
 {
     return sort_run(ev, f, n, by_value, true, emit, arg);
 }
+
 bool fn_sort_by_label(struct eval *ev, const struct frame *f, const struct promql_node *n,
                       column_emit *emit, void *arg)
 {

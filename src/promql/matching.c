@@ -1,10 +1,15 @@
-/* Vector with vector: matching by signature and set operators.
+/* Binary operators between two instant vectors, including the set operators.
  *
- * Both sides are collected. The "one" side is indexed by signature; fragments with the same signature share an entry, whose
- * cells say per step which column it is. Then each column of the "many" side is computed over all steps at once.
+ * The signature of a series is the set of labels on which it is matched. Both operands are
+ * collected, and the "one" side is indexed by signature. Columns with the same signature share an
+ * entry, which records the column that is present at each step. Each column of the "many" side is
+ * then computed over all steps.
  *
- * M1  An entry has at most one column per step: two are the error, if the other side has anything at that step.
- * M2  Per entry and step at most one result (one-to-one), or one per result label set (grouping). */
+ * Invariants:
+ * - M1: An entry has at most one column per step. A second one is an error if the other side has
+ *   any sample at that step, or if a fill modifier is used.
+ * - M2: An entry produces at most one result per step for one-to-one matching, and at most one per
+ *   step and label set for group_left and group_right. */
 #include "promql/eval_int.h"
 
 #include "base/utf8.h"
@@ -12,22 +17,22 @@
 #include <stdlib.h>
 
 struct entry {
-    struct column **at; /* per step: the "one" side's column; NULL: none */
-    uint8_t *matched;   /* per step: a "many" element met it */
-    struct labels base; /* matching labels */
-    struct map results; /* grouping: result labels -> cells seen */
+    struct column **at; /* Per step, the column of the "one" side, or NULL. */
+    uint8_t *matched;   /* Per step, whether the "many" side matched. */
+    struct labels base; /* The matching labels. */
+    struct map results; /* Maps result labels to the steps that have a result. */
 };
 struct matching {
     struct eval *ev;
     const struct frame *f;
     const struct promql_node *node;
     const struct promql_matching *m;
-    bool swapped; /* group_right: the left side is the "one" */
+    bool swapped; /* The left operand is the "one" side (group_right). */
     struct vector many, one;
     struct map by_signature;
     struct entry **entries;
     size_t entries_count;
-    uint8_t *many_any; /* per step */
+    uint8_t *many_any; /* Per step, whether the "many" side has a sample. */
     struct buf key;
     struct vector out;
 };
@@ -37,17 +42,19 @@ static struct str signature(struct matching *z, struct labels ls)
     return labels_project_bytes(&z->key, ls, &z->m->labels, z->m->on);
 }
 
-static bool duplicate_one(struct matching *z, struct labels sig, struct labels before,
-                          struct labels now)
+static bool fail_duplicate_series(struct matching *z, struct labels sig, struct labels before,
+                                  struct labels now)
 {
-    const char *a = note_labels(z->ev, before), *b = note_labels(z->ev, now);
-    const bool in_order = strcmp(a, b) <= 0; /* as upstream: the same words from run to run */
+    const char *a = eval_format_labels(z->ev, before), *b = eval_format_labels(z->ev, now);
+
+    /* Like Prometheus, order the series so that the message is deterministic. */
+    const bool in_order = strcmp(a, b) <= 0;
     return eval_fail(z->ev,
                      "found duplicate series for the match group %s on the %s hand-side of the "
                      "operation: [%s, %s];many-to-many "
                      "matching not allowed: matching labels must be unique on one side",
-                     note_labels(z->ev, sig), z->swapped ? "left" : "right", in_order ? a : b,
-                     in_order ? b : a);
+                     eval_format_labels(z->ev, sig), z->swapped ? "left" : "right",
+                     in_order ? a : b, in_order ? b : a);
 }
 
 static uint8_t *any_cells(struct eval *ev, const struct vector *v, size_t n)
@@ -59,12 +66,15 @@ static uint8_t *any_cells(struct eval *ev, const struct vector *v, size_t n)
     return any;
 }
 
+/* Returns the entry for the signature of ls. Returns NULL if it is absent and create is false, or
+ * if allocation fails. */
 static struct entry *entry_get(struct matching *z, struct labels ls, bool create)
 {
     struct str key = signature(z, ls);
     struct entry *e = map_get(&z->by_signature, key);
     if (e || !create)
         return e;
+
     size_t n = z->f->n;
     e = ARENA_NEW(z->ev->a, struct entry);
     e->base = labels_project(z->ev, ls, &z->m->labels, z->m->on);
@@ -72,11 +82,13 @@ static struct entry *entry_get(struct matching *z, struct labels ls, bool create
     e->matched = e->at ? eval_alloc(z->ev, n, 1) : NULL;
     if (!e->matched)
         return NULL;
+
     map_put(&z->by_signature, arena_str(z->ev->a, key), e);
     z->entries[z->entries_count++] = e;
     return e;
 }
 
+/* Builds the index of the "one" side and enforces M1. */
 static bool index_one_side(struct matching *z)
 {
     for (size_t k = 0; k < z->one.n; k++) {
@@ -89,14 +101,14 @@ static bool index_one_side(struct matching *z)
                 continue;
             bool fills = z->m->fill_left || z->m->fill_right;
             if (e->at[i] && (z->many_any[i] || fills))
-                return duplicate_one(z, e->base, e->at[i]->labels, c->labels);
+                return fail_duplicate_series(z, e->base, e->at[i]->labels, c->labels);
             e->at[i] = c;
         }
     }
     return true;
 }
 
-/* Labels of a result from the many side's labels and the one side's. */
+/* Computes the labels of a result from those of the two matched series. */
 static struct labels result_labels(struct matching *z, struct labels many, struct labels one)
 {
     struct eval *ev = z->ev;
@@ -105,6 +117,7 @@ static struct labels result_labels(struct matching *z, struct labels many, struc
     bool keeps_name = promql_op_is_comparison(n->u.binary.op) || promql_op_is_trim(n->u.binary.op);
     if (!keeps_name || (n->u.binary.return_bool && !ev->delayed))
         ls = labels_without_name(ev, ls);
+
     if (z->m->card == CARD_ONE_TO_ONE) {
         if (z->m->on) {
             ls = labels_project(ev, ls, &z->m->labels, true);
@@ -113,12 +126,14 @@ static struct labels result_labels(struct matching *z, struct labels many, struc
                 ls = labels_drop(ev, ls, z->m->labels.v[i]);
         }
     }
+
     for (size_t i = 0; i < z->m->include.n; i++)
         ls = labels_set(ev, ls, z->m->include.v[i], labels_get(one, z->m->include.v[i]));
     return ls;
 }
 
-static bool unique_result(struct matching *z, struct entry *e, size_t i, struct labels ls)
+/* Records a match at step i and enforces M2. */
+static bool check_unique_result(struct matching *z, struct entry *e, size_t i, struct labels ls)
 {
     if (z->m->card == CARD_ONE_TO_ONE) {
         if (e->matched[i])
@@ -127,6 +142,7 @@ static bool unique_result(struct matching *z, struct entry *e, size_t i, struct 
         e->matched[i] = 1;
         return true;
     }
+
     e->matched[i] = 1;
     struct str key = labels_bytes_buf(&z->key, ls);
     uint8_t *cells = map_get(&e->results, key);
@@ -135,6 +151,7 @@ static bool unique_result(struct matching *z, struct entry *e, size_t i, struct 
             return false;
         map_put(&e->results, arena_str(z->ev->a, key), cells);
     }
+
     if (cells[i])
         return eval_fail(z->ev,
                          "multiple matches for labels: grouping labels must ensure unique matches");
@@ -147,7 +164,8 @@ static struct point cell_of(const struct column *c, size_t i)
     return (struct point){ c->kind[i], c->v[i], c->kind[i] == CELL_HISTOGRAM ? c->h[i] : NULL };
 }
 
-/* One result cell into `out`. */
+/* Computes cell i of out and increments *cells if it holds a sample. *valid is false if the
+ * operands are incompatible. */
 static bool combine(struct matching *z, size_t i, const struct point *many, const struct point *one,
                     struct column *out, size_t *cells, bool *valid)
 {
@@ -159,12 +177,14 @@ static bool combine(struct matching *z, size_t i, const struct point *many, cons
     *valid = p.kind != CELL_NONE;
     if (!*valid)
         return true;
+
     if (promql_op_is_comparison(n->u.binary.op)) {
         if (n->u.binary.return_bool)
             p = (struct point){ CELL_FLOAT, keep, NULL };
         else if (!keep)
             return true;
     }
+
     ++*cells;
     if (p.kind == CELL_HISTOGRAM)
         return column_set_histogram(z->ev, out, z->f->n, i, p.h);
@@ -182,9 +202,10 @@ static bool keep_result(struct matching *z, struct column *out, struct labels ls
     return eval_count(z->ev, cost) && vector_add(z->ev, &z->out, out);
 }
 
-/* A column of the many side against its entry (NULL: it has no partner anywhere). The partner may be another column from one
- * step to the next; where that changes the labels, another result begins. */
-static bool many_one(struct matching *z, struct column *c, struct entry *e)
+/* Matches a column of the "many" side with its entry, which is NULL if the other side lacks the
+ * signature. The partner can differ between steps. If that changes the result labels, a new result
+ * column starts. */
+static bool match_column(struct matching *z, struct column *c, struct entry *e)
 {
     size_t n = z->f->n, cells = 0;
     bool fill = z->m->fill_right;
@@ -194,6 +215,7 @@ static bool many_one(struct matching *z, struct column *c, struct entry *e)
     struct column *out = NULL;
     struct labels ls = { NULL, 0 };
     bool open = false;
+
     for (size_t i = 0; i < n; i++) {
         if (c->kind[i] == CELL_NONE)
             continue;
@@ -202,6 +224,7 @@ static bool many_one(struct matching *z, struct column *c, struct entry *e)
             continue;
         if (!one && !e && !(e = entry_get(z, c->labels, true)))
             return false;
+
         if (!open || one != partner) {
             struct labels next = result_labels(z, c->labels, one ? one->labels : e->base);
             if (open && !labels_eq(next, ls)) {
@@ -214,20 +237,22 @@ static bool many_one(struct matching *z, struct column *c, struct entry *e)
             partner = one;
             open = true;
         }
+
         if (!out && !(out = column_new(z->ev, n)))
             return false;
         struct point many = cell_of(c, i), other = one ? cell_of(one, i) : filled;
         bool valid;
         if (!combine(z, i, &many, &other, out, &cells, &valid))
             return false;
-        if (valid && !unique_result(z, e, i, ls))
+        if (valid && !check_unique_result(z, e, i, ls))
             return false;
     }
+
     return !cells || keep_result(z, out, ls);
 }
 
-/* What of the one side met nothing, against the fill value of the many side. */
-static bool unmatched_ones(struct matching *z)
+/* Combines the unmatched samples of the "one" side with the fill value of the "many" side. */
+static bool fill_unmatched(struct matching *z)
 {
     const struct point filled = { CELL_FLOAT, z->m->fill_left_value, NULL };
     for (size_t k = 0; k < z->entries_count; k++) {
@@ -240,6 +265,7 @@ static bool unmatched_ones(struct matching *z)
             const struct column *one = e->at[i];
             if (!one || e->matched[i])
                 continue;
+
             if (one != last) {
                 struct labels next = result_labels(z, e->base, one->labels);
                 if (last && !labels_eq(next, ls)) {
@@ -251,6 +277,7 @@ static bool unmatched_ones(struct matching *z)
                 ls = next;
                 last = one;
             }
+
             if (!out && !(out = column_new(z->ev, z->f->n)))
                 return false;
             struct point other = cell_of(one, i);
@@ -279,14 +306,15 @@ static bool match_all(struct matching *z)
     z->entries = eval_alloc(ev, z->many.n + z->one.n, sizeof(struct entry *));
     if (!z->many_any || !z->entries || !index_one_side(z))
         return false;
+
     for (size_t k = 0; k < z->many.n; k++) {
         if ((k & 255) == 0 && !eval_poll(ev))
             return false;
         struct column *c = z->many.v[k];
-        if (!many_one(z, c, entry_get(z, c->labels, false)))
+        if (!match_column(z, c, entry_get(z, c->labels, false)))
             return false;
     }
-    return !z->m->fill_left || unmatched_ones(z);
+    return !z->m->fill_left || fill_unmatched(z);
 }
 
 bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_node *n,
@@ -298,11 +326,13 @@ bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_n
     struct vector l = { 0 }, r = { 0 };
     if (!eval_collect(ev, f, n->u.binary.l, &l) || !eval_collect(ev, f, n->u.binary.r, &r))
         return false;
+
     bool fills = z.m->fill_left || z.m->fill_right;
     if ((l.n == 0 && r.n == 0) || (!fills && (l.n == 0 || r.n == 0))) {
         eval_uncount(ev, before);
         return true;
     }
+
     z.many = z.swapped ? r : l;
     z.one = z.swapped ? l : r;
     size_t held = ev->samples;
@@ -314,8 +344,8 @@ bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_n
 
 /* ---- and, or, unless ---- */
 
-/* Per signature: at which steps does the side have an element? */
-static bool presence(struct matching *z, const struct vector *v, struct map *out)
+/* Maps each signature in v to an array that is non-zero at the steps that have a sample. */
+static bool index_presence(struct matching *z, const struct vector *v, struct map *out)
 {
     for (size_t k = 0; k < v->n; k++) {
         const struct column *c = v->v[k];
@@ -332,8 +362,10 @@ static bool presence(struct matching *z, const struct vector *v, struct map *out
     return true;
 }
 
-/* Removes from v what is (wanted: is not) present under its signature; empty columns leave. */
-static void filter(struct matching *z, struct vector *v, const struct map *present, bool wanted)
+/* Keeps the samples whose signature is present at their step if wanted is true, or absent
+ * otherwise. Removes columns that become empty. */
+static void filter_by_presence(struct matching *z, struct vector *v, const struct map *present,
+                               bool wanted)
 {
     size_t kept = 0;
     for (size_t k = 0; k < v->n; k++) {
@@ -359,16 +391,19 @@ bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node 
     struct vector l = { 0 }, r = { 0 };
     struct map present = { 0 };
     size_t before = ev->samples;
+
     bool ok = eval_collect(ev, f, n->u.binary.l, &l) && eval_collect(ev, f, n->u.binary.r, &r) &&
-              presence(&z, op == OP_OR ? &l : &r, &present);
+              index_presence(&z, op == OP_OR ? &l : &r, &present);
     if (ok && op == OP_OR)
-        filter(&z, &r, &present, false);
+        filter_by_presence(&z, &r, &present, false);
     else if (ok)
-        filter(&z, &l, &present, op == OP_AND);
+        filter_by_presence(&z, &l, &present, op == OP_AND);
+
     map_deinit(&present);
     buf_deinit(&z.key);
     if (!ok)
         return false;
+
     eval_uncount(ev, before);
     return vector_count(ev, f->n, &l) && emit_vector(ev, f->n, &l, emit, arg) &&
            (op != OP_OR || emit_vector(ev, f->n, &r, emit, arg));

@@ -1,4 +1,5 @@
-/* Arithmetic that several files need: operators, quantiles, averages, comparisons with tolerance. */
+/* Floating-point arithmetic for the evaluator: operators, quantiles, averages and approximate
+ * comparison. */
 #include "promql/eval_int.h"
 
 #include <float.h>
@@ -53,8 +54,9 @@ static int value_order(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* Puts the k-th smallest of v at v[k], what is not larger before it and what is not smaller behind. No NaN. Halves that
- * do not get smaller quickly are sorted, so that no order of values is slow. */
+/* Moves the k-th smallest value to v[k], with no larger value before it and no smaller value after
+ * it. v must not contain NaN. This is quickselect with a median-of-three pivot. It falls back to
+ * sorting when partitioning makes too little progress, which avoids quadratic time. */
 static void select_nth(double *v, size_t n, size_t k)
 {
     size_t low = 0, high = n - 1, budget = 16 * n;
@@ -65,6 +67,7 @@ static void select_nth(double *v, size_t n, size_t k)
             return;
         }
         budget -= span;
+
         double a = v[low], b = v[low + span / 2], c = v[high];
         double pivot = a < b ? (b < c ? b : a < c ? c : a) : (a < c ? a : b < c ? c : b);
         size_t i = low, j = high;
@@ -79,7 +82,9 @@ static void select_nth(double *v, size_t n, size_t k)
             v[i++] = v[j];
             v[j--] = t;
         }
-        /* v[low..i) <= pivot <= v[i..high], and i is past low because the pivot is one of them */
+
+        /* Now v[low..i) <= pivot <= v[i..high]. Both parts must be non-empty to guarantee progress.
+         */
         if (i == low)
             i++;
         if (k < i)
@@ -98,18 +103,19 @@ double math_quantile(double q, double *values, size_t n)
     if (q > 1)
         return F64_INF;
     size_t nans = 0;
-    for (size_t i = 0; i < n; i++) { /* they come first */
+    for (size_t i = 0; i < n; i++) { /* Move the NaNs to the front. */
         if (isnan(values[i])) {
             double t = values[nans];
             values[nans++] = values[i];
             values[i] = t;
         }
     }
+
     double rank = q * (double)(n - 1), low = floor(rank);
     size_t lo = low > 0 ? (size_t)low : 0, hi = lo + 1 < n ? lo + 1 : n - 1;
     if (lo >= nans)
         select_nth(values + nans, n - nans, lo - nans);
-    if (hi > lo && hi >= nans) { /* the smallest of what follows */
+    if (hi > lo && hi >= nans) { /* The upper neighbour is the smallest of the remaining values. */
         size_t least = hi;
         for (size_t i = hi + 1; i < n; i++)
             least = values[i] < values[least] ? i : least;
@@ -117,6 +123,7 @@ double math_quantile(double q, double *values, size_t n)
         values[hi] = values[least];
         values[least] = t;
     }
+
     double w = rank - low;
     return values[lo] * (1 - w) + values[hi] * w;
 }
@@ -159,6 +166,7 @@ void average_add(struct average *a, double v)
         a->k = (struct kahan){ v, 0 };
         return;
     }
+
     double k = (double)a->n;
     if (!a->running) {
         struct kahan next = a->k;
@@ -167,10 +175,13 @@ void average_add(struct average *a, double v)
             a->k = next;
             return;
         }
+
+        /* The sum would overflow, so convert it to a running mean. */
         a->running = true;
         a->k.sum /= k - 1;
         a->k.c /= k - 1;
     }
+
     double q = (k - 1) / k;
     a->k.sum *= q;
     a->k.c *= q;

@@ -1,34 +1,39 @@
-/* Range functions over all samples of a window: *_over_time, changes, resets, regression, smoothing. */
+/* Range functions that use all samples of a window: the *_over_time() family, changes(), resets(),
+ * deriv(), predict_linear() and double_exponential_smoothing(). */
 #include "promql/eval_int.h"
 
 #include <math.h>
 
-static bool give(struct point *out, double v)
+static bool set_float(struct point *out, double v)
 {
     *out = (struct point){ CELL_FLOAT, v, NULL };
     return true;
 }
 
-/* Floats only: windows of histograms alone give nothing, mixed ones an info. True: there are floats. */
+/* Returns whether the window has floats, for functions that ignore histograms. Adds an annotation
+ * if it has both. */
 static bool floats_only(struct range_call *c, const struct window *w)
 {
     if (w->n && w->hn)
-        note_info(c->ev, range_arg_at(c, 0),
-                  "ignored histograms in a range containing both floats and histograms%.*s",
-                  STR_ARG(note_metric(c->ev, c->metric)));
+        annotate_info(c->ev, range_arg_at(c, 0),
+                      "ignored histograms in a range containing both floats and histograms%.*s",
+                      STR_ARG(annotation_metric_suffix(c->ev, c->metric)));
     return w->n > 0;
 }
-static bool mixed(struct range_call *c, const struct window *w)
+
+/* Adds a warning and returns true if the window has both floats and histograms. */
+static bool warn_if_mixed(struct range_call *c, const struct window *w)
 {
     if (!w->n || !w->hn)
         return false;
-    note_mixed_types(c->ev, range_arg_at(c, 0), c->metric);
+    annotate_mixed_types(c->ev, range_arg_at(c, 0), c->metric);
     return true;
 }
 
-/* ---- sums ---- */
+/* ---- Sums and counts ---- */
 
-static bool histogram_over(struct range_call *c, const struct window *w, bool avg,
+/* Computes the sum or average of the histograms in a window. */
+static bool sum_histograms(struct range_call *c, const struct window *w, bool avg,
                            struct point *out)
 {
     struct histogram_total t = { 0 };
@@ -36,58 +41,67 @@ static bool histogram_over(struct range_call *c, const struct window *w, bool av
     for (size_t i = 0; i < w->hn && !t.failed; i++)
         histogram_total_add(c->ev, &t, w->h[i], avg);
     if (t.failed) {
-        note_mixed_schemas(c->ev, at, c->metric);
+        annotate_mixed_schemas(c->ev, at, c->metric);
         return true;
     }
+
     if (t.seen_reset && t.seen_no_reset)
-        note_warning(c->ev, at, "conflicting counter resets during histogram aggregation");
+        annotate_warning(c->ev, at, "conflicting counter resets during histogram aggregation");
     if (t.reconciled)
-        note_info(c->ev, at, "mismatched custom buckets were reconciled during aggregation");
+        annotate_info(c->ev, at, "mismatched custom buckets were reconciled during aggregation");
     *out = (struct point){ CELL_HISTOGRAM, 0, histogram_total_value(c->ev, &t, avg) };
     return true;
 }
 
 static bool sum_eval(struct range_call *c, const struct window *w, struct point *out)
 {
-    if (mixed(c, w))
+    if (warn_if_mixed(c, w))
         return true;
     if (w->hn)
-        return histogram_over(c, w, false, out);
+        return sum_histograms(c, w, false, out);
+
     struct kahan k = { 0, 0 };
     for (size_t i = 0; i < w->n; i++)
         kahan_add(&k, w->v[i]);
-    return give(out, isinf(k.sum) ? k.sum : k.sum + k.c);
+    return set_float(out, isinf(k.sum) ? k.sum : k.sum + k.c);
 }
+
 static bool avg_eval(struct range_call *c, const struct window *w, struct point *out)
 {
-    if (mixed(c, w))
+    if (warn_if_mixed(c, w))
         return true;
     if (w->hn)
-        return histogram_over(c, w, true, out);
+        return sum_histograms(c, w, true, out);
+
     struct average a = { 0 };
     for (size_t i = 0; i < w->n; i++)
         average_add(&a, w->v[i]);
-    return give(out, average_value(&a));
+    return set_float(out, average_value(&a));
 }
+
 static bool count_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     (void)c;
-    return give(out, (double)(w->n + w->hn));
+    return set_float(out, (double)(w->n + w->hn));
 }
+
 static bool present_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     (void)c;
     (void)w;
-    return give(out, 1);
+    return set_float(out, 1);
 }
 
-/* ---- extremes, first and last ---- */
+/* ---- Minimum, maximum, first and last ---- */
 
-static bool extreme(struct range_call *c, const struct window *w, bool want_max, bool want_time,
-                    struct point *out)
+/* Computes the minimum or maximum, or its timestamp in seconds. Among equal values, the first
+ * supplies the value and the last supplies the timestamp. */
+static bool find_extreme(struct range_call *c, const struct window *w, bool want_max,
+                         bool want_time, struct point *out)
 {
     if (!floats_only(c, w))
         return true;
+
     size_t best = 0;
     for (size_t i = 1; i < w->n; i++) {
         double v = w->v[i], b = w->v[best];
@@ -95,27 +109,32 @@ static bool extreme(struct range_call *c, const struct window *w, bool want_max,
                       : (want_max ? v > b : v < b) || isnan(b))
             best = i;
     }
-    return give(out, want_time ? (double)w->t[best] / 1000 : w->v[best]);
-}
-static bool min_eval(struct range_call *c, const struct window *w, struct point *out)
-{
-    return extreme(c, w, false, false, out);
-}
-static bool max_eval(struct range_call *c, const struct window *w, struct point *out)
-{
-    return extreme(c, w, true, false, out);
-}
-static bool ts_min_eval(struct range_call *c, const struct window *w, struct point *out)
-{
-    return extreme(c, w, false, true, out);
-}
-static bool ts_max_eval(struct range_call *c, const struct window *w, struct point *out)
-{
-    return extreme(c, w, true, true, out);
+    return set_float(out, want_time ? (double)w->t[best] / 1000 : w->v[best]);
 }
 
-/* All windows in one pass. `queue` holds samples that may still be the extreme of a window: each is further from it than the
- * one before, so the front is the answer, the earliest of equals as when the window is searched. NaNs are no candidates. */
+static bool min_eval(struct range_call *c, const struct window *w, struct point *out)
+{
+    return find_extreme(c, w, false, false, out);
+}
+
+static bool max_eval(struct range_call *c, const struct window *w, struct point *out)
+{
+    return find_extreme(c, w, true, false, out);
+}
+
+static bool ts_min_eval(struct range_call *c, const struct window *w, struct point *out)
+{
+    return find_extreme(c, w, false, true, out);
+}
+
+static bool ts_max_eval(struct range_call *c, const struct window *w, struct point *out)
+{
+    return find_extreme(c, w, true, true, out);
+}
+
+/* Computes the minimum or maximum of all windows in one pass with a monotonic queue. The queue
+ * holds the indexes of the samples that can still become the extreme of a window, best first. Among
+ * equal values the earliest wins, as in find_extreme(). NaNs are never queued. */
 static size_t extreme_column(struct range_call *c, bool want_max)
 {
     const struct spans *sp = &c->spans;
@@ -129,6 +148,7 @@ static size_t extreme_column(struct range_call *c, bool want_max)
             return SIZE_MAX;
         }
     }
+
     size_t front = 0, back = 0, seen = 0, cells = 0;
     for (size_t i = 0; i < c->frame->n; i++) {
         size_t from = sp->from[i], to = sp->to[i];
@@ -140,6 +160,7 @@ static size_t extreme_column(struct range_call *c, bool want_max)
                 back--;
             queue[back++] = (uint32_t)seen;
         }
+
         if (from == to)
             continue;
         while (front < back && queue[front] < from)
@@ -149,16 +170,18 @@ static size_t extreme_column(struct range_call *c, bool want_max)
     }
     return cells;
 }
+
 static size_t min_all(struct range_call *c)
 {
     return extreme_column(c, false);
 }
+
 static size_t max_all(struct range_call *c)
 {
     return extreme_column(c, true);
 }
 
-/* The windows' last samples and sizes are known without looking at the rest. */
+/* The last sample and the size of a window follow from its indexes alone. */
 static size_t last_all(struct range_call *c)
 {
     const struct spans *sp = &c->spans;
@@ -171,6 +194,7 @@ static size_t last_all(struct range_call *c)
     }
     return cells;
 }
+
 static size_t count_all(struct range_call *c)
 {
     const struct spans *sp = &c->spans;
@@ -187,32 +211,35 @@ static size_t count_all(struct range_call *c)
 static bool first_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     if (w->n && (!w->hn || w->t[0] < w->ht[0]))
-        return give(out, w->v[0]);
+        return set_float(out, w->v[0]);
     *out = (struct point){ CELL_HISTOGRAM, 0, histogram_clone(c->ev, w->h[0]) };
     return true;
 }
+
 static bool last_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     if (w->n && (!w->hn || w->t[w->n - 1] > w->ht[w->hn - 1]))
-        return give(out, w->v[w->n - 1]);
+        return set_float(out, w->v[w->n - 1]);
     *out = (struct point){ CELL_HISTOGRAM, 0, histogram_clone(c->ev, w->h[w->hn - 1]) };
     return true;
 }
+
 static bool ts_first_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     (void)c;
     int64_t t = !w->hn || (w->n && w->t[0] < w->ht[0]) ? w->t[0] : w->ht[0];
-    return give(out, (double)t / 1000);
+    return set_float(out, (double)t / 1000);
 }
+
 static bool ts_last_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     (void)c;
     int64_t t =
         !w->hn || (w->n && w->t[w->n - 1] > w->ht[w->hn - 1]) ? w->t[w->n - 1] : w->ht[w->hn - 1];
-    return give(out, (double)t / 1000);
+    return set_float(out, (double)t / 1000);
 }
 
-/* ---- spread ---- */
+/* ---- Variance and quantiles ---- */
 
 static double kahan_total(struct kahan k)
 {
@@ -236,11 +263,12 @@ static double variance(const struct window *w)
 
 static bool stddev_eval(struct range_call *c, const struct window *w, struct point *out)
 {
-    return !floats_only(c, w) || give(out, sqrt(variance(w)));
+    return !floats_only(c, w) || set_float(out, sqrt(variance(w)));
 }
+
 static bool stdvar_eval(struct range_call *c, const struct window *w, struct point *out)
 {
-    return !floats_only(c, w) || give(out, variance(w));
+    return !floats_only(c, w) || set_float(out, variance(w));
 }
 
 static bool quantile_eval(struct range_call *c, const struct window *w, struct point *out)
@@ -248,14 +276,16 @@ static bool quantile_eval(struct range_call *c, const struct window *w, struct p
     double q = c->params[0][c->step];
     if (!floats_only(c, w))
         return true;
-    note_bad_quantile(c->ev, range_arg_at(c, 0), q);
+    annotate_bad_quantile(c->ev, range_arg_at(c, 0), q);
+
     double *v = range_scratch(c, w->n);
     if (!v)
         return false;
     memcpy(v, w->v, w->n * sizeof *v);
-    return give(out, math_quantile(q, v, w->n));
+    return set_float(out, math_quantile(q, v, w->n));
 }
 
+/* Computes the median absolute deviation. */
 static bool mad_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     if (!floats_only(c, w))
@@ -263,32 +293,36 @@ static bool mad_eval(struct range_call *c, const struct window *w, struct point 
     double *v = range_scratch(c, w->n);
     if (!v)
         return false;
+
     bool nan = false;
     for (size_t i = 0; i < w->n; i++) {
         v[i] = w->v[i];
         nan |= isnan(v[i]);
     }
     if (nan)
-        return give(out, F64_NAN);
+        return set_float(out, F64_NAN);
+
     double median = math_quantile(0.5, v, w->n);
     for (size_t i = 0; i < w->n; i++)
         v[i] = fabs(v[i] - median);
-    return give(out, math_quantile(0.5, v, w->n));
+    return set_float(out, math_quantile(0.5, v, w->n));
 }
 
-/* ---- transitions ---- */
+/* ---- Changes and resets ---- */
 
-/* Walks floats and histograms in time; calls the pairs. */
-static bool transitions(struct range_call *c, const struct window *whole, bool resets,
-                        struct point *out)
+/* Counts the resets or changes between consecutive samples, visiting floats and histograms in time
+ * order. A switch between the two types always counts. */
+static bool count_transitions(struct range_call *c, const struct window *whole, bool resets,
+                              struct point *out)
 {
-    struct window cut;
+    struct window narrowed;
     const struct window *w = whole;
-    if (c->place->anchored) {
-        if (!extended_window(whole, &cut))
+    if (c->modifiers->anchored) {
+        if (!extended_window(whole, &narrowed))
             return true;
-        w = &cut;
+        w = &narrowed;
     }
+
     size_t i = 0, k = 0, count = 0;
     bool use_starts = resets && c->ev->features & PROMQL_START_TIMES;
     enum cell prev = CELL_NONE;
@@ -312,21 +346,24 @@ static bool transitions(struct range_call *c, const struct window *whole, bool r
             else
                 count += !float_histogram_eq(h, p);
         }
+
         prev = is_float ? CELL_FLOAT : CELL_HISTOGRAM;
         *(is_float ? &i : &k) += 1;
     }
-    return give(out, (double)count);
-}
-static bool changes_eval(struct range_call *c, const struct window *w, struct point *out)
-{
-    return transitions(c, w, false, out);
-}
-static bool resets_eval(struct range_call *c, const struct window *w, struct point *out)
-{
-    return transitions(c, w, true, out);
+    return set_float(out, (double)count);
 }
 
-/* ---- regression ---- */
+static bool changes_eval(struct range_call *c, const struct window *w, struct point *out)
+{
+    return count_transitions(c, w, false, out);
+}
+
+static bool resets_eval(struct range_call *c, const struct window *w, struct point *out)
+{
+    return count_transitions(c, w, true, out);
+}
+
+/* ---- Regression and smoothing ---- */
 
 struct line {
     double slope;     /* per second */
@@ -367,14 +404,15 @@ static bool deriv_eval(struct range_call *c, const struct window *w, struct poin
 {
     if (!floats_only(c, w) || w->n < 2)
         return true;
-    return give(out, fit_line(w, w->t[0]).slope);
+    return set_float(out, fit_line(w, w->t[0]).slope);
 }
+
 static bool predict_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     if (!floats_only(c, w) || w->n < 2)
         return true;
     const struct line line = fit_line(w, w->now);
-    return give(out, line.slope * c->params[1][c->step] + line.intercept);
+    return set_float(out, line.slope * c->params[1][c->step] + line.intercept);
 }
 
 static bool check_factor(struct eval *ev, const char *name, const char *symbol, double factor)
@@ -400,7 +438,7 @@ static bool smoothing_eval(struct range_call *c, const struct window *w, struct 
         trend = beta * (next_level - level) + (1 - beta) * trend;
         level = next_level;
     }
-    return give(out, level);
+    return set_float(out, level);
 }
 
 const struct range_function range_sum = { sum_eval, NULL, NULL },

@@ -1,8 +1,9 @@
-/* The parser: precedence climbing over the tokens. One function per grammar rule, one table of binary operators. The first
- * error ends it. Depth and number of nodes are bounded, so that neither the parser nor what walks the tree later can be
- * driven out of its stack.
+/* The PromQL parser. It is a recursive descent parser that uses precedence climbing for binary
+ * operators, and it stops at the first error.
  *
- * P1  A node's depth is one more than its deepest child's and at most PROMQL_DEPTH_MAX. */
+ * The nesting depth and the number of nodes are limited, so that neither the parser nor a later
+ * tree traversal can overflow the stack. The depth of a node is one more than that of its deepest
+ * child, and at most PROMQL_DEPTH_MAX. */
 #include "promql/parse_int.h"
 
 #include "base/mem.h"
@@ -15,7 +16,7 @@
 
 static struct promql_node *parse_expr(struct parser *p, int min_level);
 
-/* ---- errors ---- */
+/* ---- Errors ---- */
 
 void *parse_fail(struct parser *p, uint32_t at, const char *fmt, ...)
 {
@@ -53,7 +54,7 @@ void *parse_unexpected(struct parser *p, const char *context, const char *expect
                       expected ? expected : "");
 }
 
-/* ---- nodes ---- */
+/* ---- Nodes ---- */
 
 struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum promql_type type,
                                uint32_t start)
@@ -61,6 +62,7 @@ struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum pro
     if (++p->nodes > PROMQL_NODES_MAX)
         return parse_fail(p, start, "expression has too many parts, more than %d",
                           PROMQL_NODES_MAX);
+
     struct promql_node *n = ARENA_NEW(p->a, struct promql_node);
     n->kind = kind;
     n->type = type;
@@ -68,10 +70,12 @@ struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum pro
     n->depth = 1;
     return n;
 }
+
 static uint32_t last_end(const struct parser *p)
 {
     return p->at > 0 ? p->tokens.v[p->at - 1].end : 0;
 }
+
 struct promql_node *parse_close(struct parser *p, struct promql_node *n,
                                 const struct promql_node *child)
 {
@@ -82,7 +86,8 @@ struct promql_node *parse_close(struct parser *p, struct promql_node *n,
         return parse_too_deep(p, n->start);
     return n;
 }
-bool parse_take(struct parser *p, enum token_kind kind)
+
+bool parse_accept(struct parser *p, enum token_kind kind)
 {
     if (parse_peek(p)->kind != kind)
         return false;
@@ -90,7 +95,7 @@ bool parse_take(struct parser *p, enum token_kind kind)
     return true;
 }
 
-/* ---- numbers ---- */
+/* ---- Numbers ---- */
 
 bool parse_number_text(struct str text, double *v)
 {
@@ -99,6 +104,7 @@ bool parse_number_text(struct str text, double *v)
         *v = (double)i;
         return true;
     }
+
     struct buf plain = { 0 };
     for (size_t k = 0; k < text.n; k++)
         if (text.p[k] != '_')
@@ -114,6 +120,7 @@ struct promql_node *parse_number(struct parser *p, bool in_duration)
     struct promql_node *n = parse_node(p, NODE_NUMBER, PROMQL_SCALAR, t->start);
     if (!n)
         return NULL;
+
     if (t->kind == T_DURATION) {
         struct err err = { 0 };
         int64_t ms;
@@ -131,18 +138,20 @@ struct promql_node *parse_number(struct parser *p, bool in_duration)
     return parse_close(p, n, NULL);
 }
 
-/* ---- labels and selectors ---- */
+/* ---- Labels and selectors ---- */
 
-#define GROUPING_MAX                                                                               \
-    512 /* each name is compared with each of another list, and with each label of each series */
+/* Limits the cost of grouping: each name is compared with each name of another list and with each
+ * label of each series. */
+#define GROUPING_MAX 512
 
+/* Parses a parenthesized list of label names. On success, out->v is never NULL. */
 static bool parse_grouping(struct parser *p, struct str_list *out)
 {
     struct str *v = ARENA_NEW(p->a, struct str);
     size_t n = 0, capacity = 1;
-    if (!parse_take(p, T_LPAREN))
+    if (!parse_accept(p, T_LPAREN))
         return parse_unexpected(p, "grouping opts", "\"(\"");
-    while (!parse_take(p, T_RPAREN)) {
+    while (!parse_accept(p, T_RPAREN)) {
         const struct token *t = parse_peek(p);
         struct str name = t->value;
         if (t->kind == T_STRING) {
@@ -153,12 +162,13 @@ static bool parse_grouping(struct parser *p, struct str_list *out)
                    (!token_is_keyword(t->kind) || t->kind == T_WITHOUT)) {
             return parse_unexpected(p, "grouping opts", "label");
         }
+
         if (n == GROUPING_MAX)
             return parse_fail(p, t->start, "more than %d labels for grouping", GROUPING_MAX);
         parse_next(p);
         ARENA_RESERVE(p->a, v, capacity, n + 1);
         v[n++] = name;
-        if (!parse_take(p, T_COMMA) && parse_peek(p)->kind != T_RPAREN)
+        if (!parse_accept(p, T_COMMA) && parse_peek(p)->kind != T_RPAREN)
             return parse_unexpected(p, "grouping opts", "\",\" or \")\"");
     }
     *out = (struct str_list){ v, n };
@@ -186,7 +196,7 @@ bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at,
     return regex_spend_attempt(&p->regex_effort, *re, why) || parse_fail(p, at, "%s", why->text);
 }
 
-static bool compile(struct parser *p, struct matcher *m, uint32_t at)
+static bool compile_matcher(struct parser *p, struct matcher *m, uint32_t at)
 {
     if (m->op != MATCH_RE && m->op != MATCH_NRE)
         return true;
@@ -195,12 +205,14 @@ static bool compile(struct parser *p, struct matcher *m, uint32_t at)
            (m->re || parse_fail(p, at, "%s", why.text));
 }
 
+/* Parses one label matcher, or a quoted metric name, and appends it to l. */
 static bool parse_matcher(struct parser *p, struct matcher_list *l)
 {
     const struct token *t = parse_peek(p);
     struct matcher m = { .op = MATCH_EQ, .name = t->value };
     if (t->kind != T_IDENTIFIER && t->kind != T_STRING)
         return parse_unexpected(p, "label matching", "identifier or \"}\"");
+
     uint32_t at = t->start;
     bool quoted = t->kind == T_STRING;
     parse_next(p);
@@ -211,6 +223,7 @@ static bool parse_matcher(struct parser *p, struct matcher_list *l)
         matcher_add(p, l, m);
         return true;
     }
+
     static const struct {
         enum token_kind token;
         enum match_op op;
@@ -226,31 +239,33 @@ static bool parse_matcher(struct parser *p, struct matcher_list *l)
                                 quoted ? "\",\" or \"}\"" : "label matching operator");
     m.op = ops[k].op;
     parse_next(p);
+
     t = parse_peek(p);
     if (t->kind != T_STRING)
         return parse_unexpected(p, "label matching", "string");
     m.value = t->value;
-    if (!compile(p, &m, at))
+    if (!compile_matcher(p, &m, at))
         return false;
     parse_next(p);
     matcher_add(p, l, m);
     return true;
 }
 
-/* After the name, if any. */
+/* Parses the matchers in braces, if there are any. */
 static bool parse_braces(struct parser *p, struct matcher_list *l)
 {
-    if (!parse_take(p, T_LBRACE))
+    if (!parse_accept(p, T_LBRACE))
         return true;
-    while (!parse_take(p, T_RBRACE)) {
+    while (!parse_accept(p, T_RBRACE)) {
         if (!parse_matcher(p, l))
             return false;
-        if (!parse_take(p, T_COMMA) && parse_peek(p)->kind != T_RBRACE)
+        if (!parse_accept(p, T_COMMA) && parse_peek(p)->kind != T_RBRACE)
             return parse_unexpected(p, "label matching", "\",\" or \"}\"");
     }
     return true;
 }
 
+/* Parses a vector selector. name is the metric name that was already consumed, or NULL. */
 static struct promql_node *parse_selector(struct parser *p, const struct token *name)
 {
     const struct token *first = name ? name : parse_peek(p);
@@ -258,6 +273,7 @@ static struct promql_node *parse_selector(struct parser *p, const struct token *
     struct matcher_list l = { 0 };
     if (!n || !parse_braces(p, &l))
         return NULL;
+
     if (name) {
         n->u.selector.name = name->text;
         for (size_t i = 0; i < l.n; i++) {
@@ -270,11 +286,12 @@ static struct promql_node *parse_selector(struct parser *p, const struct token *
             p, &l,
             (struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = name->text });
     }
+
     n->u.selector.matchers = (struct matchers){ l.v, l.n };
     return parse_close(p, n, NULL);
 }
 
-/* ---- calls and aggregations ---- */
+/* ---- Calls and aggregations ---- */
 
 #define ARGS_MAX 1024
 struct args {
@@ -282,7 +299,9 @@ struct args {
     size_t n, capacity;
     uint32_t depth;
 };
-/* Grows in the arena: calls nest up to PROMQL_DEPTH_MAX, and each has a frame on the stack. */
+
+/* The array grows in the arena, because a fixed array in each of up to PROMQL_DEPTH_MAX nested
+ * calls would exhaust the stack. */
 static void add_arg(struct parser *p, struct args *out, struct promql_node *arg)
 {
     ARENA_RESERVE(p->a, out->v, out->capacity, out->n + 1);
@@ -293,9 +312,10 @@ static void add_arg(struct parser *p, struct args *out, struct promql_node *arg)
 static bool parse_args(struct parser *p, struct args *out)
 {
     *out = (struct args){ .v = NULL };
-    if (!parse_take(p, T_LPAREN))
+    if (!parse_accept(p, T_LPAREN))
         return parse_unexpected(p, NULL, NULL);
-    if (!parse_take(p, T_RPAREN)) {
+
+    if (!parse_accept(p, T_RPAREN)) {
         for (;;) {
             if (out->n == ARGS_MAX)
                 return parse_fail(p, parse_peek(p)->start, "more than %d arguments", ARGS_MAX);
@@ -303,7 +323,7 @@ static bool parse_args(struct parser *p, struct args *out)
             if (!arg)
                 return false;
             add_arg(p, out, arg);
-            if (parse_take(p, T_RPAREN))
+            if (parse_accept(p, T_RPAREN))
                 break;
             if (parse_peek(p)->kind != T_COMMA)
                 return parse_unexpected(p, NULL, NULL);
@@ -322,12 +342,14 @@ static struct promql_node *parse_call(struct parser *p, const struct token *name
     struct promql_node *n = parse_node(p, NODE_CALL, PROMQL_NONE, name->start);
     if (!n || !parse_args(p, &args))
         return NULL;
+
     const struct promql_function *fn = promql_function_find(name->text);
     if (!fn)
         return parse_fail(p, name->start, "unknown function with name \"%.*s\"",
                           STR_ARG(name->text));
     if (fn->experimental && !(p->e->features & PROMQL_EXPERIMENTAL_FUNCTIONS))
         return parse_fail(p, name->start, "function \"%s\" is not enabled", fn->name);
+
     n->type = fn->returns;
     n->u.call.fn = fn;
     n->u.call.args = args.v;
@@ -336,14 +358,15 @@ static struct promql_node *parse_call(struct parser *p, const struct token *name
     return parse_close(p, n, NULL);
 }
 
-/* by (...) or without (...), if one follows. */
+/* Parses an optional by (...) or without (...) clause. */
 static bool parse_by(struct parser *p, struct promql_node *n)
 {
-    n->u.aggregate.without = parse_take(p, T_WITHOUT);
-    return !(n->u.aggregate.without || parse_take(p, T_BY)) ||
+    n->u.aggregate.without = parse_accept(p, T_WITHOUT);
+    return !(n->u.aggregate.without || parse_accept(p, T_BY)) ||
            parse_grouping(p, &n->u.aggregate.grouping);
 }
 
+/* Parses an aggregation after its name. The grouping clause may precede or follow the arguments. */
 static struct promql_node *parse_aggregation(struct parser *p, const struct token *name)
 {
     struct promql_node *n = parse_node(p, NODE_AGGREGATE, PROMQL_VECTOR, name->start);
@@ -361,6 +384,7 @@ static struct promql_node *parse_aggregation(struct parser *p, const struct toke
     n->depth = args.depth + 1;
     if (args.n == 0)
         return parse_fail(p, n->start, "no arguments for aggregate expression provided");
+
     size_t want =
         promql_aggregation_selects(op) || op == AGG_COUNT_VALUES || op == AGG_QUANTILE ? 2 : 1;
     if ((op == AGG_LIMITK || op == AGG_LIMIT_RATIO) &&
@@ -374,26 +398,27 @@ static struct promql_node *parse_aggregation(struct parser *p, const struct toke
             p, n->start,
             "wrong number of arguments for aggregate expression provided, expected %zu, got %zu",
             want, args.n);
+
     n->u.aggregate.expr = args.v[args.n - 1];
     n->u.aggregate.param = want == 2 ? args.v[0] : NULL;
     return parse_close(p, n, NULL);
 }
 
-/* ---- what follows an expression ---- */
+/* ---- Postfix modifiers ---- */
 
-/* The place of n if it may have one. */
-static struct promql_place *place_of(struct promql_node *n)
+/* Returns the time modifiers of n, or NULL if this kind of node cannot have any. */
+static struct promql_time_modifiers *modifiers_of(struct promql_node *n)
 {
     if (n->kind == NODE_SELECTOR)
-        return &n->u.selector.place;
+        return &n->u.selector.modifiers;
     if (n->kind == NODE_MATRIX)
-        return &n->u.matrix.selector->u.selector.place;
+        return &n->u.matrix.selector->u.selector.modifiers;
     return n->kind == NODE_SUBQUERY ? &n->u.subquery.place : NULL;
 }
 
-static bool offset_is_set(const struct promql_place *place)
+static bool offset_is_set(const struct promql_time_modifiers *modifiers)
 {
-    return place->offset.ms != 0 || place->offset.expr != NULL;
+    return modifiers->offset.ms != 0 || modifiers->offset.expr != NULL;
 }
 
 static bool parse_offset(struct parser *p, struct promql_node *n)
@@ -402,22 +427,24 @@ static bool parse_offset(struct parser *p, struct promql_node *n)
     struct promql_duration d = { 0 };
     if (!parse_duration(p, true, &d))
         return false;
-    struct promql_place *place = place_of(n);
-    if (!place)
+
+    struct promql_time_modifiers *modifiers = modifiers_of(n);
+    if (!modifiers)
         return parse_fail(p, n->start,
                           "offset modifier must be preceded by an instant vector selector or range "
                           "vector selector or a subquery");
-    if (offset_is_set(place))
+    if (offset_is_set(modifiers))
         return parse_fail(p, n->start, "offset may not be set multiple times");
-    place->offset = d;
+
+    modifiers->offset = d;
     n->end = last_end(p);
     return true;
 }
 
-/* A number or a duration, with a sign or without. */
+/* Parses a number or duration with an optional sign. */
 static bool parse_signed(struct parser *p, const char *context, const char *expected, double *v)
 {
-    bool minus = !parse_take(p, T_ADD) && parse_take(p, T_SUB);
+    bool minus = !parse_accept(p, T_ADD) && parse_accept(p, T_SUB);
     if (parse_peek(p)->kind != T_NUMBER && parse_peek(p)->kind != T_DURATION)
         return parse_unexpected(p, context, expected);
     const struct promql_node *n = parse_number(p, false);
@@ -435,70 +462,79 @@ static bool parse_at(struct parser *p, struct promql_node *n)
     if (t->kind == T_START || t->kind == T_END) {
         at = t->kind == T_START ? AT_START : AT_END;
         parse_next(p);
-        if (!parse_take(p, T_LPAREN) || !parse_take(p, T_RPAREN))
+        if (!parse_accept(p, T_LPAREN) || !parse_accept(p, T_RPAREN))
             return parse_unexpected(p, "@", "timestamp");
     } else if (!parse_signed(p, "@", "timestamp", &v)) {
         return false;
     } else if (!(fabs(v) < 9.2233720368547758e15)) {
         return parse_fail(p, n->start, "timestamp out of bounds for @ modifier: %f", v);
     }
-    struct promql_place *place = place_of(n);
-    if (!place)
+
+    struct promql_time_modifiers *modifiers = modifiers_of(n);
+    if (!modifiers)
         return parse_fail(p, n->start,
                           "@ modifier must be preceded by an instant vector selector or range "
                           "vector selector or a subquery");
-    if (place->at != AT_NONE)
+    if (modifiers->at != AT_NONE)
         return parse_fail(p, n->start, "@ <timestamp> may not be set multiple times");
-    place->at = at;
-    place->at_ms = at == AT_TIME ? (int64_t)llround(v * 1000) : 0;
+
+    modifiers->at = at;
+    modifiers->at_ms = at == AT_TIME ? (int64_t)llround(v * 1000) : 0;
     n->end = last_end(p);
     return true;
 }
 
+/* Parses the `anchored` or `smoothed` modifier. */
 static bool parse_extended(struct parser *p, struct promql_node *n)
 {
     bool anchored = parse_next(p)->kind == T_ANCHORED;
     const char *word = anchored ? "anchored" : "smoothed";
     if (!(p->e->features & PROMQL_EXTENDED_RANGES))
         return parse_fail(p, n->start, "%s modifier is experimental and not enabled", word);
-    struct promql_place *place = place_of(n);
-    if (!place || n->kind == NODE_SUBQUERY)
+
+    struct promql_time_modifiers *modifiers = modifiers_of(n);
+    if (!modifiers || n->kind == NODE_SUBQUERY)
         return parse_fail(p, n->start,
                           n->kind == NODE_SUBQUERY ? "%s modifier is not supported for subqueries"
                                                    : "%s modifier not implemented",
                           word);
-    if ((anchored && place->smoothed) || (!anchored && place->anchored))
+    if ((anchored && modifiers->smoothed) || (!anchored && modifiers->anchored))
         return parse_fail(p, n->start, "anchored and smoothed modifiers cannot be used together");
-    *(anchored ? &place->anchored : &place->smoothed) = true;
+
+    *(anchored ? &modifiers->anchored : &modifiers->smoothed) = true;
     n->end = last_end(p);
     return true;
 }
 
-static bool positive(struct parser *p, const struct promql_duration *d, uint32_t at)
+static bool check_positive(struct parser *p, const struct promql_duration *d, uint32_t at)
 {
     return d->expr || d->ms > 0 || parse_fail(p, at, "duration must be greater than 0");
 }
 
+/* Parses [range] or [range:step] after n and returns the range selector or subquery. */
 static struct promql_node *parse_range(struct parser *p, struct promql_node *n)
 {
     uint32_t bracket = parse_next(p)->start;
     struct promql_duration range = { 0 }, step = { 0 };
     uint32_t at = parse_peek(p)->start;
     bool subquery = false, has_step = false;
-    if (!parse_duration(p, false, &range) || !positive(p, &range, at))
+    if (!parse_duration(p, false, &range) || !check_positive(p, &range, at))
         return NULL;
-    if (parse_take(p, T_COLON)) {
+
+    if (parse_accept(p, T_COLON)) {
         subquery = true;
         at = parse_peek(p)->start;
         if (parse_peek(p)->kind != T_RBRACKET) {
             has_step = true;
-            if (!parse_duration(p, false, &step) || !positive(p, &step, at))
+            if (!parse_duration(p, false, &step) || !check_positive(p, &step, at))
                 return NULL;
         }
     }
-    if (!parse_take(p, T_RBRACKET))
+
+    if (!parse_accept(p, T_RBRACKET))
         return parse_unexpected(p, subquery ? "subquery selector" : "subquery or range",
                                 subquery ? "\"]\"" : "\":\" or \"]\"");
+
     struct promql_node *out =
         parse_node(p, subquery ? NODE_SUBQUERY : NODE_MATRIX, PROMQL_MATRIX, n->start);
     if (!out)
@@ -510,17 +546,20 @@ static struct promql_node *parse_range(struct parser *p, struct promql_node *n)
         out->u.subquery.has_step = has_step;
         return parse_close(p, out, n);
     }
+
     if (n->kind != NODE_SELECTOR)
         return parse_fail(p, bracket, "ranges only allowed for vector selectors");
-    if (offset_is_set(&n->u.selector.place))
+    if (offset_is_set(&n->u.selector.modifiers))
         return parse_fail(p, bracket, "no offset modifiers allowed before range");
-    if (n->u.selector.place.at != AT_NONE)
+    if (n->u.selector.modifiers.at != AT_NONE)
         return parse_fail(p, bracket, "no @ modifiers allowed before range");
+
     out->u.matrix.selector = n;
     out->u.matrix.range = range;
     return parse_close(p, out, n);
 }
 
+/* Applies all ranges and modifiers that follow n. Passes a NULL n through. */
 static struct promql_node *parse_postfix(struct parser *p, struct promql_node *n)
 {
     while (n) {
@@ -539,7 +578,7 @@ static struct promql_node *parse_postfix(struct parser *p, struct promql_node *n
     return NULL;
 }
 
-/* ---- expressions ---- */
+/* ---- Expressions ---- */
 
 static bool usable_as_metric(enum token_kind k)
 {
@@ -548,6 +587,7 @@ static bool usable_as_metric(enum token_kind k)
             k != T_GROUP_LEFT && k != T_GROUP_RIGHT && k != T_ATAN2);
 }
 
+/* Parses an expression that starts with a word: an aggregation, a call or a selector. */
 static struct promql_node *parse_name(struct parser *p)
 {
     const struct token *t = parse_next(p);
@@ -568,7 +608,8 @@ static struct promql_node *parse_paren(struct parser *p)
     struct promql_node *inner = n ? parse_expr(p, 0) : NULL;
     if (!inner)
         return NULL;
-    if (!parse_take(p, T_RPAREN))
+
+    if (!parse_accept(p, T_RPAREN))
         return parse_unexpected(p, NULL, NULL);
     n->type = inner->type;
     n->u.paren.expr = inner;
@@ -584,12 +625,14 @@ static struct promql_node *parse_unary(struct parser *p)
     struct promql_node *inner = parse_expr(p, UNARY_LEVEL + 1);
     if (!inner)
         return NULL;
+
     if (inner->kind == NODE_NUMBER) {
         if (minus)
             inner->u.number.value = -inner->u.number.value;
         inner->start = sign->start;
         return inner;
     }
+
     struct promql_node *n = parse_node(p, NODE_UNARY, inner->type, sign->start);
     if (!n)
         return NULL;
@@ -625,7 +668,7 @@ static struct promql_node *parse_primary(struct parser *p)
                                      : parse_unexpected(p, NULL, NULL);
 }
 
-static const struct binary_row binary_rows[] = {
+static const struct binary_operator binary_operators[] = {
     { T_OR, OP_OR, 1, false },
     { T_AND, OP_AND, 2, false },
     { T_UNLESS, OP_UNLESS, 2, false },
@@ -646,19 +689,20 @@ static const struct binary_row binary_rows[] = {
     { T_POW, OP_POW, 6, true },
 };
 
-const struct binary_row *parse_binary_row(enum token_kind k)
+const struct binary_operator *parse_find_operator(enum token_kind k)
 {
-    for (size_t i = 0; i < ARRAY_LEN(binary_rows); i++)
-        if (binary_rows[i].token == k)
-            return &binary_rows[i];
+    for (size_t i = 0; i < ARRAY_LEN(binary_operators); i++)
+        if (binary_operators[i].token == k)
+            return &binary_operators[i];
     return NULL;
 }
 
-/* fill(v): a signed number or duration. */
+/* Parses a fill keyword and its argument, which is a signed number or duration. */
 static bool parse_fill(struct parser *p, double *v)
 {
     parse_next(p);
-    return (parse_take(p, T_LPAREN) && parse_signed(p, NULL, NULL, v) && parse_take(p, T_RPAREN)) ||
+    return (parse_accept(p, T_LPAREN) && parse_signed(p, NULL, NULL, v) &&
+            parse_accept(p, T_RPAREN)) ||
            parse_unexpected(p, NULL, NULL);
 }
 
@@ -672,6 +716,7 @@ static bool parse_fills(struct parser *p, struct promql_matching *m)
         m->fill_left = m->fill_right = true;
         return true;
     }
+
     for (;;) {
         k = parse_peek(p)->kind;
         if (k == T_FILL_LEFT && !m->fill_left) {
@@ -688,15 +733,17 @@ static bool parse_fills(struct parser *p, struct promql_matching *m)
     }
 }
 
+/* Parses the bool, matching, grouping and fill modifiers after a binary operator. */
 static bool parse_modifiers(struct parser *p, struct promql_node *n)
 {
     struct promql_matching *m = &n->u.binary.matching;
-    if (parse_take(p, T_BOOL)) {
+    if (parse_accept(p, T_BOOL)) {
         n->u.binary.return_bool = true;
         if (!promql_op_is_comparison(n->u.binary.op))
             return parse_fail(p, n->u.binary.op_at,
                               "bool modifier can only be used on comparison operators");
     }
+
     enum token_kind k = parse_peek(p)->kind;
     if (k == T_ON || k == T_IGNORING) {
         parse_next(p);
@@ -712,27 +759,31 @@ static bool parse_modifiers(struct parser *p, struct promql_node *n)
                 return false;
         }
     }
+
     return parse_fills(p, m);
 }
 
 static struct promql_node *parse_binary(struct parser *p, struct promql_node *l,
-                                        const struct binary_row *row)
+                                        const struct binary_operator *oper)
 {
     struct promql_node *n = parse_node(p, NODE_BINARY, PROMQL_NONE, l->start);
     const struct token *op = parse_next(p);
     if (!n)
         return NULL;
-    n->u.binary.op = row->op;
+
+    n->u.binary.op = oper->op;
     n->u.binary.op_at = op->start;
     n->u.binary.l = l;
-    if (promql_op_is_set(row->op))
+    if (promql_op_is_set(oper->op))
         n->u.binary.matching.card = CARD_MANY_TO_MANY;
     if (!parse_modifiers(p, n))
         return NULL;
-    struct promql_node *r = parse_expr(p, row->right ? row->level : row->level + 1);
+
+    struct promql_node *r = parse_expr(p, oper->right ? oper->level : oper->level + 1);
     if (!r)
         return NULL;
     n->u.binary.r = r;
+
     const struct promql_matching *m = &n->u.binary.matching;
     if ((m->fill_left || m->fill_right) && !(p->e->features & PROMQL_FILL_MODIFIERS))
         return parse_fail(p, n->start, "binop fill modifiers are experimental and not enabled");
@@ -740,23 +791,27 @@ static struct promql_node *parse_binary(struct parser *p, struct promql_node *l,
     return parse_close(p, n, l) ? parse_close(p, n, r) : NULL;
 }
 
+/* Parses an expression whose binary operators have at least the precedence min_level. */
 static struct promql_node *parse_expr(struct parser *p, int min_level)
 {
     if (++p->depth > PROMQL_DEPTH_MAX)
         return parse_too_deep(p, parse_peek(p)->start);
+
     struct promql_node *n = parse_primary(p);
     while (n) {
-        const struct binary_row *row = parse_binary_row(parse_peek(p)->kind);
-        if (!row || row->level < min_level)
+        const struct binary_operator *oper = parse_find_operator(parse_peek(p)->kind);
+        if (!oper || oper->level < min_level)
             break;
-        n = parse_binary(p, n, row);
+        n = parse_binary(p, n, oper);
     }
+
     p->depth--;
     return n;
 }
 
-/* ---- the face ---- */
+/* ---- Public interface ---- */
 
+/* Allocates an expression, copies and tokenizes the text, and initializes *p. */
 static bool parse_begin(struct str text, unsigned features, struct parser *p, struct err *err)
 {
     if (text.n > PROMQL_TEXT_MAX)
@@ -783,6 +838,7 @@ struct promql_expr *promql_parse_within(struct str text, unsigned features, size
     if (!parse_begin(text, features, &p, err))
         return NULL;
     p.regex_effort = *effort;
+
     if (parse_peek(&p)->kind == T_EOF)
         parse_fail(&p, 0, "no expression found in input");
     struct promql_node *n = p.failed ? NULL : parse_expr(&p, 0);
@@ -790,10 +846,12 @@ struct promql_expr *promql_parse_within(struct str text, unsigned features, size
         parse_unexpected(&p, NULL, NULL);
     bool ok = n && !p.failed && parse_check(&p, n);
     *effort = p.regex_effort;
+
     if (ok) {
         p.e->root = n;
         return p.e;
     }
+
     ASSERT(p.failed);
     promql_expr_free(p.e);
     return NULL;
@@ -814,10 +872,12 @@ const struct promql_node *promql_root(const struct promql_expr *e)
 {
     return e->root;
 }
+
 struct str promql_text(const struct promql_expr *e)
 {
     return e->text;
 }
+
 enum promql_type promql_expr_type(const struct promql_expr *e)
 {
     return e->root->type;
@@ -829,6 +889,7 @@ bool promql_parse_selector(struct arena *a, struct str text, struct matchers *ou
     *out = (struct matchers){ 0 };
     if (!parse_begin(text, 0, &p, err))
         return false;
+
     struct promql_node *n = NULL;
     if (parse_peek(&p)->kind == T_LBRACE || usable_as_metric(parse_peek(&p)->kind)) {
         const struct token *name = parse_peek(&p)->kind == T_LBRACE ? NULL : parse_next(&p);
@@ -840,6 +901,8 @@ bool promql_parse_selector(struct arena *a, struct str text, struct matchers *ou
     }
     if (n && parse_peek(&p)->kind != T_EOF)
         n = parse_unexpected(&p, NULL, NULL);
+
+    /* Copy the matchers to the caller's arena, because the expression is freed below. */
     if (n) {
         const struct matchers *ms = &n->u.selector.matchers;
         out->v = arena_alloc_array(a, ms->n, sizeof *out->v);
@@ -852,6 +915,7 @@ bool promql_parse_selector(struct arena *a, struct str text, struct matchers *ou
                 regex_retain(out->v[i].re);
         }
     }
+
     bool ok = !p.failed;
     promql_expr_free(p.e);
     return ok;
@@ -862,6 +926,7 @@ bool promql_parse_metric(struct arena *a, struct str text, struct labels *out, s
     struct parser p;
     if (!parse_begin(text, 0, &p, err))
         return false;
+
     const struct token *t = parse_peek(&p);
     struct matcher_list l = { 0 };
     struct str name = STR_EMPTY;
@@ -874,6 +939,7 @@ bool promql_parse_metric(struct arena *a, struct str text, struct labels *out, s
     ok = ok && parse_braces(&p, &l);
     if (ok && parse_peek(&p)->kind != T_EOF)
         ok = parse_unexpected(&p, "metric description", NULL);
+
     struct label *v = arena_alloc_array(a, l.n + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < l.n && ok; i++) {
@@ -883,6 +949,7 @@ bool promql_parse_metric(struct arena *a, struct str text, struct labels *out, s
     }
     if (name.n)
         v[n++] = (struct label){ STR("__name__"), arena_str(a, name) };
+
     if (ok)
         *out = labels_normalize(v, n);
     promql_expr_free(p.e);

@@ -1,4 +1,6 @@
-/* What the parser's files share. */
+/* Internal interface of the PromQL parser. A parser is used by one thread. Nodes are allocated in
+ * the expression's arena. A function that fails returns NULL or false and records the error in the
+ * parser. */
 #ifndef TOCSIN_PROMQL_PARSE_INT_H
 #define TOCSIN_PROMQL_PARSE_INT_H
 
@@ -10,7 +12,7 @@ struct promql_expr {
     struct str text;
     unsigned features;
     struct promql_node *root;
-    struct regex **regexes; /* released with the expression */
+    struct regex **regexes; /* Released with the expression. */
     size_t regexes_count, regexes_capacity;
 };
 
@@ -18,6 +20,8 @@ struct parser {
     struct promql_expr *e;
     struct arena *a;
     struct tokens tokens;
+
+    /* Index of the next token. */
     size_t at;
     int depth;
     size_t nodes, regex_effort;
@@ -25,41 +29,63 @@ struct parser {
     struct err *err;
 };
 
-/* The first error counts; always returns NULL, which is false as well. */
+/* Records an error at byte offset `at` unless there already is one. Returns NULL, which also
+ * converts to false. */
 void *parse_fail(struct parser *p, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
+
+/* Allocates a node. Fails if there would be more than PROMQL_NODES_MAX. */
 struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum promql_type type,
                                uint32_t start);
-/* An anchored expression that lives as long as p->e; *re NULL and *why if it does not compile. False: all together are too large. */
+
+/* Compiles an anchored regular expression that lives as long as p->e. If the pattern is invalid,
+ * sets *re to NULL and *why to the reason. Fails only if the total compilation effort exceeds its
+ * limit. */
 MUST_CHECK bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at,
                             struct regex **re, struct err *why);
-/* Types and arguments of the whole tree, upstream's checkAST. */
+
+/* Checks the types, arguments and modifiers in the subtree n. */
 MUST_CHECK bool parse_check(struct parser *p, struct promql_node *n);
-/* Durations: duration_expr.c. `offset` reads what may follow offset, else what may stand in []. */
+
+/* Parses the duration after the `offset` keyword if offset is true, or one inside [] otherwise. */
 MUST_CHECK bool parse_duration(struct parser *p, bool offset, struct promql_duration *out);
+
+/* Converts a number literal. Returns false if it is invalid or out of range. */
 MUST_CHECK bool parse_number_text(struct str text, double *v);
-struct promql_node *parse_number(
-    struct parser *p,
-    bool in_duration); /* the next token; upstream's words differ within durations */
+
+/* Parses the next token as a number or duration. in_duration selects the error text that Prometheus
+ * uses inside duration expressions. */
+struct promql_node *parse_number(struct parser *p, bool in_duration);
 /* Consumes one token of this kind. Returns false and consumes nothing if another kind follows. */
-bool parse_take(struct parser *p, enum token_kind kind);
-/* Ends a node with the text read so far, one deeper than its child (may be NULL). NULL: too deep. */
+bool parse_accept(struct parser *p, enum token_kind kind);
+
+/* Ends n at the last consumed token and makes it deeper than child, which may be NULL. Returns n,
+ * or fails if the depth exceeds PROMQL_DEPTH_MAX. */
 struct promql_node *parse_close(struct parser *p, struct promql_node *n,
                                 const struct promql_node *child);
+
+/* Records the error for excessive nesting and returns NULL. */
 void *parse_too_deep(struct parser *p, uint32_t at);
 
-struct binary_row {
+struct binary_operator {
     enum token_kind token;
     enum promql_op op;
+
+    /* Precedence; a higher level binds more tightly. */
     int level;
+
+    /* The operator is right-associative. */
     bool right;
 };
 
-const struct binary_row *parse_binary_row(enum token_kind k); /* NULL: it is no binary operator */
+/* Returns the descriptor of a binary operator, or NULL for any other token. */
+const struct binary_operator *parse_find_operator(enum token_kind k);
 
 static inline const struct token *parse_peek(const struct parser *p)
 {
     return &p->tokens.v[p->at];
 }
+
+/* Consumes and returns the next token. The final token is never consumed. */
 static inline const struct token *parse_next(struct parser *p)
 {
     const struct token *t = &p->tokens.v[p->at];
@@ -67,7 +93,9 @@ static inline const struct token *parse_next(struct parser *p)
         p->at++;
     return t;
 }
-/* `unexpected X[ in context][, expected what]`; a lexer's error goes first. */
+
+/* Fails with `unexpected X[ in context][, expected ...]` for the next token, or with the lexer's
+ * message if that token is an error. Both strings may be NULL. */
 void *parse_unexpected(struct parser *p, const char *context, const char *expected);
 
 #endif

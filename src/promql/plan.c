@@ -1,28 +1,35 @@
-/* Planning: a private copy of the tree in which everything that depends on the query's times is a number, with marks on
- * what is evaluated once (invariant parts) and on what the query says more than once (shared parts).
+/* Prepares a parsed expression for one query.
  *
- * Shared parts are recognised by their canonical text outside of subqueries. A part below a shared one is shared by itself
- * only if it occurs more often than that. */
+ * The planner copies the tree and resolves everything that depends on the query's start, end and
+ * step. It marks step-invariant subexpressions, which are evaluated at one step only, and repeated
+ * subexpressions, which are evaluated once and cached.
+ *
+ * Repeated subexpressions are recognized by their canonical text, outside subqueries only. A
+ * descendant of a cached node is cached separately only if it occurs more often than that node. */
 #include "promql/eval_int.h"
 
 #include <math.h>
 
+/* Longer queries are not searched for repetitions, because that prints every subtree. */
 #define SHARING_TEXT_MAX 8192
 
-/* ---- durations ---- */
+/* ---- Durations ---- */
 
+/* Evaluates a duration expression to seconds. */
 static bool duration_value(struct eval *ev, const struct promql_node *n, double *v)
 {
     if (n->kind == NODE_NUMBER) {
         *v = n->u.number.value;
         return true;
     }
+
     double l = 0, r = 0;
     const struct promql_run *run = ev->run;
     if (n->u.duration.l && !duration_value(ev, n->u.duration.l, &l))
         return false;
     if (n->u.duration.r && !duration_value(ev, n->u.duration.r, &r))
         return false;
+
     switch (n->u.duration.what) {
     case DUR_NEG:
         *v = -l;
@@ -46,6 +53,7 @@ static bool duration_value(struct eval *ev, const struct promql_node *n, double 
     case DUR_OP:
         break;
     }
+
     if (r == 0 && (n->u.duration.op == OP_DIV || n->u.duration.op == OP_MOD))
         return eval_fail(ev, "%u:%u: %s by zero", n->start, n->end,
                          n->u.duration.op == OP_DIV ? "division" : "modulo");
@@ -53,12 +61,14 @@ static bool duration_value(struct eval *ev, const struct promql_node *n, double 
     return true;
 }
 
-static bool resolve(struct eval *ev, struct promql_duration *d, bool positive)
+/* Replaces the expression in d, if it has one, with its value in milliseconds. */
+static bool resolve_duration(struct eval *ev, struct promql_duration *d, bool positive)
 {
     const struct promql_node *n = d->expr;
     double v;
     if (!n)
         return true;
+
     if (!duration_value(ev, n, &v))
         return false;
     if (isnan(v) || isinf(v))
@@ -67,20 +77,21 @@ static bool resolve(struct eval *ev, struct promql_duration *d, bool positive)
         return eval_fail(ev, "%u:%u: duration must be greater than 0", n->start, n->end);
     if (!(fabs(v) < 9223372036.854775))
         return eval_fail(ev, "%u:%u: duration is out of range", n->start, n->end);
+
     *d = (struct promql_duration){ .ms = (int64_t)(v * 1000) };
     return true;
 }
 
-static bool resolve_place(struct eval *ev, struct promql_place *p)
+static bool resolve_modifiers(struct eval *ev, struct promql_time_modifiers *p)
 {
     if (p->at == AT_START || p->at == AT_END) {
         p->at_ms = p->at == AT_START ? ev->run->start_ms : ev->run->end_ms;
         p->at = AT_TIME;
     }
-    return resolve(ev, &p->offset, false);
+    return resolve_duration(ev, &p->offset, false);
 }
 
-/* ---- the copy ---- */
+/* ---- Copying the tree ---- */
 
 static bool call_is(const struct promql_node *n, const char *name)
 {
@@ -89,8 +100,9 @@ static bool call_is(const struct promql_node *n, const char *name)
 
 enum stats_mode { STATS_UNDECIDED, STATS_ON, STATS_OFF };
 
-/* Walking up from a selector the innermost of them decides; a subquery above anywhere before that switches off. So going
- * down the last one wins, except that nothing below a subquery is decided by what stands above it. */
+/* Decides whether selectors below n need only the count and sum of histograms. The innermost
+ * enclosing node that reads histograms decides. A subquery turns the optimization off, regardless
+ * of what encloses it. */
 static enum stats_mode stats_descend(const struct promql_node *n, enum stats_mode mode)
 {
     if (n->kind == NODE_SUBQUERY || call_is(n, "histogram_quantile") ||
@@ -102,14 +114,14 @@ static enum stats_mode stats_descend(const struct promql_node *n, enum stats_mod
     return mode;
 }
 
-/* What the nodes above say of those below. */
-struct above {
+/* The properties that a node inherits from its ancestors. */
+struct plan_context {
     enum stats_mode stats;
-    const struct promql_node *around; /* promql_selector.around */
+    const struct promql_node *around; /* Becomes promql_selector.enclosing. */
     bool direct;
 };
 
-static struct above descend(const struct promql_node *n, struct above a)
+static struct plan_context descend(const struct promql_node *n, struct plan_context a)
 {
     a.stats = stats_descend(n, a.stats);
     if (n->kind == NODE_SELECTOR)
@@ -120,26 +132,28 @@ static struct above descend(const struct promql_node *n, struct above a)
     return a;
 }
 
-static struct promql_node *copy(struct eval *ev, const struct promql_node *from,
-                                struct above above);
+static struct promql_node *copy_node(struct eval *ev, const struct promql_node *from,
+                                     struct plan_context context);
 
-static bool copy_into(struct eval *ev, struct promql_node **slot, struct above above)
+static bool copy_into(struct eval *ev, struct promql_node **slot, struct plan_context context)
 {
     if (*slot)
-        *slot = copy(ev, *slot, above);
+        *slot = copy_node(ev, *slot, context);
     return *slot != NULL;
 }
 
-static bool copy_call(struct eval *ev, struct promql_node *n, struct above above)
+static bool copy_call(struct eval *ev, struct promql_node *n, struct plan_context context)
 {
     struct promql_node **args =
         arena_alloc_array(ev->a, n->u.call.args_count + 1, sizeof(struct promql_node *));
     for (size_t i = 0; i < n->u.call.args_count; i++) {
         args[i] = n->u.call.args[i];
-        if (!copy_into(ev, &args[i], above))
+        if (!copy_into(ev, &args[i], context))
             return false;
     }
     n->u.call.args = args;
+
+    /* timestamp() and start_timestamp() of a selector are computed by the selector itself. */
     if ((call_is(n, "timestamp") || call_is(n, "start_timestamp")) && n->u.call.args_count == 1) {
         struct promql_node *sel = args[0];
         while (sel->kind == NODE_PAREN)
@@ -152,11 +166,13 @@ static bool copy_call(struct eval *ev, struct promql_node *n, struct above above
     return true;
 }
 
-static struct promql_node *copy(struct eval *ev, const struct promql_node *from, struct above above)
+static struct promql_node *copy_node(struct eval *ev, const struct promql_node *from,
+                                     struct plan_context context)
 {
     struct promql_node *n = ARENA_NEW(ev->a, struct promql_node);
     *n = *from;
-    above = descend(n, above);
+    context = descend(n, context);
+
     bool ok = true;
     switch (n->kind) {
     case NODE_NUMBER:
@@ -164,68 +180,75 @@ static struct promql_node *copy(struct eval *ev, const struct promql_node *from,
     case NODE_DURATION:
         break;
     case NODE_SELECTOR:
-        ok = resolve_place(ev, &n->u.selector.place);
-        n->u.selector.stats_only = above.stats == STATS_ON;
-        n->u.selector.around = above.around;
-        n->u.selector.is_argument = above.direct;
+        ok = resolve_modifiers(ev, &n->u.selector.modifiers);
+        n->u.selector.stats_only = context.stats == STATS_ON;
+        n->u.selector.enclosing = context.around;
+        n->u.selector.is_argument = context.direct;
         break;
     case NODE_MATRIX:
-        ok = copy_into(ev, &n->u.matrix.selector, above) && resolve(ev, &n->u.matrix.range, true);
+        ok = copy_into(ev, &n->u.matrix.selector, context) &&
+             resolve_duration(ev, &n->u.matrix.range, true);
         break;
     case NODE_SUBQUERY:
-        ok = copy_into(ev, &n->u.subquery.expr, above) && resolve(ev, &n->u.subquery.range, true) &&
-             resolve(ev, &n->u.subquery.step, true) && resolve_place(ev, &n->u.subquery.place);
+        ok = copy_into(ev, &n->u.subquery.expr, context) &&
+             resolve_duration(ev, &n->u.subquery.range, true) &&
+             resolve_duration(ev, &n->u.subquery.step, true) &&
+             resolve_modifiers(ev, &n->u.subquery.place);
         break;
     case NODE_PAREN:
-        ok = copy_into(ev, &n->u.paren.expr, above);
+        ok = copy_into(ev, &n->u.paren.expr, context);
         break;
     case NODE_UNARY:
-        ok = copy_into(ev, &n->u.unary.expr, above);
+        ok = copy_into(ev, &n->u.unary.expr, context);
         break;
     case NODE_BINARY:
-        ok = copy_into(ev, &n->u.binary.l, above) && copy_into(ev, &n->u.binary.r, above);
+        ok = copy_into(ev, &n->u.binary.l, context) && copy_into(ev, &n->u.binary.r, context);
         break;
     case NODE_CALL:
-        ok = copy_call(ev, n, above);
+        ok = copy_call(ev, n, context);
         break;
     case NODE_AGGREGATE:
-        ok = (!n->u.aggregate.param || copy_into(ev, &n->u.aggregate.param, above)) &&
-             copy_into(ev, &n->u.aggregate.expr, above);
+        ok = (!n->u.aggregate.param || copy_into(ev, &n->u.aggregate.param, context)) &&
+             copy_into(ev, &n->u.aggregate.expr, context);
         break;
     }
     return ok ? n : NULL;
 }
 
-/* ---- invariance ---- */
+/* ---- Step invariance ---- */
 
-static bool pinned(const struct promql_node *n)
+static bool has_at_modifier(const struct promql_node *n)
 {
     if (n->kind == NODE_SELECTOR)
-        return n->u.selector.place.at == AT_TIME;
-    return n->kind == NODE_MATRIX ? pinned(n->u.matrix.selector) : false;
+        return n->u.selector.modifiers.at == AT_TIME;
+    return n->kind == NODE_MATRIX ? has_at_modifier(n->u.matrix.selector) : false;
 }
 
-static bool mark(struct promql_node *n)
+/* Marks the step-invariant nodes of a subtree. Returns whether n is invariant. */
+static bool mark_invariant(struct promql_node *n)
 {
     if (n->kind == NODE_NUMBER || n->kind == NODE_STRING)
         return true;
     if (n->kind == NODE_SELECTOR || n->kind == NODE_MATRIX)
-        return n->invariant = pinned(n);
+        return n->invariant = has_at_modifier(n);
 
-    bool is = true;
+    bool invariant = true;
     for (size_t i = 0; promql_child(n, i); i++) {
-        bool child = mark(promql_child(n, i));
-        is = child && (is || n->kind == NODE_AGGREGATE); /* whose parameter does not count */
+        bool child = mark_invariant(promql_child(n, i));
+
+        /* An aggregation's parameter is ignored. */
+        invariant = child && (invariant || n->kind == NODE_AGGREGATE);
     }
+
     if (n->kind == NODE_SUBQUERY)
-        is = n->u.subquery.place.at == AT_TIME;
+        invariant = n->u.subquery.place.at == AT_TIME;
     if (n->kind == NODE_CALL && n->u.call.fn->at_unsafe)
-        is = call_is(n, "timestamp") && pinned(promql_unparen(n->u.call.args[0]));
-    n->invariant = is;
-    return is;
+        invariant = call_is(n, "timestamp") && has_at_modifier(promql_unparen(n->u.call.args[0]));
+    n->invariant = invariant;
+    return invariant;
 }
 
-/* ---- sharing ---- */
+/* ---- Repeated subexpressions ---- */
 
 static bool may_share(const struct promql_node *n)
 {
@@ -236,7 +259,9 @@ struct sharing {
     struct eval *ev;
     struct buf text;
 };
-/* What the text does not show: how each selector is to be read, and for which function, by which a store chooses among aggregates. */
+
+/* Appends the parts of the cache key that the query text lacks: how each selector is read, and its
+ * enclosing function, by which a storage chooses among downsampled aggregates. */
 static bool append_modes(void *arg, const struct promql_node *n)
 {
     if (n->kind != NODE_SELECTOR)
@@ -246,12 +271,15 @@ static bool append_modes(void *arg, const struct promql_node *n)
     buf_str(arg, selector_function(&n->u.selector));
     return true;
 }
+
+/* Finds or creates the cache entry for n. */
 static struct cached *share_entry(struct sharing *s, const struct promql_node *n)
 {
     buf_reset(&s->text);
     promql_print(&s->text, n);
     buf_byte(&s->text, '#');
     promql_walk(n, append_modes, &s->text);
+
     struct cached *c = map_get(&s->ev->cache, buf_view(&s->text));
     if (!c) {
         c = ARENA_NEW(s->ev->a, struct cached);
@@ -261,7 +289,7 @@ static struct cached *share_entry(struct sharing *s, const struct promql_node *n
     return c;
 }
 
-/* The operands that are evaluated over the same frame, as promql_child() gives them. */
+/* Like promql_child(), but omits range arguments, subquery bodies and aggregation parameters. */
 static struct promql_node *same_frame_child(const struct promql_node *n, size_t i)
 {
     if (n->kind == NODE_MATRIX || n->kind == NODE_SUBQUERY)
@@ -277,6 +305,8 @@ static void share_count(struct sharing *s, struct promql_node *n)
         share_count(s, same_frame_child(n, i));
 }
 
+/* Enables caching for nodes that occur more often than `uses`, the count of their cached ancestor.
+ */
 static void share_mark(struct sharing *s, struct promql_node *n, int uses)
 {
     if (may_share(n)) {
@@ -292,10 +322,11 @@ static void share_mark(struct sharing *s, struct promql_node *n, int uses)
 
 struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root)
 {
-    struct promql_node *n = copy(ev, root, (struct above){ .stats = STATS_UNDECIDED });
+    struct promql_node *n = copy_node(ev, root, (struct plan_context){ .stats = STATS_UNDECIDED });
     if (!n)
         return NULL;
-    mark(n);
+
+    mark_invariant(n);
     if (promql_selectors_count(n) > 1 && ev->text.n <= SHARING_TEXT_MAX) {
         struct sharing s = { .ev = ev };
         share_count(&s, n);
@@ -305,19 +336,22 @@ struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root)
     return n;
 }
 
-/* ---- what is read ---- */
+/* ---- Time ranges ---- */
 
 void subquery_frame(const struct eval *ev, const struct frame *f, const struct promql_node *n,
                     struct frame *out)
 {
-    const struct promql_place *p = &n->u.subquery.place;
+    const struct promql_time_modifiers *p = &n->u.subquery.place;
     int64_t first, last,
         step = n->u.subquery.step.ms > 0 ? n->u.subquery.step.ms : ev->subquery_step;
-    place_bounds(f, p, &first, &last);
+    modified_time_bounds(f, p, &first, &last);
+
+    /* Subquery steps are multiples of the step, and the start of the range is excluded. */
     int64_t from = first - n->u.subquery.range.ms;
     int64_t start = from / step * step;
     if (start <= from)
         start += step;
+
     out->start = start;
     out->step = step;
     out->n = last < start ? 0 : (size_t)((last - start) / step) + 1;
@@ -328,45 +362,50 @@ struct bounds {
     bool any;
 };
 
-static void bounds_of(struct eval *ev, const struct promql_node *n, const struct frame *f,
-                      struct bounds *b)
+/* Extends *b to cover everything that n reads over f. */
+static void extend_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f,
+                          struct bounds *b)
 {
     if (n->kind == NODE_SUBQUERY) {
         struct frame sub;
         subquery_frame(ev, f, n, &sub);
         if (sub.n)
-            bounds_of(ev, n->u.subquery.expr, &sub, b);
+            extend_bounds(ev, n->u.subquery.expr, &sub, b);
         return;
     }
+
     const struct promql_node *sel = n->kind == NODE_MATRIX ? n->u.matrix.selector : n;
     if (sel->kind == NODE_SELECTOR) {
-        const struct promql_place *p = &sel->u.selector.place;
+        const struct promql_time_modifiers *p = &sel->u.selector.modifiers;
         int64_t first, last;
-        place_bounds(f, p, &first, &last);
+        modified_time_bounds(f, p, &first, &last);
         if (n->kind == NODE_MATRIX)
             first -= n->u.matrix.range.ms;
         if (n->kind == NODE_SELECTOR || p->anchored || p->smoothed)
             first -= ev->lookback;
         if (p->smoothed)
             last += ev->lookback;
+
         b->mint = !b->any || first < b->mint ? first : b->mint;
         b->maxt = !b->any || last > b->maxt ? last : b->maxt;
         b->any = true;
         return;
     }
+
     for (size_t i = 0; promql_child(n, i); i++)
-        bounds_of(ev, promql_child(n, i), f, b);
-    if (call_is(n, "info")) /* it has a selector of its own */
-        bounds_of(ev,
-                  &(struct promql_node){ .kind = NODE_SELECTOR, .u.selector.place = info_place(n) },
-                  f, b);
+        extend_bounds(ev, promql_child(n, i), f, b);
+    if (call_is(n, "info")) /* info() reads through an implicit selector. */
+        extend_bounds(ev,
+                      &(struct promql_node){ .kind = NODE_SELECTOR,
+                                             .u.selector.modifiers = info_modifiers(n) },
+                      f, b);
 }
 
 bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint,
                  int64_t *maxt)
 {
     struct bounds b = { 0 };
-    bounds_of(ev, n, f, &b);
+    extend_bounds(ev, n, f, &b);
     *mint = b.mint;
     *maxt = b.maxt;
     return b.any;

@@ -1,5 +1,6 @@
-/* A tree as text: the canonical one-line form that logs and rule files show, and the formatter's, which breaks lines that
- * are longer than 100 characters. Both print what the parser reads back as the same tree. */
+/* Prints a syntax tree as PromQL. The canonical form is one line and appears in logs and rule
+ * listings. The pretty form breaks expressions that are longer than 100 characters. Both forms
+ * parse back to the same tree. */
 #include "promql/promql.h"
 
 #include "base/num.h"
@@ -18,6 +19,7 @@ static void print_label(struct buf *out, struct str name)
     else
         go_quote(out, name);
 }
+
 static void print_labels(struct buf *out, const struct str_list *l)
 {
     for (size_t i = 0; i < l->n; i++) {
@@ -25,6 +27,7 @@ static void print_labels(struct buf *out, const struct str_list *l)
         print_label(out, l->v[i]);
     }
 }
+
 static void print_number(struct buf *out, const struct promql_node *n)
 {
     if (n->u.number.is_duration)
@@ -74,6 +77,7 @@ static void print_dur(struct buf *out, const struct promql_node *n)
         break;
     }
 }
+
 static void print_duration(struct buf *out, const struct promql_duration *d)
 {
     if (d->expr)
@@ -82,7 +86,10 @@ static void print_duration(struct buf *out, const struct promql_duration *d)
         duration_write(out, d->ms);
 }
 
-static void print_place(struct buf *out, const struct promql_place *p, bool extended_first)
+/* Prints the modifiers. extended_first places `anchored` or `smoothed` before @ instead of after
+ * it. */
+static void print_modifiers(struct buf *out, const struct promql_time_modifiers *p,
+                            bool extended_first)
 {
     const char *extended = p->anchored ? " anchored" : p->smoothed ? " smoothed" : "";
     if (extended_first)
@@ -101,10 +108,12 @@ static void print_place(struct buf *out, const struct promql_place *p, bool exte
     }
 }
 
-/* name{m1,m2} with the matchers sorted as text. */
+/* Prints name{m1,m2}. Up to 64 matchers are sorted by their text; more keep their original order.
+ */
 static void print_bare_selector(struct buf *out, const struct promql_selector *s)
 {
     buf_str(out, s->name);
+
     struct str texts[64];
     struct buf all = { 0 };
     size_t ends[64], n = 0;
@@ -121,9 +130,11 @@ static void print_bare_selector(struct buf *out, const struct promql_selector *s
         if (sorted)
             ends[n++] = all.n;
     }
+
     for (size_t i = 0; i < n; i++)
         texts[i] = str_of(all.p + (i ? ends[i - 1] : 0), ends[i] - (i ? ends[i - 1] : 0));
     str_sort(texts, n);
+
     if (all.n || s->name.n == 0) {
         buf_byte(out, '{');
         for (size_t i = 0; i < n; i++) {
@@ -150,16 +161,19 @@ static void print_matching(struct buf *out, const struct promql_node *n)
     bool group = m->card == CARD_MANY_TO_ONE || m->card == CARD_ONE_TO_MANY;
     if (n->u.binary.return_bool)
         buf_c(out, " bool");
+
     if (m->labels.n || m->on || group) {
         buf_c(out, m->on ? " on (" : " ignoring (");
         print_labels(out, &m->labels);
         buf_byte(out, ')');
     }
+
     if (group) {
         buf_c(out, m->card == CARD_MANY_TO_ONE ? " group_left (" : " group_right (");
         print_labels(out, &m->include);
         buf_byte(out, ')');
     }
+
     if (m->fill_left && m->fill_right &&
         f64_bits(m->fill_left_value) == f64_bits(m->fill_right_value)) {
         print_fill(out, " fill (", m->fill_left_value);
@@ -171,13 +185,15 @@ static void print_matching(struct buf *out, const struct promql_node *n)
         print_fill(out, " fill_right (", m->fill_right_value);
 }
 
-/* What stands before the parentheses of a call or an aggregation; of parentheses alone, nothing. */
-static void print_head(struct buf *out, const struct promql_node *n)
+/* Prints the text before the opening parenthesis of a call or aggregation. Prints nothing for other
+ * nodes. */
+static void print_call_prefix(struct buf *out, const struct promql_node *n)
 {
     if (n->kind == NODE_CALL)
         buf_c(out, n->u.call.fn->name);
     if (n->kind != NODE_AGGREGATE)
         return;
+
     buf_str(out, promql_aggregation_text(n->u.aggregate.op));
     if (n->u.aggregate.without || n->u.aggregate.grouping.n) {
         buf_c(out, n->u.aggregate.without ? " without (" : " by (");
@@ -194,7 +210,7 @@ static void print_subquery_tail(struct buf *out, const struct promql_node *n)
     if (n->u.subquery.has_step)
         print_duration(out, &n->u.subquery.step);
     buf_byte(out, ']');
-    print_place(out, &n->u.subquery.place, true);
+    print_modifiers(out, &n->u.subquery.place, true);
 }
 
 void promql_print(struct buf *out, const struct promql_node *n)
@@ -211,14 +227,14 @@ void promql_print(struct buf *out, const struct promql_node *n)
         break;
     case NODE_SELECTOR:
         print_bare_selector(out, &n->u.selector);
-        print_place(out, &n->u.selector.place, false);
+        print_modifiers(out, &n->u.selector.modifiers, false);
         break;
     case NODE_MATRIX:
         print_bare_selector(out, &n->u.matrix.selector->u.selector);
         buf_byte(out, '[');
         print_duration(out, &n->u.matrix.range);
         buf_byte(out, ']');
-        print_place(out, &n->u.matrix.selector->u.selector.place, true);
+        print_modifiers(out, &n->u.matrix.selector->u.selector.modifiers, true);
         break;
     case NODE_SUBQUERY:
         promql_print(out, n->u.subquery.expr);
@@ -239,7 +255,7 @@ void promql_print(struct buf *out, const struct promql_node *n)
     case NODE_PAREN:
     case NODE_CALL:
     case NODE_AGGREGATE:
-        print_head(out, n);
+        print_call_prefix(out, n);
         buf_byte(out, '(');
         for (size_t i = 0; promql_child(n, i); i++) {
             buf_c(out, i ? ", " : "");
@@ -250,7 +266,7 @@ void promql_print(struct buf *out, const struct promql_node *n)
     }
 }
 
-/* ---- pretty ---- */
+/* ---- Pretty printing ---- */
 
 static void indent(struct buf *out, int level)
 {
@@ -259,8 +275,8 @@ static void indent(struct buf *out, int level)
 
 static bool pretty(struct buf *out, const struct promql_node *n, int level);
 
-/* With each child on lines of its own. True: none needed more than one. */
-static bool pretty_long(struct buf *out, const struct promql_node *n, int level)
+/* Prints n with each child on separate lines. Returns true if every child fits on one line. */
+static bool pretty_multiline(struct buf *out, const struct promql_node *n, int level)
 {
     bool fit = true;
     switch (n->kind) {
@@ -277,7 +293,7 @@ static bool pretty_long(struct buf *out, const struct promql_node *n, int level)
     case NODE_CALL:
     case NODE_AGGREGATE:
         indent(out, level);
-        print_head(out, n);
+        print_call_prefix(out, n);
         buf_c(out, "(\n");
         for (size_t i = 0; promql_child(n, i); i++) {
             buf_c(out, i ? ",\n" : "");
@@ -313,13 +329,15 @@ static bool pretty_long(struct buf *out, const struct promql_node *n, int level)
     return fit;
 }
 
-/* True: it fits on a line (upstream counts the bytes of the text alone). From the leaves up, so that a long one is printed once, and not
- * for each node above it. */
+/* Prints n and returns true if it fits on one line. As in Prometheus, the limit applies to the
+ * bytes of the text without indentation. Children are printed first, so a long subtree is printed
+ * once instead of once per ancestor. */
 static bool pretty(struct buf *out, const struct promql_node *n, int level)
 {
     const size_t start = out->n;
-    if (!pretty_long(out, n, level))
+    if (!pretty_multiline(out, n, level))
         return false;
+
     struct buf line = { 0 };
     promql_print(&line, n);
     const bool fits = line.n <= LINE_MAX_CHARS;

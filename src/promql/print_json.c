@@ -1,4 +1,4 @@
-/* The tree as parse_query's JSON: the shape of upstream's translateAST (web/api/v1/translate_ast.go). */
+/* Writes a syntax tree in the JSON format of Prometheus's /api/v1/parse_query endpoint. */
 #include "promql/functions_int.h"
 #include "promql/promql.h"
 
@@ -20,7 +20,8 @@ static void write_number(struct json_writer *w, struct str key, double v)
     buf_deinit(&b);
 }
 
-/* A number with its signs and parentheses is a number upstream. */
+/* If n is a number with only signs and parentheses around it, returns the literal and sets *v,
+ * because Prometheus reports that as a plain number. Otherwise returns NULL. */
 static const struct promql_node *number_of(const struct promql_node *n, double *v)
 {
     double sign = 1;
@@ -46,6 +47,7 @@ static void write_operation(struct json_writer *w, const struct promql_node *n, 
     };
     enum promql_duration_op what = n->u.duration.what;
     bool unary = what == DUR_NEG || what == DUR_POS;
+
     jw_object(w);
     jw_kv(w, STR("type"), STR("durationExpr"));
     jw_kv(w, STR("op"), what == DUR_OP ? promql_op_text(n->u.duration.op) : names[what]);
@@ -55,6 +57,7 @@ static void write_operation(struct json_writer *w, const struct promql_node *n, 
     jw_object_end(w);
 }
 
+/* Writes a duration expression, or null, under key. Parentheses become the "wrapped" flag. */
 static void write_operand(struct json_writer *w, struct str key, const struct promql_node *n)
 {
     double v;
@@ -69,6 +72,7 @@ static void write_operand(struct json_writer *w, struct str key, const struct pr
         jw_object_end(w);
         return;
     }
+
     while (n && n->u.duration.what == DUR_PAREN)
         n = n->u.duration.l;
     if (n)
@@ -77,6 +81,7 @@ static void write_operand(struct json_writer *w, struct str key, const struct pr
         jw_null(w);
 }
 
+/* Writes a duration as milliseconds under key and as an expression under expr_key. */
 static void write_duration(struct json_writer *w, struct str key, struct str expr_key,
                            const struct promql_duration *d)
 {
@@ -86,7 +91,7 @@ static void write_duration(struct json_writer *w, struct str key, struct str exp
     write_operand(w, expr_key, is_number ? NULL : d->expr);
 }
 
-static void write_place(struct json_writer *w, const struct promql_place *p)
+static void write_modifiers(struct json_writer *w, const struct promql_time_modifiers *p)
 {
     write_duration(w, STR("offset"), STR("offsetExpr"), &p->offset);
     jw_key(w, STR("timestamp"));
@@ -94,6 +99,7 @@ static void write_place(struct json_writer *w, const struct promql_place *p)
         jw_i64(w, p->at_ms);
     else
         jw_null(w);
+
     jw_key(w, STR("startOrEnd"));
     if (p->at == AT_START || p->at == AT_END)
         jw_str(w, p->at == AT_START ? STR("start") : STR("end"));
@@ -116,9 +122,9 @@ static void write_matchers(struct json_writer *w, const struct matchers *ms)
 
 static void write_selector(struct json_writer *w, const struct promql_selector *s)
 {
-    write_place(w, &s->place);
-    jw_kv_bool(w, STR("anchored"), s->place.anchored);
-    jw_kv_bool(w, STR("smoothed"), s->place.smoothed);
+    write_modifiers(w, &s->modifiers);
+    jw_kv_bool(w, STR("anchored"), s->modifiers.anchored);
+    jw_kv_bool(w, STR("smoothed"), s->modifiers.smoothed);
     write_matchers(w, &s->matchers);
 }
 
@@ -132,11 +138,13 @@ static void write_matching(struct json_writer *w, const struct promql_node *n)
         jw_null(w);
         return;
     }
+
     jw_object(w);
     jw_kv(w, STR("card"), cards[m->card]);
     write_labels(w, STR("labels"), &m->labels);
     jw_kv_bool(w, STR("on"), m->on);
     write_labels(w, STR("include"), &m->include);
+
     jw_key_object(w, STR("fillValues"));
     const struct str keys[] = { STR("lhs"), STR("rhs") };
     const bool has[] = { m->fill_left, m->fill_right };
@@ -202,7 +210,7 @@ void promql_print_json(struct json_writer *w, const struct promql_node *n)
         write_child(w, STR("expr"), n->u.subquery.expr);
         write_duration(w, STR("range"), STR("rangeExpr"), &n->u.subquery.range);
         write_duration(w, STR("step"), STR("stepExpr"), &n->u.subquery.step);
-        write_place(w, &n->u.subquery.place);
+        write_modifiers(w, &n->u.subquery.place);
         break;
     case NODE_PAREN:
         jw_kv(w, STR("type"), STR("parenExpr"));
@@ -238,7 +246,7 @@ void promql_print_json(struct json_writer *w, const struct promql_node *n)
         jw_kv_bool(w, STR("without"), n->u.aggregate.without);
         break;
     case NODE_DURATION:
-        break; /* stands in [] and after offset only: write_duration() */
+        break; /* Occurs only in [] and after `offset`, which write_duration() handles. */
     }
     jw_object_end(w);
 }

@@ -1,18 +1,21 @@
-/* PromQL: parse a query, run it over a storage, get columns back.
+/* The PromQL parser and query engine. A caller uses them as follows:
  *
- *     expr = promql_parse(text, features, &err)                    immutable, shared by threads
- *     promql_run(expr, &run, &result, &err)                        on a query thread
- *     ... result->series ... promql_result_free(result)
+ *     expr = promql_parse(text, features, &err);
+ *     promql_run(expr, &run, &result, &err);
+ *     ... read result->series ...
+ *     promql_result_free(result);
  *
- * The engine evaluates series by series over all steps of a range at once: a selector reads a series' samples into arrays,
- * range functions slide over them, aggregations take each series as it comes. An instant query is a range query of one
- * step. Everything of a run lives in the result's arena.
+ * The engine evaluates one series at a time over all steps of the query. A selector reads the
+ * samples of a series into arrays, range functions slide a window over them, and aggregations
+ * consume each series as it arrives. An instant query is evaluated as a range with one step. The
+ * memory of a query belongs to the arena of its result.
  *
- * Bounds: length and depth of the text, samples and bytes a run may hold, and `stop`, which is polled between series and
- * within long ones. The engine reads no clock: whoever runs a query arms a timer that sets stop.
+ * The length and depth of an expression are limited, as are the samples and bytes that a query may
+ * hold. The engine does not enforce a timeout itself. The caller sets the `stop` flag, which the
+ * engine polls between series and within long ones.
  *
- * Thread: a run has one thread; any number of runs may share an expression and a storage.
- * Upstream: prometheus promql/. */
+ * Each query runs on one thread. Parsed expressions are immutable, and any number of concurrent
+ * queries may share an expression and a storage. */
 #ifndef TOCSIN_PROMQL_PROMQL_H
 #define TOCSIN_PROMQL_PROMQL_H
 
@@ -35,10 +38,10 @@
 #define PROMQL_LOOKBACK_MS      300000
 #define PROMQL_SAMPLES_MAX      50000000
 #define PROMQL_SUBQUERY_STEP_MS 60000
-#define PROMQL_STEPS_MAX        11000 /* (end - start) / step of a range query over HTTP */
+#define PROMQL_STEPS_MAX        11000 /* Limit on (end - start) / step in the HTTP API. */
 #define PROMQL_MEMORY_MAX       ((size_t)2 << 30)
 
-enum promql_features {                                    /* --enable-feature */
+enum promql_features { /* Bits for the values of --enable-feature. */
                        PROMQL_EXPERIMENTAL_FUNCTIONS = 1, /* promql-experimental-functions */
                        PROMQL_DELAYED_NAME_REMOVAL = 2,   /* promql-delayed-name-removal */
                        PROMQL_EXTENDED_RANGES =
@@ -48,108 +51,145 @@ enum promql_features {                                    /* --enable-feature */
                        PROMQL_TYPE_AND_UNIT = 32,  /* type-and-unit-labels */
                        PROMQL_PER_STEP_STATS = 64, /* promql-per-step-stats */
 };
-/* The bit of a feature's name, 0 if it is none of PromQL's. */
+
+/* Returns the bit for a feature name, or 0 if it is not a PromQL feature. */
 unsigned promql_feature(struct str name);
-/* Everything that the language has, by category: "promql", "promql_operators", "promql_functions". Off: its bit is not set. */
+
+/* promql_list_features() calls visit for each language element in the categories "promql",
+ * "promql_operators" and "promql_functions". `on` is false if the element needs a feature that is
+ * not enabled. */
 typedef void promql_feature_visit(void *arg, const char *category, struct str name, bool on);
 void promql_list_features(unsigned features, promql_feature_visit *visit, void *arg);
 
-/* ---- expressions ---- */
+/* ---- Expressions ---- */
 
 struct promql_expr;
-/* NULL and ERR_INVALID "LINE:COL: parse error: ..." (also in err->line, err->column), ERR_LIMIT if the text is too long. */
+
+/* Parses and type-checks a copy of text. The caller frees the result with promql_expr_free(). On
+ * failure, returns NULL. The error is ERR_LIMIT if the text is too long, and otherwise ERR_INVALID
+ * with the text "LINE:COL: parse error: ..." and with err->line and err->column set. */
 MUST_CHECK struct promql_expr *promql_parse(struct str text, unsigned features, struct err *err);
-/* The same for one of several whose regular expressions are bounded together (base/regex/effort.h); *effort grows by failures, too. */
+
+/* Like promql_parse(), for expressions that share one limit on the cost of compiling regular
+ * expressions (base/regex/effort.h). Adds the cost to *effort, even on failure. */
 MUST_CHECK struct promql_expr *promql_parse_within(struct str text, unsigned features,
                                                    size_t *effort, struct err *err);
 void promql_expr_free(struct promql_expr *e);
 const struct promql_node *promql_root(const struct promql_expr *e);
-struct str promql_text(const struct promql_expr *e); /* as it was parsed */
+
+/* Returns the text that was parsed, which belongs to e. */
+struct str promql_text(const struct promql_expr *e);
 enum promql_type promql_expr_type(const struct promql_expr *e);
 
-/* One selector, as match[] parameters have it: name{a="b"}. Matchers are in the arena; release with matchers_deinit.
- * {} and {a=""} are selectors, too: where they are not wanted, the caller has to look. */
+/* Parses one selector, such as name{a="b"} in a match[] parameter. The matchers are allocated in
+ * the arena and must be released with matchers_deinit(). Selectors that match the empty label set,
+ * such as {} and {a=""}, are accepted; the caller must reject them if necessary. */
 MUST_CHECK bool promql_parse_selector(struct arena *a, struct str text, struct matchers *out,
                                       struct err *err);
-/* name{a="b"} with = only, as recording series and tests are named. */
+
+/* Parses a series name such as name{a="b"}, which may use only the = operator. The labels are
+ * allocated in the arena. */
 MUST_CHECK bool promql_parse_metric(struct arena *a, struct str text, struct labels *out,
                                     struct err *err);
 
-/* Canonical text, the formatter's, and parse_query's JSON. */
+/* These functions append n as canonical one-line text, as indented text, and as the JSON of
+ * /api/v1/parse_query. */
 void promql_print(struct buf *out, const struct promql_node *n);
 void promql_print_pretty(struct buf *out, const struct promql_node *n);
 void promql_print_json(struct json_writer *w, const struct promql_node *n);
 
-/* ---- runs ---- */
+/* ---- Query execution ---- */
 
-enum promql_stop { PROMQL_GO_ON, PROMQL_CANCELLED, PROMQL_TIMED_OUT };
+enum promql_stop { PROMQL_CONTINUE, PROMQL_CANCELLED, PROMQL_TIMED_OUT };
 
-/* Memory that runs share, results that are still being read included. One that needs little is never refused for what others
- * hold. */
+/* A memory limit shared by concurrent queries and by results that have not been freed. It is
+ * thread-safe. A query that reserves at most PROMQL_BUDGET_SMALL bytes is never rejected. */
 struct promql_budget {
     size_t max_bytes;
     _Atomic size_t used_bytes;
 };
 #define PROMQL_BUDGET_SMALL ((size_t)16 << 20)
-/* For one that has booked *booked and needs so much now; books some in advance. ERR_LIMIT if that is more than there is. */
-MUST_CHECK bool promql_budget_book(struct promql_budget *b, size_t *booked, size_t needed,
-                                   struct err *err);
-void promql_budget_keep(struct promql_budget *b, size_t *booked,
-                        size_t kept); /* gives back all but `kept` */
 
+/* Raises the caller's reservation *reserved to at least `needed` bytes, with 1 MiB to spare. Fails
+ * with ERR_LIMIT if the budget is exceeded. The reservation is raised even then, and the caller
+ * must release it. */
+MUST_CHECK bool promql_budget_reserve(struct promql_budget *b, size_t *reserved, size_t needed,
+                                      struct err *err);
+
+/* Releases all but `kept` bytes of the reservation. */
+void promql_budget_shrink(struct promql_budget *b, size_t *reserved, size_t kept);
+
+/* The parameters of one query. */
 struct promql_run {
     struct storage *storage;
-    int64_t start_ms, end_ms, step_ms; /* instant: start == end, step 0 */
-    bool is_range;                     /* the result is a matrix, also of one step */
-    int64_t lookback_ms;               /* 0: PROMQL_LOOKBACK_MS */
-    int64_t subquery_step_ms;     /* 0: PROMQL_SUBQUERY_STEP_MS; the global evaluation interval */
-    size_t samples_max;           /* 0: PROMQL_SAMPLES_MAX */
-    size_t memory_max_bytes;      /* 0: PROMQL_MEMORY_MAX */
-    struct promql_budget *budget; /* outlives the result; NULL: none */
+    int64_t start_ms, end_ms, step_ms; /* An instant query has start == end and step 0. */
+    bool is_range;                     /* Return a matrix, even for a single step. */
+    int64_t lookback_ms;               /* 0 selects PROMQL_LOOKBACK_MS. */
+
+    /* The default subquery step, normally the global evaluation interval. 0 selects
+     * PROMQL_SUBQUERY_STEP_MS. */
+    int64_t subquery_step_ms;
+    size_t samples_max;           /* 0 selects PROMQL_SAMPLES_MAX. */
+    size_t memory_max_bytes;      /* 0 selects PROMQL_MEMORY_MAX. */
+    struct promql_budget *budget; /* Optional. Must outlive the result. */
     unsigned features;
-    const _Atomic int *stop; /* enum promql_stop; NULL: never */
+    const _Atomic int *stop; /* Optional. Holds an enum promql_stop. */
 };
 
 struct promql_series {
     struct labels labels;
-    const int64_t *t; /* floats */
+    const int64_t *t; /* Timestamps of the n floats in v. */
     const double *v;
     size_t n;
-    const int64_t *ht; /* histograms */
+    const int64_t *ht; /* Timestamps of the hn histograms in h. */
     const struct float_histogram *const *h;
     size_t hn;
 };
+
+/* Query statistics. Fields that end in _s are durations in seconds. */
 struct promql_stats {
     double eval_s, sort_s, prepare_s, inner_s;
     uint64_t samples_total, samples_peak, samples_read;
-    uint64_t *per_step; /* samples of each step, steps_count of them; NULL without the feature */
+
+    /* Samples read at each of the steps_count steps, or NULL without PROMQL_PER_STEP_STATS. */
+    uint64_t *per_step;
     size_t steps_count;
     int64_t start_ms, step_ms;
 };
+
+/* The result of a query. It owns everything that it points to, except for the budget. */
 struct promql_result {
     enum promql_type type;
-    int64_t t; /* of scalar and string */
+    int64_t t; /* The timestamp of a scalar or string. */
     double scalar;
     struct str string;
-    struct promql_series
-        *series; /* vector: one sample each, in result order; matrix: sorted by labels */
+
+    /* A vector has one sample per series, in evaluation order. A matrix is sorted by labels. */
+    struct promql_series *series;
     size_t n;
-    struct str_list warnings, infos; /* final texts, with position; in order of appearance */
+
+    /* Formatted annotations, including positions, in order of first appearance. */
+    struct str_list warnings, infos;
     struct promql_stats stats;
     struct arena arena;
     struct promql_budget *budget;
-    size_t booked_bytes; /* of it */
+    size_t reserved_bytes; /* Reserved from the budget. */
 };
 
-/* ERR_INVALID: an execution error, or a type that a range query does not take. ERR_LIMIT, ERR_CANCELLED, ERR_TIMEOUT:
- * upstream's texts ("query timed out in expression evaluation"). Others: the storage's. On failure *out is NULL. */
+/* Evaluates e. The caller frees *out with promql_result_free().
+ *
+ * On failure, *out is NULL. ERR_INVALID is an execution error or an expression type that a range
+ * query does not accept. ERR_LIMIT, ERR_CANCELLED and ERR_TIMEOUT use Prometheus's messages where
+ * those exist. Storage errors are passed through. */
 MUST_CHECK bool promql_run(const struct promql_expr *e, const struct promql_run *run,
                            struct promql_result **out, struct err *err);
 void promql_result_free(struct promql_result *r);
 
-/* 0.000001 <= |v| < 1e21 plain, else with exponent, as HTTP answers have it. */
+/* Appends v as the HTTP API formats it: in decimal notation if 0.000001 <= |v| < 1e21, and
+ * otherwise with an exponent. */
 void promql_write_value(struct buf *out, double v);
-/* {"count":"..","sum":"..","buckets":[..]} */
+
+/* Appends h in the format of the HTTP API: {"count":"..","sum":"..","buckets":[..]}. */
 void promql_write_histogram(struct buf *out, const struct float_histogram *h);
 
 #endif

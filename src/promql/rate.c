@@ -1,9 +1,10 @@
-/* rate, increase, delta, irate, idelta.
+/* Implements rate(), increase(), delta(), irate() and idelta().
  *
- * Counter resets are found once per series, as a list of sample numbers; a window then adds what its resets lost. So a rate
- * over a long range costs the samples once, not once per step.
+ * Counter resets are found once per series and stored as sample indexes. Each window then adds the
+ * values lost in its resets, so a long range scans the samples once instead of once per step.
  *
- * R1  resets[] ascends; resets_at is the first one behind the start of the current window, and windows never move back. */
+ * The resets array is in ascending order, and resets_at is the first reset after the start of the
+ * current window. This relies on windows never moving backwards. */
 #include "promql/eval_int.h"
 
 #include "base/mem.h"
@@ -17,7 +18,7 @@ static bool uses_starts(const struct range_call *c)
     return (c->ev->features & PROMQL_START_TIMES) && c->matrix->kind == NODE_MATRIX;
 }
 
-/* ---- resets ---- */
+/* ---- Counter resets ---- */
 
 static void add_reset(struct range_call *c, size_t i)
 {
@@ -25,13 +26,15 @@ static void add_reset(struct range_call *c, size_t i)
     c->resets[c->resets_count++] = u32_from_size(i);
 }
 
+/* Lists the resets of the current series. Without start timestamps, blocks that contain no decrease
+ * are skipped. */
 static void find_resets(struct range_call *c)
 {
     const struct range_series *s = c->series;
     bool starts = uses_starts(c) && s->st;
     c->resets_count = c->resets_at = 0;
     for (size_t i = 1; i < s->n;) {
-        i = starts ? i : scan_fall(s->v, i, s->n);
+        i = starts ? i : scan_decrease(s->v, i, s->n);
         for (size_t end = s->n - i < SCAN_BLOCK ? s->n : i + SCAN_BLOCK; i < end; i++)
             if (s->v[i] < s->v[i - 1] ||
                 (starts && start_time_reset(s->t[i - 1], s->st[i - 1], s->t[i], s->st[i])))
@@ -39,6 +42,7 @@ static void find_resets(struct range_call *c)
     }
 }
 
+/* Returns the sum of the values that the counter had just before each reset in w. */
 static double lost_by_resets(struct range_call *c, const struct window *w)
 {
     double lost = 0;
@@ -49,16 +53,19 @@ static double lost_by_resets(struct range_call *c, const struct window *w)
     return lost;
 }
 
-/* ---- the common end: extrapolation ---- */
+/* ---- Extrapolation ---- */
 
 struct extent {
     int64_t t_first, t_last;
     size_t n;
-    double zero_ratio; /* first / result; negative: the counter's zero does not limit */
-    bool from_start;   /* a start time inside the window: nothing to extrapolate before it */
+    double zero_ratio; /* First value / increase, or negative if zero is no limit. */
+    bool from_start;   /* The start timestamp is in the window and limits extrapolation. */
     int64_t st;
 };
 
+/* Returns the factor that extends the sampled change to the whole range, per second if is_rate is
+ * set. A gap of 1.1 average sample intervals or more means that the series starts or ends in the
+ * range, so only half an interval is added there. A counter is not extrapolated below zero. */
 static double extrapolation(const struct range_call *c, const struct window *w,
                             const struct extent *x, bool is_rate)
 {
@@ -66,6 +73,7 @@ static double extrapolation(const struct range_call *c, const struct window *w,
            to_end = (double)(w->end - x->t_last) / 1000;
     double interval = (double)(x->t_last - x->t_first) / 1000;
     double avg = x->n > 1 ? interval / (double)(x->n - 1) : 0, threshold = avg * 1.1;
+
     if (to_start >= threshold)
         to_start = avg / 2;
     if (x->from_start) {
@@ -76,57 +84,64 @@ static double extrapolation(const struct range_call *c, const struct window *w,
         if (to_zero < to_start)
             to_start = to_zero;
     }
+
     if (to_end >= threshold)
         to_end = avg / 2;
     double factor = interval == 0 ? 1 : (interval + to_start + to_end) / interval;
     return is_rate ? factor / ((double)c->range_ms / 1000) : factor;
 }
 
-static bool mix_warning(struct range_call *c)
+static bool warn_mixed_types(struct range_call *c)
 {
-    note_mixed_types(c->ev, range_arg_at(c, 0), c->metric);
+    annotate_mixed_types(c->ev, range_arg_at(c, 0), c->metric);
     return true;
 }
 
+/* Adds an annotation if the name or __type__ label suggests that the metric is not a counter. */
 static void counter_name_info(struct range_call *c)
 {
     struct str m = c->metric;
     if (m.n == 0)
         return;
+
     if (c->ev->features & PROMQL_TYPE_AND_UNIT) {
         struct str type = labels_get(c->series->labels, STR("__type__"));
         if (!str_eq(type, STR("counter")) && !str_eq(type, STR("histogram")))
-            note_info(c->ev, range_arg_at(c, 0),
-                      "metric might not be a counter, __type__ label is not set to \"counter\" or "
-                      "\"histogram\", got \"%.*s\": %s",
-                      STR_ARG(type), note_quoted(c->ev, m));
+            annotate_info(
+                c->ev, range_arg_at(c, 0),
+                "metric might not be a counter, __type__ label is not set to \"counter\" or "
+                "\"histogram\", got \"%.*s\": %s",
+                STR_ARG(type), eval_quote(c->ev, m));
         return;
     }
-    if (m.p == c->judged.p && m.n == c->judged.n)
+
+    if (m.p == c->checked_metric.p && m.n == c->checked_metric.n)
         return;
-    c->judged = m;
+    c->checked_metric = m;
     if (str_ends(m, STR("_total")) || str_ends(m, STR("_sum")) || str_ends(m, STR("_count")) ||
         str_ends(m, STR("_bucket")))
         return;
-    note_info(c->ev, range_arg_at(c, 0),
-              "metric might not be a counter, name does not end in _total/_sum/_count/_bucket: %s",
-              note_quoted(c->ev, m));
+    annotate_info(
+        c->ev, range_arg_at(c, 0),
+        "metric might not be a counter, name does not end in _total/_sum/_count/_bucket: %s",
+        eval_quote(c->ev, m));
 }
 
-/* A sample that starts before the previous one ended, unless both share the start. */
+/* Warns if a sample's start timestamp precedes the previous sample, unless both have the same start
+ * timestamp. */
 static void overlap_warning(struct range_call *c, const int64_t *t, const int64_t *st, size_t n)
 {
     size_t found = 0;
     for (size_t i = 1; i < n; i++)
         found += st[i] != 0 && st[i] < t[i - 1] && st[i] != st[i - 1];
     if (found)
-        note_warning(
+        annotate_warning(
             c->ev, range_arg_at(c, 0),
             "sample has start time that overlaps with previous sample timestamp for metric %s",
-            note_quoted(c->ev, c->metric));
+            eval_quote(c->ev, c->metric));
 }
 
-/* ---- floats ---- */
+/* ---- Floats ---- */
 
 static bool float_rate(struct range_call *c, const struct window *w, bool is_counter, bool is_rate,
                        struct point *out)
@@ -139,6 +154,7 @@ static bool float_rate(struct range_call *c, const struct window *w, bool is_cou
     }
     if (w->n < 2 && !x.from_start)
         return true;
+
     double result = w->v[w->n - 1] - w->v[0];
     if (is_counter)
         result += lost_by_resets(c, w);
@@ -146,29 +162,33 @@ static bool float_rate(struct range_call *c, const struct window *w, bool is_cou
         result += w->v[0];
     if (is_counter && result > 0 && w->v[0] >= 0)
         x.zero_ratio = w->v[0] / result;
+
     *out = (struct point){ CELL_FLOAT, result * extrapolation(c, w, &x, is_rate), NULL };
     return true;
 }
 
-/* ---- histograms ---- */
+/* ---- Histograms ---- */
 
-static bool schema_mix(struct range_call *c)
+static bool warn_mixed_schemas(struct range_call *c)
 {
-    note_mixed_schemas(c->ev, range_arg_at(c, 0), c->metric);
+    annotate_mixed_schemas(c->ev, range_arg_at(c, 0), c->metric);
     return true;
 }
-static void not_a(struct range_call *c, const char *what)
+
+static void warn_wrong_type(struct range_call *c, const char *what)
 {
-    note_warning(c->ev, range_arg_at(c, 0), "this native histogram metric is not a %s: %s", what,
-                 note_quoted(c->ev, c->metric));
+    annotate_warning(c->ev, range_arg_at(c, 0), "this native histogram metric is not a %s: %s",
+                     what, eval_quote(c->ev, c->metric));
 }
+
 static void reconciled_info(struct range_call *c, const struct histogram_notes *notes,
                             const char *what)
 {
     if (notes->bounds_reconciled)
-        note_info(c->ev, range_arg_at(c, 0), "mismatched custom buckets were reconciled during %s",
-                  what);
+        annotate_info(c->ev, range_arg_at(c, 0),
+                      "mismatched custom buckets were reconciled during %s", what);
 }
+
 static bool is_custom(const struct float_histogram *h)
 {
     return h->schema == HISTOGRAM_SCHEMA_CUSTOM;
@@ -207,7 +227,7 @@ static struct signed_sum gauge_change(struct range_call *c, const struct window 
 
     total_add(c, &total, -1, first);
     if (!total.incompatible && (first->hint != RESET_GAUGE || last->hint != RESET_GAUGE))
-        not_a(c, "gauge");
+        warn_wrong_type(c, "gauge");
     return total;
 }
 
@@ -229,7 +249,7 @@ static struct signed_sum counter_increase(struct range_call *c, const struct win
         schema = w->h[i]->schema < schema ? w->h[i]->schema : schema;
     }
     if (has_gauge)
-        not_a(c, "counter");
+        warn_wrong_type(c, "counter");
     if (total.incompatible)
         return total;
     if (schema < total.value->schema)
@@ -266,7 +286,7 @@ static bool histogram_rate(struct range_call *c, const struct window *w, bool is
     if (x.from_start)
         total_add(c, &change, +1, w->h[0]);
     if (change.incompatible)
-        return schema_mix(c);
+        return warn_mixed_schemas(c);
 
     struct float_histogram *h = change.value;
     if (is_counter && h->count > 0 && w->h[0]->count >= 0)
@@ -278,12 +298,12 @@ static bool histogram_rate(struct range_call *c, const struct window *w, bool is
     return true;
 }
 
-/* ---- all steps at once ---- */
+/* ---- All steps of a float series at once ---- */
 
-/* What extrapolation makes of a window's times alone. */
+/* The extrapolation terms that depend only on the timestamps of a window. Times are in seconds. */
 struct rate_step {
     double interval, to_start, to_end;
-    double factor; /* where the counter's zero does not limit */
+    double factor; /* Applies unless the counter's zero point limits extrapolation. */
 };
 
 static bool find_rate_steps(struct range_call *c, bool is_rate)
@@ -292,16 +312,18 @@ static bool find_rate_steps(struct range_call *c, bool is_rate)
     const int64_t *t = c->series->t;
     if (!c->rate_steps && !(c->rate_steps = eval_alloc(c->ev, c->frame->n, sizeof *c->rate_steps)))
         return false;
+
     double range = (double)c->range_ms / 1000;
     for (size_t i = 0; i < c->frame->n; i++) {
         size_t n = sp->to[i] - sp->from[i];
         if (n < 2)
             continue;
-        int64_t end = place_time(c->frame, c->place, i), first = t[sp->from[i]],
+        int64_t end = modified_time(c->frame, c->modifiers, i), first = t[sp->from[i]],
                 last = t[sp->to[i] - 1];
         struct rate_step s = { .interval = (double)(last - first) / 1000,
                                .to_start = (double)(first - (end - c->range_ms)) / 1000,
                                .to_end = (double)(end - last) / 1000 };
+
         double avg = s.interval / (double)(n - 1), threshold = avg * 1.1;
         if (s.to_start >= threshold)
             s.to_start = avg / 2;
@@ -315,13 +337,15 @@ static bool find_rate_steps(struct range_call *c, bool is_rate)
     return true;
 }
 
-/* Does the line from `first` upwards by `result` in the interval surely start at zero before to_start begins? Then the zero
- * does not limit. Said without a division; what is near the limit, tiny or not finite is not sure. */
+/* Returns true if the counter's extrapolated zero point certainly lies before the extrapolated
+ * start, so that it sets no limit. The test avoids a division, and returns false for borderline,
+ * tiny and NaN inputs. */
 static inline bool surely_far_from_zero(const struct rate_step *s, double first, double result)
 {
     return result > 1e-290 && s->interval * first > s->to_start * result * (1 + 1e-9);
 }
 
+/* Returns the extrapolation factor with the counter's zero point taken into account. */
 static double limited_by_zero(const struct range_call *c, const struct rate_step *s, double first,
                               double result, bool is_rate)
 {
@@ -332,17 +356,20 @@ static double limited_by_zero(const struct range_call *c, const struct rate_step
     return is_rate ? factor / ((double)c->range_ms / 1000) : factor;
 }
 
-/* float_rate() and extrapolation() for all steps. The order of operations is theirs, so the digits are. */
+/* Computes float_rate() for all steps. The operations are in the same order as there, so the
+ * results are identical. */
 static inline size_t rate_column(struct range_call *c, bool is_counter, bool is_rate)
 {
     const struct spans *sp = &c->spans;
     const double *v = c->series->v;
     double *out = c->out->v;
     size_t steps = c->frame->n, cells = 0;
+
     if (uses_starts(c) && is_counter && c->series->st)
         return SIZE_MAX;
     if ((sp->fresh || !c->rate_steps) && !find_rate_steps(c, is_rate))
         return SIZE_MAX;
+
     for (size_t i = 0; i < steps; i++) {
         size_t a = sp->from[i], b = sp->to[i];
         if (b - a < 2)
@@ -357,33 +384,40 @@ static inline size_t rate_column(struct range_call *c, bool is_counter, bool is_
             if (result > 0 && first >= 0 && !surely_far_from_zero(s, first, result))
                 factor = limited_by_zero(c, s, first, result, is_rate);
         }
+
         c->out->kind[i] = CELL_FLOAT;
         out[i] = result * factor;
         cells++;
     }
+
     if (is_counter && cells)
         counter_name_info(c);
     return cells;
 }
+
 static size_t rate_all(struct range_call *c)
 {
     return rate_column(c, true, true);
 }
+
 static size_t increase_all(struct range_call *c)
 {
     return rate_column(c, true, false);
 }
+
 static size_t delta_all(struct range_call *c)
 {
     return rate_column(c, false, false);
 }
 
+/* Evaluates rate(), increase() or delta() for one window. */
 static bool extrapolated(struct range_call *c, const struct window *w, bool is_counter,
                          bool is_rate, struct point *out)
 {
-    bool extended = c->place->anchored || c->place->smoothed;
+    bool extended = c->modifiers->anchored || c->modifiers->smoothed;
     if (w->n && w->hn)
-        return mix_warning(c);
+        return warn_mixed_types(c);
+
     if (!(extended ? extended_rate
           : w->hn  ? histogram_rate
                    : float_rate)(c, w, is_counter, is_rate, out))
@@ -392,20 +426,23 @@ static bool extrapolated(struct range_call *c, const struct window *w, bool is_c
         counter_name_info(c);
     return true;
 }
+
 static bool rate_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     return extrapolated(c, w, true, true, out);
 }
+
 static bool increase_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     return extrapolated(c, w, true, false, out);
 }
+
 static bool delta_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     return extrapolated(c, w, false, false, out);
 }
 
-/* ---- the last two ---- */
+/* ---- irate() and idelta() ---- */
 
 static bool instant_histograms(struct range_call *c, const struct window *w, size_t last,
                                bool is_rate, double seconds, struct point *out)
@@ -414,16 +451,18 @@ static bool instant_histograms(struct range_call *c, const struct window *w, siz
     const struct float_histogram *a = w->h[last - 1], *b = w->h[last];
     bool gauges = a->hint == RESET_GAUGE && b->hint == RESET_GAUGE;
     if (is_rate && (a->hint == RESET_GAUGE || b->hint == RESET_GAUGE))
-        not_a(c, "counter");
+        warn_wrong_type(c, "counter");
     if (!is_rate && !gauges)
-        not_a(c, "gauge");
+        warn_wrong_type(c, "gauge");
+
     struct float_histogram *h = histogram_clone(ev, b);
     if (!is_rate || !histogram_reset(c, w, last)) {
         struct histogram_notes notes = { 0 };
         if (!float_histogram_sub(ev->a, h, a, &notes))
-            return schema_mix(c);
+            return warn_mixed_schemas(c);
         reconciled_info(c, &notes, "subtraction");
     }
+
     h->hint = RESET_GAUGE;
     if (is_rate)
         float_histogram_div(h, seconds);
@@ -432,23 +471,27 @@ static bool instant_histograms(struct range_call *c, const struct window *w, siz
     return true;
 }
 
+/* Evaluates irate() or idelta() from the last two samples, which must have the same type. */
 static bool instantaneous(struct range_call *c, const struct window *w, bool is_rate,
                           struct point *out)
 {
     if (w->n + w->hn < 2)
         return true;
+
     size_t f = w->n, h = w->hn;
     bool last_float = !h || (f && w->t[f - 1] > w->ht[h - 1]);
     int64_t t1 = last_float ? w->t[--f] : w->ht[--h];
     bool prev_float = !h || (f && w->t[f - 1] > w->ht[h - 1]);
     int64_t t0 = prev_float ? w->t[--f] : w->ht[--h];
+
     if (last_float != prev_float)
-        return mix_warning(c);
+        return warn_mixed_types(c);
     if (t1 == t0)
         return true;
     double seconds = (double)(t1 - t0) / 1000;
     if (!last_float)
         return instant_histograms(c, w, w->hn - 1, is_rate, seconds, out);
+
     size_t last = w->n - 1;
     double v = w->v[last] - w->v[last - 1];
     if (is_rate &&
@@ -458,7 +501,8 @@ static bool instantaneous(struct range_call *c, const struct window *w, bool is_
     *out = (struct point){ CELL_FLOAT, is_rate ? v / seconds : v, NULL };
     return true;
 }
-/* instantaneous() for all steps. */
+
+/* Computes instantaneous() for all steps. */
 static inline size_t instant_column(struct range_call *c, bool is_rate)
 {
     const struct spans *sp = &c->spans;
@@ -478,18 +522,22 @@ static inline size_t instant_column(struct range_call *c, bool is_rate)
     }
     return cells;
 }
+
 static size_t irate_all(struct range_call *c)
 {
     return instant_column(c, true);
 }
+
 static size_t idelta_all(struct range_call *c)
 {
     return instant_column(c, false);
 }
+
 static bool irate_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     return instantaneous(c, w, true, out);
 }
+
 static bool idelta_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     return instantaneous(c, w, false, out);

@@ -1,33 +1,38 @@
-/* From the columns of the root to the series of the result: names that were marked go, labels are copied out of the querier,
- * cells are packed, and series with equal labels are joined (E2). A column is gone when its series is made, so that a result of
- * many series with few cells each takes the memory of its cells, whatever the number of steps.
+/* Converts the columns of the root expression into the series of the result.
  *
- * R1  Series of a range are sorted by labels; those of an instant stand in the order of evaluation. */
+ * Conversion removes the names that were marked for removal, copies the labels out of the querier,
+ * packs the samples, and merges series with equal labels (invariant E2 in eval_int.h). Each column
+ * is discarded after conversion, so a sparse result needs memory only for its samples, regardless
+ * of the number of steps.
+ *
+ * A matrix is sorted by labels. An instant vector stays in evaluation order. */
 #include "promql/eval_int.h"
 
 #include "base/mem.h"
 
 #include <stdlib.h>
 
-struct finish {
+struct result_builder {
     struct eval *ev;
     const struct frame *f;
     struct promql_result *r;
     size_t capacity;
-    int64_t *times;  /* of all steps, shared by series without gaps */
-    bool distinct;   /* the root cannot give equal labels twice */
-    struct map seen; /* instant: labels that were given */
+    int64_t *times;  /* All step times, shared by series without gaps. */
+    bool distinct;   /* The root cannot emit equal label sets. */
+    struct map seen; /* The label sets of an instant query so far. */
     struct buf key;
 };
 
-static struct promql_series *series_add(struct finish *z)
+static struct promql_series *series_add(struct result_builder *z)
 {
     struct promql_result *r = z->r;
     r->series = eval_grow(z->ev, r->series, r->n, &z->capacity, sizeof *r->series);
     return r->series ? &r->series[r->n++] : NULL;
 }
 
-static bool pack_with_gaps(struct finish *z, const struct column *c, struct promql_series *s)
+/* Copies the non-empty cells of c into s, whose sample counts are already set. */
+static bool pack_with_gaps(struct result_builder *z, const struct column *c,
+                           struct promql_series *s)
 {
     size_t n = z->f->n;
     int64_t *t = eval_alloc(z->ev, s->n + s->hn, sizeof *t);
@@ -35,6 +40,7 @@ static bool pack_with_gaps(struct finish *z, const struct column *c, struct prom
     const struct float_histogram **h = eval_alloc(z->ev, s->hn, sizeof *h);
     if (!t || !v || !h)
         return false;
+
     s->t = t;
     s->v = v;
     s->ht = t + s->n;
@@ -51,31 +57,36 @@ static bool pack_with_gaps(struct finish *z, const struct column *c, struct prom
     return true;
 }
 
+/* Appends one column of the root to the result. */
 static bool finish_column(void *arg, struct column *c)
 {
-    struct finish *z = arg;
+    struct result_builder *z = arg;
     struct eval *ev = z->ev;
     size_t n = z->f->n, floats = 0, histograms = 0;
     if (c->drop_name)
         c->labels = labels_without_name(ev, c->labels);
+
     if (!z->distinct && !ev->run->is_range) {
         labels_bytes_buf(&z->key, c->labels);
         if (map_get(&z->seen, buf_view(&z->key)))
             return eval_collision(ev);
         map_put(&z->seen, arena_str(ev->a, buf_view(&z->key)), z);
     }
+
     for (size_t i = 0; i < n; i++) {
         floats += c->kind[i] == CELL_FLOAT;
         histograms += c->kind[i] == CELL_HISTOGRAM;
     }
     if (floats + histograms == 0)
         return true;
+
     struct promql_series *s = series_add(z);
     if (!s)
         return false;
     *s = (struct promql_series){ .labels = labels_copy(ev->a, c->labels),
                                  .n = floats,
                                  .hn = histograms };
+
     if (floats < n)
         return pack_with_gaps(z, c, s);
     double *v = eval_alloc(ev, n, sizeof *v);
@@ -93,8 +104,9 @@ static int series_order(const void *a, const void *b)
     return labels_cmp_prometheus(x->labels, y->labels);
 }
 
-/* Two series without a common step as one. */
-static bool join(struct finish *z, struct promql_series *x, const struct promql_series *y)
+/* Merges y into x in time order. Fails if both have a sample at the same timestamp. */
+static bool merge_series(struct result_builder *z, struct promql_series *x,
+                         const struct promql_series *y)
 {
     struct eval *ev = z->ev;
     size_t n = x->n + y->n, hn = x->hn + y->hn, a = 0, b = 0;
@@ -103,12 +115,14 @@ static bool join(struct finish *z, struct promql_series *x, const struct promql_
     const struct float_histogram **h = eval_alloc(ev, hn, sizeof *h);
     if (!t || !v || !h)
         return false;
+
     for (size_t i = 0; i < n; i++) {
         bool first = b == y->n || (a < x->n && x->t[a] < y->t[b]);
         t[i] = first ? x->t[a] : y->t[b];
         v[i] = first ? x->v[a] : y->v[b];
         *(first ? &a : &b) += 1;
     }
+
     a = b = 0;
     for (size_t i = 0; i < hn; i++) {
         bool first = b == y->hn || (a < x->hn && x->ht[a] < y->ht[b]);
@@ -116,9 +130,11 @@ static bool join(struct finish *z, struct promql_series *x, const struct promql_
         h[i] = first ? x->h[a] : y->h[b];
         *(first ? &a : &b) += 1;
     }
+
     *x = (struct promql_series){
         .labels = x->labels, .t = t, .v = v, .n = n, .ht = t + n, .h = h, .hn = hn
     };
+
     for (size_t i = 1; i < n; i++)
         if (t[i] == t[i - 1])
             return eval_collision(ev);
@@ -131,14 +147,14 @@ static bool join(struct finish *z, struct promql_series *x, const struct promql_
     return true;
 }
 
-static bool sort_and_join(struct finish *z)
+static bool sort_and_merge(struct result_builder *z)
 {
     struct promql_result *r = z->r;
     size_t kept = 0;
     mem_sort(r->series, r->n, sizeof *r->series, series_order);
     for (size_t i = 0; i < r->n && !z->distinct; i++) {
         if (kept && labels_eq(r->series[kept - 1].labels, r->series[i].labels)) {
-            if (!join(z, &r->series[kept - 1], &r->series[i]))
+            if (!merge_series(z, &r->series[kept - 1], &r->series[i]))
                 return false;
         } else {
             r->series[kept++] = r->series[i];
@@ -148,7 +164,7 @@ static bool sort_and_join(struct finish *z)
     return true;
 }
 
-static bool finish_start(struct finish *z)
+static bool finish_start(struct result_builder *z)
 {
     z->times = eval_alloc(z->ev, z->f->n, sizeof *z->times);
     for (size_t i = 0; z->times && i < z->f->n; i++)
@@ -156,22 +172,25 @@ static bool finish_start(struct finish *z)
     return z->times != NULL;
 }
 
-/* A bare range selector or subquery: the samples themselves. */
-struct raw {
-    struct finish *z;
+/* The state for returning the raw samples of a range selector or subquery. */
+struct raw_range {
+    struct result_builder *z;
     const struct promql_node *node;
     int64_t from, to;
 };
-static bool raw_one(void *arg, const struct range_series *s)
+
+/* Appends the samples of one series that lie in the range to the result. */
+static bool add_raw_series(void *arg, const struct range_series *s)
 {
-    struct raw *raw = arg;
-    struct finish *z = raw->z;
+    struct raw_range *raw = arg;
+    struct result_builder *z = raw->z;
     struct eval *ev = z->ev;
-    size_t a = 0, c = 0; /* the range excludes its start; no later samples were read */
-    const struct promql_place *p = range_place(raw->node);
+    size_t a = 0, c = 0; /* The range excludes its start. No samples after its end were read. */
+    const struct promql_time_modifiers *p = range_modifiers(raw->node);
     struct promql_series out = { .labels = s->drop_name ? labels_without_name(ev, s->labels)
                                                         : s->labels };
     out.labels = labels_copy(ev->a, out.labels);
+
     int64_t *t = NULL;
     double *v = NULL;
     struct float_histogram **h = NULL;
@@ -193,6 +212,7 @@ static bool raw_one(void *arg, const struct range_series *s)
             a++;
         while (c < s->hn && s->ht[c] <= raw->from)
             c++;
+
         out.n = s->n - a;
         out.hn = s->hn - c;
         t = eval_alloc(ev, out.n + out.hn, sizeof *t);
@@ -200,6 +220,7 @@ static bool raw_one(void *arg, const struct range_series *s)
         h = eval_alloc(ev, out.hn, sizeof(struct float_histogram *));
         if (!t || !v || !h)
             return false;
+
         if (out.n) {
             memcpy(t, s->t + a, out.n * sizeof *t);
             memcpy(v, s->v + a, out.n * sizeof *v);
@@ -213,6 +234,7 @@ static bool raw_one(void *arg, const struct range_series *s)
         out.ht = t + out.n;
         out.h = (const struct float_histogram *const *)h;
     }
+
     if (out.n + out.hn == 0)
         return true;
     struct promql_series *slot = series_add(z);
@@ -223,20 +245,21 @@ static bool raw_one(void *arg, const struct range_series *s)
     return eval_count(ev, out.n + out.hn);
 }
 
-static bool run_matrix(struct finish *z, const struct promql_node *n)
+static bool run_matrix(struct result_builder *z, const struct promql_node *n)
 {
-    int64_t r = place_time(z->f, range_place(n), 0);
-    struct raw raw = { z, n, r - range_length(n), r };
-    return range_each(z->ev, z->f, n, raw_one, &raw) && sort_and_join(z);
+    int64_t r = modified_time(z->f, range_modifiers(n), 0);
+    struct raw_range raw = { z, n, r - range_length(n), r };
+    return range_each(z->ev, z->f, n, add_raw_series, &raw) && sort_and_merge(z);
 }
 
-static bool run_scalar(struct finish *z, const struct promql_node *root)
+static bool run_scalar(struct result_builder *z, const struct promql_node *root)
 {
     struct eval *ev = z->ev;
     struct column *c = column_new(ev, z->f->n);
     if (!c || !eval_scalar(ev, z->f, root, c->v))
         return false;
     z->r->scalar = c->v[0];
+
     if (!ev->run->is_range)
         return true;
     memset(c->kind, CELL_FLOAT, z->f->n);
@@ -247,11 +270,13 @@ bool result_of_root(struct eval *ev, const struct promql_node *root, const struc
                     struct promql_result *r)
 {
     const struct promql_node *n = promql_unparen(root);
-    struct finish z = { .ev = ev, .f = f, .r = r };
+    struct result_builder z = { .ev = ev, .f = f, .r = r };
     bool makes_groups = n->kind == NODE_AGGREGATE && !promql_aggregation_selects(n->u.aggregate.op);
     z.distinct = n->kind == NODE_SELECTOR || (makes_groups && !ev->delayed);
+
     r->type = ev->run->is_range ? PROMQL_MATRIX : root->type;
     r->t = ev->run->start_ms;
+
     if (root->type == PROMQL_STRING) {
         r->string = arena_str(ev->a, n->u.string.value);
         return true;
@@ -260,8 +285,9 @@ bool result_of_root(struct eval *ev, const struct promql_node *root, const struc
         return run_matrix(&z, n);
     if (root->type == PROMQL_SCALAR)
         return run_scalar(&z, root);
-    bool ok = finish_start(&z) && eval_passing(ev, f, root, finish_column, &z) &&
-              (!ev->run->is_range || sort_and_join(&z));
+
+    bool ok = finish_start(&z) && eval_streaming(ev, f, root, finish_column, &z) &&
+              (!ev->run->is_range || sort_and_merge(&z));
     map_deinit(&z.seen);
     buf_deinit(&z.key);
     return ok;

@@ -1,5 +1,5 @@
-/* Values as the HTTP API writes them: sample values are strings in Go's shortest form, histograms objects with
- * their populated buckets. */
+/* Writes sample values in the format of the HTTP API. A float is a string in Go's shortest form. A
+ * histogram is an object that lists its non-empty buckets. */
 #include "promql/promql.h"
 
 #include "base/num.h"
@@ -22,14 +22,19 @@ void promql_write_histogram(struct buf *out, const struct float_histogram *h)
     struct histogram_walk w;
     struct histogram_bucket b;
     bool any = false;
+
     buf_c(out, "{\"count\":");
     write_quoted(out, h->count);
     buf_c(out, ",\"sum\":");
     write_quoted(out, h->sum);
+
     histogram_walk_start(&w, h, false);
     while (histogram_walk_next(&w, &b)) {
         if (b.count == 0)
             continue;
+
+        /* The API's boundary rule: 0 is open left, 1 is open right, 2 is open on both sides, and 3
+         * is closed. */
         int edges = b.lower_inclusive ? (b.upper_inclusive ? 3 : 1) : b.upper_inclusive ? 0 : 2;
         buf_printf(out, "%s[%d,", any ? "," : ",\"buckets\":[", edges);
         any = true;
@@ -40,5 +45,6 @@ void promql_write_histogram(struct buf *out, const struct float_histogram *h)
         write_quoted(out, b.count);
         buf_byte(out, ']');
     }
+
     buf_c(out, any ? "]}" : "}");
 }

@@ -1,5 +1,6 @@
-/* Questions to all values of a series at once, two values an instruction (the compiler's vectors: any CPU has them or an
- * equivalent). They are asked of every sample that a range function reads, and the answer is nearly always "none". */
+/* Vectorized searches over the float values of a series. They run on every sample that a range
+ * function reads and almost never find anything, so they test blocks of values at once. The
+ * compiler's vector extensions keep the code portable. The functions have no state. */
 #ifndef TOCSIN_PROMQL_SCAN_INT_H
 #define TOCSIN_PROMQL_SCAN_INT_H
 
@@ -20,7 +21,7 @@ static inline bool scan_any(scan_mask m)
     return (m[0] | m[1]) != 0;
 }
 
-/* Is any of v[0..n) a NaN, stale markers included? */
+/* Returns whether v[0..n) contains a NaN. Staleness markers are NaNs too. */
 static inline bool scan_has_nan(const double *v, size_t n)
 {
     size_t i = 0;
@@ -36,8 +37,9 @@ static inline bool scan_has_nan(const double *v, size_t n)
     return any;
 }
 
-/* An i >= from, from > 0, such that no v[k] < v[k - 1] comes before it and one does in [i, i + SCAN_BLOCK); n: none does. */
-static inline size_t scan_fall(const double *v, size_t from, size_t n)
+/* Searches for the first k >= from with v[k] < v[k - 1]. from must be positive. Returns an index i
+ * such that k is in [i, i + SCAN_BLOCK), or n if there is no such k. */
+static inline size_t scan_decrease(const double *v, size_t from, size_t n)
 {
     size_t i = from;
     for (; i + SCAN_BLOCK <= n; i += SCAN_BLOCK) {

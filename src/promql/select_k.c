@@ -1,8 +1,8 @@
-/* Aggregations that choose among their inputs: topk, bottomk, limitk, limit_ratio. All inputs are held, because
- * which of them survive differs by step.
+/* Aggregations that select among their input series: topk, bottomk, limitk and limit_ratio. All
+ * inputs are held in memory, because the selection differs between steps.
  *
- * topk keeps per group a heap of k with the worst at its root; NaN is the worst value for both, and among equals the one
- * that came first stays. */
+ * topk and bottomk keep a heap of k candidates per group, with the worst at the root. NaN is the
+ * worst value for both. Among equal values, the series that came first wins. */
 #include "promql/eval_int.h"
 
 #include "base/num.h"
@@ -12,15 +12,17 @@
 
 #include <xxhash.h>
 
-struct chosen {
+struct candidate {
     double v;
-    size_t series; /* order of input */
+    size_t series; /* Index in the input. */
 };
+
 struct k_group {
-    struct chosen *heap;
+    struct candidate *heap;
     size_t n;
 };
-struct choosing {
+
+struct selection_state {
     struct eval *ev;
     const struct frame *f;
     const struct promql_node *node;
@@ -31,53 +33,58 @@ struct choosing {
     bool bottom;
 };
 
-/* a ranks before b. */
-static bool better(const struct choosing *z, const struct chosen *a, const struct chosen *b)
+/* Returns whether a ranks before b. */
+static bool ranks_before(const struct selection_state *z, const struct candidate *a,
+                         const struct candidate *b)
 {
     if (isnan(a->v) || isnan(b->v))
         return isnan(b->v) && !isnan(a->v)   ? true
                : isnan(a->v) && !isnan(b->v) ? false
                                              : a->series < b->series;
+
     if (a->v != b->v)
         return z->bottom ? a->v < b->v : a->v > b->v;
     return a->series < b->series;
 }
 
-static void heap_down(const struct choosing *z, struct chosen *h, size_t n, size_t i)
+static void heap_down(const struct selection_state *z, struct candidate *h, size_t n, size_t i)
 {
     for (;;) {
         size_t worst = i, l = 2 * i + 1, r = l + 1;
-        if (l < n && better(z, &h[worst], &h[l]))
+        if (l < n && ranks_before(z, &h[worst], &h[l]))
             worst = l;
-        if (r < n && better(z, &h[worst], &h[r]))
+        if (r < n && ranks_before(z, &h[worst], &h[r]))
             worst = r;
         if (worst == i)
             return;
-        struct chosen t = h[i];
+        struct candidate t = h[i];
         h[i] = h[worst];
         h[worst] = t;
         i = worst;
     }
 }
 
-static void heap_offer(const struct choosing *z, struct k_group *g, size_t k, struct chosen c)
+/* Adds c to the heap if there is room, or replaces the worst candidate if c is better. */
+static void heap_offer(const struct selection_state *z, struct k_group *g, size_t k,
+                       struct candidate c)
 {
     if (g->n < k) {
         size_t i = g->n++;
         g->heap[i] = c;
-        while (i > 0 && better(z, &g->heap[(i - 1) / 2], &g->heap[i])) {
-            struct chosen t = g->heap[i];
+        while (i > 0 && ranks_before(z, &g->heap[(i - 1) / 2], &g->heap[i])) {
+            struct candidate t = g->heap[i];
             g->heap[i] = g->heap[(i - 1) / 2];
             g->heap[(i - 1) / 2] = t;
             i = (i - 1) / 2;
         }
-    } else if (better(z, &c, &g->heap[0])) {
+    } else if (ranks_before(z, &c, &g->heap[0])) {
         g->heap[0] = c;
         heap_down(z, g->heap, g->n, 0);
     }
 }
 
-static bool form_groups(struct choosing *z)
+/* Assigns a group index to each input series. */
+static bool form_groups(struct selection_state *z)
 {
     struct eval *ev = z->ev;
     const struct promql_node *n = z->node;
@@ -86,6 +93,7 @@ static bool form_groups(struct choosing *z)
     z->group_of_series = eval_alloc(ev, z->in.n, sizeof *z->group_of_series);
     if (!z->group_of_series)
         return false;
+
     for (size_t s = 0; s < z->in.n; s++) {
         struct labels ls = { NULL, 0 };
         if (!all)
@@ -99,6 +107,7 @@ static bool form_groups(struct choosing *z)
         }
         z->group_of_series[s] = g - 1;
     }
+
     map_deinit(&seen);
     z->groups = eval_alloc(ev, z->groups_count, sizeof *z->groups);
     return z->groups != NULL;
@@ -106,6 +115,7 @@ static bool form_groups(struct choosing *z)
 
 /* ---- topk, bottomk, limitk ---- */
 
+/* Checks that k is a valid int64 at every step. Sets *empty if k is always less than 1. */
 static bool check_k(struct eval *ev, const double *k, size_t n, bool *empty)
 {
     double max = -F64_INF;
@@ -114,9 +124,11 @@ static bool check_k(struct eval *ev, const double *k, size_t n, bool *empty)
         nan |= isnan(k[i]);
         max = k[i] > max ? k[i] : max;
     }
+
     *empty = !nan && max < 1;
     if (*empty)
         return true;
+
     for (size_t i = 0; i < n; i++) {
         if (isnan(k[i]))
             return eval_fail(ev, "Parameter value is NaN");
@@ -132,12 +144,13 @@ static bool check_k(struct eval *ev, const double *k, size_t n, bool *empty)
 
 static int chosen_order(const void *a, const void *b, void *arg)
 {
-    const struct choosing *z = arg;
-    return better(z, a, b) ? -1 : better(z, b, a) ? 1 : 0;
+    const struct selection_state *z = arg;
+    return ranks_before(z, a, b) ? -1 : ranks_before(z, b, a) ? 1 : 0;
 }
 
-/* Which cells stay: marks[s * steps + i]. For one step the order of the result is by group and rank. */
-static void choose_step(struct choosing *z, size_t i, size_t k, bool limit, bool *ignored,
+/* Selects up to k series per group at step i and sets marks[series][i] for each. If order is not
+ * NULL, also appends their indexes to it by group and rank. */
+static void choose_step(struct selection_state *z, size_t i, size_t k, bool limit, bool *ignored,
                         uint8_t **marks, size_t *order, size_t *order_count)
 {
     for (size_t g = 0; g < z->groups_count; g++)
@@ -149,13 +162,14 @@ static void choose_step(struct choosing *z, size_t i, size_t k, bool limit, bool
             continue;
         if (limit) {
             if (g->n < k)
-                g->heap[g->n++] = (struct chosen){ 0, s };
+                g->heap[g->n++] = (struct candidate){ 0, s };
         } else if (c->kind[i] == CELL_HISTOGRAM) {
             *ignored = true;
         } else {
-            heap_offer(z, g, k, (struct chosen){ c->v[i], s });
+            heap_offer(z, g, k, (struct candidate){ c->v[i], s });
         }
     }
+
     for (size_t g = 0; g < z->groups_count; g++) {
         struct k_group *grp = &z->groups[g];
         if (order && !limit)
@@ -168,8 +182,10 @@ static void choose_step(struct choosing *z, size_t i, size_t k, bool limit, bool
     }
 }
 
-static bool emit_marked(struct choosing *z, uint8_t **marks, const size_t *order, size_t count,
-                        column_emit *emit, void *arg)
+/* Removes the unmarked samples and emits the columns that remain, in the given order if there is
+ * one. */
+static bool emit_marked(struct selection_state *z, uint8_t **marks, const size_t *order,
+                        size_t count, column_emit *emit, void *arg)
 {
     struct eval *ev = z->ev;
     size_t n = z->f->n;
@@ -186,10 +202,11 @@ static bool emit_marked(struct choosing *z, uint8_t **marks, const size_t *order
         if (any && !vector_add(ev, &out, c))
             return false;
     }
+
     return vector_count(ev, n, &out) && emit_vector(ev, n, &out, emit, arg);
 }
 
-static bool k_eval(struct choosing *z, const double *param, bool limit, column_emit *emit,
+static bool k_eval(struct selection_state *z, const double *param, bool limit, column_emit *emit,
                    void *arg)
 {
     struct eval *ev = z->ev;
@@ -199,11 +216,13 @@ static bool k_eval(struct choosing *z, const double *param, bool limit, column_e
     for (size_t i = 0; i < n; i++)
         most = param[i] > most ? param[i] : most;
     size_t capacity = most >= (double)z->in.n ? z->in.n : (size_t)most;
+
     size_t *sizes = eval_alloc(ev, z->groups_count, sizeof *sizes);
     uint8_t **marks = eval_alloc(ev, z->in.n, sizeof(uint8_t *));
     size_t *order = n == 1 ? eval_alloc(ev, z->in.n, sizeof *order) : NULL;
     if (!sizes || !marks || (n == 1 && !order))
         return false;
+
     for (size_t s = 0; s < z->in.n; s++) {
         if (!(marks[s] = eval_alloc(ev, n, 1)))
             return false;
@@ -211,9 +230,10 @@ static bool k_eval(struct choosing *z, const double *param, bool limit, column_e
     }
     for (size_t g = 0; g < z->groups_count; g++) {
         size_t room = sizes[g] < capacity ? sizes[g] : capacity;
-        if (!(z->groups[g].heap = eval_alloc(ev, room + 1, sizeof(struct chosen))))
+        if (!(z->groups[g].heap = eval_alloc(ev, room + 1, sizeof(struct candidate))))
             return false;
     }
+
     for (size_t i = 0; i < n; i++) {
         if (!(param[i] >= 1))
             continue;
@@ -222,14 +242,16 @@ static bool k_eval(struct choosing *z, const double *param, bool limit, column_e
             return false;
         choose_step(z, i, k, limit, &ignored, marks, order, &order_count);
     }
+
     if (ignored)
-        note_info(ev, z->node->start, "ignored histogram in %.*s aggregation",
-                  STR_ARG(promql_aggregation_text(z->node->u.aggregate.op)));
+        annotate_info(ev, z->node->start, "ignored histogram in %.*s aggregation",
+                      STR_ARG(promql_aggregation_text(z->node->u.aggregate.op)));
     return emit_marked(z, marks, order, order ? order_count : z->in.n, emit, arg);
 }
 
 /* ---- limit_ratio ---- */
 
+/* Appends s with a length prefix of one byte, or of 255 followed by three little-endian bytes. */
 static void hash_part(struct buf *b, struct str s)
 {
     if (s.n < 255) {
@@ -242,6 +264,7 @@ static void hash_part(struct buf *b, struct str s)
     buf_str(b, s);
 }
 
+/* Maps a label set to a number in [0, 1]. b is scratch space. */
 static double ratio_hash(struct labels ls, struct buf *b)
 {
     buf_reset(b);
@@ -252,7 +275,8 @@ static double ratio_hash(struct labels ls, struct buf *b)
     return (double)XXH64(b->p ? b->p : "", b->n, 0) / (double)UINT64_MAX;
 }
 
-/* NaN is an error; what is outside [-1, 1] is capped, with a warning for the worst of either side. */
+/* Rejects NaN and clamps the ratios to [-1, 1], with a warning for the largest excess on each side.
+ */
 static bool check_ratios(struct eval *ev, double *r, size_t n, uint32_t at)
 {
     double lo = -1, hi = 1;
@@ -263,23 +287,25 @@ static bool check_ratios(struct eval *ev, double *r, size_t n, uint32_t at)
         hi = r[i] > hi ? r[i] : hi;
         r[i] = r[i] > 1 ? 1 : r[i] < -1 ? -1 : r[i];
     }
+
     char text[NUM_F64_MAX];
     if (hi > 1)
-        note_warning(ev, at, "ratio value should be between -1 and 1, got %.*s, capping to 1",
-                     (int)num_format_f64(text, hi), text);
+        annotate_warning(ev, at, "ratio value should be between -1 and 1, got %.*s, capping to 1",
+                         (int)num_format_f64(text, hi), text);
     if (lo < -1)
-        note_warning(ev, at, "ratio value should be between -1 and 1, got %.*s, capping to -1",
-                     (int)num_format_f64(text, lo), text);
+        annotate_warning(ev, at, "ratio value should be between -1 and 1, got %.*s, capping to -1",
+                         (int)num_format_f64(text, lo), text);
     return true;
 }
 
-static bool ratio_eval(struct choosing *z, const double *r, column_emit *emit, void *arg)
+static bool ratio_eval(struct selection_state *z, const double *r, column_emit *emit, void *arg)
 {
     struct eval *ev = z->ev;
     size_t n = z->f->n;
     uint8_t **marks = eval_alloc(ev, z->in.n, sizeof(uint8_t *));
     if (!marks)
         return false;
+
     struct buf b = { 0 };
     bool ok = true;
     for (size_t s = 0; s < z->in.n && ok; s++) {
@@ -296,22 +322,25 @@ bool select_k_eval(struct eval *ev, const struct frame *f, const struct promql_n
                    column_emit *emit, void *arg)
 {
     enum promql_aggregation op = n->u.aggregate.op;
-    struct choosing z = { .ev = ev, .f = f, .node = n, .bottom = op == AGG_BOTTOMK };
+    struct selection_state z = { .ev = ev, .f = f, .node = n, .bottom = op == AGG_BOTTOMK };
     size_t before = ev->samples;
     double *param = eval_scalar_new(ev, f, n->u.aggregate.param);
     bool empty = false;
     if (!param)
         return false;
+
     if (op == AGG_LIMIT_RATIO ? !check_ratios(ev, param, f->n, n->u.aggregate.param->start)
                               : !check_k(ev, param, f->n, &empty))
         return false;
     if (empty)
         return true;
+
     if (!eval_collect(ev, f, n->u.aggregate.expr, &z.in))
         return false;
     eval_uncount(ev, before);
     if (z.in.n == 0)
         return true;
+
     if (op == AGG_LIMIT_RATIO)
         return ratio_eval(&z, param, emit, arg);
     return form_groups(&z) && k_eval(&z, param, op == AGG_LIMITK, emit, arg);

@@ -1,7 +1,9 @@
-/* The script runner: lines to commands, commands in order on one store, results against expectations.
+/* Parses and runs PromQL test scripts. Commands run in order on one store, and results are compared
+ * with the script's expectations.
  *
- * Every instant evaluation is run several ways that must agree: as written; with @ T on all selectors at other times; each
- * of these also as the middle step of a range query. Annotations are compared for the instant forms. */
+ * Each instant query is run in several ways that must agree: as written, and at other evaluation
+ * times with `@ T` added to all selectors. Each of these variants is also run as the middle step of
+ * a range query. Annotations are compared only for the instant queries. */
 #include "promql/testscript.h"
 
 #include "base/mem.h"
@@ -22,9 +24,9 @@
 #define EPSILON            1e-6
 
 struct script {
-    struct str text; /* what is left */
+    struct str text; /* The unread input. */
     size_t line_number;
-    struct arena arena; /* of a command */
+    struct arena arena; /* Reset after each command. */
     struct script_store *store;
     struct buf *report;
     struct testscript_counts *counts;
@@ -40,11 +42,13 @@ struct expects {
     struct expect v[EXPECTS_MAX];
     size_t n;
 };
+
+/* One eval command and its expectations. */
 struct block {
     struct str query;
     size_t line_number;
     bool is_range, range_vector;
-    int64_t from, to, step; /* instant: from == to */
+    int64_t from, to, step; /* An instant query has from == to. */
     int64_t vector_from;
     struct expects fail, warn, info;
     bool no_warn, no_info, ordered;
@@ -55,8 +59,9 @@ struct block {
     size_t lines_count, lines_capacity;
 };
 
-/* ---- lines ---- */
+/* ---- Reading lines ---- */
 
+/* Reads the next line and trims it. A comment is returned as an empty line. */
 static bool next_line(struct script *s, struct str *line)
 {
     if (!str_split(&s->text, '\n', line))
@@ -67,6 +72,7 @@ static bool next_line(struct script *s, struct str *line)
         *line = STR_EMPTY;
     return true;
 }
+
 static bool PRINTF_LIKE(2, 3) script_fail(struct script *s, const char *fmt, ...)
 {
     va_list ap;
@@ -76,7 +82,8 @@ static bool PRINTF_LIKE(2, 3) script_fail(struct script *s, const char *fmt, ...
     s->err->line = (uint32_t)s->line_number;
     return err_wrap(s->err, "line %zu", s->line_number);
 }
-static struct str take_word(struct str *line)
+
+static struct str next_word(struct str *line)
 {
     size_t n = 0;
     *line = str_trim(*line);
@@ -86,9 +93,11 @@ static struct str take_word(struct str *line)
     *line = str_trim(str_from(*line, n));
     return word;
 }
-static bool take_ms(struct script *s, struct str *line, int64_t *ms)
+
+/* Consumes a duration or a number of seconds. */
+static bool parse_time_ms(struct script *s, struct str *line, int64_t *ms)
 {
-    struct str word = take_word(line);
+    struct str word = next_word(line);
     struct err err = { 0 };
     double v;
     if (duration_parse_signed(word, ms, &err))
@@ -99,9 +108,10 @@ static bool take_ms(struct script *s, struct str *line, int64_t *ms)
     }
     return script_fail(s, "bad time \"%.*s\"", STR_ARG(word));
 }
-static bool take_keyword(struct script *s, struct str *line, const char *word)
+
+static bool expect_keyword(struct script *s, struct str *line, const char *word)
 {
-    struct str got = take_word(line);
+    struct str got = next_word(line);
     return str_eq_nocase(got, str_c(word)) ||
            script_fail(s, "expected \"%s\", got \"%.*s\"", word, STR_ARG(got));
 }
@@ -110,9 +120,10 @@ static bool take_keyword(struct script *s, struct str *line, const char *word)
 
 struct loaded {
     struct script_line line;
-    struct script_line starts; /* if it says is_start_times */
+    struct script_line starts; /* Valid if is_start_times is set. */
 };
 
+/* Stores the samples of one line at intervals of gap milliseconds, starting at 0. */
 static bool append_line(struct script *s, const struct loaded *loaded, int64_t gap)
 {
     const struct script_line *l = &loaded->line,
@@ -120,6 +131,7 @@ static bool append_line(struct script *s, const struct loaded *loaded, int64_t g
     struct script_series *series = NULL;
     if (starts && starts->n != l->n)
         return script_fail(s, "%zu start times for %zu samples", starts->n, l->n);
+
     for (size_t i = 0; i < l->n; i++) {
         int64_t t = (int64_t)i * gap;
         struct err err = { 0 };
@@ -137,7 +149,7 @@ static bool append_line(struct script *s, const struct loaded *loaded, int64_t g
 /* ---- load_with_nhcb ---- */
 
 struct classic {
-    struct labels labels; /* base name, no le */
+    struct labels labels; /* Has the base name and no `le` label. */
     struct {
         double upper;
         const struct script_line *line;
@@ -172,6 +184,7 @@ static struct labels classic_labels(struct script *s, struct labels ls, struct s
     return (struct labels){ v, n };
 }
 
+/* Groups the _bucket, _count and _sum lines into classic histograms with sorted buckets. */
 static void collect_classic(struct script *s, const struct loaded *lines, size_t lines_count,
                             struct classic *v, size_t *n)
 {
@@ -182,6 +195,7 @@ static void collect_classic(struct script *s, const struct loaded *lines, size_t
         for (size_t k = 0; k < ARRAY_LEN(suffixes); k++) {
             if (!str_ends(name, suffixes[k]))
                 continue;
+
             double upper = 0;
             bool range = false;
             if (k == 0 &&
@@ -189,6 +203,7 @@ static void collect_classic(struct script *s, const struct loaded *lines, size_t
                   !range) ||
                  isnan(upper)))
                 continue;
+
             struct labels ls =
                 classic_labels(s, lines[i].line.labels, str_sub(name, 0, name.n - suffixes[k].n));
             struct classic *c = classic_of(s, v, n, ls);
@@ -198,6 +213,7 @@ static void collect_classic(struct script *s, const struct loaded *lines, size_t
                 c->sum = &lines[i].line;
             if (k != 0)
                 continue;
+
             size_t at = 0;
             while (at < c->buckets_count && c->buckets[at].upper < upper)
                 at++;
@@ -221,7 +237,8 @@ static bool value_at(const struct script_line *l, size_t i, double *v)
     return true;
 }
 
-/* The histogram of one timestamp; *any false: nothing is known there. */
+/* Converts position i of a classic histogram to a native one with custom buckets. Sets *any to
+ * false if no series has a sample there. */
 static bool convert_step(struct script *s, const struct classic *c, size_t i, bool *any,
                          struct float_histogram *out)
 {
@@ -233,6 +250,7 @@ static bool convert_step(struct script *s, const struct classic *c, size_t i, bo
          has_sum = value_at(c->sum, i, &sum);
     *any = has_count || has_sum;
     stale = (has_count && is_stale_nan(count)) || (has_sum && is_stale_nan(sum));
+
     for (size_t k = 0; k < c->buckets_count; k++) {
         if (!value_at(c->buckets[k].line, i, &v))
             continue;
@@ -243,18 +261,21 @@ static bool convert_step(struct script *s, const struct classic *c, size_t i, bo
             inf_count = v;
             continue;
         }
+
         if (v < cumulative && !stale)
             return script_fail(s, "buckets are not cumulative");
         bounds[n] = c->buckets[k].upper;
         counts[n++] = v - cumulative;
         cumulative = v;
     }
+
     if (!*any)
         return true;
     double total = has_count ? count : has_inf ? inf_count : cumulative;
     if (!stale && ((has_inf && has_count && inf_count != count) || total < cumulative))
         return script_fail(s, "the count does not agree with the buckets");
     counts[n] = total - cumulative;
+
     struct histogram_span *span = ARENA_NEW(&s->arena, struct histogram_span);
     *span = (struct histogram_span){ 0, u32_from_size(n + 1) };
     *out = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM,
@@ -274,6 +295,7 @@ static bool load_classic(struct script *s, const struct loaded *lines, size_t n,
     struct classic *v = arena_alloc_array(&s->arena, n + 1, sizeof *v);
     size_t count = 0;
     collect_classic(s, lines, n, v, &count);
+
     for (size_t k = 0; k < count; k++) {
         const struct classic *c = &v[k];
         size_t steps = c->count ? c->count->n : 0;
@@ -282,6 +304,7 @@ static bool load_classic(struct script *s, const struct loaded *lines, size_t n,
         for (size_t b = 0; b < c->buckets_count; b++)
             if (c->buckets[b].line->n > steps)
                 steps = c->buckets[b].line->n;
+
         struct script_series *series = NULL;
         for (size_t i = 0; i < steps; i++) {
             bool any;
@@ -300,15 +323,17 @@ static bool load_classic(struct script *s, const struct loaded *lines, size_t n,
     return true;
 }
 
+/* Runs a load command. A later line replaces an earlier one that has the same labels. */
 static bool run_load(struct script *s, struct str rest, bool nhcb)
 {
     int64_t gap;
     struct str line;
     struct loaded *lines = NULL;
     size_t n = 0, capacity = 0;
-    if (!take_ms(s, &rest, &gap))
+    if (!parse_time_ms(s, &rest, &gap))
         return false;
-    struct script_line starts = { 0 }; /* of the next line */
+
+    struct script_line starts = { 0 }; /* Applies to the next line. */
     while (next_line(s, &line) && line.n) {
         struct script_line l;
         struct err err = { 0 };
@@ -318,6 +343,7 @@ static bool run_load(struct script *s, struct str rest, bool nhcb)
             starts = l;
             continue;
         }
+
         ARENA_RESERVE(&s->arena, lines, capacity, n + 1);
         size_t at = 0;
         while (at < n && !labels_eq(lines[at].line.labels, l.labels))
@@ -328,13 +354,14 @@ static bool run_load(struct script *s, struct str rest, bool nhcb)
         starts = (struct script_line){ .n = 0 };
         n += at == n;
     }
+
     for (size_t i = 0; i < n; i++)
         if (!append_line(s, &lines[i], gap))
             return false;
     return !nhcb || load_classic(s, lines, n, gap);
 }
 
-/* ---- eval: reading ---- */
+/* ---- eval: parsing expectations ---- */
 
 static bool add_expect(struct script *s, struct expects *list, struct str rest)
 {
@@ -356,7 +383,7 @@ static bool add_expect(struct script *s, struct expects *list, struct str rest)
 
 static bool read_expect(struct script *s, struct block *b, struct str rest)
 {
-    struct str what = take_word(&rest);
+    struct str what = next_word(&rest);
     if (str_eq(what, STR("ordered")))
         b->ordered = true;
     else if (str_eq(what, STR("no_warn")))
@@ -377,10 +404,10 @@ static bool read_expect(struct script *s, struct block *b, struct str rest)
         return ok || script_fail(s, "bad string %.*s", STR_ARG(rest));
     } else if (str_eq(what, STR("range"))) {
         b->range_vector = true;
-        return take_keyword(s, &rest, "vector") && take_keyword(s, &rest, "from") &&
-               take_ms(s, &rest, &b->vector_from) && take_keyword(s, &rest, "to") &&
-               take_ms(s, &rest, &b->to) && take_keyword(s, &rest, "step") &&
-               take_ms(s, &rest, &b->step);
+        return expect_keyword(s, &rest, "vector") && expect_keyword(s, &rest, "from") &&
+               parse_time_ms(s, &rest, &b->vector_from) && expect_keyword(s, &rest, "to") &&
+               parse_time_ms(s, &rest, &b->to) && expect_keyword(s, &rest, "step") &&
+               parse_time_ms(s, &rest, &b->step);
     } else {
         return script_fail(s, "unknown expectation \"%.*s\"", STR_ARG(what));
     }
@@ -399,13 +426,14 @@ static bool read_block(struct script *s, struct block *b)
 {
     struct str line;
     while (next_line(s, &line) && line.n) {
-        struct str rest = line, word = take_word(&rest);
+        struct str rest = line, word = next_word(&rest);
         double v;
         if (str_eq(word, STR("expect"))) {
             if (!read_expect(s, b, rest))
                 return false;
             continue;
         }
+
         if (str_eq(word, STR("expected_fail_message")) ||
             str_eq(word, STR("expected_fail_regexp"))) {
             b->fail.n = 0;
@@ -414,25 +442,27 @@ static bool read_block(struct script *s, struct block *b)
             };
             return true;
         }
+
         if (rest.n == 0 && parse_number_text(word, &v)) {
             b->scalar_expected = true;
             b->scalar = v;
             return true;
         }
+
         if (!read_result_line(s, b, line))
             return false;
     }
     return true;
 }
 
-/* ---- eval: comparing ---- */
+/* ---- eval: comparing results ---- */
 
 struct outcome {
-    struct promql_result *result; /* NULL: failed */
+    struct promql_result *result; /* NULL if the query failed. */
     struct err err;
 };
 
-/* Always false. */
+/* Appends a description to why and returns false. */
 static bool PRINTF_LIKE(2, 3) mismatch(struct buf *why, const char *fmt, ...)
 {
     va_list ap;
@@ -442,7 +472,7 @@ static bool PRINTF_LIKE(2, 3) mismatch(struct buf *why, const char *fmt, ...)
     return false;
 }
 
-static bool text_fits(const struct expect *e, struct str text)
+static bool text_matches(const struct expect *e, struct str text)
 {
     if (e->kind == EXPECT_ANY)
         return true;
@@ -455,35 +485,40 @@ static bool text_fits(const struct expect *e, struct str text)
     return ok;
 }
 
-/* A warning or info ends with its place in the query, " (1:25)", and that of monotonicity with what it found before that. Upstream's
- * scripts have these in some releases, and not in others. */
-static bool note_fits(const struct expect *e, struct str text)
+/* Matches an annotation with or without its suffix. The suffix is the position, such as " (1:25)",
+ * which in the monotonicity annotation follows details about the buckets. Prometheus's scripts
+ * include the suffix in some releases only. */
+static bool annotation_matches(const struct expect *e, struct str text)
 {
-    size_t end = str_find(text, STR(", from buckets ")), place = str_rfind_byte(text, '(');
-    if (end == STR_NPOS && place != STR_NPOS &&
-        str_eq(str_trim_set(str_from(text, place + 1), STR("0123456789:")), STR(")")))
-        end = place - 1;
-    return text_fits(e, text) || (end != STR_NPOS && text_fits(e, str_sub(text, 0, end)));
+    size_t end = str_find(text, STR(", from buckets ")), position = str_rfind_byte(text, '(');
+    if (end == STR_NPOS && position != STR_NPOS &&
+        str_eq(str_trim_set(str_from(text, position + 1), STR("0123456789:")), STR(")")))
+        end = position - 1;
+    return text_matches(e, text) || (end != STR_NPOS && text_matches(e, str_sub(text, 0, end)));
 }
 
-static bool check_notes(const struct expects *want, bool none, const struct str_list *got,
-                        const char *what, struct buf *why)
+/* Checks that every expectation matches an annotation and, if there are expectations, that every
+ * annotation matches one. */
+static bool check_annotations(const struct expects *want, bool none, const struct str_list *got,
+                              const char *what, struct buf *why)
 {
     if (none && got->n)
         return mismatch(why, "unexpected %s: %.*s", what, STR_ARG(got->v[0]));
+
     for (size_t i = 0; i < want->n; i++) {
         bool found = false;
         for (size_t k = 0; k < got->n; k++)
-            found |= note_fits(&want->v[i], got->v[k]);
+            found |= annotation_matches(&want->v[i], got->v[k]);
         if (!found)
             return mismatch(why, "expected %s \"%.*s\", got %zu: %.*s", what,
                             STR_ARG(want->v[i].text), got->n,
                             STR_ARG(got->n ? got->v[0] : STR_EMPTY));
     }
+
     for (size_t k = 0; want->n && k < got->n; k++) {
         bool found = false;
         for (size_t i = 0; i < want->n; i++)
-            found |= note_fits(&want->v[i], got->v[k]);
+            found |= annotation_matches(&want->v[i], got->v[k]);
         if (!found)
             return mismatch(why, "unexpected %s: %.*s", what, STR_ARG(got->v[k]));
     }
@@ -516,6 +551,7 @@ static bool histograms_near(struct script *s, const struct script_item *want,
     float_histogram_copy(&s->arena, got, &b);
     float_histogram_compact(&s->arena, &a);
     float_histogram_compact(&s->arena, &b);
+
     if (a.schema != b.schema || a.custom_values_count != b.custom_values_count)
         return false;
     for (size_t i = 0; i < a.custom_values_count; i++)
@@ -523,14 +559,15 @@ static bool histograms_near(struct script *s, const struct script_item *want,
             return false;
     if (want->hint_stated && a.hint != b.hint)
         return false;
+
     return a.zero_threshold == b.zero_threshold && near(a.zero_count, b.zero_count) &&
            near(a.count, b.count) && near(a.sum, b.sum) && sides_near(&a.positive, &b.positive) &&
            sides_near(&a.negative, &b.negative);
 }
 
-static void show_sample(struct buf *out, bool there, const struct float_histogram *h, double v)
+static void show_sample(struct buf *out, bool present, const struct float_histogram *h, double v)
 {
-    if (!there)
+    if (!present)
         buf_c(out, "nothing");
     else if (h)
         float_histogram_write(out, h);
@@ -538,7 +575,7 @@ static void show_sample(struct buf *out, bool there, const struct float_histogra
         num_write_f64(out, v, 'g', -1);
 }
 
-/* The sample of series p at t against an item (NULL: none is expected). */
+/* Compares the sample of p at time t with want, which is NULL if no sample is expected. */
 static bool check_point(struct script *s, const struct promql_series *p, int64_t t,
                         const struct script_item *want, struct buf *why)
 {
@@ -547,6 +584,7 @@ static bool check_point(struct script *s, const struct promql_series *p, int64_t
         i++;
     while (k < p->hn && p->ht[k] != t)
         k++;
+
     bool has_float = i < p->n, has_histogram = k < p->hn, ok;
     if (!want || want->omitted)
         ok = !has_float && !has_histogram;
@@ -556,6 +594,7 @@ static bool check_point(struct script *s, const struct promql_series *p, int64_t
         ok = has_float && !has_histogram && near(want->v, p->v[i]);
     if (ok)
         return true;
+
     labels_write_prometheus(why, p->labels);
     mismatch(why, " at %lld: want ", (long long)t);
     show_sample(why, want && !want->omitted, want ? want->h : NULL, want ? want->v : 0);
@@ -573,7 +612,7 @@ static const struct promql_series *find_series(const struct promql_result *r, st
     return NULL;
 }
 
-/* Always false. */
+/* Appends a description and a label set to why and returns false. */
 static bool mismatch_of(struct buf *why, const char *what, struct labels ls)
 {
     buf_c(why, what);
@@ -593,6 +632,7 @@ static bool check_vector(struct script *s, const struct block *b, const struct p
             here |= r->series[i].ht[k] == t;
         present += here;
     }
+
     for (size_t i = 0; i < b->lines_count; i++) {
         const struct script_line *l = &b->lines[i];
         const struct promql_series *p = find_series(r, l->labels);
@@ -605,6 +645,7 @@ static bool check_vector(struct script *s, const struct block *b, const struct p
         if (!check_point(s, p, t, l->n ? &l->v[0] : NULL, why))
             return false;
     }
+
     if (present != b->lines_count) {
         mismatch(why, "want %zu elements, got %zu", b->lines_count, present);
         for (size_t i = 0; i < r->n && i < 5; i++)
@@ -619,6 +660,7 @@ static bool check_matrix(struct script *s, const struct block *b, const struct p
 {
     int64_t from = b->range_vector ? b->vector_from : b->from;
     size_t steps = b->step > 0 ? (size_t)((b->to - from) / b->step) + 1 : 1, expected = 0;
+
     for (size_t i = 0; i < b->lines_count; i++) {
         const struct script_line *l = &b->lines[i];
         const struct promql_series *p = find_series(r, l->labels);
@@ -626,6 +668,7 @@ static bool check_matrix(struct script *s, const struct block *b, const struct p
         for (size_t k = 0; k < l->n; k++)
             count += !l->v[k].omitted;
         expected += count > 0;
+
         if (!p && count)
             return mismatch_of(why, "missing ", l->labels);
         for (size_t k = 0; p && k < steps; k++)
@@ -637,6 +680,7 @@ static bool check_matrix(struct script *s, const struct block *b, const struct p
             return false;
         }
     }
+
     if (r->n != expected)
         return mismatch(why, "want %zu series, got %zu", expected, r->n);
     for (size_t i = 1; i < r->n; i++) {
@@ -669,7 +713,7 @@ static bool check_failure(const struct block *b, const struct outcome *o, struct
     if (o->result)
         return mismatch(why, "should fail");
     for (size_t i = 0; i < b->fail.n; i++) {
-        if (!text_fits(&b->fail.v[i], err_text(&o->err)))
+        if (!text_matches(&b->fail.v[i], err_text(&o->err)))
             return mismatch(why, "want failure \"%.*s\", got \"%s\"", STR_ARG(b->fail.v[i].text),
                             o->err.text);
     }
@@ -683,12 +727,12 @@ static bool check_outcome(struct script *s, const struct block *b, const struct 
         return check_failure(b, o, why);
     if (!o->result)
         return mismatch(why, "failed: %s", o->err.text);
-    return check_notes(&b->warn, b->no_warn, &o->result->warnings, "warning", why) &&
-           check_notes(&b->info, b->no_info, &o->result->infos, "info", why) &&
+    return check_annotations(&b->warn, b->no_warn, &o->result->warnings, "warning", why) &&
+           check_annotations(&b->info, b->no_info, &o->result->infos, "info", why) &&
            check_result(s, b, o->result, why);
 }
 
-/* ---- eval: running ---- */
+/* ---- eval: running queries ---- */
 
 static void run_query(struct script *s, struct str query, int64_t from, int64_t to, int64_t step,
                       bool range, struct outcome *o)
@@ -697,6 +741,7 @@ static void run_query(struct script *s, struct str query, int64_t from, int64_t 
     struct promql_expr *e = promql_parse(query, SCRIPT_FEATURES, &o->err);
     if (!e)
         return;
+
     const struct promql_run run = { .storage = script_store_storage(s->store),
                                     .start_ms = from,
                                     .end_ms = to,
@@ -709,19 +754,21 @@ static void run_query(struct script *s, struct str query, int64_t from, int64_t 
     promql_expr_free(e);
 }
 
-/* Puts @ t on everything that may have it, also in the place of start() and end(). */
-static void pin(struct promql_node *n, int64_t t)
+/* Adds `@ t` to each selector and subquery that has no fixed timestamp, replacing start() and
+ * end(). The bodies of subqueries are not changed. */
+static void add_at_modifiers(struct promql_node *n, int64_t t)
 {
-    struct promql_place *p = n->kind == NODE_SELECTOR   ? &n->u.selector.place
-                             : n->kind == NODE_SUBQUERY ? &n->u.subquery.place
-                                                        : NULL;
+    struct promql_time_modifiers *p = n->kind == NODE_SELECTOR   ? &n->u.selector.modifiers
+                                      : n->kind == NODE_SUBQUERY ? &n->u.subquery.place
+                                                                 : NULL;
     if (p && p->at != AT_TIME) {
         p->at = AT_TIME;
         p->at_ms = t;
     }
     for (size_t i = 0; n->kind != NODE_SUBQUERY && promql_child(n, i); i++)
-        pin(promql_child(n, i), t);
+        add_at_modifiers(promql_child(n, i), t);
 }
+
 static bool find_unsafe(void *arg, const struct promql_node *n)
 {
     if (n->kind == NODE_CALL && n->u.call.fn->at_unsafe)
@@ -729,7 +776,8 @@ static bool find_unsafe(void *arg, const struct promql_node *n)
     return true;
 }
 
-/* False: the result depends on the evaluation time all the same. */
+/* Writes the query with `@ t` added. Returns false if it is invalid or still depends on the
+ * evaluation time. */
 static bool pinned_text(struct str query, int64_t t, struct buf *out)
 {
     struct err err = { 0 };
@@ -737,15 +785,18 @@ static bool pinned_text(struct str query, int64_t t, struct buf *out)
     bool unsafe = false;
     if (!e)
         return false;
+
     promql_walk(e->root, find_unsafe, &unsafe);
-    pin(e->root, t);
+    add_at_modifiers(e->root, t);
     promql_print(out, e->root);
     promql_expr_free(e);
     return !unsafe;
 }
 
-static bool as_range_step(struct script *s, const struct block *b, struct str query, int64_t t,
-                          enum promql_type type, struct buf *why)
+/* Checks the query as the middle step of a range query. Skips queries for which that comparison is
+ * not meaningful. */
+static bool check_as_range_step(struct script *s, const struct block *b, struct str query,
+                                int64_t t, enum promql_type type, struct buf *why)
 {
     static const struct str words[] = { STR_INIT("start()"), STR_INIT("end()"), STR_INIT("range()"),
                                         STR_INIT("step()") };
@@ -755,6 +806,7 @@ static bool as_range_step(struct script *s, const struct block *b, struct str qu
     if (b->range_vector || b->string_expected || b->fail.n || type == PROMQL_MATRIX ||
         type == PROMQL_STRING)
         return true;
+
     struct outcome o;
     run_query(s, query, t - 60000, t + 60000, 60000, true, &o);
     bool ok = o.result != NULL;
@@ -772,6 +824,7 @@ static bool as_range_step(struct script *s, const struct block *b, struct str qu
             mismatch(why, "as a range query: %.*s", STR_ARG(buf_view(&inner)));
         buf_deinit(&inner);
     }
+
     promql_result_free(o.result);
     return ok;
 }
@@ -784,7 +837,7 @@ static bool run_instant(struct script *s, const struct block *b, struct str quer
     enum promql_type type = o.result ? o.result->type : PROMQL_NONE;
     bool ok = check_outcome(s, b, &o, why);
     promql_result_free(o.result);
-    return ok && as_range_step(s, b, query, t, type, why);
+    return ok && check_as_range_step(s, b, query, t, type, why);
 }
 
 static bool run_variants(struct script *s, const struct block *b, struct buf *why)
@@ -804,37 +857,41 @@ static bool run_variants(struct script *s, const struct block *b, struct buf *wh
     return ok;
 }
 
-static bool run_eval(struct script *s, struct str rest, struct str verb)
+/* Parses and runs an eval block. A failed case is reported and does not cause a false result. */
+static bool run_eval(struct script *s, struct str rest, struct str command)
 {
     struct block b = { .line_number = s->line_number };
-    struct str kind = take_word(&rest);
+    struct str kind = next_word(&rest);
     if (str_eq_nocase(kind, STR("instant"))) {
-        if (!take_keyword(s, &rest, "at") || !take_ms(s, &rest, &b.from))
+        if (!expect_keyword(s, &rest, "at") || !parse_time_ms(s, &rest, &b.from))
             return false;
         b.to = b.from;
     } else if (str_eq_nocase(kind, STR("range"))) {
         b.is_range = true;
-        if (!take_keyword(s, &rest, "from") || !take_ms(s, &rest, &b.from) ||
-            !take_keyword(s, &rest, "to") || !take_ms(s, &rest, &b.to) ||
-            !take_keyword(s, &rest, "step") || !take_ms(s, &rest, &b.step))
+        if (!expect_keyword(s, &rest, "from") || !parse_time_ms(s, &rest, &b.from) ||
+            !expect_keyword(s, &rest, "to") || !parse_time_ms(s, &rest, &b.to) ||
+            !expect_keyword(s, &rest, "step") || !parse_time_ms(s, &rest, &b.step))
             return false;
         if (b.to < b.from || b.step <= 0)
             return script_fail(s, "bad range");
     } else {
         return script_fail(s, "unknown evaluation \"%.*s\"", STR_ARG(kind));
     }
+
     b.query = rest;
-    if (str_eq_nocase(verb, STR("eval_fail")))
+    if (str_eq_nocase(command, STR("eval_fail")))
         b.fail.v[b.fail.n++] = (struct expect){ .kind = EXPECT_ANY };
-    else if (str_eq_nocase(verb, STR("eval_warn")))
+    else if (str_eq_nocase(command, STR("eval_warn")))
         b.warn.v[b.warn.n++] = (struct expect){ .kind = EXPECT_ANY };
-    else if (str_eq_nocase(verb, STR("eval_info")))
+    else if (str_eq_nocase(command, STR("eval_info")))
         b.info.v[b.info.n++] = (struct expect){ .kind = EXPECT_ANY };
-    b.ordered = str_eq_nocase(verb, STR("eval_ordered"));
+    b.ordered = str_eq_nocase(command, STR("eval_ordered"));
+
     if (!read_block(s, &b))
         return false;
     if ((b.no_warn && b.warn.n) || (b.no_info && b.info.n) || (b.is_range && b.ordered))
         return script_fail(s, "expectations contradict each other");
+
     struct buf why = { 0 };
     bool ok;
     if (b.is_range) {
@@ -845,6 +902,7 @@ static bool run_eval(struct script *s, struct str rest, struct str verb)
     } else {
         ok = run_variants(s, &b, &why);
     }
+
     s->counts->passed += ok;
     s->counts->failed += !ok;
     if (!ok)
@@ -856,7 +914,7 @@ static bool run_eval(struct script *s, struct str rest, struct str verb)
 
 static bool run_command(struct script *s, struct str line)
 {
-    struct str rest = line, word = take_word(&rest);
+    struct str rest = line, word = next_word(&rest);
     if (str_eq_nocase(word, STR("clear"))) {
         script_store_free(s->store);
         s->store = script_store_new();
@@ -866,6 +924,7 @@ static bool run_command(struct script *s, struct str line)
         return run_load(s, rest, false);
     if (str_eq_nocase(word, STR("load_with_nhcb")))
         return run_load(s, rest, true);
+
     static const struct str evals[] = { STR_INIT("eval"), STR_INIT("eval_fail"),
                                         STR_INIT("eval_warn"), STR_INIT("eval_info"),
                                         STR_INIT("eval_ordered") };
@@ -883,6 +942,7 @@ bool testscript_run(struct str text, struct buf *report, struct testscript_count
     };
     struct str line;
     bool ok = true;
+
     arena_init(&s.arena, ARENA_NO_LIMIT);
     while (ok && next_line(&s, &line)) {
         if (line.n == 0)
@@ -890,6 +950,7 @@ bool testscript_run(struct str text, struct buf *report, struct testscript_count
         ok = run_command(&s, line);
         arena_reset(&s.arena);
     }
+
     arena_deinit(&s.arena);
     script_store_free(s.store);
     return ok;

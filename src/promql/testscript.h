@@ -1,8 +1,9 @@
-/* Test scripts in upstream's language: load samples, evaluate queries, compare. Behind
- * `tocsinctl test promql` and the conformance runner.
+/* Runs scripts in Prometheus's PromQL test language, which load samples, evaluate queries and
+ * compare the results. `tocsinctl test promql` and the conformance tests use it.
  *
- * A script runs on a store of its own in memory. Every eval block is one case; a failed one is reported and the script goes
- * on. What is no script at all (a line that says nothing, samples that cannot be loaded) ends it. */
+ * Each script has its own in-memory storage and runs on the calling thread. Every eval block is one
+ * test case. A failed case is reported and the script continues. A syntax error or a sample that
+ * cannot be loaded ends the script. */
 #ifndef TOCSIN_PROMQL_TESTSCRIPT_H
 #define TOCSIN_PROMQL_TESTSCRIPT_H
 
@@ -17,37 +18,46 @@
 #include <stddef.h>
 
 struct testscript_counts {
-    size_t passed, failed; /* eval blocks */
+    size_t passed, failed; /* Numbers of eval blocks. */
 };
-/* Failures are appended to `report`, one line each: "line N: query: what differs". False: the script cannot go on; err has
- * the line. */
+
+/* Runs a script and adds to *counts. Appends a line "line N: query: difference" to report for each
+ * failed case. Returns false, with the line number in err, if the script cannot continue. */
 MUST_CHECK bool testscript_run(struct str text, struct buf *report,
                                struct testscript_counts *counts, struct err *err);
 
-/* ---- series and their samples as a line describes them, here and in unit tests of rules ---- */
+/* ---- Series notation, which rule unit tests also use ---- */
 
 struct script_item {
-    bool omitted; /* a gap */
+    bool omitted; /* There is no sample at this position. */
     double v;
     struct float_histogram *h;
     bool hint_stated;
 };
 struct script_line {
     struct labels labels;
-    bool is_start_times; /* metric@st: `starts` are offsets in ms, has_start per position */
+
+    /* The line has the form metric@st. Then `starts` holds offsets in milliseconds, and has_start
+     * marks the positions that have one. */
+    bool is_start_times;
     struct script_item *v;
     int64_t *starts;
     bool *has_start;
     size_t n;
 };
 #define SCRIPT_ITEMS_MAX 1000000
-/* "metric{a=\"b\"} 1 2+1x5 _ stale {{sum:1 count:1}}"; everything in the arena. */
+
+/* Parses a line such as `metric{a="b"} 1 2+1x5 _ stale {{sum:1 count:1}}` into the arena. Fails on
+ * a syntax error, or with ERR_LIMIT above SCRIPT_ITEMS_MAX samples. */
 MUST_CHECK bool script_line_parse(struct arena *a, struct str text, struct script_line *out,
                                   struct err *err);
-/* The same, but only the first `wanted` samples are kept, and count for the limit: "0x10000000" is how people say "for ever". */
+
+/* Like script_line_parse(), but keeps only the first `wanted` samples. Only those count towards the
+ * limit, because users write "0x10000000" for a series that never ends. */
 MUST_CHECK bool script_line_parse_first(struct arena *a, struct str text, size_t wanted,
                                         struct script_line *out, struct err *err);
-/* A histogram as such a line would have it, but for the order of its parts. */
+
+/* Appends h in series notation, with its fields in a fixed order. */
 void script_histogram_write(struct buf *out, const struct float_histogram *h);
 
 #endif

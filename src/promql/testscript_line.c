@@ -1,4 +1,5 @@
-/* Series lines of test scripts: a metric and a sequence of samples. */
+/* Parses and writes the series notation of test scripts: a metric followed by a sequence of
+ * samples. */
 #include "promql/testscript_int.h"
 
 #include "base/mem.h"
@@ -15,7 +16,7 @@ struct cursor {
     struct arena *a;
     struct script_line *out;
     size_t capacity, has_start_capacity;
-    size_t wanted; /* samples after so many are read and not kept */
+    size_t wanted; /* Later samples are parsed but not kept. */
     struct err *err;
 };
 
@@ -24,12 +25,12 @@ static bool wants_more(const struct cursor *c)
     return c->out->n < c->wanted;
 }
 
-static bool bad(struct cursor *c, struct str item)
+static bool fail_bad_sample(struct cursor *c, struct str item)
 {
     return err_set(c->err, ERR_INVALID, "bad sample \"%.*s\"", STR_ARG(item));
 }
 
-static bool push(struct cursor *c, struct script_item item)
+static bool append_item(struct cursor *c, struct script_item item)
 {
     struct script_line *l = c->out;
     if (!wants_more(c))
@@ -41,11 +42,13 @@ static bool push(struct cursor *c, struct script_item item)
     return true;
 }
 
-/* The next item: up to white space outside {{ }}. */
+/* Returns the next item, which ends at white space outside {{ }}. It is empty at the end of the
+ * line. */
 static struct str next_item(struct cursor *c)
 {
     while (c->at < c->text.n && ascii_is_space(c->text.p[c->at]))
         c->at++;
+
     size_t start = c->at;
     int depth = 0;
     for (; c->at < c->text.n; c->at++) {
@@ -57,13 +60,14 @@ static struct str next_item(struct cursor *c)
     return str_of(c->text.p + start, c->at - start);
 }
 
-/* [sign] number, Inf or NaN at the start of s; *used bytes. */
-static bool take_number(struct str s, double *v, size_t *used)
+/* Parses an optionally signed number, Inf or NaN at the start of s. Sets *used to its length. */
+static bool scan_number(struct str s, double *v, size_t *used)
 {
     size_t i = 0;
     double sign = 1;
     if (i < s.n && (s.p[i] == '+' || s.p[i] == '-'))
         sign = s.p[i++] == '-' ? -1 : 1;
+
     struct str rest = str_from(s, i);
     if (rest.n >= 3 && (str_eq_nocase(str_sub(rest, 0, 3), STR("inf")) ||
                         str_eq_nocase(str_sub(rest, 0, 3), STR("nan")))) {
@@ -71,12 +75,14 @@ static bool take_number(struct str s, double *v, size_t *used)
         *used = i + 3;
         return true;
     }
+
     size_t n = 0;
     while (n < rest.n &&
            (ascii_is_digit(rest.p[n]) || rest.p[n] == '.' || rest.p[n] == '_' || rest.p[n] == 'e' ||
             rest.p[n] == 'E' ||
             ((rest.p[n] == '+' || rest.p[n] == '-') && n > 0 && (rest.p[n - 1] | 32) == 'e')))
         n++;
+
     *used = i + n;
     if (n == 0 || !parse_number_text(str_sub(rest, 0, n), v))
         return false;
@@ -84,8 +90,8 @@ static bool take_number(struct str s, double *v, size_t *used)
     return true;
 }
 
-/* xN at the start of s, all of it. */
-static bool take_times(struct str s, size_t *n)
+/* Parses s as a repeat count of the form xN. */
+static bool parse_repeat_count(struct str s, size_t *n)
 {
     uint64_t v;
     if (s.n < 2 || s.p[0] != 'x' || !num_parse_u64(str_from(s, 1), 10, &v))
@@ -94,24 +100,27 @@ static bool take_times(struct str s, size_t *n)
     return true;
 }
 
-static bool take_float(struct cursor *c, struct str item)
+/* Expands an item of the form v, vxN or v+dxN. A repeat count of N yields N + 1 samples. */
+static bool parse_float_item(struct cursor *c, struct str item)
 {
     double v, d = 0;
     size_t used, n = 0;
-    if (!take_number(item, &v, &used))
-        return bad(c, item);
+    if (!scan_number(item, &v, &used))
+        return fail_bad_sample(c, item);
+
     struct str rest = str_from(item, used);
     if (rest.n && (rest.p[0] == '+' || rest.p[0] == '-')) {
-        if (!take_number(rest, &d, &used))
-            return bad(c, item);
+        if (!scan_number(rest, &d, &used))
+            return fail_bad_sample(c, item);
         rest = str_from(rest, used);
-        if (!take_times(rest, &n))
-            return bad(c, item);
-    } else if (rest.n && !take_times(rest, &n)) {
-        return bad(c, item);
+        if (!parse_repeat_count(rest, &n))
+            return fail_bad_sample(c, item);
+    } else if (rest.n && !parse_repeat_count(rest, &n)) {
+        return fail_bad_sample(c, item);
     }
+
     for (size_t i = 0; i <= n && wants_more(c); i++) {
-        if (!push(c, (struct script_item){ .v = v }))
+        if (!append_item(c, (struct script_item){ .v = v }))
             return false;
         if (d != 0)
             v += d;
@@ -119,14 +128,14 @@ static bool take_float(struct cursor *c, struct str item)
     return true;
 }
 
-/* ---- histograms ---- */
+/* ---- Histograms ---- */
 
-struct described {
+struct histogram_literal {
     struct float_histogram h;
     bool hint_stated;
 };
 
-static bool take_list(struct cursor *c, struct str text, double **v, size_t *n)
+static bool parse_number_list(struct cursor *c, struct str text, double **v, size_t *n)
 {
     *v = arena_alloc_array(c->a, text.n / 2 + 2, sizeof **v);
     *n = 0;
@@ -134,7 +143,7 @@ static bool take_list(struct cursor *c, struct str text, double **v, size_t *n)
         size_t end = 0, used;
         while (end < text.n && !ascii_is_space(text.p[end]))
             end++;
-        if (!take_number(str_sub(text, 0, end), &(*v)[*n], &used) || used != end)
+        if (!scan_number(str_sub(text, 0, end), &(*v)[*n], &used) || used != end)
             return false;
         ++*n;
         text = str_from(text, end);
@@ -169,20 +178,22 @@ static bool is_schema(int64_t v)
     return v == HISTOGRAM_SCHEMA_CUSTOM || (v >= HISTOGRAM_SCHEMA_MIN && v <= HISTOGRAM_SCHEMA_MAX);
 }
 
-/* Between {{ and }}. */
-static bool take_descriptors(struct cursor *c, struct str text, struct described *out)
+/* Parses the key:value fields between {{ and }}. */
+static bool parse_histogram_fields(struct cursor *c, struct str text, struct histogram_literal *out)
 {
     double *positive = NULL, *negative = NULL, v = 0;
     size_t positive_n = 0, negative_n = 0;
     int64_t offset = 0, n_offset = 0, schema = 0;
-    *out = (struct described){ 0 };
+    *out = (struct histogram_literal){ 0 };
     struct float_histogram *h = &out->h;
+
     while ((text = str_trim(text)).n) {
         size_t colon = str_find_byte(text, ':');
         if (colon == STR_NPOS)
             return false;
         struct str key = str_sub(text, 0, colon), value;
         text = str_from(text, colon + 1);
+
         bool list = text.n && text.p[0] == '[';
         size_t end = 0;
         while (end < text.n && (list ? text.p[end] != ']' : !ascii_is_space(text.p[end])))
@@ -191,15 +202,16 @@ static bool take_descriptors(struct cursor *c, struct str text, struct described
             return false;
         value = list ? str_sub(text, 1, end - 1) : str_sub(text, 0, end);
         text = str_from(text, list ? end + 1 : end);
+
         bool ok = true;
         size_t used = 0;
         if (str_eq_nocase(key, STR("buckets")))
-            ok = list && take_list(c, value, &positive, &positive_n);
+            ok = list && parse_number_list(c, value, &positive, &positive_n);
         else if (str_eq_nocase(key, STR("n_buckets")))
-            ok = list && take_list(c, value, &negative, &negative_n);
+            ok = list && parse_number_list(c, value, &negative, &negative_n);
         else if (str_eq_nocase(key, STR("custom_values"))) {
             double *bounds;
-            ok = list && take_list(c, value, &bounds, &h->custom_values_count);
+            ok = list && parse_number_list(c, value, &bounds, &h->custom_values_count);
             h->custom_values = ok ? bounds : NULL;
         } else if (str_eq_nocase(key, STR("schema")))
             ok = num_parse_i64(value, 10, &schema) && is_schema(schema);
@@ -211,7 +223,7 @@ static bool take_descriptors(struct cursor *c, struct str text, struct described
             ok = hint_value(value, &h->hint);
             out->hint_stated = true;
         } else {
-            ok = take_number(value, &v, &used) && used == value.n;
+            ok = scan_number(value, &v, &used) && used == value.n;
             if (str_eq_nocase(key, STR("sum")))
                 h->sum = v;
             else if (str_eq_nocase(key, STR("count")))
@@ -226,56 +238,63 @@ static bool take_descriptors(struct cursor *c, struct str text, struct described
         if (!ok)
             return false;
     }
+
     h->schema = (int32_t)schema;
     one_span(c, &h->positive, positive, positive_n, (int32_t)offset);
     one_span(c, &h->negative, negative, negative_n, (int32_t)n_offset);
     return true;
 }
 
-/* {{...}} at the start of s. */
-static bool take_braces(struct cursor *c, struct str s, struct described *out, struct str *rest)
+/* Parses {{...}} at the start of s and sets *rest to the text after it. */
+static bool parse_histogram_literal(struct cursor *c, struct str s, struct histogram_literal *out,
+                                    struct str *rest)
 {
     size_t end = str_find(s, STR("}}"));
     if (!str_starts(s, STR("{{")) || end == STR_NPOS)
         return false;
     *rest = str_from(s, end + 2);
-    return take_descriptors(c, str_sub(s, 2, end - 2), out);
+    return parse_histogram_fields(c, str_sub(s, 2, end - 2), out);
 }
 
-static bool take_histogram(struct cursor *c, struct str item)
+/* Expands a histogram item, which can have an increment and a repeat count like a float. */
+static bool parse_histogram_item(struct cursor *c, struct str item)
 {
-    struct described first, delta = { 0 };
+    struct histogram_literal first, delta = { 0 };
     struct str rest;
     size_t n = 0;
     char op = 0;
-    if (!take_braces(c, item, &first, &rest))
-        return bad(c, item);
+
+    if (!parse_histogram_literal(c, item, &first, &rest))
+        return fail_bad_sample(c, item);
     if (rest.n && (rest.p[0] == '+' || rest.p[0] == '-')) {
         op = rest.p[0];
-        if (!take_braces(c, str_from(rest, 1), &delta, &rest) || !take_times(rest, &n))
-            return bad(c, item);
-    } else if (rest.n && !take_times(rest, &n)) {
-        return bad(c, item);
+        if (!parse_histogram_literal(c, str_from(rest, 1), &delta, &rest) ||
+            !parse_repeat_count(rest, &n))
+            return fail_bad_sample(c, item);
+    } else if (rest.n && !parse_repeat_count(rest, &n)) {
+        return fail_bad_sample(c, item);
     }
+
     struct float_histogram cur = first.h;
     for (size_t i = 0; i <= n && wants_more(c); i++) {
         struct float_histogram *h = ARENA_NEW(c->a, struct float_histogram);
         float_histogram_copy(c->a, &cur, h);
-        if (!push(c, (struct script_item){ .h = h,
-                                           .hint_stated = first.hint_stated || delta.hint_stated }))
+        if (!append_item(c, (struct script_item){
+                                .h = h, .hint_stated = first.hint_stated || delta.hint_stated }))
             return false;
+
         struct histogram_notes notes = { 0 };
         if (op == '+' && !float_histogram_add(c->a, &cur, &delta.h, &notes))
-            return bad(c, item);
+            return fail_bad_sample(c, item);
         if (op == '-' && !float_histogram_sub(c->a, &cur, &delta.h, &notes))
-            return bad(c, item);
+            return fail_bad_sample(c, item);
         if (op)
             cur.hint = delta.hint_stated ? delta.h.hint : first.h.hint;
     }
     return true;
 }
 
-/* ---- start times ---- */
+/* ---- Start timestamps ---- */
 
 static bool push_start(struct cursor *c, bool has, int64_t ms)
 {
@@ -289,19 +308,21 @@ static bool push_start(struct cursor *c, bool has, int64_t ms)
     return true;
 }
 
-/* A signed duration of one unit at the start of s. */
-static bool take_duration(struct str s, int64_t *ms, size_t *used)
+/* Parses a signed duration with a single unit at the start of s. */
+static bool scan_duration(struct str s, int64_t *ms, size_t *used)
 {
     size_t i = 0;
     int64_t sign = 1;
     struct err err = { 0 };
     if (i < s.n && (s.p[i] == '+' || s.p[i] == '-'))
         sign = s.p[i++] == '-' ? -1 : 1;
+
     size_t end = i;
     while (end < s.n && ascii_is_digit(s.p[end]))
         end++;
     while (end < s.n && ascii_is_alpha(s.p[end]) && s.p[end] != 'x')
         end++;
+
     *used = end;
     if (!duration_parse(str_sub(s, i, end - i), ms, &err))
         return false;
@@ -309,37 +330,40 @@ static bool take_duration(struct str s, int64_t *ms, size_t *used)
     return true;
 }
 
-static bool take_start(struct cursor *c, struct str item)
+static bool parse_start_item(struct cursor *c, struct str item)
 {
     int64_t ms, delta = 0;
     size_t used, n = 0;
     if (item.p[0] == '_') {
-        if (item.n > 1 && !take_times(str_from(item, 1), &n))
-            return bad(c, item);
+        if (item.n > 1 && !parse_repeat_count(str_from(item, 1), &n))
+            return fail_bad_sample(c, item);
         for (size_t i = 0; i < (item.n > 1 ? n : 1); i++)
             if (!push_start(c, false, 0))
                 return false;
         return true;
     }
-    if (!take_duration(item, &ms, &used))
-        return bad(c, item);
+
+    if (!scan_duration(item, &ms, &used))
+        return fail_bad_sample(c, item);
     struct str rest = str_from(item, used);
     if (rest.n && (rest.p[0] == '+' || rest.p[0] == '-')) {
-        if (!take_duration(rest, &delta, &used))
-            return bad(c, item);
+        if (!scan_duration(rest, &delta, &used))
+            return fail_bad_sample(c, item);
         rest = str_from(rest, used);
     }
-    if (rest.n && !take_times(rest, &n))
-        return bad(c, item);
+    if (rest.n && !parse_repeat_count(rest, &n))
+        return fail_bad_sample(c, item);
+
     for (size_t i = 0; i <= n; i++, ms += delta)
         if (!push_start(c, true, ms))
             return false;
     return true;
 }
 
-/* ---- the line ---- */
+/* ---- Lines ---- */
 
-/* Where the metric ends: white space outside braces and quotes. */
+/* Returns the length of the metric. It ends after its closing brace, or at white space or '@'
+ * outside braces and quotes. */
 static size_t metric_end(struct str s)
 {
     int depth = 0;
@@ -382,6 +406,7 @@ bool script_line_parse_first(struct arena *a, struct str text, size_t wanted,
     *out = (struct script_line){ 0 };
     if (!promql_parse_metric(a, str_sub(text, 0, end), &out->labels, err))
         return false;
+
     struct cursor c = {
         .text = str_from(text, end), .a = a, .out = out, .wanted = wanted, .err = err
     };
@@ -389,19 +414,21 @@ bool script_line_parse_first(struct arena *a, struct str text, size_t wanted,
         out->is_start_times = true;
         c.text = str_from(c.text, 3);
     }
+
     for (struct str item; (item = next_item(&c)).n;) {
         bool ok = true;
         size_t n = 1;
         if (out->is_start_times) {
-            ok = take_start(&c, item);
+            ok = parse_start_item(&c, item);
         } else if (item.p[0] == '_') {
-            ok = item.n == 1 || take_times(str_from(item, 1), &n) || bad(&c, item);
+            ok = item.n == 1 || parse_repeat_count(str_from(item, 1), &n) ||
+                 fail_bad_sample(&c, item);
             for (size_t i = 0; i < n && ok && wants_more(&c); i++)
-                ok = push(&c, (struct script_item){ .omitted = true });
+                ok = append_item(&c, (struct script_item){ .omitted = true });
         } else if (str_eq(item, STR("stale"))) {
-            ok = push(&c, (struct script_item){ .v = stale_nan() });
+            ok = append_item(&c, (struct script_item){ .v = stale_nan() });
         } else {
-            ok = item.p[0] == '{' ? take_histogram(&c, item) : take_float(&c, item);
+            ok = item.p[0] == '{' ? parse_histogram_item(&c, item) : parse_float_item(&c, item);
         }
         if (!ok)
             return false;
@@ -409,7 +436,7 @@ bool script_line_parse_first(struct arena *a, struct str text, size_t wanted,
     return true;
 }
 
-/* ---- writing ---- */
+/* ---- Writing ---- */
 
 static void write_number(struct buf *out, const char *key, double v)
 {
@@ -432,7 +459,8 @@ static void write_list(struct buf *out, const char *key, const double *v, size_t
     buf_byte(out, ']');
 }
 
-/* Lines know one run of buckets: gaps are filled with empty ones. */
+/* Writes the buckets of one sign. The notation has only one span, so gaps are filled with empty
+ * buckets. */
 static void write_side(struct buf *out, const char *offset_key, const char *key,
                        const struct float_side *side)
 {
@@ -440,6 +468,7 @@ static void write_side(struct buf *out, const char *offset_key, const char *key,
     size_t at = 0, n = 0;
     if (side->buckets_count && side->spans[0].offset)
         buf_printf(out, " %s:%d", offset_key, side->spans[0].offset);
+
     for (size_t i = 0; i < side->spans_count; i++) {
         for (int32_t gap = 0; i && gap < side->spans[i].offset; gap++)
             buf_printf(&buckets, "%s0", n++ ? " " : "");
@@ -449,6 +478,7 @@ static void write_side(struct buf *out, const char *offset_key, const char *key,
             num_write_f64(&buckets, side->buckets[at++], 'g', -1);
         }
     }
+
     if (n)
         buf_printf(out, " %s:[%.*s]", key, STR_ARG(buf_view(&buckets)));
     buf_deinit(&buckets);
@@ -460,6 +490,7 @@ void script_histogram_write(struct buf *out, const struct float_histogram *h)
         [RESET_YES] = "reset", [RESET_NO] = "not_reset", [RESET_GAUGE] = "gauge"
     };
     struct buf text = { 0 };
+
     if (h->schema)
         buf_printf(&text, " schema:%d", h->schema);
     write_number(&text, "count", h->count);
@@ -470,6 +501,7 @@ void script_histogram_write(struct buf *out, const struct float_histogram *h)
         write_list(&text, "custom_values", h->custom_values, h->custom_values_count);
     if (h->hint != RESET_UNKNOWN)
         buf_printf(&text, " counter_reset_hint:%s", hints[h->hint]);
+
     write_side(&text, "offset", "buckets", &h->positive);
     write_side(&text, "n_offset", "n_buckets", &h->negative);
     buf_printf(out, "{{%.*s}}", STR_ARG(str_from(buf_view(&text), text.n ? 1 : 0)));

@@ -1,5 +1,9 @@
-/* The runner's store: series in an array, sorted when read. Appending gives each histogram the hint that the real store would
- * show: gauge if given; unknown for the first of a run, not reset for the others. */
+/* The in-memory storage of the test script runner. Series are kept in an array that is sorted on
+ * demand.
+ *
+ * Each appended histogram gets the counter reset hint that the TSDB would return. A gauge stays a
+ * gauge. The first histogram of a run without resets is `unknown`, and the others are `not_reset`.
+ */
 #include "promql/testscript_int.h"
 
 #include "base/map.h"
@@ -14,9 +18,10 @@ struct script_series {
     int64_t *st, *hst;
     size_t st_capacity, hst_capacity;
     int64_t last_t;
-    bool any, last_is_run; /* the last sample was a histogram that a run may go on from */
+    bool any, last_is_run; /* last_is_run: the last sample can start or extend a run. */
     bool has_starts;
 };
+
 struct script_store {
     struct storage base;
     struct arena arena;
@@ -26,15 +31,17 @@ struct script_store {
     bool sorted;
 };
 
-struct script_view { /* series as a querier shows it */
+struct script_view { /* A series as a querier returns it. */
     struct series base;
     struct script_series *s;
 };
+
 struct script_set {
     struct series_set base;
     struct script_view *v;
     size_t n, at;
 };
+
 struct script_querier {
     struct querier base;
     struct script_store *st;
@@ -48,6 +55,7 @@ struct script_series *script_store_series(struct script_store *st, struct labels
     struct script_series *s = map_get(&st->by_key, key);
     if (s)
         return s;
+
     s = ARENA_NEW(&st->arena, struct script_series);
     s->labels = labels_copy(&st->arena, ls);
     map_put(&st->by_key, key, s);
@@ -68,6 +76,7 @@ bool script_series_add(struct script_store *st, struct script_series *s, int64_t
 {
     if (s->any && t <= s->last_t)
         return err_set(err, ERR_INVALID, "out of order sample");
+
     s->any = true;
     s->last_t = t;
     s->has_starts |= start != 0;
@@ -77,6 +86,7 @@ bool script_series_add(struct script_store *st, struct script_series *s, int64_t
         s->last_is_run = false;
         return true;
     }
+
     struct arena *a = columns_arena(&s->c);
     struct float_histogram *copy = ARENA_NEW(a, struct float_histogram);
     float_histogram_copy(a, h, copy);
@@ -87,7 +97,7 @@ bool script_series_add(struct script_store *st, struct script_series *s, int64_t
     return true;
 }
 
-/* ---- reading ---- */
+/* ---- Storage interface ---- */
 
 static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
                       struct err *err)
@@ -100,6 +110,7 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
         st = arena_alloc_array(columns_arena(out), n0 + s->c.n + 1, sizeof *st);
         hst = arena_alloc_array(columns_arena(out), h0 + s->c.hn + 1, sizeof *hst);
     }
+
     for (size_t i = 0; i < s->c.n; i++) {
         if (s->c.t[i] < mint || s->c.t[i] > maxt)
             continue;
@@ -107,6 +118,7 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
             st[out->n] = s->st[i];
         columns_push(out, s->c.t[i], s->c.v[i]);
     }
+
     for (size_t i = 0; i < s->c.hn; i++) {
         if (s->c.ht[i] < mint || s->c.ht[i] > maxt)
             continue;
@@ -114,10 +126,12 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
             hst[out->hn] = s->hst[i];
         columns_push_histogram(out, s->c.ht[i], s->c.h[i]);
     }
+
     out->st = st;
     out->hst = hst;
     return true;
 }
+
 static bool view_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg,
                         struct err *err)
 {
@@ -154,6 +168,7 @@ static bool q_select(struct querier *base, const struct matchers *ms,
     if (!st->sorted && st->n)
         qsort(st->v, st->n, sizeof(struct script_series *), series_order);
     st->sorted = true;
+
     struct script_set *set = ARENA_NEW(base->arena, struct script_set);
     set->base.ops = &set_ops;
     set->v = arena_alloc_array(base->arena, st->n + 1, sizeof *set->v);
@@ -164,6 +179,7 @@ static bool q_select(struct querier *base, const struct matchers *ms,
     *out = &set->base;
     return true;
 }
+
 static bool q_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
                      struct strs *out, struct err *err)
 {
@@ -175,15 +191,18 @@ static bool q_values(struct querier *q, struct str name, const struct matchers *
     *out = (struct strs){ 0 };
     return true;
 }
+
 static bool q_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
                     struct err *err)
 {
     return q_values(q, STR_EMPTY, ms, limit, out, err);
 }
+
 static void q_close(struct querier *q)
 {
     (void)q;
 }
+
 static const struct querier_ops q_ops = {
     .select = q_select, .label_values = q_values, .label_names = q_names, .close = q_close
 };
@@ -198,6 +217,7 @@ static bool store_querier(struct storage *base, struct arena *a, int64_t mint, i
     *out = &q->base;
     return true;
 }
+
 static bool store_appender(struct storage *st, const struct append_options *o, struct appender **a,
                            struct err *err)
 {
@@ -205,14 +225,16 @@ static bool store_appender(struct storage *st, const struct append_options *o, s
     (void)o;
     (void)a;
     return err_set(err, ERR_UNAVAILABLE,
-                   "a test script's store takes samples from its script only");
+                   "a test script's store accepts samples only from its script");
 }
+
 static bool store_start(struct storage *st, int64_t *t)
 {
     (void)st;
     (void)t;
     return false;
 }
+
 static const struct storage_ops store_ops = { .querier = store_querier,
                                               .appender = store_appender,
                                               .start_time = store_start };
@@ -224,6 +246,7 @@ struct script_store *script_store_new(void)
     arena_init(&st->arena, ARENA_NO_LIMIT);
     return st;
 }
+
 void script_store_free(struct script_store *st)
 {
     if (!st)
@@ -238,6 +261,7 @@ void script_store_free(struct script_store *st)
     arena_deinit(&st->arena);
     mem_free(st);
 }
+
 struct storage *script_store_storage(struct script_store *st)
 {
     return &st->base;

@@ -1,5 +1,6 @@
-/* Functions that work element by element, on time, and on bucket groups. Element-wise ones change the column
- * they are given and pass it on. */
+/* Functions of instant vectors: element-wise arithmetic, dates and timestamps, vector(), scalar(),
+ * absent(), and the histogram functions. Element-wise functions modify the column that they receive
+ * and emit it again. */
 #include "promql/eval_int.h"
 
 #include "base/mem.h"
@@ -18,17 +19,20 @@ double fn_sgn(double v)
 {
     return v < 0 ? -1 : v > 0 ? 1 : v;
 }
+
 double fn_deg(double v)
 {
     return v * 180 / M_PI;
 }
+
 double fn_rad(double v)
 {
     return v * M_PI / 180;
 }
 
-/* Go's logarithm on amd64 takes a subnormal number apart as if it had an implicit leading bit; recorded rules and
- * dashboards compare with what it gives, so this does the same. */
+/* Go's logarithm on amd64 decodes a subnormal number as if it had an implicit leading bit. This
+ * function does the same, so that recording rules and dashboards get the same values as from
+ * Prometheus. */
 double fn_ln(double v)
 {
     uint64_t bits = f64_bits(v);
@@ -37,7 +41,7 @@ double fn_ln(double v)
     return log(f64_from_bits(bits | UINT64_C(0x3FE) << 52)) - 1022 * M_LN2;
 }
 
-/* ---- element by element ---- */
+/* ---- Element-wise functions ---- */
 
 struct elements;
 typedef double element_fn(const struct elements *e, size_t step, double v);
@@ -46,22 +50,24 @@ struct elements {
     const struct frame *f;
     element_fn *fn;
     double (*math)(double);
-    int which;        /* of date_names */
-    const char *name; /* of the function of histograms */
+    int which;        /* Index into date_names. */
+    const char *name; /* The name of the histogram function. */
     const double *a, *b;
     struct uniqueness unique;
     column_emit *emit;
     void *arg;
 };
 
-static bool pass_on(struct elements *e, struct column *c)
+/* Drops the metric name from a column that now has only floats, and emits it. */
+static bool emit_without_name(struct elements *e, struct column *c)
 {
     c->h = NULL;
     column_drop_name(e->ev, c);
     return uniqueness_check(e->ev, &e->unique, c, e->f->n) && e->emit(e->arg, c);
 }
 
-static bool element_one(void *arg, struct column *c)
+/* Applies e->fn to each float and removes the histograms. */
+static bool apply_to_column(void *arg, struct column *c)
 {
     struct elements *e = arg;
     size_t n = e->f->n, cells = 0;
@@ -73,7 +79,7 @@ static bool element_one(void *arg, struct column *c)
             c->kind[i] = CELL_NONE;
         }
     }
-    return !cells || pass_on(e, c);
+    return !cells || emit_without_name(e, c);
 }
 
 static double element_math(const struct elements *e, size_t i, double v)
@@ -81,13 +87,14 @@ static double element_math(const struct elements *e, size_t i, double v)
     (void)i;
     return e->math(v);
 }
+
 bool fn_math(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit,
              void *arg)
 {
     struct elements e = {
         .ev = ev, .f = f, .fn = element_math, .math = n->u.call.fn->math, .emit = emit, .arg = arg
     };
-    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, element_one, &e);
+    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, apply_to_column, &e);
 }
 
 static double element_round(const struct elements *e, size_t i, double v)
@@ -95,13 +102,14 @@ static double element_round(const struct elements *e, size_t i, double v)
     double inverse = 1 / (e->a ? e->a[i] : 1);
     return floor(v * inverse + 0.5) / inverse;
 }
+
 bool fn_round(struct eval *ev, const struct frame *f, const struct promql_node *n,
               column_emit *emit, void *arg)
 {
     struct elements e = { .ev = ev, .f = f, .fn = element_round, .emit = emit, .arg = arg };
     if (n->u.call.args_count > 1 && !(e.a = eval_scalar_new(ev, f, n->u.call.args[1])))
         return false;
-    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, element_one, &e);
+    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, apply_to_column, &e);
 }
 
 static double element_clamp(const struct elements *e, size_t i, double v)
@@ -109,15 +117,18 @@ static double element_clamp(const struct elements *e, size_t i, double v)
     double min = e->a ? e->a[i] : -F64_INF, max = e->b ? e->b[i] : F64_INF;
     return math_max(min, math_min(max, v));
 }
-/* max < min: nothing at that step */
+
+/* There is no result at a step where max < min. */
 static bool clamp_one(void *arg, struct column *c)
 {
     struct elements *e = arg;
     for (size_t i = 0; i < e->f->n; i++)
         if (e->a && e->b && e->b[i] < e->a[i])
             c->kind[i] = CELL_NONE;
-    return element_one(e, c);
+    return apply_to_column(e, c);
 }
+
+/* min and max are the argument indexes of the bounds, or 0 for an absent bound. */
 static bool clamp(struct eval *ev, const struct frame *f, const struct promql_node *n, int min,
                   int max, column_emit *emit, void *arg)
 {
@@ -128,28 +139,32 @@ static bool clamp(struct eval *ev, const struct frame *f, const struct promql_no
         return false;
     return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, clamp_one, &e);
 }
+
 bool fn_clamp(struct eval *ev, const struct frame *f, const struct promql_node *n,
               column_emit *emit, void *arg)
 {
     return clamp(ev, f, n, 1, 2, emit, arg);
 }
+
 bool fn_clamp_min(struct eval *ev, const struct frame *f, const struct promql_node *n,
                   column_emit *emit, void *arg)
 {
     return clamp(ev, f, n, 1, 0, emit, arg);
 }
+
 bool fn_clamp_max(struct eval *ev, const struct frame *f, const struct promql_node *n,
                   column_emit *emit, void *arg)
 {
     return clamp(ev, f, n, 0, 1, emit, arg);
 }
 
-/* ---- time ---- */
+/* ---- Time ---- */
 
 static const char *const date_names[] = { "days_in_month", "day_of_month", "day_of_week",
                                           "day_of_year",   "hour",         "minute",
                                           "month",         "year" };
 
+/* Returns the UTC date field date_names[which] of the Unix time v, in seconds. */
 static double date_part(int which, double v)
 {
     if (!(fabs(v) < 1e17))
@@ -175,11 +190,13 @@ static double date_part(int which, double v)
         return (double)c.year;
     }
 }
+
 static double element_date(const struct elements *e, size_t i, double v)
 {
     (void)i;
     return date_part(e->which, v);
 }
+
 bool fn_date(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit,
              void *arg)
 {
@@ -187,7 +204,8 @@ bool fn_date(struct eval *ev, const struct frame *f, const struct promql_node *n
     while (strcmp(date_names[e.which], n->u.call.fn->name) != 0)
         e.which++;
     if (n->u.call.args_count)
-        return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, element_one, &e);
+        return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, apply_to_column, &e);
+
     struct column *c = column_new(ev, f->n);
     if (!c)
         return false;
@@ -204,6 +222,7 @@ bool fn_time(struct eval *ev, const struct frame *f, const struct promql_node *n
         out[i] = (double)frame_time(f, i) / 1000;
     return true;
 }
+
 bool fn_pi(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
 {
     (void)ev;
@@ -212,6 +231,8 @@ bool fn_pi(struct eval *ev, const struct frame *f, const struct promql_node *n, 
         out[i] = M_PI;
     return true;
 }
+
+/* Implements start(), end(), range() and step(). */
 bool fn_query_constant(struct eval *ev, const struct frame *f, const struct promql_node *n,
                        double *out)
 {
@@ -226,6 +247,7 @@ bool fn_query_constant(struct eval *ev, const struct frame *f, const struct prom
         out[i] = (double)ms / 1000;
     return true;
 }
+
 bool fn_min_max_of(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
 {
     bool min = strcmp(n->u.call.fn->name, "min_of") == 0;
@@ -238,28 +260,32 @@ bool fn_min_max_of(struct eval *ev, const struct frame *f, const struct promql_n
     return true;
 }
 
-/* On a selector the planner has made it yield times; elsewhere it is the step's time. */
-static bool stamp_selected(void *arg, struct column *c)
+/* The planner makes a selector yield its sample timestamps, so they need no further work. */
+static bool emit_sample_timestamps(void *arg, struct column *c)
 {
-    return pass_on(arg, c);
+    return emit_without_name(arg, c);
 }
 
-static bool stamp_steps(void *arg, struct column *c)
+/* Any other expression has the timestamp of the step. */
+static bool emit_step_timestamps(void *arg, struct column *c)
 {
     struct elements *e = arg;
     for (size_t i = 0; i < e->f->n; i++)
         if (c->kind[i] != CELL_NONE)
             column_set(c, i, (double)frame_time(e->f, i) / 1000);
-    return pass_on(e, c);
+    return emit_without_name(e, c);
 }
+
 bool fn_timestamp(struct eval *ev, const struct frame *f, const struct promql_node *n,
                   column_emit *emit, void *arg)
 {
     const struct promql_node *operand = promql_unparen(n->u.call.args[0]);
     struct elements e = { .ev = ev, .f = f, .emit = emit, .arg = arg };
-    return eval_dropping_names(ev, f, operand, &e.unique,
-                               operand->kind == NODE_SELECTOR ? stamp_selected : stamp_steps, &e);
+    return eval_dropping_names(
+        ev, f, operand, &e.unique,
+        operand->kind == NODE_SELECTOR ? emit_sample_timestamps : emit_step_timestamps, &e);
 }
+
 bool fn_start_timestamp(struct eval *ev, const struct frame *f, const struct promql_node *n,
                         column_emit *emit, void *arg)
 {
@@ -286,7 +312,8 @@ struct scalars {
     double *out;
     uint8_t *seen;
 };
-static bool scalar_take(void *arg, struct column *c)
+
+static bool collect_scalar(void *arg, struct column *c)
 {
     struct scalars *s = arg;
     for (size_t i = 0; i < s->n; i++) {
@@ -297,15 +324,17 @@ static bool scalar_take(void *arg, struct column *c)
     }
     return true;
 }
+
 bool fn_scalar(struct eval *ev, const struct frame *f, const struct promql_node *n, double *out)
 {
     struct scalars s = { f->n, out, eval_alloc(ev, f->n, 1) };
     size_t before = ev->samples;
     if (!s.seen)
         return false;
+
     for (size_t i = 0; i < f->n; i++)
         out[i] = F64_NAN;
-    bool ok = eval_vector(ev, f, n->u.call.args[0], scalar_take, &s);
+    bool ok = eval_vector(ev, f, n->u.call.args[0], collect_scalar, &s);
     eval_uncount(ev, before);
     return ok;
 }
@@ -357,6 +386,7 @@ static struct labels absent_labels(struct eval *ev, const struct promql_node *ar
     return (struct labels){ labels, count };
 }
 
+/* Emits a series with the value 1 at the steps where `any` is 0, if there are such steps. */
 static bool emit_absent(struct eval *ev, const struct frame *f, const struct promql_node *n,
                         const uint8_t *any, column_emit *emit, void *arg)
 {
@@ -369,6 +399,7 @@ static bool emit_absent(struct eval *ev, const struct frame *f, const struct pro
             column_set(c, i, 1);
         cells += !any[i];
     }
+
     c->labels = absent_labels(ev, n->u.call.args[0]);
     return cells == 0 || (eval_count(ev, cells) && emit(arg, c));
 }
@@ -376,9 +407,10 @@ static bool emit_absent(struct eval *ev, const struct frame *f, const struct pro
 struct marks {
     const struct frame *f;
     uint8_t *any;
-    const struct promql_place *place;
+    const struct promql_time_modifiers *place;
     int64_t range_ms;
 };
+
 static bool mark_cells(void *arg, struct column *c)
 {
     struct marks *m = arg;
@@ -386,6 +418,7 @@ static bool mark_cells(void *arg, struct column *c)
         m->any[i] |= c->kind[i];
     return true;
 }
+
 bool fn_absent(struct eval *ev, const struct frame *f, const struct promql_node *n,
                column_emit *emit, void *arg)
 {
@@ -401,7 +434,7 @@ static bool mark_windows(void *arg, const struct range_series *s)
     struct marks *m = arg;
     size_t k = 0, h = 0;
     for (size_t i = 0; i < m->f->n; i++) {
-        int64_t end = place_time(m->f, m->place, i), start = end - m->range_ms;
+        int64_t end = modified_time(m->f, m->place, i), start = end - m->range_ms;
         while (k < s->n && s->t[k] <= start)
             k++;
         while (h < s->hn && s->ht[h] <= start)
@@ -411,18 +444,19 @@ static bool mark_windows(void *arg, const struct range_series *s)
     }
     return true;
 }
+
 bool fn_absent_over_time(struct eval *ev, const struct frame *f, const struct promql_node *n,
                          column_emit *emit, void *arg)
 {
     const struct promql_node *r = promql_unparen(n->u.call.args[0]);
-    struct marks m = { f, eval_alloc(ev, f->n, 1), range_place(r), range_length(r) };
+    struct marks m = { f, eval_alloc(ev, f->n, 1), range_modifiers(r), range_length(r) };
     return extended_check(ev, n->u.call.fn->name, m.place) && m.any &&
            range_each(ev, f, r, mark_windows, &m) && emit_absent(ev, f, n, m.any, emit, arg);
 }
 
-/* ---- histograms: one number each ---- */
+/* ---- Count, sum, average and variance of histograms ---- */
 
-static double moment(const char *name, const struct float_histogram *h)
+static double histogram_statistic(const char *name, const struct float_histogram *h)
 {
     if (strcmp(name, "histogram_count") == 0)
         return h->count;
@@ -433,19 +467,21 @@ static double moment(const char *name, const struct float_histogram *h)
     double v = native_variance(h);
     return strcmp(name, "histogram_stdvar") == 0 ? v : sqrt(v);
 }
-static bool moment_one(void *arg, struct column *c)
+
+static bool apply_statistic(void *arg, struct column *c)
 {
     struct elements *m = arg;
     struct eval *ev = m->ev;
     size_t cells = 0, n = m->f->n;
     for (size_t i = 0; i < n; i++) {
-        bool is = c->kind[i] == CELL_HISTOGRAM;
-        if (is)
-            column_set(c, i, moment(m->name, c->h[i]));
+        bool is_histogram = c->kind[i] == CELL_HISTOGRAM;
+        if (is_histogram)
+            column_set(c, i, histogram_statistic(m->name, c->h[i]));
         else
             c->kind[i] = CELL_NONE;
-        cells += is;
+        cells += is_histogram;
     }
+
     if (!cells)
         return true;
     c->h = NULL;
@@ -455,30 +491,33 @@ static bool moment_one(void *arg, struct column *c)
         c->labels = labels_drop(ev, c->labels, STR("__name__"));
     return uniqueness_check(ev, &m->unique, c, n) && m->emit(m->arg, c);
 }
+
 bool fn_histogram_value(struct eval *ev, const struct frame *f, const struct promql_node *n,
                         column_emit *emit, void *arg)
 {
     struct elements e = { .ev = ev, .f = f, .emit = emit, .arg = arg, .name = n->u.call.fn->name };
-    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, moment_one, &e);
+    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, apply_statistic, &e);
 }
 
-/* ---- quantiles and fractions: native histograms and groups of classic buckets ---- */
+/* ---- Quantiles and fractions of native and classic histograms ---- */
 
 struct bucket_series {
     double upper;
     const struct column *c;
 };
+
 struct bucket_group {
-    struct labels labels;    /* without le */
-    struct bucket_series *v; /* in ascending order of their bounds */
+    struct labels labels;    /* Excludes `le`. */
+    struct bucket_series *v; /* Sorted by upper bound. */
     size_t n, capacity;
-    const struct column *native; /* of the same labels */
+    const struct column *native; /* The native histogram with the same labels. */
     bool drop_name;
 };
+
 struct bucket_groups {
     struct eval *ev;
     const struct frame *f;
-    uint32_t at; /* of the vector argument */
+    uint32_t at; /* Byte offset of the vector argument. */
     struct vector in;
     struct map by_labels;
     struct bucket_group **v;
@@ -507,10 +546,12 @@ static bool add_bucket(struct bucket_groups *g, const struct column *c)
     double upper;
     if (!num_parse_f64(le, &upper, NULL)) {
         struct str metric = ev->delayed ? metric_name(c->labels) : STR_EMPTY;
-        note_warning(ev, g->at, "bucket label \"le\" is missing or has a malformed value of %s%.*s",
-                     note_quoted(ev, le), STR_ARG(note_metric(ev, metric)));
+        annotate_warning(ev, g->at,
+                         "bucket label \"le\" is missing or has a malformed value of %s%.*s",
+                         eval_quote(ev, le), STR_ARG(annotation_metric_suffix(ev, metric)));
         return true;
     }
+
     struct bucket_group *b = bucket_group(g, c);
     if (!(b->v = eval_grow(ev, b->v, b->n, &b->capacity, sizeof *b->v)))
         return false;
@@ -527,6 +568,7 @@ static int compare_bounds(const void *x, const void *y)
     return (a->upper > b->upper) - (a->upper < b->upper);
 }
 
+/* Evaluates the operand and groups its series by their labels other than `le`. */
 static bool group_buckets(struct bucket_groups *g, const struct promql_node *operand)
 {
     struct eval *ev = g->ev;
@@ -535,6 +577,7 @@ static bool group_buckets(struct bucket_groups *g, const struct promql_node *ope
     g->v = eval_alloc(ev, 2 * g->in.n, sizeof(struct bucket_group *));
     if (!g->v)
         return false;
+
     for (size_t k = 0; k < g->in.n; k++) {
         const struct column *c = g->in.v[k];
         bool floats = false, histograms = false;
@@ -547,6 +590,7 @@ static bool group_buckets(struct bucket_groups *g, const struct promql_node *ope
         if (histograms)
             bucket_group(g, c)->native = c;
     }
+
     for (size_t k = 0; k < g->n; k++)
         mem_sort(g->v[k]->v, g->v[k]->n, sizeof(struct bucket_series), compare_bounds);
     return true;
@@ -571,8 +615,8 @@ static size_t buckets_at(const struct bucket_group *b, size_t i, struct classic_
 
 struct bucket_call {
     struct bucket_groups g;
-    const double *lower, *upper; /* fraction */
-    const double *q;             /* quantile */
+    const double *lower, *upper; /* The bounds of a fraction, per step. */
+    const double *q;             /* The quantile per step, or NULL for a fraction. */
     struct classic_bucket *scratch;
     struct uniqueness unique;
     column_emit *emit;
@@ -587,8 +631,9 @@ static double classic_value(struct bucket_call *k, struct str metric, size_t i, 
     struct classic_repair repair;
     double v = classic_quantile(k->q[i], k->scratch, n, &repair);
     if (repair.buckets)
-        note_forced(k->g.ev, k->g.at, metric, repair.lowest_bound, repair.highest_bound,
-                    repair.largest_decrease, frame_time(k->g.f, i));
+        annotate_forced_monotonicity(k->g.ev, k->g.at, metric, repair.lowest_bound,
+                                     repair.highest_bound, repair.largest_decrease,
+                                     frame_time(k->g.f, i));
     return v;
 }
 
@@ -598,10 +643,12 @@ static double native_value(struct bucket_call *k, struct str metric, size_t i,
     struct native_estimate e =
         k->q ? native_quantile(k->q[i], h) : native_fraction(k->lower[i], k->upper[i], h);
     if (e.info)
-        note_info(k->g.ev, k->g.at, "%s%.*s", e.info, STR_ARG(note_metric(k->g.ev, metric)));
+        annotate_info(k->g.ev, k->g.at, "%s%.*s", e.info,
+                      STR_ARG(annotation_metric_suffix(k->g.ev, metric)));
     return e.value;
 }
 
+/* Computes and emits the result of one group. Sets label to value unless label is empty. */
 static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *b, struct str label,
                               struct str value)
 {
@@ -611,13 +658,15 @@ static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *
     size_t cells = 0;
     if (!out)
         return false;
+
     for (size_t i = 0; i < k->g.f->n; i++) {
         const struct float_histogram *h =
             b->native && b->native->kind[i] == CELL_HISTOGRAM ? b->native->h[i] : NULL;
         size_t n = buckets_at(b, i, k->scratch);
         if (h && n) {
-            note_warning(ev, k->g.at, "vector contains a mix of classic and native histograms%.*s",
-                         STR_ARG(note_metric(ev, metric)));
+            annotate_warning(ev, k->g.at,
+                             "vector contains a mix of classic and native histograms%.*s",
+                             STR_ARG(annotation_metric_suffix(ev, metric)));
         } else if (h) {
             column_set(out, i, native_value(k, metric, i, h));
             cells++;
@@ -626,6 +675,7 @@ static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *
             cells++;
         }
     }
+
     if (!cells)
         return true;
     out->labels = b->labels;
@@ -643,12 +693,14 @@ static bool bucket_call_begin(struct bucket_call *k, const struct promql_node *o
     if (!group_buckets(&k->g, operand))
         return false;
     eval_uncount(k->g.ev, before);
+
     for (size_t i = 0; i < k->g.n; i++)
         most = k->g.v[i]->n > most ? k->g.v[i]->n : most;
     k->unique.armed = !k->g.ev->delayed;
     k->scratch = eval_alloc(k->g.ev, most, sizeof *k->scratch);
     return k->scratch != NULL;
 }
+
 static void bucket_call_end(struct bucket_call *k)
 {
     uniqueness_deinit(&k->unique);
@@ -658,7 +710,7 @@ static void bucket_call_end(struct bucket_call *k)
 static void warn_quantile(struct eval *ev, const double *q, size_t n, uint32_t at)
 {
     for (size_t i = 0; i < n; i++)
-        note_bad_quantile(ev, at, q[i]);
+        annotate_bad_quantile(ev, at, q[i]);
 }
 
 static bool bucket_call_all(struct bucket_call *k, struct str label, struct str value)
@@ -684,6 +736,7 @@ bool fn_histogram_quantile(struct eval *ev, const struct frame *f, const struct 
     return ok;
 }
 
+/* Formats q as a label value. An integer gets the suffix ".0". */
 static struct str quantile_label(struct eval *ev, double q)
 {
     struct buf b = { 0 };
@@ -695,19 +748,21 @@ static struct str quantile_label(struct eval *ev, double q)
     return arena_str_take(ev->a, &b);
 }
 
-/* A copy with the cells of the steps [from, to) only. */
+/* Returns a copy of the column that has only the samples of the steps [from, to). */
 static struct column *column_between(struct eval *ev, const struct column *whole, size_t n,
                                      size_t from, size_t to)
 {
-    struct column *c = column_keep(ev, whole, n);
+    struct column *c = column_copy(ev, whole, n);
     for (size_t i = 0; c && i < n; i++)
         if (i < from || i >= to)
             c->kind[i] = CELL_NONE;
     return c;
 }
 
-/* The label's text differs with the step's quantile; usually all steps have the same. */
-static bool quantiles_one(struct bucket_call *k, struct str label, const double *q, size_t i)
+/* Emits one quantile of group i. The quantile is also a label value, so each run of steps with the
+ * same quantile becomes a separate series. Usually there is only one run. */
+static bool emit_labelled_quantile(struct bucket_call *k, struct str label, const double *q,
+                                   size_t i)
 {
     struct eval *ev = k->g.ev;
     size_t n = k->g.f->n;
@@ -717,20 +772,22 @@ static bool quantiles_one(struct bucket_call *k, struct str label, const double 
             to++;
         if (from == 0 && to == n)
             return bucket_group_emit(k, k->g.v[i], label, quantile_label(ev, q[0]));
-        struct bucket_group cut = *k->g.v[i];
-        struct bucket_series *v = eval_alloc(ev, cut.n, sizeof *v);
+
+        struct bucket_group slice = *k->g.v[i];
+        struct bucket_series *v = eval_alloc(ev, slice.n, sizeof *v);
         if (!v)
             return false;
-        for (size_t x = 0; x < cut.n; x++) {
-            v[x] = (struct bucket_series){ cut.v[x].upper,
-                                           column_between(ev, cut.v[x].c, n, from, to) };
+        for (size_t x = 0; x < slice.n; x++) {
+            v[x] = (struct bucket_series){ slice.v[x].upper,
+                                           column_between(ev, slice.v[x].c, n, from, to) };
             if (!v[x].c)
                 return false;
         }
-        cut.v = v;
-        if (cut.native && !(cut.native = column_between(ev, cut.native, n, from, to)))
+        slice.v = v;
+        if (slice.native && !(slice.native = column_between(ev, slice.native, n, from, to)))
             return false;
-        if (!bucket_group_emit(k, &cut, label, quantile_label(ev, q[from])))
+
+        if (!bucket_group_emit(k, &slice, label, quantile_label(ev, q[from])))
             return false;
         from = to;
     }
@@ -748,6 +805,7 @@ bool fn_histogram_quantiles(struct eval *ev, const struct frame *f, const struct
     bool ok = bucket_call_begin(&k, args[0]);
     if (ok && !label_name_is_utf8(label))
         ok = eval_fail(ev, "invalid label name \"%.*s\"", STR_ARG(label));
+
     for (size_t i = 2; i < n->u.call.args_count && ok; i++) {
         double *q = eval_scalar_new(ev, f, args[i]);
         ok = q != NULL;
@@ -755,8 +813,9 @@ bool fn_histogram_quantiles(struct eval *ev, const struct frame *f, const struct
         if (ok)
             warn_quantile(ev, q, f->n, args[i]->start);
         for (size_t g = 0; g < k.g.n && ok; g++)
-            ok = quantiles_one(&k, label, q, g);
+            ok = emit_labelled_quantile(&k, label, q, g);
     }
+
     bucket_call_end(&k);
     return ok;
 }

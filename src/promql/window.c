@@ -1,18 +1,22 @@
-/* Range functions: the series of a range selector or subquery, one by one, and for each a walk over the steps with two
- * fingers on the samples inside (end - range, end]. The walk is linear in samples plus steps; functions that look at every
- * sample of a window pay for the overlap, those that prepare per series (resets of counters) do not. Functions that have a
- * `column` get the windows of a series of floats as two arrays, found once for all series with the same times.
+/* Drives the range functions by sliding a window over each series of a range selector or subquery.
  *
- * A range selector reads [first reference - range, last reference], a subquery evaluates its expression over a frame of its
- * own, aligned to multiples of its step, and joins what it gets by labels (E2 holds per step, a window spans many). */
+ * Two indexes track the samples in (end - range, end], so finding all windows takes time linear in
+ * samples plus steps. A function that reads every sample of a window repeats work where windows
+ * overlap. A function that prepares once per series, as rate() does for counter resets, avoids
+ * that. A function with a `column` callback receives all windows of a float series as two index
+ * arrays, which are reused for consecutive series with the same timestamps.
+ *
+ * A range selector reads from the first step minus the range to the last step. A subquery evaluates
+ * its expression over its own frame, aligned to multiples of its step. It then merges columns with
+ * equal labels, because invariant E2 holds only per step and a window spans many steps. */
 #include "promql/eval_int.h"
 
 #include "base/mem.h"
 #include "promql/scan_int.h"
 
-/* ---- sources ---- */
+/* ---- Input series ---- */
 
-void stats_only(struct arena *a, struct columns *c);
+void histograms_keep_stats_only(struct arena *a, struct columns *c);
 
 static bool any_stale(const struct columns *c)
 {
@@ -24,12 +28,13 @@ static bool any_stale(const struct columns *c)
     return any;
 }
 
-/* Stale markers leave the arrays. */
+/* Removes staleness markers from the arrays. */
 static void drop_stale(struct columns *c)
 {
     size_t k = 0;
     if (!any_stale(c))
         return;
+
     int64_t *st = c->st ? arena_alloc_array(columns_arena(c), c->n + 1, sizeof *st) : NULL;
     int64_t *hst = c->hst ? arena_alloc_array(columns_arena(c), c->hn + 1, sizeof *hst) : NULL;
     for (size_t i = 0; i < c->n; i++) {
@@ -42,6 +47,7 @@ static void drop_stale(struct columns *c)
         k++;
     }
     c->n = k;
+
     k = 0;
     for (size_t i = 0; i < c->hn; i++) {
         if (is_stale_nan(c->h[i]->sum))
@@ -53,23 +59,25 @@ static void drop_stale(struct columns *c)
         k++;
     }
     c->hn = k;
+
     c->st = st;
     c->hst = hst;
 }
 
-#define POLL_SAMPLES 65536 /* between two looks at whether to go on */
+#define POLL_SAMPLES 65536 /* Samples processed between checks for cancellation. */
 
-static bool each_of_selector(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                             range_visit *visit, void *arg)
+static bool visit_selector_series(struct eval *ev, const struct frame *f,
+                                  const struct promql_node *n, range_visit *visit, void *arg)
 {
     const struct promql_selector *sel = &n->u.matrix.selector->u.selector;
     int64_t first, last;
-    place_bounds(f, &sel->place, &first, &last);
+    modified_time_bounds(f, &sel->modifiers, &first, &last);
     int64_t mint = first - n->u.matrix.range.ms, maxt = last;
-    if (sel->place.anchored || sel->place.smoothed)
+    if (sel->modifiers.anchored || sel->modifiers.smoothed)
         mint -= ev->lookback;
-    if (sel->place.smoothed)
+    if (sel->modifiers.smoothed)
         maxt += ev->lookback;
+
     const struct select_hints hints = selector_hints(f, sel, mint, maxt, n->u.matrix.range.ms);
     struct columns c = { 0 };
     struct series_set *set;
@@ -77,14 +85,16 @@ static bool each_of_selector(struct eval *ev, const struct frame *f, const struc
     bool ok = querier_select(ev->querier, &sel->matchers, &hints, &set, ev->err) ||
               (err_wrap(ev->err, "expanding series"), false);
     if (ok)
-        set->may_reuse = arg == ev->keeps_nothing;
+        set->may_reuse = arg == ev->streaming_arg;
+
     while (ok && (ok = series_set_next(set, &s, ev->err)) && s) {
         columns_reset(&c);
         ok = eval_poll(ev) && series_read(s, mint, maxt, &c, ev->err);
         if (!ok || c.n + c.hn == 0)
             continue;
+
         if (sel->stats_only && c.hn)
-            stats_only(columns_arena(&c), &c);
+            histograms_keep_stats_only(columns_arena(&c), &c);
         drop_stale(&c);
         const struct range_series rs = { .labels = s->labels,
                                          .t = c.t,
@@ -97,12 +107,14 @@ static bool each_of_selector(struct eval *ev, const struct frame *f, const struc
                                          .hst = c.hst };
         ok = visit(arg, &rs);
     }
+
     columns_deinit(&c);
     return ok;
 }
 
-/* What resets a histogram between two evaluations of a subquery is unknown. */
-static struct float_histogram *forget_reset(struct eval *ev, const struct float_histogram *h)
+/* Returns a shallow copy of h without a counter reset hint. A subquery can skip or repeat samples,
+ * so the original hint does not apply. A gauge stays a gauge. */
+static struct float_histogram *clear_reset_hint(struct eval *ev, const struct float_histogram *h)
 {
     struct float_histogram *out = ARENA_NEW(ev->a, struct float_histogram);
     *out = *h;
@@ -111,18 +123,22 @@ static struct float_histogram *forget_reset(struct eval *ev, const struct float_
     return out;
 }
 
-static bool each_of_subquery(struct eval *ev, const struct frame *f, const struct promql_node *n,
-                             range_visit *visit, void *arg)
+static bool visit_subquery_series(struct eval *ev, const struct frame *f,
+                                  const struct promql_node *n, range_visit *visit, void *arg)
 {
     struct frame sub;
     struct vector vec = { 0 };
     subquery_frame(ev, f, n, &sub);
     if (sub.n > ev->samples_max)
         return eval_count(ev, sub.n);
-    uint64_t looked_at = ev->samples_total;
+
+    uint64_t samples_read = ev->samples_total;
     if (!eval_collect(ev, &sub, n->u.subquery.expr, &vec) || !vector_merge(ev, sub.n, &vec))
         return false;
-    ev->samples_total = looked_at; /* what the windows over it see is counted */
+
+    /* Only the samples that the outer windows read are counted. */
+    ev->samples_total = samples_read;
+
     struct columns c = { 0 };
     bool ok = true;
     for (size_t k = 0; k < vec.n && ok; k++) {
@@ -132,8 +148,9 @@ static bool each_of_subquery(struct eval *ev, const struct frame *f, const struc
             if (col->kind[i] == CELL_FLOAT)
                 columns_push(&c, frame_time(&sub, i), col->v[i]);
             else if (col->kind[i] == CELL_HISTOGRAM)
-                columns_push_histogram(&c, frame_time(&sub, i), forget_reset(ev, col->h[i]));
+                columns_push_histogram(&c, frame_time(&sub, i), clear_reset_hint(ev, col->h[i]));
         }
+
         const struct range_series rs = { .labels = col->labels,
                                          .drop_name = col->drop_name,
                                          .t = c.t,
@@ -144,6 +161,7 @@ static bool each_of_subquery(struct eval *ev, const struct frame *f, const struc
                                          .hn = c.hn };
         ok = eval_poll(ev) && visit(arg, &rs);
     }
+
     columns_deinit(&c);
     return ok;
 }
@@ -153,12 +171,12 @@ bool range_each(struct eval *ev, const struct frame *f, const struct promql_node
 {
     n = promql_unparen(n);
     if (n->kind == NODE_MATRIX)
-        return each_of_selector(ev, f, n, visit, arg);
+        return visit_selector_series(ev, f, n, visit, arg);
     ASSERT(n->kind == NODE_SUBQUERY);
-    return each_of_subquery(ev, f, n, visit, arg);
+    return visit_subquery_series(ev, f, n, visit, arg);
 }
 
-/* ---- calls ---- */
+/* ---- Function calls ---- */
 
 double *range_scratch(struct range_call *c, size_t n)
 {
@@ -170,7 +188,7 @@ double *range_scratch(struct range_call *c, size_t n)
     return c->scratch;
 }
 
-/* Finds the windows, unless they are those of the series before. */
+/* Computes c->spans for s, unless s has the same timestamps as the previous series. */
 static bool find_spans(struct range_call *c, const struct range_series *s)
 {
     struct spans *sp = &c->spans;
@@ -178,20 +196,24 @@ static bool find_spans(struct range_call *c, const struct range_series *s)
     sp->fresh = !sp->from || sp->n != s->n || memcmp(sp->t, s->t, s->n * sizeof *s->t) != 0;
     if (!sp->fresh)
         return true;
+
     if (!sp->from) {
         sp->from = eval_alloc(c->ev, f->n, sizeof *sp->from);
         sp->to = sp->from ? eval_alloc(c->ev, f->n, sizeof *sp->to) : NULL;
         if (!sp->to)
             return false;
     }
+
     MEM_RESERVE(sp->t, sp->capacity, s->n);
     memcpy(sp->t, s->t, s->n * sizeof *s->t);
     sp->n = s->n;
     sp->least = UINT32_MAX;
     sp->most = 0;
     sp->total = 0;
+
     uint32_t a = 0, b = 0, n = u32_from_size(s->n);
-    int64_t end = place_time(f, c->place, 0), step = c->place->at == AT_TIME ? 0 : f->step;
+    int64_t end = modified_time(f, c->modifiers, 0),
+            step = c->modifiers->at == AT_TIME ? 0 : f->step;
     for (size_t i = 0; i < f->n; i++, end += step) {
         while (b < n && s->t[b] <= end)
             b++;
@@ -206,17 +228,19 @@ static bool find_spans(struct range_call *c, const struct range_series *s)
     return true;
 }
 
-/* One window after the other. */
+/* Evaluates the function for each window in turn. Raises *held to the size of the largest window
+ * and adds the number of results to *cells. */
 static bool call_steps(struct range_call *c, const struct range_series *s, size_t *held,
                        size_t *cells)
 {
     struct eval *ev = c->ev;
     const struct frame *f = c->frame;
-    int64_t before = c->place->anchored || c->place->smoothed ? ev->lookback : 0;
-    int64_t after = c->place->smoothed ? ev->lookback : 0;
-    size_t a = 0, b = 0, ha = 0, hb = 0, looked_at = 0;
+    int64_t before = c->modifiers->anchored || c->modifiers->smoothed ? ev->lookback : 0;
+    int64_t after = c->modifiers->smoothed ? ev->lookback : 0;
+    size_t a = 0, b = 0, ha = 0, hb = 0, samples_read = 0;
+
     for (size_t i = 0; i < f->n; i++) {
-        int64_t end = place_time(f, c->place, i), start = end - c->range_ms;
+        int64_t end = modified_time(f, c->modifiers, i), start = end - c->range_ms;
         while (b < s->n && s->t[b] <= end + after)
             b++;
         while (a < b && s->t[a] <= start - before)
@@ -225,11 +249,12 @@ static bool call_steps(struct range_call *c, const struct range_series *s, size_
             hb++;
         while (ha < hb && s->ht[ha] <= start - before)
             ha++;
+
         size_t n = b - a, hn = hb - ha;
         if (n + hn == 0)
             continue;
         *held = n + hn > *held ? n + hn : *held;
-        eval_looked_at(ev, f, i, n + hn);
+        eval_record_read(ev, f, i, n + hn);
         const struct window w = {
             .t = n ? s->t + a : NULL,
             .v = n ? s->v + a : NULL,
@@ -245,14 +270,16 @@ static bool call_steps(struct range_call *c, const struct range_series *s, size_
             .end = end,
             .now = frame_time(f, i),
         };
+
         struct point out = { CELL_NONE, 0, NULL };
         c->step = i;
-        looked_at += n + hn + 1;
-        if (looked_at > POLL_SAMPLES) {
-            looked_at = 0;
+        samples_read += n + hn + 1;
+        if (samples_read > POLL_SAMPLES) {
+            samples_read = 0;
             if (!eval_poll(ev))
                 return false;
         }
+
         if (!c->fn->range->eval(c, &w, &out))
             return false;
         if (out.kind == CELL_FLOAT) {
@@ -267,6 +294,7 @@ static bool call_steps(struct range_call *c, const struct range_series *s, size_
     return true;
 }
 
+/* Evaluates the function for one series, with the fast path if possible, and emits the result. */
 static bool call_series(void *arg, const struct range_series *s)
 {
     struct range_call *c = arg;
@@ -277,12 +305,15 @@ static bool call_series(void *arg, const struct range_series *s)
     column_clear(c->out, n);
     if (c->fn->range->series)
         c->fn->range->series(c);
-    if (c->fn->range->column && s->n && s->hn == 0 && !c->place->anchored && !c->place->smoothed) {
+
+    if (c->fn->range->column && s->n && s->hn == 0 && !c->modifiers->anchored &&
+        !c->modifiers->smoothed) {
         if (!find_spans(c, s))
             return false;
         held = c->spans.most;
         cells = c->fn->range->column(c);
     }
+
     if (cells != SIZE_MAX) {
         ev->samples_total += c->spans.total;
         for (size_t i = 0; ev->per_step && c->frame == ev->query_frame && i < n; i++)
@@ -292,12 +323,15 @@ static bool call_series(void *arg, const struct range_series *s)
         if (!call_steps(c, s, &held, &cells))
             return false;
     }
+
+    /* The largest window counts towards the sample limit only during the evaluation. */
     size_t before_window = ev->samples;
     if (!eval_count(ev, held + cells))
         return false;
     eval_uncount(ev, before_window + cells);
     if (cells == 0)
         return true;
+
     c->out->labels = s->labels;
     c->out->drop_name = s->drop_name;
     if (!c->fn->keeps_name)
@@ -311,6 +345,7 @@ bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql
     struct range_call c = {
         .ev = ev, .frame = f, .node = n, .fn = n->u.call.fn, .emit = emit, .emit_arg = arg
     };
+
     for (size_t i = 0; i < n->u.call.args_count; i++) {
         const struct promql_node *a = n->u.call.args[i];
         if (a->type == PROMQL_MATRIX)
@@ -318,17 +353,22 @@ bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql
         else if (a->type == PROMQL_SCALAR && !(c.params[i] = eval_scalar_new(ev, f, a)))
             return false;
     }
+
     ASSERT(c.matrix);
-    c.place = range_place(c.matrix);
+    c.modifiers = range_modifiers(c.matrix);
     c.range_ms = range_length(c.matrix);
-    if (!extended_check(ev, c.fn->name, c.place))
+    if (!extended_check(ev, c.fn->name, c.modifiers))
         return false;
+
     c.unique.armed = !ev->delayed && !c.fn->keeps_name && names_may_differ(c.matrix);
     c.out = column_new(ev, f->n);
-    const void *outer = ev->keeps_nothing;
-    ev->keeps_nothing = arg == outer ? &c : outer; /* a call keeps nothing itself */
+    const void *outer = ev->streaming_arg;
+
+    /* The call retains no labels, so it can stream if its consumer does. */
+    ev->streaming_arg = arg == outer ? &c : outer;
     bool ok = c.out && range_each(ev, f, c.matrix, call_series, &c);
-    ev->keeps_nothing = outer;
+    ev->streaming_arg = outer;
+
     uniqueness_deinit(&c.unique);
     mem_free(c.resets);
     mem_free(c.spans.t);

@@ -1,5 +1,5 @@
-/* Evaluates alerting rules. An alert is a label set that the rule's query returns. Each evaluation marks the alerts that were
- * found and then makes one transition for every alert:
+/* Evaluates alerting rules. An alert is a label set that the rule's query returns. Each evaluation
+ * marks the alerts that were found and then makes one transition for every alert:
  *
  *                found               found, `for` elapsed              absent
  *     (none) -----------> PENDING ------------------------> FIRING -------------> KEPT
@@ -9,17 +9,24 @@
  *        |                     |                             | keep_firing_for       | elapsed
  *        '---- 15 minutes -- RESOLVED <----------------------+-----------------------'
  *
- * FIRING and KEPT also return to PENDING if a reload makes `for` longer than the alert's age. next_phase() decides the
- * transitions and enter_phase() applies them.
+ * FIRING and KEPT also return to PENDING if a reload makes `for` longer than the alert's age.
+ * next_phase() decides the transitions and enter_phase() applies them.
  *
- * A1  Firing and inactive alerts are told to the sink, again and again; pending ones are not, but for A4. An inactive one stays for 15
- *     minutes so that whoever did not hear of its end does.
- * A2  Labels and annotations are rendered before the group is locked: templates may ask queries.
- * A3  While a state is not restored its series are not written: they are what it is restored from.
- * A4  A start makes firing alerts pending, often for longer than what was told of them lasts. So those that are found soon after it are told
- *     as pending, to a sink that knows which fire: at each evaluation, and their end once. Upstream lets them run out.
- * A5  That one of these is gone at the second evaluation may be for the samples that the start has cost. It is withdrawn, so that
- *     it holds up nobody's end; its own is told at the third, when two scrapes can have come. */
+ * - A1: Firing and resolved alerts are sent to the sink repeatedly. Pending alerts are not sent,
+ *   except under A4. A resolved alert is kept for 15 minutes, so that a receiver that missed the
+ *   resolution gets it later.
+ * - A2: Labels and annotations are expanded before the group is locked, because templates can run
+ *   queries.
+ * - A3: The series of an alert are not written until its state is restored, because the restore
+ *   reads them.
+ * - A4: After a restart, a firing alert is pending again, often for longer than the copy sent
+ *   earlier is valid. Prometheus lets that copy expire. Here, alerts that appear soon after startup
+ *   are sent as pending if the sink supports it, and the sink knows which of them were firing. They
+ *   are sent at every evaluation, and their resolution is sent once.
+ * - A5: Such an alert can be absent at the second evaluation only because the restart caused a gap
+ *   in the samples. It is then withdrawn, so that it does not block a resolution from another
+ *   source. Its own resolution is sent at the third evaluation, when two scrapes can have finished.
+ */
 #include "rules/rules_int.h"
 
 #include "base/mem.h"
@@ -27,14 +34,15 @@
 
 #define INACTIVE_KEPT_NS (15 * 60 * RULE_NS_PER_SECOND)
 
-/* ---- the set of alerts ---- */
+/* ---- The set of alerts ---- */
 
 struct rule_alert *alerting_find(const struct rule *r, uint64_t key)
 {
     return map64_get(&r->active.by_key, key);
 }
 
-static struct rule_alert pending(uint64_t key, struct labels labels, struct labels annotations)
+static struct rule_alert pending_alert(uint64_t key, struct labels labels,
+                                       struct labels annotations)
 {
     return (struct rule_alert){ .state = RULE_PENDING,
                                 .labels = labels,
@@ -52,11 +60,12 @@ struct rule_alert *alerting_add(struct rule *r, uint64_t key, struct labels labe
 {
     struct active_alerts *set = &r->active;
     struct rule_alert *a = MEM_NEW(struct rule_alert);
-    *a = pending(key, labels_dup(labels), annotations);
+    *a = pending_alert(key, labels_dup(labels), annotations);
+
     MEM_RESERVE(set->v, set->capacity, set->n + 1);
     set->v[set->n++] = a;
     map64_put(&set->by_key, key, a);
-    ASSERT(set->by_key.count == set->n); /* it was not there */
+    ASSERT(set->by_key.count == set->n); /* The key must be new. */
     return a;
 }
 
@@ -95,7 +104,7 @@ enum rule_state alerting_state(const struct rule *r)
     return most;
 }
 
-/* ---- from the result to alerts ---- */
+/* ---- Converting the query result to alerts ---- */
 
 struct candidate {
     struct labels labels, annotations;
@@ -107,15 +116,19 @@ struct labels alerting_labels(struct rule_eval *e, const struct rule_element *x)
 {
     const struct label no_name = { STR("__name__"), STR_EMPTY },
                        name = { STR("alertname"), e->rule->spec.name };
-    const struct labels parts[] = { x->labels, { &no_name, 1 }, texts_labels(e, x), { &name, 1 } };
+    const struct labels parts[] = {
+        x->labels, { &no_name, 1 }, rule_templates_expand_labels(e, x), { &name, 1 }
+    };
     struct labels ls = rule_labels(e, parts, ARRAY_LEN(parts));
     struct label *kept = arena_alloc_array(&e->arena, ls.n, sizeof *kept);
     memcpy(kept, ls.v, ls.n * sizeof *kept);
     return (struct labels){ kept, ls.n };
 }
 
-static bool candidates_of(struct rule_eval *e, const struct rule_elements *found,
-                          struct candidate *out, struct err *err)
+/* Expands the labels and annotations for each result element into out[i]. Fails if two elements
+ * produce the same labels, or if the evaluation is cancelled. */
+static bool build_candidates(struct rule_eval *e, const struct rule_elements *found,
+                             struct candidate *out, struct err *err)
 {
     struct map64 seen = { 0 };
     bool ok = true;
@@ -123,13 +136,15 @@ static bool candidates_of(struct rule_eval *e, const struct rule_elements *found
         const struct rule_element *x = &found->v[i];
         struct labels ls = alerting_labels(e, x);
         out[i] = (struct candidate){ .labels = ls,
-                                     .annotations = texts_annotations(e, x),
+                                     .annotations = rule_templates_expand_annotations(e, x),
                                      .v = x->h ? 0 : x->v,
                                      .key = series_key_of(&e->scratch, e->group->spec.seed, ls).a };
-        ok = !map64_put(&seen, out[i].key, e) && !rule_stopped(e->world);
+        ok = !map64_put(&seen, out[i].key, e) && !rule_is_cancelled(e->env);
     }
     map64_deinit(&seen);
-    if (rule_stopped(e->world)) /* a label that was cut short would make another alert */
+
+    /* A label whose expansion was interrupted would identify a different alert. */
+    if (rule_is_cancelled(e->env))
         return err_set(err, ERR_CANCELLED, "evaluation was canceled in template expansion");
     return ok ||
            err_set(err, ERR_INVALID,
@@ -150,17 +165,17 @@ static enum phase phase_of(const struct rule_alert *a)
 
 /* Returns the time from which keep_firing_for counts, for a firing alert that the query did not
  * return. If the group skipped evaluations, the alert may have been absent since the first. */
-static rule_time absent_since(const struct rule_alert *a, const struct rule_turn *turn)
+static rule_time absent_since(const struct rule_alert *a, const struct rule_tick *tick)
 {
-    return phase_of(a) == PHASE_KEPT ? a->keep_firing_since : turn->at - turn->slept_ns;
+    return phase_of(a) == PHASE_KEPT ? a->keep_firing_since : tick->at - tick->slept_ns;
 }
 
 /* The transition function. Returns the phase that an alert has after this evaluation, given
  * whether the query returned it (a->found). Changes nothing. */
 static enum phase next_phase(const struct rule_spec *spec, const struct rule_alert *a,
-                             const struct rule_turn *turn)
+                             const struct rule_tick *tick)
 {
-    bool for_elapsed = turn->at - a->active_at >= spec->for_ms * RULE_NS_PER_MS;
+    bool for_elapsed = tick->at - a->active_at >= spec->for_ms * RULE_NS_PER_MS;
     if (a->found)
         return for_elapsed ? PHASE_FIRING : PHASE_PENDING;
 
@@ -169,13 +184,13 @@ static enum phase next_phase(const struct rule_spec *spec, const struct rule_ale
         return a->resumes ? PHASE_RESOLVED : PHASE_DELETED; /* A4 */
     case PHASE_FIRING:
     case PHASE_KEPT:
-        if (turn->at - absent_since(a, turn) >= spec->keep_firing_ms * RULE_NS_PER_MS)
+        if (tick->at - absent_since(a, tick) >= spec->keep_firing_ms * RULE_NS_PER_MS)
             return PHASE_RESOLVED;
         return for_elapsed ? PHASE_KEPT : PHASE_PENDING;
     case PHASE_RESOLVED:
         if (a->resumes) /* A4: its end is sent only once */
             return a->last_sent_at == RULE_NEVER ? PHASE_RESOLVED : PHASE_DELETED;
-        return turn->at - a->resolved_at > INACTIVE_KEPT_NS ? PHASE_DELETED : PHASE_RESOLVED;
+        return tick->at - a->resolved_at > INACTIVE_KEPT_NS ? PHASE_DELETED : PHASE_RESOLVED;
     case PHASE_DELETED:
         break;
     }
@@ -185,7 +200,7 @@ static enum phase next_phase(const struct rule_spec *spec, const struct rule_ale
 /* Performs the entry action of a phase that differs from the alert's current one. Entering
  * PHASE_DELETED frees the alert; the caller removes it from r->active.v. */
 static void enter_phase(struct rule *r, struct rule_alert *a, enum phase phase,
-                        const struct rule_turn *turn)
+                        const struct rule_tick *tick)
 {
     switch (phase) {
     case PHASE_PENDING:
@@ -194,17 +209,17 @@ static void enter_phase(struct rule *r, struct rule_alert *a, enum phase phase,
         break;
     case PHASE_FIRING:
         if (a->state == RULE_PENDING)
-            a->fired_at = turn->at;
+            a->fired_at = tick->at;
         a->state = RULE_FIRING;
         a->keep_firing_since = RULE_NEVER;
         a->resumes = false;
         break;
     case PHASE_KEPT:
-        a->keep_firing_since = absent_since(a, turn);
+        a->keep_firing_since = absent_since(a, tick);
         break;
     case PHASE_RESOLVED:
         a->state = RULE_INACTIVE;
-        a->resolved_at = turn->at;
+        a->resolved_at = tick->at;
         break;
     case PHASE_DELETED:
         map64_remove(&r->active.by_key, a->key);
@@ -224,7 +239,7 @@ static void mark_found(struct rule *r, const struct candidate *c, rule_time now)
         a = alerting_add(r, c->key, c->labels, c->annotations);
     } else if (starts) {
         labels_free(a->annotations);
-        *a = pending(c->key, a->labels, c->annotations);
+        *a = pending_alert(c->key, a->labels, c->annotations);
     } else if (!labels_eq(a->annotations, c->annotations)) {
         labels_free(a->annotations);
         a->annotations = labels_dup(c->annotations);
@@ -240,15 +255,15 @@ static void mark_found(struct rule *r, const struct candidate *c, rule_time now)
 
 /* Makes one transition for every alert of the rule, and returns how many are then pending or
  * firing. The alerts keep their order. The caller holds the group's lock. */
-static size_t advance_alerts(struct rule *r, const struct rule_turn *turn)
+static size_t advance_alerts(struct rule *r, const struct rule_tick *tick)
 {
     size_t remaining = 0, active = 0;
     for (size_t i = 0; i < r->active.n; i++) {
         struct rule_alert *a = r->active.v[i];
-        enum phase next = next_phase(&r->spec, a, turn);
+        enum phase next = next_phase(&r->spec, a, tick);
         a->found = false;
         if (next != phase_of(a))
-            enter_phase(r, a, next, turn);
+            enter_phase(r, a, next, tick);
         if (next == PHASE_DELETED)
             continue;
 
@@ -260,16 +275,18 @@ static size_t advance_alerts(struct rule *r, const struct rule_turn *turn)
     return active;
 }
 
-/* ---- sending ---- */
+/* ---- Sending ---- */
 
-/* Of what is told: two evaluations or deliveries may fail. */
+/* Returns how long a sent alert stays valid. The margin tolerates two failed evaluations or
+ * deliveries. */
 static int64_t lifetime_ns(const struct rule_eval *e)
 {
-    int64_t interval_ms = e->group->spec.interval_ms, resend_ms = e->world->resend_ms;
+    int64_t interval_ms = e->group->spec.interval_ms, resend_ms = e->env->resend_ms;
     return 4 * (interval_ms > resend_ms ? interval_ms : resend_ms) * RULE_NS_PER_MS;
 }
 
-static bool needs_telling(const struct rule_alert *a, rule_time now, int64_t resend_ns)
+/* Returns true if the alert has to be sent in this evaluation (A1, A4). */
+static bool needs_sending(const struct rule_alert *a, rule_time now, int64_t resend_ns)
 {
     if (a->resumes || a->state == RULE_PENDING)
         return a->resumes;
@@ -277,39 +294,44 @@ static bool needs_telling(const struct rule_alert *a, rule_time now, int64_t res
            a->last_sent_at + resend_ns < now;
 }
 
-/* Where the expression can be looked at; in e->scratch. */
+/* Returns the URL of the web UI page that graphs the expression. It is stored in e->scratch. */
 static struct str generator_url(struct rule_eval *e)
 {
-    const struct rule_world *w = e->world;
-    bool own = w->graph_before.n || w->graph_after.n;
+    const struct rule_env *env = e->env;
+    bool is_custom = env->graph_before.n || env->graph_after.n;
     buf_reset(&e->scratch);
-    buf_str(&e->scratch, w->external_url);
-    buf_str(&e->scratch, own ? w->graph_before : STR("/graph?g0.expr="));
+    buf_str(&e->scratch, env->external_url);
+    buf_str(&e->scratch, is_custom ? env->graph_before : STR("/graph?g0.expr="));
     http_query_escape(&e->scratch, e->rule->spec.expr);
-    buf_str(&e->scratch, own ? w->graph_after : STR("&g0.tab=1"));
+    buf_str(&e->scratch, is_custom ? env->graph_after : STR("&g0.tab=1"));
     return buf_view(&e->scratch);
 }
 
-static void tell(struct rule_eval *e)
+/* Sends the alerts that are due to the sink. The sink is called without the group's lock. */
+static void send_due_alerts(struct rule_eval *e)
 {
-    const struct rule_world *w = e->world;
+    const struct rule_env *env = e->env;
     struct rule *r = e->rule;
-    rule_time now = e->turn->at;
+    rule_time now = e->tick->at;
     size_t n = 0;
-    if (!w->sink || r->active.n == 0)
+    if (!env->sink || r->active.n == 0)
         return;
+
     struct alert_spec *specs = arena_alloc_array(&e->arena, r->active.n, sizeof *specs);
     struct str url = STR_EMPTY;
-    lock_take(&e->group->lock);
+
+    mutex_lock(&e->group->lock);
     for (size_t i = 0; i < r->active.n; i++) {
         struct rule_alert *a = r->active.v[i];
-        if (!needs_telling(a, now, w->resend_ms * RULE_NS_PER_MS))
+        if (!needs_sending(a, now, env->resend_ms * RULE_NS_PER_MS))
             continue;
         url = url.n ? url : generator_url(e);
-        bool gone = a->state == RULE_INACTIVE,
-             withdrawn = a->resumes && gone && !r->restored; /* A5 */
-        a->last_sent_at = a->resumes && (!gone || withdrawn) ? RULE_NEVER : now;
+
+        bool resolved = a->state == RULE_INACTIVE,
+             withdrawn = a->resumes && resolved && !r->restored; /* A5 */
+        a->last_sent_at = a->resumes && (!resolved || withdrawn) ? RULE_NEVER : now;
         a->valid_until = now + lifetime_ns(e);
+
         specs[n++] = (struct alert_spec){
             .labels = a->labels,
             .annotations = a->annotations,
@@ -321,13 +343,14 @@ static void tell(struct rule_eval *e)
                 rule_time_to_wire(a->resolved_at == RULE_NEVER ? a->valid_until : a->resolved_at)
         };
     }
-    lock_give(&e->group->lock);
+    mutex_unlock(&e->group->lock);
+
     if (n)
-        alert_sink_send(w->sink, specs, n);
+        alert_sink_send(env->sink, specs, n);
 }
 
-/* The sink has heard of it, and not of its end. */
-static bool is_told_to_last(const struct rule_alert *a)
+/* Returns true if the sink has received the alert but not its resolution. */
+static bool is_active_at_sink(const struct rule_alert *a)
 {
     return a->valid_until != RULE_NEVER &&
            (a->state != RULE_INACTIVE || a->last_sent_at < a->resolved_at);
@@ -341,12 +364,13 @@ void alerting_withdraw(struct rule_group *g, const struct rule *only, const stru
     struct arena arena;
     if (!sink || !sink->takes_pending)
         return;
+
     arena_init(&arena, ARENA_NO_LIMIT);
-    lock_take(&g->lock);
+    mutex_lock(&g->lock);
     for (const struct rule *r = g->rules; r < g->rules + g->spec.rules_count; r++) {
         for (size_t i = 0; (!only || r == only) && i < r->active.n; i++) {
             const struct rule_alert *a = r->active.v[i];
-            if (!is_told_to_last(a))
+            if (!is_active_at_sink(a))
                 continue;
             ARENA_RESERVE(&arena, specs, capacity, n + 1);
             specs[n++] = (struct alert_spec){ .labels = labels_copy(&arena, a->labels),
@@ -356,16 +380,18 @@ void alerting_withdraw(struct rule_group *g, const struct rule *only, const stru
                                               .ends_at = rule_time_to_wire(now) };
         }
     }
-    lock_give(&g->lock);
+    mutex_unlock(&g->lock);
+
     if (n)
         alert_sink_send(sink, specs, n);
     arena_deinit(&arena);
 }
 
-/* ---- series ---- */
+/* ---- The ALERTS and ALERTS_FOR_STATE series ---- */
 
-/* Under the alert's labels lie the rule's as they are written, templates unrendered: where one gives nothing, upstream's series
- * show its text. */
+/* Writes both series of one alert. The alert's labels are merged over the unexpanded labels of the
+ * rule. If a template expands to nothing, the series therefore shows the template text, as in
+ * Prometheus. */
 static void write_alert(struct rule_eval *e, struct rule_writer *w, const struct rule_alert *a)
 {
     const struct label alerts[] = { { STR("__name__"), STR("ALERTS") },
@@ -374,7 +400,8 @@ static void write_alert(struct rule_eval *e, struct rule_writer *w, const struct
     struct labels parts[] = { e->rule->spec.labels, a->labels, { alerts, ARRAY_LEN(alerts) } };
     ASSERT(e->rule->restored); /* A3 */
     writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)), 1,
-               NULL); /* alerts differ, and so do their series */
+               NULL); /* Distinct alerts have distinct series, so no duplicate is possible. */
+
     parts[2] = (struct labels){ &since, 1 };
     writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)),
                (double)rule_time_to_wire(a->active_at).s, NULL);
@@ -386,44 +413,52 @@ static bool write_alerts(struct rule_eval *e, struct err *err)
     struct rule_writer w;
     if (r->active.n == 0 && r->written.last.n == 0)
         return true;
+
     if (!writer_begin(&w, e, err))
         return false;
+
     for (size_t i = 0; r->restored && i < r->active.n; i++)
         if (r->active.v[i]->state != RULE_INACTIVE)
             write_alert(e, &w, r->active.v[i]);
     return writer_end(&w, err);
 }
 
-static void forget_all(struct rule_eval *e)
+/* Withdraws and deletes all alerts of the rule. */
+static void delete_all_alerts(struct rule_eval *e)
 {
-    alerting_withdraw(e->group, e->rule, e->world->sink, e->turn->at);
-    lock_take(&e->group->lock);
+    alerting_withdraw(e->group, e->rule, e->env->sink, e->tick->at);
+    mutex_lock(&e->group->lock);
     alerting_deinit(e->rule);
-    lock_give(&e->group->lock);
+    mutex_unlock(&e->group->lock);
 }
 
 bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, struct err *err)
 {
     struct rule *r = e->rule;
-    rule_time now = e->turn->at;
+    rule_time now = e->tick->at;
     size_t limit = e->group->spec.limit;
     ASSERT(r->spec.is_alert);
+
     struct candidate *c = arena_alloc_array(&e->arena, found->n, sizeof *c);
-    if (!candidates_of(e, found, c, err))
+    if (!build_candidates(e, found, c, err))
         return false;
-    if (!r->restored && e->world->sink && e->world->sink->takes_pending)
+
+    if (!r->restored && e->env->sink && e->env->sink->takes_pending)
         r->resumes_until = now + lifetime_ns(e);
-    lock_take(&e->group->lock);
+
+    mutex_lock(&e->group->lock);
     for (size_t i = 0; i < found->n; i++)
         mark_found(r, &c[i], now);
-    size_t active = advance_alerts(r, e->turn);
-    lock_give(&e->group->lock);
+    size_t active = advance_alerts(r, e->tick);
+    mutex_unlock(&e->group->lock);
+
     e->samples = r->restored ? 2 * active : 0;
     if (limit && active > limit) {
-        forget_all(e);
+        delete_all_alerts(e);
         return err_set(err, ERR_LIMIT, "exceeded limit of %zu with %zu alerts", limit, active);
     }
-    tell(e);
-    e->told = true;
+
+    send_due_alerts(e);
+    e->alerts_sent = true;
     return write_alerts(e, err);
 }

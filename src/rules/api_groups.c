@@ -1,7 +1,12 @@
-/* A message is any number of records, each with its length before it:
- *     1 namespace, 2 group, 3 changed at (ms), 4 text     a group; without text it was deleted
- *     5 = 1, 1, 2, 3, 6 hash of the text                  a line of a listing; one without names begins it
- *     6 hash                                              a summary */
+/* The table of rule groups from the API, and its replication protocol.
+ *
+ * A message is a sequence of length-prefixed protobuf records. There are three kinds:
+ *
+ * - A group has the fields 1 (namespace), 2 (name), 3 (change time in milliseconds) and 4 (text). A
+ *   group without text is a tombstone.
+ * - A listing entry has field 5 set to true, the fields 1 to 3, and 6 (hash of the text). Each
+ *   listing starts with an entry that has no names.
+ * - A summary has only field 6, the hash of the listing. */
 #include "rules/api_groups.h"
 
 #include "base/crypto/hash.h"
@@ -10,11 +15,15 @@
 #include "base/utf8.h"
 #include "base/wire/pb.h"
 
-#define REMEMBER_MS      (7 * INT64_C(24) * 3600 * 1000)
-#define AHEAD_MS         (INT64_C(24) * 3600 * 1000) /* a clock that is further ahead is wrong */
-#define ANSWER_BYTES_MAX (4u << 20)                  /* the next round goes on */
-#define NAME_BYTES_MAX   1024
-#define FILE_NAME_MAX    240
+#define TOMBSTONE_RETENTION_MS (7 * INT64_C(24) * 3600 * 1000)
+
+/* Changes further in the future are ignored. */
+#define CLOCK_SKEW_MAX_MS (INT64_C(24) * 3600 * 1000)
+
+/* The rest is sent in the next round. */
+#define SYNC_RESPONSE_BYTES_MAX (4u << 20)
+#define NAME_BYTES_MAX          1024
+#define FILE_NAME_MAX           240
 
 static void group_free(struct api_group *x)
 {
@@ -32,21 +41,21 @@ void api_groups_deinit(struct api_groups *g)
     *g = (struct api_groups){ 0 };
 }
 
-/* ---- the table ---- */
+/* ---- The table ---- */
 
-static int order(const struct api_group *x, struct str space, struct str name)
+static int compare_names(const struct api_group *x, struct str space, struct str name)
 {
     int c = str_cmp(x->space, space);
     return c ? c : str_cmp(x->name, name);
 }
 
-/* The first that is not before it. */
-static size_t place_of(const struct api_groups *g, struct str space, struct str name)
+/* Returns the index of the first group that does not sort before the given names. */
+static size_t lower_bound(const struct api_groups *g, struct str space, struct str name)
 {
     size_t from = 0, to = g->n;
     while (from < to) {
         size_t middle = from + (to - from) / 2;
-        if (order(g->v[middle], space, name) < 0)
+        if (compare_names(g->v[middle], space, name) < 0)
             from = middle + 1;
         else
             to = middle;
@@ -56,8 +65,8 @@ static size_t place_of(const struct api_groups *g, struct str space, struct str 
 
 static struct api_group *find(const struct api_groups *g, struct str space, struct str name)
 {
-    size_t at = place_of(g, space, name);
-    return at < g->n && order(g->v[at], space, name) == 0 ? g->v[at] : NULL;
+    size_t at = lower_bound(g, space, name);
+    return at < g->n && compare_names(g->v[at], space, name) == 0 ? g->v[at] : NULL;
 }
 
 const struct api_group *api_groups_get(const struct api_groups *g, struct str space,
@@ -74,12 +83,13 @@ static struct str copy(struct str s)
 
 static struct api_group *insert(struct api_groups *g, struct str space, struct str name)
 {
-    size_t at = place_of(g, space, name);
+    size_t at = lower_bound(g, space, name);
     struct api_group *x = MEM_NEW(struct api_group);
     ASSERT(g->n < API_GROUPS_MAX);
-    ASSERT(at == g->n || order(g->v[at], space, name) > 0); /* it is not there */
+    ASSERT(at == g->n || compare_names(g->v[at], space, name) > 0); /* The group must be new. */
     x->space = copy(space);
     x->name = copy(name);
+
     MEM_RESERVE(g->v, g->capacity, g->n + 1);
     memmove(g->v + at + 1, g->v + at, (g->n - at) * sizeof(struct api_group *));
     g->v[at] = x;
@@ -87,24 +97,28 @@ static struct api_group *insert(struct api_groups *g, struct str space, struct s
     return x;
 }
 
-static bool check(const struct api_groups *g, const struct api_group *old, struct str space,
-                  struct str name, struct str text, struct err *err)
+/* Validates a group and checks the limits. `old` is the version that it replaces, or NULL. */
+static bool validate_group(const struct api_groups *g, const struct api_group *old,
+                           struct str space, struct str name, struct str text, struct err *err)
 {
     struct buf file = { 0 };
     api_groups_file_name(space, &file);
     bool fits = file.n <= FILE_NAME_MAX;
     buf_deinit(&file);
+
     if (space.n == 0 || name.n == 0)
         return err_set(err, ERR_INVALID, "a namespace and a group must have names");
-    if (!utf8_valid(space) || !utf8_valid(name)) /* they are a label in /metrics */
+    if (!utf8_valid(space) || !utf8_valid(name)) /* The names become a label value in /metrics. */
         return err_set(err, ERR_INVALID, "the names of a namespace and a group must be UTF-8");
     if (!fits || name.n > NAME_BYTES_MAX)
         return err_set(err, ERR_INVALID, "the name of the %s is too long",
                        fits ? "group" : "namespace");
+
     if (text.n > API_GROUP_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "a group may have %u bytes", API_GROUP_BYTES_MAX);
     if (!utf8_valid(text))
         return err_set(err, ERR_INVALID, "a group must be UTF-8");
+
     if ((!old && g->n >= API_GROUPS_MAX) ||
         g->bytes - (old ? old->text.n : 0) + text.n > API_GROUPS_BYTES_MAX)
         return err_set(err, ERR_LIMIT,
@@ -113,12 +127,12 @@ static bool check(const struct api_groups *g, const struct api_group *old, struc
     return true;
 }
 
-static void change(struct api_groups *g, struct api_group *x, struct str text, wall_ms at)
+static void update_group(struct api_groups *g, struct api_group *x, struct str text, wall_ms at)
 {
     char *old = (char *)(uintptr_t)x->text.p;
     g->bytes += text.n - x->text.n;
     ASSERT(g->bytes <= API_GROUPS_BYTES_MAX);
-    ASSERT(at >= x->at); /* the newest wins */
+    ASSERT(at >= x->at); /* The newest version wins. */
     x->text = copy(text);
     x->hash = hash_xxh64(text);
     x->at = at;
@@ -126,11 +140,12 @@ static void change(struct api_groups *g, struct api_group *x, struct str text, w
     mem_free(old);
 }
 
-static void forget_old(struct api_groups *g, wall_ms now)
+/* Removes the tombstones that have been saved and have expired. */
+static void expire_tombstones(struct api_groups *g, wall_ms now)
 {
     size_t n = 0;
     for (size_t i = 0; i < g->n; i++) {
-        if (g->v[i]->text.n == 0 && !g->v[i]->unsaved && now - g->v[i]->at > REMEMBER_MS)
+        if (g->v[i]->text.n == 0 && !g->v[i]->unsaved && now - g->v[i]->at > TOMBSTONE_RETENTION_MS)
             group_free(g->v[i]);
         else
             g->v[n++] = g->v[i];
@@ -138,7 +153,7 @@ static void forget_old(struct api_groups *g, wall_ms now)
     g->n = n;
 }
 
-/* ---- records ---- */
+/* ---- Encoding ---- */
 
 static void write_group(struct buf *out, const struct api_group *x)
 {
@@ -150,7 +165,8 @@ static void write_group(struct buf *out, const struct api_group *x)
     pb_end(out, mark);
 }
 
-static void write_line(struct buf *out, const struct api_group *x)
+/* Writes a listing entry, or the start marker of a listing if x is NULL. */
+static void write_listing_entry(struct buf *out, const struct api_group *x)
 {
     size_t mark = pb_begin_delimited(out);
     pb_write_bool(out, 5, true);
@@ -165,9 +181,9 @@ static void write_line(struct buf *out, const struct api_group *x)
 
 static void write_listing(const struct api_groups *g, struct buf *out)
 {
-    write_line(out, NULL);
+    write_listing_entry(out, NULL);
     for (size_t i = 0; i < g->n; i++)
-        write_line(out, g->v[i]);
+        write_listing_entry(out, g->v[i]);
 }
 
 static uint64_t hash_of(const struct api_groups *g)
@@ -187,26 +203,27 @@ void api_groups_write(const struct api_groups *g, struct buf *out)
 
 void api_groups_summary(struct api_groups *g, wall_ms now, struct buf *out)
 {
-    forget_old(g, now);
+    expire_tombstones(g, now);
     size_t mark = pb_begin_delimited(out);
     pb_write_u64(out, 6, hash_of(g));
     pb_end(out, mark);
 }
 
 bool api_groups_set(struct api_groups *g, struct str space, struct str name, struct str text,
-                    wall_ms now, struct buf *news, struct err *err)
+                    wall_ms now, struct buf *updates, struct err *err)
 {
     struct api_group *x = find(g, space, name);
-    if (!check(g, x, space, name, text, err))
+    if (!validate_group(g, x, space, name, text, err))
         return false;
+
     if (!x)
         x = insert(g, space, name);
-    change(g, x, text, now > x->at ? now : x->at + 1);
-    write_group(news, x);
+    update_group(g, x, text, now > x->at ? now : x->at + 1);
+    write_group(updates, x);
     return true;
 }
 
-/* ---- peers ---- */
+/* ---- Messages from peers ---- */
 
 struct record {
     struct str space, name, text;
@@ -218,69 +235,76 @@ struct record {
 static bool read_record(struct str bytes, struct record *r)
 {
     struct pb_field f[7];
-    bool whole = pb_last_fields(bytes, f, ARRAY_LEN(f));
+    bool valid = pb_last_fields(bytes, f, ARRAY_LEN(f));
     *r = (struct record){ .space = f[1].bytes,
                           .name = f[2].bytes,
                           .at = pb_i64(&f[3]),
                           .text = f[4].bytes,
                           .is_line = pb_bool(&f[5]),
                           .hash = pb_u64(&f[6]) };
-    return whole;
+    return valid;
 }
 
+/* Applies a received group if it is valid and newer than the local version. With equal times, the
+ * greater text wins, so the result does not depend on the order of arrival. */
 static void merge(struct api_groups *g, const struct record *r, wall_ms now)
 {
     struct api_group *x = find(g, r->space, r->name);
     struct err ignored;
     bool newer = !x || r->at > x->at || (r->at == x->at && str_cmp(r->text, x->text) > 0);
-    bool over = r->text.n == 0 && r->at < now - REMEMBER_MS;
-    if (r->at <= 0 || r->at > now + AHEAD_MS || !newer || over ||
-        !check(g, x, r->space, r->name, r->text, &ignored))
+    bool expired = r->text.n == 0 && r->at < now - TOMBSTONE_RETENTION_MS;
+
+    if (r->at <= 0 || r->at > now + CLOCK_SKEW_MAX_MS || !newer || expired ||
+        !validate_group(g, x, r->space, r->name, r->text, &ignored))
         return;
-    change(g, x ? x : insert(g, r->space, r->name), r->text, r->at);
+    update_group(g, x ? x : insert(g, r->space, r->name), r->text, r->at);
 }
 
-static void note_line(struct api_groups *g, const struct record *r)
+/* Records whether the peer that sent this listing entry is up to date for the group. */
+static void mark_known(struct api_groups *g, const struct record *r)
 {
     struct api_group *x = find(g, r->space, r->name);
     if (x)
         x->known = r->at > x->at || (r->at == x->at && r->hash == x->hash);
 }
 
-static void tell_missing(struct api_groups *g, struct buf *answer)
+/* Writes the groups that the peer's listing lacked, and resets the marks for the next listing. */
+static void write_missing_groups(struct api_groups *g, struct buf *response)
 {
     for (size_t i = 0; i < g->n; i++) {
-        if (!g->v[i]->known && answer->n < ANSWER_BYTES_MAX)
-            write_group(answer, g->v[i]);
+        if (!g->v[i]->known && response->n < SYNC_RESPONSE_BYTES_MAX)
+            write_group(response, g->v[i]);
         g->v[i]->known = false;
     }
 }
 
-bool api_groups_hear(struct api_groups *g, struct str bytes, wall_ms now, struct buf *answer,
-                     struct err *err)
+bool api_groups_receive(struct api_groups *g, struct str bytes, wall_ms now, struct buf *response,
+                        struct err *err)
 {
     struct str one;
     struct record r;
-    bool failed = false, whole = true, has_listing = false, has_summary = false;
-    uint64_t theirs = 0;
-    while (pb_delimited(&bytes, &one, &failed) && (whole = read_record(one, &r))) {
+    bool failed = false, valid = true, has_listing = false, has_summary = false;
+    uint64_t peer_hash = 0;
+
+    while (pb_delimited(&bytes, &one, &failed) && (valid = read_record(one, &r))) {
         has_listing = has_listing || r.is_line;
         if (r.is_line)
-            note_line(g, &r);
+            mark_known(g, &r);
         else if (r.space.n)
             merge(g, &r, now);
         has_summary = has_summary || (!r.is_line && !r.space.n);
-        theirs = r.hash; /* a summary stands alone */
+        peer_hash = r.hash; /* A summary is always the only record of its message. */
     }
+
     if (has_listing)
-        tell_missing(g, answer);
-    if (has_summary && theirs != hash_of(g))
-        write_listing(g, answer);
-    return (whole && !failed) ||
-           err_set(err, ERR_CORRUPT, "groups of rules from elsewhere are damaged");
+        write_missing_groups(g, response);
+    if (has_summary && peer_hash != hash_of(g))
+        write_listing(g, response);
+
+    return (valid && !failed) || err_set(err, ERR_CORRUPT, "replicated rule groups are corrupt");
 }
 
-/* ---- files ---- */
+/* ---- Files ---- */
 
 bool api_groups_unsaved(struct api_groups *g, struct str *space)
 {
@@ -296,7 +320,7 @@ bool api_groups_unsaved(struct api_groups *g, struct str *space)
     return found;
 }
 
-/* The mapping in `text` as an element of a list. */
+/* Indents the YAML mapping in `text` so that it becomes a list element. */
 static void write_element(struct buf *out, struct str text)
 {
     struct str line;
@@ -315,15 +339,18 @@ bool api_groups_write_yaml(const struct api_groups *g, struct str space, struct 
                            struct buf *out)
 {
     bool any = false;
-    for (size_t i = place_of(g, space, STR_EMPTY); i < g->n && str_eq(g->v[i]->space, space); i++) {
+    for (size_t i = lower_bound(g, space, STR_EMPTY); i < g->n && str_eq(g->v[i]->space, space);
+         i++) {
         struct json_writer w;
         if (g->v[i]->text.n == 0)
             continue;
+
         if (!any) {
             json_writer_init(&w, out);
-            jw_str(&w, key); /* valid as a key whatever it is */
+            jw_str(&w, key); /* A JSON string is always a valid YAML key. */
             buf_c(out, ":\n");
         }
+
         write_element(out, g->v[i]->text);
         any = true;
     }

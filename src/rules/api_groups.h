@@ -1,11 +1,15 @@
-/* Groups of rules that came by the API, on their way between replicas: each has the time of its last change, and the newest wins, group by
- * group, so that two replicas may be given groups of one namespace at once. What was deleted is remembered for a week: a replica that was
- * away does not bring it back.
+/* Replicates the rule groups that were created through the API.
  *
- * Peers say now and then what they have, as a hash (api_groups_summary). Who has something else answers with a listing, and who hears a
- * listing tells what is missing there. Nothing is told twice to those who agree.
+ * Each group carries the time of its last change, and the newest version wins. Because the merge is
+ * per group, two replicas can accept different groups of one namespace at the same time. A deletion
+ * is kept as a tombstone for a week, so that a replica that was offline does not restore the group.
  *
- * Bounds: API_GROUPS_MAX groups, API_GROUP_BYTES_MAX each. Pure; one owner at a time. */
+ * Each peer periodically broadcasts a hash of its table (api_groups_summary). A peer with a
+ * different hash responds with a listing of its groups. A peer that receives a listing sends the
+ * groups that are missing or older in it. Peers that agree exchange only hashes.
+ *
+ * The table holds at most API_GROUPS_MAX groups of API_GROUP_BYTES_MAX each. The functions do no
+ * I/O and are not thread-safe. A zeroed table is empty. */
 #ifndef TOCSIN_RULES_API_GROUPS_H
 #define TOCSIN_RULES_API_GROUPS_H
 
@@ -13,45 +17,59 @@
 #include "base/clock.h"
 #include "base/err.h"
 
-#define API_GROUPS_MAX       10000
-#define API_GROUP_BYTES_MAX  (1u << 20)
-#define API_GROUPS_BYTES_MAX (64u << 20) /* of all */
+#define API_GROUPS_MAX      10000
+#define API_GROUP_BYTES_MAX (1u << 20)
+
+/* The limit for all groups together. */
+#define API_GROUPS_BYTES_MAX (64u << 20)
 
 struct api_group {
-    struct str space, name; /* namespace and group */
-    struct str text;        /* the group as YAML; empty: deleted */
-    wall_ms at;             /* changed */
-    uint64_t hash;          /* of the text */
-    bool unsaved;           /* changed since api_groups_unsaved() named its namespace */
-    bool known;             /* of the listing at hand */
+    struct str space, name; /* The namespace and the group name. */
+    struct str text;        /* The group as YAML. It is empty for a tombstone. */
+    wall_ms at;             /* The time of the last change. */
+    uint64_t hash;          /* The hash of `text`. */
+    bool unsaved;           /* Changed since api_groups_unsaved() last returned its namespace. */
+    bool known;             /* The listing being processed has this version or a newer one. */
 };
 struct api_groups {
-    struct api_group **v; /* by namespace, then name */
+    struct api_group **v; /* Sorted by namespace and then by name. */
     size_t n, capacity, bytes;
 };
 void api_groups_deinit(struct api_groups *g);
 
-/* NULL: there is none, or it was deleted. */
+/* Returns a group that the table owns, or NULL if it does not exist or was deleted. */
 const struct api_group *api_groups_get(const struct api_groups *g, struct str space,
                                        struct str name);
-/* Empty text deletes. What peers should be told is appended to `news`. Errors: ERR_LIMIT, ERR_INVALID for a name that is too long or empty. */
+
+/* Creates or replaces a group, or deletes it if `text` is empty. Copies the strings and appends the
+ * record to broadcast to `updates`. Fails with ERR_LIMIT, or with ERR_INVALID for an empty or
+ * overlong name or invalid UTF-8. */
 MUST_CHECK bool api_groups_set(struct api_groups *g, struct str space, struct str name,
-                               struct str text, wall_ms now, struct buf *news, struct err *err);
+                               struct str text, wall_ms now, struct buf *updates, struct err *err);
 
-/* Everything, for a file that api_groups_hear() reads. */
+/* Appends all groups and tombstones to `out`, in a format that api_groups_receive() reads. */
 void api_groups_write(const struct api_groups *g, struct buf *out);
-/* Forgets what was deleted long ago, then says in a few bytes what there is. */
-void api_groups_summary(struct api_groups *g, wall_ms now, struct buf *out);
-/* From a peer or a file; what all peers should hear of it is appended to `answer`. ERR_CORRUPT: what came before the damage counts. */
-MUST_CHECK bool api_groups_hear(struct api_groups *g, struct str bytes, wall_ms now,
-                                struct buf *answer, struct err *err);
 
-/* One namespace of which something has changed, marked as saved; false: none. */
+/* Removes expired tombstones and appends a short summary message for the peers to `out`. */
+void api_groups_summary(struct api_groups *g, wall_ms now, struct buf *out);
+
+/* Processes a message from a peer or the contents of a file, and appends to `response` what must be
+ * broadcast. Fails with ERR_CORRUPT, in which case the records before the error are still applied.
+ */
+MUST_CHECK bool api_groups_receive(struct api_groups *g, struct str bytes, wall_ms now,
+                                   struct buf *response, struct err *err);
+
+/* Sets *space to a namespace with unsaved changes and marks it as saved. Returns false if there is
+ * none. */
 bool api_groups_unsaved(struct api_groups *g, struct str *space);
-/* "KEY:" and the groups of the namespace, as a list; false: it has none, and nothing was written. */
+
+/* Appends a YAML mapping from `key` to the list of the groups in a namespace. Returns false and
+ * appends nothing if the namespace has no groups. */
 bool api_groups_write_yaml(const struct api_groups *g, struct str space, struct str key,
                            struct buf *out);
-/* A file for the namespace: letters, digits, - and _ stay, all else is %XX. */
+
+/* Appends the file name for a namespace. All bytes except letters, digits, '-' and '_' are encoded
+ * as %XX. */
 void api_groups_file_name(struct str space, struct buf *out);
 
 #endif

@@ -1,20 +1,24 @@
-/* A group's evaluation, rule by rule:
+/* Creates, evaluates and reloads rule groups.
  *
- *     query at (turn - query offset) --> recording: labels, write
- *                                    --> alerting:  alert states (alerting.c), tell the sink, write ALERTS
- *     a failure at any step: health and last error of the rule; nothing written, alerts as they were
+ * Each rule is queried at the evaluation timestamp minus the query offset. A recording rule applies
+ * its labels to the result and writes it. An alerting rule updates its alerts, sends them to the
+ * sink and writes ALERTS (see alerting.c). A failure sets the health and last error of the rule. If
+ * the query fails, nothing is written and the alerts keep their states.
  *
- * G1  Between two evaluations each rule knows the series that it wrote last (series_cache.c): what is missing next time gets a stale
- *     marker, also when the rule or its group went away meanwhile (`stale`, rule_group_retire).
- * G2  A group's configuration never changes: a reload makes a new group, which inherits. */
+ * - G1: Each rule remembers the series of its last evaluation (series_cache.c). A series that is
+ *   missing in the next one gets a staleness marker. This also happens if the rule or its group was
+ *   removed (see `stale` and rule_group_retire).
+ * - G2: The configuration of a group is immutable. A reload creates a new group, which inherits the
+ *   state. */
 #include "rules/rules_int.h"
 
 #include "base/mem.h"
 #include "base/stopwatch.h"
 
-/* ---- making ---- */
+/* ---- Creation ---- */
 
-/* Errors and templates show places in the canonical text, so that is what is parsed in the end. */
+/* Parses the expression, prints it in canonical form and parses that again, so that positions in
+ * error messages refer to the text that users are shown. */
 static bool parse_expr(struct rule *r, struct arena *a, struct str text, unsigned features,
                        struct err *err)
 {
@@ -24,6 +28,7 @@ static bool parse_expr(struct rule *r, struct arena *a, struct str text, unsigne
         return false;
     promql_print(&canonical, promql_root(e));
     promql_expr_free(e);
+
     r->spec.expr = arena_str_take(a, &canonical);
     r->expr = promql_parse(r->spec.expr, features, err);
     return r->expr != NULL;
@@ -40,10 +45,11 @@ static bool rule_init(struct rule *r, struct rule_group *g, const struct rule_sp
     r->health = "unknown";
     r->evaluated_at = RULE_NEVER;
     r->restored = !g->spec.restores;
+
     if (!parse_expr(r, a, s->expr, g->spec.features, err))
         return err_wrap(err, "group \"%.*s\", rule \"%.*s\"", STR_ARG(g->spec.name),
                         STR_ARG(s->name));
-    texts_init(r, a);
+    rule_templates_init(r, a);
     return true;
 }
 
@@ -52,8 +58,9 @@ struct rule_group *rule_group_new(const struct rule_group_spec *spec, struct err
     struct rule_group *g = MEM_NEW(struct rule_group);
     atomic_init(&g->refs, 1);
     arena_init(&g->arena, ARENA_NO_LIMIT);
-    lock_init(&g->lock);
-    shared_reads_init(&g->reads);
+    mutex_init(&g->lock);
+    rule_select_cache_init(&g->reads);
+
     g->spec = *spec;
     g->spec.file = arena_str(&g->arena, spec->file);
     g->spec.name = arena_str(&g->arena, spec->name);
@@ -61,12 +68,14 @@ struct rule_group *rule_group_new(const struct rule_group_spec *spec, struct err
     g->rules = arena_alloc_array(&g->arena, spec->rules_count, sizeof *g->rules);
     g->evaluated_at = RULE_NEVER;
     g->evaluations_until_restore = spec->restores ? 2 : 0;
+
     for (size_t i = 0; i < spec->rules_count; i++) {
         if (!rule_init(&g->rules[i], g, &spec->rules[i], err)) {
             rule_group_release(g);
             return NULL;
         }
     }
+
     batches_plan(g);
     return g;
 }
@@ -81,22 +90,24 @@ void rule_group_release(struct rule_group *g)
 {
     if (!g || atomic_fetch_sub_explicit(&g->refs, 1, memory_order_acq_rel) != 1)
         return;
+
     for (size_t i = 0; i < g->spec.rules_count; i++) {
         struct rule *r = &g->rules[i];
         promql_expr_free(r->expr);
         template_renderer_free(r->renderer);
-        written_deinit(&r->written);
+        series_cache_deinit(&r->written);
         alerting_deinit(r);
         mem_free((void *)(uintptr_t)r->last_error.p);
     }
+
     mem_free(g->stale.v);
-    shared_reads_deinit(&g->reads);
-    lock_deinit(&g->lock);
+    rule_select_cache_deinit(&g->reads);
+    mutex_deinit(&g->lock);
     arena_deinit(&g->arena);
     mem_free(g);
 }
 
-/* ---- queries ---- */
+/* ---- Queries ---- */
 
 void rule_report(const struct rule_eval *e, const char *what, const struct err *err,
                  const struct promql_stats *stats)
@@ -109,21 +120,25 @@ void rule_report(const struct rule_eval *e, const char *what, const struct err *
                              .at = e->query_ms,
                              .stats = stats,
                              .begun = e->begun };
+
     ASSERT(what ? err != NULL : e->rule != NULL);
     if (e->rule) {
         r.rule = e->rule->spec.name;
-        r.query = what ? e->rule->spec.expr : e->asked;
+        r.query = what ? e->rule->spec.expr : e->query_text;
         r.index = (size_t)(e->rule - g->rules);
     }
-    if (e->world->report)
-        e->world->report(e->world->arg, &r);
+
+    if (e->env->report)
+        e->env->report(e->env->arg, &r);
 }
 
+/* Converts a vector or scalar result to elements that borrow its labels and histograms. */
 static bool elements_of(struct rule_eval *e, const struct promql_result *r,
                         struct rule_elements *out, struct err *err)
 {
     if (r->type != PROMQL_VECTOR && r->type != PROMQL_SCALAR)
         return err_set(err, ERR_INVALID, "rule result is not a vector or scalar");
+
     size_t n = r->type == PROMQL_SCALAR ? 1 : r->n;
     struct rule_element *v = arena_alloc_array(&e->arena, n, sizeof *v);
     *out = (struct rule_elements){ v, n };
@@ -131,6 +146,7 @@ static bool elements_of(struct rule_eval *e, const struct promql_result *r,
         v[0].v = r->scalar;
         return true;
     }
+
     for (size_t i = 0; i < n; i++)
         v[i] = (struct rule_element){ .labels = r->series[i].labels,
                                       .v = r->series[i].n ? r->series[i].v[0] : 0,
@@ -138,39 +154,44 @@ static bool elements_of(struct rule_eval *e, const struct promql_result *r,
     return true;
 }
 
-/* A shared read is as old as the rule that made it. Beside another one it would show a part of a scrape that came in between. */
+/* Returns the storage for a query. A query with several selectors bypasses the select cache. A
+ * cache entry dates from the rule that filled it, so combining it with another selection could
+ * expose part of a scrape that was committed in between. */
 static struct storage *storage_for(const struct rule_eval *e, const struct promql_expr *expr)
 {
-    const struct shared_reads *r = &e->group->reads;
-    return e->world->storage == &r->storage && promql_selectors_count(promql_root(expr)) > 1
+    const struct rule_select_cache *r = &e->group->reads;
+    return e->env->storage == &r->storage && promql_selectors_count(promql_root(expr)) > 1
                ? r->inner
-               : e->world->storage;
+               : e->env->storage;
 }
 
 bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_ms,
                 struct promql_result **result, struct rule_elements *out, struct err *err)
 {
-    const struct rule_world *w = e->world;
-    struct promql_run run = w->query;
+    const struct rule_env *env = e->env;
+    struct promql_run run = env->query;
     run.storage = storage_for(e, expr);
     run.start_ms = run.end_ms = at_ms;
     run.step_ms = 0;
     run.is_range = false;
-    e->asked = promql_text(expr);
-    if (w->query_begins)
-        e->begun = w->query_begins(w->arg, e->asked);
-    if (w->ask) {
-        const struct rule_question q = { promql_text(expr), at_ms, e->group->spec.partial };
-        bool answered = w->ask(w->ask_arg, &e->arena, &q, out, err);
-        rule_report(e, NULL, answered ? NULL : err, NULL);
-        return answered;
+
+    e->query_text = promql_text(expr);
+    if (env->query_begins)
+        e->begun = env->query_begins(env->arg, e->query_text);
+
+    if (env->remote_query) {
+        const struct rule_remote_query q = { promql_text(expr), at_ms, e->group->spec.partial };
+        bool succeeded = env->remote_query(env->remote_query_arg, &e->arena, &q, out, err);
+        rule_report(e, NULL, succeeded ? NULL : err, NULL);
+        return succeeded;
     }
+
     bool ok = promql_run(expr, &run, result, err);
     rule_report(e, NULL, ok ? NULL : err, ok ? &(*result)->stats : NULL);
     return ok && elements_of(e, *result, out, err);
 }
 
-/* ---- recording ---- */
+/* ---- Recording rules ---- */
 
 struct labels rule_labels(struct rule_eval *e, const struct labels *parts, size_t parts_count)
 {
@@ -183,7 +204,9 @@ struct labels rule_labels(struct rule_eval *e, const struct labels *parts, size_
     return labels_normalize(e->labels, n);
 }
 
-static bool record(struct rule_eval *e, const struct rule_elements *found, struct err *err)
+/* Writes the result of a recording rule. Nothing is written if it exceeds the limit or has
+ * duplicate label sets. */
+static bool record_result(struct rule_eval *e, const struct rule_elements *found, struct err *err)
 {
     const struct rule *r = e->rule;
     size_t limit = e->group->spec.limit;
@@ -192,11 +215,14 @@ static bool record(struct rule_eval *e, const struct rule_elements *found, struc
     e->samples = found->n;
     if (found->n == 0 && r->written.last.n == 0)
         return true;
-    if (limit &&
-        found->n > limit) /* before the batch: the store keeps the series of one that is dropped */
+
+    /* Check the limit first, because the storage keeps new series even after a rollback. */
+    if (limit && found->n > limit)
         return err_set(err, ERR_LIMIT, "exceeded limit of %zu with %zu series", limit, found->n);
+
     if (!writer_begin(&w, e, err))
         return false;
+
     for (size_t i = 0; i < found->n; i++) {
         const struct labels parts[] = { found->v[i].labels, r->spec.labels, { &name, 1 } };
         if (writer_add(&w, rule_labels(e, parts, ARRAY_LEN(parts)), found->v[i].v, found->v[i].h))
@@ -205,24 +231,28 @@ static bool record(struct rule_eval *e, const struct rule_elements *found, struc
         return err_set(err, ERR_INVALID,
                        "vector contains metrics with the same labelset after applying rule labels");
     }
+
     return writer_end(&w, err);
 }
 
-/* ---- evaluation ---- */
+/* ---- Evaluation ---- */
 
+/* Publishes the health of a rule. `err` is NULL after a successful evaluation. */
 static void set_health(struct rule_group *g, struct rule *r, const struct err *err)
 {
     struct str text = err ? err_text(err) : STR_EMPTY;
     if (!err && r->health[0] == 'o')
         return;
+
     char *kept = text.n ? mem_dup(text.p, text.n) : NULL;
-    lock_take(&g->lock);
+    mutex_lock(&g->lock);
     mem_free((void *)(uintptr_t)r->last_error.p);
     r->last_error = str_of(kept, text.n);
     r->health = err ? "err" : "ok";
-    lock_give(&g->lock);
+    mutex_unlock(&g->lock);
 }
 
+/* Runs the query of one rule, processes the result, and updates its health and metrics. */
 static void evaluate_rule(struct rule_eval *e)
 {
     struct rule_group *g = e->group;
@@ -232,29 +262,34 @@ static void evaluate_rule(struct rule_eval *e)
     struct rule_elements found;
     struct err err = { 0 };
     arena_init_recycled(&e->arena, ARENA_NO_LIMIT);
-    bool ok = rule_query(e, r->expr, e->query_ms, &result, &found, &err) &&
-              (r->spec.is_alert ? alerting_evaluate(e, &found, &err) : record(e, &found, &err));
-    ASSERT(!ok || !e->refused);
-    r->failed = !ok && !e->refused;
+
+    bool ok =
+        rule_query(e, r->expr, e->query_ms, &result, &found, &err) &&
+        (r->spec.is_alert ? alerting_evaluate(e, &found, &err) : record_result(e, &found, &err));
+    ASSERT(!ok || !e->rejected);
+    r->failed = !ok && !e->rejected;
+
     if (r->failed && err.code != ERR_CANCELLED)
         rule_report(e, "Evaluating rule failed", &err, NULL);
-    if (r->failed && err.code != ERR_CANCELLED && r->spec.is_alert && !e->told)
-        alerting_withdraw(g, r, e->world->sink, e->turn->at);
+    if (r->failed && err.code != ERR_CANCELLED && r->spec.is_alert && !e->alerts_sent)
+        alerting_withdraw(g, r, e->env->sink, e->tick->at);
     set_health(g, r, ok ? NULL : &err);
+
     double seconds = stopwatch_seconds(watch);
-    lock_take(&g->lock);
+    mutex_lock(&g->lock);
     r->evaluation_s = seconds;
-    r->evaluated_at = e->turn->now;
-    lock_give(&g->lock);
+    r->evaluated_at = e->tick->now;
+    mutex_unlock(&g->lock);
     stats_rule(g, seconds, r->failed);
+
     promql_result_free(result);
     arena_deinit(&e->arena);
     buf_deinit(&e->scratch);
 }
 
-static int64_t query_offset_ms(const struct rule_group *g, const struct rule_world *w)
+static int64_t query_offset_ms(const struct rule_group *g, const struct rule_env *env)
 {
-    return g->spec.query_offset_ms == RULE_OFFSET_DEFAULT ? w->query_offset_ms
+    return g->spec.query_offset_ms == RULE_OFFSET_DEFAULT ? env->query_offset_ms
                                                           : g->spec.query_offset_ms;
 }
 
@@ -263,30 +298,30 @@ static int64_t floor_ms(rule_time t)
     return t / RULE_NS_PER_MS - (t % RULE_NS_PER_MS < 0);
 }
 
-bool rule_stopped(const struct rule_world *w)
+bool rule_is_cancelled(const struct rule_env *env)
 {
-    return w->query.stop &&
-           atomic_load_explicit(w->query.stop, memory_order_relaxed) == PROMQL_CANCELLED;
+    return env->query.stop &&
+           atomic_load_explicit(env->query.stop, memory_order_relaxed) == PROMQL_CANCELLED;
 }
 
-/* One turn of a group. */
-struct turn_run {
+/* The state of one evaluation of a group. */
+struct group_eval {
     struct rule_group *group;
-    const struct rule_world *world;
-    const struct rule_turn *turn;
+    const struct rule_env *env;
+    const struct rule_tick *tick;
     int64_t query_ms;
-    size_t first; /* of the batch, in the group's order */
+    size_t first; /* The start of the current batch in group->order. */
     _Atomic size_t samples;
 };
 
-static void run_rule(struct turn_run *t, const struct rule_world *w, size_t i)
+static void run_rule(struct group_eval *t, const struct rule_env *env, size_t i)
 {
     struct rule_eval e = { .group = t->group,
                            .rule = &t->group->rules[i],
-                           .world = w,
-                           .turn = t->turn,
+                           .env = env,
+                           .tick = t->tick,
                            .query_ms = t->query_ms };
-    if (rule_stopped(w))
+    if (rule_is_cancelled(env))
         return;
     evaluate_rule(&e);
     atomic_fetch_add(&t->samples, e.rule->failed ? 0 : e.samples);
@@ -294,70 +329,78 @@ static void run_rule(struct turn_run *t, const struct rule_world *w, size_t i)
 
 static void run_ordered(void *ctx, size_t i)
 {
-    struct turn_run *t = ctx;
+    struct group_eval *t = ctx;
     ASSERT(t->first + i < t->group->spec.rules_count);
-    run_rule(t, t->world, t->group->order[t->first + i]);
+    run_rule(t, t->env, t->group->order[t->first + i]);
 }
 
-static void run_side_by_side(struct turn_run *t)
+/* Runs the three batches that batches_plan() computed. */
+static void run_concurrent_batches(struct group_eval *t)
 {
     struct rule_group *g = t->group;
-    const struct rule_world *w = t->world;
-    w->side_by_side(w->arg, run_ordered, t, g->first_batch);
+    const struct rule_env *env = t->env;
+    env->run_concurrently(env->arg, run_ordered, t, g->first_batch);
     for (t->first = g->first_batch; t->first < g->last_batch; t->first++)
         run_ordered(t, 0);
-    w->side_by_side(w->arg, run_ordered, t, g->spec.rules_count - g->last_batch);
+    env->run_concurrently(env->arg, run_ordered, t, g->spec.rules_count - g->last_batch);
 }
 
-/* One after the other they can share what they read. */
-static void run_in_order(struct turn_run *t)
+/* Runs the rules sequentially, which allows them to share the select cache. */
+static void run_sequentially(struct group_eval *t)
 {
     struct rule_group *g = t->group;
-    struct rule_world shared = *t->world;
-    shared_reads_begin(&g->reads, t->world->storage, t->query_ms);
+    struct rule_env shared = *t->env;
+    rule_select_cache_begin(&g->reads, t->env->storage, t->query_ms);
     shared.storage = &g->reads.storage;
+
     for (size_t i = 0; i < g->spec.rules_count; i++) {
         const struct rule_spec *s = &g->rules[i].spec;
         run_rule(t, &shared, i);
-        shared_reads_wrote(&g->reads, s->is_alert ? STR("ALERTS") : s->name);
+        rule_select_cache_invalidate(&g->reads, s->is_alert ? STR("ALERTS") : s->name);
         if (s->is_alert)
-            shared_reads_wrote(&g->reads, STR("ALERTS_FOR_STATE"));
+            rule_select_cache_invalidate(&g->reads, STR("ALERTS_FOR_STATE"));
     }
-    shared_reads_end(&g->reads);
+
+    rule_select_cache_end(&g->reads);
 }
 
-void rule_group_evaluate(struct rule_group *g, const struct rule_world *w,
-                         const struct rule_turn *turn)
+void rule_group_evaluate(struct rule_group *g, const struct rule_env *env,
+                         const struct rule_tick *tick)
 {
     struct stopwatch watch = stopwatch_start();
     double rules_s = 0;
     struct err err = { 0 };
-    int64_t query_ms = floor_ms(turn->at - query_offset_ms(g, w) * RULE_NS_PER_MS);
-    struct turn_run t = { .group = g, .world = w, .turn = turn, .query_ms = query_ms };
+    int64_t query_ms = floor_ms(tick->at - query_offset_ms(g, env) * RULE_NS_PER_MS);
+    struct group_eval t = { .group = g, .env = env, .tick = tick, .query_ms = query_ms };
+
     g->template_steps = 0;
     if (g->evaluations_until_restore > 1)
-        restore_kept_alerts(g, w, turn);
-    if (w->side_by_side && g->spec.rules_count > 1)
-        run_side_by_side(&t);
+        restore_kept_alerts(g, env, tick);
+
+    if (env->run_concurrently && g->spec.rules_count > 1)
+        run_concurrent_batches(&t);
     else
-        run_in_order(&t);
+        run_sequentially(&t);
+
     for (size_t i = 0; i < g->spec.rules_count; i++)
         rules_s += g->rules[i].evaluation_s;
-    if (write_stale(w, &g->stale, query_ms, &err))
+    if (write_stale(env, &g->stale, query_ms, &err))
         g->stale.n = 0;
+
     double seconds = stopwatch_seconds(watch);
-    lock_take(&g->lock);
+    mutex_lock(&g->lock);
     g->evaluation_s = seconds;
-    g->evaluated_at = turn->now;
-    lock_give(&g->lock);
-    stats_group(g, turn, seconds, rules_s, t.samples);
+    g->evaluated_at = tick->now;
+    mutex_unlock(&g->lock);
+    stats_group(g, tick, seconds, rules_s, t.samples);
+
     if (g->evaluations_until_restore > 1)
         g->evaluations_until_restore--;
-    else if (g->evaluations_until_restore && restore_alerts(g, w, turn))
+    else if (g->evaluations_until_restore && restore_alerts(g, env, tick))
         g->evaluations_until_restore = 0;
 }
 
-/* ---- reloads ---- */
+/* ---- Reloads ---- */
 
 static bool rule_eq(const struct rule *a, const struct rule *b)
 {
@@ -380,13 +423,14 @@ bool rule_group_eq(const struct rule_group *a, const struct rule_group *b)
     return same;
 }
 
-/* The first rule of that name with those labels whose state nobody took yet. */
-static struct rule *predecessor(const struct rule_group *from, const bool *taken,
+/* Returns the first rule of `from` with the same name and labels as r whose state has not been
+ * inherited yet, or NULL. */
+static struct rule *predecessor(const struct rule_group *from, const bool *inherited,
                                 const struct rule *r)
 {
     for (size_t i = 0; i < from->spec.rules_count; i++) {
         struct rule *old = &from->rules[i];
-        if (!taken[i] && str_eq(old->spec.name, r->spec.name) &&
+        if (!inherited[i] && str_eq(old->spec.name, r->spec.name) &&
             labels_eq(old->spec.labels, r->spec.labels))
             return old;
     }
@@ -396,48 +440,53 @@ static struct rule *predecessor(const struct rule_group *from, const bool *taken
 void rule_group_inherit(struct rule_group *g, struct rule_group *from)
 {
     ASSERT(g != from); /* G2 */
-    bool *taken = mem_alloc_array(from->spec.rules_count, sizeof *taken);
-    lock_take(&from->lock); /* of the two only this one has readers */
+    bool *inherited = mem_alloc_array(from->spec.rules_count, sizeof *inherited);
+    mutex_lock(&from->lock); /* The new group has no readers yet, so it needs no lock. */
     g->evaluation_s = from->evaluation_s;
     g->evaluated_at = from->evaluated_at;
     g->evaluations_until_restore = from->evaluations_until_restore;
+
     for (size_t i = 0; i < g->spec.rules_count; i++) {
-        struct rule *r = &g->rules[i], *old = predecessor(from, taken, r);
+        struct rule *r = &g->rules[i], *old = predecessor(from, inherited, r);
         if (!old)
             continue;
-        taken[old - from->rules] = true;
+        inherited[old - from->rules] = true;
         r->written = old->written;
         old->written = (struct written_series){ 0 };
         if (r->spec.is_alert && old->spec.is_alert)
             alerting_inherit(r, old);
     }
-    lock_give(&from->lock);
+    mutex_unlock(&from->lock);
+
+    /* The series of rules without a successor become stale at the next evaluation (G1). */
     written_append(&g->stale, from->stale.v, from->stale.n);
     from->stale.n = 0;
     for (size_t i = 0; i < from->spec.rules_count; i++)
-        if (!taken[i])
+        if (!inherited[i])
             written_append(&g->stale, from->rules[i].written.last.v, from->rules[i].written.last.n);
-    mem_free(taken);
+
+    mem_free(inherited);
 }
 
-void rule_group_retire(struct rule_group *g, const struct rule_world *w, rule_time since)
+void rule_group_retire(struct rule_group *g, const struct rule_env *env, rule_time since)
 {
     struct err err = { 0 };
     for (size_t i = 0; i < g->spec.rules_count; i++)
         written_append(&g->stale, g->rules[i].written.last.v, g->rules[i].written.last.n);
-    const struct rule_eval e = { .group = g, .world = w };
-    if (!write_stale(w, &g->stale, floor_ms(since) - query_offset_ms(g, w), &err))
+
+    const struct rule_eval e = { .group = g, .env = env };
+    if (!write_stale(env, &g->stale, floor_ms(since) - query_offset_ms(g, env), &err))
         rule_report(&e, "Stale sample appending for previous configuration failed", &err, NULL);
 }
 
-/* ---- reading ---- */
+/* ---- Inspection ---- */
 
-bool rule_group_of_api(const struct rule_group *g)
+bool rule_group_is_from_api(const struct rule_group *g)
 {
     return g->spec.of_api;
 }
 
-bool rule_group_in_the_way(const struct rule_group *g)
+bool rule_group_should_cancel(const struct rule_group *g)
 {
     return g->spec.of_api && g->superseded;
 }
@@ -463,7 +512,7 @@ struct str rule_state_text(enum rule_state s)
 
 void rule_group_read(struct rule_group *g, const struct rule_reader *reader)
 {
-    lock_take(&g->lock);
+    mutex_lock(&g->lock);
     const struct rule_group_view group = { .file = g->spec.file,
                                            .name = g->spec.name,
                                            .interval_ms = g->spec.interval_ms,
@@ -472,8 +521,10 @@ void rule_group_read(struct rule_group *g, const struct rule_reader *reader)
                                            .evaluated_at = g->evaluated_at,
                                            .rules_count = g->spec.rules_count,
                                            .partial = g->spec.partial };
+
     if (reader->group)
         reader->group(reader->arg, &group);
+
     for (size_t i = 0; reader->rule && i < g->spec.rules_count; i++) {
         const struct rule *r = &g->rules[i];
         const struct rule_view v = {
@@ -494,5 +545,5 @@ void rule_group_read(struct rule_group *g, const struct rule_reader *reader)
         };
         reader->rule(reader->arg, &v);
     }
-    lock_give(&g->lock);
+    mutex_unlock(&g->lock);
 }

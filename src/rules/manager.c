@@ -1,41 +1,47 @@
-/*                 its turn                 done
- *     waiting ----------------> working ---------> waiting          a group in force
- *        |                         |
- *        | replaced                | replaced: its successor is held until it is done
- *        v                         v
- *      gone (its successor has what it knew)
- *        | removed
- *        v                 2 intervals
- *     retiring ------------------------------> working (stale markers) --> gone
+/* The scheduler for rule groups.
  *
- * M1  A group and its successor are never worked on at the same time.
- * M2  `at` is the instant of the last turn, or the one before the first: the next is at + interval.
- * M3  Among peers, a group that is stuck (on a disk that hangs) withdraws its alerts: else its last word would overrule those who still
- *     evaluate, for as long as alerts last. Afterwards it is as one that has slept. */
+ * An active group alternates between waiting and working. A reload can end this in two ways:
+ *
+ * - A replaced group passes its state to its successor and is freed. If it is working, the
+ *   successor waits until the evaluation has finished.
+ * - A removed group waits for two intervals, works once more to write staleness markers, and is
+ *   then freed.
+ *
+ * The scheduler maintains these invariants:
+ *
+ * - M1: A group and its successor are never evaluated at the same time.
+ * - M2: `at` is the timestamp of the last scheduled evaluation, or of the slot before the first
+ *   one. The next evaluation is at `at` + interval.
+ * - M3: In a cluster, a group that stalls, for example on a hanging disk, withdraws its alerts.
+ *   Otherwise its last state would override the replicas that still evaluate until the alerts
+ *   expire. Afterwards the group is treated as if the process had been suspended. */
 #include "rules/manager.h"
 
 #include "base/crypto/hash.h"
 #include "base/mem.h"
 #include "rules/rules_int.h"
 
-#define FIRST_SCRAPE_NS                                                                            \
-    (15 *                                                                                          \
-     RULE_NS_PER_SECOND) /* waited for at most: alerts from before the start run out meanwhile */
-#define STUCK_NS (15 * RULE_NS_PER_SECOND) /* at work for so long, and for an interval */
+/* The longest wait for the first scrapes. Alerts from before the restart can expire during it. */
+#define FIRST_SCRAPE_NS (15 * RULE_NS_PER_SECOND)
+
+/* An evaluation has stalled once it exceeds both this time and the interval. */
+#define STALL_NS (15 * RULE_NS_PER_SECOND)
 
 struct schedule {
     struct rule_group *group;
     rule_time at;
     bool working;
-    rule_time stuck_at; /* M3, while it is working */
+    rule_time stuck_at; /* When the running evaluation counts as stalled (M3). */
     bool stuck;
-    bool
-        behind; /* for its own work, or it has been waited for: its next turn is taken however late */
-    rule_time blind_until; /* turns before it pass */
-    int64_t slept_turns;   /* since the last that it took */
-    struct schedule *held; /* its successor, which waits for it */
-    bool waits;            /* it is such a successor */
-    bool removed, retired; /* retired: its series have ended */
+
+    /* The group is late because of its own evaluation or a deliberate skip, not a suspension. Its
+     * next evaluation runs however late it is. */
+    bool behind;
+    rule_time skip_until;        /* Evaluations before this time are skipped. */
+    int64_t suspended_intervals; /* Intervals since the last evaluation, after a suspension. */
+    struct schedule *successor;  /* The successor that waits for this evaluation to finish. */
+    bool waits;                  /* This group is such a successor. */
+    bool removed, retired;       /* `retired` is set once the staleness markers are scheduled. */
     rule_time removed_at;
 };
 
@@ -43,9 +49,9 @@ struct rule_manager {
     struct rule_stats *stats;
     const struct alert_sink *sink;
     bool has_peers;
-    struct schedule **v; /* in force, by file and name */
+    struct schedule **v; /* The active groups, sorted by file and name. */
     size_t n;
-    struct schedule **old; /* replaced or removed, and not yet gone */
+    struct schedule **old; /* Replaced or removed groups that are not freed yet. */
     size_t old_count, old_capacity;
 };
 
@@ -79,13 +85,14 @@ void rule_manager_free(struct rule_manager *m)
     mem_free(m);
 }
 
-/* ---- turns ---- */
+/* ---- Scheduling ---- */
 
 static int64_t interval_ns(const struct schedule *s)
 {
     return s->group->spec.interval_ms * RULE_NS_PER_MS;
 }
 
+/* Hashes a string with the length prefix that Prometheus uses in its label encoding. */
 static void hash_text(struct xxh64_stream *x, struct str s)
 {
     const unsigned char size[] = { 255, (unsigned char)s.n, (unsigned char)(s.n >> 8),
@@ -95,7 +102,8 @@ static void hash_text(struct xxh64_stream *x, struct str s)
     xxh64_add(x, s);
 }
 
-/* Upstream's hash, so that its replicas and ours ask for the same instants, and groups follow each other in the same order. */
+/* Computes the same group hash as Prometheus. Prometheus and tocsin replicas therefore query the
+ * same timestamps and evaluate their groups in the same order. */
 static uint64_t hash_of(const struct rule_group_spec *g)
 {
     struct xxh64_stream x;
@@ -107,63 +115,76 @@ static uint64_t hash_of(const struct rule_group_spec *g)
     return xxh64_value(&x);
 }
 
-rule_time rule_turn_before(const struct rule_group_spec *g, rule_time now)
+rule_time rule_tick_before(const struct rule_group_spec *g, rule_time now)
 {
     int64_t interval = g->interval_ms * RULE_NS_PER_MS,
             offset = (int64_t)(hash_of(g) % (uint64_t)interval);
     return now - (now - offset) % interval;
 }
 
-static bool take_turn(struct schedule *s, bool has_peers, rule_time now, struct rule_work *out)
+/* Advances the schedule of an active group to `now`. Returns true and fills *out if an evaluation
+ * has to start. */
+static bool start_evaluation(struct schedule *s, bool has_peers, rule_time now,
+                             struct rule_work *out)
 {
     int64_t interval = interval_ns(s);
-    ASSERT(!s->removed && !s->held); /* it is in force */
+    ASSERT(!s->removed && !s->successor); /* The group must be active. */
+
     if (now < s->at)
-        s->blind_until = s->at = rule_turn_before(&s->group->spec, now); /* the clock went back */
+        /* The clock jumped back. */
+        s->skip_until = s->at = rule_tick_before(&s->group->spec, now);
+
     if (s->working || s->waits || now - s->at < interval)
         return false;
-    int64_t turns = (now - s->at) / interval;
-    s->at += turns * interval;
+
+    int64_t intervals = (now - s->at) / interval;
+    s->at += intervals * interval;
     ASSERT(s->at <= now); /* M2 */
-    bool slept = has_peers && turns > 1 && (!s->behind || s->stuck);
-    if (slept)
-        s->blind_until = now + RULE_NS_PER_SECOND;
-    if (slept || s->slept_turns)
-        s->slept_turns += turns;
+
+    /* After a suspension, skip evaluations until new samples can have arrived. */
+    bool was_suspended = has_peers && intervals > 1 && (!s->behind || s->stuck);
+    if (was_suspended)
+        s->skip_until = now + RULE_NS_PER_SECOND;
+    if (was_suspended || s->suspended_intervals)
+        s->suspended_intervals += intervals;
+
     s->behind = true;
     s->stuck = false;
-    s->stuck_at = now + (interval > STUCK_NS ? interval : STUCK_NS);
-    s->working = s->at >= s->blind_until;
-    if (s->working || turns > 1)
-        stats_scheduled(s->group, (size_t)turns, (size_t)turns - s->working);
-    *out = (struct rule_work){ .group = s->group, .turn = { .at = s->at, .now = now } };
-    if (s->working && s->slept_turns) {
-        out->turn.slept_ns = (s->slept_turns - 1) * interval;
-        s->slept_turns = 0;
+    s->stuck_at = now + (interval > STALL_NS ? interval : STALL_NS);
+    s->working = s->at >= s->skip_until;
+    if (s->working || intervals > 1)
+        stats_scheduled(s->group, (size_t)intervals, (size_t)intervals - s->working);
+
+    *out = (struct rule_work){ .group = s->group, .tick = { .at = s->at, .now = now } };
+    if (s->working && s->suspended_intervals) {
+        out->tick.slept_ns = (s->suspended_intervals - 1) * interval;
+        s->suspended_intervals = 0;
     }
     return s->working;
 }
 
-static bool take_retired(struct schedule *s, rule_time now, struct rule_work *out)
+/* Returns true and fills *out if the staleness markers of a removed group are due. */
+static bool start_retirement(struct schedule *s, rule_time now, struct rule_work *out)
 {
     if (s->working || now - s->removed_at < 2 * interval_ns(s))
         return false;
-    ASSERT(s->removed && !s->retired); /* the others go when they are done */
+    ASSERT(s->removed && !s->retired); /* Other old groups are freed when their work ends. */
     s->working = s->retired = true;
     *out = (struct rule_work){ .group = s->group,
                                .retires = true,
-                               .turn = { .at = s->removed_at, .now = now } };
+                               .tick = { .at = s->removed_at, .now = now } };
     return true;
 }
 
-static bool may_get_stuck(const struct rule_manager *m, const struct schedule *s)
+static bool may_stall(const struct rule_manager *m, const struct schedule *s)
 {
     return m->has_peers && s->working && !s->stuck && !s->retired;
 }
 
-static void mind_if_stuck(const struct rule_manager *m, struct schedule *s, rule_time now)
+/* Withdraws the alerts of a group once its evaluation has stalled (M3). */
+static void withdraw_if_stalled(const struct rule_manager *m, struct schedule *s, rule_time now)
 {
-    if (may_get_stuck(m, s) && now >= s->stuck_at) {
+    if (may_stall(m, s) && now >= s->stuck_at) {
         s->stuck = true;
         alerting_withdraw(s->group, NULL, m->sink, now);
     }
@@ -172,13 +193,14 @@ static void mind_if_stuck(const struct rule_manager *m, struct schedule *s, rule
 bool rule_manager_next(struct rule_manager *m, rule_time now, struct rule_work *out)
 {
     for (size_t i = 0; i < m->n; i++) {
-        mind_if_stuck(m, m->v[i], now);
-        if (take_turn(m->v[i], m->has_peers, now, out))
+        withdraw_if_stalled(m, m->v[i], now);
+        if (start_evaluation(m->v[i], m->has_peers, now, out))
             return true;
     }
+
     for (size_t i = 0; i < m->old_count; i++) {
-        mind_if_stuck(m, m->old[i], now);
-        if (take_retired(m->old[i], now, out))
+        withdraw_if_stalled(m, m->old[i], now);
+        if (start_retirement(m->old[i], now, out))
             return true;
     }
     return false;
@@ -191,20 +213,21 @@ rule_time rule_manager_deadline(const struct rule_manager *m)
         const struct schedule *s = m->v[i];
         if (!s->working && !s->waits && s->at + interval_ns(s) < first)
             first = s->at + interval_ns(s);
-        if (may_get_stuck(m, s) && s->stuck_at < first)
+        if (may_stall(m, s) && s->stuck_at < first)
             first = s->stuck_at;
     }
+
     for (size_t i = 0; i < m->old_count; i++) {
         const struct schedule *s = m->old[i];
         if (!s->working && s->removed_at + 2 * interval_ns(s) < first)
             first = s->removed_at + 2 * interval_ns(s);
-        if (may_get_stuck(m, s) && s->stuck_at < first)
+        if (may_stall(m, s) && s->stuck_at < first)
             first = s->stuck_at;
     }
     return first;
 }
 
-/* ---- reloads ---- */
+/* ---- Reloads ---- */
 
 static int group_order(const struct rule_group *a, const struct rule_group *b)
 {
@@ -217,40 +240,44 @@ static int schedule_order(const void *a, const void *b)
     return group_order((*x)->group, (*y)->group);
 }
 
-static void succeed(const struct rule_manager *m, struct schedule *old, struct schedule *s,
-                    rule_time now)
+/* Moves the state of `old` to its successor s, and withdraws the alerts that s did not inherit. */
+static void hand_over(const struct rule_manager *m, struct schedule *old, struct schedule *s,
+                      rule_time now)
 {
     ASSERT(!old->working && !s->working); /* M1 */
     rule_group_inherit(s->group, old->group);
     alerting_withdraw(old->group, NULL, m->sink, now);
     if (old->stuck)
-        s->blind_until = now + RULE_NS_PER_SECOND;
+        s->skip_until = now + RULE_NS_PER_SECOND;
     s->waits = false;
-    s->at = rule_turn_before(&s->group->spec, now);
+    s->at = rule_tick_before(&s->group->spec, now);
 }
 
 static void keep_old(struct rule_manager *m, struct schedule *s)
 {
-    ASSERT(s->removed || (s->held && s->working));
+    ASSERT(s->removed || (s->successor && s->working));
     s->group->superseded = true;
     MEM_RESERVE(m->old, m->old_capacity, m->old_count + 1);
     m->old[m->old_count++] = s;
 }
 
+/* Handles a group that is in both configurations. Returns the schedule that is active afterwards.
+ */
 static struct schedule *replace(struct rule_manager *m, struct schedule *old, struct schedule *s,
                                 rule_time now)
 {
-    ASSERT(!old->waits); /* all was settled */
+    ASSERT(!old->waits); /* The manager was settled before the reload. */
     if (rule_group_eq(old->group, s->group)) {
         schedule_free(s);
         return old;
     }
+
     if (old->working) {
-        old->held = s;
+        old->successor = s;
         s->waits = true;
         keep_old(m, old);
     } else {
-        succeed(m, old, s, now);
+        hand_over(m, old, s, now);
         schedule_free(old);
     }
     return s;
@@ -265,7 +292,8 @@ static void remove_group(struct rule_manager *m, struct schedule *s, rule_time n
     keep_old(m, s);
 }
 
-/* Metrics go by "file;name", which two groups can have in common: then they go with the last. */
+/* Removes the metrics of a group unless they are still in use. Their label is "file;name", which
+ * two groups can have in common. */
 static void forget_metrics(struct rule_manager *m, struct rule_group *g)
 {
     bool shared = false;
@@ -274,6 +302,7 @@ static void forget_metrics(struct rule_manager *m, struct rule_group *g)
     for (size_t i = 0; i < m->old_count; i++)
         shared |=
             m->old[i]->working && m->old[i]->group->counters.scheduled == g->counters.scheduled;
+
     if (m->stats && !shared)
         rule_stats_forget(m->stats, g);
 }
@@ -284,15 +313,18 @@ void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group
     struct schedule **v = mem_alloc_array(n, sizeof *v), **before = m->v;
     size_t before_count = m->n, old_before = m->old_count, at = 0;
     ASSERT(rule_manager_settled(m));
+
     for (size_t i = 0; i < n; i++) {
         v[i] = MEM_NEW(struct schedule);
         v[i]->group = groups[i];
-        v[i]->at = rule_turn_before(&groups[i]->spec, now);
+        v[i]->at = rule_tick_before(&groups[i]->spec, now);
         if (m->has_peers && groups[i]->spec.restores)
-            v[i]->blind_until =
+            v[i]->skip_until =
                 now + RULE_NS_PER_SECOND +
                 (interval_ns(v[i]) < FIRST_SCRAPE_NS ? interval_ns(v[i]) : FIRST_SCRAPE_NS);
     }
+
+    /* Walk both sorted lists to find the removed and the replaced groups. */
     mem_sort(v, n, sizeof *v, schedule_order);
     for (size_t i = 0; i < n; i++) {
         while (at < before_count && group_order(before[at]->group, v[i]->group) < 0)
@@ -304,9 +336,11 @@ void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group
     }
     while (at < before_count)
         remove_group(m, before[at++], now);
+
     mem_free(before);
     m->v = v;
     m->n = n;
+
     for (size_t i = old_before; i < m->old_count; i++)
         if (!m->old[i]->working)
             forget_metrics(m, m->old[i]->group);
@@ -355,18 +389,21 @@ void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group 
             return;
         }
     }
+
     for (size_t i = 0; i < m->old_count; i++) {
         struct schedule *s = m->old[i];
         if (s->group != g)
             continue;
+
         ASSERT(s->working);
         s->working = false;
-        if (s->held) {
-            succeed(m, s, s->held, now);
+        if (s->successor) {
+            hand_over(m, s, s->successor, now);
         } else if (!s->retired) {
             alerting_withdraw(s->group, NULL, m->sink, now);
             forget_metrics(m, g);
         }
+
         if (!s->removed || s->retired) {
             m->old[i] = m->old[--m->old_count];
             schedule_free(s);

@@ -1,15 +1,19 @@
-/* When each group of rules has its turn, and what a reload keeps of them.
+/* Schedules the evaluation of rule groups and carries their state across reloads.
  *
- *     rule_manager_apply(m, now, groups, n)                  a new configuration
- *     while (rule_manager_next(m, now, &work)) do it on some thread, then rule_manager_done(m, now, work.group)
+ * The manager does not evaluate anything itself. Its owner drives it like this:
+ *
+ *     rule_manager_apply(m, now, groups, n)        for each new configuration
+ *     while (rule_manager_next(m, now, &work))
+ *         do the work on any thread, then call rule_manager_done(m, now, work.group)
  *     sleep until rule_manager_deadline(m)
  *
- * A group's turns stand at an offset of its own within its interval, the same in every process, so that the groups spread over
- * time and replicas ask for the same instants. A turn that is late is for the instant it was meant for; turns that were missed
- * altogether are left out and counted.
+ * Each group is evaluated at a fixed offset within its interval. The offset is the same in every
+ * process, which spreads the groups over time and makes replicas query the same timestamps. A late
+ * evaluation still uses its scheduled timestamp. Evaluations that were missed entirely are skipped
+ * and counted. `now` is the wall clock in nanoseconds, and the schedule follows it if it jumps
+ * back.
  *
- * Thread: one owner. `now` is by the wall clock, ns; when it jumps back, the turns follow it.
- * Upstream: prometheus rules/manager.go, rules/group.go. */
+ * A manager belongs to one thread. The behavior follows the rule manager of Prometheus. */
 #ifndef TOCSIN_RULES_MANAGER_H
 #define TOCSIN_RULES_MANAGER_H
 
@@ -17,43 +21,67 @@
 
 #include <stdatomic.h>
 
-/* The last instant of the group's turns that is not after `now`: by its file, name and interval. */
-rule_time rule_turn_before(const struct rule_group_spec *g, rule_time now);
+/* Returns the latest scheduled evaluation time that is not after `now`. It depends only on the
+ * file, name and interval of the group. */
+rule_time rule_tick_before(const struct rule_group_spec *g, rule_time now);
 
 struct rule_manager;
-/* sink, which may be NULL, outlives the manager: it hears, on the caller's thread, which alerts' rules a reload has removed.
- * has_peers: a group that has slept through a turn lets the next second's pass as well, and so do those of a start until its first
- * scrapes are likely in. They would see only the samples from before, and fire again what the peers have seen end meanwhile.
- * The sleep counts toward keep_firing_for, for the same reason. */
+
+/* Creates a manager. `stats` and `sink` may be NULL and must outlive it. The sink is called on the
+ * manager's thread to withdraw the alerts of removed rules and stalled groups.
+ *
+ * Set has_peers in a cluster. A group that missed an evaluation while the process was suspended
+ * then skips the evaluations of the next second too. After startup, groups likewise wait until the
+ * first scrapes have probably finished. Otherwise they would see only old samples and fire alerts
+ * that the peers have already resolved. For the same reason, the suspended time counts toward
+ * keep_firing_for. */
 struct rule_manager *rule_manager_new(struct rule_stats *stats, const struct alert_sink *sink,
                                       bool has_peers);
-void rule_manager_free(struct rule_manager *m); /* nothing is being worked on; NULL is fine */
 
-/* Takes the references. Groups that did not change go on as they are; a changed one waits for the end of its old form and
- * inherits its alerts and series; the series of removed ones end two intervals later. Only when settled. */
+/* Frees the manager. No work may be in progress. Accepts NULL. */
+void rule_manager_free(struct rule_manager *m);
+
+/* Replaces the set of groups and takes over the caller's references. Unchanged groups keep running.
+ * A changed group waits for the running evaluation of its predecessor and inherits its alerts and
+ * series. The series of a removed group are marked stale two intervals later.
+ * rule_manager_settled() must be true before the call. */
 void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group *const *groups,
                         size_t n);
-/* No replaced or removed group is being evaluated any more: the configuration is in force. */
+
+/* Returns true if no replaced or removed group is still being evaluated. */
 bool rule_manager_settled(const struct rule_manager *m);
-/* The groups in force, by file, then name, for readers on other threads: immutable, counted. The caller releases it. */
+
+/* An immutable, reference-counted list of the active groups, sorted by file and then by name. Any
+ * thread may read it. */
 struct rule_list {
     atomic_uint refs;
     size_t n;
     struct rule_group *v[];
 };
+
+/* Returns a new list of the active groups. The caller releases it. */
 struct rule_list *rule_manager_list(const struct rule_manager *m);
 struct rule_list *rule_list_retain(struct rule_list *l);
-void rule_list_release(struct rule_list *l); /* any thread; NULL is fine */
+
+/* Drops a reference, on any thread. Accepts NULL. */
+void rule_list_release(struct rule_list *l);
 
 struct rule_work {
-    struct rule_group *group; /* valid until it is done */
-    bool retires; /* rule_group_retire(group, world, turn.at), else rule_group_evaluate() */
-    struct rule_turn turn;
+    struct rule_group *group; /* Valid until rule_manager_done(). */
+
+    /* If true, call rule_group_retire() with tick.at instead of rule_group_evaluate(). */
+    bool retires;
+    struct rule_tick tick;
 };
-/* One group whose turn has come; false: none at the moment. */
+
+/* Returns true and fills *out if a group has work that is due. */
 bool rule_manager_next(struct rule_manager *m, rule_time now, struct rule_work *out);
+
+/* Reports that the work that rule_manager_next() returned for g has finished. */
 void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group *g);
-/* When rule_manager_next() has something to do, if nothing else happens; INT64_MAX: never. */
+
+/* Returns the time at which rule_manager_next() must be called again, or INT64_MAX if nothing is
+ * scheduled. */
 rule_time rule_manager_deadline(const struct rule_manager *m);
 
 #endif

@@ -1,5 +1,5 @@
-/* prometheus_rule_* and prometheus_template_text_expansion*. Groups look their own metrics up when they are first evaluated;
- * a group that is gone takes them along. */
+/* The prometheus_rule_* and prometheus_template_text_expansion* metrics. A group caches pointers to
+ * its labeled metrics when it is registered, and they are removed together with the group. */
 #include "rules/rules_int.h"
 
 #include "base/mem.h"
@@ -83,7 +83,7 @@ void rule_stats_free(struct rule_stats *s)
     mem_free(s);
 }
 
-/* file;name: names are unique in their file only. */
+/* Returns the rule_group label value "file;name". A group name is unique only within its file. */
 static struct str group_key(const struct rule_group *g, struct buf *b)
 {
     buf_str(b, g->spec.file);
@@ -97,6 +97,7 @@ void rule_stats_group(struct rule_stats *s, struct rule_group *g)
     struct rule_counters *c = &g->counters;
     struct buf b = { 0 };
     struct str key = group_key(g, &b);
+
     *c = (struct rule_counters){
         .all = s,
         .scheduled = metric_vec_counter(s->scheduled, &key),
@@ -108,6 +109,7 @@ void rule_stats_group(struct rule_stats *s, struct rule_group *g)
         .rule_duration_sum = metric_vec_gauge(s->rule_duration_sum, &key),
         .samples = metric_vec_gauge(s->samples, &key),
     };
+
     gauge_set(metric_vec_gauge(s->interval, &key), (double)g->spec.interval_ms / 1000);
     gauge_set(metric_vec_gauge(s->rules, &key), (double)g->spec.rules_count);
     buf_deinit(&b);
@@ -120,6 +122,7 @@ void rule_stats_forget(struct rule_stats *s, struct rule_group *g)
         s->interval,         s->last_evaluation, s->last_duration, s->rule_duration_sum,
         s->restore_duration, s->rules,           s->samples
     };
+
     struct buf b = { 0 };
     struct str key = group_key(g, &b);
     for (size_t i = 0; i < ARRAY_LEN(all); i++)
@@ -128,11 +131,11 @@ void rule_stats_forget(struct rule_stats *s, struct rule_group *g)
     g->counters = (struct rule_counters){ 0 };
 }
 
-void stats_scheduled(struct rule_group *g, size_t turns, size_t missed)
+void stats_scheduled(struct rule_group *g, size_t iterations, size_t missed)
 {
     if (!g->counters.all)
         return;
-    counter_add(g->counters.scheduled, turns);
+    counter_add(g->counters.scheduled, iterations);
     counter_add(g->counters.missed, missed);
 }
 
@@ -147,15 +150,16 @@ void stats_rule(struct rule_group *g, double seconds, bool failed)
     histogram_observe(&c->all->rule_histogram, seconds);
 }
 
-void stats_group(struct rule_group *g, const struct rule_turn *turn, double seconds,
+void stats_group(struct rule_group *g, const struct rule_tick *tick, double seconds,
                  double rules_seconds, size_t samples)
 {
     struct rule_counters *c = &g->counters;
     if (!c->all)
         return;
+
     histogram_observe(&c->all->group_duration, seconds);
     histogram_observe(&c->all->group_histogram, seconds);
-    gauge_set(c->last_evaluation, (double)turn->now / 1e9);
+    gauge_set(c->last_evaluation, (double)tick->now / 1e9);
     gauge_set(c->last_duration, seconds);
     gauge_set(c->rule_duration_sum, rules_seconds);
     gauge_set(c->samples, (double)samples);

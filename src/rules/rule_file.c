@@ -1,4 +1,5 @@
-/* Two passes, as upstream's: the shape of the file (the binder), then each rule on its own. The first stops the second. */
+/* Parses rule files in two passes, like Prometheus. The first pass binds the YAML structure, and
+ * the second validates each group and rule. An error in the first pass skips the second. */
 #include "rules/rule_file.h"
 #include "rules/rules_int.h"
 
@@ -8,9 +9,10 @@
 #include "model/config_types.h"
 #include "model/template/template.h"
 
-/* ---- The table ---- */
+/* ---- Field tables ---- */
 
-static enum bind_result read_placed(struct binding *b, const struct yaml_node *node, void *out)
+/* Reads a string together with its position in the file. */
+static enum bind_result read_rule_text(struct binding *b, const struct yaml_node *node, void *out)
 {
     struct rule_text *t = out;
     t->line = node->line;
@@ -18,35 +20,38 @@ static enum bind_result read_placed(struct binding *b, const struct yaml_node *n
     return bind_read_str(b, node, &t->s);
 }
 
-static void emit_placed(struct yaml_emitter *e, const void *value)
+static void emit_rule_text(struct yaml_emitter *e, const void *value)
 {
     yaml_emit_str(e, ((const struct rule_text *)value)->s);
 }
 
-static bool placed_is_zero(const void *value)
+static bool rule_text_is_zero(const void *value)
 {
     return ((const struct rule_text *)value)->s.n == 0;
 }
 
 static const struct bind_scalar placed_scalar = {
     .size = sizeof(struct rule_text),
-    .parse_node = read_placed,
-    .emit = emit_placed,
-    .is_zero = placed_is_zero,
+    .parse_node = read_rule_text,
+    .emit = emit_rule_text,
+    .is_zero = rule_text_is_zero,
 };
 
 #define RULE(kind_, field_, ...) kind_(struct rule_file_rule, field_, #field_, __VA_ARGS__)
 
 static const struct bind rule_fields[] = {
     RULE(BIND_SCALAR, record, "Name of the series that a recording rule writes.", &placed_scalar),
-    RULE(BIND_SCALAR, alert, "Name of the alerts that an alerting rule makes.", &placed_scalar),
-    RULE(BIND_SCALAR, expr, "What is asked.", &placed_scalar, .always = true),
+    RULE(BIND_SCALAR, alert, "Name of the alerts that an alerting rule generates.", &placed_scalar),
+    RULE(BIND_SCALAR, expr, "PromQL expression to evaluate.", &placed_scalar, .always = true),
     BIND_SCALAR(struct rule_file_rule, for_ms, "for",
-                "How long it must be found before the alert fires.", &duration_scalar),
+                "How long the expression must return a series before its alert fires.",
+                &duration_scalar),
     BIND_SCALAR(struct rule_file_rule, keep_firing_for_ms, "keep_firing_for",
-                "How long the alert fires after it was found last.", &duration_scalar),
-    RULE(BIND_STR_MAP, labels, "Labels that are added; templates in alerting rules."),
-    RULE(BIND_STR_MAP, annotations, "Annotations of the alerts; templates."),
+                "How long the alert keeps firing after the expression stops returning it.",
+                &duration_scalar),
+    RULE(BIND_STR_MAP, labels,
+         "Labels to add to the result. In alerting rules, the values are templates."),
+    RULE(BIND_STR_MAP, annotations, "Annotations to add to each alert. The values are templates."),
 };
 static const struct bind_type rule_bind =
     BIND_TYPE("rulefmt.Rule", struct rule_file_rule, rule_fields, .title = "rule",
@@ -55,37 +60,42 @@ static const struct bind_type rule_bind =
 
 #define GROUP(kind_, field_, ...) kind_(struct rule_file_group, field_, #field_, __VA_ARGS__)
 
-#define GROUP_ROWS                                                                                 \
-    GROUP(BIND_STR, name, "Unique in the file.", .always = true),                                  \
+#define GROUP_FIELDS                                                                               \
+    GROUP(BIND_STR, name, "Name of the group. It must be unique within the file.",                 \
+          .always = true),                                                                         \
         BIND_SCALAR(struct rule_file_group, interval_ms, "interval",                               \
-                    "How often; else `evaluation_interval`.", &duration_scalar),                   \
-        BIND_SCALAR(struct rule_file_group, query_offset_ms, "query_offset",                       \
-                    "How far in the past; else `rule_query_offset`.", &opt_duration_scalar),       \
-        GROUP(BIND_I64, limit, "Most series or alerts of a rule; 0: none."),                       \
-        GROUP(BIND_LIST, rules, "Rules; evaluated in order.", &rule_bind,                          \
+                    "Time between evaluations. Defaults to `evaluation_interval`.",                \
+                    &duration_scalar),                                                             \
+        BIND_SCALAR(                                                                               \
+            struct rule_file_group, query_offset_ms, "query_offset",                               \
+            "How far in the past the rules are evaluated. Defaults to `rule_query_offset`.",       \
+            &opt_duration_scalar),                                                                 \
+        GROUP(BIND_I64, limit, "Maximum number of series or alerts per rule. 0 means no limit."),  \
+        GROUP(BIND_LIST, rules, "Rules of the group, which are evaluated in order.", &rule_bind,   \
               .go_type = "[]rulefmt.Rule", .always = true),                                        \
-        GROUP(BIND_STR_MAP, labels, "Labels of all rules; their own win.")
+        GROUP(BIND_STR_MAP, labels,                                                                \
+              "Labels to add to all rules. The labels of a rule take precedence.")
 #define GROUP_TYPE(fields)                                                                         \
     BIND_TYPE("rulefmt.RuleGroup", struct rule_file_group, fields, .title = "group",               \
               .line_offset = offsetof(struct rule_file_group, line),                               \
               .null_offset = offsetof(struct rule_file_group, is_null))
 
-static const struct bind group_fields[] = { GROUP_ROWS };
+static const struct bind group_fields[] = { GROUP_FIELDS };
 static const struct bind_type group_bind = GROUP_TYPE(group_fields);
 static const struct bind ruler_group_fields[] = {
-    GROUP_ROWS,
+    GROUP_FIELDS,
     GROUP(BIND_STR, partial_response_strategy,
-          "What an answer without some stores is: warn, or abort."),
+          "How to handle a query in which some stores fail: warn or abort."),
 };
 static const struct bind_type ruler_group_bind = GROUP_TYPE(ruler_group_fields);
 
-#define GROUPS_ROW(type)                                                                           \
+#define GROUPS_FIELD(type)                                                                         \
     BIND_LIST(struct rule_file, groups, "groups", "Groups of rules.", type,                        \
               .go_type = "[]rulefmt.RuleGroup", .always = true)
-static const struct bind file_fields[] = { GROUPS_ROW(&group_bind) };
+static const struct bind file_fields[] = { GROUPS_FIELD(&group_bind) };
 const struct bind_type rule_file_bind =
     BIND_TYPE("rulefmt.RuleGroups", struct rule_file, file_fields, .title = "rule file");
-static const struct bind ruler_file_fields[] = { GROUPS_ROW(&ruler_group_bind) };
+static const struct bind ruler_file_fields[] = { GROUPS_FIELD(&ruler_group_bind) };
 static const struct bind_type ruler_file_bind =
     BIND_TYPE("rulefmt.RuleGroups", struct rule_file, ruler_file_fields);
 
@@ -96,12 +106,15 @@ struct check {
     const struct rule_file_options *options;
     const struct rule_file_group *group;
     const struct rule_file_rule *rule;
-    size_t rule_number; /* from 1 */
-    size_t
-        effort; /* of regular expressions: a rule's, or all of a group that a client has posted */
+    size_t rule_number; /* Starts at 1. */
+
+    /* The cost of compiling regular expressions. It is limited per rule in a file, and for the
+     * whole group if a client posted it. */
+    size_t effort;
 };
 
-static void PRINTF_LIKE(2, 3) refuse(struct check *c, const char *fmt, ...)
+/* Records an error, unless the limit has been reached. */
+static void PRINTF_LIKE(2, 3) add_error(struct check *c, const char *fmt, ...)
 {
     struct rule_file *f = c->f;
     if (f->errors_count == RULE_FILE_ERRORS_MAX)
@@ -119,20 +132,21 @@ static struct str quoted(struct check *c, struct str s)
     return go_quote_in(&c->f->arena, s);
 }
 
-/* `at` and `other`: where; NULL: upstream names no place. */
-static void refuse_rule(struct check *c, const struct rule_text *at, const struct rule_text *other,
-                        struct str why)
+/* Records an error for the current rule, prefixed with the positions of `at` and `other`. They are
+ * NULL where Prometheus reports no position. */
+static void add_rule_error(struct check *c, const struct rule_text *at,
+                           const struct rule_text *other, struct str why)
 {
     const struct rule_file_rule *r = c->rule;
-    struct str place = STR_EMPTY;
+    struct str position = STR_EMPTY;
     if (other)
-        place = arena_printf(&c->f->arena, "%u:%u: %u:%u: ", at->line, at->column, other->line,
-                             other->column);
+        position = arena_printf(&c->f->arena, "%u:%u: %u:%u: ", at->line, at->column, other->line,
+                                other->column);
     else if (at)
-        place = arena_printf(&c->f->arena, "%u:%u: ", at->line, at->column);
-    refuse(c, "%.*sgroup %.*s, rule %zu, %.*s: %.*s", STR_ARG(place),
-           STR_ARG(quoted(c, c->group->name)), c->rule_number,
-           STR_ARG(quoted(c, r->alert.s.n ? r->alert.s : r->record.s)), STR_ARG(why));
+        position = arena_printf(&c->f->arena, "%u:%u: ", at->line, at->column);
+    add_error(c, "%.*sgroup %.*s, rule %zu, %.*s: %.*s", STR_ARG(position),
+              STR_ARG(quoted(c, c->group->name)), c->rule_number,
+              STR_ARG(quoted(c, r->alert.s.n ? r->alert.s : r->record.s)), STR_ARG(why));
 }
 
 static bool is_label_name(const struct check *c, struct str name)
@@ -151,17 +165,19 @@ static void check_expression(struct check *c)
     const struct rule_text *expr = &c->rule->expr;
     struct err err;
     if (expr->s.n == 0) {
-        refuse_rule(c, expr, NULL, STR("field 'expr' must be set in rule"));
+        add_rule_error(c, expr, NULL, STR("field 'expr' must be set in rule"));
         return;
     }
+
     if (!c->options->is_group)
         c->effort = 0;
-    if (c->effort > REGEX_EFFORT_MAX) /* refused already */
+    if (c->effort > REGEX_EFFORT_MAX) /* An earlier rule has already reported the error. */
         return;
+
     struct promql_expr *e = promql_parse_within(expr->s, c->options->features, &c->effort, &err);
     if (!e)
-        refuse_rule(c, expr, NULL,
-                    arena_printf(&c->f->arena, "could not parse expression: %s", err.text));
+        add_rule_error(c, expr, NULL,
+                       arena_printf(&c->f->arena, "could not parse expression: %s", err.text));
     promql_expr_free(e);
 }
 
@@ -171,20 +187,22 @@ static void check_recording(struct check *c)
     const struct rule_text *record = &r->record;
     struct arena *a = &c->f->arena;
     if (r->annotations.n)
-        refuse_rule(c, record, NULL, STR("invalid field 'annotations' in recording rule"));
+        add_rule_error(c, record, NULL, STR("invalid field 'annotations' in recording rule"));
     if (r->for_ms)
-        refuse_rule(c, record, NULL, STR("invalid field 'for' in recording rule"));
+        add_rule_error(c, record, NULL, STR("invalid field 'for' in recording rule"));
     if (r->keep_firing_for_ms)
-        refuse_rule(c, record, NULL, STR("invalid field 'keep_firing_for' in recording rule"));
+        add_rule_error(c, record, NULL, STR("invalid field 'keep_firing_for' in recording rule"));
+
     if (!(c->options->names == NAMES_LEGACY ? metric_name_is_classic(record->s)
                                             : label_name_is_utf8(record->s)))
-        refuse_rule(c, record, NULL,
-                    arena_printf(a, "invalid recording rule name: %.*s", STR_ARG(record->s)));
+        add_rule_error(c, record, NULL,
+                       arena_printf(a, "invalid recording rule name: %.*s", STR_ARG(record->s)));
     if (str_find_byte(record->s, '{') != STR_NPOS || str_find_byte(record->s, '}') != STR_NPOS)
-        refuse_rule(c, record, NULL,
-                    arena_printf(
-                        a, "braces present in the recording rule name; should it be in expr?: %.*s",
-                        STR_ARG(record->s)));
+        add_rule_error(
+            c, record, NULL,
+            arena_printf(a,
+                         "braces present in the recording rule name; should it be in expr?: %.*s",
+                         STR_ARG(record->s)));
 }
 
 static void check_templates(struct check *c, const struct str_map *texts, const char *what)
@@ -194,13 +212,14 @@ static void check_templates(struct check *c, const struct str_map *texts, const 
         struct err err;
         if (!str_contains(texts->v[i].value, STR("{{")))
             continue;
+
         struct template_set *set = template_set_new(TEMPLATE_PROMETHEUS);
         struct str text = arena_printf(a, TEMPLATE_VARIABLES "%.*s", STR_ARG(texts->v[i].value));
         if (!template_set_parse(set, arena_printf(a, "__alert_%.*s", STR_ARG(c->rule->alert.s)),
                                 text, &err))
-            refuse_rule(c, NULL, NULL,
-                        arena_printf(a, "%s %.*s: %s", what, STR_ARG(quoted(c, texts->v[i].key)),
-                                     err.text));
+            add_rule_error(c, NULL, NULL,
+                           arena_printf(a, "%s %.*s: %s", what, STR_ARG(quoted(c, texts->v[i].key)),
+                                        err.text));
         template_set_release(set);
     }
 }
@@ -210,26 +229,32 @@ static void check_rule(struct check *c)
     const struct rule_file_rule *r = c->rule;
     struct arena *a = &c->f->arena;
     if (r->record.s.n && r->alert.s.n)
-        refuse_rule(c, &r->record, &r->alert, STR("only one of 'record' and 'alert' must be set"));
+        add_rule_error(c, &r->record, &r->alert,
+                       STR("only one of 'record' and 'alert' must be set"));
     if (!r->record.s.n && !r->alert.s.n)
-        refuse_rule(c, &r->record, &r->alert, STR("one of 'record' or 'alert' must be set"));
+        add_rule_error(c, &r->record, &r->alert, STR("one of 'record' or 'alert' must be set"));
+
     check_expression(c);
     if (r->record.s.n)
         check_recording(c);
+
     for (size_t i = 0; i < r->labels.n; i++) {
         if (!is_rule_label(c, r->labels.v[i].key))
-            refuse_rule(c, NULL, NULL,
-                        arena_printf(a, "invalid label name: %.*s", STR_ARG(r->labels.v[i].key)));
+            add_rule_error(
+                c, NULL, NULL,
+                arena_printf(a, "invalid label name: %.*s", STR_ARG(r->labels.v[i].key)));
         if (!utf8_valid(r->labels.v[i].value))
-            refuse_rule(
+            add_rule_error(
                 c, NULL, NULL,
                 arena_printf(a, "invalid label value: %.*s", STR_ARG(r->labels.v[i].value)));
     }
+
     for (size_t i = 0; i < r->annotations.n; i++)
         if (!is_label_name(c, r->annotations.v[i].key))
-            refuse_rule(
+            add_rule_error(
                 c, NULL, NULL,
                 arena_printf(a, "invalid annotation name: %.*s", STR_ARG(r->annotations.v[i].key)));
+
     if (r->alert.s.n) {
         check_templates(c, &r->labels, "label");
         check_templates(c, &r->annotations, "annotation");
@@ -241,26 +266,29 @@ static bool is_partial(const struct rule_file_group *g)
     return str_eq_nocase(g->partial_response_strategy, STR("warn"));
 }
 
-/* Upstream has no place for these: it says 0:0. */
+/* Validates a group and its rules. Prometheus reports the position 0:0 for errors in the name. */
 static void check_group(struct check *c, struct map *names)
 {
     const struct rule_file_group *g = c->group;
     if (g->name.n == 0)
-        refuse(c, "0:0: Groupname must not be empty");
+        add_error(c, "0:0: Groupname must not be empty");
     if (map_put(names, g->name, names))
-        refuse(c, "0:0: groupname: \"%.*s\" is repeated in the same file", STR_ARG(g->name));
+        add_error(c, "0:0: groupname: \"%.*s\" is repeated in the same file", STR_ARG(g->name));
+
     for (size_t i = 0; i < g->labels.n; i++) {
         if (!is_rule_label(c, g->labels.v[i].key))
-            refuse(c, "invalid label name: %.*s", STR_ARG(g->labels.v[i].key));
+            add_error(c, "invalid label name: %.*s", STR_ARG(g->labels.v[i].key));
         if (!utf8_valid(g->labels.v[i].value))
-            refuse(c, "invalid label value: %.*s", STR_ARG(g->labels.v[i].value));
+            add_error(c, "invalid label value: %.*s", STR_ARG(g->labels.v[i].value));
     }
+
     if (g->partial_response_strategy.n && !is_partial(g) &&
         !str_eq_nocase(g->partial_response_strategy, STR("abort")))
-        refuse(c,
-               "failed to unmarshal %.*s as 'partial_response_strategy'. Possible values are "
-               "WARN,ABORT",
-               STR_ARG(quoted(c, g->partial_response_strategy)));
+        add_error(c,
+                  "failed to unmarshal %.*s as 'partial_response_strategy'. Possible values are "
+                  "WARN,ABORT",
+                  STR_ARG(quoted(c, g->partial_response_strategy)));
+
     for (size_t i = 0; i < g->rules_count; i++) {
         c->rule = &g->rules[i];
         c->rule_number = i + 1;
@@ -270,7 +298,7 @@ static void check_group(struct check *c, struct map *names)
 
 /* ---- Reading ---- */
 
-/* Upstream leaves null elements out. */
+/* Removes null groups and rules, which Prometheus ignores. */
 static void drop_nulls(struct rule_file *f)
 {
     size_t groups = 0;
@@ -287,7 +315,8 @@ static void drop_nulls(struct rule_file *f)
     f->groups_count = groups;
 }
 
-/* The binder clears what it fills, and the file holds its memory. */
+/* Binds the document to f->groups. The binder zeroes its target, so it cannot write directly to *f,
+ * which holds the arena. */
 static bool bind_groups(struct rule_file *f, const struct bind_type *type, bool ignores_unknown,
                         struct err *err)
 {
@@ -300,6 +329,7 @@ static bool bind_groups(struct rule_file *f, const struct bind_type *type, bool 
         f->groups->is_null = false;
         return ok;
     }
+
     if (!bind_document(&b, type, f->doc.root, groups, err))
         return false;
     f->groups = groups->groups;
@@ -307,8 +337,8 @@ static bool bind_groups(struct rule_file *f, const struct bind_type *type, bool 
     return true;
 }
 
-/* Upstream reads the file a second time, for the places of things, and then takes unknown fields: whatever else is wrong is said
- * twice. */
+/* Parses and binds the text. Prometheus reads a file a second time to obtain positions, and accepts
+ * unknown fields in that pass. To match its output, every other error is recorded twice. */
 static void read_groups(struct check *c, struct str text)
 {
     struct rule_file *f = c->f;
@@ -316,16 +346,18 @@ static void read_groups(struct check *c, struct str text)
                                    : c->options->of_ruler ? &ruler_file_bind
                                                           : &rule_file_bind;
     struct err err = { 0 }, again = { 0 };
+
     if (!yaml_parse_v3(&f->doc, text, &err)) {
-        refuse(c, "%s", err.text);
-        refuse(c, "%s", err.text);
+        add_error(c, "%s", err.text);
+        add_error(c, "%s", err.text);
         return;
     }
+
     if (bind_groups(f, type, c->options->ignores_unknown, &err))
         return;
-    refuse(c, "%s", err.text);
+    add_error(c, "%s", err.text);
     if (!bind_groups(f, type, true, &again))
-        refuse(c, "%s", again.text);
+        add_error(c, "%s", again.text);
     f->groups_count = 0;
 }
 
@@ -335,8 +367,10 @@ bool rule_file_parse(struct rule_file *f, struct str text, const struct rule_fil
     struct map names = { 0 };
     *f = (struct rule_file){ 0 };
     arena_init(&f->arena, ARENA_NO_LIMIT);
+
     read_groups(&c, text);
     drop_nulls(f);
+
     for (size_t i = 0; i < f->groups_count; i++) {
         c.group = &f->groups[i];
         check_group(&c, &names);
@@ -360,9 +394,9 @@ void rule_file_write_group(const struct rule_file *f, size_t group, struct buf *
     yaml_emitter_free(e);
 }
 
-/* ---- For the engine ---- */
+/* ---- Conversion for the rule engine ---- */
 
-/* Both are sorted; of equal names `own` wins. */
+/* Merges two sorted label maps. For equal names, `own` takes precedence. */
 static struct labels merge(struct arena *a, const struct str_map *own, const struct str_map *group)
 {
     struct label *v = arena_alloc_array(a, own->n + group->n, sizeof *v);
@@ -384,6 +418,7 @@ struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, s
     ASSERT(group < f->groups_count);
     const struct rule_file_group *g = &f->groups[group];
     struct rule_spec *rules = arena_alloc_array(a, g->rules_count, sizeof *rules);
+
     for (size_t i = 0; i < g->rules_count; i++) {
         const struct rule_file_rule *r = &g->rules[i];
         rules[i] = (struct rule_spec){ .is_alert = r->alert.s.n > 0,
@@ -394,6 +429,7 @@ struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, s
                                        .for_ms = r->for_ms,
                                        .keep_firing_ms = r->keep_firing_for_ms };
     }
+
     return (struct rule_group_spec){
         .file = path,
         .name = g->name,

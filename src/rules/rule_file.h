@@ -1,13 +1,15 @@
-/* Files of rules: groups of recording and alerting rules, as they are written.
+/* Parses and validates Prometheus rule files.
  *
  *     struct rule_file f;
- *     if (rule_file_parse(&f, text, &options)) { ... f.groups ... rule_file_spec(&f, i, ...) ... }
- *     else for each of f.errors: say it
+ *     if (rule_file_parse(&f, text, &options))
+ *         use f.groups, or rule_file_spec() for each group
+ *     else
+ *         report each of f.errors
  *     rule_file_deinit(&f);
  *
- * Everything that is wrong is found in one go, as upstream's tools tell it. Everything a file shows lives in it.
- * Bounds: the size and depth of YAML (base/yaml/doc.h), RULE_FILE_ERRORS_MAX errors.
- * Thread: any. Upstream: prometheus model/rulefmt/rulefmt.go. */
+ * Like promtool, the parser reports all errors at once, up to RULE_FILE_ERRORS_MAX. The rule_file
+ * owns the parsed data. The size and depth of the input are limited by base/yaml/doc.h. The
+ * functions may be called on any thread. */
 #ifndef TOCSIN_RULES_RULE_FILE_H
 #define TOCSIN_RULES_RULE_FILE_H
 
@@ -18,12 +20,13 @@
 
 #define RULE_FILE_ERRORS_MAX 1000
 
-struct rule_text { /* with its place, from 1; 0: absent */
+/* A string and its 1-based position in the file. The position is 0 if the field is absent. */
+struct rule_text {
     struct str s;
     uint32_t line, column;
 };
 struct rule_file_rule {
-    struct rule_text record, alert, expr; /* exactly one of the first two is set */
+    struct rule_text record, alert, expr; /* Exactly one of `record` and `alert` is set. */
     int64_t for_ms, keep_firing_for_ms;
     struct str_map labels, annotations;
     uint32_t line;
@@ -32,11 +35,11 @@ struct rule_file_rule {
 struct rule_file_group {
     struct str name;
     uint32_t line;
-    int64_t interval_ms; /* 0: the server's */
+    int64_t interval_ms; /* 0 selects the global evaluation interval. */
     struct opt_i64 query_offset_ms;
-    int64_t limit; /* 0: none */
+    int64_t limit; /* 0 means no limit. */
     struct str_map labels;
-    struct str partial_response_strategy; /* of a ruler's files */
+    struct str partial_response_strategy; /* Allowed only in the files of a ruler. */
     struct rule_file_rule *rules;
     size_t rules_count;
     bool is_null;
@@ -44,7 +47,7 @@ struct rule_file_group {
 struct rule_file {
     struct rule_file_group *groups;
     size_t groups_count;
-    struct str *errors; /* in upstream's words */
+    struct str *errors; /* Worded as in Prometheus. */
     size_t errors_count;
     struct arena arena;
     struct yaml_doc doc;
@@ -52,25 +55,28 @@ struct rule_file {
 struct rule_file_options {
     enum name_validation names;
     unsigned features;    /* enum promql_features */
-    bool ignores_unknown; /* fields */
-    bool is_group;        /* the text is one group, without `groups` around it */
-    bool of_ruler;        /* groups may say `partial_response_strategy`: warn or abort */
+    bool ignores_unknown; /* Ignore unknown fields instead of rejecting them. */
+    bool is_group;        /* The text is a single group without the enclosing `groups` list. */
+    bool of_ruler;        /* Groups may set `partial_response_strategy` to warn or abort. */
 };
 extern const struct bind_type rule_file_bind;
 
-/* What to warn of if doc.goes_on. */
-#define RULE_FILE_GOES_ON                                                                          \
+/* The warning to log if the file contains more than one YAML document. */
+#define RULE_FILE_MULTIPLE_DOCUMENTS                                                               \
     "Multiple document yaml rules files are not supported, only the first document is processed"
 
-/* False: there are errors. To be deinited either way. */
+/* Parses and validates `text`. Returns false if f->errors is not empty. The caller must call
+ * rule_file_deinit() in either case. */
 MUST_CHECK bool rule_file_parse(struct rule_file *f, struct str text,
                                 const struct rule_file_options *options);
 void rule_file_deinit(struct rule_file *f);
-/* One of its groups as a YAML document, in the form that upstream's programs give it. */
+
+/* Appends one group to `out` as a YAML document, formatted as Prometheus formats it. */
 void rule_file_write_group(const struct rule_file *f, size_t group, struct buf *out);
 
-/* What a group is to the engine, for rule_group_new(); the caller adds features, seed and restores. Texts are borrowed from the
- * file, the rest is in `a`. */
+/* Converts a group to a specification for rule_group_new(). The caller still sets `features`,
+ * `seed` and `restores`. The strings are borrowed from the file, and the arrays are allocated in
+ * `a`. */
 struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, struct str path,
                                       int64_t interval_default_ms, struct arena *a);
 

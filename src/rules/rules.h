@@ -1,24 +1,23 @@
-/* Rules: expressions that are asked again and again. A recording rule writes what it finds back as series; an alerting rule
- * turns it into alerts, which are pending, fire, and end. Rules stand in groups, and a group evaluates its rules in order, all
- * for the same instant.
+/* Recording and alerting rules.
+ *
+ * A rule is a PromQL expression that is evaluated periodically. A recording rule writes the result
+ * to storage as new series. An alerting rule turns the result into alerts, which are pending,
+ * firing or resolved. Rules belong to groups, and a group evaluates its rules in order, all for the
+ * same timestamp.
  *
  *     g = rule_group_new(&spec, &err)
- *     rule_group_evaluate(g, &world, &turn)          as often as time passes
- *     rule_group_read(g, visit, arg)                 meanwhile, on any thread
+ *     rule_group_evaluate(g, &env, &tick)        once per interval
+ *     rule_group_read(g, &reader)                at any time, on any thread
  *     rule_group_release(g)
  *
- * A group reads and writes through model/storage/storage.h and tells alerts to alert/sink.h. It has no clock: whoever calls says
- * which instant it is. So a unit test of rules is a store in memory (model/storage/memory.h) and a loop over instants:
+ * A group reads and writes through model/storage/storage.h and sends alerts to alert/sink.h. The
+ * caller supplies the time. A unit test for rules therefore needs only an in-memory storage
+ * (model/storage/memory.h) and a loop that evaluates each group with `at` and `now` set to
+ * successive timestamps. Afterwards, rule_group_read() reports the alerts and errors, and the
+ * storage holds the series. Scheduling and reloads in a running server are in manager.h.
  *
- *     for (ts = 0; ts <= end; ts += interval)
- *         for each group: rule_group_evaluate(g, &world, &(struct rule_turn){ .at = ts, .now = ts });
- *         ... rule_group_read() has every alert with its state and every rule's last error; the store has the series ...
- *
- * When a group's turn comes in a running server, and what a reload keeps, is manager.h's.
- *
- * Threads: one thread evaluates a group at a time; reading is for all. Times are ns since the epoch, UTC (rule_time), because
- * the turns of a group stand at an offset of so many ns. Bounds: a result is bounded by the limits of queries, what a group
- * keeps by its results. Upstream: prometheus rules/. */
+ * Only one thread at a time may evaluate a group. The query limits bound the size of a result, and
+ * the results bound the state of a group. The behavior follows the rules package of Prometheus. */
 #ifndef TOCSIN_RULES_RULES_H
 #define TOCSIN_RULES_RULES_H
 
@@ -34,6 +33,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* Unix time in nanoseconds, because a group's offset within its interval has that resolution. */
 typedef int64_t rule_time;
 #define RULE_NEVER         INT64_MIN
 #define RULE_NS_PER_MS     INT64_C(1000000)
@@ -44,130 +44,177 @@ static inline struct wire_time rule_time_to_wire(rule_time t)
     return wire_time_add_ns((struct wire_time){ 0 }, t);
 }
 
-/* ---- what is configured ---- */
+/* ---- Configuration ---- */
 
 struct rule_spec {
     bool is_alert;
-    struct str name; /* of the alert, or of the series that are recorded */
-    struct str expr; /* parses */
-    struct labels
-        labels; /* by name, those of the group included; an empty value removes the label */
-    struct labels annotations; /* by name; these and an alert's labels are templates */
+    struct str name; /* The alert name, or the metric name to record. */
+    struct str expr; /* Must be valid PromQL. */
+
+    /* Sorted by name, including the labels of the group. An empty value removes the label. */
+    struct labels labels;
+
+    /* Sorted by name. The annotations and labels of an alerting rule are templates. */
+    struct labels annotations;
     int64_t for_ms, keep_firing_ms;
 };
 struct rule_group_spec {
     struct str file, name;
     int64_t interval_ms;
-    int64_t query_offset_ms; /* RULE_OFFSET_DEFAULT: the world's */
-    size_t limit;            /* series or alerts of a rule; 0: none */
+    int64_t query_offset_ms; /* RULE_OFFSET_DEFAULT selects the offset of the environment. */
+    size_t limit; /* The maximum number of series or alerts per rule, or 0 for no limit. */
     const struct rule_spec *rules;
     size_t rules_count;
     unsigned features; /* enum promql_features */
-    uint64_t seed; /* of hashes; the same for all groups of a process, and known to nobody else */
-    bool
-        restores; /* after the second evaluation alerts go on where the store says that they were */
-    bool of_api;  /* no file has it: a client brought it */
-    bool partial; /* of a ruler: whoever is asked may leave out stores that fail */
+    uint64_t seed;     /* A secret hash seed. It must be the same for all groups of a process. */
+    bool restores; /* Whether alert states are restored from storage after the second evaluation. */
+    bool of_api;   /* Whether the group was created through the API instead of a rule file. */
+    bool partial;  /* Whether the remote queries of a ruler may return partial responses. */
 };
 #define RULE_OFFSET_DEFAULT INT64_MIN
 
-/* ---- what it is evaluated in ---- */
+/* ---- Evaluation environment ---- */
 
-/* What happened to a query of a rule, for logs. */
+/* A finished query or an error, for logging. It is valid only during the report callback. */
 struct rule_report {
     struct str file, group, rule;
-    size_t index;          /* of the rule in its group */
-    const char *what;      /* "Evaluating rule failed"; NULL: a query has ended, well or not */
-    const struct err *err; /* NULL: well */
+    size_t index;     /* The position of the rule in its group. */
+    const char *what; /* The log message for an error, or NULL if this reports a finished query. */
+    const struct err *err; /* NULL on success. */
     struct str query;
     wall_ms at;
-    const struct promql_stats *stats; /* of a query that gave a result */
-    size_t begun;                     /* what query_begins() gave for it */
+    const struct promql_stats *stats; /* Set only if a local query succeeded. */
+    size_t begun;                     /* The value that query_begins() returned for this query. */
 };
-/* An element of a query's result. */
+
+/* One sample of an instant query result. */
 struct rule_element {
     struct labels labels;
     double v;
-    const struct float_histogram *h; /* NULL: a float */
+    const struct float_histogram *h; /* NULL for a float sample. */
 };
 struct rule_elements {
     const struct rule_element *v;
     size_t n;
 };
-struct rule_question {
+
+/* An instant query that a ruler sends to its queriers. `partial` allows a partial response. */
+struct rule_remote_query {
     struct str query;
     int64_t at_ms;
     bool partial;
 };
-struct rule_world {
+
+/* The dependencies and settings that all groups share. Groups borrow it during a call. */
+struct rule_env {
     struct storage *storage;
-    /* Who answers queries in place of `storage`, which then is only written to, and restored from. The result is in the arena. NULL: nobody. */
-    bool (*ask)(void *ask_arg, struct arena *a, const struct rule_question *q,
-                struct rule_elements *out, struct err *err);
-    void *ask_arg;
-    const struct alert_sink *sink; /* NULL: nobody is told of alerts */
+
+    /* If set, this function executes queries, and `storage` is used only to write results and to
+     * restore alerts. It allocates the result in the arena. */
+    bool (*remote_query)(void *arg, struct arena *a, const struct rule_remote_query *q,
+                         struct rule_elements *out, struct err *err);
+    void *remote_query_arg;
+    const struct alert_sink *sink; /* Receives the alerts. May be NULL. */
     struct str external_url, path_prefix;
     struct str graph_before,
-        graph_after; /* behind external_url, around an expression: the page that shows it; both empty: Prometheus's own */
+        /* The text between external_url and the expression, and after the expression, in the
+         * generator URL of an alert. If both are empty, the URL has the format that Prometheus
+         * uses. */
+        graph_after;
     struct labels external_labels;
-    int64_t query_offset_ms;     /* of groups without their own */
-    int64_t resend_ms;           /* a firing alert is told again after so long */
-    int64_t outage_tolerance_ms; /* older states are not restored */
-    int64_t grace_ms;            /* a restored alert fires no sooner */
-    struct promql_run query;     /* limits and features; store and times are the rule's */
+    int64_t query_offset_ms;     /* The default for groups without a query offset. */
+    int64_t resend_ms;           /* The delay before a firing alert is sent again. */
+    int64_t outage_tolerance_ms; /* Older alert states are not restored. */
+    int64_t grace_ms;            /* The minimum time until a restored pending alert fires. */
+
+    /* Query limits and features. Each rule overrides the storage and the times. */
+    struct promql_run query;
     void *arg;
-    size_t (*query_begins)(void *arg, struct str query); /* its time begins to run; may be NULL */
-    /* Calls run(ctx, i) for each i below n, as many at a time as it likes, and returns when all have. NULL: rules run in order.
-     * Then the functions above are called from several threads, too. */
-    void (*side_by_side)(void *arg, void (*run)(void *ctx, size_t i), void *ctx, size_t n);
-    void (*report)(void *arg, const struct rule_report *report); /* may be NULL */
-};
-struct rule_turn {
-    rule_time at;  /* the instant that is asked for */
-    rule_time now; /* by the clock: when it happens */
-    int64_t
-        slept_ns; /* from the first turn that it slept through, among peers; what is gone now may have been gone then */
+
+    /* Called before a query starts. The result is passed back in rule_report.begun. May be NULL. */
+    size_t (*query_begins)(void *arg, struct str query);
+
+    /* Calls run(ctx, i) for each i below n, with any degree of concurrency, and returns when all
+     * calls have finished. If it is set, the other callbacks must be thread-safe. If it is NULL,
+     * rules run sequentially. */
+    void (*run_concurrently)(void *arg, void (*run)(void *ctx, size_t i), void *ctx, size_t n);
+
+    /* Receives errors and finished queries. May be NULL. */
+    void (*report)(void *arg, const struct rule_report *report);
 };
 
-/* ---- groups ---- */
+/* The times of one scheduled evaluation of a group. */
+struct rule_tick {
+    rule_time at;  /* The evaluation timestamp. */
+    rule_time now; /* The wall clock time at which the evaluation starts. */
+
+    /* In a cluster, the time since the first evaluation that was missed while the process was
+     * suspended. An alert that is absent now may have been absent for this long. */
+    int64_t slept_ns;
+};
+
+/* ---- Groups ---- */
 
 struct rule_group;
-/* Everything is copied. ERR_INVALID: an expression does not parse. */
+
+/* Creates a group with one reference, and copies everything in spec. Returns NULL with ERR_INVALID
+ * if an expression does not parse. */
 MUST_CHECK struct rule_group *rule_group_new(const struct rule_group_spec *spec, struct err *err);
+
+/* Add and drop a reference, on any thread. The last release frees the group. Releasing NULL does
+ * nothing. */
 struct rule_group *rule_group_retain(struct rule_group *g);
-void rule_group_release(struct rule_group *g); /* NULL is fine; any thread */
+void rule_group_release(struct rule_group *g);
 
-/* Evaluates all rules. What fails is in the group (rule_view) and reported; a rule that fails writes nothing. */
-void rule_group_evaluate(struct rule_group *g, const struct rule_world *w,
-                         const struct rule_turn *turn);
-/* Same file, name, interval, limit, offset and rules: a reload need not touch it. */
+/* Evaluates all rules of the group. A rule that fails writes nothing. Its error is passed to the
+ * report callback and is available in rule_view. */
+void rule_group_evaluate(struct rule_group *g, const struct rule_env *env,
+                         const struct rule_tick *tick);
+
+/* Returns true if the groups have the same file, name, settings and rules, so that a reload can
+ * keep the running one. */
 bool rule_group_eq(const struct rule_group *a, const struct rule_group *b);
-/* The alerts and series of rules that both have (by name and labels, in order) go over; the series of the others become stale
- * with g's next evaluation. What `from` had yet to restore, g will. `from` has ended and is empty then. */
-void rule_group_inherit(struct rule_group *g, struct rule_group *from);
-/* The group is gone since `since`: its series become stale as of then. */
-void rule_group_retire(struct rule_group *g, const struct rule_world *w, rule_time since);
 
+/* Moves the state of `from` to g, which replaces it. Rules are matched by name and labels, in
+ * order, and keep their alerts and series. The series of unmatched rules are marked stale at the
+ * next evaluation of g. An unfinished restore continues in g. `from` must not be evaluated during
+ * or after the call. */
+void rule_group_inherit(struct rule_group *g, struct rule_group *from);
+
+/* Writes staleness markers at time `since` for all series of a removed group. */
+void rule_group_retire(struct rule_group *g, const struct rule_env *env, rule_time since);
+
+/* Return properties of the specification. The strings live as long as the group. */
 struct str rule_group_file(const struct rule_group *g);
 struct str rule_group_name(const struct rule_group *g);
-bool rule_group_of_api(const struct rule_group *g);
-/* A group of the API that was replaced or removed: its turn keeps changes waiting, and should be cancelled. Any thread. */
-bool rule_group_in_the_way(const struct rule_group *g);
+bool rule_group_is_from_api(const struct rule_group *g);
 
-/* ---- reading ---- */
+/* Returns true for an API group that was replaced or removed. The caller should cancel its
+ * evaluation, which delays further changes. May be called on any thread. */
+bool rule_group_should_cancel(const struct rule_group *g);
+
+/* ---- Inspection ---- */
 
 enum rule_state { RULE_UNKNOWN, RULE_INACTIVE, RULE_PENDING, RULE_FIRING };
+
+/* Returns the name of a state as the HTTP API spells it. The string is static. */
 struct str rule_state_text(enum rule_state s);
 
 struct rule_alert {
-    enum rule_state state; /* RULE_INACTIVE: it has ended; it is told for another 15 minutes */
+    /* RULE_INACTIVE means resolved. A resolved alert is resent for 15 minutes. */
+    enum rule_state state;
     struct labels labels, annotations;
     double value;
-    rule_time active_at, fired_at, resolved_at, keep_firing_since; /* or RULE_NEVER */
+
+    /* Each is RULE_NEVER if it does not apply. */
+    rule_time active_at, fired_at, resolved_at, keep_firing_since;
     rule_time last_sent_at, valid_until;
-    uint64_t key; /* of the labels */
-    bool resumes; /* pending since a start: it may be one that was firing before */
-    bool found;   /* by the evaluation that runs: the rule's own */
+    uint64_t key; /* The hash of the labels. */
+
+    /* The alert became pending soon after startup, so it may have been firing before the restart.
+     */
+    bool resumes;
+    bool found; /* Private. The running evaluation has returned this label set. */
 };
 struct rule_view {
     bool is_alert;
@@ -175,9 +222,11 @@ struct rule_view {
     struct labels labels, annotations;
     int64_t for_ms, keep_firing_ms;
     enum rule_state state;
-    struct str health, last_error; /* "unknown", "ok", "err"; empty: none */
+
+    /* The health is "unknown", "ok" or "err". last_error is empty if there is none. */
+    struct str health, last_error;
     double evaluation_s;
-    rule_time evaluated_at; /* or RULE_NEVER */
+    rule_time evaluated_at; /* RULE_NEVER before the first evaluation. */
     const struct rule_alert *const *alerts;
     size_t alerts_count;
 };
@@ -190,23 +239,29 @@ struct rule_group_view {
     size_t rules_count;
     bool partial;
 };
-/* Calls group once, then rule for each rule in order. What they see is valid during the call, and the group waits with its
- * results meanwhile: copy or write, do not block. Either may be NULL. */
+
+/* Callbacks for rule_group_read(). Either may be NULL. They run with the group's lock held, so they
+ * must not block, and the views are valid only during the call. */
 struct rule_reader {
     void *arg;
     void (*group)(void *arg, const struct rule_group_view *g);
     void (*rule)(void *arg, const struct rule_view *r);
 };
+
+/* Calls reader->group once and then reader->rule for each rule in order, on any thread. */
 void rule_group_read(struct rule_group *g, const struct rule_reader *reader);
 
-/* ---- metrics ---- */
+/* ---- Metrics ---- */
 
-/* prometheus_rule_*. One for the process. */
+/* The prometheus_rule_* metrics. A process has one instance. */
 struct rule_stats;
 struct rule_stats *rule_stats_new(struct metric_registry *registry);
-void rule_stats_free(
-    struct rule_stats *s); /* after the registry has been read for the last time; NULL is fine */
-/* The group is counted from now on; without, it is not. Not while it is evaluated. */
+
+/* Frees the metrics. The registry must not be read afterwards. Accepts NULL. */
+void rule_stats_free(struct rule_stats *s);
+
+/* Start and stop exporting the metrics of a group. A group is not counted until it is added. The
+ * group must not be evaluated during either call. */
 void rule_stats_group(struct rule_stats *s, struct rule_group *g);
 void rule_stats_forget(struct rule_stats *s, struct rule_group *g);
 

@@ -1,7 +1,9 @@
-/* What the files of rules/ share: a rule with its state, what it wrote last, its alerts.
+/* Internal state and functions that the files of the rule engine share.
  *
- * The thread that evaluates owns a group. Readers see a part of it (health, times, alerts): that part changes under the
- * group's lock only, and only by the owner, which therefore reads it without. Queries and templates run without the lock. */
+ * The thread that evaluates a group owns it. Other threads can read the health, the evaluation
+ * times and the alerts. Only the owner changes these fields, and it holds the group's lock while it
+ * does. The owner can therefore read them without the lock. Queries and templates always run
+ * without the lock. */
 #ifndef TOCSIN_RULES_RULES_INT_H
 #define TOCSIN_RULES_RULES_INT_H
 
@@ -13,69 +15,92 @@
 
 #include <stdatomic.h>
 
-/* ---- series that a rule wrote (series_cache.c) ---- */
+/* ---- Cache of the series that a rule has written (series_cache.c) ---- */
 
+/* A 128-bit hash that identifies a label set. */
 struct series_key {
     uint64_t a, b;
 };
+
+/* Hashes a label set. Overwrites `scratch`. */
 struct series_key series_key_of(struct buf *scratch, uint64_t seed, struct labels ls);
 
 struct written {
     struct series_key key;
     series_ref ref;
-    bool refused; /* by the store: not to be remembered */
+    bool rejected; /* The storage rejected the sample, so the series is not cached. */
 };
 struct written_list {
     struct written *v;
     size_t n, capacity;
 };
-/* The series of the last evaluation, and those of the one that runs. */
+
+/* The series of the previous evaluation (`last`) and of the running one (`next`). */
 struct written_series {
     struct written_list last, next;
-    bool *again;                           /* per entry of last: it is in next, too */
-    size_t again_capacity, at;             /* which one is expected */
-    struct map64 last_by_key, next_by_key; /* to a place + 1; only once an expectation was wrong */
+    bool *again; /* For each entry of `last`, whether it is also in `next`. */
+
+    /* `at` is the index in `last` of the series that is expected next. */
+    size_t again_capacity, at;
+
+    /* Map a key to its index + 1. They are built only after a misprediction. */
+    struct map64 last_by_key, next_by_key;
     bool mapped;
 };
-void written_begin(struct written_series *w);
-/* The place for one more series of this evaluation, with its reference if it was written last time; NULL: it is there already.
- * Valid until the next call. */
-struct written *written_add(struct written_series *w, struct series_key key);
-/* Walks over what was written last time and is not any more; NULL at the end. */
-struct written *written_gone(struct written_series *w, size_t *cursor);
-void written_commit(struct written_series *w);
-void written_deinit(struct written_series *w);
+
+/* Starts an evaluation with an empty `next` list. */
+void series_cache_begin(struct written_series *w);
+
+/* Adds a series to the running evaluation. Returns its entry, which has a storage reference if the
+ * previous evaluation wrote the series, or NULL for a duplicate. The entry is valid until the next
+ * call. */
+struct written *series_cache_add(struct written_series *w, struct series_key key);
+
+/* Iterates over the series of the previous evaluation that the running one lacks. *cursor starts at
+ * 0. Returns NULL at the end. */
+struct written *series_cache_next_missing(struct written_series *w, size_t *cursor);
+
+/* Makes the running evaluation the previous one, without its rejected series. */
+void series_cache_commit(struct written_series *w);
+void series_cache_deinit(struct written_series *w);
 void written_append(struct written_list *to, const struct written *v, size_t n);
 
-/* ---- rules ---- */
+/* ---- Rules ---- */
 
 struct active_alerts {
-    struct rule_alert **v; /* in the order of their appearance */
+    struct rule_alert **v; /* In order of creation. */
     size_t n, capacity;
     struct map64 by_key;
 };
 
 struct rule {
-    struct rule_spec spec; /* in the group's arena; its expression in canonical form */
+    /* Allocated in the group's arena. The expression is in canonical form. */
+    struct rule_spec spec;
     struct promql_expr *expr;
-    struct template_renderer *renderer; /* NULL: no text has an action */
-    struct str *label_texts,
-        *annotation_texts; /* with the variables before them; empty: no template */
-    struct written_series written;
-    rule_time resumes_until; /* what it told before the start may last so long */
-    bool restored;           /* alerts: their series are written */
-    bool failed;             /* the last evaluation: what is active is not known */
 
-    /* for readers, too */
+    /* NULL if no label or annotation contains a template action. */
+    struct template_renderer *renderer;
+    struct str *label_texts,
+        /* One entry per label or annotation: TEMPLATE_VARIABLES followed by the template, or an
+         * empty string if the value is plain text. */
+        *annotation_texts;
+    struct written_series written;
+
+    /* Alerts that were sent before the restart may be valid until this time. */
+    rule_time resumes_until;
+    bool restored; /* Alert states were restored, so the ALERTS series may be written. */
+    bool failed;   /* The last evaluation failed, so the set of active alerts is unknown. */
+
+    /* The following fields are visible to other threads. */
     struct active_alerts active;
     const char *health;
-    struct str last_error; /* heap */
+    struct str last_error; /* Allocated on the heap. */
     double evaluation_s;
     rule_time evaluated_at;
 };
 
 struct rule_counters {
-    struct rule_stats *all; /* NULL: nobody counts */
+    struct rule_stats *all; /* NULL if the group exports no metrics. */
     struct counter *scheduled, *missed, *evaluations, *failures;
     struct gauge *last_evaluation, *last_duration, *rule_duration_sum, *samples;
 };
@@ -85,109 +110,153 @@ struct rule_group {
     struct arena arena;
     struct rule_group_spec spec;
     struct rule *rules;
-    size_t *order; /* of the rules, where they may run side by side */
+    size_t *order; /* Rule indexes in the order of concurrent evaluation. */
     size_t first_batch,
-        last_batch; /* order[..first_batch) together, then one by one, order[last_batch..) together */
-    unsigned evaluations_until_restore; /* 0: all is restored */
-    struct written_list stale;          /* series of rules that are gone */
-    struct shared_reads reads;
+        /* The rules before order[first_batch] run concurrently, and so do those from
+         * order[last_batch] on. The rules in between run sequentially. */
+        last_batch;
+    unsigned evaluations_until_restore; /* 0 once all alerts are restored. */
+    struct written_list stale;          /* Series of removed rules that need a staleness marker. */
+    struct rule_select_cache reads;
     struct rule_counters counters;
-    _Atomic uint64_t
-        template_steps; /* of this turn, beyond each rendering's own; counted for groups of the API */
-    atomic_bool superseded; /* replaced or removed */
 
-    struct lock lock; /* guards what readers see. Rank: leaf */
+    /* Template steps that this evaluation used beyond the allowance of each expansion. They are
+     * counted only for API groups. */
+    _Atomic uint64_t template_steps;
+    atomic_bool superseded; /* A reload has replaced or removed the group. */
+
+    struct mutex lock; /* Protects the fields that other threads read. It is a leaf lock. */
     double evaluation_s;
     rule_time evaluated_at;
 };
 
-/* One rule's evaluation. */
+/* The state of one evaluation of one rule. */
 struct rule_eval {
     struct rule_group *group;
     struct rule *rule;
-    const struct rule_world *world;
-    const struct rule_turn *turn;
-    int64_t query_ms; /* the instant of the query and of its samples */
+    const struct rule_env *env;
+    const struct rule_tick *tick;
+    int64_t query_ms; /* The timestamp of the query and of the resulting samples. */
     struct arena arena;
     struct buf scratch;
-    struct label *labels; /* scratch for one set */
+    struct label *labels; /* Scratch space for rule_labels(). */
     size_t labels_capacity;
     size_t samples;
-    size_t begun;       /* the query that runs */
-    struct str asked;   /* its text: the rule's, or a template's */
-    uint64_t own_steps; /* left to the rendering that runs */
-    bool refused; /* the store did not take all; the rule is not well, but has been evaluated */
-    bool told;    /* its alerts, whatever became of their series */
+    size_t begun;          /* The result of query_begins() for the running query. */
+    struct str query_text; /* The running query, from the rule or from a template. */
+    uint64_t own_steps;    /* The remaining allowance of the running template expansion. */
+
+    /* The storage rejected a sample. The rule is unhealthy, but its evaluation does not count as
+     * failed. */
+    bool rejected;
+    bool alerts_sent; /* The alerts were sent, even if writing their series failed. */
 };
 
-bool rule_stopped(const struct rule_world *w); /* the turn is cancelled */
+/* Returns true if the evaluation was cancelled. */
+bool rule_is_cancelled(const struct rule_env *w);
+
+/* Passes an error with the log message `what` to the report callback. If `what` is NULL, it reports
+ * the end of the running query instead. */
 void rule_report(const struct rule_eval *e, const char *what, const struct err *err,
                  const struct promql_stats *stats);
-/* Asks expr at query_ms or, for templates, at the turn itself. The elements live as long as *result, which may be NULL, and e->arena. */
+
+/* Runs an instant query at at_ms, locally or through the remote query callback. The elements are
+ * valid as long as both e->arena and *result. The caller initializes *result to NULL and frees it.
+ */
 MUST_CHECK bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_ms,
                            struct promql_result **result, struct rule_elements *out,
                            struct err *err);
-/* The parts as one set: of equal names the last one stays, and an empty value removes. In e->labels until the next call. */
+
+/* Merges label sets. The last label with a given name wins, and an empty value removes the label.
+ * The result is valid until the next call. */
 struct labels rule_labels(struct rule_eval *e, const struct labels *parts, size_t parts_count);
 
-/* ---- writing (write.c) ---- */
+/* ---- Writing results (write.c) ---- */
 
 struct rule_writer {
     struct rule_eval *eval;
     struct appender *appender;
-    size_t late, old, duplicate; /* refused */
-    struct err refused;          /* the last one */
+    size_t late, old, duplicate; /* The number of rejected samples, by reason. */
+    struct err rejection;        /* The most recent rejection. */
 };
-/* Nothing is written before writer_end(); after a failure nothing ever is. */
+
+/* Opens an appender for the rule. No sample is stored unless writer_end() commits. */
 MUST_CHECK bool writer_begin(struct rule_writer *w, struct rule_eval *e, struct err *err);
-/* False: a sample of the same series is there already. */
+
+/* Appends a sample, which is a histogram if h is not NULL. Returns false only if this evaluation
+ * already has a sample of the series. */
 bool writer_add(struct rule_writer *w, struct labels ls, double v, const struct float_histogram *h);
-/* Marks what is gone as stale and commits. */
+
+/* Adds staleness markers for series that have disappeared, and commits. Returns false if the commit
+ * failed or if the storage rejected any sample. */
 MUST_CHECK bool writer_end(struct rule_writer *w, struct err *err);
-/* Stale markers at t; false: they could not be written, ask again. */
-MUST_CHECK bool write_stale(const struct rule_world *w, const struct written_list *series,
+
+/* Writes a staleness marker at t_ms for each series. After a failure, the caller may retry. */
+MUST_CHECK bool write_stale(const struct rule_env *w, const struct written_list *series,
                             int64_t t_ms, struct err *err);
 
-/* ---- alerts (alerting.c, templates.c, restore.c) ---- */
+/* ---- Alerts (alerting.c, templates.c, restore.c) ---- */
 
+/* Updates the alerts of a rule from its query result, sends those that are due, and writes ALERTS
+ * and ALERTS_FOR_STATE. Fails on duplicate label sets, an exceeded limit, cancellation or a storage
+ * error. */
 MUST_CHECK bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found,
                                   struct err *err);
+
+/* Moves the alerts and the restore state to a rule that has no alerts yet. */
 void alerting_inherit(struct rule *to, struct rule *from);
-/* The group is gone or stuck, or its rule `only` has failed. Their alerts do not end by that, as upstream; but they no longer keep the
- * rules of other nodes from ending them. Any thread. */
+
+/* Withdraws the alerts of a removed or stalled group, or only those of the failed rule `only` if it
+ * is not NULL. As in Prometheus, this does not resolve them, but they no longer prevent the rules
+ * of other replicas from resolving them. May be called on any thread. */
 void alerting_withdraw(struct rule_group *g, const struct rule *only, const struct alert_sink *sink,
                        rule_time now);
 void alerting_deinit(struct rule *r);
+
+/* Returns the most advanced state among the alerts, or RULE_UNKNOWN before the first evaluation. */
 enum rule_state alerting_state(const struct rule *r);
-/* Those of the alert that an element makes; in e->arena. */
+
+/* Returns the labels of the alert for a result element, allocated in e->arena. */
 struct labels alerting_labels(struct rule_eval *e, const struct rule_element *x);
-struct rule_alert *alerting_find(const struct rule *r, uint64_t key); /* NULL: none */
-/* With the group's lock held. Label sets are copied. */
+
+/* Returns the alert with this label hash, or NULL. */
+struct rule_alert *alerting_find(const struct rule *r, uint64_t key);
+
+/* Adds a pending alert with a new key and copies the label sets. The caller holds the group's lock.
+ */
 struct rule_alert *alerting_add(struct rule *r, uint64_t key, struct labels labels,
                                 struct labels annotations);
 
-/* Alerts see these; so do the columns of errors. */
+/* The prefix of every alert template. Column numbers in error messages include it. */
 #define TEMPLATE_VARIABLES                                                                         \
     "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := "               \
     ".ExternalURL}}{{$value := .Value}}"
-void texts_init(struct rule *r, struct arena *a);
-/* Labels and annotations of an element, rendered into e->arena; labels still have to be merged with the element's. */
-struct labels texts_labels(struct rule_eval *e, const struct rule_element *x);
-struct labels texts_annotations(struct rule_eval *e, const struct rule_element *x);
 
-/* Before the first evaluation: those that keep_firing_for keeps, from the own store. */
-void restore_kept_alerts(struct rule_group *g, const struct rule_world *w,
-                         const struct rule_turn *turn);
-/* Alerts go on where the store says that they were. False: not those of rules that could not be evaluated, yet. */
-bool restore_alerts(struct rule_group *g, const struct rule_world *w, const struct rule_turn *turn);
+/* Prepares the templates of an alerting rule. Their texts are allocated in `a`. */
+void rule_templates_init(struct rule *r, struct arena *a);
 
-void batches_plan(struct rule_group *g); /* batches.c */
+/* Expand the labels or annotations of the rule for one element, into e->arena. The caller still has
+ * to merge the labels with those of the element. */
+struct labels rule_templates_expand_labels(struct rule_eval *e, const struct rule_element *x);
+struct labels rule_templates_expand_annotations(struct rule_eval *e, const struct rule_element *x);
 
-/* ---- metrics (metrics.c) ---- */
+/* Restores from local storage the alerts that keep_firing_for keeps firing. It runs before the
+ * first evaluation and ignores errors. */
+void restore_kept_alerts(struct rule_group *g, const struct rule_env *w,
+                         const struct rule_tick *tick);
 
-void stats_scheduled(struct rule_group *g, size_t turns, size_t missed);
+/* Restores the alert states from storage. Returns false if it has to be called again because some
+ * rules could not be evaluated. */
+bool restore_alerts(struct rule_group *g, const struct rule_env *w, const struct rule_tick *tick);
+
+/* Computes g->order and the batch boundaries for concurrent evaluation (batches.c). */
+void batches_plan(struct rule_group *g);
+
+/* ---- Metric updates (metrics.c). They do nothing if the group exports no metrics. ---- */
+
+void stats_scheduled(struct rule_group *g, size_t iterations, size_t missed);
 void stats_rule(struct rule_group *g, double seconds, bool failed);
-void stats_group(struct rule_group *g, const struct rule_turn *turn, double seconds,
+void stats_group(struct rule_group *g, const struct rule_tick *tick, double seconds,
                  double rules_seconds, size_t samples);
 void stats_restore(struct rule_group *g, double seconds);
 void stats_expansion(struct rule_group *g, bool failed);

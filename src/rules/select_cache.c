@@ -1,43 +1,45 @@
+/* Implements the select cache as a storage that wraps another one. A cache entry is a list of
+ * series with their decoded float samples. All operations except selection are delegated. */
 #include "rules/select_cache.h"
 
-/* A series with its samples, as they were read. */
-struct kept_series {
+/* A cached series with its samples. */
+struct cached_series {
     struct series base;
-    struct kept_series *next;
+    struct cached_series *next;
     size_t n;
-    struct kept_sample {
+    struct cached_sample {
         int64_t t;
         double v;
     } v[];
 };
-struct shared_read {
-    struct shared_read *next;
+struct rule_select_entry {
+    struct rule_select_entry *next;
     uint64_t key;
     struct matchers matchers;
-    struct querier *querier; /* open to the end of the turn: the labels are its own */
-    struct kept_series *first;
+    struct querier *querier; /* Owns the labels, so it stays open until the evaluation ends. */
+    struct cached_series *first;
     bool dropped;
 };
-struct kept_set {
+struct cached_set {
     struct series_set base;
-    struct kept_series *next;
+    struct cached_series *next;
 };
 struct shared_querier {
     struct querier base;
-    struct shared_reads *reads;
+    struct rule_select_cache *reads;
     struct querier *inner;
 };
 
-/* ---- reading what is kept ---- */
+/* ---- Reading cached series ---- */
 
-static bool kept_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
-                      struct err *err)
+static bool cached_series_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                               struct err *err)
 {
-    const struct kept_series *s = container_of(base, struct kept_series, base);
+    const struct cached_series *s = container_of(base, struct cached_series, base);
     (void)err;
     columns_reserve(out, s->n);
     size_t n = out->n;
-    for (const struct kept_sample *k = s->v; k < s->v + s->n && k->t <= maxt; k++) {
+    for (const struct cached_sample *k = s->v; k < s->v + s->n && k->t <= maxt; k++) {
         out->t[n] = k->t;
         out->v[n] = k->v;
         n += k->t >= mint;
@@ -46,85 +48,98 @@ static bool kept_read(struct series *base, int64_t mint, int64_t maxt, struct co
     return true;
 }
 
-static bool kept_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg,
-                        struct err *err)
+static bool cached_series_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit,
+                                 void *arg, struct err *err)
 {
     (void)s, (void)mint, (void)maxt, (void)visit, (void)arg;
-    return err_set(err, ERR_UNAVAILABLE, "samples that rules share have no chunks");
+    return err_set(err, ERR_UNAVAILABLE, "cached rule selections do not provide chunks");
 }
 
-static const struct series_ops kept_ops = { .read = kept_read, .chunks = kept_chunks };
+static const struct series_ops kept_ops = { .read = cached_series_read,
+                                            .chunks = cached_series_chunks };
 
-static bool kept_next(struct series_set *base, struct series **s, struct err *err)
+static bool cached_set_next(struct series_set *base, struct series **s, struct err *err)
 {
-    struct kept_set *set = container_of(base, struct kept_set, base);
+    struct cached_set *set = container_of(base, struct cached_set, base);
     (void)err;
     *s = set->next ? &set->next->base : NULL;
     set->next = set->next ? set->next->next : NULL;
     return true;
 }
-static const struct series_set_ops kept_set_ops = { .next = kept_next };
+static const struct series_set_ops kept_set_ops = { .next = cached_set_next };
 
-static void give(struct querier *q, const struct shared_read *read, struct series_set **out)
+static void open_entry(struct querier *q, const struct rule_select_entry *read,
+                       struct series_set **out)
 {
-    struct kept_set *set = ARENA_NEW(q->arena, struct kept_set);
-    *set = (struct kept_set){ .base = { .ops = &kept_set_ops }, .next = read->first };
+    struct cached_set *set = ARENA_NEW(q->arena, struct cached_set);
+    *set = (struct cached_set){ .base = { .ops = &kept_set_ops }, .next = read->first };
     *out = &set->base;
 }
 
-/* ---- keeping ---- */
+/* ---- Filling the cache ---- */
 
-/* What a selector reads. One querier serves all selectors of a query, and a store need not give more than each one's hints name. */
-struct part {
+/* The time range of one selector. One querier serves all selectors of a query, and a storage only
+ * has to return the range in each selector's hints. */
+struct selector_range {
     int64_t mint, maxt;
 };
 
-static struct part part_of(const struct querier *q, const struct select_hints *hints)
+static struct selector_range selected_range(const struct querier *q,
+                                            const struct select_hints *hints)
 {
-    return hints && (hints->mint || hints->maxt) ? (struct part){ hints->mint, hints->maxt }
-                                                 : (struct part){ q->mint, q->maxt };
+    return hints && (hints->mint || hints->maxt)
+               ? (struct selector_range){ hints->mint, hints->maxt }
+               : (struct selector_range){ q->mint, q->maxt };
 }
 
-/* False: these are not for keeping (histograms, start times, too many), or reading failed: they are read as ever. */
-static bool keep_all(struct shared_reads *r, struct shared_querier *q, const struct matchers *ms,
-                     const struct select_hints *hints, struct shared_read *read)
+/* Reads a selection into a cache entry. Returns false if reading fails or the data cannot be cached
+ * because it has histograms or start timestamps or is too large. The caller then queries the
+ * underlying storage. */
+static bool fill_entry(struct rule_select_cache *r, struct shared_querier *q,
+                       const struct matchers *ms, const struct select_hints *hints,
+                       struct rule_select_entry *read)
 {
     struct columns c = { 0 };
     struct err ignored;
     struct series_set *set;
     struct series *s;
-    struct kept_series **end = &read->first;
-    const struct part part = part_of(&q->base, hints);
+    struct cached_series **end = &read->first;
+    const struct selector_range range = selected_range(&q->base, hints);
+
     if (!storage_querier(r->inner, &r->arena, q->base.mint, q->base.maxt, &read->querier, &ignored))
         return false;
+
     bool ok = querier_select(read->querier, ms, hints, &set, &ignored);
     while (ok && (ok = series_set_next(set, &s, &ignored)) && s) {
         columns_reset(&c);
-        ok = series_read(s, part.mint, part.maxt, &c, &ignored) && c.hn == 0 && !c.st &&
-             r->arena.used_bytes + c.n * (sizeof *c.t + sizeof *c.v) < SHARED_BYTES_MAX;
+        ok = series_read(s, range.mint, range.maxt, &c, &ignored) && c.hn == 0 && !c.st &&
+             r->arena.used_bytes + c.n * (sizeof *c.t + sizeof *c.v) < SELECT_CACHE_BYTES_MAX;
         if (!ok || c.n == 0)
             continue;
-        struct kept_series *kept = arena_alloc(&r->arena, sizeof *kept + c.n * sizeof *kept->v);
-        *kept = (struct kept_series){ .base = { &kept_ops, s->labels }, .n = c.n };
+
+        struct cached_series *kept = arena_alloc(&r->arena, sizeof *kept + c.n * sizeof *kept->v);
+        *kept = (struct cached_series){ .base = { &kept_ops, s->labels }, .n = c.n };
         for (size_t i = 0; i < c.n; i++)
-            kept->v[i] = (struct kept_sample){ c.t[i], c.v[i] };
+            kept->v[i] = (struct cached_sample){ c.t[i], c.v[i] };
         *end = kept;
         end = &kept->next;
     }
+
     columns_deinit(&c);
     if (!ok)
         querier_close(read->querier);
     return ok;
 }
 
-static uint64_t key_of(struct shared_reads *r, const struct querier *q, const struct matchers *ms,
-                       const struct select_hints *hints)
+/* Hashes the matchers and the time range relative to the evaluation timestamp. */
+static uint64_t key_of(struct rule_select_cache *r, const struct querier *q,
+                       const struct matchers *ms, const struct select_hints *hints)
 {
-    const struct part part = part_of(q, hints);
+    const struct selector_range range = selected_range(q, hints);
     buf_reset(&r->scratch);
-    buf_i64(&r->scratch, r->at_ms - part.mint);
+    buf_i64(&r->scratch, r->at_ms - range.mint);
     buf_byte(&r->scratch, hints && hints->newest ? 'n' : ' ');
-    buf_i64(&r->scratch, r->at_ms - part.maxt);
+    buf_i64(&r->scratch, r->at_ms - range.maxt);
     matchers_write(&r->scratch, ms);
     return str_hash(buf_view(&r->scratch), 0);
 }
@@ -139,34 +154,40 @@ static bool shared_select(struct querier *base, const struct matchers *ms,
                           struct err *err)
 {
     struct shared_querier *q = container_of(base, struct shared_querier, base);
-    struct shared_reads *r = q->reads;
-    if (hints &&
-        (hints->limit ||
-         hints->step_ms)) /* with a step, a store may give the aggregates that suit the function */
+    struct rule_select_cache *r = q->reads;
+
+    /* Bypass the cache for limited selections and for those with a step, for which a storage may
+     * return aggregates specific to the function. */
+    if (hints && (hints->limit || hints->step_ms))
         return querier_select(q->inner, ms, hints, out, err);
+
     uint64_t key = key_of(r, base, ms, hints);
     map64_put(&r->now, key, (void *)(uintptr_t)(count_of(&r->now, key) + 1));
-    for (const struct shared_read *read = r->first; read; read = read->next) {
+
+    for (const struct rule_select_entry *read = r->first; read; read = read->next) {
         if (read->key != key || read->dropped || !matchers_eq(&read->matchers, ms))
             continue;
         r->served++;
-        give(base, read, out);
+        open_entry(base, read, out);
         return true;
     }
-    if (count_of(&r->before, key) < 2 || r->arena.used_bytes >= SHARED_BYTES_MAX)
+
+    /* Cache a selection only if the previous evaluation requested it more than once. */
+    if (count_of(&r->before, key) < 2 || r->arena.used_bytes >= SELECT_CACHE_BYTES_MAX)
         return querier_select(q->inner, ms, hints, out, err);
-    struct shared_read *read = ARENA_NEW(&r->arena, struct shared_read);
-    if (!keep_all(r, q, ms, hints, read))
+    struct rule_select_entry *read = ARENA_NEW(&r->arena, struct rule_select_entry);
+    if (!fill_entry(r, q, ms, hints, read))
         return querier_select(q->inner, ms, hints, out, err);
+
     read->key = key;
     read->matchers = matchers_dup(ms);
     read->next = r->first;
     r->first = read;
-    give(base, read, out);
+    open_entry(base, read, out);
     return true;
 }
 
-/* ---- the rest is the other storage's; no query asks for exemplars or metadata ---- */
+/* ---- Delegated operations. Queries never need exemplars or metadata. ---- */
 
 static struct querier *inner_of(struct querier *q)
 {
@@ -193,9 +214,9 @@ static const struct querier_ops querier_ops = {
     .close = shared_close,
 };
 
-static struct shared_reads *reads_of(struct storage *st)
+static struct rule_select_cache *reads_of(struct storage *st)
 {
-    return container_of(st, struct shared_reads, storage);
+    return container_of(st, struct rule_select_cache, storage);
 }
 static bool shared_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
                            struct querier **out, struct err *err)
@@ -219,18 +240,18 @@ static const struct storage_ops storage_ops = { .querier = shared_querier,
                                                 .appender = shared_appender,
                                                 .start_time = shared_start_time };
 
-/* ---- turns ---- */
+/* ---- Evaluations ---- */
 
-void shared_reads_init(struct shared_reads *r)
+void rule_select_cache_init(struct rule_select_cache *r)
 {
-    *r = (struct shared_reads){ .storage = { &storage_ops } };
+    *r = (struct rule_select_cache){ .storage = { &storage_ops } };
     arena_init_recycled(&r->arena, ARENA_NO_LIMIT);
 }
 
-void shared_reads_begin(struct shared_reads *r, struct storage *inner, int64_t at_ms)
+void rule_select_cache_begin(struct rule_select_cache *r, struct storage *inner, int64_t at_ms)
 {
     struct map64 before = r->before;
-    ASSERT(!r->first); /* the turn before has ended */
+    ASSERT(!r->first); /* The previous evaluation must have ended. */
     r->before = r->now;
     r->now = before;
     map64_reset(&r->now);
@@ -238,9 +259,9 @@ void shared_reads_begin(struct shared_reads *r, struct storage *inner, int64_t a
     r->at_ms = at_ms;
 }
 
-void shared_reads_wrote(struct shared_reads *r, struct str name)
+void rule_select_cache_invalidate(struct rule_select_cache *r, struct str name)
 {
-    for (struct shared_read *read = r->first; read; read = read->next) {
+    for (struct rule_select_entry *read = r->first; read; read = read->next) {
         bool selects = true;
         for (size_t i = 0; selects && i < read->matchers.n; i++)
             if (str_eq(read->matchers.v[i].name, STR("__name__")))
@@ -249,19 +270,19 @@ void shared_reads_wrote(struct shared_reads *r, struct str name)
     }
 }
 
-void shared_reads_end(struct shared_reads *r)
+void rule_select_cache_end(struct rule_select_cache *r)
 {
-    for (struct shared_read *read = r->first; read; read = read->next) {
+    for (struct rule_select_entry *read = r->first; read; read = read->next) {
         querier_close(read->querier);
         matchers_free(&read->matchers);
     }
     r->first = NULL;
-    arena_deinit(&r->arena); /* it stays usable */
+    arena_deinit(&r->arena); /* The arena can be used again after this. */
 }
 
-void shared_reads_deinit(struct shared_reads *r)
+void rule_select_cache_deinit(struct rule_select_cache *r)
 {
-    shared_reads_end(r);
+    rule_select_cache_end(r);
     map64_deinit(&r->before);
     map64_deinit(&r->now);
     buf_deinit(&r->scratch);

@@ -1,12 +1,16 @@
-/* Rules of a group often ask for the same series: fifty rules over one metric would decode it fifty times. This storage stands before
- * another one while a group is evaluated, and reads what several rules select once.
+/* A storage wrapper that caches selections during one evaluation of a rule group.
  *
- * What is worth keeping is learned: selections (matchers and their place in time relative to the turn) that were asked for more
- * than once in the last turn are kept when they are first asked for in this one. A rule that writes series drops those that
- * may select them, so that the next rule sees what it wrote. What others commit meanwhile is not seen: each selection is a cut of its
- * own, so this is for queries with one selector.
+ * The rules of a group often select the same series. Without the cache, fifty rules over one metric
+ * would decode it fifty times.
  *
- * Thread: one at a time, the one that evaluates. Bounds: SHARED_BYTES_MAX of samples; what does not fit is read as ever. */
+ * A selection is identified by its matchers and its time range relative to the evaluation
+ * timestamp. If it was requested more than once in the previous evaluation, it is cached on first
+ * use in this one. When a rule writes series, the entries that could match them are invalidated, so
+ * that later rules see the new samples. Commits by other writers are not seen. Each entry is thus a
+ * separate snapshot, and only queries with a single selector should use the cache.
+ *
+ * Only the evaluating thread may use the cache. It holds at most SELECT_CACHE_BYTES_MAX of samples,
+ * and selections that do not fit go to the underlying storage. */
 #ifndef TOCSIN_RULES_SELECT_CACHE_H
 #define TOCSIN_RULES_SELECT_CACHE_H
 
@@ -15,25 +19,33 @@
 #include "base/map.h"
 #include "model/storage/storage.h"
 
-#define SHARED_BYTES_MAX ((size_t)64 << 20)
+#define SELECT_CACHE_BYTES_MAX ((size_t)64 << 20)
 
-struct shared_read;
-struct shared_reads {
-    struct storage storage; /* for the rules */
+struct rule_select_entry;
+struct rule_select_cache {
+    struct storage storage; /* The interface through which the rules query. */
     struct storage *inner;
     int64_t at_ms;
-    struct map64 before, now; /* how often a selection was asked for: key -> count */
-    struct shared_read *first;
-    struct arena arena; /* of this turn */
+
+    /* Request counts by selection key, for the previous and the current evaluation. */
+    struct map64 before, now;
+    struct rule_select_entry *first;
+    struct arena arena; /* Freed at the end of each evaluation. */
     struct buf scratch;
-    size_t served; /* selections that were not read again; for tests */
+    size_t served; /* The number of cache hits, for tests. */
 };
-void shared_reads_init(struct shared_reads *r); /* the caller's storage */
-void shared_reads_deinit(struct shared_reads *r);
-/* A turn begins: its queries go to r->storage. */
-void shared_reads_begin(struct shared_reads *r, struct storage *inner, int64_t at_ms);
-/* Series of this name have been written. */
-void shared_reads_wrote(struct shared_reads *r, struct str name);
-void shared_reads_end(struct shared_reads *r);
+
+/* Initializes an empty cache in memory that the caller owns. */
+void rule_select_cache_init(struct rule_select_cache *r);
+void rule_select_cache_deinit(struct rule_select_cache *r);
+
+/* Starts an evaluation at at_ms. Queries to r->storage then read from `inner`. */
+void rule_select_cache_begin(struct rule_select_cache *r, struct storage *inner, int64_t at_ms);
+
+/* Invalidates the entries that could select series with this metric name. */
+void rule_select_cache_invalidate(struct rule_select_cache *r, struct str name);
+
+/* Ends the evaluation and frees all entries. */
+void rule_select_cache_end(struct rule_select_cache *r);
 
 #endif

@@ -1,11 +1,18 @@
-/* A rule mostly finds the same series in the same order each time. So what it wrote last is a list of keys and references, and
- * each series is first compared with the one that followed last time. Only when that fails two maps are made, for the rest of
- * this evaluation: from the keys of last time, and from those of this time, by which a series that comes twice is found.
+/* Remembers the series that a rule wrote, to reuse their storage references and to detect series
+ * that have disappeared.
  *
- * W1  As long as every expectation was right no series can come twice, because none did last time.
+ * A rule usually returns the same series in the same order every time. The cache is therefore a
+ * list of keys and references, and each series is first compared with the entry that came next in
+ * the previous evaluation. After the first misprediction, two hash maps are built for the rest of
+ * the evaluation. One finds the previous entries, and the other detects duplicates among the new
+ * ones.
  *
- * A key is a hash of 128 bits over the labels, with a seed that nobody outside knows: two sets never share one. The labels
- * themselves are not kept: the store has them, and a reference that died has nothing left that could become stale. */
+ * W1: While all predictions are correct, no duplicate is possible, because the previous evaluation
+ * had none.
+ *
+ * A key is a 128-bit hash of the labels with a secret seed, so collisions are assumed not to occur.
+ * The labels themselves are not cached. The storage has them, and a series whose reference has
+ * become invalid needs no staleness marker. */
 #include "rules/rules_int.h"
 
 #include "base/mem.h"
@@ -21,6 +28,7 @@ struct series_key series_key_of(struct buf *scratch, uint64_t seed, struct label
         buf_str(scratch, ls.v[i].value);
         buf_byte(scratch, '\xff');
     }
+
     XXH128_hash_t h = XXH3_128bits_withSeed(buf_view(scratch).p, scratch->n, seed);
     return (struct series_key){ h.low64, h.high64 };
 }
@@ -38,23 +46,23 @@ void written_append(struct written_list *to, const struct written *v, size_t n)
     to->n += n;
 }
 
-/* ---- maps, once they are needed ---- */
+/* ---- Hash maps, built on demand ---- */
 
-static void map_add(struct map64 *m, struct series_key key, size_t place)
+static void map_add(struct map64 *m, struct series_key key, size_t index)
 {
-    map64_put(m, key.a, (void *)(uintptr_t)(place + 1));
+    map64_put(m, key.a, (void *)(uintptr_t)(index + 1));
 }
 
-/* SIZE_MAX: not there. */
+/* Returns the index of a key in the list, or SIZE_MAX if it is absent. */
 static size_t map_find(const struct map64 *m, const struct written_list *l, struct series_key key)
 {
-    size_t place = (size_t)(uintptr_t)map64_get(m, key.a) - 1;
-    return place < l->n && key_eq(l->v[place].key, key) ? place : SIZE_MAX;
+    size_t index = (size_t)(uintptr_t)map64_get(m, key.a) - 1;
+    return index < l->n && key_eq(l->v[index].key, key) ? index : SIZE_MAX;
 }
 
 static void make_maps(struct written_series *w)
 {
-    ASSERT(w->next.n == w->at); /* W1: so far this evaluation is the last one again */
+    ASSERT(w->next.n == w->at); /* So far, this evaluation equals the previous one (W1). */
     for (size_t i = 0; i < w->last.n; i++)
         map_add(&w->last_by_key, w->last.v[i].key, i);
     for (size_t i = 0; i < w->next.n; i++)
@@ -69,9 +77,9 @@ static void drop_maps(struct written_series *w)
     w->mapped = false;
 }
 
-/* ---- an evaluation ---- */
+/* ---- Evaluations ---- */
 
-void written_begin(struct written_series *w)
+void series_cache_begin(struct written_series *w)
 {
     w->next.n = 0;
     w->at = 0;
@@ -81,52 +89,57 @@ void written_begin(struct written_series *w)
         memset(w->again, 0, w->last.n * sizeof *w->again);
 }
 
-struct written *written_add(struct written_series *w, struct series_key key)
+struct written *series_cache_add(struct written_series *w, struct series_key key)
 {
-    struct written one = { .key = key };
-    size_t place = w->at < w->last.n && key_eq(w->last.v[w->at].key, key) && !w->again[w->at]
+    struct written entry = { .key = key };
+    size_t index = w->at < w->last.n && key_eq(w->last.v[w->at].key, key) && !w->again[w->at]
                        ? w->at
                        : SIZE_MAX;
-    if (place == SIZE_MAX) {
+
+    if (index == SIZE_MAX) {
         if (!w->mapped)
             make_maps(w);
         if (map_find(&w->next_by_key, &w->next, key) != SIZE_MAX)
             return NULL;
-        place = map_find(&w->last_by_key, &w->last, key);
+        index = map_find(&w->last_by_key, &w->last, key);
     }
-    if (place != SIZE_MAX) {
-        one.ref = w->last.v[place].ref;
-        w->again[place] = true;
-        w->at = place + 1;
+
+    if (index != SIZE_MAX) {
+        entry.ref = w->last.v[index].ref;
+        w->again[index] = true;
+        w->at = index + 1;
     }
-    written_append(&w->next, &one, 1);
+
+    written_append(&w->next, &entry, 1);
     if (w->mapped)
         map_add(&w->next_by_key, key, w->next.n - 1);
     return &w->next.v[w->next.n - 1];
 }
 
-struct written *written_gone(struct written_series *w, size_t *cursor)
+struct written *series_cache_next_missing(struct written_series *w, size_t *cursor)
 {
     while (*cursor < w->last.n && w->again[*cursor])
         ++*cursor;
     return *cursor < w->last.n ? &w->last.v[(*cursor)++] : NULL;
 }
 
-void written_commit(struct written_series *w)
+void series_cache_commit(struct written_series *w)
 {
     size_t kept = 0;
     ASSERT(w->mapped || w->next.n <= w->last.n); /* W1 */
+
     for (size_t i = 0; i < w->next.n; i++)
-        if (!w->next.v[i].refused)
+        if (!w->next.v[i].rejected)
             w->next.v[kept++] = w->next.v[i];
     w->next.n = kept;
+
     struct written_list last = w->last;
     w->last = w->next;
     w->next = last;
     drop_maps(w);
 }
 
-void written_deinit(struct written_series *w)
+void series_cache_deinit(struct written_series *w)
 {
     mem_free(w->last.v);
     mem_free(w->next.v);

@@ -1,17 +1,22 @@
-/* Labels and annotations of alerts are templates: Prometheus's functions over the element that was found. Each text begins with
- * definitions of $labels, $value and so on, which errors count in their columns. A text that fails is replaced by what went
- * wrong, and the alert goes on.
+/* Expands the templates in the labels and annotations of alerts.
  *
- * Most texts have no action; they are not rendered at all. A rule keeps a renderer, and with it the parsed form of its texts.
+ * A template has the Prometheus functions and receives one element of the query result. It is
+ * prefixed with the definitions of $labels, $value and the other variables, so column numbers in
+ * errors include that prefix. If expansion fails, the value becomes the error message and the alert
+ * is still generated.
  *
- * Bounds: each rendering has those of template.h. In a group of the API it has OWN_STEPS for itself, which ordinary texts do not
- * use up however many alerts there are; what goes beyond comes out of TEMPLATE_STEPS_MAX for the whole turn. */
+ * Most values contain no template action and are used as they are. Each rule keeps a renderer,
+ * which caches its parsed templates.
+ *
+ * Each expansion is subject to the limits in template.h. In an API group, it also has an allowance
+ * of OWN_STEPS, which ordinary templates do not exhaust regardless of the number of alerts. Further
+ * steps count against TEMPLATE_STEPS_MAX for the whole evaluation of the group. */
 #include "rules/rules_int.h"
 
 #define OWN_STEPS   4096
-#define QUERY_STEPS 1024 /* what a query is worth */
+#define QUERY_STEPS 1024 /* The cost of one query, in steps. */
 
-/* ---- the dot ---- */
+/* ---- The data that a template sees as "." ---- */
 
 struct alert_data {
     struct labels labels, external_labels;
@@ -76,22 +81,26 @@ static const struct tval_class data_class = {
     .fields_count = ARRAY_LEN(data_fields),
 };
 
-/* ---- what templates ask of the rule ---- */
+/* ---- Callbacks from the template engine ---- */
 
-static bool spend(void *arg, uint64_t steps, struct err *err)
+/* Charges template steps, first to the allowance of this expansion and then to the group. Fails if
+ * the evaluation was cancelled or the group's budget is exhausted. */
+static bool charge_steps(void *arg, uint64_t steps, struct err *err)
 {
     struct rule_eval *e = arg;
-    if (rule_stopped(e->world))
+    if (rule_is_cancelled(e->env))
         return err_set(err, ERR_CANCELLED, "rendering canceled");
+
     uint64_t own = steps < e->own_steps ? steps : e->own_steps, shared = steps - own;
     e->own_steps -= own;
     if (shared == 0 || !e->group->spec.of_api)
         return true;
-    if (e->world->query.stop &&
-        *e->world->query.stop == PROMQL_TIMED_OUT) /* few steps, but slow ones */
+
+    /* A timeout exhausts the budget, because even a few steps can be slow. */
+    if (e->env->query.stop && *e->env->query.stop == PROMQL_TIMED_OUT)
         shared = TEMPLATE_STEPS_MAX;
     return (e->group->template_steps += shared) < TEMPLATE_STEPS_MAX ||
-           err_set(err, ERR_LIMIT, "the templates of the group take too many steps together");
+           err_set(err, ERR_LIMIT, "the templates of the group exceed their combined step limit");
 }
 
 static struct tval copy_value(struct arena *a, const struct rule_element *x)
@@ -103,16 +112,19 @@ static struct tval copy_value(struct arena *a, const struct rule_element *x)
     return tval_ref(&histogram_class, h, 0);
 }
 
+/* Implements the `query` template function at the evaluation timestamp, without the query offset.
+ */
 static bool query(void *arg, struct tval_call *c, struct str text, struct tval *out,
                   struct err *err)
 {
     struct rule_eval *e = arg;
     struct promql_result *result = NULL;
     struct rule_elements found;
-    if (!spend(e, QUERY_STEPS, err))
+    if (!charge_steps(e, QUERY_STEPS, err))
         return false;
-    struct promql_expr *expr = promql_parse(text, e->world->query.features, err);
-    bool ok = expr && rule_query(e, expr, e->turn->at / RULE_NS_PER_MS, &result, &found, err);
+
+    struct promql_expr *expr = promql_parse(text, e->env->query.features, err);
+    bool ok = expr && rule_query(e, expr, e->tick->at / RULE_NS_PER_MS, &result, &found, err);
     if (ok) {
         struct template_sample *v = arena_alloc_array(c->arena, found.n, sizeof *v);
         for (size_t i = 0; i < found.n; i++)
@@ -120,14 +132,17 @@ static bool query(void *arg, struct tval_call *c, struct str text, struct tval *
                                              copy_value(c->arena, &found.v[i]) };
         *out = tval_ref(&template_vector_class, v, found.n);
     }
+
     promql_result_free(result);
     promql_expr_free(expr);
     return ok;
 }
 
-/* ---- rendering ---- */
+/* ---- Expansion ---- */
 
-static struct str *texts_of(struct arena *a, struct labels ls, bool *any)
+/* Returns the prefixed template for each label, or an empty string for plain values. Sets *any if
+ * there is a template. */
+static struct str *prepare_templates(struct arena *a, struct labels ls, bool *any)
 {
     struct str *texts = arena_alloc_array(a, ls.n, sizeof *texts);
     for (size_t i = 0; i < ls.n; i++) {
@@ -140,49 +155,56 @@ static struct str *texts_of(struct arena *a, struct labels ls, bool *any)
     return texts;
 }
 
-void texts_init(struct rule *r, struct arena *a)
+void rule_templates_init(struct rule *r, struct arena *a)
 {
     bool any = false;
     if (!r->spec.is_alert)
         return;
-    r->label_texts = texts_of(a, r->spec.labels, &any);
-    r->annotation_texts = texts_of(a, r->spec.annotations, &any);
+
+    r->label_texts = prepare_templates(a, r->spec.labels, &any);
+    r->annotation_texts = prepare_templates(a, r->spec.annotations, &any);
     if (!any)
         return;
+
     struct template_set *functions = template_set_new(TEMPLATE_PROMETHEUS);
     r->renderer = template_renderer_new(functions);
     template_set_release(functions);
 }
 
+/* Expands one template into e->arena. On failure, reports the error and returns its text. */
 static struct str render(struct rule_eval *e, const struct alert_data *data, struct str text)
 {
-    const struct rule_world *w = e->world;
+    const struct rule_env *env = e->env;
     const struct template_hooks hooks = { .arg = e,
-                                          .spend = spend,
+                                          .spend = charge_steps,
                                           .query = query,
-                                          .external_url = w->external_url,
-                                          .path_prefix = w->path_prefix };
+                                          .external_url = env->external_url,
+                                          .path_prefix = env->path_prefix };
     const struct str name_parts[] = { STR("__alert_"), e->rule->spec.name };
-    struct arena values; /* not the rule's: there they would add up, alert by alert */
+
+    /* Temporary values would accumulate across alerts in the arena of the rule. */
+    struct arena values;
     arena_init(&values, ARENA_NO_LIMIT);
     const struct template_run run = {
         .data = tval_ref(&data_class, data, 0),
-        .now = wire_time_from_ms(e->turn->at / RULE_NS_PER_MS),
+        .now = wire_time_from_ms(e->tick->at / RULE_NS_PER_MS),
         .name = arena_concat(&e->arena, name_parts, ARRAY_LEN(name_parts)),
         .arena = &values,
         .hooks = &hooks,
     };
+
     struct buf out = { 0 };
     struct err err = { 0 };
     e->own_steps = OWN_STEPS;
     bool ok = template_render_text(e->rule->renderer, &run, text, &out, &err);
     arena_deinit(&values);
-    bool failed = !ok && !rule_stopped(w);
+
+    bool failed = !ok && !rule_is_cancelled(env);
     stats_expansion(e->group, failed);
     if (failed) {
-        const char *doing =
+        const char *phase =
             str_contains(err_text(&err), STR(": executing \"")) ? "executing" : "parsing";
-        err_wrap(&err, "error %s template %.*s", doing, STR_ARG(run.name));
+        err_wrap(&err, "error %s template %.*s", phase, STR_ARG(run.name));
         rule_report(e, "Expanding alert template failed", &err, NULL);
         buf_reset(&out);
         buf_printf(&out, "<error expanding template: %.*s>", STR_ARG(err_text(&err)));
@@ -190,17 +212,19 @@ static struct str render(struct rule_eval *e, const struct alert_data *data, str
     return arena_str_take(&e->arena, &out);
 }
 
+/* Returns `ls` with its templates expanded. It is copied only if it contains a template. */
 static struct labels render_all(struct rule_eval *e, const struct rule_element *x, struct labels ls,
                                 const struct str *texts)
 {
-    const struct rule_world *w = e->world;
+    const struct rule_env *env = e->env;
     const struct alert_data data = { .labels = x->labels,
-                                     .external_labels = w->external_labels,
-                                     .external_url = w->external_url,
+                                     .external_labels = env->external_labels,
+                                     .external_url = env->external_url,
                                      .v = x->v,
                                      .h = x->h };
     struct label *out = NULL;
-    ASSERT(e->rule->spec.is_alert); /* others have no texts */
+    ASSERT(e->rule->spec.is_alert); /* Recording rules have no templates. */
+
     for (size_t i = 0; i < ls.n; i++) {
         if (texts[i].n == 0)
             continue;
@@ -213,12 +237,12 @@ static struct labels render_all(struct rule_eval *e, const struct rule_element *
     return out ? (struct labels){ out, ls.n } : ls;
 }
 
-struct labels texts_labels(struct rule_eval *e, const struct rule_element *x)
+struct labels rule_templates_expand_labels(struct rule_eval *e, const struct rule_element *x)
 {
     return render_all(e, x, e->rule->spec.labels, e->rule->label_texts);
 }
 
-struct labels texts_annotations(struct rule_eval *e, const struct rule_element *x)
+struct labels rule_templates_expand_annotations(struct rule_eval *e, const struct rule_element *x)
 {
     return render_all(e, x, e->rule->spec.annotations, e->rule->annotation_texts);
 }

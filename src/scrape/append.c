@@ -1,10 +1,13 @@
-/* The way of a line: expected? -> known? -> new: labels, relabeling, limits -> append -> remember.
+/* Appends a scrape response line by line. A line is compared with the expected cache entry and then
+ * looked up in the cache. A new series is decoded, relabeled and checked against the limits before
+ * its sample is appended and the line is cached.
  *
- * I1  A line that is refused by the store for itself (out of order, twice in a page, out of bounds) is counted and left out;
- *     everything else that is wrong fails the whole page.
- * I2  Limits on samples and buckets fail the page, too, but only after it was read to its end, for the sake of the counts.
- * I3  A job that names no limit of its own has SAMPLES_USUAL_MAX. Series stay in the store though their page fails, so a text with more
- *     lines than that is not even begun. */
+ * - I1: A sample that storage rejects as out of order, duplicate or out of bounds is counted and
+ *   skipped. Other errors fail the whole scrape.
+ * - I2: The sample and bucket limits also fail the scrape, but only after the whole response was
+ *   read, so that the counts are complete.
+ * - I3: A job without limits of its own gets DEFAULT_SAMPLE_LIMIT. Series remain in storage even if
+ *   their scrape fails, so a text response with more lines than that is rejected before parsing. */
 #include "scrape/append_int.h"
 
 #include "base/mem.h"
@@ -12,17 +15,17 @@
 #include "model/storage/start.h"
 #include "scrape/series_int.h"
 
-#define SAMPLES_USUAL_MAX                                                                          \
-    4000000 /* more than the longest body holds of lines as exporters write them */
+/* This is more than the largest allowed body holds of typical exporter lines. */
+#define DEFAULT_SAMPLE_LIMIT 4000000
 
-void intake_init(struct intake *in, uint64_t seed)
+void scrape_append_init(struct scrape_appender *in, uint64_t seed)
 {
-    *in = (struct intake){ .seed = seed };
+    *in = (struct scrape_appender){ .seed = seed };
     expfmt_starts_init(&in->starts);
     arena_init(&in->memory, ARENA_NO_LIMIT);
 }
 
-void intake_deinit(struct intake *in)
+void scrape_append_deinit(struct scrape_appender *in)
 {
     expfmt_parser_deinit(&in->parser);
     expfmt_starts_deinit(&in->starts);
@@ -31,55 +34,59 @@ void intake_deinit(struct intake *in)
     mem_free(in->exemplars);
 }
 
-static bool has_more_lines(struct str text, size_t most)
+static bool has_more_lines(struct str text, size_t limit)
 {
     size_t lines = 0;
     for (size_t end;
-         lines <= most && text.n > most - lines && (end = str_find_byte(text, '\n')) != STR_NPOS;
+         lines <= limit && text.n > limit - lines && (end = str_find_byte(text, '\n')) != STR_NPOS;
          lines++)
         text = str_from(text, end + 1);
-    return lines > most;
+    return lines > limit;
 }
 
-void intake_begin(struct intake *in, const struct intake_page *page)
+void scrape_append_begin(struct scrape_appender *in, const struct scrape_append_input *input)
 {
-    const struct intake_rules *r = page->rules;
+    const struct scrape_append_rules *r = input->rules;
     ASSERT(histogram_schema_is_exponential(r->schema_max));
-    in->page = *page;
-    in->counts = (struct intake_counts){ 0 };
+    in->input = *input;
+    in->counts = (struct scrape_append_counts){ 0 };
     in->appended = 0;
+
     bool own_limits = r->config->limits.body_size_bytes || r->config->limits.series;
     in->appended_max = r->config->limits.samples ? r->config->limits.samples
                        : own_limits              ? UINT64_MAX
-                                                 : SAMPLES_USUAL_MAX;
-    in->too_fine = false;
-    in->too_many = !r->config->limits.samples && page->syntax != EXPFMT_SYNTAX_PROTOBUF &&
-                   has_more_lines(page->body, in->appended_max);
-    expfmt_parser_init(&in->parser, page->syntax, page->body);
+                                                 : DEFAULT_SAMPLE_LIMIT;
+    in->bucket_limit_hit = false;
+    in->sample_limit_hit = !r->config->limits.samples && input->syntax != EXPFMT_SYNTAX_PROTOBUF &&
+                           has_more_lines(input->body, in->appended_max);
+
+    expfmt_parser_init(&in->parser, input->syntax, input->body);
     in->parser.seed = in->seed;
     in->parser.keep_empty = true;
     in->parser.type_and_unit = r->type_and_unit;
     expfmt_parser_native(&in->parser, r->native_histograms, r->always_classic_histograms);
     if (r->classic_to_nhcb)
         expfmt_parser_nhcb(&in->parser, r->always_classic_histograms);
+
     in->start = 0;
     in->start_zeros = r->config->settings.start_zeros;
     if (in->start_zeros)
         expfmt_starts_begin(&in->starts, &in->parser);
-    cache_walk_begin(&in->walk, page->cache);
+    cache_walk_begin(&in->walk, input->cache);
 }
 
-/* ---- appending ---- */
+/* ---- Appending ---- */
 
-/* Where samples of an entry go, and the answer. */
-static enum append_status append_value(struct intake *in, series_ref *ref, const struct labels *ls,
-                                       int64_t t)
+/* Appends the parser's current sample or histogram, preceded by its start sample if there is one.
+ */
+static enum append_status append_value(struct scrape_appender *in, series_ref *ref,
+                                       const struct labels *ls, int64_t t)
 {
     const struct expfmt_parser *p = &in->parser;
-    append_start(in->page.appender, ref, ls, in->start, t, p->h, p->fh);
+    append_start(in->input.appender, ref, ls, in->start, t, p->h, p->fh);
     if (p->h || p->fh)
-        return append_histogram(in->page.appender, ref, ls, t, p->h, p->fh);
-    return append_sample(in->page.appender, ref, ls, t, p->value);
+        return append_histogram(in->input.appender, ref, ls, t, p->h, p->fh);
+    return append_sample(in->input.appender, ref, ls, t, p->value);
 }
 
 static size_t buckets_of(const struct expfmt_parser *p)
@@ -88,9 +95,10 @@ static size_t buckets_of(const struct expfmt_parser *p)
                 : p->fh->positive.buckets_count + p->fh->negative.buckets_count;
 }
 
-/* Makes the parser's histogram coarser, and leaves out its empty buckets. */
-static void reduce(struct intake *in, struct int_histogram *h, struct float_histogram *fh,
-                   int32_t schema)
+/* Reduces the parser's histogram to the given schema and removes empty buckets. *h or *fh receives
+ * the result. */
+static void reduce_histogram(struct scrape_appender *in, struct int_histogram *h,
+                             struct float_histogram *fh, int32_t schema)
 {
     struct expfmt_parser *p = &in->parser;
     ASSERT(histogram_schema_is_exponential(schema));
@@ -107,45 +115,51 @@ static void reduce(struct intake *in, struct int_histogram *h, struct float_hist
     }
 }
 
-/* Resolution as the job wants it. False: too many buckets whatever the schema. */
-static bool fit_histogram(struct intake *in, struct int_histogram *h, struct float_histogram *fh)
+/* Reduces the histogram to the job's resolution and bucket limit. Returns false if no schema makes
+ * it fit. */
+static bool fit_histogram(struct scrape_appender *in, struct int_histogram *h,
+                          struct float_histogram *fh)
 {
     struct expfmt_parser *p = &in->parser;
-    uint64_t most = in->page.rules->config->limits.native_histogram_buckets;
+    uint64_t limit = in->input.rules->config->limits.native_histogram_buckets;
     int32_t schema = p->h ? p->h->schema : p->fh->schema;
     bool exponential = histogram_schema_is_exponential(schema) ||
                        (schema > HISTOGRAM_SCHEMA_MAX && schema <= HISTOGRAM_SCHEMA_STORED_MAX);
-    if (exponential && schema > in->page.rules->schema_max) {
-        schema = in->page.rules->schema_max;
-        reduce(in, h, fh, schema);
+
+    if (exponential && schema > in->input.rules->schema_max) {
+        schema = in->input.rules->schema_max;
+        reduce_histogram(in, h, fh, schema);
     }
-    if (exponential && most &&
-        buckets_of(p) > most) /* clients fill short gaps with empty buckets, which do not count */
-        reduce(in, h, fh, schema);
-    while (most && buckets_of(p) > most) {
+
+    /* Clients fill short gaps with empty buckets, which should not count. */
+    if (exponential && limit && buckets_of(p) > limit)
+        reduce_histogram(in, h, fh, schema);
+    while (limit && buckets_of(p) > limit) {
         if (!exponential || schema <= HISTOGRAM_SCHEMA_MIN)
             return false;
-        reduce(in, h, fh, --schema);
+        reduce_histogram(in, h, fh, --schema);
     }
     return true;
 }
 
-/* The job's limits: false, with the reason noted, if the sample is one too many. */
-static bool within_limits(struct intake *in, struct int_histogram *h, struct float_histogram *fh)
+/* Counts the sample against the job's limits. Returns false and records the reason if one is
+ * exceeded. */
+static bool within_limits(struct scrape_appender *in, struct int_histogram *h,
+                          struct float_histogram *fh)
 {
     const struct expfmt_parser *p = &in->parser;
     if ((p->h || p->fh) && !fit_histogram(in, h, fh)) {
-        in->too_fine = true;
+        in->bucket_limit_hit = true;
         return false;
     }
     if (++in->appended > in->appended_max) {
-        in->too_many = true;
+        in->sample_limit_hit = true;
         return false;
     }
     return true;
 }
 
-/* ---- exemplars ---- */
+/* ---- Exemplars ---- */
 
 static int by_time(const void *x, const void *y)
 {
@@ -155,10 +169,10 @@ static int by_time(const void *x, const void *y)
     return a->value < b->value ? -1 : a->value > b->value;
 }
 
-static void append_exemplars(struct intake *in, series_ref ref, int64_t t, bool native)
+static void append_exemplars(struct scrape_appender *in, series_ref ref, int64_t t, bool native)
 {
     struct expfmt_parser *p = &in->parser;
-    size_t n = 0, refused = 0;
+    size_t n = 0, rejected = 0;
     struct err ignored;
     for (bool more = p->has_exemplar; more; more = expfmt_next_exemplar(p)) {
         if (native && !p->exemplar_has_t)
@@ -170,38 +184,43 @@ static void append_exemplars(struct intake *in, series_ref ref, int64_t t, bool 
                                 .has_t = p->exemplar_has_t };
         n += expfmt_exemplar(p, &in->memory, &e->labels, &ignored);
     }
+
     mem_sort(in->exemplars, n, sizeof *in->exemplars, by_time);
     for (size_t i = 0; i < n; i++)
-        refused += append_exemplar(in->page.appender, ref, &in->exemplars[i]) ==
-                   APPEND_EXEMPLAR_OUT_OF_ORDER;
-    if (refused && refused == n) { /* else a part of them was there before, which is usual */
-        in->counts.exemplars_out_of_order += refused;
-        counter_add_shared(&in->page.stats->exemplars_out_of_order, refused);
+        rejected += append_exemplar(in->input.appender, ref, &in->exemplars[i]) ==
+                    APPEND_EXEMPLAR_OUT_OF_ORDER;
+
+    /* It is normal for only some to be rejected, because they were already in the previous scrape.
+     */
+    if (rejected && rejected == n) {
+        in->counts.exemplars_out_of_order += rejected;
+        counter_add_shared(&in->input.stats->exemplars_out_of_order, rejected);
     }
 }
 
-/* ---- lines ---- */
+/* ---- Lines ---- */
 
-static enum series_fate labels_for_entry(struct intake *in, struct labels *ls, struct err *err)
+static enum series_outcome labels_for_entry(struct scrape_appender *in, struct labels *ls,
+                                            struct err *err)
 {
     bool duplicate;
     struct labels exposed;
-    const struct intake_rules *r = in->page.rules;
+    const struct scrape_append_rules *r = in->input.rules;
     if (!expfmt_labels(&in->parser, &in->memory, &exposed, &duplicate, err))
-        return SERIES_REFUSED;
-    enum series_fate fate =
+        return SERIES_REJECTED;
+    enum series_outcome outcome =
         series_for(r->config, r->target, exposed, duplicate, &in->memory, ls, err);
-    if (fate == SERIES_TOO_WIDE)
-        counter_add_shared(&in->page.stats->exceeded_label_limits, 1);
-    return fate;
+    if (outcome == SERIES_LABEL_LIMIT_EXCEEDED)
+        counter_add_shared(&in->input.stats->exceeded_label_limits, 1);
+    return outcome;
 }
 
-/* False: the status fails the page. */
-static bool count_refusal(struct intake *in, enum append_status status, struct err *err)
+/* Counts a rejected sample. Returns false if the status fails the whole scrape. */
+static bool count_rejection(struct scrape_appender *in, enum append_status status, struct err *err)
 {
-    struct scrape_stats *st = in->page.stats;
+    struct scrape_stats *st = in->input.stats;
     switch (status) {
-    case APPEND_SERIES_CAPPED: /* the store counts them; the next page tries again */
+    case APPEND_SERIES_CAPPED: /* Storage counts these, and the next scrape tries again. */
     case APPEND_OK:
         return true;
     case APPEND_OUT_OF_ORDER:
@@ -223,128 +242,146 @@ static bool count_refusal(struct intake *in, enum append_status status, struct e
     case APPEND_EXEMPLAR_DUPLICATE:
     case APPEND_EXEMPLAR_OUT_OF_ORDER:
     case APPEND_EXEMPLAR_TOO_LONG:
-    case APPEND_REFUSED:
+    case APPEND_STORAGE_FULL:
         break;
     }
-    struct str why = in->page.appender->detail.code ? err_text(&in->page.appender->detail)
-                                                    : append_status_text(status);
+    struct str why = in->input.appender->detail.code ? err_text(&in->input.appender->detail)
+                                                     : append_status_text(status);
     return err_set(err, ERR_INVALID, "%.*s", STR_ARG(why));
 }
 
-/* Relabeling drops the series: that is remembered. */
-static void drop(struct intake *in, struct known *k, struct expfmt_mark mark)
+/* Records in the cache that relabeling drops this series. */
+static void cache_as_dropped(struct scrape_appender *in, struct scrape_cache_entry *cached,
+                             struct expfmt_mark mark)
 {
-    if (k) {
-        k->kind = KNOWN_DROPPED;
-        k->seen = in->page.cache->round;
-        cache_pass(&in->walk, k);
+    if (cached) {
+        cached->kind = CACHE_ENTRY_DROPPED;
+        cached->seen = in->input.cache->round;
+        cache_advance(&in->walk, cached);
     } else {
-        cache_add(&in->walk, mark, KNOWN_DROPPED);
+        cache_add(&in->walk, mark, CACHE_ENTRY_DROPPED);
     }
 }
 
-static void remember(struct intake *in, struct known *k, struct expfmt_mark mark, series_ref ref,
-                     bool taken, bool tracked)
+/* Updates the cache after a sample. A new series is cached only if its sample was accepted, because
+ * otherwise there is nothing to mark stale later. */
+static void cache_series(struct scrape_appender *in, struct scrape_cache_entry *cached,
+                         struct expfmt_mark mark, series_ref ref, bool accepted, bool tracked)
 {
-    uint32_t round = in->page.cache->round;
-    if (k) {
-        k->seen = round;
-        cache_pass(&in->walk, k);
-    } else if (
-        taken) { /* else it is new next time, too: there is nothing of it whose end could be marked */
-        k = cache_add(&in->walk, mark, KNOWN_SERIES);
-        in->counts.added += !in->too_many && !in->too_fine;
+    uint32_t round = in->input.cache->round;
+    if (cached) {
+        cached->seen = round;
+        cache_advance(&in->walk, cached);
+    } else if (accepted) {
+        cached = cache_add(&in->walk, mark, CACHE_ENTRY_SERIES);
+        in->counts.added += !in->sample_limit_hit && !in->bucket_limit_hit;
     } else {
         return;
     }
-    k->ref = ref;
-    if (k->tracked != round)
-        cache_track(&in->walk, k, taken && tracked);
+    cached->ref = ref;
+    if (cached->tracked != round)
+        cache_track(&in->walk, cached, accepted && tracked);
 }
 
-static bool take_sample(struct intake *in, struct known *k, struct expfmt_mark mark,
-                        struct err *err)
+/* Processes the parser's current sample. cached is its cache entry, or NULL for a new line. Returns
+ * false if the scrape fails. */
+static bool process_sample(struct scrape_appender *in, struct scrape_cache_entry *cached,
+                           struct expfmt_mark mark, struct err *err)
 {
     const struct expfmt_parser *p = &in->parser;
-    const struct scrape_config *config = in->page.rules->config;
-    bool timed = p->has_t && config->honor_timestamps, native = p->h || p->fh, limited = false;
-    bool again = k && k->seen == in->page.cache->round && !timed;
-    int64_t t = timed ? p->t : in->page.t;
-    series_ref ref = k ? k->ref : 0;
+    const struct scrape_config *config = in->input.rules->config;
+    bool has_timestamp = p->has_t && config->honor_timestamps, native = p->h || p->fh,
+         limited = false;
+    bool repeated = cached && cached->seen == in->input.cache->round && !has_timestamp;
+    int64_t t = has_timestamp ? p->t : in->input.t;
+    series_ref ref = cached ? cached->ref : 0;
     enum append_status status = APPEND_DUPLICATE;
-    enum series_fate fate = SERIES_KEPT;
+    enum series_outcome outcome = SERIES_KEPT;
     struct labels ls;
     struct int_histogram h;
     struct float_histogram fh;
+
     if (in->start_zeros && !expfmt_start_of(&in->starts, &in->parser, &in->start))
         return true;
     in->counts.scraped++;
-    if (k && k->kind == KNOWN_DROPPED) {
-        drop(in, k, mark);
+    if (cached && cached->kind == CACHE_ENTRY_DROPPED) {
+        cache_as_dropped(in, cached, mark);
         return true;
     }
-    if (!k && UNLIKELY(config->limits.series && in->page.cache->series >= config->limits.series)) {
-        in->counts
-            .left_out++; /* the next page tries again: what the target had before may have ended */
+
+    if (!cached &&
+        UNLIKELY(config->limits.series && in->input.cache->series >= config->limits.series)) {
+        /* The next scrape tries again, because other series may have disappeared by then. */
+        in->counts.series_limit_dropped++;
         return true;
     }
+
     if (in->memory.used_bytes)
         arena_reset(&in->memory);
-    if (!k)
-        fate = labels_for_entry(in, &ls, err);
-    if (fate == SERIES_KEPT && !again) {
+    if (!cached)
+        outcome = labels_for_entry(in, &ls, err);
+    if (outcome == SERIES_KEPT && !repeated) {
         limited = !within_limits(in, &h, &fh);
-        status = limited              ? APPEND_OK
-                 : t > in->page.t_max ? APPEND_OUT_OF_BOUNDS
-                                      : append_value(in, &ref, k ? NULL : &ls, t);
-        if (UNLIKELY(status == APPEND_UNKNOWN_SERIES) && k) { /* the store has forgotten it */
-            fate = labels_for_entry(in, &ls, err);
-            if (fate == SERIES_KEPT)
+        status = limited               ? APPEND_OK
+                 : t > in->input.t_max ? APPEND_OUT_OF_BOUNDS
+                                       : append_value(in, &ref, cached ? NULL : &ls, t);
+
+        /* Storage no longer knows the reference, so append with labels. */
+        if (UNLIKELY(status == APPEND_UNKNOWN_SERIES) && cached) {
+            outcome = labels_for_entry(in, &ls, err);
+            if (outcome == SERIES_KEPT)
                 status = append_value(in, &ref, &ls, t);
         }
     }
-    if (fate == SERIES_DROPPED) {
-        drop(in, k, mark);
+
+    if (outcome == SERIES_DROPPED) {
+        cache_as_dropped(in, cached, mark);
         return true;
     }
-    if (fate != SERIES_KEPT || !count_refusal(in, status, err))
+    if (outcome != SERIES_KEPT || !count_rejection(in, status, err))
         return false;
-    bool taken = status == APPEND_OK && !limited;
-    remember(in, k, mark, ref, taken, !timed || config->track_timestamps_staleness);
+
+    bool accepted = status == APPEND_OK && !limited;
+    cache_series(in, cached, mark, ref, accepted,
+                 !has_timestamp || config->track_timestamps_staleness);
     in->counts.kept++;
-    if (UNLIKELY(p->has_exemplar) && taken)
+    if (UNLIKELY(p->has_exemplar) && accepted)
         append_exemplars(in, ref, t, native);
     return true;
 }
 
-/* What take_sample() comes to for nearly every line: the expected series with a plain number, which the store takes. Returns how many
- * such there were, `most` at most. What the store refuses is left to take_sample(), and counted then. */
-static size_t take_steady(struct intake *in, size_t most)
+/* Handles the common case of expected series with plain float values that storage accepts. Returns
+ * the number of lines processed, at most limit. A rejected sample is left for process_sample() to
+ * retry and count. */
+static size_t append_fast_path(struct scrape_appender *in, size_t limit)
 {
     struct expfmt_parser *p = &in->parser;
-    struct appender *a = in->page.appender;
-    const uint32_t round = in->page.cache->round;
-    const int64_t t = in->page.t;
+    struct appender *a = in->input.appender;
+    const uint32_t round = in->input.cache->round;
+    const int64_t t = in->input.t;
     size_t n = 0;
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF || p->nhcb || in->start_zeros || t > in->page.t_max ||
+    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF || p->nhcb || in->start_zeros || t > in->input.t_max ||
         in->appended >= in->appended_max)
         return 0;
-    most =
-        most < in->appended_max - in->appended ? most : (size_t)(in->appended_max - in->appended);
+
+    limit =
+        limit < in->appended_max - in->appended ? limit : (size_t)(in->appended_max - in->appended);
     a->options.may_be_refused = true;
-    for (struct known *k;
-         n < most && (k = cache_expected(&in->walk)) && k->kind == KNOWN_SERIES && k->seen != round;
+    for (struct scrape_cache_entry *cached;
+         n < limit && (cached = cache_expected(&in->walk)) && cached->kind == CACHE_ENTRY_SERIES &&
+         cached->seen != round;
          n++) {
         const size_t at = p->at;
         double v;
-        if (!expfmt_skip_plain(p, (struct expfmt_mark){ k->hash, k->n }, &v) ||
-            append_sample(a, &k->ref, NULL, t, v) != APPEND_OK) {
+        if (!expfmt_skip_plain(p, (struct expfmt_mark){ cached->hash, cached->n }, &v) ||
+            append_sample(a, &cached->ref, NULL, t, v) != APPEND_OK) {
             p->at = at;
             break;
         }
-        k->seen = k->tracked = round;
-        cache_pass(&in->walk, k);
+        cached->seen = cached->tracked = round;
+        cache_advance(&in->walk, cached);
     }
+
     a->options.may_be_refused = false;
     in->counts.scraped += n;
     in->counts.kept += n;
@@ -352,112 +389,126 @@ static size_t take_steady(struct intake *in, size_t most)
     return n;
 }
 
-/* The line that the page went on with: the expected one, or wherever it is known. */
-static struct known *recognise(struct intake *in, struct expfmt_mark mark, bool comment)
+/* Returns the cache entry for a line, trying the expected one first. Returns NULL for a new line.
+ */
+static struct scrape_cache_entry *lookup_line(struct scrape_appender *in, struct expfmt_mark mark,
+                                              bool comment)
 {
-    struct known *k = cache_expected(&in->walk);
-    if (k && k->hash == mark.hash && k->n == mark.n && (k->kind == KNOWN_COMMENT) == comment)
-        return k;
+    struct scrape_cache_entry *cached = cache_expected(&in->walk);
+    if (cached && cached->hash == mark.hash && cached->n == mark.n &&
+        (cached->kind == CACHE_ENTRY_COMMENT) == comment)
+        return cached;
     return cache_find(&in->walk, mark, comment);
 }
 
-static void take_comment(struct intake *in, enum expfmt_entry entry)
+static void process_comment(struct scrape_appender *in, enum expfmt_entry entry)
 {
-    struct scrape_cache *c = in->page.cache;
+    struct scrape_cache *c = in->input.cache;
     struct expfmt_mark mark = expfmt_mark(&in->parser, entry);
     size_t family = entry == EXPFMT_COMMENT || in->parser.family.n == 0
                         ? 0
                         : 1 + cache_set_metadata(c, entry, &in->parser);
+
     if (mark.n == 0)
         return;
-    struct known *k = recognise(in, mark, true);
-    if (k)
-        cache_pass(&in->walk, k);
+    struct scrape_cache_entry *cached = lookup_line(in, mark, true);
+    if (cached)
+        cache_advance(&in->walk, cached);
     else
-        k = cache_add(&in->walk, mark, KNOWN_COMMENT);
-    k->seen = c->round;
-    k->ref = family;
-    k->type = entry == EXPFMT_TYPE ? (uint8_t)(1 + in->parser.type) : 0;
+        cached = cache_add(&in->walk, mark, CACHE_ENTRY_COMMENT);
+
+    cached->seen = c->round;
+    cached->ref = family;
+    cached->type = entry == EXPFMT_TYPE ? (uint8_t)(1 + in->parser.type) : 0;
 }
 
-/* Ends the page; what it had and has no more is marked. */
-static void mark_ended(void *arg, series_ref ref)
+/* Appends a staleness marker for a series that has disappeared. */
+static void append_stale_marker(void *arg, series_ref ref)
 {
-    struct intake *in = arg;
-    struct appender *a = in->page.appender;
+    struct scrape_appender *in = arg;
+    struct appender *a = in->input.appender;
     a->options.discard_out_of_order = true;
-    append_sample(a, &ref, NULL, in->page.t,
-                  stale_nan()); /* refused: the target has come back in the meantime */
+
+    /* Storage rejects the marker if the target has returned and written newer samples. */
+    append_sample(a, &ref, NULL, in->input.t, stale_nan());
     a->options.discard_out_of_order = false;
 }
 
-static enum intake_state finish(struct intake *in, struct err *err)
+static enum scrape_append_state finish_response(struct scrape_appender *in, struct err *err)
 {
-    if (in->too_many) {
-        counter_add_shared(&in->page.stats->exceeded_samples, 1);
+    if (in->sample_limit_hit) {
+        counter_add_shared(&in->input.stats->exceeded_samples, 1);
         err_set(err, ERR_LIMIT, "sample limit exceeded");
     }
-    if (in->too_fine) {
-        counter_add_shared(&in->page.stats->exceeded_buckets, 1);
-        if (!in->too_many)
+    if (in->bucket_limit_hit) {
+        counter_add_shared(&in->input.stats->exceeded_buckets, 1);
+        if (!in->sample_limit_hit)
             err_set(err, ERR_LIMIT, "histogram bucket limit exceeded");
     }
-    if (in->too_many || in->too_fine)
-        return INTAKE_FAILED;
+
+    if (in->sample_limit_hit || in->bucket_limit_hit)
+        return SCRAPE_APPEND_FAILED;
     ASSERT(in->appended <= in->appended_max); /* I2 */
     ASSERT(in->counts.added <= in->counts.kept &&
-           in->counts.kept + in->counts.left_out <= in->counts.scraped);
-    cache_each_ended(&in->walk, mark_ended, in);
+           in->counts.kept + in->counts.series_limit_dropped <= in->counts.scraped);
+
+    cache_each_stale(&in->walk, append_stale_marker, in);
     cache_round_end(&in->walk, true);
-    return INTAKE_DONE;
+    return SCRAPE_APPEND_DONE;
 }
 
-enum intake_state intake_go_on(struct intake *in, size_t lines, struct err *err)
+enum scrape_append_state scrape_append_step(struct scrape_appender *in, size_t lines,
+                                            struct err *err)
 {
     struct expfmt_parser *p = &in->parser;
     enum expfmt_entry entry;
-    if (in->too_many && !in->page.rules->config->limits.samples) /* I3 */
-        return finish(in, err);
+    if (in->sample_limit_hit && !in->input.rules->config->limits.samples) /* I3 */
+        return finish_response(in, err);
+
     for (; lines; lines--) {
-        lines -= take_steady(in, lines - 1);
-        struct known *k = cache_expected(&in->walk);
+        lines -= append_fast_path(in, lines - 1);
+
+        struct scrape_cache_entry *cached = cache_expected(&in->walk);
         struct expfmt_mark mark = { 0 };
         bool hit = false;
-        if (k && k->kind == KNOWN_COMMENT) {
-            if (expfmt_skip_known(p, (struct expfmt_mark){ k->hash, k->n })) {
-                if (k->type)
-                    p->type = (enum expfmt_type)(k->type - 1);
-                k->seen = in->page.cache->round;
-                cache_pass(&in->walk, k);
+        if (cached && cached->kind == CACHE_ENTRY_COMMENT) {
+            if (expfmt_skip_known(p, (struct expfmt_mark){ cached->hash, cached->n })) {
+                if (cached->type)
+                    p->type = (enum expfmt_type)(cached->type - 1);
+                cached->seen = in->input.cache->round;
+                cache_advance(&in->walk, cached);
                 continue;
             }
-            k = NULL;
-        } else if (k) {
-            mark = (struct expfmt_mark){ k->hash, k->n };
+            cached = NULL;
+        } else if (cached) {
+            mark = (struct expfmt_mark){ cached->hash, cached->n };
         }
+
         if (!expfmt_next_known(p, mark, &hit, &entry, err))
-            return INTAKE_FAILED;
+            return SCRAPE_APPEND_FAILED;
         if (entry == EXPFMT_END)
-            return finish(in, err);
+            return finish_response(in, err);
         if (entry != EXPFMT_SERIES && entry != EXPFMT_HISTOGRAM) {
-            take_comment(in, entry);
+            process_comment(in, entry);
             continue;
         }
+
         if (!hit) {
             mark = expfmt_mark(p, entry);
-            k = recognise(in, mark, false);
+            cached = lookup_line(in, mark, false);
         }
-        if (!take_sample(in, k, mark, err))
-            return INTAKE_FAILED;
+        if (!process_sample(in, cached, mark, err))
+            return SCRAPE_APPEND_FAILED;
     }
-    return INTAKE_MORE;
+    return SCRAPE_APPEND_MORE;
 }
 
-void intake_nothing(struct intake *in, const struct intake_page *page)
+void scrape_append_mark_all_stale(struct scrape_appender *in,
+                                  const struct scrape_append_input *input)
 {
-    in->page = *page;
-    cache_walk_begin(&in->walk, page->cache);
-    cache_each_ended(&in->walk, mark_ended, in);
+    in->input = *input;
+    cache_walk_begin(&in->walk, input->cache);
+    cache_each_stale(&in->walk, append_stale_marker, in);
     if (cache_round_end(&in->walk, false))
-        counter_add_shared(&page->stats->cache_flushed, 1);
+        counter_add_shared(&input->stats->cache_flushed, 1);
 }

@@ -1,12 +1,15 @@
-/* A page on its way into the store: parse, recognise, relabel, append, mark what ended. One intake is one page in progress;
- * its memory is kept for the next, so that a page that is like the one before allocates nothing.
+/* The scrape appender writes one scrape response to storage. It parses each line, looks it up in
+ * the scrape cache, relabels new series, appends the samples, and writes staleness markers for
+ * series that have disappeared. It keeps its memory between responses, so a response with the same
+ * series as the previous one causes no allocation.
  *
- *     intake_begin(&in, &page)                              a body that came; then until it says otherwise
- *     while (intake_go_on(&in, LINES, &err) == INTAKE_MORE) ...
- *     intake_nothing(&in, ...)                              no body, or one that failed: all series of the target have ended
+ *   scrape_append_begin(&in, &input);
+ *   while (scrape_append_step(&in, lines, &err) == SCRAPE_APPEND_MORE)
+ *       ...
  *
- * What it appends is the caller's batch, to be committed after INTAKE_DONE and rolled back after INTAKE_FAILED.
- * Pure but for the store. Upstream: prometheus scrape/scrape_append_v2.go. */
+ * The caller owns the storage appender. It commits after SCRAPE_APPEND_DONE and rolls back after
+ * SCRAPE_APPEND_FAILED. A scrape appender belongs to one thread and does no I/O except through
+ * storage. The corresponding Prometheus code is scrape/scrape_append_v2.go. */
 #ifndef TOCSIN_SCRAPE_APPEND_INT_H
 #define TOCSIN_SCRAPE_APPEND_INT_H
 
@@ -15,58 +18,74 @@
 #include "scrape/scrape_config.h"
 #include "scrape/stats.h"
 
-/* What does not change while a target is scraped. Borrowed. */
-struct intake_rules {
+/* The settings that stay constant during a scrape. All pointers are borrowed. */
+struct scrape_append_rules {
     const struct scrape_config *config;
-    struct labels target; /* public labels */
-    bool native_histograms, always_classic_histograms,
-        classic_to_nhcb; /* the target's own labels may differ from the job */
-    bool type_and_unit;  /* become labels */
-    int32_t schema_max;  /* of native histograms */
+    struct labels target; /* The target's labels, without those that start with "__". */
+
+    /* The target's labels can override the job's values of these three settings. */
+    bool native_histograms, always_classic_histograms, classic_to_nhcb;
+    bool type_and_unit; /* Adds the metric's type and unit as labels. */
+    int32_t schema_max; /* The finest schema allowed for native histograms. */
 };
 
-struct intake_page {
-    const struct intake_rules *rules;
+/* One scrape response and its destination. Everything is borrowed until the last step. */
+struct scrape_append_input {
+    const struct scrape_append_rules *rules;
     struct scrape_cache *cache;
     struct appender *appender;
     struct scrape_stats *stats;
     enum expfmt_syntax syntax;
     struct str body;
-    wall_ms t;     /* of samples that have no time of their own */
-    wall_ms t_max; /* later ones are refused */
+    wall_ms t;     /* The timestamp for samples that have none. */
+    wall_ms t_max; /* Samples with a later timestamp are rejected. */
 };
 
-/* What the report series say, and what the log is told. */
-struct intake_counts {
+/* Counts for the report series (scrape_samples_scraped and others) and for log messages. */
+struct scrape_append_counts {
     uint64_t scraped, kept, added;
-    uint64_t left_out; /* new series beyond the job's series_limit */
+
+    /* Samples of new series that were dropped because of series_limit. */
+    uint64_t series_limit_dropped;
     uint64_t out_of_order, duplicates, out_of_bounds, exemplars_out_of_order;
 };
 
-enum intake_state { INTAKE_MORE, INTAKE_DONE, INTAKE_FAILED };
+enum scrape_append_state { SCRAPE_APPEND_MORE, SCRAPE_APPEND_DONE, SCRAPE_APPEND_FAILED };
 
-struct intake {
-    struct intake_page page;
-    struct intake_counts counts;
+struct scrape_appender {
+    struct scrape_append_input input;
+    struct scrape_append_counts counts;
     struct expfmt_parser parser;
     struct expfmt_starts starts;
     bool start_zeros;
-    int64_t start; /* of the current series, if the job wants it; else 0 */
+
+    /* The start timestamp of the current series if start_zeros is set, otherwise 0. */
+    int64_t start;
     struct cache_walk walk;
-    struct arena memory; /* of one series */
+    struct arena memory; /* Scratch memory for one series. */
     uint64_t seed;
-    uint64_t appended, appended_max; /* samples */
-    bool too_many, too_fine;
+    uint64_t appended, appended_max; /* The number of samples appended, and its limit. */
+    bool sample_limit_hit, bucket_limit_hit;
     struct exemplar *exemplars;
     size_t exemplars_capacity;
 };
-void intake_init(struct intake *in, uint64_t seed);
-void intake_deinit(struct intake *in);
 
-void intake_begin(struct intake *in, const struct intake_page *page);
-/* Reads about so many lines. INTAKE_FAILED: err says why the scrape failed; intake_nothing() follows. */
-enum intake_state intake_go_on(struct intake *in, size_t lines, struct err *err);
-/* The round without a page: marks the end of every series that the last one had. */
-void intake_nothing(struct intake *in, const struct intake_page *page);
+/* Initializes an appender. seed is used to hash lines and must be the same for all appenders that
+ * share a cache. */
+void scrape_append_init(struct scrape_appender *in, uint64_t seed);
+void scrape_append_deinit(struct scrape_appender *in);
+
+/* Starts processing a response. */
+void scrape_append_begin(struct scrape_appender *in, const struct scrape_append_input *input);
+
+/* Processes about the given number of lines. After SCRAPE_APPEND_FAILED, err holds the reason, and
+ * the caller must roll back and call scrape_append_mark_all_stale(). */
+enum scrape_append_state scrape_append_step(struct scrape_appender *in, size_t lines,
+                                            struct err *err);
+
+/* Records a failed or empty scrape by writing staleness markers for the series of the previous one.
+ */
+void scrape_append_mark_all_stale(struct scrape_appender *in,
+                                  const struct scrape_append_input *input);
 
 #endif

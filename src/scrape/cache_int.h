@@ -1,18 +1,19 @@
-/* What a target's last page was, line by line, in the page's own order: so the next page, which is nearly always the same
- * lines with other numbers, is read by comparing each line with the one that followed last time. Only a line that is not the
- * expected one is looked for (by hash), and only a line that is nowhere is new: decoded, relabeled, found in the store.
+/* The scrape cache remembers the lines of a target's previous response in their original order. The
+ * next response nearly always has the same lines with different values, so each line is first
+ * compared with the one that came next last time. An unexpected line is looked up by hash. Only an
+ * unknown line is decoded, relabeled and looked up in storage. The cache stores the length and a
+ * 64-bit hash of each line instead of its text, and needs 32 bytes per series.
  *
- * Of a line its length and a 64-bit hash are kept, not its text: 32 bytes a series in all.
+ * - C1: order lists the lines of the response as indexes into v. NULL stands for 0, 1, ... n-1,
+ *   which is the case unless lines are repeated.
+ * - C2: A round is one scrape, successful or not. seen is the last round in which a line appeared.
+ *   tracked is the last round in which its series had a sample that is subject to staleness
+ *   tracking. A series that was tracked in the previous round but not in this one is stale.
+ * - C3: The lines of a failed response stay cached until a response is read completely or until
+ *   there are too many of them.
  *
- * C1  `order` is the page: places in `v`; NULL means 0, 1, 2 .. n-1, which it is for pages without repeated lines.
- * C2  A round is one attempt to read a page, or its absence. `seen` is the round in which a line was there, `tracked` the one
- *     in which its series had a sample whose end must be marked. What was tracked in the round before and is not in this one
- *     has ended (upstream's seriesPrev and seriesCur).
- * C3  The lines of a page that could not be read stay known; they go when a page was read whole, or when they have become
- *     too many.
- *
- * Thread: the one that scrapes the target; metadata is read by others under its lock.
- * Upstream: prometheus scrape/scrape.go (scrapeCache). */
+ * The cache belongs to the thread that scrapes the target. Other threads read only the metadata,
+ * under its lock. The corresponding Prometheus type is scrapeCache in scrape/scrape.go. */
 #ifndef TOCSIN_SCRAPE_CACHE_INT_H
 #define TOCSIN_SCRAPE_CACHE_INT_H
 
@@ -22,107 +23,135 @@
 #include "model/storage/storage.h"
 #include "scrape/scrape.h"
 
-enum known_kind {
-    KNOWN_SERIES,
-    KNOWN_DROPPED, /* by relabeling */
-    KNOWN_COMMENT, /* or metadata */
+enum scrape_cache_entry_kind {
+    CACHE_ENTRY_SERIES,
+    CACHE_ENTRY_DROPPED, /* A series that relabeling dropped. */
+    CACHE_ENTRY_COMMENT, /* A comment or a metadata line. */
 };
-struct known {
-    uint64_t hash;
-    series_ref ref; /* KNOWN_COMMENT: 1 + place of its family; 0: it is about none */
-    uint32_t n;     /* length of the series, or of the whole comment */
-    uint32_t seen, tracked;
-    uint8_t kind; /* enum known_kind */
-    uint8_t type; /* what a TYPE line sets: 1 + enum expfmt_type; else 0 */
-};
-_Static_assert(sizeof(struct known) == 32, "a million of them");
 
-/* Metadata of a family, kept for FAMILY_ROUNDS after its last line was there. */
+/* One cached line. */
+struct scrape_cache_entry {
+    uint64_t hash;
+    series_ref ref; /* For a comment, 1 + the index of its metric family, or 0 if it has none. */
+    uint32_t n;     /* The length of the series text, or of the whole comment. */
+    uint32_t seen, tracked;
+    uint8_t kind; /* One of the CACHE_ENTRY_ values. */
+    uint8_t type; /* For a TYPE line, 1 + enum expfmt_type. Otherwise 0. */
+};
+_Static_assert(sizeof(struct scrape_cache_entry) == 32, "cache entries must stay small");
+
+/* A metric family's metadata is kept for this many rounds after its last line appeared. */
 #define FAMILY_ROUNDS 10
 struct family {
-    struct str name; /* one heap block for each text; name.n == 0: a free place */
+    struct str name; /* Each string is a separate heap block. An empty name marks a free slot. */
     struct str help, unit;
     enum expfmt_type type;
-    uint32_t seen; /* up to date after a page that differed from the one before */
+
+    /* The last round with this family. It is updated lazily, after a response has changed. */
+    uint32_t seen;
 };
 
 struct scrape_cache {
-    struct known *v;
+    struct scrape_cache_entry *v;
     size_t n, capacity;
     uint32_t *order;
     size_t order_n;
-    uint32_t round;    /* from 2 on, so that 0 is long ago */
-    size_t series;     /* of kind KNOWN_SERIES */
-    size_t good_count; /* lines known after the last page that was read whole */
-    /* Guards the families against readers on other threads; the scraping thread takes it to write only. Taken alone. */
-    struct lock families_lock;
+    uint32_t round;    /* Starts at 2, so that 0 is never the previous round. */
+    size_t series;     /* The number of entries that are series. */
+    size_t good_count; /* The number of lines and families after the last complete response. */
+
+    /* Protects the families against readers on other threads. The scraping thread acquires it only
+     * to write. No other lock is acquired under it. */
+    struct mutex families_lock;
     struct family *families;
     size_t families_count, families_capacity;
-    size_t families_taken;       /* no place before this one is free */
-    struct map families_by_name; /* to 1 + place, as a pointer */
-    bool families_leave;         /* some were not in the last page */
+    size_t families_first_free;  /* No slot before this index is free. */
+    struct map families_by_name; /* Maps a name to 1 + its index, stored as a pointer. */
+    bool families_expiring;      /* Some families were missing from the last response. */
 };
 void cache_init(struct scrape_cache *c);
 void cache_deinit(struct scrape_cache *c);
+
+/* Calls visit for the family named only, or for all if only is empty. May be called on any thread.
+ */
 void cache_read_metadata(struct scrape_cache *c, struct str only, target_metadata_visit *visit,
-                         void *arg); /* any thread */
-/* The family has a name. Texts are copied. Returns the family's place. */
+                         void *arg);
+
+/* Copies the TYPE, HELP or UNIT that the parser has just read. The family name must not be empty.
+ * Returns the family's index. */
 size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry,
                           const struct expfmt_parser *p);
 
-/* The walk over one page. Its memory is the thread's, and used for one target after the other. */
+/* The state of one pass over a response. A thread reuses its memory for different targets. */
 struct cache_walk {
     struct scrape_cache *c;
-    size_t at;           /* next expected place in the page's order */
-    bool differs;        /* the page is not the last one: `order` is written and `index` is there */
-    bool look_for_ended; /* a series was there, but without a sample that is tracked */
+    size_t at;    /* The position of the next expected line in the previous response. */
+    bool differs; /* The response differs from the previous one, so order and index are in use. */
+    bool check_stale; /* A previously tracked series appeared without a tracked sample. */
     uint32_t *order;
     size_t order_n, order_capacity;
-    uint32_t *index; /* open addressing by hash: 1 + place in c->v; 0: free */
+
+    /* An open-addressing hash table of 1 + the index into c->v. 0 marks a free slot. */
+    uint32_t *index;
     size_t index_size, index_capacity;
-    struct known *moved; /* for putting c->v into the page's order */
-    uint32_t *places;
-    size_t moved_capacity, places_capacity;
+    struct scrape_cache_entry *moved; /* Scratch space for sorting c->v into response order. */
+    uint32_t *new_positions;
+    size_t moved_capacity, new_positions_capacity;
     struct map64 ended;
 };
+
+/* Starts a round. *w is zeroed or was used before. */
 void cache_walk_begin(struct cache_walk *w, struct scrape_cache *c);
 void cache_walk_deinit(struct cache_walk *w);
 
-/* The line that is expected next; NULL: none. */
-static inline struct known *cache_expected(const struct cache_walk *w)
+/* Returns the line that is expected next, or NULL. */
+static inline struct scrape_cache_entry *cache_expected(const struct cache_walk *w)
 {
     const struct scrape_cache *c = w->c;
     if (UNLIKELY(w->at >= c->order_n))
         return NULL;
     return &c->v[c->order ? c->order[w->at] : w->at];
 }
-void cache_note(struct cache_walk *w,
-                const struct known *k); /* the page has k next, though not as expected */
-/* The page went on with k. */
-static inline void cache_pass(struct cache_walk *w, const struct known *k)
+
+/* The slow path of cache_advance(), used once the response differs from the previous one. */
+void cache_record_order(struct cache_walk *w, const struct scrape_cache_entry *k);
+
+/* Records that k is the next line of the response. */
+static inline void cache_advance(struct cache_walk *w, const struct scrape_cache_entry *k)
 {
     if (UNLIKELY(w->differs))
-        cache_note(w, k);
+        cache_record_order(w, k);
     else
         w->at++;
 }
-/* The page went on with a line that was not expected: where it is known, or NULL. The caller passes what it takes. */
-struct known *cache_find(struct cache_walk *w, struct expfmt_mark mark, bool comment);
-/* A new line, next in the page, that cache_find() has not found. Valid until the next one is added. */
-struct known *cache_add(struct cache_walk *w, struct expfmt_mark mark, enum known_kind kind);
-static inline void cache_track(struct cache_walk *w, struct known *k, bool tracked)
+
+/* Looks up an unexpected line and returns NULL if it is unknown. The caller advances past the entry
+ * if it uses it. */
+struct scrape_cache_entry *cache_find(struct cache_walk *w, struct expfmt_mark mark, bool comment);
+
+/* Adds the next line of the response after cache_find() has not found it. The result is valid until
+ * another line is added. */
+struct scrape_cache_entry *cache_add(struct cache_walk *w, struct expfmt_mark mark,
+                                     enum scrape_cache_entry_kind kind);
+
+/* Records whether the series has a sample in this round that is subject to staleness tracking. */
+static inline void cache_track(struct cache_walk *w, struct scrape_cache_entry *k, bool tracked)
 {
     if (tracked)
         k->tracked = w->c->round;
     else if (UNLIKELY(k->tracked + 1 == w->c->round))
-        w->look_for_ended = true;
+        w->check_stale = true;
 }
 
-/* Calls `ended` for each series that ended in this round. */
-typedef void cache_ended(void *arg, series_ref ref);
-void cache_each_ended(struct cache_walk *w, cache_ended *ended, void *arg);
-/* Ends the round. whole: the page was read to its end; what was not in it is forgotten. Returns true if the cache had grown
- * so much without a whole page that it was emptied of what the last one had not. */
-bool cache_round_end(struct cache_walk *w, bool whole);
+/* The callback of cache_each_stale(). */
+typedef void cache_stale_visit(void *arg, series_ref ref);
+
+/* Calls the callback once for each series that became stale in this round. */
+void cache_each_stale(struct cache_walk *w, cache_stale_visit *ended, void *arg);
+
+/* Ends the round. If the response was read completely, lines that it did not contain are removed.
+ * Returns true if failed scrapes had grown the cache so much that it was pruned to the lines of
+ * this round. */
+bool cache_round_end(struct cache_walk *w, bool complete);
 
 #endif

@@ -1,3 +1,5 @@
+/* Maps the Content-Type of a scrape response to an exposition format. The error texts match
+ * Prometheus. */
 #include "scrape/content_type_int.h"
 
 #include "base/utf8.h"
@@ -38,10 +40,12 @@ bool content_syntax(const struct scrape_config *config, struct str content_type,
     bool parsed = content_type.n && http_media_type_parse(a, content_type, &media, &why);
     if (parsed && syntax_of(media.type, syntax))
         return true;
+
     if (config->has_fallback_protocol) {
         *syntax = syntax_of_protocol(config->fallback_protocol);
         return true;
     }
+
     struct str shown = go_quote_in(a, content_type);
     if (content_type.n == 0)
         err_set(err, ERR_INVALID,

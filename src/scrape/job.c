@@ -1,4 +1,4 @@
-/* What a job says to its targets, and whether two versions of it make the same series of a page. */
+/* Scrape jobs: their lifetime, their Accept header, and the comparison of two versions of a job. */
 #include "scrape/job_int.h"
 
 #include "base/mem.h"
@@ -40,10 +40,12 @@ struct scrape_job *scrape_job_new(const struct scrape_config *config, void *owne
 {
     struct scrape_job *j = MEM_NEW(struct scrape_job);
     struct buf accept = { 0 };
+
     atomic_init(&j->refs, 1);
     j->config = config;
     j->owner = owner;
     j->release = release;
+
     arena_init(&j->memory, ARENA_NO_LIMIT);
     write_accept(config, &accept);
     j->accept = arena_str_take(&j->memory, &accept);
@@ -66,7 +68,7 @@ void scrape_job_release(struct scrape_job *j)
     mem_free(j);
 }
 
-/* ---- comparing ---- */
+/* ---- Comparison ---- */
 
 static bool rules_equal(const struct relabel_rule *a, const struct relabel_rule *b)
 {

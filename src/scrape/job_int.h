@@ -1,10 +1,12 @@
+/* Compares two versions of a scrape job, to decide whether scrape caches survive a reload. */
 #ifndef TOCSIN_SCRAPE_JOB_INT_H
 #define TOCSIN_SCRAPE_JOB_INT_H
 
 #include "scrape/scrape.h"
 
-/* Does a page of the same target give the same series under both? Then what is known of it stays true. Upstream
- * (reusableCache) compares nearly everything, and marks and makes series again where nothing has changed for them. */
+/* Returns whether a response yields the same series under both configurations, so that the scrape
+ * cache stays valid. Prometheus (reusableCache) compares nearly all settings, and therefore
+ * recreates series more often. */
 bool job_gives_same_series(const struct scrape_config *a, const struct scrape_config *b);
 
 #endif

@@ -1,11 +1,13 @@
-/* One pool a job. A set of groups becomes candidates (labels, relabeling, checks); a candidate whose hash is among the active
- * targets is that target, another is new, and targets that no candidate claimed go.
+/* Keeps one pool of targets per job. A sync relabels and validates every discovered target. If its
+ * hash matches an active target, that target keeps running; otherwise a new one starts. Active
+ * targets without a match are stopped.
  *
- * P1  `active` has each hash once; a repeated target counts with its last place, as upstream shows it.
- * P2  The lists are exchanged under the lock; hooks are called outside of it, stops first, so that a flapping target's old
- *     scrape ends before the new one begins.
- * P3  In Kubernetes each job is shown all pods and keeps a few. A group of which the job dropped every target is not relabeled again
- *     until it or the job changes. */
+ * - P1: Each hash occurs once in the active list. A duplicate target keeps its last position, as in
+ *   Prometheus.
+ * - P2: The lists are swapped under the lock, and callbacks run outside it. Stops come first, so
+ *   that a flapping target's old scrape ends before the new one starts.
+ * - P3: In Kubernetes every job sees all pods and keeps only a few. A group whose targets were all
+ *   dropped is not relabeled again until the group or the job changes. */
 #include "scrape/scrape.h"
 
 #include "base/log.h"
@@ -18,18 +20,19 @@
 struct pool {
     struct scrape_job *job;
     const struct target_set *set;
-    bool *all_dropped; /* by group of the set */
+    bool *all_dropped; /* One flag for each group of the set (P3). */
     struct pool_target *active;
     size_t active_count;
-    struct target_place *dropped;
+    struct target_position *dropped;
     size_t dropped_count, dropped_total;
     bool gone;
 };
 struct scrape_pools {
     struct scrape_pools_options o;
-    struct lock
-        lock;        /* guards the pools and their lists against readers; taken before a target's */
-    struct pool **v; /* by name */
+
+    /* Protects the pools and their lists against readers. It is acquired before a target's lock. */
+    struct mutex lock;
+    struct pool **v; /* Sorted by name. */
     size_t n;
 };
 
@@ -37,20 +40,20 @@ struct scrape_pools *scrape_pools_new(const struct scrape_pools_options *options
 {
     struct scrape_pools *p = MEM_NEW(struct scrape_pools);
     p->o = *options;
-    lock_init(&p->lock);
+    mutex_init(&p->lock);
     return p;
 }
 
-static void pool_free(struct pool *l)
+static void pool_free(struct pool *pool)
 {
-    for (size_t i = 0; i < l->active_count; i++)
-        target_release(l->active[i].target);
-    mem_free(l->active);
-    mem_free(l->dropped);
-    mem_free(l->all_dropped);
-    target_set_release(l->set);
-    scrape_job_release(l->job);
-    mem_free(l);
+    for (size_t i = 0; i < pool->active_count; i++)
+        target_release(pool->active[i].target);
+    mem_free(pool->active);
+    mem_free(pool->dropped);
+    mem_free(pool->all_dropped);
+    target_set_release(pool->set);
+    scrape_job_release(pool->job);
+    mem_free(pool);
 }
 
 void scrape_pools_free(struct scrape_pools *p)
@@ -60,172 +63,185 @@ void scrape_pools_free(struct scrape_pools *p)
     for (size_t i = 0; i < p->n; i++)
         pool_free(p->v[i]);
     mem_free(p->v);
-    lock_deinit(&p->lock);
+    mutex_deinit(&p->lock);
     mem_free(p);
 }
 
-static struct str pool_name(const struct pool *l)
+static struct str pool_name(const struct pool *pool)
 {
-    return l->job->config->job_name;
+    return pool->job->config->job_name;
 }
 
-/* ---- from groups to targets ---- */
+/* ---- Syncing targets ---- */
 
 struct sync {
     const struct scrape_config *config;
-    struct map64 old;    /* hash -> struct pool_target of the running list */
-    struct map64 places; /* hash -> 1 + place in `active` */
+    struct map64 old;       /* Maps a hash to its struct pool_target in the running list. */
+    struct map64 positions; /* Maps a hash to 1 + its index in active. */
     struct pool_target *active;
     size_t active_count, active_capacity;
-    struct target_place *dropped;
+    struct target_position *dropped;
     size_t dropped_count, dropped_capacity, dropped_total;
     size_t failed;
-    struct arena memory; /* of one target */
+    struct arena memory; /* Scratch memory for one target. */
 };
 
-static void take_target(struct sync *s, struct labels ls, struct target_place place)
+static void add_target(struct sync *s, struct labels ls, struct target_position position)
 {
     uint64_t hash = target_hash(s->config, ls, &s->memory);
-    uintptr_t there = (uintptr_t)map64_get(&s->places, hash);
-    if (there) {
-        s->active[there - 1].place = place;
+    uintptr_t existing = (uintptr_t)map64_get(&s->positions, hash);
+    if (existing) {
+        s->active[existing - 1].position = position;
         return;
     }
+
     struct pool_target *running = map64_get(&s->old, hash);
     struct target *t = running ? target_retain(running->target) : target_new(s->config, ls);
     ASSERT(t->hash == hash); /* P1 */
     MEM_RESERVE(s->active, s->active_capacity, s->active_count + 1);
-    s->active[s->active_count++] = (struct pool_target){ t, place };
-    map64_put(&s->places, hash, (void *)(uintptr_t)s->active_count);
+    s->active[s->active_count++] = (struct pool_target){ t, position };
+    map64_put(&s->positions, hash, (void *)(uintptr_t)s->active_count);
 }
 
-static void drop_target(struct sync *s, struct target_place place)
+static void drop_target(struct sync *s, struct target_position position)
 {
-    uint64_t most = s->config->limits.keep_dropped_targets;
+    uint64_t limit = s->config->limits.keep_dropped_targets;
     s->dropped_total++;
-    if (most && s->dropped_count >= most)
+    if (limit && s->dropped_count >= limit)
         return;
     MEM_RESERVE(s->dropped, s->dropped_capacity, s->dropped_count + 1);
-    s->dropped[s->dropped_count++] = place;
+    s->dropped[s->dropped_count++] = position;
 }
 
-static void look_at_target(struct sync *s, const struct target_set *set, struct target_place place)
+static void sync_target(struct sync *s, const struct target_set *set,
+                        struct target_position position)
 {
-    const struct target_group *g = set->groups[place.group];
+    const struct target_group *g = set->groups[position.group];
     struct labels ls;
     struct err err = { 0 };
     bool dropped;
+
     arena_reset(&s->memory);
-    struct labels discovered = target_discovered(s->config, g, place.at, &s->memory);
+    struct labels discovered = target_discovered(s->config, g, position.at, &s->memory);
     if (!target_labels(s->config, discovered, &s->memory, &ls, &dropped, &err)) {
         s->failed++;
-        err_wrap(&err, "instance %u in group %.*s", place.at, STR_ARG(g->source));
+        err_wrap(&err, "instance %u in group %.*s", position.at, STR_ARG(g->source));
         log_error("Creating target failed", LOG_STR("scrape_pool", s->config->job_name),
                   LOG_ERR(&err));
     } else if (dropped) {
-        drop_target(s, place);
+        drop_target(s, position);
     } else {
-        take_target(s, ls, place);
+        add_target(s, ls, position);
     }
 }
 
-static void look_at_groups(struct sync *s, struct pool *l, const struct target_set *set,
-                           bool job_changed)
+static void sync_groups(struct sync *s, struct pool *pool, const struct target_set *set,
+                        bool job_changed)
 {
-    struct map64 unwanted = { 0 }; /* P3, by address: the old set still holds them */
-    for (size_t g = 0; l->set && !job_changed && g < l->set->groups_count; g++)
-        if (l->all_dropped[g])
-            map64_put(&unwanted, (uintptr_t)l->set->groups[g], l);
-    l->all_dropped = mem_realloc_array(l->all_dropped, set->groups_count, sizeof *l->all_dropped);
+    /* P3: groups are keyed by address, which is safe because the old set still holds them. */
+    struct map64 unwanted = { 0 };
+    for (size_t g = 0; pool->set && !job_changed && g < pool->set->groups_count; g++)
+        if (pool->all_dropped[g])
+            map64_put(&unwanted, (uintptr_t)pool->set->groups[g], pool);
+
+    pool->all_dropped =
+        mem_realloc_array(pool->all_dropped, set->groups_count, sizeof *pool->all_dropped);
     for (size_t g = 0; g < set->groups_count; g++) {
         const size_t n = set->groups[g]->targets_count, dropped_before = s->dropped_total;
         const bool known = map64_get(&unwanted, (uintptr_t)set->groups[g]) != NULL;
-        for (struct target_place place = { u32_from_size(g), 0 }; place.at < n; place.at++) {
+        for (struct target_position position = { u32_from_size(g), 0 }; position.at < n;
+             position.at++) {
             if (known)
-                drop_target(s, place);
+                drop_target(s, position);
             else
-                look_at_target(s, set, place);
+                sync_target(s, set, position);
         }
-        l->all_dropped[g] = s->dropped_total - dropped_before == n;
+        pool->all_dropped[g] = s->dropped_total - dropped_before == n;
     }
     map64_deinit(&unwanted);
 }
 
-static void check_target_limit(struct scrape_pools *p, const struct pool *l)
+static void check_target_limit(struct scrape_pools *p, const struct pool *pool)
 {
-    uint64_t most = l->job->config->limits.targets;
+    uint64_t limit = pool->job->config->limits.targets;
     struct buf why = { 0 };
-    if (most && l->active_count > most) {
+    if (limit && pool->active_count > limit) {
         counter_add_shared(&p->o.stats->exceeded_target_limit, 1);
         buf_printf(&why, "target_limit exceeded (number of targets: %zu, limit: %llu)",
-                   l->active_count, (unsigned long long)most);
+                   pool->active_count, (unsigned long long)limit);
     }
-    for (size_t i = 0; i < l->active_count; i++)
-        target_force_error(l->active[i].target, buf_view(&why));
+    for (size_t i = 0; i < pool->active_count; i++)
+        target_force_error(pool->active[i].target, buf_view(&why));
     buf_deinit(&why);
 }
 
-static void count_sync(struct scrape_pools *p, const struct pool *l, size_t failed,
+static void count_sync(struct scrape_pools *p, const struct pool *pool, size_t failed,
                        struct stopwatch watch)
 {
-    const struct str name = pool_name(l);
+    const struct str name = pool_name(pool);
     struct scrape_stats *st = p->o.stats;
-    gauge_set(metric_vec_gauge(st->targets, &name), (double)l->active_count);
-    gauge_set(metric_vec_gauge(st->target_limit, &name), (double)l->job->config->limits.targets);
+    gauge_set(metric_vec_gauge(st->targets, &name), (double)pool->active_count);
+    gauge_set(metric_vec_gauge(st->target_limit, &name), (double)pool->job->config->limits.targets);
     counter_add(metric_vec_counter(st->syncs, &name), 1);
     counter_add(metric_vec_counter(st->sync_failed, &name), failed);
     histogram_observe(metric_vec_histogram(st->sync_length, &name), stopwatch_seconds(watch));
 }
 
-/* `set` is l's from now on. before: the job as it was for the running targets, if it has changed. */
-static void sync_pool(struct scrape_pools *p, struct pool *l, const struct target_set *set,
+/* Makes set the pool's target set, and starts, changes and stops targets accordingly. before is the
+ * job's previous configuration if it has changed, otherwise NULL. */
+static void sync_pool(struct scrape_pools *p, struct pool *pool, const struct target_set *set,
                       const struct scrape_config *before)
 {
     struct stopwatch watch = stopwatch_start();
-    struct sync s = { .config = l->job->config };
+    struct sync s = { .config = pool->job->config };
     arena_init(&s.memory, ARENA_NO_LIMIT);
-    for (size_t i = 0; i < l->active_count; i++)
-        map64_put(&s.old, l->active[i].target->hash, &l->active[i]);
+
+    for (size_t i = 0; i < pool->active_count; i++)
+        map64_put(&s.old, pool->active[i].target->hash, &pool->active[i]);
     if (set)
-        look_at_groups(&s, l, set, before != NULL);
-    ASSERT(s.old.count == l->active_count && s.places.count == s.active_count); /* P1 */
+        sync_groups(&s, pool, set, before != NULL);
+    ASSERT(s.old.count == pool->active_count && s.positions.count == s.active_count); /* P1 */
     ASSERT(s.dropped_count <= s.dropped_total);
-    struct pool_target *old = l->active;
-    struct target_place *old_dropped = l->dropped;
-    size_t old_count = l->active_count;
-    lock_take(&p->lock);
-    l->set = set;
-    l->active = s.active;
-    l->active_count = s.active_count;
-    l->dropped = s.dropped;
-    l->dropped_count = s.dropped_count;
-    l->dropped_total = s.dropped_total;
-    lock_give(&p->lock);
+
+    struct pool_target *old = pool->active;
+    struct target_position *old_dropped = pool->dropped;
+    size_t old_count = pool->active_count;
+    mutex_lock(&p->lock);
+    pool->set = set;
+    pool->active = s.active;
+    pool->active_count = s.active_count;
+    pool->dropped = s.dropped;
+    pool->dropped_count = s.dropped_count;
+    pool->dropped_total = s.dropped_total;
+    mutex_unlock(&p->lock);
+
     for (size_t i = 0; i < old_count; i++) {
-        if (!map64_get(&s.places, old[i].target->hash))
+        if (!map64_get(&s.positions, old[i].target->hash))
             p->o.stop(p->o.arg, old[i].target, true);
     }
-    check_target_limit(p, l);
+
+    check_target_limit(p, pool);
     bool keep = before && job_gives_same_series(before, s.config);
     for (size_t i = 0; i < s.active_count; i++) {
         if (!map64_get(&s.old, s.active[i].target->hash))
-            p->o.start(p->o.arg, s.active[i].target, l->job);
+            p->o.start(p->o.arg, s.active[i].target, pool->job);
         else if (before)
-            p->o.change(p->o.arg, s.active[i].target, l->job, keep);
+            p->o.change(p->o.arg, s.active[i].target, pool->job, keep);
     }
+
     for (size_t i = 0; i < old_count; i++)
         target_release(old[i].target);
-    count_sync(p, l, s.failed, watch);
+    count_sync(p, pool, s.failed, watch);
     mem_free(old);
     mem_free(old_dropped);
     map64_deinit(&s.old);
-    map64_deinit(&s.places);
+    map64_deinit(&s.positions);
     arena_deinit(&s.memory);
 }
 
-/* ---- jobs ---- */
+/* ---- Jobs ---- */
 
-static struct pool *find(const struct scrape_pools *p, struct str name)
+static struct pool *find_pool(const struct scrape_pools *p, struct str name)
 {
     for (size_t i = 0; i < p->n; i++) {
         if (str_eq(pool_name(p->v[i]), name))
@@ -234,7 +250,7 @@ static struct pool *find(const struct scrape_pools *p, struct str name)
     return NULL;
 }
 
-static void forget_metrics(struct scrape_pools *p, struct str name)
+static void remove_metrics(struct scrape_pools *p, struct str name)
 {
     struct scrape_stats *st = p->o.stats;
     struct metric_vec *const vecs[] = { st->targets,     st->target_limit, st->syncs,
@@ -255,9 +271,10 @@ void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, 
     size_t old_count = p->n;
     for (size_t i = 0; i < old_count; i++)
         old[i]->gone = true;
-    lock_take(&p->lock);
+
+    mutex_lock(&p->lock);
     for (size_t i = 0; i < n; i++) {
-        now[i] = find(p, jobs[i]->config->job_name);
+        now[i] = find_pool(p, jobs[i]->config->job_name);
         if (now[i]) {
             before[i] = now[i]->job;
         } else {
@@ -267,20 +284,23 @@ void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, 
         now[i]->gone = false;
     }
     for (size_t i = 0; i < n; i++)
-        now[i]->job = jobs[i]; /* after the last find(): a name belongs to its job */
+        /* This must follow the last lookup, because a pool gets its name from its job. */
+        now[i]->job = jobs[i];
     p->v = mem_dup(now, n * sizeof(struct pool *));
     p->n = n;
     mem_sort(p->v, n, sizeof(struct pool *), by_name);
-    lock_give(&p->lock);
+    mutex_unlock(&p->lock);
+
     for (size_t i = 0; i < old_count; i++) {
         if (!old[i]->gone)
             continue;
         for (size_t k = 0; k < old[i]->active_count; k++)
-            p->o.stop(p->o.arg, old[i]->active[k].target,
-                      false); /* upstream: what a reload removes gets no marks */
-        forget_metrics(p, pool_name(old[i]));
+            /* As in Prometheus, a job that a reload removes gets no staleness markers. */
+            p->o.stop(p->o.arg, old[i]->active[k].target, false);
+        remove_metrics(p, pool_name(old[i]));
         pool_free(old[i]);
     }
+
     for (size_t i = 0; i < n; i++) {
         if (!before[i])
             continue;
@@ -288,6 +308,7 @@ void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, 
         sync_pool(p, now[i], now[i]->set, before[i]->config);
         scrape_job_release(before[i]);
     }
+
     mem_free(now);
     mem_free(before);
     mem_free(old);
@@ -295,43 +316,43 @@ void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, 
 
 void scrape_pools_update(struct scrape_pools *p, struct str job, const struct target_set *set)
 {
-    struct pool *l = find(p, job);
-    if (!l)
+    struct pool *pool = find_pool(p, job);
+    if (!pool)
         return;
-    const struct target_set *old = l->set;
-    sync_pool(p, l, target_set_retain(set), NULL);
+    const struct target_set *old = pool->set;
+    sync_pool(p, pool, target_set_retain(set), NULL);
     target_set_release(old);
 }
 
-/* ---- reading ---- */
+/* ---- Reading ---- */
 
 void scrape_pools_read(struct scrape_pools *p, scrape_pool_visit *visit, void *arg)
 {
-    lock_take(&p->lock);
+    mutex_lock(&p->lock);
     for (size_t i = 0; i < p->n; i++) {
-        const struct pool *l = p->v[i];
+        const struct pool *pool = p->v[i];
         const struct scrape_pool_view view = {
-            .name = pool_name(l),
-            .config = l->job->config,
-            .set = l->set,
-            .active = l->active,
-            .active_count = l->active_count,
-            .dropped = l->dropped,
-            .dropped_count = l->dropped_count,
-            .dropped_total = l->dropped_total,
+            .name = pool_name(pool),
+            .config = pool->job->config,
+            .set = pool->set,
+            .active = pool->active,
+            .active_count = pool->active_count,
+            .dropped = pool->dropped,
+            .dropped_count = pool->dropped_count,
+            .dropped_total = pool->dropped_total,
         };
         visit(arg, &view);
     }
-    lock_give(&p->lock);
+    mutex_unlock(&p->lock);
 }
 
 void target_metadata_read(struct target *t, struct str only, target_metadata_visit *visit,
                           void *arg)
 {
-    lock_take(&t->lock); /* the cache goes only under it */
+    mutex_lock(&t->lock); /* The cache is detached only under this lock. */
     if (t->cache)
         cache_read_metadata(t->cache, only, visit, arg);
-    lock_give(&t->lock);
+    mutex_unlock(&t->lock);
 }
 
 struct metadata_size {

@@ -1,12 +1,15 @@
-/* Ends that a replica missed while it was away: unmarked, its rules would fire again what its peers have told as resolved.
- * Pure but for the store. Upstream has nothing like it. */
+/* Writes staleness markers for series that disappeared while this replica was down. Without them,
+ * its rules would fire alerts again that its peers have already resolved. Prometheus has no
+ * equivalent. */
 #ifndef TOCSIN_SCRAPE_RESTART_STALENESS_INT_H
 #define TOCSIN_SCRAPE_RESTART_STALENESS_INT_H
 
 #include "scrape/append_int.h"
 
-/* The target's first scrape is committed, at t: marks what its last one before `started` had and this one has not. Errors are ignored. */
-void missed_ends_mark(struct storage *st, const struct intake_rules *rules, wall_ms started,
-                      wall_ms t);
+/* Marks as stale the series that were in the target's last scrape before started but are missing
+ * now. Call it on the scraping thread after committing the target's first scrape, whose timestamp
+ * is t. Errors are ignored. */
+void restart_staleness_mark(struct storage *st, const struct scrape_append_rules *rules,
+                            wall_ms started, wall_ms t);
 
 #endif

@@ -1,41 +1,58 @@
-/* When a target is scraped, and which time its samples get. Targets are spread over the interval by their hash, at the same
- * place of the wall clock's grid after every start. A scrape that takes longer than the interval loses turns; none is
- * made up for, but one that came meanwhile is taken at once.
+/* Decides when a target is scraped and which timestamp its samples get.
  *
- * A thread that wakes for a single page finds nothing of its code, nor of the kernel's, in the caches: that is a third of what the page
- * costs. So a target whose interval is whole seconds is moved to the nearest of BEATS a second, while that has few others.
+ * Targets are spread over the interval by their hash. The offset is relative to the wall clock, so
+ * it is the same after a restart. If a scrape takes longer than the interval, one overdue scrape
+ * starts immediately and any others are skipped.
  *
- * Pure. Upstream: prometheus scrape/scrape.go (scrapeLoop.run), scrape/target.go (offset). */
+ * A thread that wakes up for a single scrape runs with cold CPU caches, which accounts for a third
+ * of the cost. A target whose interval is a whole number of seconds is therefore moved to the
+ * nearest of TIME_SLOTS slots per second, unless that slot is full.
+ *
+ * The functions read no clock. The corresponding Prometheus code is scrapeLoop.run in
+ * scrape/scrape.go and offset in scrape/target.go. */
 #ifndef TOCSIN_SCRAPE_SCHEDULE_INT_H
 #define TOCSIN_SCRAPE_SCHEDULE_INT_H
 
 #include "base/clock.h"
 
-#define BEATS 8
-#define BEAT_SCRAPES                                                                               \
-    8 /* on average, at most: they are all asked within the tolerance of their time */
+#define TIME_SLOTS 8
 
-struct beats { /* of one thread; zeroed: nobody is on any */
-    int64_t scrapes_a_day[BEATS];
-    int64_t
-        clocks_apart_ms; /* wall less monotonic, the same for all, so that one wake-up serves a beat */
+/* Limits the average number of scrapes per slot, so that all start within the timestamp tolerance.
+ */
+#define TIME_SLOT_SCRAPES_MAX 8
+
+struct time_slots { /* The load on one thread's time slots. A zeroed struct is empty. */
+    int64_t scrapes_a_day[TIME_SLOTS];
+
+    /* Wall time minus monotonic time. All targets share it, so that one wake-up serves a whole
+     * slot. */
+    int64_t clock_offset_ms;
 };
 struct schedule {
     int64_t interval_ms;
-    mono_ms due;     /* the next turn */
-    wall_ms aligned; /* the ideal time of the last one; 0: there was none */
-    int64_t *beat;   /* where it is counted; NULL: it is on none */
+    mono_ms due;        /* When the next scrape is due. */
+    wall_ms aligned;    /* The ideal timestamp of the last scrape, or 0 before the first. */
+    int64_t *slot_load; /* The counter of the target's time slot, or NULL if it is in none. */
 };
-/* The beat that is nearest to a target; those of one belong on the same thread. `hash` is the target's, mixed with a seed that differs
- * between replicas, so that they do not scrape at the same moment. */
-size_t schedule_beat(int64_t interval_ms, uint64_t hash);
-void schedule_begin(struct schedule *s, struct beats *beats, mono_ms now, wall_ms wall,
+
+/* Returns the time slot nearest to a target. Targets in one slot should share a thread. hash is the
+ * target's hash mixed with a per-replica seed, so that replicas scrape at different times. */
+size_t schedule_time_slot(int64_t interval_ms, uint64_t hash);
+
+/* Initializes *s, joins a time slot if possible, and sets s->due to the first scrape. */
+void schedule_begin(struct schedule *s, struct time_slots *slots, mono_ms now, wall_ms wall,
                     int64_t interval_ms, uint64_t hash);
-void schedule_end(struct schedule *s); /* leaves its beat */
-/* A turn begins: moves `due` to the next one and returns the samples' time: the ideal one if it is at most tolerance_ms
- * (and 1 % of the interval) ago, because equal distances take less room in the store. tolerance_ms < 0: never. */
-wall_ms schedule_turn(struct schedule *s, mono_ms now, wall_ms wall, int64_t tolerance_ms);
-/* The scrape is over: when the next one begins. */
+
+/* Leaves the time slot. */
+void schedule_end(struct schedule *s);
+
+/* Advances s->due and returns the timestamp for the scrape that starts now. This is the ideal time
+ * if the delay is within tolerance_ms and within 1% of the interval, because evenly spaced
+ * timestamps compress better. Otherwise it is wall. A negative tolerance disables alignment. */
+wall_ms schedule_start_scrape(struct schedule *s, mono_ms now, wall_ms wall, int64_t tolerance_ms);
+
+/* Returns when the next scrape should start, after the current one has ended. The time may be in
+ * the past. */
 mono_ms schedule_next(struct schedule *s, mono_ms now);
 
 #endif

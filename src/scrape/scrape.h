@@ -1,14 +1,12 @@
-/* Jobs and their targets: which there are, which were dropped, and who is told that one comes or goes.
+/* Scrape pools track the active and dropped targets of each job, and report changes through
+ * callbacks.
  *
- *     pools = scrape_pools_new(&options)
- *     scrape_pools_apply(pools, jobs, n)          a configuration: jobs come, go, and change
- *     scrape_pools_update(pools, job, set)        what service discovery says of one job now
- *       ... options.start, options.change, options.stop ...      for each target that comes, changes its rules, or goes
- *     scrape_pools_read(pools, visit, arg)        the API, on any thread
+ * scrape_pools_apply() installs the jobs of a configuration. scrape_pools_update() installs the
+ * latest service discovery result for one job. Both call the start, change and stop callbacks for
+ * the affected targets. A target keeps running as long as its labels and URL stay the same.
  *
- * A target whose labels and URL stay the same is the same: it is neither stopped nor started, whatever happens around it.
- *
- * Thread: apply and update have one owner. Upstream: prometheus scrape/manager.go, scrape/scrape.go (scrapePool). */
+ * A single thread calls apply and update. Any thread may call the reading functions. The
+ * corresponding Prometheus code is scrape/manager.go and scrapePool in scrape/scrape.go. */
 #ifndef TOCSIN_SCRAPE_SCRAPE_H
 #define TOCSIN_SCRAPE_SCRAPE_H
 
@@ -17,72 +15,93 @@
 #include "scrape/stats.h"
 #include "scrape/target.h"
 
-/* A job as it is configured now; counted, because scrapes under way need it a little longer than the configuration lasts. */
+/* One version of a job's configuration. It is reference-counted because a running scrape can
+ * outlive a reload. */
 struct scrape_job {
     atomic_uint refs;
     const struct scrape_config *config;
-    void (*release)(void *owner); /* of the configuration; may be NULL */
+    void (*release)(void *owner); /* Releases the owner of the configuration. May be NULL. */
     void *owner;
-    struct str accept; /* the header */
+    struct str accept; /* The value of the Accept header. */
     struct arena memory;
 };
-/* Takes over one reference of the owner. */
+
+/* Creates a job with one reference. It takes over one reference to owner, which keeps config alive.
+ */
 struct scrape_job *scrape_job_new(const struct scrape_config *config, void *owner,
                                   void (*release)(void *owner));
 struct scrape_job *scrape_job_retain(struct scrape_job *j);
-void scrape_job_release(struct scrape_job *j); /* any thread; NULL is fine */
+
+/* Drops a reference. Accepts NULL and may be called on any thread. */
+void scrape_job_release(struct scrape_job *j);
 
 struct scrape_pools;
 struct scrape_pools_options {
     struct scrape_stats *stats;
     void *arg;
-    /* Each retains what it keeps. */
+
+    /* Starts scraping a target. Each callback must retain the arguments that it keeps. */
     void (*start)(void *arg, struct target *t, struct scrape_job *job);
-    /* The rules of a running target are these now. keep_series: a page gives the same series under both. */
+
+    /* Applies a new job to a running target. keep_series is true if a response yields the same
+     * series as before. */
     void (*change)(void *arg, struct target *t, struct scrape_job *job, bool keep_series);
-    /* mark: the ends of its series are to be marked, if it does not come back. */
-    void (*stop)(void *arg, struct target *t, bool mark);
+
+    /* Stops scraping a target. The flag requests staleness markers for its series unless the target
+     * returns. */
+    void (*stop)(void *arg, struct target *t, bool mark_stale);
 };
 struct scrape_pools *scrape_pools_new(const struct scrape_pools_options *options);
-void scrape_pools_free(struct scrape_pools *p); /* stops nobody; NULL is fine */
 
-/* Takes over the references. Jobs that are not among them go, with all their targets. */
+/* Frees the pools without calling the stop callback. Accepts NULL. */
+void scrape_pools_free(struct scrape_pools *p);
+
+/* Replaces the set of jobs and takes over their references. The targets of removed jobs are
+ * stopped. */
 void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, size_t n);
-/* Unknown jobs are ignored: they may have gone meanwhile. */
+
+/* Replaces a job's discovered targets and retains set. An unknown job is ignored, because a reload
+ * may have removed it. */
 void scrape_pools_update(struct scrape_pools *p, struct str job, const struct target_set *set);
 
-/* ---- reading ---- */
+/* ---- Reading ---- */
 
-struct target_place { /* in the set */
+/* Identifies a target in a target set by its group and its index in that group. */
+struct target_position {
     uint32_t group, at;
 };
 struct pool_target {
     struct target *target;
-    struct target_place place;
+    struct target_position position;
 };
 struct scrape_pool_view {
     struct str name;
     const struct scrape_config *config;
-    const struct target_set *set; /* NULL: nothing was discovered yet */
+    const struct target_set *set; /* NULL until the first discovery result arrives. */
     const struct pool_target *active;
     size_t active_count;
-    const struct target_place *dropped; /* up to keep_dropped_targets */
+    const struct target_position *dropped; /* At most keep_dropped_targets entries. */
     size_t dropped_count, dropped_total;
 };
-/* Calls visit for each pool, by name. The view is valid during the call, in which only apply and update wait. Any thread. */
+
+/* The view is valid only during the callback, which runs under the lock of the pools. */
 typedef void scrape_pool_visit(void *arg, const struct scrape_pool_view *v);
+
+/* Calls visit for each pool, in name order. */
 void scrape_pools_read(struct scrape_pools *p, scrape_pool_visit *visit, void *arg);
 
-/* Brings the metrics up to date that need a walk over all targets. Any thread. */
+/* Updates the metadata cache metrics, which requires visiting every target. */
 void scrape_pools_collect(struct scrape_pools *p, struct scrape_stats *stats);
 
-/* Metadata of a running target's families; strings live during the call. Any thread. */
+/* The metadata of one metric family. The strings are valid only during the callback. */
 struct target_metadata {
     struct str family, help, unit;
     enum series_type type;
 };
 typedef void target_metadata_visit(void *arg, const struct target_metadata *m);
+
+/* Calls visit for the target's metric family named only, or for all of them if only is empty. */
 void target_metadata_read(struct target *t, struct str only, target_metadata_visit *visit,
-                          void *arg); /* only empty: all */
+                          void *arg);
 
 #endif

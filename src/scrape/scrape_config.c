@@ -1,5 +1,6 @@
-/* The table of a job, and what happens to a job once `global` is known: each setting that the job leaves open is taken over
- * into its own, so that a dump shows what holds; then the settings become the values that the scraper works with. */
+/* Parses and completes a scrape job. Settings that the job omits are copied from the global section
+ * into the job, so that a configuration dump shows the effective values. They are then converted to
+ * the form that the scraper uses. */
 #include "scrape/scrape_config.h"
 
 #include "discovery/target_address.h"
@@ -27,7 +28,7 @@ struct str name_escaping_text(enum name_escaping e)
     return escaping_texts[e];
 }
 
-/* ---- The table ---- */
+/* ---- Fields ---- */
 
 #define SETTING(kind_, field_, key_, ...)                                                          \
     kind_(struct scrape_config, settings.field_, key_, __VA_ARGS__)
@@ -36,53 +37,58 @@ struct str name_escaping_text(enum name_escaping e)
              .inherit = true)
 
 static const struct bind scrape_fields[] = {
-    BIND_STR(struct scrape_config, job_name, "job_name", "Unique; the label `job`.", .always = true,
+    BIND_STR(struct scrape_config, job_name, "job_name",
+             "Unique name of the job, used as the `job` label.", .always = true,
              .required = "job_name is empty"),
     BIND_BOOL(struct scrape_config, honor_labels, "honor_labels",
-              "Labels of the page win over those of the target."),
+              "Let scraped labels override target labels of the same name."),
     BIND_BOOL(struct scrape_config, honor_timestamps, "honor_timestamps",
-              "Times of the page are kept.", .fallback = "true", .always = true),
+              "Use the timestamps that the target exposes.", .fallback = "true", .always = true),
     BIND_BOOL(struct scrape_config, track_timestamps_staleness, "track_timestamps_staleness",
-              "Series with times of their own get stale markers, too.", .always = true),
+              "Also write staleness markers for series with explicit timestamps.", .always = true),
     BIND_STR_LISTS(struct scrape_config, params, "params", "Query parameters.",
                    .go_type = "url.Values"),
-    SETTING(BIND_SCALAR, interval_ms, "scrape_interval", "How often.", &duration_scalar,
+    SETTING(BIND_SCALAR, interval_ms, "scrape_interval", "Time between scrapes.", &duration_scalar,
             .inherit = true),
-    SETTING(BIND_SCALAR, timeout_ms, "scrape_timeout", "When a scrape is given up.",
+    SETTING(BIND_SCALAR, timeout_ms, "scrape_timeout", "Time after which a scrape fails.",
             &duration_scalar, .inherit = true),
     SETTING(BIND_STRS, protocols, "scrape_protocols", "Formats to negotiate, best first.",
             .inherit = true, .go_type = "[]config.ScrapeProtocol"),
     BIND_STR(struct scrape_config, fallback_protocol_text, "fallback_scrape_protocol",
-             "The format of answers that do not name one.", .go_type = "config.ScrapeProtocol"),
+             "Format to assume if the Content-Type is missing or unsupported.",
+             .go_type = "config.ScrapeProtocol"),
     SETTING(BIND_TRISTATE, native_histograms, "scrape_native_histograms",
-            "Whether native histograms are taken.", .inherit = true),
+            "Ingest native histograms.", .inherit = true),
     SETTING(BIND_TRISTATE, always_classic_histograms, "always_scrape_classic_histograms",
             "Keep classic histograms beside native ones.", .inherit = true),
     SETTING(BIND_TRISTATE, classic_to_nhcb, "convert_classic_histograms_to_nhcb",
             "Store classic histograms as native ones.", .inherit = true),
     SETTING(BIND_STR, failure_log_file, "scrape_failure_log_file",
             "File of the scrape failure log.", .inherit = true),
-    BIND_STR(struct scrape_config, metrics_path, "metrics_path", "Path of the page.",
-             .fallback = "/metrics"),
+    BIND_STR(struct scrape_config, metrics_path, "metrics_path",
+             "HTTP path of the metrics endpoint.", .fallback = "/metrics"),
     BIND_STR(struct scrape_config, scheme, "scheme", "http or https.", .fallback = "http"),
     BIND_BOOL(struct scrape_config, enable_compression, "enable_compression",
-              "Ask for compressed pages.", .fallback = "true", .always = true),
-    SETTING(BIND_SCALAR, limits.body_size_bytes, "body_size_limit", "Largest page; 0: none.",
-            &size_scalar, .inherit = true),
-    LIMIT(samples, "sample_limit", "Most samples of a scrape; 0: none."),
-    BIND_U64(
-        struct scrape_config, settings.limits.series, "series_limit",
-        "Most series of a target: then new ones are left out, and those it has go on. 0: none.",
-        .go_type = "uint"),
-    LIMIT(targets, "target_limit", "Most targets; 0: none."),
-    LIMIT(labels, "label_limit", "Most labels of a sample; 0: none."),
-    LIMIT(label_name_length, "label_name_length_limit", "Longest label name; 0: none."),
-    LIMIT(label_value_length, "label_value_length_limit", "Longest label value; 0: none."),
+              "Request compressed responses.", .fallback = "true", .always = true),
+    SETTING(BIND_SCALAR, limits.body_size_bytes, "body_size_limit",
+            "Maximum response size; 0 sets no limit for this job.", &size_scalar, .inherit = true),
+    LIMIT(samples, "sample_limit", "Maximum samples per scrape; 0 sets no limit for this job."),
+    BIND_U64(struct scrape_config, settings.limits.series, "series_limit",
+             "Maximum series per target; further new series are dropped. 0 means no limit.",
+             .go_type = "uint"),
+    LIMIT(targets, "target_limit", "Maximum number of targets; 0 sets no limit for this job."),
+    LIMIT(labels, "label_limit", "Maximum labels per sample; 0 sets no limit for this job."),
+    LIMIT(label_name_length, "label_name_length_limit",
+          "Maximum label name length; 0 sets no limit for this job."),
+    LIMIT(label_value_length, "label_value_length_limit",
+          "Maximum label value length; 0 sets no limit for this job."),
     BIND_U64(struct scrape_config, settings.limits.native_histogram_buckets,
              "native_histogram_bucket_limit",
-             "Most buckets of a native histogram; more are merged. 0: none.", .go_type = "uint"),
+             "Maximum buckets per native histogram; more are merged. 0 means no limit.",
+             .go_type = "uint"),
     BIND_F64(struct scrape_config, settings.limits.native_histogram_min_bucket_factor,
-             "native_histogram_min_bucket_factor", "Buckets that grow by less are merged."),
+             "native_histogram_min_bucket_factor",
+             "Buckets are merged until their growth factor is at least this."),
     LIMIT(keep_dropped_targets, "keep_dropped_targets",
           "How many dropped targets are remembered; 0: all."),
     SETTING(BIND_SCALAR, validation, "metric_name_validation_scheme", "utf8 or legacy.",
@@ -150,7 +156,8 @@ bool scrape_protocols_check(struct str_list protocols, struct err *err)
     if (protocols.n == 0)
         return err_set(err, ERR_INVALID, "scrape_protocols cannot be empty");
     for (size_t i = 0; i < protocols.n; i++) {
-        /* Upstream compares without case before it looks whether it knows the name. */
+        /* Prometheus checks for duplicates, ignoring case, before it checks that the name is known.
+         */
         for (int k = 0; k < SCRAPE_PROTOCOLS; k++)
             if (seen[k] && str_eq_nocase(protocols.v[i], protocol_texts[k]))
                 return duplicated_protocol(protocols, err);
@@ -185,10 +192,12 @@ static bool finish_protocols(struct scrape_config *c, struct err *err)
     if (!scrape_protocols_check(protocols, &why))
         return err_set(err, ERR_INVALID, "%s for scrape config with job name %s", why.text,
                        bind_quote(c->job_name).text);
-    ASSERT(protocols.n <= SCRAPE_PROTOCOLS); /* none is there twice */
+
+    ASSERT(protocols.n <= SCRAPE_PROTOCOLS); /* The check has ruled out duplicates. */
     for (size_t i = 0; i < protocols.n; i++)
         find_protocol(protocols.v[i], &c->protocols[i]);
     c->protocols_count = protocols.n;
+
     struct str fallback = c->fallback_protocol_text;
     c->has_fallback_protocol = fallback.n > 0;
     if (fallback.n == 0 || find_protocol(fallback, &c->fallback_protocol))
@@ -200,13 +209,13 @@ static bool finish_protocols(struct scrape_config *c, struct err *err)
 
 /* ---- Names ---- */
 
-static bool unknown_escaping(const char *whose, struct str text, struct err *err)
+static bool unknown_escaping(const char *scope, struct str text, struct err *err)
 {
     return err_set(err, ERR_INVALID,
                    "unknown %s name escaping method specified, must be one of 'allow-utf-8', "
                    "'underscores', 'dots', or "
                    "'values', got %s",
-                   whose, bind_quote(text).text);
+                   scope, bind_quote(text).text);
 }
 
 static struct str escaping_of(struct str validation)
@@ -222,11 +231,14 @@ static bool finish_names(struct scrape_config *c, const struct scrape_settings *
     struct str inherited = global->escaping.n ? global->escaping : escaping_of(global->validation);
     if (!str_among(escaping_texts, ARRAY_LEN(escaping_texts), inherited))
         return unknown_escaping("global", inherited, err);
-    /* A job that only says `legacy` must not inherit the escaping that legacy forbids. */
+
+    /* A job that sets only legacy validation must not inherit an escaping scheme that legacy
+     * forbids. */
     if (s->escaping.n == 0)
         s->escaping = s->validation.n ? escaping_of(s->validation) : inherited;
     if (s->validation.n == 0)
         s->validation = global->validation;
+
     c->validation = str_eq(s->validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
     c->escaping =
         (enum name_escaping)str_index(escaping_texts, ARRAY_LEN(escaping_texts), s->escaping);
@@ -253,7 +265,8 @@ static void inherit_limits(struct scrape_limits *l, const struct scrape_limits *
         l->keep_dropped_targets ? l->keep_dropped_targets : global->keep_dropped_targets;
 }
 
-/* What upstream shows of a job is never "not given". */
+/* Resolves an optional boolean and stores the result, because Prometheus always shows these
+ * settings with a value. */
 static bool inherit_bool(enum tristate *own, enum tristate global)
 {
     if (*own == TRISTATE_ABSENT)
@@ -272,19 +285,22 @@ static bool inherit_times(struct scrape_config *c, const struct scrape_settings 
             err, ERR_INVALID,
             "scrape timeout greater than scrape interval for scrape config with job name %s",
             bind_quote(c->job_name).text);
+
     if (s->timeout_ms == 0)
         s->timeout_ms = global->timeout_ms < s->interval_ms ? global->timeout_ms : s->interval_ms;
     ASSERT(s->timeout_ms <= s->interval_ms);
     return true;
 }
 
-static bool finish(struct scrape_config *c, const struct scrape_settings *global, struct err *err)
+static bool inherit_and_check(struct scrape_config *c, const struct scrape_settings *global,
+                              struct err *err)
 {
     struct scrape_settings *s = &c->settings;
     if (c->is_null)
         return err_set(err, ERR_INVALID, "empty or null scrape config section");
     if (!inherit_times(c, global, err))
         return false;
+
     inherit_limits(&s->limits, &global->limits);
     if (s->failure_log_file.n == 0)
         s->failure_log_file = global->failure_log_file;
@@ -294,6 +310,7 @@ static bool finish(struct scrape_config *c, const struct scrape_settings *global
     c->always_classic_histograms =
         inherit_bool(&s->always_classic_histograms, global->always_classic_histograms);
     s->start_zeros = global->start_zeros;
+
     inherit_protocols(s, global);
     return finish_protocols(c, err) && finish_names(c, global, err) &&
            relabel_rules_finish(c->relabel, c->relabel_count, c->validation, err) &&
@@ -304,13 +321,15 @@ bool scrape_config_finish(struct scrape_config *c, const struct scrape_settings 
                           struct str base, struct arena *a, struct err *err)
 {
     struct scrape_settings *s = &c->settings;
-    if (!finish(c, global, err)) {
+    if (!inherit_and_check(c, global, err)) {
         err->line = err->line ? err->line : c->line;
         return false;
     }
+
     s->failure_log_file = http_join_dir(a, base, s->failure_log_file);
     http_client_config_resolve(&c->http, base, a);
     discovery_configs_resolve(&c->discovery, base, a);
+
     c->interval_ms = s->interval_ms;
     c->timeout_ms = s->timeout_ms;
     c->failure_log_file = s->failure_log_file;

@@ -1,6 +1,7 @@
-/* A job of scrape_configs. After config_load() it is finished: what it inherits from `global` is filled in, relabeling is
- * compiled, paths are absolute. Immutable; in the configuration's arena.
- * Upstream: prometheus config/config.go (ScrapeConfig). */
+/* The configuration of one job in scrape_configs. Once the configuration is loaded, global settings
+ * have been inherited, relabeling rules are compiled and paths are absolute. The job is then
+ * immutable and lives in the configuration's arena. It corresponds to ScrapeConfig in Prometheus's
+ * config/config.go. */
 #ifndef TOCSIN_SCRAPE_SCRAPE_CONFIG_H
 #define TOCSIN_SCRAPE_SCRAPE_CONFIG_H
 
@@ -19,7 +20,7 @@ enum scrape_protocol {
 };
 enum name_escaping { ESCAPE_ALLOW_UTF8, ESCAPE_UNDERSCORES, ESCAPE_DOTS, ESCAPE_VALUES };
 
-/* 0: none, in all of them. */
+/* In every field, 0 means that no limit is configured. */
 struct scrape_limits {
     int64_t body_size_bytes;
     uint64_t samples, series, targets, labels, label_name_length, label_value_length,
@@ -27,14 +28,17 @@ struct scrape_limits {
     double native_histogram_min_bucket_factor;
 };
 
-/* Settings that a job has or inherits, as written; after finishing, as they hold. Shown by status/config. */
+/* The settings that a job can inherit. They hold the values as written until scrape_config_finish()
+ * makes them the effective ones, which /api/v1/status/config shows. */
 struct scrape_settings {
-    int64_t interval_ms, timeout_ms; /* 0: not given */
-    struct str_list protocols;       /* v is NULL: not given */
-    struct str validation, escaping; /* names of schemes; empty: not given */
+    int64_t interval_ms, timeout_ms; /* 0 if not set. */
+    struct str_list protocols;       /* v is NULL if not set. */
+    struct str validation, escaping; /* The names of the schemes, or empty if not set. */
     enum tristate native_histograms, always_classic_histograms, classic_to_nhcb, extra_metrics;
-    bool start_zeros; /* by a feature flag: the start of a counter becomes a sample of 0 */
-    struct str failure_log_file; /* empty: none */
+
+    /* A feature flag: a zero sample is appended at a counter's start timestamp. */
+    bool start_zeros;
+    struct str failure_log_file; /* Empty if failures are not logged to a file. */
     struct scrape_limits limits;
 };
 
@@ -52,29 +56,32 @@ struct scrape_config {
     struct relabel_rule *relabel, *metric_relabel;
     size_t relabel_count, metric_relabel_count;
 
-    /* Made by scrape_config_finish() from the settings. */
+    /* scrape_config_finish() derives the remaining fields from the settings. */
     int64_t interval_ms, timeout_ms;
     enum scrape_protocol protocols[SCRAPE_PROTOCOLS]; /* in order of preference */
     size_t protocols_count;
     bool has_fallback_protocol;
     enum scrape_protocol fallback_protocol;
     bool native_histograms, always_classic_histograms, classic_to_nhcb, extra_metrics;
-    struct str failure_log_file; /* empty: none */
+    struct str failure_log_file; /* Empty if failures are not logged to a file. */
     struct scrape_limits limits;
     enum name_validation validation;
     enum name_escaping escaping;
 };
 extern const struct bind_type scrape_config_bind;
 
-/* The names of escaping schemes in configuration files. */
+/* Returns the name of an escaping scheme as it appears in configuration files. */
 struct str name_escaping_text(enum name_escaping e);
 
-struct str_list scrape_protocols_from(
-    enum scrape_protocol best); /* it and all that are less preferred */
-/* `scrape_protocols` as written: known names, none twice, not empty. */
+/* Returns the names of best and of all less preferred protocols, in static storage. */
+struct str_list scrape_protocols_from(enum scrape_protocol best);
+
+/* Checks that a scrape_protocols list is not empty and has only known names, each once. */
 MUST_CHECK bool scrape_protocols_check(struct str_list protocols, struct err *err);
-/* Fills in what the job inherits from `global`, whose intervals are set, checks it in upstream's order and words, compiles
- * relabeling and makes paths below `base` absolute. `a` is the arena of the configuration. */
+
+/* Completes a job: inherits settings from global, validates the result, compiles the relabeling
+ * rules and resolves paths against base. The interval and timeout in global must be set. a is the
+ * configuration's arena. Errors have the same text and order as in Prometheus. */
 MUST_CHECK bool scrape_config_finish(struct scrape_config *c, const struct scrape_settings *global,
                                      struct str base, struct arena *a, struct err *err);
 

@@ -1,17 +1,22 @@
-/* A target's life on its thread:
+/* The scraper threads. Each target belongs to one thread, called a shard, and moves through these
+ * stages:
  *
- *     WAITING --(due)--> ASKING --(answer)--> READING --(stored)--> WAITING
- *        \--(stopped)--> ENDING --(two turns and a bit later: ends are marked)--> gone
+ *   WAITING --(due)--> FETCHING --(response)--> READING --(stored)--> WAITING
+ *      \--(stopped)--> ENDING --(about two intervals, staleness markers)--> freed
  *
- * L1  A target that is stopped while it is scraped is stopped when that scrape is over.
- * L2  Rules change between scrapes only: a change that comes in the middle of one waits for its end.
- * L3  Pages are unpacked and read in slices, between which the loop's other events get their turn: a bomb or a million lines
- *     delay nobody's start. Several may be in progress; each has an intake.
- * L4  Most targets are plain: an address, no credentials, no proxy. They are asked on a line of their own (io/http_client/keepalive_client.h); what
- *     it cannot do, the HTTP client does. A target that the line did not reach is the client's until that has reached it.
- * L5  A body has memory only once its first bytes are there; buffers are handed from one target to the next.
- * L6  When descriptors run short, a target that answered has the largest share to find one in, and one that failed the least.
- *     That grows with each refusal: who has waited longest gets in, and those that hang keep nobody out for ever. */
+ * - L1: A target that is stopped during a scrape finishes that scrape first.
+ * - L2: A new job configuration takes effect only between scrapes.
+ * - L3: Responses are decompressed and parsed in slices, and the event loop runs between them. A
+ *   decompression bomb or a million lines therefore does not delay other scrapes. Several responses
+ *   can be in progress, each with its own scrape appender.
+ * - L4: A target with an IP address and no TLS, credentials or proxy is scraped over its own
+ *   keep-alive connection (keepalive_client.h). Others use the full HTTP client. If the keep-alive
+ *   client cannot connect, the full client takes over until it gets a response.
+ * - L5: A response gets a buffer only when its first bytes arrive. Buffers are reused between
+ *   targets.
+ * - L6: When file descriptors are scarce, a target whose last scrape got a response may use the
+ *   largest share of the limit, and a failed target the smallest. The share grows with every denied
+ *   attempt, so that hanging targets cannot exclude others indefinitely. */
 #include "scrape/scrape_io.h"
 
 #include "base/log.h"
@@ -37,18 +42,28 @@
 #include <math.h>
 #include <unistd.h>
 
-#define THREADS_MAX     4
-#define LINES           4000                /* a slice; some milliseconds when all are new */
-#define UNPACK_BYTES    ((size_t)1 << 20)   /* likewise */
-#define BODY_BYTES_MAX  ((size_t)256 << 20) /* of a job without body_size_limit */
-#define ALL_BODIES_MAX  ((size_t)1 << 30)   /* a thread's, packed and unpacked */
-#define KEEP_BODY_BYTES ((size_t)1 << 20)   /* of a spare buffer */
-#define SPARES_MAX      16
-#define TIDY_MS         10000
-#define AHEAD_MS        (10 * 60 * 1000) /* samples that are more than this in the future are refused */
-#define CLIENTS                                                                                    \
-    16 /* of a thread: libcurl looks through all idle connections of one, again and again */
-#define MAIL_MAX ((size_t)1 << 20)
+#define THREADS_MAX 4
+
+/* One slice takes a few milliseconds if all series are new. */
+#define LINES_PER_SLICE 4000
+
+/* Bytes decompressed per slice. */
+#define UNPACK_BYTES ((size_t)1 << 20)
+/* Applies to jobs without body_size_limit. */
+#define BODY_BYTES_MAX ((size_t)256 << 20)
+/* The total per thread, compressed and decompressed. */
+#define ALL_BODIES_MAX ((size_t)1 << 30)
+/* The largest body buffer that is kept for reuse. */
+#define KEEP_BODY_BYTES  ((size_t)1 << 20)
+#define SPARES_MAX       16
+#define TRIM_INTERVAL_MS 10000
+
+/* Samples further in the future are rejected. */
+#define FUTURE_LIMIT_MS (10 * 60 * 1000)
+/* A thread has several HTTP clients, because libcurl repeatedly scans all idle connections of one.
+ */
+#define CLIENTS       16
+#define MAILBOX_LIMIT ((size_t)1 << 20)
 
 enum report {
     UP,
@@ -73,46 +88,49 @@ static const struct str report_names[REPORTS] = {
     [BODY_BYTES] = STR_INIT("scrape_body_size_bytes"),
 };
 
-/* Buffers and an intake: what one page in progress needs. */
-struct reading {
-    struct reading *next; /* spare */
+/* The buffers and the scrape appender for one response in progress. */
+struct response_state {
+    struct response_state *next; /* Links the free list. */
     struct buf body, plain, content_type;
     struct unpacker *unpacker;
     enum packing packing;
-    struct intake intake;
+    struct scrape_appender scrape_appender;
 };
 
-enum stage { WAITING, ASKING, READING, ENDING };
+enum stage { WAITING, FETCHING, READING, ENDING };
+
+/* The scrape loop of one target. */
 struct scrape {
     struct shard *shard;
     struct target *target;
-    struct scrape_job *job, *next_job; /* next_job: from the next turn on */
+    struct scrape_job *job, *next_job; /* next_job takes effect after the current scrape (L2). */
     enum stage stage;
-    bool stopping, mark, has_stored;
+    bool stopping, mark_stale, has_stored;
     struct schedule schedule;
     struct loop_timer timer;
     struct scrape_cache cache;
-    struct intake_rules rules;
+    struct scrape_append_rules rules;
     series_ref reports[REPORTS];
-    /* the scrape under way, or the last one */
+
+    /* The remaining fields describe the current or last scrape. */
     struct http_call call;
     struct http_header headers[4];
     char timeout_text[24];
     struct http_client *client;
-    struct http_line *line; /* NULL: always by the client */
-    bool unreachable;       /* by the line, lately */
-    unsigned files_share;   /* L6 */
-    wall_ms t;              /* of its samples; 0: there was none */
+    struct keepalive_client *keepalive; /* NULL if the target needs the full HTTP client. */
+    bool unreachable;                   /* The keep-alive client recently failed to connect. */
+    unsigned files_share;               /* L6 */
+    wall_ms t; /* The timestamp of the samples, or 0 before the first scrape. */
     struct wire_time began;
     struct stopwatch watch;
-    mono_ms due, asked;
-    struct reading *reading; /* NULL: no body yet */
+    mono_ms due, started_at;
+    struct response_state *reading; /* NULL until body bytes arrive. */
     size_t body_max;
     bool too_long;
     struct appender *appender;
-    struct err err; /* why it failed */
+    struct err err; /* The reason if the scrape failed. */
     int64_t body_bytes;
-    struct scrape *prev, *next; /* all of the thread */
+    struct scrape *prev, *next; /* Links all scrapes of the shard. */
 };
 
 struct shard {
@@ -120,16 +138,18 @@ struct shard {
     struct loop *loop;
     struct thread thread;
     struct mailbox *mailbox;
-    struct http_client *clients[CLIENTS]; /* made when they are needed */
-    struct map64 running;                 /* by target */
+    struct http_client *clients[CLIENTS]; /* Created on first use. */
+    struct map64 running; /* Maps a target's address in memory to its struct scrape. */
     struct scrape *all;
-    struct beats beats;
-    struct reading *spare;
-    size_t spare_count, spare_idle; /* idle: so many were not needed since the last tidying */
+    struct time_slots time_slots;
+    struct response_state *spare;
+
+    /* spare_idle counts the spares that were unused since the last trim. */
+    size_t spare_count, spare_idle;
     struct loop_timer tidy;
     size_t bodies_bytes;
-    struct arena memory; /* of a moment */
-    struct buf scratch;  /* likewise */
+    struct arena memory; /* Scratch memory, valid within one callback. */
+    struct buf scratch;  /* A scratch buffer, valid within one callback. */
     struct loop_call end;
 };
 struct scraper {
@@ -139,11 +159,11 @@ struct scraper {
     size_t shards_count;
 };
 
-/* ---- readings ---- */
+/* ---- Response buffers ---- */
 
-static struct reading *reading_take(struct shard *sh)
+static struct response_state *response_state_acquire(struct shard *sh)
 {
-    struct reading *r = sh->spare;
+    struct response_state *r = sh->spare;
     if (r) {
         ASSERT(sh->spare_count > 0);
         sh->spare = r->next;
@@ -151,15 +171,16 @@ static struct reading *reading_take(struct shard *sh)
         sh->spare_idle = sh->spare_count < sh->spare_idle ? sh->spare_count : sh->spare_idle;
         return r;
     }
-    r = MEM_NEW(struct reading);
+
+    r = MEM_NEW(struct response_state);
     r->unpacker = unpacker_new();
-    intake_init(&r->intake, sh->scraper->o.seed);
+    scrape_append_init(&r->scrape_appender, sh->scraper->o.seed);
     return r;
 }
 
-static void reading_free(struct reading *r)
+static void response_state_free(struct response_state *r)
 {
-    intake_deinit(&r->intake);
+    scrape_append_deinit(&r->scrape_appender);
     buf_deinit(&r->body);
     buf_deinit(&r->plain);
     buf_deinit(&r->content_type);
@@ -167,21 +188,22 @@ static void reading_free(struct reading *r)
     mem_free(r);
 }
 
-/* First pages are slow, and many are read at once: what that took goes back to the system. */
-static void tidy(void *arg)
+/* Returns unused buffers to the operating system. First scrapes are slow, so many are in progress
+ * at once and leave many spares. */
+static void trim_spares(void *arg)
 {
     struct shard *sh = arg;
     const size_t before = sh->spare_count;
     for (size_t n = sh->spare_idle; n > 0 && sh->spare_count > 1; n--)
-        reading_free(reading_take(sh));
+        response_state_free(response_state_acquire(sh));
     sh->spare_idle = sh->spare_count;
     if (sh->spare_count < before)
         malloc_trim(0);
     if (sh->spare_count > 1)
-        loop_timer_in(sh->loop, &sh->tidy, TIDY_MS);
+        loop_timer_in(sh->loop, &sh->tidy, TRIM_INTERVAL_MS);
 }
 
-static void reading_give(struct shard *sh, struct reading *r)
+static void response_state_release(struct shard *sh, struct response_state *r)
 {
     ASSERT(sh->bodies_bytes >= r->body.n + r->plain.n);
     sh->bodies_bytes -= r->body.n + r->plain.n;
@@ -189,25 +211,28 @@ static void reading_give(struct shard *sh, struct reading *r)
     buf_reset(&r->plain);
     if (r->body.capacity > KEEP_BODY_BYTES)
         buf_deinit(&r->body);
-    if (sh->spare_count == SPARES_MAX ||
-        r->plain.capacity > 4 * KEEP_BODY_BYTES) { /* zstd's window may be as large */
-        reading_free(r);
+
+    /* The zstd window may be equally large, so free the decompressor too. */
+    if (sh->spare_count == SPARES_MAX || r->plain.capacity > 4 * KEEP_BODY_BYTES) {
+        response_state_free(r);
         return;
     }
+
     r->next = sh->spare;
     sh->spare = r;
     if (++sh->spare_count > 1 && !timer_is_armed(&sh->tidy.entry))
-        loop_timer_in(sh->loop, &sh->tidy, TIDY_MS);
+        loop_timer_in(sh->loop, &sh->tidy, TRIM_INTERVAL_MS);
 }
 
-/* ---- storing ---- */
+/* ---- Storage ---- */
 
 static struct appender *open_batch(struct scrape *s)
 {
     struct err err = { 0 };
     struct appender *a = NULL;
     if (!storage_appender(s->shard->scraper->o.storage, NULL, &a, &err)) {
-        log_warn("Scrape cannot be stored", LOG_STR("target", s->target->url), LOG_ERR(&err));
+        log_warn("Failed to open a storage appender for the scrape",
+                 LOG_STR("target", s->target->url), LOG_ERR(&err));
         return NULL;
     }
     return a;
@@ -223,9 +248,12 @@ static void append_report(struct scrape *s, enum report which, wall_ms t, double
     if (status == APPEND_UNKNOWN_SERIES) {
         arena_reset(&sh->memory);
         ls = series_of_report(s->target->visible, report_names[which], &sh->memory);
-        s->appender->options.is_vital = true; /* reports end the batch */
-        append_sample(s->appender, &s->reports[which], &ls, t,
-                      v); /* refused if the target has come back meanwhile */
+
+        /* Report series come last in the batch, so the option affects no other samples. */
+        s->appender->options.is_vital = true;
+
+        /* Storage rejects the sample if the target has returned and written newer ones. */
+        append_sample(s->appender, &s->reports[which], &ls, t, v);
     }
 }
 
@@ -239,39 +267,39 @@ static bool commit(struct scrape *s)
     return ok;
 }
 
-static struct intake_page page_of(const struct scrape *s)
+static struct scrape_append_input append_input_of(const struct scrape *s)
 {
-    return (struct intake_page){ .rules = &s->rules,
-                                 .cache = (struct scrape_cache *)(uintptr_t)&s->cache,
-                                 .appender = s->appender,
-                                 .stats = s->shard->scraper->o.stats,
-                                 .t = s->t,
-                                 .t_max = clock_wall_ms() + AHEAD_MS };
+    return (struct scrape_append_input){ .rules = &s->rules,
+                                         .cache = (struct scrape_cache *)(uintptr_t)&s->cache,
+                                         .appender = s->appender,
+                                         .stats = s->shard->scraper->o.stats,
+                                         .t = s->t,
+                                         .t_max = clock_wall_ms() + FUTURE_LIMIT_MS };
 }
 
-/* Marks the end of everything that the last page had. */
-static void store_nothing(struct scrape *s)
+/* Writes staleness markers for all series of the previous scrape. */
+static void mark_all_stale(struct scrape *s)
 {
-    struct intake_page page = page_of(s);
-    struct reading *r = s->reading ? s->reading : reading_take(s->shard);
-    intake_nothing(&r->intake, &page);
+    struct scrape_append_input input = append_input_of(s);
+    struct response_state *r = s->reading ? s->reading : response_state_acquire(s->shard);
+    scrape_append_mark_all_stale(&r->scrape_appender, &input);
     if (r != s->reading)
-        reading_give(s->shard, r);
+        response_state_release(s->shard, r);
 }
 
-/* ---- turns ---- */
+/* ---- Scheduling ---- */
 
-static void ask(void *arg);
+static void begin_scrape(void *arg);
 static void scrape_free(struct scrape *s);
 static void set_job(struct scrape *s, struct scrape_job *job);
 
-static void mark_ends(void *arg)
+static void write_final_markers(void *arg)
 {
     struct scrape *s = arg;
     bool extra = s->job->config->extra_metrics;
     s->appender = open_batch(s);
     if (s->appender) {
-        store_nothing(s);
+        mark_all_stale(s);
         s->appender->options.discard_out_of_order = true;
         for (int i = 0; i < (extra ? REPORTS : REPORTS_ALWAYS); i++)
             append_report(s, (enum report)i, s->t, stale_nan());
@@ -282,11 +310,11 @@ static void mark_ends(void *arg)
 
 /* Staleness markers carry the time of the first missed scrape. They are written only after a returning target would have
  * been scraped, so that in that case they are out of order and have no effect. */
-static void would_be_due(void *arg)
+static void on_first_missed_scrape(void *arg)
 {
     struct scrape *s = arg;
     s->t = clock_wall_ms();
-    s->timer.fire = mark_ends;
+    s->timer.fire = write_final_markers;
     loop_timer_in(s->shard->loop, &s->timer,
                   s->schedule.interval_ms + s->schedule.interval_ms / 10);
 }
@@ -294,19 +322,19 @@ static void would_be_due(void *arg)
 static void begin_ending(struct scrape *s)
 {
     ASSERT(s->stopping && s->stage == WAITING); /* L1 */
-    if (!s->mark || s->t == 0) {
+    if (!s->mark_stale || s->t == 0) {
         scrape_free(s);
         return;
     }
     s->stage = ENDING;
-    s->timer.fire = would_be_due;
+    s->timer.fire = on_first_missed_scrape;
     loop_timer_at(s->shard->loop, &s->timer, s->schedule.due);
 }
 
-static void wait_for_turn(struct scrape *s)
+static void schedule_next_scrape(struct scrape *s)
 {
     s->stage = WAITING;
-    s->timer.fire = ask;
+    s->timer.fire = begin_scrape;
     if (s->stopping) {
         begin_ending(s);
         return;
@@ -318,13 +346,13 @@ static void wait_for_turn(struct scrape *s)
     loop_timer_at(s->shard->loop, &s->timer, schedule_next(&s->schedule, clock_mono()));
 }
 
-/* ---- the answer ---- */
+/* ---- Responses ---- */
 
-static void report(struct scrape *s, const struct intake_counts *n)
+static void report(struct scrape *s, const struct scrape_append_counts *n)
 {
     const struct scrape_config *config = s->job->config;
     double seconds = stopwatch_seconds(s->watch);
-    target_report(s->target, s->began, seconds, n->left_out, &s->err);
+    target_report(s->target, s->began, seconds, n->series_limit_dropped, &s->err);
     append_report(s, UP, s->t, s->err.code == ERR_NONE);
     append_report(s, DURATION, s->t, seconds);
     append_report(s, SCRAPED, s->t, (double)n->scraped);
@@ -337,28 +365,30 @@ static void report(struct scrape *s, const struct intake_counts *n)
     }
 }
 
-static void warn_of_refusals(const struct scrape *s, const struct intake_counts *n)
+static void log_rejected_samples(const struct scrape *s, const struct scrape_append_counts *n)
 {
     const struct {
         uint64_t n;
         const char *text;
-    } refusals[] = {
+    } rejections[] = {
         { n->out_of_order, "Error on ingesting out-of-order samples" },
         { n->duplicates, "Error on ingesting samples with different value but same timestamp" },
         { n->out_of_bounds,
           "Error on ingesting samples that are too old or are too far into the future" },
         { n->exemplars_out_of_order, "Error on ingesting out-of-order exemplars" },
-        { n->left_out, "New series are left out: the target has reached series_limit" },
+        { n->series_limit_dropped,
+          "Dropped new series because the target has reached series_limit" },
     };
-    for (size_t i = 0; i < ARRAY_LEN(refusals); i++) {
-        if (refusals[i].n)
-            log_warn(refusals[i].text, LOG_STR("scrape_pool", s->job->config->job_name),
-                     LOG_STR("target", s->target->url), LOG_INT("num_dropped", refusals[i].n));
+
+    for (size_t i = 0; i < ARRAY_LEN(rejections); i++) {
+        if (rejections[i].n)
+            log_warn(rejections[i].text, LOG_STR("scrape_pool", s->job->config->job_name),
+                     LOG_STR("target", s->target->url), LOG_INT("num_dropped", rejections[i].n));
     }
 }
 
-/* What the scrape gave is in the batch: its report goes there, too. */
-static void conclude(struct scrape *s, const struct intake_counts *n)
+/* Appends the report series, commits the batch and schedules the next scrape. */
+static void finish_scrape(struct scrape *s, const struct scrape_append_counts *n)
 {
     struct shard *sh = s->shard;
     ASSERT(s->stage == READING);
@@ -366,78 +396,85 @@ static void conclude(struct scrape *s, const struct intake_counts *n)
         report(s, n);
         if (commit(s) && !s->has_stored && sh->scraper->o.replica_since) {
             s->has_stored = true;
-            missed_ends_mark(sh->scraper->o.storage, &s->rules, sh->scraper->o.replica_since, s->t);
+            restart_staleness_mark(sh->scraper->o.storage, &s->rules, sh->scraper->o.replica_since,
+                                   s->t);
         }
     } else {
-        target_report(s->target, s->began, stopwatch_seconds(s->watch), n->left_out, &s->err);
+        target_report(s->target, s->began, stopwatch_seconds(s->watch), n->series_limit_dropped,
+                      &s->err);
     }
-    warn_of_refusals(s, n);
-    if (n->left_out)
+
+    log_rejected_samples(s, n);
+    if (n->series_limit_dropped)
         counter_add_shared(
             metric_vec_counter(sh->scraper->o.stats->left_out, &s->job->config->job_name),
-            n->left_out);
+            n->series_limit_dropped);
     if (s->job->config->extra_metrics)
         histogram_observe(&sh->scraper->o.stats->duration, stopwatch_seconds(s->watch));
+
     if (s->reading)
-        reading_give(sh, s->reading);
+        response_state_release(sh, s->reading);
     s->reading = NULL;
-    wait_for_turn(s);
+    schedule_next_scrape(s);
 }
 
-static void fail(struct scrape *s, const struct intake_counts *n)
+static void fail_scrape(struct scrape *s, const struct scrape_append_counts *n)
 {
     log_debug("Scrape failed", LOG_STR("scrape_pool", s->job->config->job_name),
               LOG_STR("target", s->target->url), LOG_ERR(&s->err));
     if (s->appender)
-        store_nothing(s);
-    conclude(s, n);
+        mark_all_stale(s);
+    finish_scrape(s, n);
 }
 
-static void go_on_reading(void *arg)
+static void parse_next_slice(void *arg)
 {
     struct scrape *s = arg;
-    struct intake *in = &s->reading->intake;
-    ASSERT(s->stage == READING && in->page.appender == s->appender); /* L3: the intake is its own */
-    switch (intake_go_on(in, LINES, &s->err)) {
-    case INTAKE_MORE:
-        s->timer.fire = go_on_reading;
+    struct scrape_appender *in = &s->reading->scrape_appender;
+
+    /* L3: no other scrape shares this appender. */
+    ASSERT(s->stage == READING && in->input.appender == s->appender);
+    switch (scrape_append_step(in, LINES_PER_SLICE, &s->err)) {
+    case SCRAPE_APPEND_MORE:
+        s->timer.fire = parse_next_slice;
         loop_timer_in(s->shard->loop, &s->timer, 0);
         return;
-    case INTAKE_DONE:
-        conclude(s, &in->counts);
+    case SCRAPE_APPEND_DONE:
+        finish_scrape(s, &in->counts);
         return;
-    case INTAKE_FAILED: {
-        struct intake_counts counts = in->counts;
+    case SCRAPE_APPEND_FAILED: {
+        struct scrape_append_counts counts = in->counts;
         append_rollback(s->appender);
         s->appender = open_batch(s);
-        fail(s, &counts);
+        fail_scrape(s, &counts);
         return;
     }
     }
 }
 
-/* How asking went, whoever asked. */
-struct outcome {
-    int status; /* 0: there is no whole head */
+/* The result of a request, from either HTTP client. */
+struct fetch_result {
+    int status; /* 0 if the response headers are incomplete. */
     struct str status_text, type, encoding;
-    const struct err *err; /* no code: the body is whole */
-    struct str cause;      /* err's text without the request in front */
+    const struct err *err; /* Has no error code if the body is complete. */
+    struct str cause;      /* The text of err without the method and URL. */
 };
 
-/* 0: none. A job says so with a negative size, for 0 inherits the global limit. */
+/* Returns the job's body size limit, or 0 if it has none. A job disables the global limit with a
+ * negative size. */
 static size_t body_limit(const struct scrape_config *c)
 {
     return c->limits.body_size_bytes > 0 ? size_from_i64(c->limits.body_size_bytes) : 0;
 }
 
-static bool too_long(struct scrape *s)
+static bool fail_body_size_limit(struct scrape *s)
 {
     counter_add_shared(&s->shard->scraper->o.stats->exceeded_body_size, 1);
     s->body_bytes = -1;
     return err_set(&s->err, ERR_LIMIT, "body size limit exceeded");
 }
 
-/* Go's words for a body that is no gzip. */
+/* Sets the error that Go reports for an invalid gzip body. */
 static bool gzip_error(struct scrape *s, struct str body, const struct err *err)
 {
     static const char magic[2] = { '\x1f', '\x8b' };
@@ -447,8 +484,8 @@ static bool gzip_error(struct scrape *s, struct str body, const struct err *err)
     return err_set(&s->err, ERR_INVALID, "%s", is_gzip ? err->text : "gzip: invalid header");
 }
 
-/* A whole body has come; false with s->err. */
-static bool is_whole(struct scrape *s, const struct outcome *o)
+/* Returns true for a complete response with status 200. Otherwise sets s->err. */
+static bool check_response(struct scrape *s, const struct fetch_result *o)
 {
     if (o->status == 0) {
         s->err = *o->err;
@@ -458,104 +495,113 @@ static bool is_whole(struct scrape *s, const struct outcome *o)
         return err_set(&s->err, ERR_IO, "server returned HTTP status %.*s",
                        STR_ARG(o->status_text));
     if (s->too_long)
-        return too_long(s);
+        return fail_body_size_limit(s);
     return !o->err->code || err_set(&s->err, o->err->code, "%.*s", STR_ARG(o->cause));
 }
 
-/* There is no text to read; s->err says why. */
-static void fail_to_get(struct scrape *s)
+/* Fails a scrape that produced no body to parse. s->err holds the reason. */
+static void fail_fetch(struct scrape *s)
 {
     const struct scraper_options *o = &s->shard->scraper->o;
     if (o->failed)
         o->failed(o->arg, s->job->config, s->target, err_text(&s->err));
-    fail(s, &(struct intake_counts){ 0 });
+    fail_scrape(s, &(struct scrape_append_counts){ 0 });
 }
 
 static void begin_reading(struct scrape *s, struct str body, struct str content_type)
 {
     struct shard *sh = s->shard;
-    struct intake_counts none = { 0 };
+    struct scrape_append_counts none = { 0 };
     enum expfmt_syntax syntax = EXPFMT_SYNTAX_TEXT;
-    size_t most = body_limit(s->job->config);
-    if (most && body.n >= most) {
-        too_long(s);
-        fail_to_get(s);
+    size_t limit = body_limit(s->job->config);
+    if (limit && body.n >= limit) {
+        fail_body_size_limit(s);
+        fail_fetch(s);
         return;
     }
+
     s->body_bytes = (int64_t)body.n;
     arena_reset(&sh->memory);
     if ((body.n && !content_syntax(s->job->config, content_type, &sh->memory, &syntax, &s->err)) ||
         !s->appender) {
-        fail(s, &none);
+        fail_scrape(s, &none);
         return;
     }
+
     if (body.n == 0) {
-        store_nothing(s);
-        conclude(s, &none);
+        mark_all_stale(s);
+        finish_scrape(s, &none);
         return;
     }
-    struct intake_page page = page_of(s);
-    page.syntax = syntax;
-    page.body = body;
-    intake_begin(&s->reading->intake, &page);
-    go_on_reading(s);
+
+    struct scrape_append_input input = append_input_of(s);
+    input.syntax = syntax;
+    input.body = body;
+    scrape_append_begin(&s->reading->scrape_appender, &input);
+    parse_next_slice(s);
 }
 
-static void go_on_unpacking(void *arg)
+static void decompress_next_slice(void *arg)
 {
     struct scrape *s = arg;
     struct shard *sh = s->shard;
-    struct reading *r = s->reading;
+    struct response_state *r = s->reading;
     struct err err = { 0 };
     sh->bodies_bytes -= r->plain.n;
-    enum unpack_state state = unpacker_go_on(r->unpacker, UNPACK_BYTES, &r->plain, &err);
+    enum unpack_state state = unpacker_step(r->unpacker, UNPACK_BYTES, &r->plain, &err);
     sh->bodies_bytes += r->plain.n;
+
     if (state == UNPACK_DONE) {
         begin_reading(s, buf_view(&r->plain), buf_view(&r->content_type));
     } else if (state == UNPACK_MORE && sh->bodies_bytes <= ALL_BODIES_MAX) {
-        s->timer.fire = go_on_unpacking;
+        s->timer.fire = decompress_next_slice;
         loop_timer_in(sh->loop, &s->timer, 0);
     } else {
         if (err.code != ERR_INVALID)
-            too_long(s);
+            fail_body_size_limit(s);
         else if (r->packing == PACKING_GZIP)
             gzip_error(s, buf_view(&r->body), &err);
         else
             s->err = err;
-        fail_to_get(s);
+        fail_fetch(s);
     }
 }
 
-static void asked(struct scrape *s, const struct outcome *o)
+static void on_fetch_done(struct scrape *s, const struct fetch_result *o)
 {
     bool gzip = str_eq(o->encoding, STR("gzip"));
-    ASSERT(s->stage == ASKING && !s->appender);
+    ASSERT(s->stage == FETCHING && !s->appender);
     s->stage = READING;
     s->appender = open_batch(s);
+
     if (o->err->code != ERR_LIMIT) /* L6 */
         s->files_share = o->err->code ? FILES_SHARE_KEPT : FILES_SHARE_MAX;
     else if (s->files_share < FILES_SHARE_UNPROVEN)
         s->files_share++;
-    if (!is_whole(s, o)) {
-        fail_to_get(s);
+
+    if (!check_response(s, o)) {
+        fail_fetch(s);
         return;
     }
-    struct reading *r = s->reading = s->reading ? s->reading : reading_take(s->shard);
+
+    struct response_state *r = s->reading =
+        s->reading ? s->reading : response_state_acquire(s->shard);
     if (!gzip && !str_eq(o->encoding, STR("zstd"))) {
         begin_reading(s, buf_view(&r->body), o->type);
         return;
     }
+
     buf_reset(&r->content_type);
     buf_str(&r->content_type, o->type);
     r->packing = gzip ? PACKING_GZIP : PACKING_ZSTD;
     unpacker_begin(r->unpacker, r->packing, buf_view(&r->body), s->body_max);
-    go_on_unpacking(s);
+    decompress_next_slice(s);
 }
 
 static void client_done(void *arg, const struct http_result *r)
 {
     struct scrape *s = arg;
-    const struct outcome o = {
+    const struct fetch_result o = {
         .status = r->err.code ? r->head_status : r->status,
         .status_text = r->status_text,
         .type = http_header_get(r->headers, r->headers_count, STR("Content-Type")),
@@ -564,27 +610,29 @@ static void client_done(void *arg, const struct http_result *r)
         .cause = r->cause
     };
     s->unreachable = s->unreachable && o.status == 0;
-    asked(s, &o);
+    on_fetch_done(s, &o);
 }
 
-static bool take_piece(void *arg, struct str bytes)
+static bool on_body_chunk(void *arg, struct str bytes)
 {
     struct scrape *s = arg;
     struct shard *sh = s->shard;
     if (!s->reading)
-        s->reading = reading_take(sh);
+        s->reading = response_state_acquire(sh);
+
+    /* Only large responses fail when the thread's total is exceeded. */
     if (s->reading->body.n + bytes.n > s->body_max ||
-        (sh->bodies_bytes + bytes.n > ALL_BODIES_MAX &&
-         s->reading->body.n > KEEP_BODY_BYTES)) { /* the large ones give way */
+        (sh->bodies_bytes + bytes.n > ALL_BODIES_MAX && s->reading->body.n > KEEP_BODY_BYTES)) {
         s->too_long = true;
         return false;
     }
+
     buf_str(&s->reading->body, bytes);
     sh->bodies_bytes += bytes.n;
     return true;
 }
 
-/* ---- the question ---- */
+/* ---- Requests ---- */
 
 static void observe_interval(struct scrape *s, struct wire_time now)
 {
@@ -601,22 +649,22 @@ static void observe_interval(struct scrape *s, struct wire_time now)
 static bool forced_error(struct scrape *s)
 {
     struct target *t = s->target;
-    lock_take(&t->lock);
+    mutex_lock(&t->lock);
     if (t->forced_error.n)
         err_set(&s->err, ERR_LIMIT, "%.*s", STR_ARG(t->forced_error));
-    lock_give(&t->lock);
+    mutex_unlock(&t->lock);
     return s->err.code != ERR_NONE;
 }
 
-/* It has a connection to be asked on. */
-static void started(void *arg)
+/* Records the delay between the scheduled time and the start of the request. */
+static void on_request_started(void *arg)
 {
     struct scrape *s = arg;
     histogram_observe(&s->shard->scraper->o.stats->start_delay,
                       (double)(clock_mono().ms - s->due.ms) / 1000);
 }
 
-static void ask_by_client(struct scrape *s, struct str redirected_to, int status)
+static void fetch_with_client(struct scrape *s, struct str redirected_to, int status)
 {
     s->call = (struct http_call){
         .method = STR("GET"),
@@ -626,103 +674,112 @@ static void ask_by_client(struct scrape *s, struct str redirected_to, int status
         .config = &s->job->config->http,
         .redirected_to = redirected_to,
         .redirect_status = status,
-        .piece = take_piece,
-        .started = redirected_to.n ? NULL : started,
+        .on_body_chunk = on_body_chunk,
+        .started = redirected_to.n ? NULL : on_request_started,
         .done = client_done,
         .arg = s,
         .files_share = s->files_share,
-        .timeout_ms = s->target->timeout_ms - (clock_mono().ms - s->asked.ms),
+        .timeout_ms = s->target->timeout_ms - (clock_mono().ms - s->started_at.ms),
     };
     if (s->call.timeout_ms <= 0)
         s->call.timeout_ms = 1;
     http_client_send(s->client, &s->call);
 }
 
-static void ask_by_line(struct scrape *s)
+static void fetch_with_keepalive(struct scrape *s)
 {
     struct buf *b = &s->shard->scratch;
-    http_line_head(b, STR("GET"), s->target->url, s->headers, ARRAY_LEN(s->headers));
-    http_line_ask(s->line, buf_view(b), s->target->timeout_ms - (clock_mono().ms - s->asked.ms));
+    keepalive_client_write_headers(b, STR("GET"), s->target->url, s->headers,
+                                   ARRAY_LEN(s->headers));
+    keepalive_client_send(s->keepalive, buf_view(b),
+                          s->target->timeout_ms - (clock_mono().ms - s->started_at.ms));
 }
 
-/* `Get "http://x": `, as Go has it for what went wrong before the answer began. */
-static void name_request(const struct scrape *s, struct err *err)
+/* Prefixes an error with the method and URL, as Go does for failures before the response. */
+static void add_request_context(const struct scrape *s, struct err *err)
 {
     err_wrap(err, "Get %s", go_quoted(s->target->url).text);
 }
 
-static void line_done(void *arg, enum http_line_end end, const struct http_answer *a,
-                      const struct err *why)
+static void keepalive_done(void *arg, enum keepalive_result end,
+                           const struct http_response_parser *a, const struct err *why)
 {
     struct scrape *s = arg;
-    struct err err = end != HTTP_LINE_ANSWERED ? *why : (struct err){ 0 };
-    struct outcome o = { .status = a->status, .err = &err, .cause = err_text(why) };
-    if (end == HTTP_LINE_STALE) {
-        ask_by_line(s);
+    struct err err = end != KEEPALIVE_OK ? *why : (struct err){ 0 };
+    struct fetch_result o = { .status = a->status, .err = &err, .cause = err_text(why) };
+
+    if (end == KEEPALIVE_STALE) {
+        fetch_with_keepalive(s);
         return;
     }
-    if (end == HTTP_LINE_UNREACHABLE) {
+    if (end == KEEPALIVE_UNREACHABLE) {
         s->unreachable = true;
-        ask_by_client(s, STR_EMPTY, 0);
+        fetch_with_client(s, STR_EMPTY, 0);
         return;
     }
+
     if (a->status) {
-        struct str where = http_answer_header(a, STR("Location"));
+        struct str where = http_parser_header(a, STR("Location"));
         bool moved = a->status == 301 || a->status == 302 || a->status == 303 || a->status == 307 ||
                      a->status == 308;
         if (moved && where.n && s->job->config->http.follow_redirects) {
             if (s->reading)
-                reading_give(s->shard, s->reading);
+                response_state_release(s->shard, s->reading);
             s->reading = NULL;
-            ask_by_client(s, where, a->status);
+            fetch_with_client(s, where, a->status);
             return;
         }
-        o.status_text = http_answer_status_text(buf_view(&a->head));
-        o.type = http_answer_header(a, STR("Content-Type"));
-        o.encoding = http_answer_header(a, STR("Content-Encoding"));
+        o.status_text = http_parser_status_text(buf_view(&a->headers));
+        o.type = http_parser_header(a, STR("Content-Type"));
+        o.encoding = http_parser_header(a, STR("Content-Encoding"));
     } else {
-        name_request(s, &err);
+        add_request_context(s, &err);
     }
-    asked(s, &o);
+    on_fetch_done(s, &o);
 }
 
-static const struct http_line_events line_events = { .piece = take_piece, .done = line_done };
+static const struct keepalive_client_events keepalive_events = { .on_body_chunk = on_body_chunk,
+                                                                 .done = keepalive_done };
 
-static void ask(void *arg)
+static void begin_scrape(void *arg)
 {
     struct scrape *s = arg;
-    struct intake_counts none = { 0 };
+    struct scrape_append_counts none = { 0 };
     struct wire_time now = clock_wall();
     ASSERT(s->stage == WAITING && !s->stopping); /* L1 */
     ASSERT(!s->next_job);                        /* L2 */
+
     observe_interval(s, now);
     s->due = s->schedule.due;
-    s->asked = clock_mono();
-    s->t = schedule_turn(&s->schedule, s->asked, wire_time_to_ms(now),
-                         s->shard->scraper->o.tolerance_ms);
+    s->started_at = clock_mono();
+    s->t = schedule_start_scrape(&s->schedule, s->started_at, wire_time_to_ms(now),
+                                 s->shard->scraper->o.tolerance_ms);
     s->began = now;
     s->watch = stopwatch_start();
     s->err.code = ERR_NONE;
     s->too_long = false;
     s->body_bytes = 0;
+
     if (forced_error(s)) {
         s->stage = READING;
         s->appender = open_batch(s);
-        fail(s, &none);
+        fail_scrape(s, &none);
         return;
     }
-    s->stage = ASKING;
-    if (s->line && !s->unreachable &&
-        (http_line_is_open(s->line) || service_files_free(1, FILES_SHARE_KEPT))) {
-        started(s);
-        ask_by_line(s);
+
+    s->stage = FETCHING;
+    if (s->keepalive && !s->unreachable &&
+        (keepalive_client_is_open(s->keepalive) || fd_limit_has_room(1, FILES_SHARE_KEPT))) {
+        on_request_started(s);
+        fetch_with_keepalive(s);
     } else {
-        ask_by_client(s, STR_EMPTY, 0);
+        fetch_with_client(s, STR_EMPTY, 0);
     }
 }
 
-/* ---- life ---- */
+/* ---- Starting and stopping targets ---- */
 
+/* Converts native_histogram_min_bucket_factor to the finest allowed schema. */
 static int32_t schema_for(double factor)
 {
     double floor_ = floor(-log2(log2(factor > 1 ? factor : 1.00271)));
@@ -731,7 +788,7 @@ static int32_t schema_for(double factor)
                                             : (int32_t)floor_;
 }
 
-/* Takes over the reference. */
+/* Applies a job's settings to the scrape and takes over the reference to job. */
 static void set_job(struct scrape *s, struct scrape_job *job)
 {
     const struct scrape_config *c = job->config;
@@ -739,7 +796,8 @@ static void set_job(struct scrape *s, struct scrape_job *job)
     ASSERT(s->stage == WAITING); /* L2 */
     scrape_job_release(s->job);
     s->job = job;
-    s->rules = (struct intake_rules){
+
+    s->rules = (struct scrape_append_rules){
         .config = c,
         .target = t->visible,
         .native_histograms = t->native_histograms,
@@ -748,6 +806,7 @@ static void set_job(struct scrape *s, struct scrape_job *job)
         .type_and_unit = s->shard->scraper->o.type_and_unit,
         .schema_max = schema_for(c->limits.native_histogram_min_bucket_factor),
     };
+
     struct buf seconds = { 0 };
     num_write_f64(&seconds, (double)t->timeout_ms / 1000, 'f', -1);
     struct str text = str_sub(buf_view(&seconds), 0, sizeof s->timeout_text);
@@ -759,27 +818,30 @@ static void set_job(struct scrape *s, struct scrape_job *job)
     s->headers[3] = (struct http_header){ STR("X-Prometheus-Scrape-Timeout-Seconds"),
                                           { s->timeout_text, text.n } };
     buf_deinit(&seconds);
-    size_t most = body_limit(c);
+
+    size_t limit = body_limit(c);
     struct addr to;
-    bool plain = http_line_serves(t->url, &c->http) && addr_parse(&to, http_line_host(t->url));
-    if (plain && !s->line)
-        s->line = http_line_new(s->shard->loop, &to, &line_events, s);
+    bool plain = keepalive_client_supports(t->url, &c->http) &&
+                 addr_parse(&to, keepalive_client_host(t->url));
+    if (plain && !s->keepalive)
+        s->keepalive = keepalive_client_new(s->shard->loop, &to, &keepalive_events, s);
     if (!plain) {
-        http_line_free(s->line);
-        s->line = NULL;
+        keepalive_client_free(s->keepalive);
+        s->keepalive = NULL;
     }
-    s->body_max = most ? most + most / 64 + 1024
-                       : BODY_BYTES_MAX; /* compressed it may be a little longer than plain */
+
+    /* A compressed body can be slightly larger than the uncompressed one. */
+    s->body_max = limit ? limit + limit / 64 + 1024 : BODY_BYTES_MAX;
 }
 
-static void show_metadata_of(struct target *t, struct scrape_cache *c, bool shown)
+static void set_metadata_source(struct target *t, struct scrape_cache *c, bool shown)
 {
-    lock_take(&t->lock);
+    mutex_lock(&t->lock);
     if (shown)
         t->cache = c;
     else if (t->cache == c)
         t->cache = NULL;
-    lock_give(&t->lock);
+    mutex_unlock(&t->lock);
 }
 
 static struct http_client *client_for(struct shard *sh, const struct target *t)
@@ -801,14 +863,16 @@ static void scrape_start(struct shard *sh, struct target *t, struct scrape_job *
     s->files_share = FILES_SHARE_UNPROVEN;
     cache_init(&s->cache);
     set_job(s, job);
-    s->timer = (struct loop_timer){ .fire = ask, .arg = s };
+    s->timer = (struct loop_timer){ .fire = begin_scrape, .arg = s };
+
     s->next = sh->all;
     if (s->next)
         s->next->prev = s;
     sh->all = s;
     map64_put(&sh->running, (uintptr_t)t, s);
-    show_metadata_of(t, &s->cache, true);
-    schedule_begin(&s->schedule, &sh->beats, clock_mono(), clock_wall_ms(), t->interval_ms,
+    set_metadata_source(t, &s->cache, true);
+
+    schedule_begin(&s->schedule, &sh->time_slots, clock_mono(), clock_wall_ms(), t->interval_ms,
                    t->hash ^ sh->scraper->o.offset_seed);
     loop_timer_at(sh->loop, &s->timer, s->schedule.due);
 }
@@ -822,15 +886,17 @@ static void scrape_free(struct scrape *s)
         sh->all = s->next;
     if (s->next)
         s->next->prev = s->prev;
+
     loop_timer_stop(sh->loop, &s->timer);
     schedule_end(&s->schedule);
     http_client_cancel(s->client, &s->call);
-    http_line_free(s->line);
+    keepalive_client_free(s->keepalive);
     if (s->appender)
         append_rollback(s->appender);
     if (s->reading)
-        reading_give(sh, s->reading);
-    show_metadata_of(s->target, &s->cache, false);
+        response_state_release(sh, s->reading);
+
+    set_metadata_source(s->target, &s->cache, false);
     cache_deinit(&s->cache);
     scrape_job_release(s->job);
     scrape_job_release(s->next_job);
@@ -838,13 +904,13 @@ static void scrape_free(struct scrape *s)
     mem_free(s);
 }
 
-static void scrape_stop(struct shard *sh, struct target *t, bool mark)
+static void scrape_stop(struct shard *sh, struct target *t, bool mark_stale)
 {
     struct scrape *s = map64_remove(&sh->running, (uintptr_t)t);
     if (!s)
         return;
     s->stopping = true;
-    s->mark = mark;
+    s->mark_stale = mark_stale;
     if (s->stage == WAITING) {
         loop_timer_stop(sh->loop, &s->timer);
         begin_ending(s);
@@ -864,29 +930,29 @@ static void scrape_change(struct shard *sh, struct target *t, struct scrape_job 
     }
 }
 
-/* ---- messages from the pools ---- */
+/* ---- Commands from the pools ---- */
 
-enum order { ORDER_START, ORDER_CHANGE, ORDER_STOP };
-struct order_mail {
+enum shard_command { COMMAND_START, COMMAND_CHANGE, COMMAND_STOP };
+struct command_message {
     struct mail mail;
-    enum order order;
-    struct target *target;  /* a reference */
-    struct scrape_job *job; /* a reference, or NULL */
+    enum shard_command order;
+    struct target *target;  /* The message owns a reference. */
+    struct scrape_job *job; /* The message owns a reference. May be NULL. */
     bool mark;
 };
 
 static void deliver(void *arg, struct mail *m)
 {
     struct shard *sh = arg;
-    struct order_mail *o = container_of(m, struct order_mail, mail);
+    struct command_message *o = container_of(m, struct command_message, mail);
     switch (o->order) {
-    case ORDER_START:
+    case COMMAND_START:
         scrape_start(sh, target_retain(o->target), o->job);
         break;
-    case ORDER_CHANGE:
+    case COMMAND_CHANGE:
         scrape_change(sh, o->target, o->job);
         break;
-    case ORDER_STOP:
+    case COMMAND_STOP:
         scrape_stop(sh, o->target, o->mark);
         break;
     }
@@ -894,17 +960,19 @@ static void deliver(void *arg, struct mail *m)
     mem_free(o);
 }
 
-static void post(struct scraper *sc, enum order order, struct target *t, struct scrape_job *job,
-                 bool mark)
+static void post(struct scraper *sc, enum shard_command command, struct target *t,
+                 struct scrape_job *job, bool mark_stale)
 {
-    struct shard *sh =
-        &sc->shards[schedule_beat(t->interval_ms, t->hash ^ sc->o.offset_seed) % sc->shards_count];
-    struct order_mail *o = MEM_NEW(struct order_mail);
-    *o = (struct order_mail){ .order = order,
-                              .target = target_retain(t),
-                              .job = job ? scrape_job_retain(job) : NULL,
-                              .mark = mark };
-    if (!mailbox_post_answer(sh->mailbox, &o->mail)) { /* at the end of the process */
+    struct shard *sh = &sc->shards[schedule_time_slot(t->interval_ms, t->hash ^ sc->o.offset_seed) %
+                                   sc->shards_count];
+    struct command_message *o = MEM_NEW(struct command_message);
+    *o = (struct command_message){ .order = command,
+                                   .target = target_retain(t),
+                                   .job = job ? scrape_job_retain(job) : NULL,
+                                   .mark = mark_stale };
+
+    /* The mailbox is closed because the process is shutting down. */
+    if (!mailbox_post_response(sh->mailbox, &o->mail)) {
         target_release(o->target);
         scrape_job_release(o->job);
         mem_free(o);
@@ -913,38 +981,43 @@ static void post(struct scraper *sc, enum order order, struct target *t, struct 
 
 static void on_start(void *arg, struct target *t, struct scrape_job *job)
 {
-    post(arg, ORDER_START, t, job, false);
+    post(arg, COMMAND_START, t, job, false);
 }
 
 static void on_change(void *arg, struct target *t, struct scrape_job *job, bool keep_series)
 {
     if (keep_series) {
-        post(arg, ORDER_CHANGE, t, job, false);
+        post(arg, COMMAND_CHANGE, t, job, false);
         return;
     }
-    post(arg, ORDER_STOP, t, NULL, true); /* what the new rules no longer make of the page ends */
-    post(arg, ORDER_START, t, job, false);
+
+    /* Restart the target, so that series that the new configuration no longer produces become
+     * stale. */
+    post(arg, COMMAND_STOP, t, NULL, true);
+    post(arg, COMMAND_START, t, job, false);
 }
 
-static void on_stop(void *arg, struct target *t, bool mark)
+static void on_stop(void *arg, struct target *t, bool mark_stale)
 {
-    post(arg, ORDER_STOP, t, NULL, mark);
+    post(arg, COMMAND_STOP, t, NULL, mark_stale);
 }
 
-/* ---- threads ---- */
+/* ---- Threads ---- */
 
-static void run(void *arg)
+static void shard_main(void *arg)
 {
     struct shard *sh = arg;
     loop_run(sh->loop);
+
     mailbox_close(sh->mailbox);
     while (sh->all)
         scrape_free(sh->all);
     for (size_t i = 0; i < CLIENTS; i++)
         http_client_free(sh->clients[i]);
+
     loop_timer_stop(sh->loop, &sh->tidy);
     while (sh->spare)
-        reading_free(reading_take(sh));
+        response_state_free(response_state_acquire(sh));
     ASSERT(sh->bodies_bytes == 0);
     map64_deinit(&sh->running);
     buf_deinit(&sh->scratch);
@@ -959,11 +1032,11 @@ static bool shard_start(struct scraper *sc, struct shard *sh, struct err *err)
 {
     sh->scraper = sc;
     sh->loop = loop_new_timed("scrape");
-    sh->mailbox = mailbox_new(sh->loop, "scrape", MAIL_MAX, deliver, sh);
-    sh->tidy = (struct loop_timer){ .fire = tidy, .arg = sh };
+    sh->mailbox = mailbox_new(sh->loop, "scrape", MAILBOX_LIMIT, deliver, sh);
+    sh->tidy = (struct loop_timer){ .fire = trim_spares, .arg = sh };
     sh->end = (struct loop_call){ .run = end_loop, .arg = sh };
     arena_init(&sh->memory, ARENA_NO_LIMIT);
-    return thread_start(&sh->thread, "scrape", run, sh, err);
+    return thread_start(&sh->thread, "scrape", shard_main, sh, err);
 }
 
 bool scraper_start(const struct scraper_options *options, struct scraper **out, struct err *err)
@@ -972,10 +1045,12 @@ bool scraper_start(const struct scraper_options *options, struct scraper **out, 
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     unsigned threads = options->threads ? options->threads : cpus > 0 ? (unsigned)cpus : 1;
     sc->o = *options;
+
     const struct scrape_pools_options pools = {
         .stats = options->stats, .arg = sc, .start = on_start, .change = on_change, .stop = on_stop
     };
     sc->pools = scrape_pools_new(&pools);
+
     for (size_t i = 0; i < THREADS_MAX && i < threads; i++) {
         sc->shards_count++;
         if (!shard_start(sc, &sc->shards[i], err)) {
@@ -1000,6 +1075,7 @@ void scraper_stop(struct scraper *s)
         if (s->shards[i].thread.started)
             loop_post(s->shards[i].loop, &s->shards[i].end);
     }
+
     for (size_t i = 0; i < s->shards_count; i++) {
         struct shard *sh = &s->shards[i];
         thread_join(&sh->thread);
@@ -1007,6 +1083,7 @@ void scraper_stop(struct scraper *s)
         loop_free(sh->loop);
         arena_deinit(&sh->memory);
     }
+
     scrape_pools_free(s->pools);
     mem_free(s);
 }

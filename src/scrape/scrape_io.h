@@ -1,12 +1,10 @@
-/* The threads that scrape. Each has a loop, an HTTP client and a share of the targets: it asks them when they are due, and
- * reads and stores what they answer.
+/* The scraper threads. Each has an event loop, HTTP clients and a share of the targets. It scrapes
+ * them when they are due, parses the responses and stores the samples.
  *
- *     s = scraper_start(&options, &err)
- *     pools = scraper_pools(s)                    the jobs; their hooks lead here
- *     scraper_stop(s)                             what is under way is given up; no ends are marked
+ * A response is limited to BODY_BYTES_MAX unless the job sets body_size_limit. All responses that
+ * one thread holds together are limited to ALL_BODIES_MAX.
  *
- * Bounds: answers of BODY_BYTES_MAX unless a job says otherwise, and ALL_BODIES_MAX for all that a thread holds at a time.
- * Thread: start and stop on one thread; the pools' owner calls their functions. */
+ * A single thread starts and stops the scraper. */
 #ifndef TOCSIN_SCRAPE_SCRAPE_IO_H
 #define TOCSIN_SCRAPE_SCRAPE_IO_H
 
@@ -19,21 +17,38 @@ struct scraper;
 struct scraper_options {
     struct storage *storage;
     struct scrape_stats *stats;
-    unsigned threads; /* 0: one for each core, four at most */
+    unsigned threads; /* 0 means one per CPU core. At most four are used. */
     struct str user_agent;
-    int64_t tolerance_ms;  /* --scrape.timestamp-tolerance; < 0: times are not aligned */
-    bool type_and_unit;    /* of a family become labels of its series */
-    uint64_t seed;         /* of hashes in memory */
-    uint64_t offset_seed;  /* of the place in the interval; differs between replicas */
-    wall_ms replica_since; /* ends that were missed before this are marked; 0: none are */
-    /* May be NULL. A scrape failed; for scrape_failure_log_file. Any of the scraping threads. */
+
+    /* --scrape.timestamp-tolerance. A negative value disables timestamp alignment. */
+    int64_t tolerance_ms;
+    bool type_and_unit; /* Adds each metric's type and unit as labels. */
+    uint64_t seed;      /* The seed for in-memory hashes. */
+
+    /* The seed for scrape offsets within the interval. It differs between replicas. */
+    uint64_t offset_seed;
+
+    /* When this replica started. Series that disappeared earlier get staleness markers. 0 disables
+     * that. */
+    wall_ms replica_since;
+
+    /* Called on a scraper thread when fetching a response fails, for scrape_failure_log_file. May
+     * be NULL. */
     void (*failed)(void *arg, const struct scrape_config *job, const struct target *t,
                    struct str why);
     void *arg;
 };
+
+/* Starts the threads. The options are copied, but what they point to is borrowed. Fails if a thread
+ * cannot be created. */
 MUST_CHECK bool scraper_start(const struct scraper_options *options, struct scraper **out,
                               struct err *err);
+
+/* Returns the scraper's pools. Applying jobs and targets to them starts and stops scrapes. */
 struct scrape_pools *scraper_pools(struct scraper *s);
-void scraper_stop(struct scraper *s); /* frees; NULL is fine */
+
+/* Cancels running scrapes without writing staleness markers, and frees the scraper. Accepts NULL.
+ */
+void scraper_stop(struct scraper *s);
 
 #endif

@@ -1,3 +1,5 @@
+/* Merges target labels into a scraped series, applies metric relabeling and validates the result.
+ * The error texts match Prometheus. */
 #include "scrape/series_int.h"
 
 #include "base/mem.h"
@@ -6,11 +8,11 @@
 #include <stdlib.h>
 
 #define NAME        STR("__name__")
-#define SHOWN_RUNES 50 /* of names and values in errors */
+#define SHOWN_RUNES 50 /* Names and values in errors are truncated to this many characters. */
 
-/* ---- target labels ---- */
+/* ---- Target labels ---- */
 
-static struct label *find(struct label *v, size_t n, struct str name)
+static struct label *find_label(struct label *v, size_t n, struct str name)
 {
     for (size_t i = 0; i < n; i++) {
         if (str_eq(v[i].name, name))
@@ -24,22 +26,23 @@ static int by_length(const void *x, const void *y)
     const struct label *a = x, *b = y;
     if (a->name.n != b->name.n)
         return a->name.n < b->name.n ? -1 : 1;
-    return str_cmp(a->name, b->name); /* they were in this order before */
+    return str_cmp(a->name, b->name); /* Names of equal length keep their alphabetical order. */
 }
 
-/* What the target says under a name that is ours moves to exported_<name>, as often as it takes. */
-static void move_clashes(struct label *v, size_t *n, struct label *clashes, size_t clashes_n,
-                         struct arena *a)
+/* Adds exposed labels that conflict with target labels under the name exported_<name>. The prefix
+ * is repeated until the name is unused. */
+static void rename_conflicts(struct label *v, size_t *n, struct label *conflicts,
+                             size_t conflicts_count, struct arena *a)
 {
-    mem_sort(clashes, clashes_n, sizeof *clashes, by_length);
-    for (size_t i = 0; i < clashes_n; i++) {
-        struct str name = clashes[i].name;
-        struct label *there;
+    mem_sort(conflicts, conflicts_count, sizeof *conflicts, by_length);
+    for (size_t i = 0; i < conflicts_count; i++) {
+        struct str name = conflicts[i].name;
+        struct label *existing;
         do {
             name = arena_printf(a, "exported_%.*s", STR_ARG(name));
-            there = find(v, *n, name);
-        } while (there && there->value.n);
-        *(there ? there : &v[(*n)++]) = (struct label){ name, clashes[i].value };
+            existing = find_label(v, *n, name);
+        } while (existing && existing->value.n);
+        *(existing ? existing : &v[(*n)++]) = (struct label){ name, conflicts[i].value };
     }
 }
 
@@ -48,7 +51,7 @@ static int by_name(const void *x, const void *y)
     return str_cmp(((const struct label *)x)->name, ((const struct label *)y)->name);
 }
 
-static struct labels finish(struct label *v, size_t n)
+static struct labels drop_empty_and_sort(struct label *v, size_t n)
 {
     size_t kept = 0;
     bool sorted = true;
@@ -56,6 +59,7 @@ static struct labels finish(struct label *v, size_t n)
         if (v[i].value.n)
             v[kept++] = v[i];
     }
+
     for (size_t i = 1; sorted && i < kept; i++)
         sorted = str_cmp(v[i - 1].name, v[i].name) <= 0;
     if (!sorted)
@@ -63,36 +67,39 @@ static struct labels finish(struct label *v, size_t n)
     return (struct labels){ v, kept };
 }
 
-static struct labels with_target(bool honor, struct labels target, struct labels exposed,
-                                 struct arena *a)
+static struct labels merge_target_labels(bool honor, struct labels target, struct labels exposed,
+                                         struct arena *a)
 {
     struct label *v = arena_alloc_array(a, exposed.n + target.n, sizeof *v);
-    struct label *clashes = arena_alloc_array(a, target.n, sizeof *clashes);
-    size_t n = exposed.n, clashes_n = 0;
+    struct label *conflicts = arena_alloc_array(a, target.n, sizeof *conflicts);
+    size_t n = exposed.n, conflicts_count = 0;
     if (n)
         memcpy(v, exposed.v, n * sizeof *v);
+
     for (size_t i = 0; i < target.n; i++) {
-        struct label *theirs = find(v, exposed.n, target.v[i].name);
-        if (!theirs) {
+        struct label *exposed_label = find_label(v, exposed.n, target.v[i].name);
+        if (!exposed_label) {
             v[n++] = target.v[i];
         } else if (!honor) {
-            if (theirs->value.n)
-                clashes[clashes_n++] = *theirs;
-            *theirs = target.v[i];
+            if (exposed_label->value.n)
+                conflicts[conflicts_count++] = *exposed_label;
+            *exposed_label = target.v[i];
         }
     }
-    ASSERT(n + clashes_n <= exposed.n + target.n); /* each of the target's adds one at most */
-    move_clashes(v, &n, clashes, clashes_n, a);
-    return finish(v, n);
+
+    /* Each target label adds at most one label. */
+    ASSERT(n + conflicts_count <= exposed.n + target.n);
+    rename_conflicts(v, &n, conflicts, conflicts_count, a);
+    return drop_empty_and_sort(v, n);
 }
 
 struct labels series_of_report(struct labels target, struct str name, struct arena *a)
 {
     struct label l = { NAME, name };
-    return with_target(false, target, (struct labels){ &l, 1 }, a);
+    return merge_target_labels(false, target, (struct labels){ &l, 1 }, a);
 }
 
-/* ---- what is refused ---- */
+/* ---- Validation ---- */
 
 static bool names_are_valid(enum name_validation validation, struct labels ls)
 {
@@ -108,8 +115,8 @@ static bool names_are_valid(enum name_validation validation, struct labels ls)
     return true;
 }
 
-static enum series_fate check_lengths(const struct scrape_limits *limits, struct labels ls,
-                                      const struct label *l, struct err *err)
+static enum series_outcome check_lengths(const struct scrape_limits *limits, struct labels ls,
+                                         const struct label *l, struct err *err)
 {
     if ((!limits->label_name_length || l->name.n <= limits->label_name_length) &&
         (!limits->label_value_length || l->value.n <= limits->label_value_length))
@@ -122,8 +129,9 @@ static enum series_fate check_lengths(const struct scrape_limits *limits, struct
                 "limit: %llu)",
                 STR_ARG(metric), STR_ARG(name), l->name.n,
                 (unsigned long long)limits->label_name_length);
-        return SERIES_TOO_WIDE;
+        return SERIES_LABEL_LIMIT_EXCEEDED;
     }
+
     struct buf value = { 0 };
     go_quote(&value, utf8_prefix(l->value, SHOWN_RUNES));
     err_set(err, ERR_LIMIT,
@@ -132,56 +140,59 @@ static enum series_fate check_lengths(const struct scrape_limits *limits, struct
             STR_ARG(metric), STR_ARG(name), STR_ARG(buf_view(&value)), l->value.n,
             (unsigned long long)limits->label_value_length);
     buf_deinit(&value);
-    return SERIES_TOO_WIDE;
+    return SERIES_LABEL_LIMIT_EXCEEDED;
 }
 
-static enum series_fate check_limits(const struct scrape_limits *limits, struct labels ls,
-                                     struct err *err)
+static enum series_outcome check_limits(const struct scrape_limits *limits, struct labels ls,
+                                        struct err *err)
 {
-    enum series_fate fate = SERIES_KEPT;
+    enum series_outcome outcome = SERIES_KEPT;
     if (limits->labels && ls.n > limits->labels) {
         struct str metric = utf8_prefix(labels_get(ls, NAME), SHOWN_RUNES);
         err_set(err, ERR_LIMIT,
                 "label_limit exceeded (metric: %.*s, number of labels: %zu, limit: %llu)",
                 STR_ARG(metric), ls.n, (unsigned long long)limits->labels);
-        return SERIES_TOO_WIDE;
+        return SERIES_LABEL_LIMIT_EXCEEDED;
     }
-    for (size_t i = 0; fate == SERIES_KEPT && i < ls.n; i++)
-        fate = check_lengths(limits, ls, &ls.v[i], err);
-    return fate;
+    for (size_t i = 0; outcome == SERIES_KEPT && i < ls.n; i++)
+        outcome = check_lengths(limits, ls, &ls.v[i], err);
+    return outcome;
 }
 
-static enum series_fate refuse_names(struct labels ls, struct err *err)
+static enum series_outcome reject_names(struct labels ls, struct err *err)
 {
     struct buf text = { 0 };
     labels_write_prometheus(&text, ls);
     err_set(err, ERR_INVALID, "invalid metric name or label names: %.*s", STR_ARG(buf_view(&text)));
     buf_deinit(&text);
-    return SERIES_REFUSED;
+    return SERIES_REJECTED;
 }
 
-enum series_fate series_for(const struct scrape_config *config, struct labels target,
-                            struct labels exposed, bool duplicate, struct arena *a,
-                            struct labels *out, struct err *err)
+enum series_outcome series_for(const struct scrape_config *config, struct labels target,
+                               struct labels exposed, bool duplicate, struct arena *a,
+                               struct labels *out, struct err *err)
 {
-    struct labels ls = with_target(config->honor_labels, target, exposed, a);
+    struct labels ls = merge_target_labels(config->honor_labels, target, exposed, a);
     if (!relabel_apply(config->metric_relabel, config->metric_relabel_count, ls, a, &ls) ||
         ls.n == 0)
         return SERIES_DROPPED;
+
     if (!labels_has(ls, NAME)) {
         err_set(err, ERR_INVALID, "missing metric name (__name__ label)");
-        return SERIES_REFUSED;
+        return SERIES_REJECTED;
     }
     if (!names_are_valid(config->validation, ls))
-        return refuse_names(ls, err);
-    enum series_fate fate = check_limits(&config->limits, ls, err);
-    for (size_t i = 1; duplicate && fate == SERIES_KEPT && i < ls.n; i++) {
+        return reject_names(ls, err);
+
+    enum series_outcome outcome = check_limits(&config->limits, ls, err);
+    for (size_t i = 1; duplicate && outcome == SERIES_KEPT && i < ls.n; i++) {
         if (str_eq(ls.v[i - 1].name, ls.v[i].name)) {
             err_set(err, ERR_INVALID, "label name \"%.*s\" is not unique: invalid sample",
                     STR_ARG(ls.v[i].name));
-            fate = SERIES_REFUSED;
+            outcome = SERIES_REJECTED;
         }
     }
+
     *out = ls;
-    return fate;
+    return outcome;
 }

@@ -1,22 +1,28 @@
-/* From a series as a target exposes it to the series as it is stored: target labels, relabeling, what upstream refuses.
- * Pure. Upstream: prometheus scrape/scrape.go (mutateSampleLabels, verifyLabelLimits). */
+/* Turns the labels that a target exposes into the labels that are stored. It adds the target's
+ * labels, applies metric relabeling, and validates names and limits. The functions keep no state.
+ * The behaviour matches mutateSampleLabels and verifyLabelLimits in Prometheus's scrape/scrape.go.
+ */
 #ifndef TOCSIN_SCRAPE_SERIES_INT_H
 #define TOCSIN_SCRAPE_SERIES_INT_H
 
 #include "scrape/scrape_config.h"
 
-enum series_fate {
+enum series_outcome {
     SERIES_KEPT,
-    SERIES_DROPPED,  /* by relabeling */
-    SERIES_REFUSED,  /* the scrape fails */
-    SERIES_TOO_WIDE, /* the same, by a limit on labels */
+    SERIES_DROPPED,              /* Relabeling dropped the series. */
+    SERIES_REJECTED,             /* The series is invalid, and the scrape fails. */
+    SERIES_LABEL_LIMIT_EXCEEDED, /* The series exceeds a label limit, and the scrape fails. */
 };
-/* exposed: sorted, with labels whose value is empty; duplicate: a name is there twice. target: its public labels. *out lives
- * in the arena, and in what the others point to. */
-enum series_fate series_for(const struct scrape_config *config, struct labels target,
-                            struct labels exposed, bool duplicate, struct arena *a,
-                            struct labels *out, struct err *err);
-/* Target labels and a name; a report series of that target. */
+
+/* Computes the stored labels of a series. exposed is sorted and may contain empty values; duplicate
+ * is true if it contains a name twice. target holds the target's public labels. *out is allocated
+ * in the arena and borrows strings from the inputs. Sets err for the outcomes that fail the scrape.
+ */
+enum series_outcome series_for(const struct scrape_config *config, struct labels target,
+                               struct labels exposed, bool duplicate, struct arena *a,
+                               struct labels *out, struct err *err);
+
+/* Returns the labels of a report series such as "up": the target's labels and the metric name. */
 struct labels series_of_report(struct labels target, struct str name, struct arena *a);
 
 #endif

@@ -1,3 +1,4 @@
+/* The names, types and descriptions of the scrape metrics. */
 #include "scrape/stats.h"
 
 static const double quantiles[] = { 0.01, 0.05, 0.5, 0.9, 0.99 };
@@ -69,7 +70,8 @@ const struct metric_desc scrape_metrics[] = {
         struct scrape_stats, interval_length, "prometheus_target_interval_length_seconds",
         "Measured time from one scrape of a target to the next, by configured interval.",
         "interval", quantiles),
-    METRIC_VEC(COUNTER, struct scrape_stats, left_out, "tocsin_target_series_left_out_total",
+    METRIC_VEC(COUNTER, struct scrape_stats, left_out,
+               "tocsin_target_series_limit_dropped_samples_total",
                "Samples of new series discarded because their target had reached series_limit.",
                "scrape_job"),
     METRIC_VEC(

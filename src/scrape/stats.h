@@ -1,5 +1,5 @@
-/* What scraping counts: upstream's prometheus_target_* and a few of our own. One struct for all threads, so its counters are
- * the shared kind; the vectors' children are looked up once for each pool. */
+/* The scrape metrics: Prometheus's prometheus_target_* metrics and a few of tocsin's own. All
+ * threads share one struct, so its counters must be updated with the thread-safe functions. */
 #ifndef TOCSIN_SCRAPE_STATS_H
 #define TOCSIN_SCRAPE_STATS_H
 

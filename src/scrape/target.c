@@ -1,3 +1,5 @@
+/* Builds scrape targets from discovered labels: applies the job's defaults, relabels, validates and
+ * computes the URL. It also stores the result of each target's last scrape. */
 #include "scrape/target.h"
 
 #include "base/mem.h"
@@ -24,9 +26,9 @@ struct str target_health_text(enum target_health h)
     return texts[h];
 }
 
-/* ---- labels ---- */
+/* ---- Labels ---- */
 
-static bool has(const struct label *v, size_t n, struct str name)
+static bool has_nonempty_label(const struct label *v, size_t n, struct str name)
 {
     for (size_t i = 0; i < n; i++) {
         if (str_eq(v[i].name, name))
@@ -63,6 +65,7 @@ struct labels target_discovered(const struct scrape_config *config,
     struct labels own = group->targets[i];
     struct label *v = arena_alloc_array(
         a, own.n + group->labels.n + ARRAY_LEN(defaults) + config->params.n, sizeof *v);
+
     size_t n = 0;
     for (size_t k = 0; k < own.n; k++)
         v[n++] = own.v[k];
@@ -70,20 +73,21 @@ struct labels target_discovered(const struct scrape_config *config,
         if (!labels_has(own, group->labels.v[k].name))
             v[n++] = group->labels.v[k];
     }
+
     for (size_t k = 0; k < ARRAY_LEN(defaults); k++) {
-        if (!has(v, n, defaults[k].name))
+        if (!has_nonempty_label(v, n, defaults[k].name))
             v[n++] = defaults[k];
     }
     for (size_t k = 0; k < config->params.n; k++) {
         const struct str_lists_entry *p = &config->params.v[k];
         struct str name = arena_printf(a, "__param_%.*s", STR_ARG(p->key));
-        if (p->values.n && !has(v, n, name))
+        if (p->values.n && !has_nonempty_label(v, n, name))
             v[n++] = (struct label){ name, p->values.v[0] };
     }
     return labels_normalize(v, n);
 }
 
-/* ---- what can be a target ---- */
+/* ---- Validation ---- */
 
 static bool read_duration(struct labels ls, struct str name, const char *what, int64_t *ms,
                           struct err *err)
@@ -93,7 +97,7 @@ static bool read_duration(struct labels ls, struct str name, const char *what, i
     return *ms != 0 || err_set(err, ERR_INVALID, "scrape %s cannot be 0", what);
 }
 
-static bool check(struct labels ls, struct arena *a, struct err *err)
+static bool validate_labels(struct labels ls, struct arena *a, struct err *err)
 {
     const struct {
         struct str name;
@@ -106,11 +110,13 @@ static bool check(struct labels ls, struct arena *a, struct err *err)
     struct str address = labels_get(ls, ADDRESS);
     int64_t interval, timeout;
     bool ignored;
+
     if (address.n == 0)
         return err_set(err, ERR_INVALID, "no address");
     if (str_find_byte(address, '/') != STR_NPOS)
         return err_set(err, ERR_INVALID, "%.*s is not a valid hostname",
                        STR_ARG(go_quote_in(a, address)));
+
     if (!read_duration(ls, INTERVAL, "interval", &interval, err) ||
         !read_duration(ls, TIMEOUT, "timeout", &timeout, err))
         return false;
@@ -119,6 +125,7 @@ static bool check(struct labels ls, struct arena *a, struct err *err)
                        "scrape timeout cannot be greater than scrape interval (%.*s > %.*s)",
                        STR_ARG(go_quote_in(a, labels_get(ls, TIMEOUT))),
                        STR_ARG(go_quote_in(a, labels_get(ls, INTERVAL))));
+
     for (size_t i = 0; i < ARRAY_LEN(bools); i++) {
         struct str v = labels_get(ls, bools[i].name);
         if (v.n && !num_parse_bool(v, &ignored))
@@ -136,8 +143,9 @@ bool target_labels(const struct scrape_config *config, struct labels discovered,
     *dropped = !relabel_apply(config->relabel, config->relabel_count, discovered, a, &ls);
     if (*dropped)
         return true;
-    if (!check(ls, a, err))
+    if (!validate_labels(ls, a, err))
         return false;
+
     struct label *v = arena_alloc_array(a, ls.n + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++) {
@@ -149,13 +157,14 @@ bool target_labels(const struct scrape_config *config, struct labels discovered,
                            STR_ARG(go_quote_in(a, ls.v[i].value)));
         v[n++] = ls.v[i];
     }
+
     if (!labels_has(ls, STR("instance")))
         v[n++] = (struct label){ STR("instance"), labels_get(ls, ADDRESS) };
     *out = labels_normalize(v, n);
     return true;
 }
 
-/* ---- the target ---- */
+/* ---- Targets ---- */
 
 static void query_pair(struct buf *b, struct str name, struct str value)
 {
@@ -166,7 +175,8 @@ static void query_pair(struct buf *b, struct str name, struct str value)
     http_query_escape(b, value);
 }
 
-/* Parameters by name. A __param_ label takes the place of the first value of its name. */
+/* Writes the query string, sorted by name, by merging the job's params with the __param_ labels. A
+ * label replaces the first value of its parameter. */
 static void write_query(struct buf *b, const struct str_lists *params, struct labels ls)
 {
     size_t k = 0, i = 0;
@@ -178,6 +188,7 @@ static void write_query(struct buf *b, const struct str_lists *params, struct la
         int order = !label ? 1 : !listed ? -1 : str_cmp(name, params->v[k].key);
         if (!label && !listed)
             return;
+
         const struct str_list *values = order >= 0 ? &params->v[k++].values : NULL;
         if (order <= 0)
             query_pair(b, name, ls.v[i++].value);
@@ -216,8 +227,9 @@ struct target *target_new(const struct scrape_config *config, struct labels labe
     struct err ignored;
     atomic_init(&t->refs, 1);
     arena_init(&t->memory, ARENA_NO_LIMIT);
-    lock_init(&t->lock);
+    mutex_init(&t->lock);
     t->last_scrape = WIRE_TIME_ZERO;
+
     t->labels = labels_copy(&t->memory, labels);
     struct label *visible = arena_alloc_array(&t->memory, labels.n, sizeof *visible);
     size_t n = 0;
@@ -226,11 +238,15 @@ struct target *target_new(const struct scrape_config *config, struct labels labe
             visible[n++] = t->labels.v[i];
     }
     t->visible = (struct labels){ visible, n };
+
     t->url = url_of(config, t->labels, &t->memory);
     t->hash = str_hash(t->url, labels_fingerprint(t->labels));
+
     bool timed = duration_parse(labels_get(labels, INTERVAL), &t->interval_ms, &ignored) &&
                  duration_parse(labels_get(labels, TIMEOUT), &t->timeout_ms, &ignored);
-    ASSERT(timed && t->timeout_ms <= t->interval_ms); /* target_labels() has checked them */
+
+    /* target_labels() has validated both durations. */
+    ASSERT(timed && t->timeout_ms <= t->interval_ms);
     t->native_histograms = bool_label(labels, NATIVE, config->native_histograms);
     t->always_classic_histograms =
         bool_label(labels, ALWAYS_CLASSIC, config->always_classic_histograms);
@@ -248,21 +264,21 @@ static void replace_text(struct str *to, struct str s)
 
 void target_force_error(struct target *t, struct str why)
 {
-    lock_take(&t->lock);
+    mutex_lock(&t->lock);
     replace_text(&t->forced_error, why);
-    lock_give(&t->lock);
+    mutex_unlock(&t->lock);
 }
 
 void target_report(struct target *t, struct wire_time at, double duration_s, uint64_t left_out,
                    const struct err *err)
 {
-    lock_take(&t->lock);
+    mutex_lock(&t->lock);
     t->health = err->code ? TARGET_DOWN : TARGET_UP;
     t->last_scrape = at;
     t->last_duration_s = duration_s;
-    t->left_out = left_out;
+    t->series_limit_dropped = left_out;
     replace_text(&t->last_error, err->code ? err_text(err) : STR_EMPTY);
-    lock_give(&t->lock);
+    mutex_unlock(&t->lock);
 }
 
 struct target *target_retain(struct target *t)
@@ -277,7 +293,7 @@ void target_release(struct target *t)
         return;
     mem_free((void *)(uintptr_t)t->last_error.p);
     mem_free((void *)(uintptr_t)t->forced_error.p);
-    lock_deinit(&t->lock);
+    mutex_deinit(&t->lock);
     arena_deinit(&t->memory);
     mem_free(t);
 }

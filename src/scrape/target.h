@@ -1,7 +1,8 @@
-/* A target: what service discovery said, with the job's defaults, after relabeling; and how its last scrape went.
+/* A scrape target: its labels after the job's defaults and relabeling were applied, and the result
+ * of its last scrape.
  *
- * A target is counted and its labels never change, so that the API reads it while it is scraped; its status is under a lock
- * of its own. Upstream: prometheus scrape/target.go. */
+ * A target is reference-counted. Its labels are immutable and its status has its own lock, so any
+ * thread can read it while it is scraped. The corresponding Prometheus code is scrape/target.go. */
 #ifndef TOCSIN_SCRAPE_TARGET_H
 #define TOCSIN_SCRAPE_TARGET_H
 
@@ -19,38 +20,57 @@ struct scrape_cache;
 
 struct target {
     atomic_uint refs;
-    struct labels labels;  /* all of them after relabeling, __address__ and the like included */
-    struct labels visible; /* those of its series: without __ in front */
+
+    /* All labels after relabeling, including internal ones such as __address__. */
+    struct labels labels;
+
+    /* The labels added to its series, which are those that do not start with "__". */
+    struct labels visible;
     struct str url;
-    uint64_t hash; /* of labels and url: who has it is the same target */
+    uint64_t hash; /* The hash of labels and url, which identifies the target. */
     int64_t interval_ms, timeout_ms;
     bool native_histograms, always_classic_histograms, classic_to_nhcb;
-    struct arena memory; /* of the above */
+    struct arena memory; /* Owns the labels and the URL. */
 
-    struct lock lock; /* guards what follows; taken alone */
+    struct mutex lock; /* Protects the fields below. */
     enum target_health health;
-    struct str last_error;        /* heap; empty: none */
-    struct str forced_error;      /* heap; not empty: it is not scraped, and this is why */
-    struct wire_time last_scrape; /* WIRE_TIME_ZERO: never */
+    struct str last_error; /* Heap-allocated. Empty if the last scrape succeeded. */
+
+    /* Heap-allocated. If not empty, scrapes fail with this error without a request. */
+    struct str forced_error;
+    struct wire_time last_scrape; /* WIRE_TIME_ZERO before the first scrape. */
     double last_duration_s;
-    uint64_t left_out;          /* series of the last page, by series_limit */
-    struct scrape_cache *cache; /* for its metadata; NULL: none yet */
+    uint64_t series_limit_dropped; /* Samples that series_limit dropped in the last scrape. */
+
+    /* Gives access to the metadata. NULL while the target is not running. */
+    struct scrape_cache *cache;
 };
 
-/* Labels before relabeling, sorted; in the arena and in what the others point to. */
+/* Returns the sorted labels of target i of a group before relabeling. They are allocated in the
+ * arena and borrow strings from config and group. */
 struct labels target_discovered(const struct scrape_config *config,
                                 const struct target_group *group, size_t i, struct arena *a);
-/* The same, relabeled and checked. False with err: it cannot be a target. *dropped: relabeling dropped it. */
+
+/* Relabels and validates discovered labels. If relabeling drops the target, sets *dropped and
+ * leaves *out unset. Returns false if the target is invalid. */
 MUST_CHECK bool target_labels(const struct scrape_config *config, struct labels discovered,
                               struct arena *a, struct labels *out, bool *dropped, struct err *err);
-/* What target_new() makes of these labels: who has the same hash is the same target. */
+
+/* Returns the hash that target_new() would give a target with these labels. */
 uint64_t target_hash(const struct scrape_config *config, struct labels labels, struct arena *a);
-/* One reference. `labels` as target_labels() gave them; copied. */
+
+/* Creates a target with one reference. It copies labels, which must come from target_labels(). */
 struct target *target_new(const struct scrape_config *config, struct labels labels);
-void target_force_error(struct target *t, struct str why); /* empty: scrape it */
-void target_report(struct target *t, struct wire_time at, double duration_s, uint64_t left_out,
-                   const struct err *err); /* no code: it is up */
+
+/* Makes scrapes fail with the given text, which is copied. An empty text restores scraping. */
+void target_force_error(struct target *t, struct str why);
+
+/* Records the result of a scrape. The target is up if err has no error code. */
+void target_report(struct target *t, struct wire_time at, double duration_s,
+                   uint64_t series_limit_dropped, const struct err *err);
 struct target *target_retain(struct target *t);
-void target_release(struct target *t); /* any thread; NULL is fine */
+
+/* Drops a reference. Accepts NULL. */
+void target_release(struct target *t);
 
 #endif

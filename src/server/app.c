@@ -1,10 +1,16 @@
-/* The life of the process:
+/* Startup, configuration loading and shutdown of the server.
  *
- *     flags, configuration -> sandbox -> listeners bound (with a Prometheus half: ajar) -> stores restored -> mesh bound -> generation built -> threads run
- *       -> routed -> serving -> (reload)* -> listeners closed -> no more flushes -> attempts end (5 s)
- *       -> the cluster is left -> snapshots -> exit
+ * 1. Parse the feature flags, load the configuration and enter the sandbox.
+ * 2. Bind the HTTP listeners. With the Prometheus component, they start serving immediately, so
+ *    that the progress of WAL replay is visible.
+ * 3. Restore the stores, bind the gossip port and apply the first configuration.
+ * 4. Enable all routes, and serve requests and reloads until a signal or /-/quit arrives.
+ * 5. Close the listeners, stop flushing alert groups and wait up to DRAIN_MS for notification
+ *    attempts.
+ * 6. Leave the cluster, write snapshots and exit.
  *
- * A second SIGTERM ends the process at once: after the first the default action is restored. */
+ * The first SIGTERM restores the signal's default action, so a second one ends the process
+ * immediately. */
 #include "server/app.h"
 
 #include "base/crypto/aead.h"
@@ -55,12 +61,12 @@ struct app {
         config_names; /* The paths of the configuration files, separated by commas, for messages. */
     struct process process;
     struct signals *signals;
-    struct arena arena; /* texts that live as long as the process */
+    struct arena arena; /* Holds strings that live as long as the process. */
     struct app_stats stats;
     struct metric_desc build_info;
 
-    struct auto_reload *auto_reload; /* NULL: the configuration is read when somebody asks */
-    bool has_alerts, has_prometheus; /* what runs */
+    struct auto_reload *auto_reload; /* NULL unless automatic reloading is enabled. */
+    bool has_alerts, has_prometheus; /* The components that run. */
 
     struct web_access *access;
     struct http_server *server;
@@ -68,13 +74,13 @@ struct app {
     struct api api;
     struct web web;
     struct storage_opening replay;
-    struct api_v1 early_v1; /* while the Prometheus half starts */
-    struct alert_half *alerts;
-    struct prometheus_half *prometheus;
+    struct api_v1 early_v1; /* Serves the v1 API while the Prometheus component starts. */
+    struct alertmanager *alerts;
+    struct prometheus *prometheus;
 
     atomic_bool serving, wants_memory;
-    atomic_bool failed; /* ends with exit code 1 */
-    bool quitting;      /* a signal came */
+    atomic_bool failed; /* The process will exit with code 1. */
+    bool quitting;      /* A termination signal was received. */
 };
 
 /* ---- versions ---- */
@@ -90,7 +96,7 @@ void app_version_block(struct buf *out, struct str name, const char *commit)
     buf_printf(out, "  %-18s %s\n", "tags:",
                "alertmanager " VERSION_OF_ALERTMANAGER ", prometheus " VERSION_OF_PROMETHEUS);
     if (page_assets_count == 0)
-        buf_printf(out, "  %-18s %s\n", "pages:", "none (they need npm and esbuild)");
+        buf_printf(out, "  %-18s %s\n", "web UI:", "none (building them requires npm and esbuild)");
 }
 
 /* ---- configuration ---- */
@@ -122,18 +128,18 @@ static void warn_of_finding(void *arg, const struct config_finding *finding)
 }
 
 /* Appends a line with the file, line number and field of the error, if the loader found them. */
-static void append_error_place(struct buf *place, const struct config_input *input)
+static void append_error_location(struct buf *location, const struct config_input *input)
 {
     for (size_t i = 0; i < input->notices->n; i++) {
-        if (input->notices->v[i].kind != NOTICE_PLACE)
+        if (input->notices->v[i].kind != NOTICE_LOCATION)
             continue;
-        buf_printf(place, "\n%.*s: ", STR_ARG(input->path));
-        notice_write(place, &input->notices->v[i]);
+        buf_printf(location, "\n%.*s: ", STR_ARG(input->path));
+        notice_write(location, &input->notices->v[i]);
     }
 }
 
-/* Reads and loads all configuration files, and logs their notices. `place` may be NULL; see append_error_place(). */
-static bool read_config(struct app *a, struct config **c, struct buf *place, struct err *err)
+/* Reads and loads all configuration files, and logs their notices. `place` may be NULL; see append_error_location(). */
+static bool read_config(struct app *a, struct config **c, struct buf *location, struct err *err)
 {
     const struct str_list *files = &a->o->config_files;
     struct arena arena;
@@ -165,8 +171,8 @@ static bool read_config(struct app *a, struct config **c, struct buf *place, str
 
     for (size_t i = 0; i < files->n; i++) {
         log_notices(inputs[i].notices, inputs[i].path);
-        if (place)
-            append_error_place(place, &inputs[i]);
+        if (location)
+            append_error_location(location, &inputs[i]);
         notices_deinit(inputs[i].notices);
     }
     arena_deinit(&arena);
@@ -178,32 +184,37 @@ static bool load_config(void *arg, struct config **c, struct err *err)
     return read_config(arg, c, NULL, err);
 }
 
-/* For a reload: what runs is fixed at start. */
-static bool load_same_halves(void *arg, struct config **c, struct err *err)
+/* Loads the configuration for a reload, and rejects it if it would add or remove a component. */
+static bool load_for_reload(void *arg, struct config **c, struct err *err)
 {
     struct app *a = arg;
-    struct buf place = { 0 };
+    struct buf location = { 0 };
     auto_reload_reading(a->auto_reload);
-    if (!read_config(a, c, &place, err)) {
+    if (!read_config(a, c, &location, err)) {
         if (!a->has_alerts && err->code == ERR_INVALID)
             err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->config_names));
         if (!a->has_alerts)
             err_wrap(err, "couldn't load configuration (--config.file=%s)",
                      bind_quote(a->config_names).text);
-        err_set(err, err->code, "%s%.*s", err->text, STR_ARG(buf_view(&place)));
-        buf_deinit(&place);
+        err_set(err, err->code, "%s%.*s", err->text, STR_ARG(buf_view(&location)));
+        buf_deinit(&location);
         return false;
     }
-    confine_reloaded(*c);
+
+    server_sandbox_reload(*c);
     config_lint(*c, fs_posix(), warn_of_finding, NULL);
-    bool alerts = (*c)->alert_half, prometheus = (*c)->prometheus.present;
+
+    bool alerts = (*c)->has_alertmanager, prometheus = (*c)->prometheus.present;
     if (alerts == a->has_alerts && prometheus == a->has_prometheus)
         return true;
+
     config_release(*c);
-    bool of_alerts = alerts != a->has_alerts;
-    return err_set(err, ERR_INVALID, "what runs is fixed at start: this file would %s the %s half",
-                   (of_alerts ? alerts : prometheus) ? "add" : "remove",
-                   of_alerts ? "alert" : "Prometheus");
+    bool alerts_differ = alerts != a->has_alerts;
+    return err_set(
+        err, ERR_INVALID,
+        "a restart is required to change components: this file would %s the %s component",
+        (alerts_differ ? alerts : prometheus) ? "add" : "remove",
+        alerts_differ ? "Alertmanager" : "Prometheus");
 }
 
 static const struct config *running_config(void *arg)
@@ -211,65 +222,67 @@ static const struct config *running_config(void *arg)
     return reload_config(((struct app *)arg)->process.reload);
 }
 
-/* The mesh cannot be joined at all. Any thread. */
-static void request_failed_end(void *arg)
+/* Stops the server with an error because it cannot join the cluster. May be called on any thread.
+ */
+static void request_failure_exit(void *arg)
 {
     struct app *a = arg;
     atomic_store(&a->failed, true);
     loop_stop(a->process.loop);
 }
 
-/* The halves do not know each other: what the Prometheus halves of replicas say to each other passes by here. */
-static void from_mesh(void *arg, struct str key, struct str bytes)
+/* Forwards a gossip message to the Prometheus component. The components do not depend on each
+ * other, so this file connects them. */
+static void forward_gossip_message(void *arg, struct str key, struct str bytes)
 {
     struct app *a = arg;
     if (a->prometheus)
-        prometheus_half_heard(a->prometheus, key, bytes);
+        prometheus_receive_gossip(a->prometheus, key, bytes);
 }
 
-static bool start_alert_half(struct app *a, struct err *err)
+static bool start_alertmanager(struct app *a, struct err *err)
 {
-    const struct mesh_thread_options mesh = { .fatal = request_failed_end,
-                                              .other_keys = prometheus_half_mesh_keys,
-                                              .other = from_mesh,
-                                              .arg = a };
-    if (!alert_half_start(&a->process, &mesh, &a->alerts, err))
+    const struct gossip_thread_options gossip = { .fatal = request_failure_exit,
+                                                  .other_keys = prometheus_gossip_keys,
+                                                  .other = forward_gossip_message,
+                                                  .arg = a };
+    if (!alertmanager_start(&a->process, &gossip, &a->alerts, err))
         return false;
-    a->process.alerts.ask = alert_half_ask;
-    a->process.alerts.tell = alert_half_tell;
+    a->process.alerts.request = alertmanager_submit;
+    a->process.alerts.broadcast = alertmanager_broadcast;
     a->process.alerts.arg = a->alerts;
-    a->process.alerts.source = alert_half_source(a->alerts);
+    a->process.alerts.source = alertmanager_source(a->alerts);
     return true;
 }
 
-static bool start_prometheus_half(struct app *a, const struct config *c, struct err *err)
+static bool start_prometheus(struct app *a, const struct config *c, struct err *err)
 {
-    const struct prometheus_half_options options = { .process = &a->process,
-                                                     .config = c,
-                                                     .route_prefix = a->web.prefix,
-                                                     .started = a->api.backend.started,
-                                                     .replay = &a->replay };
-    if (!prometheus_half_start(&options, &a->prometheus, err))
+    const struct prometheus_options options = { .process = &a->process,
+                                                .config = c,
+                                                .route_prefix = a->web.prefix,
+                                                .started = a->api.backend.started,
+                                                .replay = &a->replay };
+    if (!prometheus_start(&options, &a->prometheus, err))
         return false;
-    a->web.v1 = prometheus_half_api(a->prometheus);
+    a->web.v1 = prometheus_api(a->prometheus);
     return true;
 }
 
 /* ---- HTTP ---- */
 
-static void backend_ask(void *arg, struct api_ask *q)
+static void backend_request(void *arg, struct api_op *q)
 {
     struct app *a = arg;
-    if (q->what == API_RELOAD)
-        reload_ask(a->process.reload, q);
+    if (q->type == API_RELOAD)
+        reload_request(a->process.reload, q);
     else
-        alert_half_ask(a->alerts, q);
+        alertmanager_submit(a->alerts, q);
 }
 
 static bool is_ready(void *arg, struct buf *why)
 {
     struct app *a = arg;
-    return atomic_load(&a->serving) && (!a->alerts || alert_half_is_ready(a->alerts, why));
+    return atomic_load(&a->serving) && (!a->alerts || alertmanager_is_ready(a->alerts, why));
 }
 
 static void request_quit(void *arg)
@@ -277,12 +290,14 @@ static void request_quit(void *arg)
     loop_stop(((struct app *)arg)->process.loop);
 }
 
+/* Selects the systemd sockets, the configured addresses or the default port of each component, and
+ * returns their number. */
 static size_t choose_listeners(struct app *a, struct http_listener *out)
 {
     size_t n = 0;
     if (a->o->web_systemd_socket) {
         int first;
-        size_t fds = service_listen_fds(&first);
+        size_t fds = systemd_listen_fds(&first);
         for (size_t i = 0; i < fds && n < LISTENERS_MAX; i++)
             out[n++] = (struct http_listener){ .fd = first + (int)i };
         return n;
@@ -296,8 +311,8 @@ static size_t choose_listeners(struct app *a, struct http_listener *out)
     return n;
 }
 
-/* Whether the process lives must be known most when its connections are all taken. */
-static bool is_vital(const struct http_request *req)
+/* Identifies health checks, which must be served even when the connection limit is reached. */
+static bool is_health_check(const struct http_request *req)
 {
     return str_ends(req->path, STR("/-/healthy")) || str_ends(req->path, STR("/-/ready"));
 }
@@ -308,9 +323,11 @@ static bool bind_listeners(struct app *a, struct err *err)
     size_t n = a->listeners_count = choose_listeners(a, listeners);
     if (n == 0)
         return err_set(err, ERR_INVALID, "no socket activation file descriptors found");
+
     a->process.web = a->access = web_access_open(fs_posix(), a->o->web_config_file, err);
     if (!a->access)
         return false;
+
     int64_t timeout_ns = a->o->web_timeout_ns > 0 ? a->o->web_timeout_ns : 0;
     struct buf shown = { 0 };
     go_duration_write(&shown, timeout_ns);
@@ -324,10 +341,11 @@ static bool bind_listeners(struct app *a, struct err *err)
         .hooks = web_access_hooks(a->access),
         .handle = web_access_serve,
         .arg = &a->web,
-        .vital = is_vital,
+        .is_health_check = is_health_check,
         .timeout_text = arena_printf(&a->arena, "Exceeded configured timeout of %.*s.\n",
                                      STR_ARG(buf_view(&shown))),
     };
+
     buf_deinit(&shown);
     a->server = http_server_new(&config, err);
     if (!a->server)
@@ -345,6 +363,7 @@ static bool is_quote(char c)
     return c == '"' || c == '\'';
 }
 
+/* Determines the external URL and the route prefix. */
 static bool external_url(struct app *a, struct err *err)
 {
     struct http_url u;
@@ -352,37 +371,44 @@ static bool external_url(struct app *a, struct err *err)
     if (text.n == 0)
         text = arena_printf(&a->arena, "http://%.*s:%u/", STR_ARG(a->process.hostname),
                             (unsigned)http_server_port(a->server, 0));
-    if (is_quote(text.p[0]) ||
-        is_quote(
-            text.p[text.n - 1])) /* of a shell or a YAML file; alone they would pass for a path */
+
+    /* Stray quotes from a shell or a YAML file would otherwise be accepted as part of a path. */
+    if (is_quote(text.p[0]) || is_quote(text.p[text.n - 1]))
         return err_set(
             err, ERR_INVALID,
             "failed to determine external URL: it must not begin or end with quotes: %.*s",
             STR_ARG(text));
+
     if (!http_url_parse(&a->arena, text, &u, err))
         return err_wrap(err, "failed to determine external URL");
-    /* Notifications need a link that leads here from anywhere. Prometheus alone is content with a path, /prometheus say. */
+
+    /* Links in notifications must be absolute. Prometheus alone also accepts a path such as
+     * /prometheus. */
     if (a->has_alerts && !str_eq(u.scheme, STR("http")) && !str_eq(u.scheme, STR("https"))) {
         err_set(err, ERR_INVALID,
                 "\"%.*s\": invalid \"%.*s\" scheme, only 'http' and 'https' are supported",
                 STR_ARG(text), STR_ARG(u.scheme));
         return err_wrap(err, "failed to determine external URL");
     }
+
     struct str path = u.path;
     while (path.n && path.p[path.n - 1] == '/')
         path.n--;
     u.path = path.n && path.p[0] != '/' ? arena_printf(&a->arena, "/%.*s", STR_ARG(path)) : path;
     u.raw_path = STR_EMPTY;
     a->process.external_url = http_url_text(&a->arena, &u);
+
     struct str prefix = a->o->web_route_prefix.n ? a->o->web_route_prefix : u.path;
     a->web.prefix = web_prefix(&a->arena, prefix);
     return true;
 }
 
-/* Upstream's default is the greater of CPUs and 8. There a request that is being answered has a goroutine that runs; here it
- * mostly waits its turn at the alert thread and costs a few KiB: a burst of clients that upstream would answer must not be
- * refused for that. */
-static int get_limit(const struct options *o)
+/* Returns the limit on concurrent GET requests to the Alertmanager API.
+ *
+ * Alertmanager's default is the number of CPUs, and at least 8, because each request runs in a
+ * goroutine. In tocsin, a request mostly waits for the alert thread and costs a few KiB. The
+ * default is therefore higher, so that a burst that Alertmanager would serve is not rejected. */
+static int get_request_limit(const struct options *o)
 {
     enum { LEAST = 8, WAITING_PER_RUNNING = 16 };
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
@@ -394,17 +420,18 @@ static int get_limit(const struct options *o)
 static void prepare_web(struct app *a)
 {
     a->api.backend = (struct api_backend){
-        .arg = a, .ask = backend_ask, .config = running_config, .started = clock_wall()
+        .arg = a, .submit = backend_request, .config = running_config, .started = clock_wall()
     };
     a->api.mode = features_matcher_mode(&a->process.features);
     a->api.version = STR(VERSION_OF_ALERTMANAGER);
     a->api.revision = STR("tocsin-" TOCSIN_VERSION);
     a->api.ack_max_age_ms = a->o->ack_max_age_ms;
-    a->api.route_labels = alert_half_route_labels;
+    a->api.route_labels = alertmanager_route_labels;
     a->api.flags = flag_list(&a->arena, &tocsin_command, a->o, &a->api.flags_count);
+
     a->web.api = a->has_alerts ? &a->api : NULL;
     a->web.control = &a->api;
-    a->web.get_limit = get_limit(a->o);
+    a->web.get_limit = get_request_limit(a->o);
     a->early_v1 = (struct api_v1){ .is_starting = true,
                                    .replay = &a->replay,
                                    .started = a->api.backend.started };
@@ -436,7 +463,7 @@ static void register_metrics(struct app *a)
     }
 }
 
-/* ---- flags that only make sense within bounds ---- */
+/* ---- flag validation ---- */
 
 static bool check_positive(const char *name, int64_t v, struct err *err)
 {
@@ -487,20 +514,20 @@ static bool check_options(const struct options *o, const struct features *f, boo
     return ok && check_prometheus_options(o, err);
 }
 
-/* ---- start and end ---- */
+/* ---- startup and shutdown ---- */
 
 static void on_signal(void *arg, int signo)
 {
     struct app *a = arg;
     if (signo == SIGHUP) {
-        reload_ask(a->process.reload, NULL);
+        reload_request(a->process.reload, NULL);
         return;
     }
     a->quitting = true;
     loop_stop(a->process.loop);
 }
 
-static bool listen_now(struct app *a, struct err *err)
+static bool start_listening(struct app *a, struct err *err)
 {
     if (!http_server_start(a->server, err))
         return false;
@@ -515,13 +542,14 @@ static bool listen_now(struct app *a, struct err *err)
 
 static bool serve(struct app *a, struct err *err)
 {
-    if ((!a->has_prometheus && !listen_now(a, err)) || !service_has_files_left(err))
+    if ((!a->has_prometheus && !start_listening(a, err)) || !fd_limit_check_spare(err))
         return false;
+
     web_open(&a->web);
     atomic_store(&a->serving, true);
-    if (a->has_prometheus) /* scripts wait for this line */
+    if (a->has_prometheus) /* Scripts wait for this log message. */
         log_info("Server is ready to receive web requests.");
-    (void)service_notify(STR("READY=1"));
+    (void)systemd_notify(STR("READY=1"));
     return true;
 }
 
@@ -530,19 +558,23 @@ static void shut_down(struct app *a)
     reload_stop(a->process.reload);
     if (!atomic_exchange(&a->serving, false))
         web_close(&a->web);
-    (void)service_notify(STR("STOPPING=1"));
+    (void)systemd_notify(STR("STOPPING=1"));
+
     if (a->server)
         (void)http_server_stop(a->server, DRAIN_MS);
-    prometheus_half_quiesce(a->prometheus, DRAIN_MS);
-    alert_half_quiesce(a->alerts, DRAIN_MS);
-    alert_half_stop(a->alerts);
+
+    prometheus_quiesce(a->prometheus, DRAIN_MS);
+    alertmanager_quiesce(a->alerts, DRAIN_MS);
+    alertmanager_stop(a->alerts);
+
     http_server_free(a->server);
-    prometheus_half_stop(a->prometheus);
-    alert_half_free(a->alerts);
+    prometheus_stop(a->prometheus);
+    alertmanager_free(a->alerts);
+
     reload_free(a->process.reload);
     auto_reload_free(a->auto_reload);
     web_access_close(a->access);
-    confine_end();
+    server_sandbox_stop();
 }
 
 static void restore_default_signals(void)
@@ -556,10 +588,10 @@ static void restore_default_signals(void)
     pthread_sigmask(SIG_UNBLOCK, &set, NULL);
 }
 
-/* All that comes before the first configuration is put into force. */
+/* Performs all startup work that precedes applying the first configuration. */
 static bool prepare(struct app *a, const struct config *c, struct err *err)
 {
-    a->has_alerts = c->alert_half;
+    a->has_alerts = c->has_alertmanager;
     a->has_prometheus = c->prometheus.present;
     data_dirs_choose(&a->options, c, fs_posix());
     if (!check_options(a->o, &a->process.features, a->has_prometheus, err) ||
@@ -567,28 +599,34 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
           err_wrap(err, "error parsing the feature flag list")) ||
         !check_flags(c, a->o, err))
         return false;
+
     if (a->o->config_check)
         return (a->o->web_external_url.n == 0 || external_url(a, err)) &&
-               check_and_say(c, a->o, &a->process.features, err);
+               check_and_print_config(c, a->o, &a->process.features, err);
 
     log_info(a->has_alerts ? "Starting Alertmanager" : "Starting Prometheus Server",
              LOG_STR("version", STR("tocsin " TOCSIN_VERSION)));
     data_dirs_log(a->o, c);
     config_lint(c, fs_posix(), warn_of_finding, NULL);
     if (a->o->sandbox)
-        confine_begin(a->o, c, load_config, a);
+        server_sandbox_start(a->o, c, load_config, a);
     if (!a->has_prometheus && a->o->memory_limit_bytes)
-        log_warn("--memory.limit has no effect without the Prometheus half: alerts are never shed");
-    if (!a->has_prometheus) /* alerts pass from thread to thread: a burst would leave its size in the heap of each */
+        log_warn("--memory.limit has no effect without the Prometheus component, because alerts "
+                 "are never shed");
+
+    /* Alerts move between threads, so with separate heaps a burst would grow each of them. */
+    if (!a->has_prometheus)
         mem_share_heaps();
+
     prepare_web(a);
     register_metrics(a);
     if (a->o->config_auto_reload || feature_on(&a->process.features, FEATURE_AUTO_RELOAD))
         a->auto_reload = auto_reload_new(&a->process, c);
+
     return bind_listeners(a, err) && external_url(a, err) &&
-           (!a->has_prometheus || listen_now(a, err)) &&
-           (!a->has_alerts || start_alert_half(a, err)) &&
-           (!a->has_prometheus || start_prometheus_half(a, c, err));
+           (!a->has_prometheus || start_listening(a, err)) &&
+           (!a->has_alerts || start_alertmanager(a, err)) &&
+           (!a->has_prometheus || start_prometheus(a, c, err));
 }
 
 static bool start(struct app *a, struct err *err)
@@ -597,10 +635,12 @@ static bool start(struct app *a, struct err *err)
     if (!features_parse(&a->process.features, a->o->enable_features, err))
         return err_wrap(err, "error parsing the feature flag list");
     features_log(&a->process.features);
-    if (!http_login_init(&a->web.login, a->o->web_user_header, a->o->web_user_header_from, err))
+
+    if (!proxy_auth_init(&a->web.login, a->o->web_user_header, a->o->web_user_header_from, err))
         return false;
     if (!load_config(a, &c, err))
         return err_wrap(err, "error loading configuration file");
+
     bool ok = prepare(a, c, err);
     if (ok && !a->o->config_check)
         return reload_first(a->process.reload, c, err) && (a->quitting || serve(a, err));
@@ -617,11 +657,13 @@ int app_run(const struct options *options, const char *commit)
     a->o = &a->options;
     arena_init(&a->arena, ARENA_NO_LIMIT);
     a->config_names = join_paths(&a->arena, options->config_files);
+
     a->build_info =
         (struct metric_desc)METRIC(GAUGE, struct app_stats, build_info, "tocsin_build_info",
                                    "Always 1. The labels identify this build of tocsin.");
     a->build_info.labels =
         arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
+
     a->process = (struct process){ .options = a->o,
                                    .fs = fs_posix(),
                                    .registry = metric_registry_new(),
@@ -631,27 +673,31 @@ int app_run(const struct options *options, const char *commit)
                               ? arena_str(&a->arena, str_c(host))
                               : STR("localhost");
     a->process.reload = reload_new(&(struct reload_options){
-        .loop = a->process.loop, .load = load_same_halves, .arg = a, .path = a->config_names });
+        .loop = a->process.loop, .load = load_for_reload, .arg = a, .path = a->config_names });
+
     crypto_init();
     crypto_random(&a->process.seed, sizeof a->process.seed);
+
     a->signals = signals_new(a->process.loop, on_signal, a, &err);
     bool ok = a->signals && start(a, &err);
     if (!ok) {
         log_error("tocsin exited with error", LOG_ERR(&err));
     } else if (!options->config_check) {
-        if (!a->quitting &&
-            !atomic_load(
-                &a->failed)) /* either may have stopped the first configuration's run of the loop */
+        /* A signal or a failure may already have stopped the loop while the first configuration was
+         * being applied. */
+        if (!a->quitting && !atomic_load(&a->failed))
             loop_run(a->process.loop);
         log_info("Shutting down gracefully");
     }
     ok = ok && !atomic_load(&a->failed);
+
     signals_free(a->signals);
-    if (a->quitting) /* after POST /-/quit the first signal is no second one */
+    if (a->quitting) /* After POST /-/quit, a first signal must not end the process immediately. */
         restore_default_signals();
     shut_down(a);
     if (ok && !options->config_check)
         log_info("Received shutdown signal, exiting gracefully...");
+
     loop_free(a->process.loop);
     metric_registry_free(a->process.registry);
     metric_stats_deinit(web_metrics, web_metrics_count, &a->web.stats);

@@ -1,5 +1,5 @@
-/* What would run, in words. Files that are read once at start are read here too, so that a check that passes is a start that does
- * not fail on them. */
+/* Implements --config.check. It prints what would run, and reads every file that startup reads, so
+ * that a configuration that passes the check does not fail on those files at startup. */
 #include "server/check.h"
 
 #include "base/num.h"
@@ -35,7 +35,7 @@ static bool check_web_file(const struct options *o, bool *tls, struct err *err)
     return true;
 }
 
-/* Their form; whether they are this machine's, or free, only a start can tell. */
+/* Checks only the syntax. Whether an address is local and free is known only when it is bound. */
 static bool check_addresses(const char *flag, struct str_list list, struct err *err)
 {
     for (size_t i = 0; i < list.n; i++) {
@@ -68,13 +68,13 @@ static bool check_cluster(const struct options *o, struct err *err)
         !check_addresses("cluster.peer", o->cluster_peers, err) ||
         !check_advertised(o->cluster_advertise_address, err))
         return false;
-    if (!mesh_options_fill(o, fs_posix(), &io, err))
+    if (!gossip_options_fill(o, fs_posix(), &io, err))
         return err_wrap(err, "unable to initialize gossip mesh");
-    mesh_options_release(&io);
+    gossip_options_release(&io);
     return true;
 }
 
-static bool say_cluster(const struct options *o, struct err *err)
+static bool report_cluster(const struct options *o, struct err *err)
 {
     if (o->cluster_listen_address.n == 0) {
         printf("  cluster: disabled\n");
@@ -88,8 +88,10 @@ static bool say_cluster(const struct options *o, struct err *err)
     return check_cluster(o, err);
 }
 
-/* What an earlier run left there may be another user's: the usual end of a start after a change of user. */
-static bool check_left(struct str path, const char *const *names, int mode, struct err *err)
+/* Checks that existing data files are accessible. They often are not after the server's user has
+ * changed. */
+static bool check_existing_files(struct str path, const char *const *names, int mode,
+                                 struct err *err)
 {
     struct buf b = { 0 };
     bool ok = true;
@@ -103,8 +105,9 @@ static bool check_left(struct str path, const char *const *names, int mode, stru
     return ok;
 }
 
-/* Only a receiver's fails the check. Those of jobs are mostly a pod's, and the file is checked where they are not. */
-static void say_secret(void *arg, struct str field, const struct err *err)
+/* Handles an unreadable secret file. Only a receiver's secret fails the check. The secrets of
+ * scrape jobs usually exist only inside a pod, and the check often runs elsewhere. */
+static void report_secret_error(void *arg, struct str field, const struct err *err)
 {
     struct err *first = arg;
     if (!str_starts(field, STR("receivers")))
@@ -113,38 +116,42 @@ static void say_secret(void *arg, struct str field, const struct err *err)
         err_set(first, ERR_NOT_FOUND, "%.*s: %s", STR_ARG(field), err->text);
 }
 
-static bool say_alert_half(const struct config *c, const struct options *o, struct err *err)
+static bool report_alertmanager(const struct config *c, const struct options *o, struct err *err)
 {
-    if (!c->alert_half) {
-        printf("alert half: no (no route in the file)\n");
+    if (!c->has_alertmanager) {
+        printf("Alertmanager component: no (the configuration has no route)\n");
         return true;
     }
-    const struct generation_options options = { .external_url = STR("http://localhost"),
-                                                .hostname = STR("localhost"),
-                                                .fs = fs_posix() };
-    struct generation *g =
-        generation_new((struct config *)(uintptr_t)config_retain(c), &options, err);
+
+    const struct compiled_config_options options = { .external_url = STR("http://localhost"),
+                                                     .hostname = STR("localhost"),
+                                                     .fs = fs_posix() };
+    struct compiled_config *g =
+        compiled_config_new((struct config *)(uintptr_t)config_retain(c), &options, err);
     if (!g)
         return false;
-    generation_release(g);
-    printf("alert half: yes (route, %zu receivers, %zu inhibit rules, %zu template patterns)\n",
+    compiled_config_release(g);
+
+    printf("Alertmanager component: yes (route, %zu receivers, %zu inhibit rules, %zu template "
+           "patterns)\n",
            c->receivers_count, c->inhibit_rules_count, c->templates.n);
     printf("  data: %.*s\n", STR_ARG(o->storage_path));
-    static const char *const left[] = { "silences", "nflog", "alerts", "tocsin.lock", NULL };
-    return check_left(o->storage_path, left, R_OK, err) && say_cluster(o, err);
+    static const char *const data_files[] = { "silences", "nflog", "alerts", "tocsin.lock", NULL };
+    return check_existing_files(o->storage_path, data_files, R_OK, err) && report_cluster(o, err);
 }
 
-static bool say_bucket(const struct config *c, const struct options *o, struct err *err)
+static bool report_bucket(const struct config *c, const struct options *o, struct err *err)
 {
     struct objstore *bucket;
-    bool ok = shipping_read(o, c, fs_posix(), &bucket, err);
+    bool ok = shipper_service_open_bucket(o, c, fs_posix(), &bucket, err);
     if (ok && bucket)
         printf("  bucket: %.*s\n", STR_ARG(objstore_name(bucket)));
     objstore_free(bucket);
     return ok;
 }
 
-/* Would the process be able to write this file? Its folder has to be there. Nothing is made. */
+/* Checks that the file is writable, or could be created in an existing directory. Creates nothing.
+ */
 static bool check_file(struct str path, struct err *err)
 {
     struct buf b = { 0 };
@@ -168,11 +175,13 @@ static bool check_logs(const struct config *c, struct err *err)
     return ok;
 }
 
-/* Far ends that could not be spoken to. */
+/* Validates the HTTP client settings of remote write, remote read, Alertmanagers and scrape jobs.
+ */
 static bool check_clients(const struct config *c, struct err *err)
 {
     return remote_sender_check(c->prometheus.remote_write, c->prometheus.remote_write_count, err) &&
-           remote_reading_check(c, err) && alert_delivery_check(c, err) && scraping_check(c, err);
+           remote_storage_check(c, err) && alert_delivery_check(c, err) &&
+           scrape_manager_check(c, err);
 }
 
 static void print_finding(void *count, const struct config_finding *finding)
@@ -212,13 +221,14 @@ static bool check_templates_and_rules(const struct config *c, const struct featu
     return ok;
 }
 
-static bool say_prometheus_half(const struct config *c, const struct options *o, struct err *err)
+static bool report_prometheus(const struct config *c, const struct options *o, struct err *err)
 {
     const struct prometheus_config *p = &c->prometheus;
     if (!p->present) {
-        printf("Prometheus half: no (none of its sections in the file)\n");
+        printf("Prometheus component: no (the configuration has none of its sections)\n");
         return true;
     }
+
     const struct {
         const char *name;
         bool there;
@@ -231,21 +241,23 @@ static bool say_prometheus_half(const struct config *c, const struct options *o,
         { "remote_write", p->remote_write_count },
         { "remote_read", p->remote_read_count },
     };
-    printf("Prometheus half: yes");
-    const char *before = " (";
+
+    printf("Prometheus component: yes");
+    const char *separator = " (";
     for (size_t i = 0; i < ARRAY_LEN(sections); i++) {
         if (!sections[i].there)
             continue;
-        printf("%s%s", before, sections[i].name);
-        before = ", ";
+        printf("%s%s", separator, sections[i].name);
+        separator = ", ";
     }
-    printf("%s\n  data: %.*s\n", before[0] == ',' ? ")" : "", STR_ARG(o->tsdb_path));
-    static const char *const left[] = { "lock", "wal", "chunks_head", "wbl", NULL };
-    return check_left(o->tsdb_path, left, R_OK | W_OK, err) && check_logs(c, err) &&
-           check_clients(c, err) && say_bucket(c, o, err);
+    printf("%s\n  data: %.*s\n", separator[0] == ',' ? ")" : "", STR_ARG(o->tsdb_path));
+
+    static const char *const data_files[] = { "lock", "wal", "chunks_head", "wbl", NULL };
+    return check_existing_files(o->tsdb_path, data_files, R_OK | W_OK, err) && check_logs(c, err) &&
+           check_clients(c, err) && report_bucket(c, o, err);
 }
 
-static void say_addresses(const struct options *o, bool alerts, bool prometheus, bool tls)
+static void print_addresses(const struct options *o, bool alerts, bool prometheus, bool tls)
 {
     printf("listen:");
     for (size_t i = 0; i < o->web_listen_addresses.n; i++)
@@ -255,41 +267,45 @@ static void say_addresses(const struct options *o, bool alerts, bool prometheus,
     printf("%s\n", tls ? " with TLS" : "");
 }
 
-static bool check_folder(const char *flag, struct str path, struct err *err)
+static bool check_directory(const char *flag, struct str path, struct err *err)
 {
-    return writable_folder(path, err) || err_wrap(err, "--%s", flag);
+    return writable_dir(path, err) || err_wrap(err, "--%s", flag);
 }
 
 bool check_flags(const struct config *c, const struct options *o, struct err *err)
 {
-    if (c->alert_half && !check_folder("storage.path", o->storage_path, err))
+    if (c->has_alertmanager && !check_directory("storage.path", o->storage_path, err))
         return false;
     return !c->prometheus.present ||
-           (check_folder(o->agent ? "storage.agent.path" : "storage.tsdb.path", o->tsdb_path,
-                         err) &&
-            (o->agent || o->ruler_path.n == 0 || check_folder("ruler.path", o->ruler_path, err)) &&
+           (check_directory(o->agent ? "storage.agent.path" : "storage.tsdb.path", o->tsdb_path,
+                            err) &&
+            (o->agent || o->ruler_path.n == 0 ||
+             check_directory("ruler.path", o->ruler_path, err)) &&
             check_addresses("grpc-address",
                             (struct str_list){ &o->grpc_address, o->grpc_address.n > 0 }, err) &&
-            prometheus_half_check(o, fs_posix(), err));
+            prometheus_check(o, fs_posix(), err));
 }
 
-bool check_and_say(const struct config *c, const struct options *o, const struct features *f,
-                   struct err *err)
+bool check_and_print_config(const struct config *c, const struct options *o,
+                            const struct features *f, struct err *err)
 {
     bool tls = false;
     if (!check_templates_and_rules(c, f, err))
         return false;
+
     for (size_t i = 0; i < o->config_files.n; i++)
         printf("configuration: %.*s\n", STR_ARG(o->config_files.v[i]));
-    if (!say_alert_half(c, o, err) || !check_web_file(o, &tls, err) ||
+    if (!report_alertmanager(c, o, err) || !check_web_file(o, &tls, err) ||
         !check_addresses("web.listen-address", o->web_listen_addresses, err))
         return false;
-    if (!say_prometheus_half(c, o, err))
+    if (!report_prometheus(c, o, err))
         return false;
+
     struct err secret = { 0 };
-    secret_files_check(c, say_secret, &secret);
+    secret_files_check(c, report_secret_error, &secret);
     if (secret.code != ERR_NONE)
         return err_copy(err, &secret);
-    say_addresses(o, c->alert_half, c->prometheus.present, tls);
+
+    print_addresses(o, c->has_alertmanager, c->prometheus.present, tls);
     return true;
 }

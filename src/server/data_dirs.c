@@ -45,7 +45,7 @@ static struct str choose(const struct component *component, struct fs *fs, struc
 
 void data_dirs_choose(struct options *o, const struct config *c, struct fs *fs)
 {
-    if (!c->alert_half || !c->prometheus.present || o->agent)
+    if (!c->has_alertmanager || !c->prometheus.present || o->agent)
         return;
 
     if (o->storage_path_on_command_line && !o->tsdb_path_on_command_line)
@@ -68,7 +68,7 @@ static void log_directory(const char *component, struct str dir)
 
 void data_dirs_log(const struct options *o, const struct config *c)
 {
-    if (c->alert_half)
+    if (c->has_alertmanager)
         log_directory("alertmanager", o->storage_path);
     if (c->prometheus.present)
         log_directory("tsdb", o->tsdb_path);

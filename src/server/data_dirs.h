@@ -14,7 +14,7 @@
 #include "server/config/config.h"
 #include "server/options/options.h"
 
-/* Sets o->storage_path or o->tsdb_path by the rule above. Looks at directories through `fs` and
+/* Sets o->storage_path or o->tsdb_path by the rule above. Inspects directories through `fs` and
  * creates nothing. Does nothing in agent mode, or if only one component runs. */
 void data_dirs_choose(struct options *o, const struct config *c, struct fs *fs);
 

@@ -1,5 +1,8 @@
-/* The porter opens what the configuration file names or has named as a log. It reads the file itself, whenever it is asked for a path that
- * it does not know: the process inside cannot write to it. */
+/* Sets up the server's sandbox and the policy of its file broker.
+ *
+ * The broker opens only paths that the configuration names, or has named, as log files. When it
+ * receives an unknown path, it reads the configuration again by itself. That is safe because the
+ * sandboxed process cannot write to the configuration. */
 #include "server/sandbox.h"
 
 #include "base/log.h"
@@ -10,7 +13,7 @@
 #include "server/prometheus/shipper.h"
 
 struct logs {
-    struct buf paths; /* each followed by NUL */
+    struct buf paths; /* Each path is followed by a NUL. */
     bool (*load)(void *arg, struct config **c, struct err *err);
     void *arg;
 };
@@ -40,13 +43,15 @@ static void add_logs(struct buf *paths, const struct config *c)
         add_path(paths, c->event_recorder->file_outputs[i].path);
 }
 
-/* In the porter's process. */
+/* Decides whether the broker may open a path. Runs in the broker process. */
 static bool is_log(void *arg, struct str path)
 {
     struct logs *logs = arg;
     struct config *c;
     struct err ignored = { 0 };
-    log_configure(LOG_ERROR, LOG_LOGFMT); /* the server says what there is to say about the file */
+
+    /* The server process already logs the warnings about the configuration. */
+    log_configure(LOG_ERROR, LOG_LOGFMT);
     if (!has_path(&logs->paths, path) && logs->load(logs->arg, &c, &ignored)) {
         add_logs(&logs->paths, c);
         config_release(c);
@@ -54,58 +59,68 @@ static bool is_log(void *arg, struct str path)
     return has_path(&logs->paths, path);
 }
 
-static bool confine_files(const struct options *o, const struct config *c, struct err *err)
+/* Creates the data directories and restricts writing to them. */
+static bool restrict_writes(const struct options *o, const struct config *c, struct err *err)
 {
     struct objstore *bucket = NULL;
-    struct err later = { 0 }; /* told by who needs the folder */
-    bool stores = c->prometheus.present;
-    struct str folders[] = {
-        c->alert_half ? o->storage_path : STR_EMPTY,
-        stores ? o->tsdb_path : STR_EMPTY,
-        stores ? o->ruler_path : STR_EMPTY,
-        stores && shipping_read(o, NULL, fs_posix(), &bucket, &later) && bucket
-            ? objstore_folder(bucket)
+
+    /* The component that needs a directory reports its errors later. */
+    struct err ignored = { 0 };
+    bool has_tsdb = c->prometheus.present;
+    struct str dirs[] = {
+        c->has_alertmanager ? o->storage_path : STR_EMPTY,
+        has_tsdb ? o->tsdb_path : STR_EMPTY,
+        has_tsdb ? o->ruler_path : STR_EMPTY,
+        has_tsdb && shipper_service_open_bucket(o, NULL, fs_posix(), &bucket, &ignored) && bucket
+            ? objstore_dir(bucket)
             : STR_EMPTY,
     };
+
     size_t n = 0;
-    for (size_t i = 0; i < ARRAY_LEN(folders); i++)
-        if (folders[i].n && fs_mkdir_all(fs_posix(), folders[i], &later))
-            folders[n++] = folders[i];
-    bool ok = sandbox_files(folders, n, err);
+    for (size_t i = 0; i < ARRAY_LEN(dirs); i++)
+        if (dirs[i].n && fs_mkdir_all(fs_posix(), dirs[i], &ignored))
+            dirs[n++] = dirs[i];
+
+    bool ok = sandbox_files(dirs, n, err);
     objstore_free(bucket);
     return ok;
 }
 
-void confine_begin(const struct options *o, const struct config *c,
-                   bool (*load)(void *arg, struct config **c, struct err *err), void *arg)
+void server_sandbox_start(const struct options *o, const struct config *c,
+                          bool (*load)(void *arg, struct config **c, struct err *err), void *arg)
 {
     struct logs logs = { .load = load, .arg = arg };
     struct err err = { 0 };
     add_logs(&logs.paths, c);
-    bool files = porter_start(is_log, &logs, &err) && confine_files(o, c, &err);
+    bool files = file_broker_start(is_log, &logs, &err) && restrict_writes(o, c, &err);
     buf_deinit(&logs.paths);
     if (!files) {
-        log_warn("The sandbox does without Landlock: writing is not confined", LOG_ERR(&err));
-        porter_stop();
+        log_warn("Landlock is unavailable, so the sandbox does not restrict writes", LOG_ERR(&err));
+        file_broker_stop();
     }
+
     bool calls = sandbox_calls(&err);
     if (!calls)
-        log_warn("The sandbox does without seccomp: system calls are not filtered", LOG_ERR(&err));
+        log_warn("seccomp is unavailable, so the sandbox does not filter system calls",
+                 LOG_ERR(&err));
+
     if (files || calls)
         log_info("Running in a sandbox", LOG_BOOL("landlock", files), LOG_BOOL("seccomp", calls));
 }
 
-void confine_reloaded(const struct config *c)
+void server_sandbox_reload(const struct config *c)
 {
     struct buf paths = { 0 };
     add_logs(&paths, c);
+
+    /* Request an unknown path so that the broker reads the configuration now. The file may have
+     * changed again by the time a log is first opened. */
     if (paths.n)
-        (void)porter_open(
-            ""); /* which it does not know, so it reads the file now: by the first event that may have changed again */
+        (void)file_broker_open("");
     buf_deinit(&paths);
 }
 
-void confine_end(void)
+void server_sandbox_stop(void)
 {
-    porter_stop();
+    file_broker_stop();
 }

@@ -1,18 +1,26 @@
-/* --sandbox: what this server needs, told to io/sandbox/sandbox.h. It writes to the folders that its flags name; logs that the configuration
- * names elsewhere are opened by io/sandbox/file_broker.h. What the kernel lacks is said in the log and done without.
+/* Applies --sandbox to the server, using io/sandbox/sandbox.h.
  *
- * Thread: main. */
+ * The server may write only to the directories that its flags name. Log files that the
+ * configuration places elsewhere are opened by the file broker (io/sandbox/file_broker.h). If the
+ * kernel lacks a mechanism, the server logs a warning and runs without it.
+ *
+ * The functions must be called on the main thread. */
 #ifndef TOCSIN_SERVER_SANDBOX_H
 #define TOCSIN_SERVER_SANDBOX_H
 
 #include "server/config/config.h"
 #include "server/options/options.h"
 
-/* Before there is a second thread. `load` reads the configuration file anew, in the porter's process. */
-void confine_begin(const struct options *o, const struct config *c,
-                   bool (*load)(void *arg, struct config **c, struct err *err), void *arg);
-/* The file was read again. Both are fine without confine_begin(). */
-void confine_reloaded(const struct config *c);
-void confine_end(void);
+/* Starts the file broker and enters the sandbox. Must be called before a second thread exists. The
+ * broker process calls `load` to read the current configuration. */
+void server_sandbox_start(const struct options *o, const struct config *c,
+                          bool (*load)(void *arg, struct config **c, struct err *err), void *arg);
+
+/* Makes the file broker read the configuration again after a reload. Does nothing without a
+ * sandbox. */
+void server_sandbox_reload(const struct config *c);
+
+/* Stops the file broker, if it is running. */
+void server_sandbox_stop(void);
 
 #endif

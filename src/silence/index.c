@@ -1,18 +1,20 @@
-/* The index from labels to silences.
+/* The index from labels to silences. The code maintains these invariants:
  *
- * X1  Each set of an indexed entry is in one place: under one value of one of its exact matchers (or under each literal
- *     of one of its finite expressions), or in `rest`. Of several exact matchers the one whose list is shortest is taken.
- * X2  Lists are keyed by a hash of name and value; who finds a set there verifies it.
- * X3  A list that is empty is not there.
- * X4  An entry knows its spots, so that taking it out costs the same in a list of a hundred thousand, as a client that makes
- *     the same silence again and again leaves behind. */
+ * - X1: Each matcher set of an indexed entry is filed under the value of one exact matcher, under
+ *   each literal of one finite regular expression, or in `rest`. Among several candidates, the
+ *   matcher with the shortest lists is used.
+ * - X2: Lists are keyed by a hash of name and value, so a lookup must verify each set that it
+ *   finds.
+ * - X3: Empty lists are removed.
+ * - X4: An entry knows its positions, so removal takes constant time. A client that creates the
+ *   same silence repeatedly can produce a list of 100,000 entries. */
 #include "silence/store_int.h"
 
 #include "base/mem.h"
 #include "model/matcher_effort.h"
 
-static const size_t LITERALS_MAX =
-    256; /* of an expression that is indexed; longer ones go to the rest */
+/* A regular expression with more literals is not indexed. */
+static const size_t LITERALS_MAX = 256;
 
 static uint64_t key_of(struct str name, struct str value)
 {
@@ -38,26 +40,26 @@ void silence_index_deinit(struct index *x)
     mem_free(x->rest.v);
 }
 
-static void list_add(struct index_list *l, struct entry *e, size_t set, size_t spot)
+static void list_add(struct index_list *l, struct entry *e, size_t set, size_t position)
 {
     if (l->n == l->capacity) {
         l->capacity = l->capacity ? mem_grow(l->capacity, l->n + 1) : 1;
         l->v = mem_realloc_array(l->v, l->capacity, sizeof *l->v);
     }
-    e->spots[spot] = (struct index_spot){ l, l->n };
-    l->v[l->n++] = (struct index_ref){ e, set, spot };
+    e->positions[position] = (struct index_position){ l, l->n };
+    l->v[l->n++] = (struct index_ref){ e, set, position };
 }
 
-/* The last one takes the place that comes free. */
+/* Removes an element by moving the last one into its position. */
 static void list_remove(struct index_list *l, size_t at)
 {
     ASSERT(at < l->n); /* X4 */
     struct index_ref last = l->v[--l->n];
     l->v[at] = last;
-    last.entry->spots[last.spot].at = at;
+    last.entry->positions[last.position].at = at;
 }
 
-/* The matcher under whose values the set is best kept: NULL for none. */
+/* Returns the indexable matcher with the shortest lists, or NULL if the set has none. */
 static const struct matcher *best_matcher(const struct index *x, const struct matchers *set)
 {
     const struct matcher *best = NULL;
@@ -90,35 +92,38 @@ static struct index_list *list_get(struct index *x, uint64_t key)
 
 void silence_index_add(struct index *x, struct entry *e)
 {
-    if (e->spots_count || e->value->inert)
+    if (e->positions_count || e->value->inert)
         return;
+
     for (size_t set = 0; set < e->value->sets_count; set++) {
         const struct matcher *m = best_matcher(x, &e->value->sets[set]);
         const struct str *values;
         size_t n = m ? silence_matcher_values(m, &values) : 1;
-        e->spots = mem_realloc_array(e->spots, e->spots_count + n, sizeof *e->spots);
+        e->positions =
+            mem_realloc_array(e->positions, e->positions_count + n, sizeof *e->positions);
         for (size_t i = 0; i < n; i++)
             list_add(m ? list_get(x, key_of(m->name, values[i])) : &x->rest, e, set,
-                     e->spots_count++);
+                     e->positions_count++);
     }
-    ASSERT(e->spots_count >= e->value->sets_count && e->spots_count > 0); /* X1 */
+    ASSERT(e->positions_count >= e->value->sets_count && e->positions_count > 0); /* X1 */
 }
 
 void silence_index_remove(struct index *x, struct entry *e)
 {
-    for (size_t i = 0; i < e->spots_count; i++) {
-        struct index_list *l = e->spots[i].list;
-        ASSERT(l->v[e->spots[i].at].entry == e); /* X4 */
-        list_remove(l, e->spots[i].at);
+    for (size_t i = 0; i < e->positions_count; i++) {
+        struct index_list *l = e->positions[i].list;
+        ASSERT(l->v[e->positions[i].at].entry == e); /* X4 */
+        list_remove(l, e->positions[i].at);
         if (l->n == 0 && l != &x->rest) {
             map64_remove(&x->lists, l->key);
             mem_free(l->v);
             mem_free(l);
         }
     }
-    mem_free(e->spots);
-    e->spots = NULL;
-    e->spots_count = 0;
+
+    mem_free(e->positions);
+    e->positions = NULL;
+    e->positions_count = 0;
 }
 
 static size_t match_list(const struct index_list *l, struct labels ls,
@@ -135,11 +140,11 @@ static size_t match_list(const struct index_list *l, struct labels ls,
 size_t silence_index_match(const struct index *x, struct labels ls,
                            void (*visit)(void *arg, struct entry *e), void *arg)
 {
-    size_t looked = match_list(&x->rest, ls, visit, arg);
+    size_t examined = match_list(&x->rest, ls, visit, arg);
     for (size_t i = 0; x->lists.count && i < ls.n; i++) {
         const struct index_list *l = map64_get(&x->lists, key_of(ls.v[i].name, ls.v[i].value));
         if (l)
-            looked += match_list(l, ls, visit, arg);
+            examined += match_list(l, ls, visit, arg);
     }
-    return looked;
+    return examined;
 }

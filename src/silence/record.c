@@ -1,11 +1,14 @@
-/* MeshSilence records.
+/* Encodes and decodes MeshSilence records.
  *
- * A record that we did not make is kept as it came, with two exceptions: where matcher sets are given, field 2 must be a
- * copy of the first one (an old peer would take an empty list for "matches everything"), and the deprecated comments
- * give way to the fields that replaced them. Unknown fields stay in either case.
+ * A record from a peer is kept as it was received, including unknown fields, with two exceptions.
+ * If it has matcher sets, field 2 must be a copy of the first set, because an old peer would treat
+ * an empty list as matching everything. Deprecated comments are converted to the fields that
+ * replaced them.
  *
- * R1  A value's texts are slices of its own record; the value, its arrays and the record are one block.
- * R2  What silence_record_check() accepts, silence_from_record() can read without looking at bounds again. */
+ * - R1: A silence's strings point into its own record. The struct, its arrays and the record share
+ *   one allocation.
+ * - R2: silence_from_record() can read any record that silence_record_check() accepts without
+ *   further bounds checks. */
 #include "silence/record_int.h"
 
 #include "base/mem.h"
@@ -33,15 +36,16 @@ enum { /* field numbers */
        MATCHER_NAME = 2,
        MATCHER_PATTERN = 3,
 };
-/* A bit for each of these numbers. */
+
+/* Bit masks of the known field numbers. */
 static const uint32_t MESH_KNOWN = 1 << MESH_SILENCE | 1 << MESH_EXPIRES,
                       SIL_KNOWN = ((2 << SIL_SETS) - 1) & ~(1 << 6);
 
 /* ---- Reading ---- */
 
-/* A walk over a record that counts, checks and remembers where things are. */
-struct survey {
-    struct str silence; /* the Silence message */
+/* The counts and field locations that one validating pass over a record collects. */
+struct record_scan {
+    struct str silence; /* The Silence message. */
     struct wire_time starts_at, ends_at, updated_at, expires_at;
     struct str id, created_by, comment;
     struct str first_comment;
@@ -64,7 +68,8 @@ static struct str last_text(struct str message, uint32_t number)
     return text;
 }
 
-/* Matchers, annotations and comments have two texts: in field `first` and in the next. */
+/* Checks that the fields `first` and `first + 1` are valid UTF-8. Matchers, annotations and
+ * comments all have two adjacent strings. */
 static bool check_texts(struct str message, uint32_t first)
 {
     struct pb_reader r = { .rest = message };
@@ -75,7 +80,7 @@ static bool check_texts(struct str message, uint32_t first)
     return !r.failed;
 }
 
-static bool survey_set(struct survey *s, struct str message)
+static bool scan_set(struct record_scan *s, struct str message)
 {
     struct pb_reader r = { .rest = message };
     if (s->sets_count++ == 0)
@@ -86,17 +91,17 @@ static bool survey_set(struct survey *s, struct str message)
     return !r.failed;
 }
 
-static bool survey_text(const struct pb_field *f, struct str *text)
+static bool scan_text(const struct pb_field *f, struct str *text)
 {
     *text = f->bytes;
     return f->type == PB_LEN && utf8_valid(f->bytes);
 }
 
-static bool survey_field(struct survey *s, const struct pb_field *f)
+static bool scan_field(struct record_scan *s, const struct pb_field *f)
 {
     switch (f->number) {
     case SIL_ID:
-        return survey_text(f, &s->id);
+        return scan_text(f, &s->id);
     case SIL_MATCHERS:
         s->old_matchers++;
         return f->type == PB_LEN && check_texts(f->bytes, MATCHER_NAME);
@@ -112,35 +117,35 @@ static bool survey_field(struct survey *s, const struct pb_field *f)
         s->has_comments = true;
         return f->type == PB_LEN && check_texts(f->bytes, 1);
     case SIL_CREATED_BY:
-        return survey_text(f, &s->created_by);
+        return scan_text(f, &s->created_by);
     case SIL_COMMENT:
-        return survey_text(f, &s->comment);
+        return scan_text(f, &s->comment);
     case SIL_ANNOTATIONS:
         s->annotations++;
         return f->type == PB_LEN && check_texts(f->bytes, 1);
     case SIL_SETS:
-        return f->type == PB_LEN && survey_set(s, f->bytes);
+        return f->type == PB_LEN && scan_set(s, f->bytes);
     default:
         return true;
     }
 }
 
-static bool survey_record(struct str record, struct survey *s)
+static bool scan_record(struct str record, struct record_scan *s)
 {
     struct pb_reader r = { .rest = record };
     struct pb_field f;
-    *s = (struct survey){ .id = STR_EMPTY, .created_by = STR_EMPTY, .comment = STR_EMPTY };
+    *s = (struct record_scan){ .id = STR_EMPTY, .created_by = STR_EMPTY, .comment = STR_EMPTY };
     bool ok = true;
     while (ok && pb_next(&r, &f)) {
         if (is_message(&f, MESH_EXPIRES)) {
             ok = pb_read_time(f.bytes, &s->expires_at);
         } else if (is_message(&f, MESH_SILENCE)) {
-            ok = !s->has_silence; /* a record has one */
+            ok = !s->has_silence; /* A record contains only one silence. */
             s->has_silence = true;
             s->silence = f.bytes;
             struct pb_reader inner = { .rest = f.bytes };
             while (ok && pb_next(&inner, &f))
-                ok = survey_field(s, &f);
+                ok = scan_field(s, &f);
             ok = ok && !inner.failed;
         }
     }
@@ -149,10 +154,10 @@ static bool survey_record(struct str record, struct survey *s)
 
 bool silence_record_check(struct str record, struct err *err)
 {
-    struct survey s;
+    struct record_scan s;
     if (record.n > SILENCE_RECORD_BYTES_MAX)
         return err_set(err, ERR_CORRUPT, "silence too large: %zu bytes", record.n);
-    if (!survey_record(record, &s))
+    if (!scan_record(record, &s))
         return err_set(err, ERR_CORRUPT, "silence: damaged message");
     if (!s.has_silence)
         return err_set(err, ERR_CORRUPT, "record without silence");
@@ -181,7 +186,7 @@ static void copy_field(struct buf *out, const struct pb_field *f)
         break;
     case PB_GROUP:
     case PB_GROUP_END:
-        break; /* skipped by the reader: nobody sends groups */
+        break; /* The reader skips groups, and no peer sends them. */
     }
 }
 
@@ -226,11 +231,13 @@ void silence_record_write(struct buf *out, const struct silence_parts *p)
     write_text(out, SIL_CREATED_BY, p->created_by);
     write_text(out, SIL_COMMENT, p->comment);
     labels_write_pb(out, SIL_ANNOTATIONS, p->annotations);
+
     for (size_t i = 0; i < p->sets_count; i++) {
         size_t set = pb_begin(out, SIL_SETS);
         write_matchers(out, 1, &p->sets[i]);
         pb_end(out, set);
     }
+
     copy_unknown(out, last_text(p->base, MESH_SILENCE), SIL_KNOWN);
     pb_end(out, silence);
     pb_write_time(out, MESH_EXPIRES, p->expires_at);
@@ -243,12 +250,12 @@ size_t silence_record_limited_bytes(struct str record)
     size_t with = r.rest.n, without = with;
     for (struct str matcher; pb_next_bytes(&r, SIL_MATCHERS, &matcher);)
         without -= 1 + uvarint_size(matcher.n) + matcher.n;
-    ASSERT(!r.failed && without <= with); /* silence_record_write() made it */
+    ASSERT(!r.failed && without <= with); /* The record comes from silence_record_write(). */
     return record.n - with - uvarint_size(with) + without + uvarint_size(without);
 }
 
-/* Does field 2 repeat the first set? */
-static bool copy_is_there(const struct survey *s)
+/* Returns true if field 2 is a copy of the first matcher set. */
+static bool has_first_set_copy(const struct record_scan *s)
 {
     struct pb_reader old = { .rest = s->silence }, set = { .rest = s->first_set };
     struct str copy, matcher;
@@ -258,12 +265,14 @@ static bool copy_is_there(const struct survey *s)
     return !pb_next_bytes(&old, SIL_MATCHERS, &copy);
 }
 
-/* The record as it should be: itself, or rewritten into scratch. */
-static struct str put_in_order(struct str record, const struct survey *s, struct buf *scratch)
+/* Returns the normalized record, which is either the input or a rewritten copy in scratch. */
+static struct str normalize_record(struct str record, const struct record_scan *s,
+                                   struct buf *scratch)
 {
-    bool copy_missing = s->sets_count && !copy_is_there(s);
+    bool copy_missing = s->sets_count && !has_first_set_copy(s);
     if (!copy_missing && !s->has_comments)
         return record;
+
     buf_reset(scratch);
     size_t silence = pb_begin(scratch, MESH_SILENCE);
     struct pb_reader set = { .rest = s->first_set }, r = { .rest = s->silence };
@@ -277,10 +286,12 @@ static struct str put_in_order(struct str record, const struct survey *s, struct
         if (!replaced)
             copy_field(scratch, &f);
     }
+
     if (s->has_comments) {
         write_text(scratch, SIL_CREATED_BY, last_text(s->first_comment, 1));
         write_text(scratch, SIL_COMMENT, last_text(s->first_comment, 2));
     }
+
     pb_end(scratch, silence);
     pb_write_time(scratch, MESH_EXPIRES, s->expires_at);
     copy_unknown(scratch, record, MESH_KNOWN);
@@ -289,7 +300,8 @@ static struct str put_in_order(struct str record, const struct survey *s, struct
 
 /* ---- Values ---- */
 
-/* Once one matcher is bad the silence matches nothing: the others are not compiled. */
+/* Decodes a matcher and, if compile is set, compiles it. After one failure the silence matches
+ * nothing, so the caller does not compile the rest. */
 static bool fill_matcher(struct matcher *m, struct str message, bool compile, size_t *effort,
                          struct err *why)
 {
@@ -307,6 +319,7 @@ static bool fill_matcher(struct matcher *m, struct str message, bool compile, si
             m->value = f.bytes;
     }
     ASSERT(!r.failed); /* R2 */
+
     if (type >= ARRAY_LEN(ops))
         return err_set(why, ERR_INVALID, "unknown matcher type %llu", (unsigned long long)type);
     m->op = ops[type];
@@ -314,7 +327,7 @@ static bool fill_matcher(struct matcher *m, struct str message, bool compile, si
            regex_spend(effort, m->re, why);
 }
 
-/* The matchers of one set: fields `number` of `message`. Returns how many. */
+/* Decodes the matchers in the fields with this number, and returns their count. */
 static size_t fill_matchers(struct matcher *v, struct str message, uint32_t number,
                             struct silence *s, size_t *effort, struct err *why)
 {
@@ -326,7 +339,7 @@ static size_t fill_matchers(struct matcher *v, struct str message, uint32_t numb
 }
 
 static void fill_sets(struct silence *s, struct matchers *sets, struct matcher *at,
-                      const struct survey *sv, struct err *why)
+                      const struct record_scan *sv, struct err *why)
 {
     size_t effort = 0;
     s->sets = sets;
@@ -335,12 +348,14 @@ static void fill_sets(struct silence *s, struct matchers *sets, struct matcher *
             (struct matchers){ at, fill_matchers(at, sv->silence, SIL_MATCHERS, s, &effort, why) };
         s->sets_count = 1;
     }
+
     struct pb_reader r = { .rest = sv->silence };
     for (struct str message; pb_next_bytes(&r, SIL_SETS, &message);) {
         struct matchers *set = &sets[s->sets_count++];
         *set = (struct matchers){ at, fill_matchers(at, message, 1, s, &effort, why) };
         at += set->n;
     }
+
     s->unsendable = s->sets_count == 0;
     for (size_t i = 0; i < s->sets_count; i++)
         s->unsendable = s->unsendable || sets[i].n == 0;
@@ -353,7 +368,7 @@ static void fill_annotations(struct silence *s, struct label *v, struct str sile
     size_t n = 0;
     for (struct str message; pb_next_bytes(&r, SIL_ANNOTATIONS, &message);) {
         struct label pair = { last_text(message, 1), last_text(message, 2) };
-        size_t at = 0; /* sorted by name; the last of equal names counts */
+        size_t at = 0; /* Keep the array sorted by name. The last of several equal names wins. */
         for (size_t end = n; at < end;) {
             const size_t middle = (at + end) / 2;
             if (str_cmp(v[middle].name, pair.name) > 0)
@@ -361,6 +376,7 @@ static void fill_annotations(struct silence *s, struct label *v, struct str sile
             else
                 at = middle + 1;
         }
+
         if (at > 0 && str_eq(v[at - 1].name, pair.name)) {
             v[at - 1] = pair;
             continue;
@@ -375,25 +391,30 @@ static void fill_annotations(struct silence *s, struct label *v, struct str sile
 struct silence *silence_from_record(struct str record, struct buf *scratch,
                                     struct wire_time *expires_at, struct err *why)
 {
-    struct survey sv;
-    bool ok = survey_record(record, &sv);
+    struct record_scan sv;
+    bool ok = scan_record(record, &sv);
     ASSERT(ok && sv.has_silence);
-    struct str ordered = put_in_order(record, &sv, scratch);
+    struct str normalized = normalize_record(record, &sv, scratch);
+
     size_t sets = sv.sets_count ? sv.sets_count : 1;
     size_t matchers = sv.sets_count ? sv.set_matchers : sv.old_matchers;
     size_t bytes = sizeof(struct silence) + sets * sizeof(struct matchers) +
                    matchers * sizeof(struct matcher) + sv.annotations * sizeof(struct label) +
-                   ordered.n;
+                   normalized.n;
     struct silence *s = mem_alloc(bytes);
     struct matchers *set_v = (struct matchers *)(void *)(s + 1);
     struct matcher *matcher_v = (struct matcher *)(void *)(set_v + sets);
     struct label *annotation_v = (struct label *)(void *)(matcher_v + matchers);
     char *text = (char *)(annotation_v + sv.annotations);
-    memcpy(text, ordered.p, ordered.n);
-    s->record = str_of(text, ordered.n);
-    ok = survey_record(s->record, &sv); /* now its slices point into the block */
+
+    memcpy(text, normalized.p, normalized.n);
+    s->record = str_of(text, normalized.n);
+
+    /* Scan the copy, so that the strings point into the allocation. */
+    ok = scan_record(s->record, &sv);
     ASSERT(ok && matchers == (sv.sets_count ? sv.set_matchers : sv.old_matchers)); /* R1 */
-    ASSERT_SLOW(!sv.has_comments && (sv.sets_count == 0 || copy_is_there(&sv)));
+    ASSERT_SLOW(!sv.has_comments && (sv.sets_count == 0 || has_first_set_copy(&sv)));
+
     s->id = sv.id;
     s->starts_at = sv.starts_at;
     s->ends_at = sv.ends_at;
@@ -401,6 +422,7 @@ struct silence *silence_from_record(struct str record, struct buf *scratch,
     s->created_by = sv.created_by;
     s->comment = sv.comment;
     *expires_at = sv.expires_at;
+
     fill_sets(s, set_v, matcher_v, &sv, why);
     fill_annotations(s, annotation_v, sv.silence);
     ASSERT(s->sets_count <= sets && s->annotations.n <= sv.annotations); /* R1 */
@@ -455,8 +477,9 @@ struct str silence_state_text(enum silence_state s)
 
 enum silence_state silence_state_at(const struct silence *s, struct wire_time t)
 {
-    /* Who made it says when by his own clock: an expiry has the same instant in both fields, a silence that had begun when it
-     * was last written starts no later than that. Clocks between replicas differ, what happened before does not. */
+    /* The writer's own clock is reflected in the record. An explicit expiry sets ends_at equal to
+     * updated_at, and a silence that had started has starts_at no later than updated_at. These
+     * comparisons do not depend on clock skew between replicas. */
     bool ended = wire_time_cmp(s->ends_at, s->updated_at) == 0;
     bool begun = wire_time_cmp(s->starts_at, s->updated_at) <= 0 ||
                  atomic_load_explicit(&s->begun, memory_order_relaxed);

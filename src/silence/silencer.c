@@ -1,40 +1,48 @@
-/* The silencer: what each alert remembers of the silences.
+/* The silencer caches, for each alert, the silences that match it. The code maintains these
+ * invariants:
  *
- * M1  A slot's word is NULL (not asked yet) or a list of the entries that match its labels, whatever their state, ordered
- *     by id, each referenced. Labels never change under a slot, matchers never change under an entry.
- * M2  A list holds every live, unexpired entry that matches, but perhaps for those still queued in the store (`fresh`):
- *     as long as there are any, a query looks at these too.
- * M3  A queued entry leaves the queue when every listed slot that has a list has been looked at: those that the alert
- *     store's label index names, or, if it names too many or no matcher is exact, all, in order of index, in slices. A
- *     slot that is listed behind the cursor has no list yet, and finds the entry in the silences' index when it is asked.
- * M4  Entries that are dead are taken out when a query meets them.
- * M5  A list that would pass SILENCER_IDS_MAX is `partial`, and M2 does not hold for it. It serves while one of its entries is active;
- *     then it is made anew, of active ones. */
+ * - M1: A slot's cache is NULL before the first query, and afterwards a list of retained entries
+ *   that match its labels, whatever their state, ordered by ID. The labels of a slot and the
+ *   matchers of an entry never change.
+ * - M2: A list contains every live, unexpired entry that matches, except possibly those in the
+ *   store's `fresh` queue. A query therefore checks the queued entries too.
+ * - M3: An entry leaves the queue once it has been checked against every listed slot that has a
+ *   list. The candidates come from the alert store's label index. If there are too many, or no
+ *   matcher is exact, all slots are scanned in slices. A slot that is added behind the cursor has
+ *   no list yet, and finds the entry in the silence index on its first query.
+ * - M4: A query removes the dead entries that it finds.
+ * - M5: A list that would exceed SILENCER_IDS_MAX is `partial`, and M2 does not hold for it. It is
+ *   used while one of its entries is active, and is then rebuilt from the active entries. */
 #include "base/mem.h"
 #include "silence/ack.h"
 #include "silence/store_int.h"
 
-static const size_t CANDIDATES_MAX = 4096; /* looked at in one go; more are a walk over all slots */
-static const size_t FRESH_TESTED_MAX = 8;  /* more are looked up in the index */
-static const size_t SLOTS_PER_CANDIDATE = 4; /* what a candidate costs, in slots walked over */
+/* With more candidates than this, all slots are scanned in slices instead. */
+static const size_t CANDIDATES_MAX = 4096;
 
-struct memo {
+/* With more queued entries than this, a query uses the index instead of testing each. */
+static const size_t FRESH_TESTED_MAX = 8;
+static const size_t SLOTS_PER_CANDIDATE = 4; /* The cost of one candidate, in scanned slots. */
+
+struct silence_cache {
     uint16_t n, capacity;
     bool partial;
     struct entry *v[];
 };
-static const struct memo none; /* a list without entries */
+static const struct silence_cache none; /* The shared empty list. */
 
 struct silencer {
     struct silence_store *silences;
     struct alert_store *alerts;
-    uint32_t cursor;        /* of the walk for the first queued entry; 0: it has not begun */
-    struct arena labels;    /* of the alert that is looked at */
+
+    /* The position of the scan for the first queued entry, or 0 if it has not started. */
+    uint32_t cursor;
+    struct arena labels;    /* Holds the labels of the alert that is being examined. */
     struct ack_index *acks; /* NULL until it is first needed */
     uint64_t acks_version;  /* the version of the silence store that acks was built from */
 };
 
-static void memo_free(struct memo *m)
+static void cache_free(struct silence_cache *m)
 {
     if (m == &none)
         return;
@@ -46,8 +54,8 @@ static void memo_free(struct memo *m)
 static void slot_ended(void *arg, struct alert_slot *s)
 {
     (void)arg;
-    memo_free(s->memo[ALERT_MEMO_SILENCE]);
-    s->memo[ALERT_MEMO_SILENCE] = NULL;
+    cache_free(s->cache[ALERT_CACHE_SILENCE]);
+    s->cache[ALERT_CACHE_SILENCE] = NULL;
 }
 
 struct silencer *silencer_new(struct silence_store *silences, struct alert_store *alerts)
@@ -58,7 +66,7 @@ struct silencer *silencer_new(struct silence_store *silences, struct alert_store
     sl->alerts = alerts;
     arena_init(&sl->labels, ARENA_NO_LIMIT);
     silences->has_silencer = true;
-    alert_store_on_end(alerts, ALERT_MEMO_SILENCE, slot_ended, NULL);
+    alert_store_on_end(alerts, ALERT_CACHE_SILENCE, slot_ended, NULL);
     return sl;
 }
 
@@ -68,8 +76,9 @@ void silencer_free(struct silencer *sl)
         return;
     struct alert_slot *s;
     for (uint32_t i = 0; (s = alert_store_next(sl->alerts, &i)) != NULL;)
-        if (s->memo[ALERT_MEMO_SILENCE])
+        if (s->cache[ALERT_CACHE_SILENCE])
             slot_ended(NULL, s);
+
     while (silence_store_fresh(sl->silences))
         silence_store_fresh_done(sl->silences);
     sl->silences->has_silencer = false;
@@ -78,16 +87,17 @@ void silencer_free(struct silencer *sl)
     mem_free(sl);
 }
 
-static struct memo *memo_of(struct alert_slot *s)
+static struct silence_cache *cache_of(struct alert_slot *s)
 {
-    return s->memo[ALERT_MEMO_SILENCE];
+    return s->cache[ALERT_CACHE_SILENCE];
 }
 
-/* Puts the entry into the slot's list, which is there. */
-static void memo_add(void *slot, struct entry *e)
+/* Inserts the entry into the slot's list, which must exist, unless it is a duplicate or the list is
+ * full. */
+static void cache_add(void *slot, struct entry *e)
 {
     struct alert_slot *s = slot;
-    struct memo *m = memo_of(s);
+    struct silence_cache *m = cache_of(s);
     uint16_t at = m->n;
     ASSERT(!e->dead && !e->value->inert); /* M1 */
     if (m->partial)
@@ -99,12 +109,14 @@ static void memo_add(void *slot, struct entry *e)
         m->partial = true;
         return;
     }
+
     if (m->n == m->capacity) {
         uint16_t capacity = m->capacity ? (uint16_t)(m->capacity * 2) : 1;
         m = mem_realloc(m == &none ? NULL : m, sizeof *m + capacity * sizeof(struct entry *));
-        *m = (struct memo){ .n = at, .capacity = capacity };
-        s->memo[ALERT_MEMO_SILENCE] = m;
+        *m = (struct silence_cache){ .n = at, .capacity = capacity };
+        s->cache[ALERT_CACHE_SILENCE] = m;
     }
+
     while (at > 0 && str_cmp(m->v[at - 1]->value->id, e->value->id) > 0) {
         m->v[at] = m->v[at - 1];
         at--;
@@ -123,13 +135,14 @@ static struct labels labels_of(struct silencer *sl, const struct alert_slot *s)
     return alert_labels(s->value, &sl->labels);
 }
 
-static void offer(struct silencer *sl, struct alert_slot *s, struct entry *e)
+static void add_if_matches(struct silencer *sl, struct alert_slot *s, struct entry *e)
 {
-    if (memo_of(s) && !memo_of(s)->partial && silence_matches(e->value, labels_of(sl, s)))
-        memo_add(s, e);
+    if (cache_of(s) && !cache_of(s)->partial && silence_matches(e->value, labels_of(sl, s)))
+        cache_add(s, e);
 }
 
-/* How many slots the label index names for a set by its best exact matcher; SIZE_MAX if it has none. */
+/* Sets *best to the set's most selective exact matcher and returns its number of candidates.
+ * Returns SIZE_MAX if the set has no such matcher. */
 static size_t candidates_count(const struct silencer *sl, const struct matchers *set,
                                const struct matcher **best)
 {
@@ -149,23 +162,24 @@ static size_t candidates_count(const struct silencer *sl, const struct matchers 
     return least;
 }
 
-static void offer_candidates(struct silencer *sl, struct entry *e, const struct matcher *m)
+static void match_candidates(struct silencer *sl, struct entry *e, const struct matcher *m)
 {
     const struct str *values;
     size_t n = silence_matcher_values(m, &values);
-    ASSERT(n > 0); /* M3: or the slots would be walked */
+    ASSERT(n > 0); /* Without an exact matcher, all slots are scanned instead (M3). */
     for (size_t k = 0; k < n; k++) {
         const uint32_t *indexes;
         size_t count = alert_store_candidates(sl->alerts, m->name, values[k], &indexes);
         for (size_t i = 0; i < count; i++) {
             struct alert_slot *s = alert_store_at(sl->alerts, indexes[i]);
             if (s)
-                offer(sl, s, e);
+                add_if_matches(sl, s, e);
         }
     }
 }
 
-/* Matches by the label index if that names few enough for all sets. */
+/* Matches the entry through the label index. Returns false, without doing anything, if there are
+ * too many candidates. */
 static bool match_by_index(struct silencer *sl, struct entry *e, size_t *work)
 {
     ASSERT(e->queued && !e->value->inert); /* M3 */
@@ -177,22 +191,23 @@ static bool match_by_index(struct silencer *sl, struct entry *e, size_t *work)
             return false;
         total += count;
     }
+
     for (size_t i = 0; i < e->value->sets_count; i++) {
         candidates_count(sl, &e->value->sets[i], &best);
-        offer_candidates(sl, e, best);
+        match_candidates(sl, e, best);
     }
     *work += 1 + total * SLOTS_PER_CANDIDATE;
     return true;
 }
 
-/* One slice of a walk over all slots; true when it has come to the end. */
-static bool match_by_walk(struct silencer *sl, struct entry *e, size_t slots_max, size_t *work)
+/* Performs one slice of a scan over all slots. Returns true when the scan is complete. */
+static bool match_by_scan(struct silencer *sl, struct entry *e, size_t slots_max, size_t *work)
 {
     for (; *work < slots_max; ++*work) {
         struct alert_slot *s = alert_store_next(sl->alerts, &sl->cursor);
         if (!s)
             return true;
-        offer(sl, s, e);
+        add_if_matches(sl, s, e);
     }
     return false;
 }
@@ -208,7 +223,7 @@ bool silencer_step(struct silencer *sl, size_t slots_max)
     size_t work = 0;
     while ((e = silence_store_fresh(sl->silences)) != NULL && work < slots_max) {
         bool done = e->dead || (sl->cursor == 0 && match_by_index(sl, e, &work)) ||
-                    match_by_walk(sl, e, slots_max, &work);
+                    match_by_scan(sl, e, slots_max, &work);
         if (!done)
             break;
         sl->cursor = 0;
@@ -217,30 +232,36 @@ bool silencer_step(struct silencer *sl, size_t slots_max)
     return silencer_pending(sl);
 }
 
-/* ---- Asking ---- */
+/* ---- Queries ---- */
 
-/* The slot's list, complete (M2). */
-static struct memo *memo_complete(struct silencer *sl, struct wire_time now, struct alert_slot *s)
+/* Returns the slot's list after adding any queued entries that match (M2). */
+static struct silence_cache *cache_update(struct silencer *sl, struct wire_time now,
+                                          struct alert_slot *s)
 {
     struct silence_store *st = sl->silences;
-    bool missing = !memo_of(s);
+    bool missing = !cache_of(s);
     if (missing)
-        s->memo[ALERT_MEMO_SILENCE] = (void *)(uintptr_t)&none;
-    size_t fresh = memo_of(s)->partial ? 0 : st->fresh_count;
+        s->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&none;
+
+    size_t fresh = cache_of(s)->partial ? 0 : st->fresh_count;
     if (missing || fresh > FRESH_TESTED_MAX) {
-        silence_store_visit(st, now, labels_of(sl, s), memo_add, s);
-        return memo_of(s);
+        silence_store_visit(st, now, labels_of(sl, s), cache_add, s);
+        return cache_of(s);
     }
+
     for (size_t i = 0; i < fresh; i++) {
         struct entry *e = st->fresh[st->fresh_first + i];
         ASSERT(e->queued); /* M2 */
         if (!e->dead)
-            offer(sl, s, e);
+            add_if_matches(sl, s, e);
     }
-    return memo_of(s);
+    return cache_of(s);
 }
 
-static size_t active_in(struct memo *m, struct wire_time now, struct str *ids, size_t ids_max)
+/* Counts the active entries of a list and writes up to ids_max IDs. It also removes dead entries
+ * (M4). */
+static size_t collect_active(struct silence_cache *m, struct wire_time now, struct str *ids,
+                             size_t ids_max)
 {
     if (m == &none)
         return 0;
@@ -255,7 +276,7 @@ static size_t active_in(struct memo *m, struct wire_time now, struct str *ids, s
         m->v[kept++] = e;
         if (silence_state_at(e->value, now) != SILENCE_ACTIVE)
             continue;
-        ASSERT(!e->value->uncompiled); /* silencer_get() finds every id that is given */
+        ASSERT(!e->value->uncompiled); /* silencer_get() must find every ID that is returned. */
         if (active < ids_max)
             ids[active] = e->value->id;
         active++;
@@ -264,33 +285,36 @@ static size_t active_in(struct memo *m, struct wire_time now, struct str *ids, s
     return active;
 }
 
-struct asked {
+struct query_context {
     struct alert_slot *slot;
     struct wire_time now;
 };
 
 static void add_if_active(void *arg, struct entry *e)
 {
-    const struct asked *a = arg;
+    const struct query_context *a = arg;
     if (silence_state_at(e->value, a->now) == SILENCE_ACTIVE)
-        memo_add(a->slot, e);
+        cache_add(a->slot, e);
 }
 
 size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
                       struct str *ids, size_t ids_max)
 {
-    size_t active = active_in(memo_complete(sl, now, s), now, ids, ids_max);
-    if (active || !memo_of(s)->partial)
+    size_t active = collect_active(cache_update(sl, now, s), now, ids, ids_max);
+    if (active || !cache_of(s)->partial)
         return active;
-    memo_free(memo_of(s));
-    s->memo[ALERT_MEMO_SILENCE] = (void *)(uintptr_t)&none;
+
+    /* No entry of the partial list is active, so rebuild it from the active silences (M5). */
+    cache_free(cache_of(s));
+    s->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&none;
     silence_store_visit(sl->silences, now, labels_of(sl, s), add_if_active,
-                        &(struct asked){ s, now });
-    active = active_in(memo_of(s), now, ids, ids_max);
+                        &(struct query_context){ s, now });
+
+    active = collect_active(cache_of(s), now, ids, ids_max);
     if (active)
-        memo_of(s)->partial = true;
+        cache_of(s)->partial = true;
     else
-        s->memo[ALERT_MEMO_SILENCE] = NULL;
+        s->cache[ALERT_CACHE_SILENCE] = NULL;
     return active;
 }
 

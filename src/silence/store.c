@@ -1,12 +1,13 @@
-/* The silence store.
+/* The silence store. The code maintains these invariants:
  *
- * S1  An id has one live entry; an entry that is dead is in no place, in no index, and only remembered by alerts.
- * S2  Live entries that can mute and have not been seen expired are in the index. What has expired leaves it when a
- *     query or garbage collection meets it; a record that gives it a later end puts it back.
- * S3  Every change of the set of values moves `version`; views and readers go by it.
- * S4  A local change is newer than what it replaces (updated_at at least one nanosecond later), so that it wins with
- *     every peer whatever the clocks say.
- * S5  A command only plans; what it planned is put in place by silence_store_apply(). */
+ * - S1: An ID has one live entry. A dead entry is neither in the array nor in the index, and only
+ *   the silencer still refers to it.
+ * - S2: Live entries that can mute are in the index until a query or garbage collection finds them
+ *   expired. A record with a later end indexes them again.
+ * - S3: Every change to the set of values increments `version`, which views and readers rely on.
+ * - S4: A local change has an updated_at at least one nanosecond after the version that it
+ *   replaces, so it wins on every peer despite clock skew.
+ * - S5: Commands only plan changes. silence_store_apply() applies them. */
 #include "silence/store_int.h"
 
 #include "base/crypto/ids.h"
@@ -17,7 +18,8 @@
 #include "base/wire/pb_time.h"
 #include "base/wire/varint.h"
 
-static const size_t GOSSIP_BYTES_MAX = 700; /* what peers pass on: half a packet */
+/* Peers relay records up to this size, which is half a packet. */
+static const size_t GOSSIP_BYTES_MAX = 700;
 static const double query_bounds[] = { .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10 };
 
 #define SIL(kind, field, name, help, ...)                                                          \
@@ -74,34 +76,36 @@ void silence_entry_release(struct entry *e)
     if (--e->refs)
         return;
     ASSERT(e->dead);
-    ASSERT(e->spots_count == 0 && !e->queued); /* S1 */
+    ASSERT(e->positions_count == 0 && !e->queued); /* S1 */
     silence_release(e->value);
     mem_free(e);
 }
 
-static size_t take_place(struct silence_store *st)
+static size_t allocate_position(struct silence_store *st)
 {
-    ASSERT(st->free_count == 0 || !st->places[st->free[st->free_count - 1]]);
+    ASSERT(st->free_count == 0 || !st->entries[st->free[st->free_count - 1]]);
     if (st->free_count)
         return st->free[--st->free_count];
-    MEM_RESERVE(st->places, st->places_capacity, st->places_count + 1);
-    return st->places_count++;
+    MEM_RESERVE(st->entries, st->entries_capacity, st->entries_count + 1);
+    return st->entries_count++;
 }
 
-static void entry_kill(struct silence_store *st, struct entry *e)
+static void entry_remove(struct silence_store *st, struct entry *e)
 {
     ASSERT(!e->dead);
     silence_index_remove(&st->index, e);
     const struct entry *live = map_remove(&st->by_id, e->value->id);
-    ASSERT(live == e && st->places[e->at] == e); /* S1 */
-    st->places[e->at] = NULL;
+    ASSERT(live == e && st->entries[e->at] == e); /* S1 */
+
+    st->entries[e->at] = NULL;
     MEM_RESERVE(st->free, st->free_capacity, st->free_count + 1);
     st->free[st->free_count++] = e->at;
     e->dead = true;
     silence_entry_release(e);
 }
 
-static void fresh_add(struct silence_store *st, struct entry *e)
+/* Queues an entry for the silencer to match against the alerts. */
+static void enqueue_for_matching(struct silence_store *st, struct entry *e)
 {
     if (!st->has_silencer || e->queued || e->value->inert)
         return;
@@ -109,8 +113,11 @@ static void fresh_add(struct silence_store *st, struct entry *e)
         memmove(st->fresh, st->fresh + st->fresh_first, st->fresh_count * sizeof *st->fresh);
         st->fresh_first = 0;
     }
+
     MEM_RESERVE(st->fresh, st->fresh_capacity, st->fresh_first + st->fresh_count + 1);
-    ASSERT(!e->dead && e->spots_count > 0); /* alerts that are asked later find it in the index */
+
+    /* Alerts that are first queried later find the entry in the index. */
+    ASSERT(!e->dead && e->positions_count > 0);
     e->queued = true;
     e->refs++;
     st->fresh[st->fresh_first + st->fresh_count++] = e;
@@ -131,53 +138,63 @@ void silence_store_fresh_done(struct silence_store *st)
     silence_entry_release(e);
 }
 
-/* The value under its id from now on; takes the reference. */
-static struct entry *put(struct silence_store *st, const struct silence *value,
-                         struct wire_time expires_at)
+/* Makes value the current version of its ID, and takes over the reference. */
+static struct entry *store_value(struct silence_store *st, const struct silence *value,
+                                 struct wire_time expires_at)
 {
     struct entry *e = map_get(&st->by_id, value->id);
-    bool mutes_more = true; /* an alert that was asked while it was expired does not remember it */
+
+    /* An alert that was queried while the silence was expired has not cached it. */
+    bool mutes_more = true;
     st->version++;
+
+    /* Different matchers need a new entry. `uncompiled` is compared too, because a matcher of an
+     * unknown type decodes like `=`. */
     if (e &&
-        (e->value->uncompiled !=
-             value->uncompiled || /* a matcher of an unknown type looks like `=` */
+        (e->value->uncompiled != value->uncompiled ||
          !silence_sets_eq(e->value->sets, e->value->sets_count, value->sets, value->sets_count))) {
-        entry_kill(st, e);
+        entry_remove(st, e);
         e = NULL;
     }
+
     if (!e) {
         e = MEM_NEW(struct entry);
         e->refs = 1;
-        e->at = take_place(st);
-        st->places[e->at] = e;
+        e->at = allocate_position(st);
+        st->entries[e->at] = e;
     } else {
-        map_remove(&st->by_id, value->id); /* its key belongs to the value that goes */
-        mutes_more = e->spots_count == 0 || wire_time_cmp(e->value->ends_at, value->ends_at) < 0;
+        /* The map's key points into the value that is about to be released. */
+        map_remove(&st->by_id, value->id);
+        mutes_more =
+            e->positions_count == 0 || wire_time_cmp(e->value->ends_at, value->ends_at) < 0;
         silence_release(e->value);
     }
+
     e->value = value;
     e->expires_at = expires_at;
-    e->doubted = false;
-    const struct entry *twin = map_put(&st->by_id, value->id, e);
-    ASSERT(!twin); /* S1 */
-    ASSERT(st->by_id.count + st->free_count == st->places_count);
+    e->unverified = false;
+    const struct entry *previous = map_put(&st->by_id, value->id, e);
+    ASSERT(!previous); /* S1 */
+    ASSERT(st->by_id.count + st->free_count == st->entries_count);
+
     silence_index_add(&st->index, e);
-    ASSERT(value->inert == (e->spots_count == 0)); /* S2 */
+    ASSERT(value->inert == (e->positions_count == 0)); /* S2 */
     if (mutes_more)
-        fresh_add(st, e);
+        enqueue_for_matching(st, e);
     return e;
 }
 
-/* Newer wins; of two that were updated at the same instant the one that lasts longer, or any other than a doubted one. */
-static bool is_news(const struct entry *e, const struct silence *s)
+/* Returns true if s supersedes the entry. The later update wins, and then the later end. An
+ * unverified entry loses to any different record with the same update time. */
+static bool supersedes(const struct entry *e, const struct silence *s)
 {
     if (!e)
         return true;
     int order = wire_time_cmp(e->value->updated_at, s->updated_at);
     if (order != 0)
         return order < 0;
-    return e->doubted ? !str_eq(e->value->record, s->record)
-                      : wire_time_cmp(e->value->ends_at, s->ends_at) < 0;
+    return e->unverified ? !str_eq(e->value->record, s->record)
+                         : wire_time_cmp(e->value->ends_at, s->ends_at) < 0;
 }
 
 /* ---- Life cycle ---- */
@@ -195,12 +212,13 @@ void silence_store_free(struct silence_store *st)
     if (!st)
         return;
     ASSERT(!st->has_silencer && st->fresh_count == 0);
-    for (size_t i = 0; i < st->places_count; i++)
-        if (st->places[i])
-            entry_kill(st, st->places[i]);
+    for (size_t i = 0; i < st->entries_count; i++)
+        if (st->entries[i])
+            entry_remove(st, st->entries[i]);
     ASSERT(st->by_id.count == 0); /* S1 */
+
     silence_view_release(st->view);
-    mem_free(st->places);
+    mem_free(st->entries);
     mem_free(st->free);
     mem_free(st->fresh);
     map_deinit(&st->by_id);
@@ -217,9 +235,10 @@ struct silence_stats *silence_store_stats(struct silence_store *st)
 void silence_store_collect(struct silence_store *st, struct wire_time now)
 {
     size_t counts[SILENCE_EXPIRED + 1] = { 0 };
-    for (size_t i = 0; i < st->places_count; i++)
-        if (st->places[i] && !st->places[i]->value->uncompiled)
-            counts[silence_state_at(st->places[i]->value, now)]++;
+    for (size_t i = 0; i < st->entries_count; i++)
+        if (st->entries[i] && !st->entries[i]->value->uncompiled)
+            counts[silence_state_at(st->entries[i]->value, now)]++;
+
     size_t compiled = counts[SILENCE_ACTIVE] + counts[SILENCE_PENDING] + counts[SILENCE_EXPIRED];
     gauge_set(&st->stats.active, (double)counts[SILENCE_ACTIVE]);
     gauge_set(&st->stats.pending, (double)counts[SILENCE_PENDING]);
@@ -231,7 +250,7 @@ void silence_store_collect(struct silence_store *st, struct wire_time now)
 
 /* ---- Commands ---- */
 
-/* They count no longer as planned. */
+/* Stops counting the changes towards the store's limit. */
 static void end_plan(struct silence_changes *c)
 {
     for (size_t i = 0; c->planned && i < c->n; i++) {
@@ -251,8 +270,8 @@ void silence_changes_deinit(struct silence_changes *c)
 
 void silence_record_append(struct buf *out, const struct silence *s)
 {
-    ASSERT(s->record.n <=
-           SILENCE_RECORD_BYTES_MAX); /* can_be_ended(): a longer one would spoil the whole file */
+    /* A longer record would make the whole file unreadable. can_be_expired() prevents it. */
+    ASSERT(s->record.n <= SILENCE_RECORD_BYTES_MAX);
     uvarint_write(out, s->record.n);
     buf_str(out, s->record);
 }
@@ -262,6 +281,8 @@ static struct go_quoted quoted(struct str s)
     return go_quoted(str_sub(s, 0, 256));
 }
 
+/* Validates a matcher, sets *empty if it is a positive matcher that matches the empty string, and
+ * adds its regular expression's cost to *effort. */
 static bool validate_matcher(const struct silence_store *st, const struct matcher *m, bool *empty,
                              size_t *effort, struct err *err)
 {
@@ -269,6 +290,7 @@ static bool validate_matcher(const struct silence_store *st, const struct matche
                                                        : label_name_is_utf8(m->name);
     if (!name_ok)
         return err_set(err, ERR_INVALID, "invalid label name %s", quoted(m->name).text);
+
     struct regex *re = NULL;
     if (m->op == MATCH_RE || m->op == MATCH_NRE) {
         re = regex_compile(m->value, 0, err);
@@ -277,6 +299,7 @@ static bool validate_matcher(const struct silence_store *st, const struct matche
     } else if (!utf8_valid(m->value)) {
         return err_set(err, ERR_INVALID, "invalid label value %s", quoted(m->value).text);
     }
+
     *empty = m->op == MATCH_EQ ? m->value.n == 0 : m->op == MATCH_RE && regex_match(re, STR_EMPTY);
     bool affordable = regex_spend(effort, re, err);
     regex_release(re);
@@ -295,6 +318,7 @@ static bool validate_set(const struct silence_store *st, const struct matchers *
             return err_wrap(err, "invalid label matcher %zu in set %zu", i, number);
         all_empty = all_empty && empty;
     }
+
     if (all_empty)
         return err_set(err, ERR_INVALID,
                        "matcher set %zu: at least one matcher must not match the empty string",
@@ -313,15 +337,18 @@ static bool validate(const struct silence_store *st, const struct silence_spec *
     if (spec->sets_count > SILENCE_SETS_MAX || matchers > SILENCE_MATCHERS_MAX / 2 ||
         spec->annotations.n > SILENCE_ANNOTATIONS_MAX)
         return err_set(err, ERR_INVALID, "too many matchers or annotations");
+
     for (size_t i = 0; i < spec->sets_count; i++)
         if (!validate_set(st, &spec->sets[i], i, &effort, err))
             return false;
+
     if (wire_time_is_zero(spec->ends_at))
         return err_set(err, ERR_INVALID, "invalid zero end timestamp");
     return wire_time_cmp(spec->ends_at, starts_at) >= 0 ||
            err_set(err, ERR_INVALID, "end time must not be before start time");
 }
 
+/* Returns true if the silence can be updated in place rather than replaced. */
 static bool can_update(const struct silence *prev, const struct silence_spec *spec,
                        struct wire_time starts_at, struct wire_time now)
 {
@@ -352,20 +379,22 @@ static struct silence_parts parts_of(const struct silence *s)
                                    .base = s->record };
 }
 
-/* Whether the id can stand in the path of a request. */
-static bool can_be_named(struct str id)
+/* Returns true if the ID can appear in a request path. */
+static bool is_valid_id(struct str id)
 {
     return id.n > 0 && id.n <= 2 * SILENCE_ID_TEXT && !str_eq(id, STR(".")) &&
            !str_eq(id, STR(".."));
 }
 
-/* A record grows when it is written anew: its first set is there twice, and other times may be longer. One that would then be out of
- * bounds could neither be ended nor be read from the files. */
-static bool can_be_ended(const struct silence *s, struct err *err)
+/* Returns true if the record stays within the limits when it is rewritten for expiry. Rewriting may
+ * duplicate the first matcher set and lengthen the times. An oversized result could be neither
+ * written nor loaded. */
+static bool can_be_expired(const struct silence *s, struct err *err)
 {
     static const struct wire_time longest = { -1, 999999999 };
     if (s->record.n < SILENCE_MATCHERS_MAX / 2)
         return true;
+
     struct buf ended = { 0 };
     struct silence_parts p = parts_of(s);
     p.starts_at = p.ends_at = p.updated_at = p.expires_at = longest;
@@ -375,13 +404,15 @@ static bool can_be_ended(const struct silence *s, struct err *err)
     return ok;
 }
 
-/* The value that these parts make, with its expiry. NULL and ERR_LIMIT, ERR_INVALID if it is too large. */
+/* Builds a silence from its parts and sets p->expires_at. Returns NULL with err set if it is too
+ * large. The configured size limit applies only if `limited` is set. */
 static struct silence *build(struct silence_store *st, struct silence_parts *p, bool limited,
                              struct err *err)
 {
     p->expires_at = wire_time_add_ms(p->ends_at, st->options.retention_ms);
     struct buf record = { 0 };
     silence_record_write(&record, p);
+
     struct silence *s = NULL;
     struct wire_time expires_at;
     struct err why = { 0 };
@@ -395,13 +426,14 @@ static struct silence *build(struct silence_store *st, struct silence_parts *p, 
     return s;
 }
 
-/* Takes the reference. */
+/* Appends a planned change and takes over the reference to s. */
 static void plan(struct silence_store *st, struct silence_changes *c, int kind,
                  const struct silence *s)
 {
     ASSERT(c->n < ARRAY_LEN(c->v));
-    ASSERT(c->n == 0 ||
-           (c->v[0].kind == SILENCE_EXPIRED_NOW && kind == SILENCE_CREATED)); /* a replacement */
+
+    /* Only a replacement has two changes. */
+    ASSERT(c->n == 0 || (c->v[0].kind == SILENCE_EXPIRED_NOW && kind == SILENCE_CREATED));
     c->planned = st;
     c->v[c->n].kind = kind;
     c->v[c->n].expires_at = wire_time_add_ms(s->ends_at, st->options.retention_ms);
@@ -412,14 +444,15 @@ static void plan(struct silence_store *st, struct silence_changes *c, int kind,
 static struct silence *build_expired(struct silence_store *st, const struct silence *prev,
                                      struct wire_time now)
 {
-    ASSERT(!prev->uncompiled); /* its parts would not say what its record does */
+    /* The decoded parts of an uncompiled silence do not represent its record. */
+    ASSERT(!prev->uncompiled);
     struct silence_parts p = parts_of(prev);
     p.starts_at = silence_state_at(prev, now) == SILENCE_PENDING ? now : prev->starts_at;
     p.ends_at = now;
     p.updated_at = newer_than(now, prev);
     struct err err;
     struct silence *s = build(st, &p, false, &err);
-    ASSERT(s); /* can_be_ended() */
+    ASSERT(s); /* can_be_expired() has guaranteed success. */
     return s;
 }
 
@@ -449,15 +482,17 @@ bool silence_store_set(struct silence_store *st, struct wire_time now,
         .comment = spec->comment,
         .annotations = spec->annotations,
     };
+
     if (!validate(st, spec, p.starts_at, err))
         return err_wrap(err, "invalid silence");
     const struct silence *prev = spec->id.n ? silence_store_get(st, spec->id) : NULL;
     if (spec->id.n && !prev)
         return err_set(err, ERR_NOT_FOUND, "silence not found");
+
     bool in_place = prev && can_update(prev, spec, p.starts_at, now);
     if (in_place) {
         p.updated_at = newer_than(now, prev);
-        ASSERT(can_be_named(prev->id));
+        ASSERT(is_valid_id(prev->id));
         memcpy(id_out, prev->id.p, prev->id.n < SILENCE_ID_TEXT ? prev->id.n : SILENCE_ID_TEXT);
     } else {
         size_t count = st->by_id.count + st->planned_count;
@@ -469,11 +504,13 @@ bool silence_store_set(struct silence_store *st, struct wire_time now,
         if (wire_time_cmp(p.starts_at, now) < 0)
             p.starts_at = now;
     }
+
     struct silence *s = build(st, &p, true, err);
-    if (!s || !can_be_ended(s, err)) {
+    if (!s || !can_be_expired(s, err)) {
         silence_release(s);
         return false;
     }
+
     if (!in_place && prev && silence_state_at(prev, now) != SILENCE_EXPIRED)
         plan(st, changes, SILENCE_EXPIRED_NOW, build_expired(st, prev, now));
     plan(st, changes, in_place ? SILENCE_UPDATED : SILENCE_CREATED, s);
@@ -494,21 +531,22 @@ bool silence_store_expire(struct silence_store *st, struct wire_time now, struct
 
 void silence_store_apply(struct silence_store *st, struct silence_changes *changes)
 {
-    ASSERT(changes->n == 0 || changes->planned == st); /* S5: once, and where they were planned */
+    /* Changes are applied once, to the store that planned them (S5). */
+    ASSERT(changes->n == 0 || changes->planned == st);
     for (size_t i = 0; i < changes->n; i++) {
         const struct silence_change *c = &changes->v[i];
-        if (is_news(map_get(&st->by_id, c->silence->id), c->silence))
-            put(st, silence_retain(c->silence), c->expires_at);
+        if (supersedes(map_get(&st->by_id, c->silence->id), c->silence))
+            store_value(st, silence_retain(c->silence), c->expires_at);
     }
     end_plan(changes);
 }
 
 void silence_store_begin(struct silence_store *st, struct wire_time now, struct wire_time until)
 {
-    for (size_t i = 0; i < st->places_count; i++) {
-        if (!st->places[i] || silence_state_at(st->places[i]->value, now) != SILENCE_PENDING)
+    for (size_t i = 0; i < st->entries_count; i++) {
+        if (!st->entries[i] || silence_state_at(st->entries[i]->value, now) != SILENCE_PENDING)
             continue;
-        struct silence *s = (struct silence *)(uintptr_t)st->places[i]->value;
+        struct silence *s = (struct silence *)(uintptr_t)st->entries[i]->value;
         if (wire_time_cmp(s->starts_at, until) > 0)
             continue;
         atomic_store_explicit(&s->begun, true, memory_order_relaxed);
@@ -519,23 +557,23 @@ void silence_store_begin(struct silence_store *st, struct wire_time now, struct 
 bool silence_store_gc(struct silence_store *st, struct wire_time now, size_t *cursor,
                       size_t count_max)
 {
-    for (size_t seen = 0; *cursor < st->places_count && seen < count_max; seen++) {
-        struct entry *e = st->places[(*cursor)++];
+    for (size_t seen = 0; *cursor < st->entries_count && seen < count_max; seen++) {
+        struct entry *e = st->entries[(*cursor)++];
         if (!e)
             continue;
         if (wire_time_cmp(e->expires_at, now) <= 0) {
-            entry_kill(st, e);
+            entry_remove(st, e);
             st->version++;
         } else if (silence_state_at(e->value, now) == SILENCE_EXPIRED) {
             silence_index_remove(&st->index, e);
         }
     }
-    return *cursor < st->places_count;
+    return *cursor < st->entries_count;
 }
 
 /* ---- Replication and files ---- */
 
-static bool check(struct str bytes, struct err *err)
+static bool check_records(struct str bytes, struct err *err)
 {
     struct str record;
     while (uvarint_take_str(&bytes, &record))
@@ -544,7 +582,7 @@ static bool check(struct str bytes, struct err *err)
     return bytes.n == 0 || err_set(err, ERR_CORRUPT, "silences: truncated message");
 }
 
-/* As how many ordinary ones a silence counts in a slice. */
+/* Returns the cost of merging a silence, in units of an ordinary silence. */
 static size_t weight_of(const struct silence *s)
 {
     size_t effort = s->record.n / 4 + (s->uncompiled ? REGEX_EFFORT_MAX : 0);
@@ -554,6 +592,8 @@ static size_t weight_of(const struct silence *s)
     return 1 + effort / 128;
 }
 
+/* Merges one record and returns its entry, or NULL if it was ignored. Records past their retention
+ * are accepted only when loading. */
 static struct entry *merge_record(struct silence_store *st, struct str record, bool loading,
                                   struct wire_time now, size_t *weight, struct err *why)
 {
@@ -561,16 +601,17 @@ static struct entry *merge_record(struct silence_store *st, struct str record, b
     struct wire_time expires_at;
     if (!silence_record_check(record, &err))
         return NULL;
+
     struct silence *s = silence_from_record(record, &st->scratch, &expires_at, why);
-    bool refused =
+    bool rejected =
         !loading && (wire_time_cmp(expires_at, now) < 0 || s->updated_at.s >= PB_TIME_UPDATED_MAX);
     *weight += weight_of(s);
-    if (refused || !can_be_named(s->id) || !is_news(map_get(&st->by_id, s->id), s) ||
-        !can_be_ended(s, &err)) {
+    if (rejected || !is_valid_id(s->id) || !supersedes(map_get(&st->by_id, s->id), s) ||
+        !can_be_expired(s, &err)) {
         silence_release(s);
         return NULL;
     }
-    return put(st, s, expires_at);
+    return store_value(st, s, expires_at);
 }
 
 static size_t merge(void *state, struct wire_time now, struct str bytes, size_t records_max,
@@ -584,6 +625,7 @@ static size_t merge(void *state, struct wire_time now, struct str bytes, size_t 
             rest = STR_EMPTY;
             break;
         }
+
         struct err why = { 0 };
         const struct entry *e = merge_record(st, record, false, now, &weight, &why);
         if (!e)
@@ -591,6 +633,7 @@ static size_t merge(void *state, struct wire_time now, struct str bytes, size_t 
         counter_add(&st->stats.compile_errors_index, e->value->uncompiled);
         if (e->value->unsendable)
             continue;
+
         buf_reset(&framed);
         silence_record_append(&framed, e->value);
         if (framed.n <= GOSSIP_BYTES_MAX)
@@ -606,12 +649,12 @@ static bool encode_all(const struct silence_store *st, uint64_t *cursor, size_t 
                        bool unsendable, struct buf *out)
 {
     size_t begin = out->n;
-    while (*cursor < st->places_count && out->n - begin < bytes_max) {
-        const struct entry *e = st->places[(*cursor)++];
+    while (*cursor < st->entries_count && out->n - begin < bytes_max) {
+        const struct entry *e = st->entries[(*cursor)++];
         if (e && (unsendable || !e->value->unsendable))
             silence_record_append(out, e->value);
     }
-    return *cursor < st->places_count;
+    return *cursor < st->entries_count;
 }
 
 static bool encode(const void *state, uint64_t *cursor, size_t bytes_max, struct buf *out)
@@ -625,26 +668,27 @@ bool silence_store_snapshot(const struct silence_store *st, uint64_t *cursor, si
     return encode_all(st, cursor, bytes_max, true, out);
 }
 
-struct replica silence_store_replica(struct silence_store *st)
+struct replicated_state silence_store_replica(struct silence_store *st)
 {
-    return (struct replica){
-        .key = STR("sil"), .state = st, .check = check, .merge = merge, .encode = encode
+    return (struct replicated_state){
+        .key = STR("sil"), .state = st, .check = check_records, .merge = merge, .encode = encode
     };
 }
 
-void silence_store_doubt(struct silence_store *st)
+void silence_store_mark_unverified(struct silence_store *st)
 {
-    for (size_t i = 0; i < st->places_count; i++)
-        if (st->places[i])
-            st->places[i]->doubted = true;
+    for (size_t i = 0; i < st->entries_count; i++)
+        if (st->entries[i])
+            st->entries[i]->unverified = true;
 }
 
 bool silence_store_load(struct silence_store *st, struct str bytes,
                         void (*bad)(void *arg, struct str id, const struct err *why), void *arg,
                         struct err *err)
 {
-    if (!check(bytes, err))
+    if (!check_records(bytes, err))
         return false;
+
     struct str record;
     while (uvarint_take_str(&bytes, &record)) {
         struct err why = { 0 };
@@ -656,7 +700,7 @@ bool silence_store_load(struct silence_store *st, struct str bytes,
         if (bad)
             bad(arg, e->value->id, &why);
     }
-    ASSERT(bytes.n == 0); /* check() */
+    ASSERT(bytes.n == 0); /* check_records() has verified the framing. */
     return true;
 }
 
@@ -678,27 +722,31 @@ uint64_t silence_store_version(const struct silence_store *st)
     return st->version;
 }
 
-static void edge_offer(struct silence_store *st, struct wire_time now, struct wire_time t)
+static void consider_transition(struct silence_store *st, struct wire_time now, struct wire_time t)
 {
-    if (wire_time_cmp(t, now) > 0 && wire_time_cmp(t, st->edge) < 0)
-        st->edge = t;
+    if (wire_time_cmp(t, now) > 0 && wire_time_cmp(t, st->transition) < 0)
+        st->transition = t;
 }
 
-struct wire_time silence_store_next_edge(struct silence_store *st, struct wire_time now)
+struct wire_time silence_store_next_transition(struct silence_store *st, struct wire_time now)
 {
-    bool known = st->edge_version == st->version + 1; /* + 1: zero is "never" */
-    if (known && wire_time_cmp(now, st->edge) < 0)
-        return st->edge;
-    st->edge = (struct wire_time){ 253402300799, 0 };
-    st->edge_version = st->version + 1;
-    for (size_t i = 0; i < st->places_count; i++) {
-        if (!st->places[i])
+    /* The stored version is offset by 1, so that 0 means that nothing is cached. */
+    bool known = st->transition_version == st->version + 1;
+    if (known && wire_time_cmp(now, st->transition) < 0)
+        return st->transition;
+
+    st->transition = (struct wire_time){ 253402300799, 0 };
+    st->transition_version = st->version + 1;
+    for (size_t i = 0; i < st->entries_count; i++) {
+        if (!st->entries[i])
             continue;
-        const struct silence *s = st->places[i]->value;
-        edge_offer(st, now, s->starts_at);
-        edge_offer(st, now, wire_time_add_ns(s->ends_at, 1)); /* both ends belong to it */
+        const struct silence *s = st->entries[i]->value;
+        consider_transition(st, now, s->starts_at);
+
+        /* The end time itself still belongs to the silence. */
+        consider_transition(st, now, wire_time_add_ns(s->ends_at, 1));
     }
-    return st->edge;
+    return st->transition;
 }
 
 struct match_walk {
@@ -706,7 +754,9 @@ struct match_walk {
     struct wire_time now;
     void (*visit)(void *arg, struct entry *e);
     void *arg;
-    struct entry *stale; /* met expired; one a query is enough */
+
+    /* An expired entry that the query found. Removing one per query is enough. */
+    struct entry *stale;
 };
 
 static void match_visit(void *arg, struct entry *e)
@@ -728,11 +778,12 @@ void silence_store_visit(struct silence_store *st, struct wire_time now, struct 
     struct match_walk w = { .st = st, .now = now, .visit = visit, .arg = arg };
     struct stopwatch watch = stopwatch_start();
     st->queries++;
-    size_t looked = silence_index_match(&st->index, ls, match_visit, &w);
+    size_t examined = silence_index_match(&st->index, ls, match_visit, &w);
     if (w.stale)
         silence_index_remove(&st->index, w.stale);
+
     counter_add(&st->stats.queries, 1);
-    counter_add(&st->stats.scanned, looked);
-    counter_add(&st->stats.skipped, st->by_id.count > looked ? st->by_id.count - looked : 0);
+    counter_add(&st->stats.scanned, examined);
+    counter_add(&st->stats.skipped, st->by_id.count > examined ? st->by_id.count - examined : 0);
     histogram_observe(&st->stats.query_duration, stopwatch_seconds(watch));
 }

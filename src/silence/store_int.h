@@ -1,4 +1,5 @@
-/* What the files of this folder share: a silence's place in the store, and the index. */
+/* The internals of the silence store, its index and the silencer. Everything must be used on the
+ * alert thread. */
 #ifndef TOCSIN_SILENCE_STORE_INT_H
 #define TOCSIN_SILENCE_STORE_INT_H
 
@@ -6,32 +7,32 @@
 #include "silence/record_int.h"
 #include "silence/silence.h"
 
-/* Where a list of the index names an entry. */
-struct index_spot {
+/* The position of an entry in one list of the index. */
+struct index_position {
     struct index_list *list;
     size_t at;
 };
 
-/* One id. Lives while the store has it or an alert remembers it. Matchers never change under an entry: a record that
- * brings others gets a new one. */
+/* The store's entry for one silence ID. It lives while the store or an alert's cache refers to it.
+ * Its matchers never change, so a record with different matchers gets a new entry. */
 struct entry {
     const struct silence *value;
     struct wire_time expires_at;
     uint32_t refs;
-    bool dead;                /* no longer in the store */
-    bool doubted;             /* silence_store_doubt() */
-    struct index_spot *spots; /* of all its refs in the index */
-    size_t spots_count;       /* 0: it is not indexed */
-    bool queued;              /* waits to be matched against the alerts */
-    size_t at;                /* in places */
-    uint64_t seen;            /* by the query with this number */
+    bool dead;                        /* It has been removed from the store. */
+    bool unverified;                  /* See silence_store_mark_unverified(). */
+    struct index_position *positions; /* The positions of all references to it in the index. */
+    size_t positions_count;           /* 0 if it is not indexed. */
+    bool queued;                      /* It is waiting to be matched against the alerts. */
+    size_t at;                        /* Its position in the store's array. */
+    uint64_t seen;                    /* The number of the last query that visited it. */
 };
 
-/* From exact matchers to sets. */
+/* A reference from the index to one matcher set of an entry. */
 struct index_ref {
     struct entry *entry;
     size_t set;
-    size_t spot; /* entry->spots[spot] is here */
+    size_t position; /* The index of the entry's position record that points back here. */
 };
 struct index_list {
     uint64_t key;
@@ -40,43 +41,57 @@ struct index_list {
 };
 struct index {
     struct map64 lists;
-    struct index_list rest; /* sets without an exact matcher */
+    struct index_list rest; /* The sets that have no exact matcher. */
 };
-void silence_index_deinit(struct index *x); /* every entry has been removed */
+
+/* Frees the index, from which all entries must have been removed. */
+void silence_index_deinit(struct index *x);
 void silence_index_add(struct index *x, struct entry *e);
 void silence_index_remove(struct index *x, struct entry *e);
-/* Calls visit for entries of which a set matches; an entry may come more than once. Returns how many sets were looked
- * at. */
+
+/* Calls visit for each matcher set that matches the labels, so an entry may be visited more than
+ * once. Returns the number of sets examined. */
 size_t silence_index_match(const struct index *x, struct labels ls,
                            void (*visit)(void *arg, struct entry *e), void *arg);
-/* The exact value of a matcher, or the literals that its expression stands for, none of them empty; 0 if it has none. */
+
+/* Sets *values to the value of an equality matcher, or to the literals that a regular expression
+ * matches, and returns their number. Returns 0 if the matcher cannot be indexed, for example
+ * because it matches the empty string. */
 size_t silence_matcher_values(const struct matcher *m, const struct str **values);
 
 struct silence_store {
     struct silence_options options;
-    struct map by_id; /* struct entry */
-    struct entry *
-        *places; /* an entry keeps its place from first to last: encode() in slices misses none */
-    size_t places_count, places_capacity;
+    struct map by_id; /* Maps IDs to struct entry. */
+
+    /* An entry never moves, so encoding in slices misses none. */
+    struct entry **entries;
+    size_t entries_count, entries_capacity;
     size_t *free;
     size_t free_count, free_capacity;
     struct index index;
     uint64_t version, queries;
-    size_t planned_count; /* creations that are not applied yet */
+    size_t planned_count; /* The number of planned creations that are not applied yet. */
     bool has_silencer;
-    struct entry **fresh; /* referenced; to be matched against the alerts, oldest first */
+
+    /* A FIFO queue of retained entries that must be matched against the alerts. */
+    struct entry **fresh;
     size_t fresh_first, fresh_count, fresh_capacity;
     struct silence_view *view;
-    struct wire_time edge; /* silence_store_next_edge() as of edge_version */
-    uint64_t edge_version;
+
+    /* The cached result of silence_store_next_transition(), and the version that it is for. */
+    struct wire_time transition;
+    uint64_t transition_version;
     struct buf scratch;
     struct silence_stats stats;
 };
 void silence_entry_release(struct entry *e);
-/* All entries that match these labels, whatever their state; the index drops what has expired on the way. */
+
+/* Calls visit once for each unexpired entry that matches the labels. It also removes one expired
+ * entry from the index if it finds any. */
 void silence_store_visit(struct silence_store *st, struct wire_time now, struct labels ls,
                          void (*visit)(void *arg, struct entry *e), void *arg);
-/* The oldest entry that waits for the alerts, or NULL. */
+
+/* Returns the oldest queued entry, or NULL. silence_store_fresh_done() dequeues it. */
 struct entry *silence_store_fresh(const struct silence_store *st);
 void silence_store_fresh_done(struct silence_store *st);
 

@@ -1,7 +1,5 @@
-/* Views: what other threads see of the silences. A view is an array of counted values; the store keeps the last one it
- * made and hands it out again while nothing has changed.
- *
- * V1  A view never changes after it was handed out. */
+/* Views give other threads access to the silences. A view is an immutable array of retained values.
+ * The store caches the last view and reuses it until the version changes. */
 #include "base/mem.h"
 #include "silence/store_int.h"
 
@@ -13,9 +11,9 @@ static struct silence_view *view_new(const struct silence_store *st)
     v->v = (const struct silence **)(void *)(v + 1);
     v->version = st->version;
     atomic_init(&v->refs, 1);
-    for (size_t i = 0; i < st->places_count; i++)
-        if (st->places[i] && !st->places[i]->value->uncompiled)
-            v->v[v->n++] = silence_retain(st->places[i]->value);
+    for (size_t i = 0; i < st->entries_count; i++)
+        if (st->entries[i] && !st->entries[i]->value->uncompiled)
+            v->v[v->n++] = silence_retain(st->entries[i]->value);
     ASSERT(v->n <= st->by_id.count);
     return v;
 }
@@ -68,7 +66,7 @@ static int compare_keys(const void *a, const void *b)
         return x->state < y->state ? -1 : 1;
     int order = x->state == SILENCE_PENDING ? wire_time_cmp(x->s->starts_at, y->s->starts_at)
                                             : wire_time_cmp(x->s->ends_at, y->s->ends_at);
-    if (x->state == SILENCE_EXPIRED) /* the latest first */
+    if (x->state == SILENCE_EXPIRED) /* The most recently expired silence comes first. */
         order = -order;
     return order ? order : str_cmp(x->s->id, y->s->id);
 }

@@ -1,4 +1,5 @@
-/* What the operator asks for: deletion, cleaning, snapshots, statistics. */
+/* The admin operations of the TSDB: deleting series, cleaning tombstones, snapshots and statistics.
+ */
 #include "tsdb/db_int.h"
 
 #include "base/stopwatch.h"
@@ -8,14 +9,16 @@
 
 /* ---- deletion ---- */
 
-static bool log_tombstones(struct head *h, const struct buf *record, struct err *err)
+static bool write_tombstones(struct head *h, const struct buf *record, struct err *err)
 {
-    static const struct wal_bounds none = { INT64_MAX,
-                                            INT64_MIN }; /* tombstones are asked one by one */
+    /* The time range is empty because checkpoints filter tombstones individually. */
+    static const struct wal_bounds none = { INT64_MAX, INT64_MIN };
     struct wal_item item = { buf_view(record), WAL_PLAIN, &none };
     return !h->has_wal || record->n <= 1 || wal_log(&h->wal, &item, 1, err);
 }
 
+/* Adds a tombstone to each matching series in the head, clipped to the series' time range, and
+ * writes the tombstones to the WAL. */
 static bool head_delete(struct head *h, const struct matchers *ms, int64_t mint, int64_t maxt,
                         struct err *err)
 {
@@ -26,23 +29,28 @@ static bool head_delete(struct head *h, const struct matchers *ms, int64_t mint,
     size_t n;
     arena_init(&a, ARENA_NO_LIMIT);
     isolation_reader_open(&h->isolation, &user, mint);
-    rwlock_take_read(&h->index_lock);
+
+    rwlock_read_lock(&h->index_lock);
     bool ok = head_matching(h, ms, &a, &slots, &n, err);
-    rwlock_give_read(&h->index_lock);
+    rwlock_read_unlock(&h->index_lock);
+
     record_begin(&record, RECORD_TOMBSTONES);
     for (size_t i = 0; ok && i < n; i++) {
         struct head_series *s = head_at(h, slots[i]);
-        struct lock *lock = &head_stripe(h, s)->lock;
-        lock_take(lock);
-        const int64_t first = series_mint(s), last = s->floats.t; /* C1 of series.c */
+        struct mutex *lock = &head_stripe(h, s)->lock;
+        mutex_lock(lock);
+
+        /* floats.t is the newest in-order timestamp (invariant C1 in series.c). */
+        const int64_t first = series_mint(s), last = s->floats.t;
         struct interval gone = { mint > first ? mint : first, maxt < last ? maxt : last };
         if (first != INT64_MAX && gone.mint <= gone.maxt) {
             record_tombstone_item(&record, s->ref, gone);
-            intervals_add(&series_extra(s)->gone, gone);
+            intervals_add(&series_extra(s)->deleted, gone);
         }
-        lock_give(lock);
+        mutex_unlock(lock);
     }
-    ok = ok && log_tombstones(h, &record, err);
+
+    ok = ok && write_tombstones(h, &record, err);
     isolation_reader_close(&h->isolation, &user);
     buf_deinit(&record);
     arena_deinit(&a);
@@ -56,24 +64,29 @@ static bool delete_series(struct storage *st, const struct matchers *sets, size_
     bool ok = true, changed;
     if (db->o.read_only)
         return err_set(err, ERR_UNAVAILABLE, "the store is open for reading only");
-    lock_take(&db->work);
+
+    mutex_lock(&db->work);
     struct block_list l = tsdb_blocks(db, mint, maxt);
     for (size_t s = 0; ok && s < sets_count; s++) {
         for (size_t i = 0; ok && i < l.n; i++)
             ok = block_delete(l.v[i], &sets[s], mint, maxt, &changed, err);
         ok = ok && head_delete(&db->head, &sets[s], mint, maxt, err);
     }
+
     block_list_release(&l);
-    lock_give(&db->work);
-    return ok &&
-           tsdb_catch_up(db, err); /* or a restart would bring back what was said to be gone */
+    mutex_unlock(&db->work);
+
+    /* The tombstones must reach the WAL file, or a restart would bring the deleted data back. */
+    return ok && tsdb_flush_buffered(db, err);
 }
 
 /* ---- cleaning ---- */
 
-/* The head begins where the last block ends when the store is opened again. Without that block the log, which is cut later,
- * would give its deleted samples back: so it stays until another ends no earlier, and compaction finds it empty then. */
-static bool bounds_the_log(const struct tsdb *db, const struct block *b)
+/* Returns whether b alone determines where WAL replay starts. After a restart, the head begins
+ * where the newest in-order block ends. Without that block, replay would restore its deleted
+ * samples from the WAL, which is truncated later. Such a block is kept until another ends at least
+ * as late; compaction then finds it empty. */
+static bool sets_replay_start(const struct tsdb *db, const struct block *b)
 {
     for (size_t i = 0; i < db->blocks_count; i++) {
         const struct block *other = db->blocks[i];
@@ -84,28 +97,32 @@ static bool bounds_the_log(const struct tsdb *db, const struct block *b)
     return block_meta_is_in_order(&b->meta);
 }
 
+/* Rewrites a block without its deleted samples. The next reload removes the original. */
 static bool clean_block(struct tsdb *db, wall_ms now, struct block *b, struct err *err)
 {
     struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), b->meta.mint, b->meta.maxt);
     bool written = false;
     meta.from_out_of_order = b->meta.from_out_of_order;
     block_meta_add_parent(&meta, &b->meta);
+
     struct stopwatch w = stopwatch_start();
     bool ok = compact_blocks(db->fs, tsdb_dir(db), &b, 1, &meta, NULL, &written, err);
-    if (ok && !written && !bounds_the_log(db, b))
+    if (ok && !written && !sets_replay_start(db, b))
         b->meta.deletable = true;
+
     histogram_observe(&db->stats.tombstone_seconds, stopwatch_seconds(w));
     block_meta_deinit(&meta);
     return ok;
 }
 
-static bool clean(struct storage *st, wall_ms now, struct err *err)
+static bool clean_tombstones(struct storage *st, wall_ms now, struct err *err)
 {
     struct tsdb *db = container_of(st, struct tsdb, base);
     bool ok = true;
     if (db->o.read_only)
         return err_set(err, ERR_UNAVAILABLE, "the store is open for reading only");
-    lock_take(&db->work);
+
+    mutex_lock(&db->work);
     struct block_list l = tsdb_blocks(db, INT64_MIN, INT64_MAX);
     for (size_t i = 0; ok && i < l.n; i++) {
         struct shared_tombstones *t = block_tombstones(l.v[i]);
@@ -114,14 +131,16 @@ static bool clean(struct storage *st, wall_ms now, struct err *err)
         if (any)
             ok = clean_block(db, now, l.v[i], err);
     }
+
     block_list_release(&l);
     ok = ok && tsdb_reload(db, err);
-    lock_give(&db->work);
+    mutex_unlock(&db->work);
     return ok;
 }
 
 /* ---- snapshots ---- */
 
+/* Recursively hard-links the files of a block into a snapshot directory. */
 static bool link_files(struct fs *fs, struct str from, struct str to, struct err *err)
 {
     struct buf names = { 0 };
@@ -137,7 +156,8 @@ static bool link_files(struct fs *fs, struct str from, struct str to, struct err
         if (st.is_dir) {
             ok = link_files(fs, src, dst, err);
         } else if (str_eq(name, STR(NAME_META)) || str_eq(name, STR(NAME_TOMBSTONES))) {
-            /* Replaced in place when series are deleted: the snapshot's stay as they are. */
+            /* These two files change when series are deleted, so the snapshot gets its own copies.
+             */
             struct buf bytes = { 0 };
             ok = fs_read_file(fs, src, TOMBSTONES_BYTES_MAX, &bytes, err) &&
                  fs_replace_file(fs, dst, buf_view(&bytes), err);
@@ -146,6 +166,7 @@ static bool link_files(struct fs *fs, struct str from, struct str to, struct err
             ok = fs->link(fs, src, dst, err);
         }
     }
+
     buf_deinit(&names);
     return ok && fs->sync_dir(fs, to, err);
 }
@@ -171,21 +192,24 @@ static bool snapshot(struct storage *st, wall_ms now, bool skip_head, struct buf
     size_t from = name->n;
     if (db->o.read_only)
         return err_set(err, ERR_UNAVAILABLE, "the store is open for reading only");
-    lock_take(&db->work);
+
+    mutex_lock(&db->work);
     civil_from_unix(now / 1000, 0, 0, &c);
     buf_printf(name, "%04lld%02d%02dT%02d%02d%02dZ-%016llx", (long long)c.year, c.month, c.day,
                c.hour, c.minute, c.second, (unsigned long long)rng_u64(&db->rng));
-    struct str made = PATH("%.*s/" NAME_SNAPSHOTS "/%.*s", STR_ARG(tsdb_dir(db)),
-                           STR_ARG(str_from(buf_view(name), from)));
+    struct str snapshot_dir = PATH("%.*s/" NAME_SNAPSHOTS "/%.*s", STR_ARG(tsdb_dir(db)),
+                                   STR_ARG(str_from(buf_view(name), from)));
+
     struct block_list l = tsdb_blocks(db, INT64_MIN, INT64_MAX);
-    bool ok = fs_mkdir_all(db->fs, made, err);
+    bool ok = fs_mkdir_all(db->fs, snapshot_dir, err);
     for (size_t i = 0; ok && i < l.n; i++)
         ok = link_files(db->fs, buf_view(&l.v[i]->dir.text),
-                        PATH("%.*s/%s", STR_ARG(made), l.v[i]->meta.ulid.text), err) ||
+                        PATH("%.*s/%s", STR_ARG(snapshot_dir), l.v[i]->meta.ulid.text), err) ||
              err_wrap(err, "error snapshotting block");
-    ok = ok && (skip_head || snapshot_head(db, now, made, err));
+    ok = ok && (skip_head || snapshot_head(db, now, snapshot_dir, err));
+
     block_list_release(&l);
-    lock_give(&db->work);
+    mutex_unlock(&db->work);
     if (!ok)
         buf_truncate(name, from);
     return ok;
@@ -193,10 +217,14 @@ static bool snapshot(struct storage *st, wall_ms now, bool skip_head, struct buf
 
 /* ---- statistics ---- */
 
-struct top { /* the largest `limit`: twice as many are gathered, then the lesser half goes */
+/* Collects the `limit` largest counts. When the array holds more than twice as many, the smaller
+ * half is dropped. */
+struct top {
     struct storage_count *v;
     size_t n, limit;
-    struct storage_count least; /* of those that stayed; name.p NULL: none went yet */
+
+    /* The smallest entry that survived the last trim; name.p is NULL before the first trim. */
+    struct storage_count least;
 };
 
 int storage_count_cmp(const void *x, const void *y)
@@ -211,7 +239,7 @@ static struct top top_new(struct arena *a, size_t limit)
                          .limit = limit };
 }
 
-static void top_cut(struct top *t)
+static void top_trim(struct top *t)
 {
     qsort(t->v, t->n, sizeof *t->v, storage_count_cmp);
     t->n = t->n < t->limit ? t->n : t->limit;
@@ -220,18 +248,18 @@ static void top_cut(struct top *t)
 
 static void top_push(struct top *t, struct str name, uint64_t value)
 {
-    ASSERT(t->n <= 2 * t->limit); /* there is room for one more */
+    ASSERT(t->n <= 2 * t->limit); /* The array has room for one more entry. */
     const struct storage_count c = { name, value };
     if (!t->least.name.p || storage_count_cmp(&c, &t->least) < 0)
         t->v[t->n++] = c;
     if (t->n > 2 * t->limit)
-        top_cut(t);
+        top_trim(t);
 }
 
-/* Sorted, with texts of its own: those of the symbol table may go. */
+/* Returns the sorted result. The names are copied because the symbol table may free them. */
 static void top_finish(struct top *t, struct arena *a, struct storage_count **out, size_t *n)
 {
-    top_cut(t);
+    top_trim(t);
     for (size_t i = 0; i < t->n; i++)
         t->v[i].name = arena_str(a, t->v[i].name);
     *out = t->v;
@@ -245,10 +273,10 @@ static uint64_t count_chunks(struct head *h)
         struct head_series *s = head_at(h, slot);
         if (series_ref_load(s) == 0)
             continue;
-        struct lock *lock = &head_stripe(h, s)->lock;
-        lock_take(lock);
+        struct mutex *lock = &head_stripe(h, s)->lock;
+        mutex_lock(lock);
         n += (uint64_t)s->full_count + (s->open != OPEN_NONE);
-        lock_give(lock);
+        mutex_unlock(lock);
     }
     return n;
 }
@@ -261,32 +289,40 @@ static void status(struct storage *st, size_t limit, struct arena *a, struct sto
                pairs = top_new(a, limit);
     struct name_entry *n;
     *out = (struct storage_status){ .mint = time_load(&h->mint), .maxt = time_load(&h->maxt) };
-    rwlock_take_read(&h->index_lock);
+
+    rwlock_read_lock(&h->index_lock);
     out->series = h->series_count;
     for (size_t i = 0; (n = map64_next(&h->index.names, &i)) != NULL;) {
         struct str name = memindex_text(&h->index, n->name);
         bool is_metric = str_eq(name, STR("__name__"));
         uint64_t size = 0;
+
         for (size_t k = 0; k < n->count; k++) {
             const struct index_entry *e = n->values[k];
             struct str value = memindex_text(&h->index, e->value);
+
+            /* This is the size of a label pair in Prometheus: each string with a length prefix of
+             * one or four bytes. */
             size += (name.n + (name.n < 255 ? 1 : 4) + value.n + (value.n < 255 ? 1 : 4)) *
-                    (uint64_t)e->ids.n; /* as upstream keeps a pair */
+                    (uint64_t)e->ids.n;
             if (is_metric)
                 top_push(&metrics, value, e->ids.n);
             if (e->ids.n >= pairs.least.value)
                 top_push(&pairs, arena_printf(a, "%.*s=%.*s", STR_ARG(name), STR_ARG(value)),
                          e->ids.n);
         }
+
         out->label_pairs += n->count;
         top_push(&values, name, n->count);
         top_push(&bytes, name, size);
     }
+
     top_finish(&metrics, a, &out->series_by_metric, &out->series_by_metric_count);
     top_finish(&values, a, &out->values_by_label, &out->values_by_label_count);
     top_finish(&bytes, a, &out->bytes_by_label, &out->bytes_by_label_count);
     top_finish(&pairs, a, &out->series_by_pair, &out->series_by_pair_count);
-    rwlock_give_read(&h->index_lock);
+    rwlock_read_unlock(&h->index_lock);
+
     out->chunks = count_chunks(h);
 }
 
@@ -306,7 +342,7 @@ static struct strs block_metas(struct storage *st, struct arena *a)
 
 const struct storage_admin_ops tsdb_admin_ops = {
     .delete_series = delete_series,
-    .clean = clean,
+    .clean = clean_tombstones,
     .snapshot = snapshot,
     .status = status,
     .block_metas = block_metas,

@@ -1,12 +1,14 @@
-/* Opening, closing and reading the store.
+/* Opens, closes and queries the TSDB, and maintains its list of blocks.
  *
- * D1  A block is in the list exactly while its directory is under its final name. The list is replaced whole; queriers
- *     retain what they use.
- * D2  A querier registers with the head before it takes the list of blocks: data that left the head is then in a block of
- *     its list (the list is replaced before the head is cut).
- * D3  Blocks that a loaded block names as parents are deleted: that makes the swap after a compaction safe at any crash.
+ * - D1: A block is in the list exactly while its directory has its final name. The list is replaced
+ *   as a whole, and queriers hold references to the blocks that they use.
+ * - D2: A querier registers with the head before it copies the list of blocks. The list is replaced
+ *   before the head is truncated, so any data that has left the head is in one of the querier's
+ *   blocks.
+ * - D3: Blocks that a loaded block names as its parents are deleted. This makes the replacement of
+ *   blocks after a compaction safe against a crash at any point.
  *
- * Bounds: blocks by what is on disk. */
+ * The number of blocks is limited only by the disk. */
 #include "tsdb/db_int.h"
 
 #include "base/log.h"
@@ -21,14 +23,14 @@
 struct block_list tsdb_blocks(struct tsdb *db, int64_t mint, int64_t maxt)
 {
     struct block_list l = { 0 };
-    lock_take(&db->blocks_lock);
+    mutex_lock(&db->blocks_lock);
     l.v = mem_alloc_array(db->blocks_count, sizeof(struct block *));
     for (size_t i = 0; i < db->blocks_count; i++) {
         ASSERT(i == 0 || db->blocks[i - 1]->meta.mint <= db->blocks[i]->meta.mint);
         if (db->blocks[i]->meta.mint <= maxt && mint < db->blocks[i]->meta.maxt)
             l.v[l.n++] = block_retain(db->blocks[i]);
     }
-    lock_give(&db->blocks_lock);
+    mutex_unlock(&db->blocks_lock);
     return l;
 }
 
@@ -42,11 +44,12 @@ void block_list_release(struct block_list *l)
 
 struct ulid tsdb_new_ulid(struct tsdb *db, wall_ms now)
 {
-    db->last_ms = now > db->last_ms ? now : db->last_ms + 1; /* names sort in the order of making */
+    /* The timestamp always increases, so that ULIDs sort in order of creation. */
+    db->last_ms = now > db->last_ms ? now : db->last_ms + 1;
     return ulid_new(db->last_ms, &db->rng);
 }
 
-struct scan { /* what a look at the directory found */
+struct scan { /* The blocks that a scan of the data directory found. */
     struct block **v;
     size_t n;
     struct corrupt_block {
@@ -65,6 +68,8 @@ static struct block *already_open(struct tsdb *db, const struct ulid *u)
     return NULL;
 }
 
+/* Adds a block to the scan. A block with an unreadable meta.json is skipped; one that fails to open
+ * for another reason is listed as corrupt. */
 static void scan_block(struct tsdb *db, struct str name, const struct ulid *u, struct scan *s)
 {
     struct err err = { 0 };
@@ -80,6 +85,7 @@ static void scan_block(struct tsdb *db, struct str name, const struct ulid *u, s
         block_meta_deinit(&meta);
         b = block_open(db->fs, dir, &err);
     }
+
     if (b) {
         s->v = mem_realloc_array(s->v, s->n + 1, sizeof(struct block *));
         s->v[s->n++] = b;
@@ -119,8 +125,10 @@ static uint64_t head_bytes(struct tsdb *db)
     return total;
 }
 
-/* Marks blocks that retention, a flag or a child removes; corrupt ones that a child replaced are forgiven. */
-static void mark_gone(struct tsdb *db, struct scan *s, bool *gone)
+/* Flags the blocks to delete: those that exceed the retention, are marked deletable or were
+ * replaced by a compaction (D3). Corrupt blocks that were replaced are removed from the scan's
+ * error list. */
+static void mark_for_deletion(struct tsdb *db, struct scan *s, bool *to_delete)
 {
     const struct block_meta **metas = mem_alloc_array(s->n, sizeof(struct block_meta *));
     uint64_t *sizes = mem_alloc_array(s->n, sizeof *sizes);
@@ -130,28 +138,33 @@ static void mark_gone(struct tsdb *db, struct scan *s, bool *gone)
         newest = metas[i]->maxt > newest ? metas[i]->maxt : newest;
         sizes[i] = s->v[i]->size_bytes;
     }
+
     const uint64_t bytes_max = atomic_load(&db->retention_bytes);
     const int64_t age_max_ms = atomic_load(&db->retention_ms);
     bool by_time = false, by_size = false;
-    plan_retention(metas, sizes, s->n, bytes_max ? head_bytes(db) : 0, age_max_ms, bytes_max, gone);
+    plan_retention(metas, sizes, s->n, bytes_max ? head_bytes(db) : 0, age_max_ms, bytes_max,
+                   to_delete);
+
     for (size_t i = 0; i < s->n; i++) {
-        if (gone[i] && !metas[i]->deletable && tsdb_is_held(db, metas[i], TSDB_DROPPED))
-            gone[i] = false;
-        if (gone[i] && !metas[i]->deletable)
+        if (to_delete[i] && !metas[i]->deletable && tsdb_is_held(db, metas[i], TSDB_DROPPED))
+            to_delete[i] = false;
+        if (to_delete[i] && !metas[i]->deletable)
             *(age_max_ms > 0 && newest - metas[i]->maxt >= age_max_ms ? &by_time : &by_size) = true;
     }
     counter_add(&db->stats.retention_time_deletions, by_time);
     counter_add(&db->stats.retention_size_deletions, by_size);
+
     for (size_t i = 0; i < s->n; i++) {
         for (size_t p = 0; p < metas[i]->parents_count; p++) {
             for (size_t k = 0; k < s->n; k++)
-                gone[k] |= ulid_eq(&metas[k]->ulid, &metas[i]->parents[p].ulid);
+                to_delete[k] |= ulid_eq(&metas[k]->ulid, &metas[i]->parents[p].ulid);
             for (size_t k = 0; k < s->corrupt_n; k++) {
                 if (ulid_eq(&s->corrupt[k].ulid, &metas[i]->parents[p].ulid))
                     s->corrupt[k--] = s->corrupt[--s->corrupt_n];
             }
         }
     }
+
     mem_free(metas);
     mem_free(sizes);
 }
@@ -162,7 +175,8 @@ static void delete_block(struct tsdb *db, const struct block *b)
     struct err err = { 0 };
     struct str dir = buf_view(&b->dir.text);
     struct str to = PATH("%.*s" SUFFIX_DELETION, STR_ARG(dir));
-    /* The new name first: a block that comes back after a crash must not have lost files. */
+
+    /* Rename first, so that a crash cannot leave an incomplete block under its final name. */
     if (!db->fs->rename(db->fs, dir, to, &err) || !db->fs->sync_dir(db->fs, tsdb_dir(db), &err) ||
         !fs_remove_tree(db->fs, to, &err))
         log_warn("Deleting a block failed", LOG_STR("dir", dir), LOG_ERR(&err));
@@ -174,49 +188,55 @@ bool tsdb_reload(struct tsdb *db, struct err *err)
 {
     struct scan s = { 0 };
     bool ok = scan_dir(db, &s, err);
-    bool *gone = mem_alloc_array(s.n, sizeof *gone);
+    bool *to_delete = mem_alloc_array(s.n, sizeof *to_delete);
     if (ok)
-        mark_gone(db, &s, gone);
+        mark_for_deletion(db, &s, to_delete);
     if (ok && s.corrupt_n) {
         *err = s.corrupt[0].err;
         ok = err_wrap(err, "corrupted block %s", s.corrupt[0].ulid.text);
     }
+
     counter_add(&db->stats.reloads, 1);
     if (!ok) {
         counter_add(&db->stats.reloads_failed, 1);
         scan_deinit(&s);
-        mem_free(gone);
+        mem_free(to_delete);
         return false;
     }
+
     struct block **fresh = mem_alloc_array(s.n, sizeof(struct block *));
     struct block_list old = { db->blocks, db->blocks_count };
     size_t n = 0;
     uint64_t bytes = 0;
     for (size_t i = 0; i < s.n; i++) {
-        if (!gone[i] || db->o.read_only) {
+        if (!to_delete[i] || db->o.read_only) {
             bytes += s.v[i]->size_bytes;
             fresh[n++] = block_retain(s.v[i]);
         }
     }
-    lock_take(&db->blocks_lock);
+
+    mutex_lock(&db->blocks_lock);
     db->blocks = fresh;
     db->blocks_count = n;
-    lock_give(&db->blocks_lock);
+    mutex_unlock(&db->blocks_lock);
     gauge_set(&db->stats.blocks, (double)n);
     gauge_set(&db->stats.blocks_bytes, (double)bytes);
+
     for (size_t i = 0; i < s.n && !db->o.read_only; i++) {
-        if (gone[i])
+        if (to_delete[i])
             delete_block(db, s.v[i]);
     }
+
     block_list_release(&old);
     scan_deinit(&s);
-    mem_free(gone);
+    mem_free(to_delete);
     return true;
 }
 
 /* ---- opening ---- */
 
-static bool is_leftover(struct str name)
+/* Returns whether the name is that of a temporary block, checkpoint or chunk snapshot. */
+static bool is_temporary(struct str name)
 {
     static const struct str suffixes[] = { STR_INIT(SUFFIX_CREATION), STR_INIT(SUFFIX_DELETION),
                                            STR_INIT(SUFFIX_TMP) };
@@ -231,18 +251,19 @@ static bool is_leftover(struct str name)
     return false;
 }
 
-static bool remove_leftovers(struct tsdb *db, const char *sub, struct err *err)
+static bool remove_temporary(struct tsdb *db, const char *sub, struct err *err)
 {
-    ASSERT(!db->o.read_only &&
-           (db->o.no_lock || db->lock_file)); /* else they may be the work of another process */
+    /* Without the lock, the files could belong to another running process. */
+    ASSERT(!db->o.read_only && (db->o.no_lock || db->lock_file));
     struct buf names = { 0 };
     struct str rest, name;
-    struct err own = { 0 };
+    struct err list_err = { 0 };
     struct str dir = PATH("%.*s%s", STR_ARG(tsdb_dir(db)), sub);
-    bool ok =
-        db->fs->list(db->fs, dir, &names, &own) || own.code == ERR_NOT_FOUND || err_copy(err, &own);
+    bool ok = db->fs->list(db->fs, dir, &names, &list_err) || list_err.code == ERR_NOT_FOUND ||
+              err_copy(err, &list_err);
+
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
-        if (!is_leftover(name))
+        if (!is_temporary(name))
             continue;
         struct str p = PATH("%.*s%s/%.*s", STR_ARG(tsdb_dir(db)), sub, STR_ARG(name));
         log_info("Found and deleted tmp block dir", LOG_STR("dir", p));
@@ -252,7 +273,7 @@ static bool remove_leftovers(struct tsdb *db, const char *sub, struct err *err)
     return ok;
 }
 
-static bool take_lock(struct tsdb *db, struct err *err)
+static bool lock_data_dir(struct tsdb *db, struct err *err)
 {
     ASSERT(!db->o.read_only && !db->lock_file);
     struct str p = PATH("%.*s/" NAME_LOCK, STR_ARG(tsdb_dir(db)));
@@ -261,15 +282,16 @@ static bool take_lock(struct tsdb *db, struct err *err)
     if (left)
         log_warn("A lock file from a previous execution already existed. It was replaced",
                  LOG_STR("file", p));
+
     bool opened = db->fs->open(db->fs, p, FS_READ | FS_WRITE | FS_CREATE, &db->lock_file, err),
          ok = opened && db->fs->lock(db->fs, db->lock_file, err);
-    if (opened && !ok) /* the file is another's, and stays */
+    if (opened && !ok) /* Another process holds the lock, so its file must not be removed. */
         db->fs->close(db->fs, db->lock_file);
     db->lock_file = ok ? db->lock_file : NULL;
     return ok || err_wrap(err, "lock DB directory");
 }
 
-static void give_lock(struct tsdb *db)
+static void unlock_data_dir(struct tsdb *db)
 {
     struct err err = { 0 };
     if (!db->lock_file)
@@ -279,15 +301,16 @@ static void give_lock(struct tsdb *db)
     db->fs->close(db->fs, db->lock_file);
 }
 
-static void forget_series_state(struct tsdb *db)
+/* Removes the series state file of newer Prometheus versions. Errors are ignored, because those
+ * versions validate the file against the WAL and ignore an outdated one. */
+static void remove_series_state(struct tsdb *db)
 {
     struct err ignored;
     struct str p = PATH("%.*s/" NAME_WAL "/" NAME_SERIES_STATE, STR_ARG(tsdb_dir(db)));
-    (void)!fs_remove_tree(
-        db->fs, p,
-        &ignored); /* if it stays: newer servers check it against the log, and ignore it */
+    (void)!fs_remove_tree(db->fs, p, &ignored);
 }
 
+/* Returns the end of the newest in-order block, which is where the head begins. */
 static int64_t min_valid_time(const struct tsdb *db)
 {
     int64_t t = INT64_MIN;
@@ -303,7 +326,7 @@ int64_t tsdb_block_max_ms(int64_t retention_ms)
     return retention_ms > 0 && retention_ms / 10 < MAX_BLOCK_MS ? retention_ms / 10 : MAX_BLOCK_MS;
 }
 
-static void normalise(struct tsdb_options *o)
+static void apply_defaults(struct tsdb_options *o)
 {
     if (o->block_ms <= 0)
         o->block_ms = BLOCK_MS;
@@ -320,21 +343,24 @@ static const double compaction_bounds[] = { 1,   2,   4,   8,    16,   32,   64,
 static const double tombstone_bounds[] = {
     0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10
 };
-struct tsdb_hole *tsdb_holes(struct tsdb *db, int64_t least_ms, struct arena *a, size_t *n)
+struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena *a, size_t *n)
 {
     const int64_t head = time_load(&db->head.mint);
     int64_t from = INT64_MIN;
-    lock_take(&db->blocks_lock);
-    struct tsdb_hole *v = arena_alloc_array(a, db->blocks_count + 1, sizeof *v);
+
+    mutex_lock(&db->blocks_lock);
+    struct tsdb_gap *v = arena_alloc_array(a, db->blocks_count + 1, sizeof *v);
     *n = 0;
+
     for (size_t i = 0; i <= db->blocks_count; i++) {
         const struct block_meta *m = i < db->blocks_count ? &db->blocks[i]->meta : NULL;
         const int64_t next = m && m->mint < head ? m->mint : head;
         if (next > from && (uint64_t)next - (uint64_t)from >= (uint64_t)least_ms)
-            v[(*n)++] = (struct tsdb_hole){ from, next - 1 };
+            v[(*n)++] = (struct tsdb_gap){ from, next - 1 };
         from = m && m->maxt > from ? m->maxt : from;
     }
-    lock_give(&db->blocks_lock);
+
+    mutex_unlock(&db->blocks_lock);
     return v;
 }
 
@@ -348,19 +374,21 @@ static void set_retention(struct tsdb *db, int64_t ms, uint64_t bytes)
     gauge_set(&db->stats.retention_bytes, (double)bytes);
 }
 
-static struct tsdb *make(const struct tsdb_options *options)
+static struct tsdb *tsdb_new(const struct tsdb_options *options)
 {
     struct tsdb *db = MEM_NEW(struct tsdb);
     db->base.ops = &tsdb_storage_ops;
     db->o = *options;
-    normalise(&db->o);
+    apply_defaults(&db->o);
     db->fs = options->fs;
     path_set(&db->dir, "%.*s", STR_ARG(options->dir));
     db->o.dir = tsdb_dir(db);
-    lock_init(&db->work);
-    lock_init(&db->blocks_lock);
+
+    mutex_init(&db->work);
+    mutex_init(&db->blocks_lock);
     rng_seed(&db->rng, options->seed);
     db->ranges = plan_ranges_make(db->o.block_ms, db->o.block_max_ms);
+
     histogram_init(&db->stats.compaction_seconds, compaction_bounds, ARRAY_LEN(compaction_bounds));
     histogram_init(&db->stats.tombstone_seconds, tombstone_bounds, ARRAY_LEN(tombstone_bounds));
     set_retention(db, db->o.retention_ms, db->o.retention_bytes);
@@ -368,19 +396,20 @@ static struct tsdb *make(const struct tsdb_options *options)
     return db;
 }
 
-static void destroy(struct tsdb *db)
+static void tsdb_free(struct tsdb *db)
 {
     head_deinit(&db->head);
     block_list_release(&(struct block_list){ db->blocks, db->blocks_count });
-    give_lock(db);
-    lock_deinit(&db->work);
+    unlock_data_dir(db);
+    mutex_deinit(&db->work);
     mem_free(db->needs.v);
-    lock_deinit(&db->blocks_lock);
+    mutex_deinit(&db->blocks_lock);
     path_deinit(&db->dir);
     mem_free(db);
 }
 
-/* The directories themselves may be new. */
+/* Syncs the data directory and its parent, because directories may just have been created in them.
+ */
 static void sync_dirs(struct tsdb *db)
 {
     struct str dir = tsdb_dir(db);
@@ -392,43 +421,51 @@ static void sync_dirs(struct tsdb *db)
 
 bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **out, struct err *err)
 {
-    struct tsdb *db = make(options);
+    struct tsdb *db = tsdb_new(options);
     db->last_ms = now - 1;
     gauge_set(&db->stats.clean_start, -1);
+
     bool ok = db->o.read_only || fs_mkdir_all(db->fs, tsdb_dir(db), err);
     if (ok && !db->o.read_only)
-        ok = (db->o.no_lock || take_lock(db, err)) && remove_leftovers(db, "", err) &&
-             remove_leftovers(db, "/" NAME_WAL, err);
+        ok = (db->o.no_lock || lock_data_dir(db, err)) && remove_temporary(db, "", err) &&
+             remove_temporary(db, "/" NAME_WAL, err);
+
     ok = ok && tsdb_reload(db, err) && head_replay(&db->head, min_valid_time(db), err);
     if (!ok) {
-        destroy(db);
+        tsdb_free(db);
         return false;
     }
+
     if (!db->o.read_only) {
-        forget_series_state(db);
+        remove_series_state(db);
         sync_dirs(db);
     }
+
     ASSERT(db->head.has_wal == !db->o.read_only);
     *out = db;
     return true;
 }
 
+/* Closes the WAL and writes a chunk snapshot at its end, if snapshots are enabled. Errors are
+ * logged. */
 static void write_snapshot(struct tsdb *db)
 {
     struct head *h = &db->head;
-    struct snapshot_place place;
+    struct snapshot_position position;
     struct err err = { 0 };
     if (!db->o.snapshot_on_shutdown || !h->has_wal)
         return;
-    wal_position(&h->wal, &place.segment, &place.offset);
-    place.offset = (place.offset + WAL_PAGE_BYTES - 1) / WAL_PAGE_BYTES * WAL_PAGE_BYTES;
+
+    wal_position(&h->wal, &position.segment, &position.offset);
+    position.offset = (position.offset + WAL_PAGE_BYTES - 1) / WAL_PAGE_BYTES * WAL_PAGE_BYTES;
     if (!mapper_sync(&h->mapper, &err) || !wal_maintain(&h->wal, &err)) {
-        log_warn("No chunk snapshot: the disk does not take the log", LOG_ERR(&err));
+        log_warn("Skipping chunk snapshot: failed to sync the WAL or head chunks", LOG_ERR(&err));
         return;
     }
+
     wal_close(&h->wal);
     h->has_wal = false;
-    if (!head_snapshot_write(h, &place, &err))
+    if (!head_snapshot_write(h, &position, &err))
         log_warn("Writing the chunk snapshot failed", LOG_ERR(&err));
 }
 
@@ -436,13 +473,13 @@ void tsdb_close(struct tsdb *db)
 {
     if (!db)
         return;
-    lock_take(&db->work);
+    mutex_lock(&db->work);
     if (!db->o.read_only) {
-        tsdb_watch_files(db, WAL_LOOK_LAST);
+        tsdb_watch_files(db, WAL_CHECK_FINAL);
         write_snapshot(db);
     }
-    lock_give(&db->work);
-    destroy(db);
+    mutex_unlock(&db->work);
+    tsdb_free(db);
 }
 
 void tsdb_on_commit(struct tsdb *db, void (*committed)(void *arg, const struct tsdb_commit *c),
@@ -464,8 +501,8 @@ void tsdb_cap_series(struct tsdb *db, bool capped)
 
 uint64_t tsdb_vacant_bytes(struct tsdb *db)
 {
-    return (uint64_t)head_vacant_slots(&db->head) * 2 *
-           sizeof(struct head_series); /* the record, and as much in pools and tables */
+    /* A series takes its struct and about as much again in pools and tables. */
+    return (uint64_t)head_vacant_slots(&db->head) * 2 * sizeof(struct head_series);
 }
 
 void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retention_ms,
@@ -473,6 +510,7 @@ void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retentio
 {
     struct err err = { 0 };
     struct head *h = &db->head;
+
     if (out_of_order_ms > 0 && !h->has_wbl && !db->o.read_only) {
         struct wal_options o = { .segment_bytes = db->o.wal_segment_bytes,
                                  .pending_max_bytes = db->o.stalled_max_bytes };
@@ -481,6 +519,7 @@ void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retentio
         if (!h->has_wbl)
             log_error("Opening the write-behind log failed", LOG_ERR(&err));
     }
+
     atomic_store(&h->ooo_window, out_of_order_ms);
     set_retention(db, retention_ms, retention_bytes);
     exemplar_ring_resize(h->exemplars, exemplars_max);
@@ -490,7 +529,7 @@ void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retentio
 
 struct tsdb_querier {
     struct querier base;
-    struct querier *merged; /* of blocks, and the head if it overlaps */
+    struct querier *merged; /* Merges the blocks and, if it overlaps the range, the head. */
     struct querier *head;
     bool head_is_merged;
 };
@@ -561,9 +600,12 @@ static bool tsdb_querier(struct storage *st, struct arena *a, int64_t mint, int6
     struct tsdb *db = container_of(st, struct tsdb, base);
     struct tsdb_querier *q = ARENA_NEW(a, struct tsdb_querier);
     q->base = (struct querier){ .ops = &tsdb_querier_ops, .arena = a, .mint = mint, .maxt = maxt };
-    q->head = head_querier(&db->head, a, mint, maxt); /* before the blocks: D2 */
+
+    /* This must come before tsdb_blocks() (D2). */
+    q->head = head_querier(&db->head, a, mint, maxt);
     q->head_is_merged = head_overlaps(&db->head, mint, maxt);
     struct block_list blocks = tsdb_blocks(db, mint, maxt);
+
     struct merge_source *sources = arena_alloc_array(a, blocks.n + 1, sizeof *sources);
     size_t n = 0;
     for (; n < blocks.n; n++)
@@ -571,6 +613,7 @@ static bool tsdb_querier(struct storage *st, struct arena *a, int64_t mint, int6
     if (q->head_is_merged)
         sources[n++].querier = q->head;
     q->merged = merge_querier(a, sources, n, mint, maxt);
+
     block_list_release(&blocks);
     *out = &q->base;
     return true;
@@ -589,10 +632,10 @@ static bool tsdb_start_time(struct storage *st, int64_t *t)
 {
     struct tsdb *db = container_of(st, struct tsdb, base);
     int64_t lowest = time_load(&db->head.mint);
-    lock_take(&db->blocks_lock);
+    mutex_lock(&db->blocks_lock);
     if (db->blocks_count && db->blocks[0]->meta.mint < lowest)
         lowest = db->blocks[0]->meta.mint;
-    lock_give(&db->blocks_lock);
+    mutex_unlock(&db->blocks_lock);
     *t = lowest;
     return lowest != TIME_NONE_MIN;
 }

@@ -1,7 +1,8 @@
-/* The store as its own files see it: head, blocks, and who may change them.
+/* The internal state of the TSDB, shared by the files in this directory.
  *
- * Locks (rank): work (1) is held by whatever changes files: maintenance, deletion, cleaning, snapshots. blocks (8) guards
- * the list of blocks and what tails need; it is held for copying only. */
+ * There are two locks. `work` (rank 1) is held by every operation that changes files: maintenance,
+ * deletion, tombstone cleaning and snapshots. `blocks_lock` (rank 8) protects the list of blocks
+ * and the tail positions, and is held only while they are copied or replaced. */
 #ifndef TOCSIN_TSDB_DB_INT_H
 #define TOCSIN_TSDB_DB_INT_H
 
@@ -23,14 +24,16 @@ struct tsdb_stats {
         wal_syncs;
 };
 
-struct block_list { /* retained blocks, by mint */
+/* References to blocks, sorted by start time. Release them with block_list_release(). */
+struct block_list {
     struct block **v;
     size_t n;
 };
 
-struct log_needs { /* tsdb_need_log() */
-    bool told;
-    struct tail_place *v;
+struct tail_positions { /* The positions that were passed to tsdb_set_tail_positions(). */
+    /* False until the first call. */
+    bool reported;
+    struct tail_position *v;
     size_t n;
 };
 
@@ -40,19 +43,21 @@ struct tsdb {
     struct fs *fs;
     struct path dir;
     struct fs_file *lock_file;
-    _Atomic int64_t retention_ms; /* these two are in force; those of `o` are the first ones */
+
+    /* The active retention limits. The values in `o` are only the initial ones. */
+    _Atomic int64_t retention_ms;
     _Atomic uint64_t retention_bytes;
-    struct lock work;
-    struct lock blocks_lock;
+    struct mutex work;
+    struct mutex blocks_lock;
     struct block **blocks;
     size_t blocks_count;
-    struct log_needs needs;
+    struct tail_positions needs;
     struct head head;
     struct rng rng;
     struct plan_ranges ranges;
     struct tsdb_stats stats;
     bool was_stalled;
-    int64_t last_ms; /* of the newest name that was made */
+    int64_t last_ms; /* The timestamp of the most recently generated ULID. */
 };
 
 static inline struct str tsdb_dir(const struct tsdb *db)
@@ -60,22 +65,32 @@ static inline struct str tsdb_dir(const struct tsdb *db)
     return buf_view(&db->dir.text);
 }
 
+/* Returns whether the owner's callback postpones the removal of the block. */
 static inline bool tsdb_is_held(const struct tsdb *db, const struct block_meta *m,
                                 enum tsdb_end how)
 {
     return db->o.is_held && db->o.is_held(db->o.held_arg, &m->ulid, m->level, how);
 }
 
-/* Retained copies of the blocks that touch the range. */
+/* Returns new references to the blocks that overlap [mint, maxt]. May be called on any thread. */
 struct block_list tsdb_blocks(struct tsdb *db, int64_t mint, int64_t maxt);
 extern const struct storage_admin_ops tsdb_admin_ops;
 void block_list_release(struct block_list *l);
-/* Reads the directory again: new blocks open, replaced, deletable and too old ones go. Work lock. */
+
+/* Rescans the data directory. Opens new blocks, and deletes blocks that were replaced, are marked
+ * deletable or exceed the retention. If a block is corrupt, it fails and keeps the old list. The
+ * caller holds the work lock. */
 MUST_CHECK bool tsdb_reload(struct tsdb *db, struct err *err);
+
+/* Returns a block ULID that sorts after all earlier ones of this process. The caller holds the work
+ * lock. */
 struct ulid tsdb_new_ulid(struct tsdb *db, wall_ms now);
-int storage_count_cmp(const void *a,
-                      const void *b); /* for qsort(): the largest first, then by name */
-void tsdb_watch_files(struct tsdb *db,
-                      enum wal_look how); /* of the head; mends what is damaged. Work lock */
+
+/* Compares two struct storage_count for qsort(): by descending value, then by name. */
+int storage_count_cmp(const void *a, const void *b);
+
+/* Checks the files of the head and rewrites corrupt or missing ones from memory. Errors are logged.
+ * The caller holds the work lock. */
+void tsdb_watch_files(struct tsdb *db, enum wal_check how);
 
 #endif

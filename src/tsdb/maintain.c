@@ -1,11 +1,14 @@
-/* Background work: from the head to blocks, from small blocks to large ones.
+/* The background work of the TSDB: compacting the head into blocks, and small blocks into larger
+ * ones.
  *
- * M1  Order: the logs and chunks_head get what waited for the disk; head blocks while the head spans more than one and a
- *     half ranges; the log's checkpoint; out-of-order data; merging of blocks until there is nothing to merge or the head
- *     is due again. Retention happens whenever the list of blocks is made anew.
- * M2  A step that fails is logged and left for the next call; a block whose merging failed is marked, so that it is not
- *     tried for ever.
- * M3  Nothing waits: what needs appenders or readers to end is done by a later call. */
+ * - M1: A run first flushes the data that the WAL, WBL and chunks_head have buffered. It then
+ *   writes head blocks while the head spans more than one and a half block durations, checkpoints
+ *   the WAL and compacts out-of-order data. Finally it merges blocks until nothing is left to merge
+ *   or the head needs compaction again. Retention is applied on every reload of the block list.
+ * - M2: A step that fails is logged and retried by the next run. Blocks whose compaction failed
+ *   because of their contents are marked, so that it is not retried forever.
+ * - M3: Compaction does not wait for appenders or readers. A step that needs them to finish is left
+ *   to a later run. */
 #include "tsdb/db_int.h"
 
 #include "base/log.h"
@@ -19,9 +22,10 @@ static bool stopped(const _Atomic bool *stop)
     return stop && atomic_load_explicit(stop, memory_order_relaxed);
 }
 
-/* ---- what waited for the disk ---- */
+/* ---- buffered writes ---- */
 
-static void write_waiting(struct tsdb *db)
+/* Flushes buffered data, and logs when the TSDB enters or leaves the stalled state. */
+static void flush_buffered(struct tsdb *db)
 {
     struct head *h = &db->head;
     ASSERT(h->has_wal);
@@ -30,11 +34,12 @@ static void write_waiting(struct tsdb *db)
     if (h->has_wbl)
         ok = wal_maintain(&h->wbl, &err) && ok;
     ok = mapper_flush(&h->mapper, &err) && ok;
+
     if (!ok && !db->was_stalled)
-        log_error("The disk takes nothing: samples are kept in memory", LOG_ERR(&err),
+        log_error("Disk writes are failing, buffering samples in memory", LOG_ERR(&err),
                   LOG_INT("limit_bytes", db->o.stalled_max_bytes));
     if (ok && db->was_stalled)
-        log_info("The disk takes writes again: all samples in memory were written");
+        log_info("Disk writes recovered, all buffered samples were written");
     db->was_stalled = !ok;
     gauge_set(&db->stats.stalled, ok ? 0 : 1);
 }
@@ -42,11 +47,12 @@ static void write_waiting(struct tsdb *db)
 bool tsdb_is_stalled(struct tsdb *db)
 {
     const struct head *h = &db->head;
-    return (h->has_wal && h->wal.is_stalled) ||
-           (h->has_wbl && h->wbl.is_stalled); /* late samples come back from the second only */
+
+    /* The WBL counts too, because out-of-order samples are restored only from it. */
+    return (h->has_wal && h->wal.is_stalled) || (h->has_wbl && h->wbl.is_stalled);
 }
 
-bool tsdb_catch_up(struct tsdb *db, struct err *err)
+bool tsdb_flush_buffered(struct tsdb *db, struct err *err)
 {
     struct head *h = &db->head;
     return !tsdb_is_stalled(db) ||
@@ -56,24 +62,29 @@ bool tsdb_catch_up(struct tsdb *db, struct err *err)
 
 /* ---- head ---- */
 
-/* One range of the head. False: it could not be done now. */
-static bool cut_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
+/* Compacts the oldest block range of the head and sets *maxt_out to its end. Returns false if an
+ * appender may still write to that range or the compaction fails. */
+static bool compact_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
 {
     struct head *h = &db->head;
     struct err err = { 0 };
     bool written = false;
-    /* Without blocks all old ranges go at once: an agent may have replayed a sample of any age. */
-    int64_t mint =
-                db->o.log_only ? time_load(&h->maxt) - h->o.block_ms / 2 * 3 : time_load(&h->mint),
+
+    /* An agent writes no blocks and may have replayed a sample of any age, so it drops all old
+     * ranges at once. */
+    int64_t mint = db->o.agent_mode ? time_load(&h->maxt) - h->o.block_ms / 2 * 3
+                                    : time_load(&h->mint),
             maxt = range_end(mint, h->o.block_ms);
     if (!isolation_no_appender_below(&h->isolation, maxt))
         return false;
-    if (db->o.log_only) {
+
+    if (db->o.agent_mode) {
         head_truncate(h, maxt);
         head_collect(h);
         *maxt_out = maxt;
         return true;
     }
+
     counter_add(&db->stats.compactions_triggered, 1);
     struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), mint, maxt);
     struct stopwatch w = stopwatch_start();
@@ -93,30 +104,32 @@ static bool cut_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
         counter_add(&db->stats.compactions_failed, 1);
         log_error("Compaction of the head failed", LOG_ERR(&err));
     }
+
     block_meta_deinit(&meta);
     return ok;
 }
 
-static void cut_log(struct tsdb *db, int64_t mint)
+static void truncate_wal(struct tsdb *db, int64_t mint)
 {
-    struct log_cut cut;
+    struct wal_truncation truncation;
     struct err err = { 0 };
-    if (!head_plan_log_cut(&db->head, &cut, &err) || !unsent_before_cut(db, &cut, &err) ||
-        !head_truncate_log(&db->head, &cut, mint, &err))
-        log_error("Truncating the log failed", LOG_ERR(&err));
-    map64_deinit(&cut.keep);
+    if (!head_plan_wal_truncation(&db->head, &truncation, &err) ||
+        !wal_retention_prepare(db, &truncation, &err) ||
+        !head_truncate_wal(&db->head, &truncation, mint, &err))
+        log_error("Failed to truncate the WAL", LOG_ERR(&err));
+    map64_deinit(&truncation.keep);
 }
 
-void tsdb_watch_files(struct tsdb *db, enum wal_look how)
+void tsdb_watch_files(struct tsdb *db, enum wal_check how)
 {
     struct head *h = &db->head;
-    struct log_cut cut = { 0 };
+    struct wal_truncation truncation = { 0 };
     struct err err = { 0 };
-    if (head_watch_files(h, how, &cut) &&
-        (!unsent_before_cut(db, &cut, &err) ||
-         !head_truncate_log(h, &cut, time_load(&h->min_valid), &err)))
-        log_error("Writing the log again failed", LOG_ERR(&err));
-    map64_deinit(&cut.keep);
+    if (head_watch_files(h, how, &truncation) &&
+        (!wal_retention_prepare(db, &truncation, &err) ||
+         !head_truncate_wal(h, &truncation, time_load(&h->min_valid), &err)))
+        log_error("Failed to rewrite the WAL from memory", LOG_ERR(&err));
+    map64_deinit(&truncation.keep);
 }
 
 /* ---- out of order ---- */
@@ -127,7 +140,8 @@ static int64_t floor_range(int64_t t, int64_t width)
     return (t % width < 0 ? q - 1 : q) * width;
 }
 
-/* Maps the open out-of-order chunks; counts[slot] is how many chunks each series has then. */
+/* Writes all open out-of-order chunks to chunks_head. Returns the resulting number of out-of-order
+ * chunks for each slot; the caller frees the array. */
 static uint32_t *map_all_ooo(struct head *h, uint32_t n, bool *any)
 {
     uint32_t *counts = mem_alloc_array(n, sizeof *counts);
@@ -135,19 +149,20 @@ static uint32_t *map_all_ooo(struct head *h, uint32_t n, bool *any)
         struct head_series *s = head_at(h, slot);
         if (series_ref_load(s) == 0)
             continue;
-        struct lock *lock = &head_stripe(h, s)->lock;
-        lock_take(lock);
+        struct mutex *lock = &head_stripe(h, s)->lock;
+        mutex_lock(lock);
         if (s->extra) {
             series_map_ooo(h, s, NULL);
             counts[slot] = (uint32_t)s->extra->ooo_chunks_count;
             *any |= counts[slot] > 0;
         }
-        lock_give(lock);
+        mutex_unlock(lock);
     }
     return counts;
 }
 
-/* The first counts[slot] chunks of each series are in blocks now. */
+/* Drops the first counts[slot] out-of-order chunks of each series, which are now in blocks, and
+ * recomputes the out-of-order time range of the head. */
 static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
 {
     struct wal_bounds left = WAL_BOUNDS_NONE;
@@ -155,24 +170,26 @@ static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
         struct head_series *s = head_at(h, slot);
         if (series_ref_load(s) == 0)
             continue;
-        struct lock *lock = &head_stripe(h, s)->lock;
-        lock_take(lock);
+        struct mutex *lock = &head_stripe(h, s)->lock;
+        mutex_lock(lock);
+
         struct series_extra *x = s->extra;
         if (x && slot < n && counts[slot]) {
-            ASSERT(
-                counts[slot] <=
-                x->ooo_chunks_count); /* none leaves elsewhere, and a series that has some does not die */
+            /* No other code drops these chunks, and a series that has any is not removed. */
+            ASSERT(counts[slot] <= x->ooo_chunks_count);
             memmove(x->ooo_chunks, x->ooo_chunks + counts[slot],
                     (x->ooo_chunks_count - counts[slot]) * sizeof *x->ooo_chunks);
             x->ooo_chunks_count -= counts[slot];
         }
+
         for (size_t i = 0; x && i < x->ooo_chunks_count; i++)
             wal_bounds_join(&left,
                             (struct wal_bounds){ x->ooo_chunks[i].mint, x->ooo_chunks[i].maxt });
         if (x && x->ooo.n)
             wal_bounds_join(&left, (struct wal_bounds){ x->ooo.v[0].t, x->ooo.v[x->ooo.n - 1].t });
-        lock_give(lock);
+        mutex_unlock(lock);
     }
+
     atomic_store(&h->ooo_mint, left.mint);
     atomic_store(&h->ooo_maxt, left.maxt);
 }
@@ -193,6 +210,8 @@ static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t
     return ok;
 }
 
+/* Writes the out-of-order data as blocks and truncates the WBL. finish_ooo() drops the chunks from
+ * the head later. */
 static void compact_ooo(struct tsdb *db, wall_ms now)
 {
     struct head *h = &db->head;
@@ -201,8 +220,10 @@ static void compact_ooo(struct tsdb *db, wall_ms now)
     int64_t mint = time_load(&h->ooo_mint), maxt = time_load(&h->ooo_maxt);
     uint32_t segment = 0;
     uint64_t offset;
+
     if (maxt == TIME_NONE_MAX || h->ooo_drop_counts)
         return;
+
     if (h->has_wbl) {
         if (!wal_cut(&h->wbl, &err)) {
             log_error("Compaction of out-of-order data failed", LOG_ERR(&err));
@@ -210,9 +231,10 @@ static void compact_ooo(struct tsdb *db, wall_ms now)
         }
         wal_position(&h->wbl, &segment, &offset);
     }
+
     uint32_t n = head_slots(h);
     uint32_t *counts = map_all_ooo(h, n, &any);
-    bool ok = !any || db->o.log_only ||
+    bool ok = !any || db->o.agent_mode ||
               (write_ooo_blocks(db, now, mint, maxt, &err) && tsdb_reload(db, &err));
     if (!ok || !any) {
         if (!ok)
@@ -220,14 +242,17 @@ static void compact_ooo(struct tsdb *db, wall_ms now)
         mem_free(counts);
         return;
     }
+
     if (h->has_wbl && !wal_truncate(&h->wbl, segment, &err))
         log_warn("Removing write-behind segments failed", LOG_ERR(&err));
+
     h->ooo_drop_counts = counts;
     h->ooo_drop_n = n;
     h->ooo_drop_epoch = isolation_next_epoch(&h->isolation);
 }
 
-/* Chunks that are in blocks leave when no reader is left that does not know those blocks. */
+/* Drops the compacted out-of-order chunks once all readers that predate their blocks have closed.
+ */
 static void finish_ooo(struct head *h)
 {
     if (!h->ooo_drop_counts || !isolation_readers_gone(&h->isolation, h->ooo_drop_epoch))
@@ -239,8 +264,10 @@ static void finish_ooo(struct head *h)
 
 /* ---- blocks ---- */
 
-enum mark { FAILED, DELETABLE /* nothing is left of them: they go at the next reload */ };
-
+enum mark {
+    FAILED,
+    DELETABLE /* A DELETABLE block has no samples left and is removed by the next reload. */
+};
 static void mark(struct tsdb *db, struct block **v, size_t n, enum mark as)
 {
     struct err err = { 0 };
@@ -252,7 +279,7 @@ static void mark(struct tsdb *db, struct block **v, size_t n, enum mark as)
     }
 }
 
-/* They are sorted by mint. */
+/* Returns whether any of the blocks, which are sorted by start time, overlap. */
 static bool any_overlap(struct block *const *v, size_t n)
 {
     for (size_t i = 1; i < n; i++) {
@@ -263,8 +290,10 @@ static bool any_overlap(struct block *const *v, size_t n)
     return false;
 }
 
-static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n,
-                       const _Atomic bool *stop)
+/* Compacts the n blocks into one and reloads the block list. Returns false on failure or
+ * cancellation. */
+static bool merge_blocks(struct tsdb *db, wall_ms now, struct block **v, size_t n,
+                         const _Atomic bool *stop)
 {
     ASSERT(n > 0);
     struct ulid ulid = tsdb_new_ulid(db, now);
@@ -273,6 +302,7 @@ static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n,
     bool written = false;
     struct stopwatch w = stopwatch_start();
     compact_meta(v, n, &ulid, &meta);
+
     counter_add(&db->stats.compactions_triggered, 1);
     bool ok = compact_blocks(db->fs, tsdb_dir(db), v, n, &meta, stop, &written, &err);
     if (ok) {
@@ -291,6 +321,7 @@ static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n,
             mark(db, v, n, FAILED);
     }
     block_meta_deinit(&meta);
+
     if (ok && !tsdb_reload(db, &err)) {
         log_error("Reloading blocks failed", LOG_ERR(&err));
         ok = false;
@@ -298,37 +329,41 @@ static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n,
     return ok;
 }
 
-/* An out-of-order block that reaches past what the head has given to blocks: merged with ordinary ones it would lose its
- * mark, and the next start would take its end for theirs and leave out what only the log has. */
-static bool is_ahead(struct head *h, const struct block_meta *m)
+/* Returns whether m is an out-of-order block that extends past the start of the head. It must not
+ * be merged with in-order blocks yet. The result would count as in-order, so the next startup would
+ * skip WAL samples before its end that are in no block. */
+static bool overlaps_head(struct head *h, const struct block_meta *m)
 {
     return !block_meta_is_in_order(m) && m->maxt > time_load(&h->min_valid);
 }
 
-/* One plan. False: nothing to do, or it failed. */
+/* Plans and runs one compaction. Returns false if there was nothing to do or it failed. */
 static bool merge_next(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
 {
     struct block_list all = tsdb_blocks(db, INT64_MIN, INT64_MAX);
     const struct block_meta **metas = mem_alloc_array(all.n, sizeof(struct block_meta *));
     size_t *picked = mem_alloc_array(all.n, sizeof *picked);
     struct block **v = mem_alloc_array(all.n, sizeof(struct block *));
+
     size_t candidates = 0;
     for (size_t i = 0; i < all.n; i++) {
-        if (is_ahead(&db->head, &all.v[i]->meta))
+        if (overlaps_head(&db->head, &all.v[i]->meta))
             continue;
         if (tsdb_is_held(db, &all.v[i]->meta, TSDB_MERGED))
-            break; /* to go on with newer ones would leave it between larger blocks */
+            break; /* Merging newer blocks would strand this one between larger blocks. */
         v[candidates] = all.v[i];
         metas[candidates++] = &all.v[i]->meta;
     }
+
     size_t n =
         plan_compaction(metas, candidates, &db->ranges, !db->o.no_overlap_compaction, picked);
     for (size_t i = 0; i < n; i++) {
-        ASSERT(picked[i] >= i &&
-               picked[i] < candidates); /* so nothing is overwritten before it is read */
+        /* The indexes ascend, so no element is overwritten before it is read. */
+        ASSERT(picked[i] >= i && picked[i] < candidates);
         v[i] = v[picked[i]];
     }
-    bool done = n > 0 && merge_some(db, now, v, n, stop);
+    bool done = n > 0 && merge_blocks(db, now, v, n, stop);
+
     mem_free(metas);
     mem_free(picked);
     mem_free(v);
@@ -336,7 +371,7 @@ static bool merge_next(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
     return done;
 }
 
-/* ---- the step ---- */
+/* ---- the maintenance run ---- */
 
 bool tsdb_wants_maintenance(struct tsdb *db)
 {
@@ -346,26 +381,30 @@ bool tsdb_wants_maintenance(struct tsdb *db)
 void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
 {
     struct head *h = &db->head;
-    int64_t cut_to = INT64_MIN;
+    int64_t truncated_to = INT64_MIN;
     if (db->o.read_only)
         return;
-    lock_take(&db->work);
-    write_waiting(db);
-    tsdb_watch_files(db, WAL_LOOK_RUNNING);
-    unsent_sweep(db);
+
+    mutex_lock(&db->work);
+    flush_buffered(db);
+    tsdb_watch_files(db, WAL_CHECK_PERIODIC);
+    wal_retention_sweep(db);
     finish_ooo(h);
     head_collect(h);
-    while (!stopped(stop) && head_is_compactable(h) && cut_head(db, now, &cut_to))
+
+    while (!stopped(stop) && head_is_compactable(h) && compact_head(db, now, &truncated_to))
         ;
-    if (cut_to != INT64_MIN && !stopped(stop)) {
-        cut_log(db, cut_to);
+    if (truncated_to != INT64_MIN && !stopped(stop)) {
+        truncate_wal(db, truncated_to);
         compact_ooo(db, now);
         finish_ooo(h);
     }
+
     while (!stopped(stop) && !head_is_compactable(h) && merge_next(db, now, stop))
         ;
+
     struct err reload_err = { 0 };
     if (!stopped(stop) && !tsdb_reload(db, &reload_err))
         log_error("Reloading blocks failed", LOG_ERR(&reload_err));
-    lock_give(&db->work);
+    mutex_unlock(&db->work);
 }

@@ -1,7 +1,8 @@
-/* The store's metrics under upstream's names, and a few of its own. */
+/* The metrics of the TSDB. Most have the names that Prometheus uses; the others start with
+ * tocsin_tsdb_. */
 #include "tsdb/db_int.h"
 
-static const struct metric_desc head_rows[] = {
+static const struct metric_desc head_metric_descs[] = {
     METRIC(GAUGE, struct head_stats, series, "prometheus_tsdb_head_series",
            "Series held in the head."),
     METRIC(GAUGE, struct head_stats, chunks, "prometheus_tsdb_head_chunks",
@@ -73,12 +74,12 @@ static const struct metric_desc head_rows[] = {
            "Samples rejected because their series already had another value for that time."),
     METRIC(COUNTER, struct head_stats, unknown_refs, "tocsin_tsdb_replay_unknown_references_total",
            "WAL entries skipped during replay because they referred to an unknown series."),
-    METRIC(COUNTER, struct head_stats, refused, "tocsin_tsdb_refused_samples_total",
+    METRIC(COUNTER, struct head_stats, rejected, "tocsin_tsdb_rejected_samples_total",
            "Samples rejected because of a resource limit: a full disk with a full buffer, a new "
            "series near --memory.limit, or too many chunks in a series."),
 };
 
-static const struct metric_desc db_rows[] = {
+static const struct metric_desc db_metric_descs[] = {
     METRIC(COUNTER, struct tsdb_stats, compactions, "prometheus_tsdb_compactions_total",
            "Compactions run, whether from the head or from other blocks."),
     METRIC(COUNTER, struct tsdb_stats, compactions_failed,
@@ -164,15 +165,16 @@ static const struct metric_desc db_rows[] = {
 static void set_time(struct gauge *ms, struct gauge *s, int64_t t)
 {
     gauge_set(ms, (double)t);
-    gauge_set(s, (double)(t / 1000)); /* whole ones, as upstream */
+    gauge_set(s, (double)(t / 1000)); /* Prometheus truncates to whole seconds too. */
 }
 
-static void follow(struct counter *c, uint64_t to)
+/* Advances a counter to the value of a total that is kept elsewhere. */
+static void counter_advance_to(struct counter *c, uint64_t to)
 {
     counter_add_shared(c, to - counter_get(c));
 }
 
-/* Gauges that are computed when they are asked for. */
+/* Updates the metrics that are computed at scrape time. */
 static void collect(void *stats, void *arg)
 {
     struct tsdb_stats *s = stats;
@@ -180,8 +182,10 @@ static void collect(void *stats, void *arg)
     struct head *h = &db->head;
     uint64_t symbols = 0;
     int64_t lowest = time_load(&h->mint);
+
     set_time(&s->head_mint, &s->head_mint_s, time_load(&h->mint));
     set_time(&s->head_maxt, &s->head_maxt_s, time_load(&h->maxt));
+
     struct block_list l = tsdb_blocks(db, INT64_MIN, INT64_MAX);
     for (size_t i = 0; i < l.n; i++) {
         symbols += l.v[i]->index.symbols_count;
@@ -189,23 +193,30 @@ static void collect(void *stats, void *arg)
     }
     block_list_release(&l);
     set_time(&s->lowest, &s->lowest_s, lowest);
-    gauge_set(&s->symbol_bytes,
-              (double)symbols); /* one byte a symbol is what a block's index keeps of it */
+
+    /* The index reader of a block keeps one byte per symbol in memory. */
+    gauge_set(&s->symbol_bytes, (double)symbols);
     gauge_set(&s->appenders, (double)isolation_appenders_count(&h->isolation));
+
     gauge_set(&s->wal_segment,
               (double)atomic_load_explicit(&h->wal.current_segment, memory_order_relaxed));
     gauge_set(&s->wal_bytes,
               (double)wal_dir_bytes(db->fs, PATH("%.*s/" NAME_WAL, STR_ARG(tsdb_dir(db)))));
     gauge_set(&s->head_chunks_bytes,
               (double)wal_dir_bytes(db->fs, PATH("%.*s/" NAME_CHUNKS_HEAD, STR_ARG(tsdb_dir(db)))));
-    follow(&s->wal_records, atomic_load_explicit(&h->wal.stats.records, memory_order_relaxed));
-    follow(&s->wal_writes_failed,
-           atomic_load_explicit(&h->wal.stats.failed_writes, memory_order_relaxed));
-    follow(&s->wal_truncations,
-           atomic_load_explicit(&h->wal.stats.truncations, memory_order_relaxed));
-    follow(&s->wal_truncations_failed,
-           atomic_load_explicit(&h->wal.stats.failed_truncations, memory_order_relaxed));
-    follow(&s->wal_syncs, atomic_load_explicit(&h->wal.stats.syncs, memory_order_relaxed));
+
+    counter_advance_to(&s->wal_records,
+                       atomic_load_explicit(&h->wal.stats.records, memory_order_relaxed));
+    counter_advance_to(&s->wal_writes_failed,
+                       atomic_load_explicit(&h->wal.stats.failed_writes, memory_order_relaxed));
+    counter_advance_to(&s->wal_truncations,
+                       atomic_load_explicit(&h->wal.stats.truncations, memory_order_relaxed));
+    counter_advance_to(
+        &s->wal_truncations_failed,
+        atomic_load_explicit(&h->wal.stats.failed_truncations, memory_order_relaxed));
+    counter_advance_to(&s->wal_syncs,
+                       atomic_load_explicit(&h->wal.stats.syncs, memory_order_relaxed));
+
     gauge_set(&s->ooo_window, (double)time_load(&h->ooo_window) / 1000);
     gauge_set(&s->exemplars, (double)exemplar_ring_count(h->exemplars));
     gauge_set(&s->exemplars_max, (double)exemplar_ring_max(h->exemplars));
@@ -214,6 +225,7 @@ static void collect(void *stats, void *arg)
 
 void tsdb_register_metrics(struct tsdb *db, struct metric_registry *r)
 {
-    metric_registry_add(r, db_rows, ARRAY_LEN(db_rows), &db->stats, collect, db);
-    metric_registry_add(r, head_rows, ARRAY_LEN(head_rows), &db->head.stats, NULL, NULL);
+    metric_registry_add(r, db_metric_descs, ARRAY_LEN(db_metric_descs), &db->stats, collect, db);
+    metric_registry_add(r, head_metric_descs, ARRAY_LEN(head_metric_descs), &db->head.stats, NULL,
+                        NULL);
 }

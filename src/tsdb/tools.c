@@ -1,4 +1,4 @@
-/* Blocks from the command line's point of view. */
+/* Implements the offline block operations of tools.h: listing, analysis and building. */
 #include "tsdb/tools.h"
 
 #include "base/mem.h"
@@ -21,12 +21,13 @@ static struct tsdb_block_info info_of(const struct block *b, struct arena *a)
     };
 }
 
-static bool open_all(struct fs *fs, struct str dir, struct block_list *l, struct err *err)
+static bool open_blocks(struct fs *fs, struct str dir, struct block_list *l, struct err *err)
 {
     struct buf names = { 0 };
     struct str rest, name;
     struct ulid u;
     bool ok = fs->list(fs, dir, &names, err);
+
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (!ulid_parse(name, &u))
             continue;
@@ -37,6 +38,7 @@ static bool open_all(struct fs *fs, struct str dir, struct block_list *l, struct
             l->v[l->n++] = b;
         }
     }
+
     mem_sort(l->v, l->n, sizeof(struct block *), block_cmp);
     buf_deinit(&names);
     return ok;
@@ -46,7 +48,7 @@ bool tsdb_list_blocks(struct fs *fs, struct str dir, struct arena *a, struct tsd
                       size_t *n, struct err *err)
 {
     struct block_list l = { 0 };
-    bool ok = open_all(fs, dir, &l, err);
+    bool ok = open_blocks(fs, dir, &l, err);
     *out = arena_alloc_array(a, l.n, sizeof **out);
     *n = l.n;
     for (size_t i = 0; i < l.n; i++)
@@ -57,7 +59,9 @@ bool tsdb_list_blocks(struct fs *fs, struct str dir, struct arena *a, struct tsd
 
 /* ---- analysis ---- */
 
-struct tally { /* of a label name or pair */
+/* The totals for one label name or pair. `uncovered` sums the milliseconds of the block's range
+ * that its series do not cover, which measures churn. */
+struct tally {
     struct str key;
     uint64_t uncovered, count;
 };
@@ -77,7 +81,7 @@ static struct tally *tally_of(struct tallies *t, struct str key)
     return x;
 }
 
-/* Sorts, cuts and copies texts. */
+/* Sorts v and copies its first `limit` entries, with their names, into the arena. */
 static void finish_list(struct storage_count *v, size_t n, size_t limit, struct arena *a,
                         struct storage_count **out, size_t *out_n)
 {
@@ -125,6 +129,7 @@ static bool measure_chunk(struct analysis *x, const struct chunk_bytes *c, struc
     size_push(&x->out->samples[kind], chunk_samples(c->encoding, c->bytes));
     size_push(&x->out->bytes[kind], c->bytes.n);
     x->out->chunks++;
+
     if (kind == 0)
         return true;
     struct histogram_reader r;
@@ -138,15 +143,18 @@ static bool measure_chunk(struct analysis *x, const struct chunk_bytes *c, struc
     return ok;
 }
 
+/* Adds one series to the totals and, if with_chunks is set, measures its chunks. */
 static bool count_series(struct analysis *x, uint32_t ref, bool with_chunks, struct err *err)
 {
     const struct block *b = x->block;
     struct buf key = { 0 };
     if (!index_series_read(&b->index, ref, &x->series, err))
         return false;
+
     struct label *v = mem_alloc_array(x->series.labels_count + 1, sizeof *v);
     const struct labels ls = { v, x->series.labels_count };
     bool ok = index_series_labels(&b->index, &x->series, v, err);
+
     if (ok && x->series.chunks_count) {
         const struct index_chunk *c = x->series.chunks;
         uint64_t covered = (uint64_t)(c[x->series.chunks_count - 1].maxt - c[0].mint);
@@ -164,11 +172,13 @@ static bool count_series(struct analysis *x, uint32_t ref, bool with_chunks, str
             x->out->entries++;
         }
     }
+
     for (size_t i = 0; ok && with_chunks && i < x->series.chunks_count; i++) {
         struct chunk_bytes c;
         ok = segments_chunk(&b->chunks, x->series.chunks[i].ref, &c, err) &&
              measure_chunk(x, &c, err);
     }
+
     buf_deinit(&key);
     mem_free(v);
     return ok;
@@ -182,6 +192,7 @@ static bool count_all(struct analysis *x, const struct matchers *ms, bool with_c
     arena_init(&a, ARENA_NO_LIMIT);
     struct postings *p = postings_for_matchers(&x->block->index.source, &a, ms ? ms : &none, err);
     bool ok = p != NULL;
+
     while (ok && postings_next(p)) {
         x->out->matched++;
         ok = count_series(x, p->at, with_chunks, err);
@@ -190,26 +201,31 @@ static bool count_all(struct analysis *x, const struct matchers *ms, bool with_c
     return ok;
 }
 
-/* Names with the sum of their values' lengths, with how many they have, and metrics with their series. */
+/* Builds three lists: label names by the total length of their values, label names by their number
+ * of values, and metric names by their number of series. */
 static bool count_values(struct analysis *x, const struct matchers *ms, size_t limit,
                          struct err *err)
 {
     struct arena a;
     struct strs names, values;
     arena_init(&a, ARENA_NO_LIMIT);
+
     struct querier *q = block_querier(x->block, &a, INT64_MIN, INT64_MAX);
     bool ok = querier_label_names(q, ms, 0, &names, err);
     x->out->names = ok ? names.n : 0;
+
     struct storage_count *lengths = arena_alloc_array(&a, x->out->names, sizeof *lengths);
     struct storage_count *counts = arena_alloc_array(&a, x->out->names, sizeof *counts);
     struct storage_count *metrics = NULL;
     size_t metrics_n = 0;
+
     for (size_t i = 0; ok && i < names.n; i++) {
         ok = querier_label_values(q, names.v[i], ms, 0, &values, err);
         lengths[i] = (struct storage_count){ names.v[i], 0 };
         counts[i] = (struct storage_count){ names.v[i], ok ? values.n : 0 };
         for (size_t k = 0; ok && k < values.n; k++)
             lengths[i].value += values.v[k].n;
+
         if (!ok || !str_eq(names.v[i], STR("__name__")))
             continue;
         metrics = arena_alloc_array(&a, values.n, sizeof *metrics);
@@ -219,6 +235,7 @@ static bool count_values(struct analysis *x, const struct matchers *ms, size_t l
             metrics[metrics_n++] = (struct storage_count){ values.v[k], t ? t->count : 0 };
         }
     }
+
     if (ok) {
         finish_list(lengths, names.n, limit, x->arena, &x->out->value_lengths,
                     &x->out->value_lengths_count);
@@ -226,12 +243,13 @@ static bool count_values(struct analysis *x, const struct matchers *ms, size_t l
                     &x->out->cardinality_count);
         finish_list(metrics, metrics_n, limit, x->arena, &x->out->metrics, &x->out->metrics_count);
     }
+
     querier_close(q);
     arena_deinit(&a);
     return ok;
 }
 
-static struct block *pick(const struct block_list *l, struct str name, struct err *err)
+static struct block *find_block(const struct block_list *l, struct str name, struct err *err)
 {
     if (name.n == 0 && l->n)
         return l->v[l->n - 1];
@@ -255,7 +273,8 @@ bool tsdb_analyze_block(struct fs *fs, struct str dir, struct str name, const st
     *out = (struct tsdb_analysis){ 0 };
     arena_init(&x.names.arena, ARENA_NO_LIMIT);
     arena_init(&x.pairs.arena, ARENA_NO_LIMIT);
-    bool ok = open_all(fs, dir, &l, err) && (x.block = pick(&l, name, err)) != NULL &&
+
+    bool ok = open_blocks(fs, dir, &l, err) && (x.block = find_block(&l, name, err)) != NULL &&
               count_all(&x, ms, with_chunks, err) && count_values(&x, ms, limit, err);
     if (ok) {
         int64_t span = x.block->meta.maxt - x.block->meta.mint;
@@ -265,6 +284,7 @@ bool tsdb_analyze_block(struct fs *fs, struct str dir, struct str name, const st
         list_tallies(&x.names, true, span, limit, a, &out->churn_names, &out->churn_names_count);
         list_tallies(&x.pairs, false, span, limit, a, &out->common_pairs, &out->common_pairs_count);
     }
+
     map_deinit(&x.names.by_key);
     map_deinit(&x.pairs.by_key);
     arena_deinit(&x.names.arena);
@@ -299,13 +319,16 @@ struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t blo
     b->fs = fs;
     b->ulid = ulid_new(now, rng);
     path_set(&b->dir, "%.*s", STR_ARG(dir));
-    /* Full chunks wait on disk; the name is that of an unfinished block, so that leftovers are cleared away. */
+
+    /* Full chunks are stored in a directory that is named like an unfinished block, so that the
+     * TSDB removes it if it is left behind. */
     struct ulid tmp = ulid_new(now, rng);
     path_set(&b->tmp, "%.*s/%s" SUFFIX_CREATION, STR_ARG(dir), tmp.text);
     const struct tsdb_options o = { .fs = fs,
                                     .block_ms = block_ms,
                                     .stalled_max_bytes = UINT64_MAX / 2 };
     head_init(&b->head, &o, dir);
+
     if (fs_mkdir_all(fs, dir, err) &&
         mapper_open(&b->head.mapper, fs, buf_view(&b->tmp.text), false, err))
         return b;
@@ -324,7 +347,9 @@ void tsdb_builder_abandon(struct tsdb_builder *b)
     struct err ignored;
     struct str tmp = buf_view(&b->tmp.text);
     head_deinit(&b->head);
-    (void)!fs_remove_tree(b->fs, tmp, &ignored); /* else the next opening of the directory does */
+
+    /* If this fails, the next tsdb_open() removes the directory. */
+    (void)!fs_remove_tree(b->fs, tmp, &ignored);
     path_deinit(&b->dir);
     path_deinit(&b->tmp);
     mem_free(b);
@@ -336,10 +361,12 @@ bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *a, struct tsdb_bl
     struct block_meta meta = { 0 };
     bool written = false, ok = true;
     *info = (struct tsdb_block_info){ .ulid = STR_EMPTY };
+
     if (!head_is_empty(&b->head)) {
         meta = block_meta_first(b->ulid, time_load(&b->head.mint), time_load(&b->head.maxt) + 1);
         ok = head_write_block(&b->head, buf_view(&b->dir.text), &meta, &written, err);
     }
+
     if (ok && written) {
         struct block *block =
             block_open(b->fs, PATH("%.*s/%s", STR_ARG(buf_view(&b->dir.text)), b->ulid.text), err);
@@ -348,6 +375,7 @@ bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *a, struct tsdb_bl
             *info = info_of(block, a);
         block_release(block);
     }
+
     block_meta_deinit(&meta);
     tsdb_builder_abandon(b);
     return ok;

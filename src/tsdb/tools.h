@@ -1,5 +1,6 @@
-/* What the command line does with blocks when no store is open: listing, counting what is in one, building new ones from
- * samples (backfill). Pure but for the files; one owner. */
+/* Offline block operations for the command line: listing blocks, analyzing a block, and building a
+ * block from samples (backfill). They work on a directory without opening a TSDB. The objects are
+ * not thread-safe. */
 #ifndef TOCSIN_TSDB_TOOLS_H
 #define TOCSIN_TSDB_TOOLS_H
 
@@ -7,44 +8,63 @@
 
 struct tsdb_block_info {
     struct str ulid;
-    int64_t mint, maxt; /* [mint, maxt) */
+    int64_t mint, maxt; /* The block covers [mint, maxt), in Unix milliseconds. */
     uint64_t samples, series, chunks, size_bytes;
 };
-/* Blocks of a directory, by time. ERR_CORRUPT if one does not open. */
+
+/* Lists the blocks in dir, sorted by time. The result is allocated in the arena. Fails if a block
+ * cannot be opened, with ERR_CORRUPT if it is corrupt. */
 MUST_CHECK bool tsdb_list_blocks(struct fs *fs, struct str dir, struct arena *a,
                                  struct tsdb_block_info **out, size_t *n, struct err *err);
 
-struct tsdb_sizes { /* one number a chunk */
+struct tsdb_sizes { /* A list with one measurement per chunk. */
     uint32_t *v;
     size_t n, capacity;
 };
 struct tsdb_analysis {
     struct tsdb_block_info block;
     size_t names, pairs, entries, matched;
-    /* every list descends by value; texts are in the arena. `limit` of each are kept */
+
+    /* Each list is sorted by descending value and has at most `limit` entries. The lists and their
+     * strings are allocated in the arena. */
     struct storage_count *churn_pairs, *churn_names, *common_pairs, *value_lengths, *cardinality,
         *metrics;
     size_t churn_pairs_count, churn_names_count, common_pairs_count, value_lengths_count,
         cardinality_count, metrics_count;
-    /* with chunks: samples, bytes and buckets of each chunk; floats, float histograms, integer histograms */
+
+    /* The number of samples, bytes and buckets of each chunk, if with_chunks was set. Index 0 is
+     * for floats, 1 for float histograms and 2 for integer histograms. */
     struct tsdb_sizes samples[3], bytes[3], buckets[3];
     size_t chunks;
 };
-/* Counts what is in one block (empty name: the last). ms NULL: all series. */
+
+/* Computes cardinality and churn statistics for the named block, or for the last block if the name
+ * is empty. Only series that match ms are counted; NULL matches all. Fails with ERR_NOT_FOUND if
+ * there is no such block. The caller releases *out with tsdb_analysis_deinit(). */
 MUST_CHECK bool tsdb_analyze_block(struct fs *fs, struct str dir, struct str block,
                                    const struct matchers *ms, size_t limit, bool with_chunks,
                                    struct arena *a, struct tsdb_analysis *out, struct err *err);
 void tsdb_analysis_deinit(struct tsdb_analysis *out);
 
-/* A head without a log, that becomes one block. Samples may come in any order of series; in one series in order. */
+/* Collects samples in a head without a WAL and writes them as one block. Series may be interleaved,
+ * but the samples of each series must be in time order. */
 struct tsdb_builder;
+
+/* Creates a builder that writes to dir. Returns NULL and sets err if the directory cannot be
+ * prepared. */
 MUST_CHECK struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t block_ms,
                                                  wall_ms now, struct rng *rng, struct err *err);
+
+/* Opens an appender. It must be committed or rolled back before the builder is finished. */
 MUST_CHECK bool tsdb_builder_appender(struct tsdb_builder *b, struct appender **out,
                                       struct err *err);
-/* Writes the block and ends the builder. info->ulid is empty if there were no samples; its text is in the arena. */
+
+/* Writes the block and frees the builder, even on failure. info->ulid is allocated in the arena,
+ * and is empty if there were no samples. */
 MUST_CHECK bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *a,
                                     struct tsdb_block_info *info, struct err *err);
+
+/* Frees the builder and removes its temporary files without writing a block. */
 void tsdb_builder_abandon(struct tsdb_builder *b);
 
 #endif

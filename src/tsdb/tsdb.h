@@ -1,14 +1,22 @@
-/* The time series database: a head in memory with a write-ahead log, and blocks of two hours and more on disk, in
- * Prometheus's formats, byte-compatible in both directions (docs/formats/tsdb.md). Everything above reads and writes
- * through storage/; this header opens the store and drives its background work.
+/* The time series database (TSDB). Recent samples are held in memory, in the head, and are
+ * protected by a write-ahead log (WAL). Older samples are in immutable blocks of two hours or more.
+ * All files are byte-compatible with Prometheus in both directions (docs/formats/tsdb.md). Callers
+ * read and write samples through the storage interface; this header opens the TSDB and runs its
+ * background work.
  *
- * Durability: a commit that returned is in the log file (written, not synced): it survives the death of the process. What
- * is damaged on disk is repaired at opening as upstream does, with one log line that says what was lost. When the disk is
- * full, ingestion goes on in memory up to a bound, tsdb_stats.stalled says so, and it recovers by itself.
+ * Durability: when a commit returns, its records have been written to the WAL file but not synced,
+ * so they survive a crash of the process. Corrupt files are repaired at startup as Prometheus does,
+ * and a log message reports what was lost. If the disk is full, ingestion continues in memory up to
+ * a limit and tsdb_is_stalled() returns true. The TSDB recovers automatically when writes succeed
+ * again.
  *
- * Threads: tsdb_open() and tsdb_close() by the owner, alone. Appenders and queriers from any number of threads.
- * tsdb_maintain() from one thread at a time (the background one); deletion, snapshots and cleaning may be called from any
- * thread and wait for it. Times are wall ms, UTC; `now` only names things and never decides what a sample means. */
+ * Threads: tsdb_open() and tsdb_close() need exclusive access. Appenders and queriers may be used
+ * from any number of threads. Only one thread at a time may call tsdb_maintain(). Admin operations
+ * (deletion, snapshots, tombstone cleaning) may be called on any thread and wait for maintenance to
+ * finish.
+ *
+ * Timestamps are Unix milliseconds. The `now` arguments are used only to name blocks and snapshots;
+ * they never affect how a sample is treated. */
 #ifndef TOCSIN_TSDB_TSDB_H
 #define TOCSIN_TSDB_TSDB_H
 
@@ -21,86 +29,128 @@
 
 struct tsdb;
 
-enum tsdb_compression { TSDB_SNAPPY, TSDB_PLAIN, TSDB_ZSTD }; /* of the log */
+enum tsdb_compression { TSDB_SNAPPY, TSDB_PLAIN, TSDB_ZSTD }; /* The compression of WAL records. */
 
-enum tsdb_end { TSDB_MERGED, TSDB_DROPPED }; /* into a larger block; by retention */
+/* Why a block is about to be removed: it is compacted into a larger block, or deleted by retention.
+ */
+enum tsdb_end { TSDB_MERGED, TSDB_DROPPED };
 
 struct tsdb_options {
     struct fs *fs;
     struct str dir;
-    int64_t block_ms;          /* smallest block; 0: 2 h */
-    int64_t block_max_ms;      /* 0: tsdb_block_max_ms() */
-    int64_t retention_ms;      /* 0: for ever */
-    uint64_t retention_bytes;  /* 0: no limit */
-    int64_t out_of_order_ms;   /* window; 0: none */
-    size_t out_of_order_chunk; /* samples; 0: 32 */
-    size_t exemplars_max;      /* 0: none are kept */
+    int64_t block_ms;          /* The duration of the smallest block; 0 means 2 hours. */
+    int64_t block_max_ms;      /* The duration of the largest block; 0 means tsdb_block_max_ms(). */
+    int64_t retention_ms;      /* 0 disables retention by time. */
+    uint64_t retention_bytes;  /* 0 disables retention by size. */
+    int64_t out_of_order_ms;   /* The out-of-order window; 0 rejects out-of-order samples. */
+    size_t out_of_order_chunk; /* Samples per out-of-order chunk; 0 means 32. */
+    size_t exemplars_max;      /* 0 disables exemplar storage. */
     bool snapshot_on_shutdown;
-    bool no_overlap_compaction; /* leave overlapping blocks apart */
-    bool no_lock;               /* do not hold <dir>/lock */
-    bool log_only;              /* an agent's: what is old goes without becoming a block */
-    bool read_only;             /* nothing on disk changes; no appender, no maintenance */
+    bool no_overlap_compaction; /* Do not merge overlapping blocks. */
+    bool no_lock;               /* Do not create <dir>/lock. */
+    bool agent_mode;            /* Agent mode: discard old data instead of writing blocks. */
+    bool read_only;             /* Change no files; allow no appends and no maintenance. */
     enum tsdb_compression compression;
-    uint64_t wal_segment_bytes; /* 0: 128 MiB */
-    uint64_t
-        log_max_bytes; /* so much of the log is kept for tails that need it (tsdb_need_log); 0: nothing is kept for them */
-    uint64_t
-        stalled_max_bytes; /* of log and chunks in memory while the disk is full; 0: 256 MiB each */
-    unsigned replay_threads;        /* that help at opening; 0: none */
-    struct storage_opening *replay; /* written while it opens; NULL: nobody looks */
-    uint64_t seed;                  /* of block names */
-    /* Whether a block may not end that way yet, because somebody still wants to read it. Quick; asked on threads that maintain. NULL: all may. */
+    uint64_t wal_segment_bytes; /* 0 means 128 MiB. */
+
+    /* How much WAL is retained for tails that have not read it (see tsdb_set_tail_positions()); 0
+     * retains nothing for them. */
+    uint64_t wal_max_bytes;
+
+    /* How much the WAL and the head chunks may each buffer in memory while the disk is full; 0
+     * means 256 MiB. */
+    uint64_t stalled_max_bytes;
+    unsigned replay_threads;        /* Worker threads for WAL replay; may be 0. */
+    struct storage_opening *replay; /* Receives the progress of WAL replay; may be NULL. */
+    uint64_t seed;                  /* Seeds the random part of block ULIDs. */
+
+    /* Optional. Returns true to postpone the removal of a block that another component still has to
+     * read. It is called on the thread that runs maintenance and must return quickly. */
     bool (*is_held)(void *arg, const struct ulid *u, int level, enum tsdb_end how);
     void *held_arg;
 };
 
-int64_t tsdb_block_max_ms(int64_t retention_ms); /* a tenth of it, 31 days at most */
+/* Returns the default maximum block duration: a tenth of the retention, and at most 31 days. */
+int64_t tsdb_block_max_ms(int64_t retention_ms);
 
-/* Opens or makes the store: leftovers go, blocks open, the log is replayed and repaired. */
+/* Opens the TSDB, creating it if necessary. Removes temporary files, opens the blocks, and replays
+ * and repairs the WAL. Fails if the directory is locked, on an I/O error, or on corruption that
+ * cannot be repaired. The caller releases *db with tsdb_close(). */
 MUST_CHECK bool tsdb_open(const struct tsdb_options *o, wall_ms now, struct tsdb **db,
                           struct err *err);
-/* All queriers and appenders have ended. Writes the snapshot if asked for. */
+
+/* Writes the chunk snapshot if that is enabled, and frees the TSDB. All queriers and appenders must
+ * have been closed. db may be NULL. */
 void tsdb_close(struct tsdb *db);
-struct storage *tsdb_storage(
-    struct tsdb *db); /* it answers the operator, too: model/storage/admin.h */
-/* The times of which it has nothing: all before its oldest sample, and stretches of `least_ms` or more that follow a block. Any thread. */
-struct tsdb_hole {
-    int64_t mint, maxt; /* closed */
+
+/* Returns the storage interface of db, including the admin operations (model/storage/admin.h). It
+ * is valid until tsdb_close(). */
+struct storage *tsdb_storage(struct tsdb *db);
+
+/* A time range for which the TSDB has no data. */
+struct tsdb_gap {
+    int64_t mint, maxt; /* Both are inclusive. */
 };
-struct tsdb_hole *tsdb_holes(struct tsdb *db, int64_t least_ms, struct arena *a, size_t *n);
-/* The head keeps the room of series that have left for those to come: about so much. Capped, it takes new series into that room only
- * (APPEND_SERIES_CAPPED). Any thread. */
+
+/* Returns *n gaps, allocated in the arena: the time before the oldest sample, and every gap of at
+ * least least_ms that follows a block. May be called on any thread. */
+struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena *a, size_t *n);
+
+/* Estimates the memory that removed series have left in the head and that new series will reuse.
+ * May be called on any thread. */
 uint64_t tsdb_vacant_bytes(struct tsdb *db);
+
+/* While capped, the head accepts a new series only if it can reuse such memory, and otherwise
+ * returns APPEND_SERIES_CAPPED. May be called on any thread. */
 void tsdb_cap_series(struct tsdb *db, bool capped);
-/* What a reload may change. Does not wait for maintenance; one thread at a time. */
+
+/* Applies the options that a configuration reload can change. Does not wait for maintenance. Only
+ * one thread at a time may call it. */
 void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retention_ms,
                       uint64_t retention_bytes, size_t exemplars_max);
 
-/* Does what is due: head to blocks, checkpoint, merging of blocks, retention, writing of what waited for the disk. Called
- * once a minute and after commits that made tsdb_wants_maintenance() true. Long, on its own thread; *stop is polled. */
+/* Runs the background work that is due: flushing buffered writes, head compaction, WAL checkpoints,
+ * block compaction and retention. Errors are logged. Call it once a minute, and after a commit that
+ * makes tsdb_wants_maintenance() true. It can take long and needs its own thread; it returns early
+ * when *stop is set. */
 void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop);
+
+/* Returns whether the head spans enough time to be compacted. */
 bool tsdb_wants_maintenance(struct tsdb *db);
 
-bool tsdb_is_stalled(struct tsdb *db); /* the disk takes nothing at the moment */
-/* If so, tries again now. False: what was committed is still in memory only. Any thread. */
-MUST_CHECK bool tsdb_catch_up(struct tsdb *db, struct err *err);
+/* Returns whether WAL writes are currently failing. */
+bool tsdb_is_stalled(struct tsdb *db);
 
-/* Adds prometheus_tsdb_* and tocsin_tsdb_*. */
+/* Retries the buffered writes of a stalled TSDB. Returns false if committed data is still only in
+ * memory. May be called on any thread. */
+MUST_CHECK bool tsdb_flush_buffered(struct tsdb *db, struct err *err);
+
+/* Registers the prometheus_tsdb_* and tocsin_tsdb_* metrics. */
 void tsdb_register_metrics(struct tsdb *db, struct metric_registry *r);
 
-/* The log from a place on (model/storage/tail.h); NULL: from now on. */
-MUST_CHECK bool tsdb_tail_open(struct tsdb *db, const struct tail_place *from, struct tail **out,
+/* Opens a tail (model/storage/tail.h) that reads the WAL from a position, or from its current end
+ * if `from` is NULL. The caller closes it. Fails with ERR_UNAVAILABLE if the TSDB has no open WAL.
+ */
+MUST_CHECK bool tsdb_tail_open(struct tsdb *db, const struct tail_position *from, struct tail **out,
                                struct err *err);
-struct tail_place tsdb_tail_end(struct tsdb *db); /* now */
-/* The places at which tails may be opened again. What follows them is kept: in the log, and beyond log_max_bytes in the blocks. Until
- * the first call a log that has such a bound is not cut. Any thread. */
-void tsdb_need_log(struct tsdb *db, const struct tail_place *v, size_t n);
 
-/* Who is told of commits: after each, on the thread that committed. Quick, never blocking. One; before anybody writes. */
+/* Returns the position up to which the WAL has been written. */
+struct tail_position tsdb_tail_end(struct tsdb *db);
+
+/* Sets the positions at which tails may be reopened; the array is copied. The data after them is
+ * retained in the WAL or, beyond the size limit in the options, is read back from the blocks. If
+ * that limit is set, the WAL is not truncated before the first call. May be called on any thread.
+ */
+void tsdb_set_tail_positions(struct tsdb *db, const struct tail_position *v, size_t n);
+
+/* Describes one successful commit. */
 struct tsdb_commit {
     uint64_t floats, histograms, exemplars;
-    int64_t maxt; /* INT64_MIN: no samples */
+    int64_t maxt; /* INT64_MIN if there were no in-order samples. */
 };
+
+/* Sets the single callback that runs after each commit, on the committing thread. The callback must
+ * not block. It must be set before the first append. */
 void tsdb_on_commit(struct tsdb *db, void (*committed)(void *arg, const struct tsdb_commit *c),
                     void *arg);
 

@@ -1,35 +1,53 @@
-/* What a cut of the log leaves for tails that have not read it yet (tsdb_need_log).
+/* Preserves data for WAL tails (remote write) that have not read it when the WAL is truncated.
+ * Tails report their positions with tsdb_set_tail_positions().
  *
- * U1  Up to log_max_bytes nothing that a tail needs is cut.
- * U2  Beyond that, each segment that goes leaves its outline, before the checkpoint appears. One in which a tail stands is also kept as
- *     it is, because a place between its records means nothing in the outline.
- * U3  A checkpoint keeps every series that an unread sample behind it belongs to, whether or not the head still has it.
- * U4  An outline goes when all tails are past it, or when retention has taken its samples.
- * U5  A cut that renews a damaged log cannot be made smaller: each unread segment that it takes is outlined and kept. An agent has no
- *     blocks for an outline to name series by, so its log is not renewed while older segments are unread, unless the start would find a gap. */
+ * Invariants:
+ *
+ * - U1: While the unread part of the WAL is within the configured size limit, no segment that a
+ *   tail needs is removed.
+ * - U2: Beyond the limit, a summary (wal_summary_int.h) of each removed segment is written before
+ *   the checkpoint appears. A segment that contains a tail's position is also kept unchanged,
+ *   because an offset between records has no equivalent in the summary.
+ * - U3: A checkpoint keeps every series that has an unread sample after it, even if the head has
+ *   dropped the series.
+ * - U4: A summary is deleted when all tails have passed it or when retention has deleted its
+ *   samples.
+ * - U5: A truncation that rewrites a corrupt WAL cannot be reduced, so each unread segment that it
+ *   removes is both summarized and kept. An agent has no blocks in which to look up the series of a
+ *   summary. Its WAL is therefore not rewritten while older segments are unread, unless the next
+ *   startup would find a gap. */
 #ifndef TOCSIN_TSDB_WAL_RETENTION_INT_H
 #define TOCSIN_TSDB_WAL_RETENTION_INT_H
 
 #include "tsdb/db_int.h"
 
-#define NAME_OUTLINES      "unsent/outlines"
+#define NAME_WAL_SUMMARIES "unsent/outlines"
 #define NAME_KEPT_SEGMENTS "unsent/segments"
 
-/* Makes the cut smaller, or sets aside what it takes. Work lock. */
-MUST_CHECK bool unsent_before_cut(struct tsdb *db, struct log_cut *cut, struct err *err);
-void unsent_sweep(struct tsdb *db); /* U4. Work lock */
+/* Reduces the truncation so that it spares unread segments, or writes summaries of the segments
+ * that it removes. If this fails, the truncation must not be carried out. The caller holds the work
+ * lock. */
+MUST_CHECK bool wal_retention_prepare(struct tsdb *db, struct wal_truncation *cut, struct err *err);
 
-/* These on any thread. `folder` is one of the store's. */
-#define UNSENT_PATH(db, folder, segment)                                                           \
-    PATH("%.*s/" folder "/%08u", STR_ARG(tsdb_dir(db)), (uint32_t)(segment))
-/* Of the log from a place on. A segment that is gone counts as a full one. */
-uint64_t unsent_bytes(struct tsdb *db, struct tail_place from);
+/* Deletes summaries and kept segments that are no longer needed (U4). Errors are logged. The caller
+ * holds the work lock. */
+void wal_retention_sweep(struct tsdb *db);
 
-struct log_start {
-    uint32_t segment; /* the first that is there and that no checkpoint stands for */
+/* Formats the path of a segment file in a subdirectory of the data directory. */
+#define TSDB_SEGMENT_PATH(db, subdir, segment)                                                     \
+    PATH("%.*s/" subdir "/%08u", STR_ARG(tsdb_dir(db)), (uint32_t)(segment))
+/* Returns the size of the WAL from a position to its end. A removed segment counts as a full one.
+ * May be called on any thread. */
+uint64_t wal_retention_unsent_bytes(struct tsdb *db, struct tail_position from);
+
+struct wal_start {
+    uint32_t segment; /* The first existing segment that no checkpoint covers. */
     bool has_checkpoint;
     uint32_t checkpoint;
 };
-MUST_CHECK bool log_start_find(struct tsdb *db, struct log_start *out, struct err *err);
+
+/* Finds the newest checkpoint and the first segment after it. Fails if the WAL directory cannot be
+ * read. May be called on any thread. */
+MUST_CHECK bool wal_start_find(struct tsdb *db, struct wal_start *out, struct err *err);
 
 #endif

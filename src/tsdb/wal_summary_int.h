@@ -1,41 +1,59 @@
-/* The outline of a segment of the log: for each series that has samples in it, the times of the first and the last. The samples
- * themselves are in the store, so the outline can stand in for the segment when that is removed before it was sent: reading it gives
- * the same samples, series by series, a few minutes at a time. Histograms come as float histograms; exemplars do not come.
+/* WAL segment summaries. A summary lists each series that has samples in a segment, with the
+ * timestamps of its first and last sample there. The samples themselves are also in the head or the
+ * blocks, so the summary can replace a segment that is removed before remote write has sent it.
+ * Reading the summary queries the same samples, series by series, a few minutes at a time.
+ * Histograms are returned as float histograms, and exemplars are lost.
  *
- * Format: docs/remote.md. Memory: 32 bytes a series; a reader also has what one metric selects and a million samples. One owner. */
+ * docs/remote.md describes the file format. A summary takes 32 bytes per series. A reader also
+ * holds the series of one metric and about a million samples. The objects are not thread-safe. */
 #ifndef TOCSIN_TSDB_WAL_SUMMARY_INT_H
 #define TOCSIN_TSDB_WAL_SUMMARY_INT_H
 
 #include "model/storage/tail.h"
 
-#define OUTLINE_BYTES_MAX  ((size_t)1 << 30)
-#define OUTLINE_HEAD_BYTES 16
+#define WAL_SUMMARY_BYTES_MAX    ((size_t)1 << 30)
+#define WAL_SUMMARY_HEADER_BYTES 16
 
-struct outline_series {
+struct wal_summary_series {
     fingerprint labels;
-    uint64_t ref; /* of the log */
+    uint64_t ref; /* The series reference in the WAL. */
     int64_t first, last;
 };
-struct outline { /* zero-initialised is empty */
-    struct outline_series *v;
+struct wal_summary { /* A zero-initialized summary is empty. */
+    struct wal_summary_series *v;
     size_t n, capacity;
 };
-void outline_add(struct outline *o, struct outline_series s);
-void outline_deinit(struct outline *o); /* empty afterwards */
+void wal_summary_add(struct wal_summary *o, struct wal_summary_series s);
 
-void outline_encode(const struct outline *o, struct buf *out);
-MUST_CHECK bool outline_decode(struct str bytes, struct outline *out,
-                               struct err *err); /* ERR_CORRUPT; *out is empty then */
-int64_t outline_newest(const uint8_t head[OUTLINE_HEAD_BYTES]); /* the time of its last sample */
+/* Frees the entries and leaves the summary empty. */
+void wal_summary_deinit(struct wal_summary *o);
 
-/* The batches of a reader have places in the segment, behind those of all real records, and the same in every process. */
-struct outline_reader;
-/* Takes the outline. What is before `from` is left out; from NULL: all samples are, and only the series are told. */
-struct outline_reader *outline_reader_new(struct storage *st, struct outline *o, uint32_t segment,
-                                          const struct tail_place *from);
-void outline_reader_free(struct outline_reader *r); /* NULL is fine */
-/* As tail_next(); *got false: the end. Between two calls nothing of the store is held. */
-MUST_CHECK bool outline_reader_next(struct outline_reader *r, struct tail_batch *out, bool *got,
-                                    struct err *err);
+/* Appends the file representation of the summary to out. */
+void wal_summary_encode(const struct wal_summary *o, struct buf *out);
+
+/* Parses a summary file. On failure, err is ERR_CORRUPT and *out is empty. */
+MUST_CHECK bool wal_summary_decode(struct str bytes, struct wal_summary *out, struct err *err);
+
+/* Returns the timestamp of the newest sample from a file header, or INT64_MIN if the summary is
+ * empty. */
+int64_t wal_summary_newest(const uint8_t head[WAL_SUMMARY_HEADER_BYTES]);
+
+/* Turns a summary into tail batches. Their positions lie in the summarized segment, after those of
+ * all real records, and are the same in every process. */
+struct wal_summary_reader;
+
+/* Creates a reader and moves the contents of *o into it. Batches before `from` are skipped. If
+ * `from` is NULL, the reader returns only series and no samples. */
+struct wal_summary_reader *wal_summary_reader_new(struct storage *st, struct wal_summary *o,
+                                                  uint32_t segment,
+                                                  const struct tail_position *from);
+
+/* Frees the reader. r may be NULL. */
+void wal_summary_reader_free(struct wal_summary_reader *r);
+
+/* Returns the next batch like tail_next(), and sets *got to false at the end. A batch may be empty.
+ * No querier stays open between calls. */
+MUST_CHECK bool wal_summary_reader_next(struct wal_summary_reader *r, struct tail_batch *out,
+                                        bool *got, struct err *err);
 
 #endif

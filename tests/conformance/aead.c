@@ -1,5 +1,5 @@
-/* AES-GCM as the mesh uses it: the sealed parts of the computed packets and streams open to their plain
- * text and seal to the same bytes. */
+/* Checks AES-GCM as the gossip protocol uses it. The encrypted parts of the computed packets and
+ * streams must decrypt to their plaintext and encrypt to the same bytes. */
 #include "base/crypto/aead.h"
 #include "lib/cases.h"
 
@@ -7,7 +7,7 @@
 
 enum { UNIT_HEAD_BYTES = 1 + AEAD_NONCE_BYTES };
 
-/* unit = version, nonce, ciphertext and tag. */
+/* Checks one unit, which consists of the version, nonce, ciphertext and tag. */
 static void check_unit(const char *what, struct aead *a, struct str unit, struct str aad,
                        struct str plain)
 {

@@ -1,6 +1,6 @@
-/* The configuration that the server shows is the one that 0.34 shows for the same file, text for text
- * (conformance/alertmanager/configs/dumps.jsonl). And what is shown can be loaded: for every valid file of the folder, the dump of
- * the dump is the dump. */
+/* Checks that the server prints a configuration exactly as Alertmanager 0.34 does
+ * (alertmanager/configs/dumps.jsonl). For every valid file, the printed configuration must also
+ * load and print identically. */
 #include "io/os/fs_posix.h"
 #include "lib/cases.h"
 #include "server/config/config.h"
@@ -22,7 +22,7 @@ static bool dump(struct str text, struct buf *out, struct err *err)
     for (size_t at; (at = str_find(rest, STR(FOLDER))) != STR_NPOS;
          rest = str_from(rest, at + strlen(FOLDER))) {
         buf_str(out, str_sub(rest, 0, at));
-        buf_c(out, "<dir>"); /* as the recordings have it */
+        buf_c(out, "<dir>"); /* The recordings use this placeholder. */
     }
     buf_str(out, rest);
     buf_deinit(&shown);

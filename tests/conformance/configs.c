@@ -1,5 +1,6 @@
-/* Configuration files that upstream takes or refuses (conformance/alertmanager/configs): the verdict must agree, and a
- * refusal must carry the case's gist. Template globs belong to the verdict, as in `amtool check-config`. */
+/* Checks that tocsin accepts and rejects the same configuration files as Alertmanager
+ * (alertmanager/configs). An error must contain the key phrase of the case. Template globs are
+ * checked too, as in `amtool check-config`. */
 #include "base/glob.h"
 #include "io/os/fs_posix.h"
 #include "lib/cases.h"

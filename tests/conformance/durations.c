@@ -1,5 +1,5 @@
-/* Durations of configurations: which texts are one, and how they print. The recorded errors are those of an older
- * Prometheus, which has one text for all; the texts of today are in the unit tests. */
+/* Checks the parsing and formatting of configuration durations. The recorded errors come from an
+ * older Prometheus that has only one message, so the unit tests cover the current messages. */
 #include "lib/cases.h"
 #include "model/duration.h"
 

@@ -1,5 +1,5 @@
-/* Scrape bodies and what a real server made of them, as far as the parser decides it: cases with a scrape configuration or
- * another status than 200 are the scraper's. */
+/* Compares the parser's results for scrape responses with those of a real Prometheus. Cases with a
+ * scrape configuration or a status other than 200 test the scraper and are skipped. */
 #include "lib/cases.h"
 
 #include "base/base64.h"
@@ -63,7 +63,7 @@ static bool take_series(struct expfmt_parser *p, struct arena *a, struct parsed 
     }
     for (size_t i = 0; i < out->n; i++) {
         if (labels_eq(out->samples[i].labels, ls) && !p->has_t && !out->samples[i].has_t)
-            return true; /* the first one counts */
+            return true; /* The first occurrence wins. */
     }
     if (out->n == out->capacity) {
         out->capacity = mem_grow(out->capacity, out->n + 1);
@@ -132,7 +132,7 @@ static bool same_labels(const json_t *want, struct labels got)
     json_object_foreach ((json_t *)(uintptr_t)want, name, value) {
         const char *text = json_string_value(value);
         if (text[0] == '<')
-            continue; /* the target's */
+            continue; /* This label comes from the target. */
         if (!str_eq(labels_get(got, str_of(name, json_object_size(want) ? strlen(name) : 0)),
                     cases_get_str(want, name)))
             return false;
@@ -223,7 +223,7 @@ static bool only_native(const json_t *config)
             json_is_true(json_object_get(config, "scrape_native_histograms")));
 }
 
-/* Labels that met those of the target. */
+/* Returns true if the case has labels that conflict with the target's labels. */
 static bool conflicts(const json_t *c)
 {
     const json_t *samples = json_object_get(json_object_get(c, "expected"), "samples");

@@ -1,4 +1,4 @@
-/* Label sets as clients post them: what is kept of them, and both hashes. */
+/* Checks which labels of a posted label set are kept, and both hashes of the set. */
 #include "lib/cases.h"
 #include "model/labels.h"
 

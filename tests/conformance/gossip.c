@@ -1,7 +1,9 @@
-/* Every vector of shared/conformance/gossip: packets, streams, frames and encrypted units that real Alertmanagers made or
- * answered. Each is decoded and compared with the independent decoding beside it; messages are encoded again from what
- * was decoded and must give the same bytes; compressed units are packed again to the same bytes; what upstream refuses
- * is refused in the same way. Records inside of states are the business of the stores' runners. */
+/* Checks the gossip codec against packets, streams, frames and encrypted units that real
+ * Alertmanagers sent or responded to.
+ *
+ * Each vector is decoded and compared with an independent decoding. Encoding and compressing the
+ * result must reproduce the original bytes. Input that Alertmanager rejects must be rejected in the
+ * same way. The runners of the stores check the records inside state messages. */
 #include "gossip/message_int.h"
 #include "gossip/packet_int.h"
 #include "gossip/tls_frame_int.h"
@@ -14,7 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-static char why[256]; /* of the case in hand; empty: fine */
+static char why[256]; /* The failure of the current case, or empty. */
 
 static bool wrong(const char *fmt, ...) PRINTF_LIKE(1, 2);
 static bool wrong(const char *fmt, ...)
@@ -37,7 +39,7 @@ static void verdict(const char *what)
     why[0] = '\0';
 }
 
-/* ---- fields against their decoding -------------------------------------------------------------------------------- */
+/* ---- Comparing fields ---- */
 
 static bool same_str(const json_t *fields, const char *key, struct str got)
 {
@@ -54,7 +56,7 @@ static bool same_int(const json_t *fields, const char *key, int64_t got)
     return got == want || wrong("%s is %lld, should be %lld", key, (long long)got, (long long)want);
 }
 
-/* Bytes: hex, or null for msgpack's nil. */
+/* Compares a binary field, which is recorded as hexadecimal text, or as null for msgpack's nil. */
 static bool same_bin(const json_t *fields, const char *key, struct str got, bool nil)
 {
     struct buf want = { 0 };
@@ -95,9 +97,9 @@ static bool same_bytes(const char *what, const struct buf *got, struct str want)
     return str_eq(buf_view(got), want) || wrong("%s encodes to %zu other bytes", what, got->n);
 }
 
-/* ---- messages ---------------------------------------------------------------------------------------------------------- */
+/* ---- Messages ---- */
 
-/* Our own peers send canonical bytes; the odd ones that a test peer made only have to be understood. */
+/* Real peers send canonical bytes. Non-canonical messages from a test peer only have to decode. */
 static bool reencode = true;
 
 static bool check_node(const json_t *want, const struct msg_node *m)
@@ -213,10 +215,10 @@ static bool check_message(uint8_t type, struct str unit, const json_t *want)
     }
     case MSG_SUSPECT:
     case MSG_DEAD: {
-        struct msg_accuse m;
-        ok = msg_accuse_decode(body, &m) && same_int(f, "Incarnation", m.incarnation) &&
+        struct msg_failure m;
+        ok = msg_failure_decode(body, &m) && same_int(f, "Incarnation", m.incarnation) &&
              same_str(f, "From", m.from) && same_str(f, "Node", m.node);
-        msg_accuse_encode(&again, (enum message_type)type, &m);
+        msg_failure_encode(&again, (enum message_type)type, &m);
         break;
     }
     case MSG_ALIVE: {
@@ -314,7 +316,7 @@ static bool check_unit(struct str unit, const json_t *want)
     return check_message(type, unit, want);
 }
 
-/* ---- packets through the layers --------------------------------------------------------------------------------------------- */
+/* ---- Packets ---- */
 
 static const struct seal plain_seal = { .label = { "", 0 } };
 static struct packet_scratch scratch;
@@ -339,7 +341,7 @@ static size_t count_leaves(const json_t *want)
     return n;
 }
 
-/* Test peers sent damaged units on purpose; their decoding says so. */
+/* Returns false if the recorded decoding marks the unit as deliberately corrupt. */
 static bool is_sound(const json_t *want)
 {
     const json_t *parts = json_object_get(want, "parts"), *inner = json_object_get(want, "inner"),
@@ -363,7 +365,7 @@ static void check_damaged(struct str packet)
     if (packet_open(&plain_seal, &scratch, packet, &plain) == UNSEAL_OK) {
         packet_walk(&walk, plain);
         for (size_t i = 0; i < parts.count && !walk.bad;
-             i++) { /* what is left must at least not be a message */
+             i++) { /* The remaining bytes must not decode as a message. */
             struct msg_ping ping;
             uint8_t type = (uint8_t)parts.bytes.p[0];
             walk.bad =
@@ -375,7 +377,7 @@ static void check_damaged(struct str packet)
     packet_parts_deinit(&parts);
 }
 
-/* The packet as the mesh takes it apart, and as it would send the same again. */
+/* Decodes a packet through all layers and checks that encoding it again gives the same bytes. */
 static bool check_packet(struct str packet, const json_t *want)
 {
     const json_t *inner = want;
@@ -440,8 +442,9 @@ static void run_udp(const json_t *value, size_t line, void *arg)
     buf_deinit(&packet);
 }
 
-/* Hex only: what a test peer sent to Alertmanager, odd things among it, and what it answered. The answers are canonical,
- * and everything must be taken apart without harm. */
+/* Checks a recording without a decoding: packets that a test peer sent to Alertmanager, some
+ * malformed, and the responses. The responses must be canonical, and every packet must be safe to
+ * decode. */
 static void run_peer_packet(const json_t *value, size_t line, void *arg)
 {
     (void)arg;
@@ -474,9 +477,9 @@ static void run_peer_packet(const json_t *value, size_t line, void *arg)
     buf_deinit(&packet);
 }
 
-/* ---- streams ---------------------------------------------------------------------------------------------------------------------- */
+/* ---- Streams ---- */
 
-/* Reads the stream in pieces of `step` bytes. */
+/* Reads the stream in fragments of `step` bytes. */
 static enum stream_result read_stream(struct stream_reader *r, const struct seal *s,
                                       struct str bytes, size_t step, bool accepted)
 {
@@ -544,7 +547,8 @@ static void run_tcp(const json_t *value, size_t line, void *arg)
     buf_deinit(&response);
 }
 
-/* A request that upstream answers with err, or not at all, is no whole request for us either, for the same reason. */
+/* Checks that a request which Alertmanager rejects or ignores is rejected or incomplete for the
+ * same reason. */
 static void check_refusal(const char *what, struct str request, const json_t *response)
 {
     struct stream_reader r;
@@ -645,7 +649,7 @@ static void run_lzw(const json_t *value, size_t line, void *arg)
     buf_deinit(&got);
 }
 
-/* ---- TLS frames ----------------------------------------------------------------------------------------------------------------------- */
+/* ---- TLS frames ---- */
 
 static void run_frame(const json_t *value, size_t line, void *arg)
 {
@@ -690,7 +694,7 @@ static void run_frame(const json_t *value, size_t line, void *arg)
     buf_deinit(&again);
 }
 
-/* ---- encryption --------------------------------------------------------------------------------------------------------------------------- */
+/* ---- Encryption ---- */
 
 static uint8_t nonce_now[12];
 static void fixed_nonce(void *arg, uint8_t nonce[12])
@@ -715,7 +719,7 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
     struct str got;
     struct buf aad = { 0 };
 
-    /* Sealing gives the same bytes, of the version that is written. */
+    /* Encryption must reproduce the bytes for the version that tocsin writes. */
     size_t header = label.n ? 2 + label.n : 0;
     crypt_seal(&unit, ring, nonce_now, plain, label);
     (void)(version == 0 || str_eq(buf_view(&unit), str_from(packet, header)) ||
@@ -727,7 +731,8 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
     (void)(version == 0 || str_eq(buf_view(&unit), str_from(stream, header + 5)) ||
            wrong("stream seals to other bytes"));
 
-    /* Opening gives the plain bytes, with the right key in any place, and only with the right key and label. */
+    /* Decryption must succeed with the correct key at any position in the keyring, and fail with a
+     * wrong key or label. */
     (void)((packet_open(&s, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) ||
            wrong("packet does not open"));
     s.keyring = second;
@@ -753,7 +758,7 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
            wrong("stream opens with an alien key"));
     stream_reader_deinit(&r);
 
-    /* Damage anywhere is seen, but for the version, which nothing authenticates. */
+    /* Corruption must be detected in every byte except the version, which is not authenticated. */
     s.keyring = ring;
     for (size_t i = 0; i < packet.n; i++) {
         if (i == header)

@@ -1,5 +1,5 @@
-/* Inhibition against what the real program shows (conformance/alertmanager/inhibition.jsonl): alerts are posted in order,
- * then each expected one is asked for its state in a view, as GET /api/v2/alerts does. */
+/* Compares inhibition with a real Alertmanager (alertmanager/inhibition.jsonl). The alerts are
+ * posted in order, and then the state of each is read as GET /api/v2/alerts reads it. */
 #include "lib/alert_fixture.h"
 #include "lib/cases.h"
 

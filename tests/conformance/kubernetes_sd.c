@@ -1,5 +1,6 @@
-/* Objects of a Kubernetes API and the target groups of each role (conformance/prometheus/kubernetes_sd.json): every group with
- * its source, its labels and its targets, in any order. */
+/* Checks the target groups that each Kubernetes role builds from API objects
+ * (prometheus/kubernetes_sd.json). The source, labels and targets of every group must match, in any
+ * order. */
 #include "discovery/kubernetes/targets.h"
 #include "lib/cases.h"
 
@@ -57,11 +58,11 @@ static void check_role(const json_t *expected, const char *role, enum k8s_resour
         struct str key = str_from(source, str_find_byte(source, '/') + 1);
         const struct k8s_object *o = map_get(stores->of[resource], key);
         struct arena a;
-        struct group_draft draft;
+        struct group_builder draft;
         struct err err = { 0 };
         arena_init(&a, ARENA_NO_LIMIT);
         const struct target_group *g = o && k8s_targets(resource, o, stores, &a, &draft)
-                                           ? group_draft_finish(&draft, &err)
+                                           ? group_builder_finish(&draft, &err)
                                            : NULL;
         if (g && same_group(g, want))
             cases_pass();

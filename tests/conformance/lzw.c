@@ -1,4 +1,4 @@
-/* Compressed units captured from Alertmanager: they decode, and encode again to the same bytes. */
+/* Checks that LZW data captured from Alertmanager decodes, and encodes again to the same bytes. */
 #include "base/wire/lzw.h"
 #include "lib/cases.h"
 

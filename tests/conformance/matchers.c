@@ -1,4 +1,5 @@
-/* Matcher texts through both parsers and the rules above them: results, printed forms, errors, warnings. */
+/* Checks both matcher parsers and the fallback between them: results, formatting, errors and
+ * warnings. */
 #include "lib/cases.h"
 #include "model/matcher.h"
 
@@ -23,7 +24,8 @@ static struct str notice_text(const struct matcher_notice *notice)
     return notice->classic_used ? STR("warn-incompatible") : STR_EMPTY;
 }
 
-/* The data name the two warnings in their own way: any text with "disagree" is the one, any other is the other. */
+/* Compares a warning. The cases use their own wording for the two warnings, so the word "disagree"
+ * distinguishes them. */
 static bool same_notice(const json_t *want, const struct matcher_notice *notice)
 {
     struct str text = cases_get_str(want, "warning");

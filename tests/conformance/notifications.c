@@ -1,8 +1,10 @@
-/* What each receiver is sent in three phases (two alerts firing, one resolved, all resolved): the rows are driven with the
- * recorded configurations and answers, without sockets, and their requests compared with the recorded ones.
+/* Compares the requests of each integration with recordings, in three phases: two alerts firing,
+ * one resolved, and all resolved. The integrations run with the recorded configurations and
+ * responses, without sockets.
  *
- * The recordings are of 0.25; files under derived/ are of 0.34. Differences between the two that the recordings' notes
- * name (new members, details of PagerDuty) are allowed for the former. */
+ * The recordings come from Alertmanager 0.25, and the files under derived/ describe 0.34. For the
+ * former, the differences documented with the recordings are allowed: new JSON members and
+ * PagerDuty details. */
 #include "base/url/url.h"
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/notify/receivers_config.h"
@@ -17,9 +19,9 @@
 struct fixture {
     struct template_set *set;
     struct template_renderer *renderer;
-    struct arena arena; /* of one file */
+    struct arena arena; /* Lives as long as one file. */
     const char *file;
-    bool recorded; /* by 0.25 */
+    bool recorded; /* The file was recorded from 0.25. */
     struct yaml_doc doc;
     struct send_cache *cache;
 };
@@ -32,11 +34,11 @@ static bool no_file(struct str path, struct buf *out, struct err *err)
     return err_set(err, ERR_NOT_FOUND, "open %.*s: no such file or directory", STR_ARG(path));
 }
 
-static const struct receiver_row *find_row(const char *yaml_key)
+static const struct receiver_type *find_row(const char *yaml_key)
 {
     for (size_t i = 0; i < RECEIVER_KINDS; i++)
-        if (strcmp(receiver_rows[i]->bind.title, yaml_key) == 0)
-            return receiver_rows[i];
+        if (strcmp(receiver_types[i]->bind.title, yaml_key) == 0)
+            return receiver_types[i];
     return NULL;
 }
 
@@ -50,8 +52,8 @@ static bool defaults(struct fixture *f, struct receiver_defaults *d, struct err 
     return receiver_defaults_check(d, err);
 }
 
-/* JSON is YAML; the tree lives as long as the arena of the file. */
-static void *bind_config(struct fixture *f, const struct receiver_row *row, const json_t *value,
+/* Parses the JSON configuration as YAML. The result is allocated in the file's arena. */
+static void *bind_config(struct fixture *f, const struct receiver_type *row, const json_t *value,
                          struct err *err)
 {
     struct receiver_defaults d;
@@ -127,7 +129,7 @@ static struct notification *make_notification(const json_t *file, const json_t *
 
 /* ---- comparing ---- */
 
-/* Members that 0.34 added, or writes in another way. */
+/* Returns true for members that 0.34 added or formats differently. */
 static bool is_newer(const char *key)
 {
     static const char *const newer[] = { "notification_reason", "routeLabels", "content",
@@ -152,7 +154,7 @@ static bool close_to(const struct fixture *f, const json_t *got, const json_t *w
     if (!json_is_object(want) || !json_is_object(got))
         return json_equal(got, want);
     json_object_foreach ((json_t *)(uintptr_t)want, key, value) {
-        /* Opsgenie has details of its own, which are the same in both. */
+        /* Opsgenie's details are the same in both versions. */
         bool skip = f->recorded && is_newer(key) && !json_object_get(want, "alias");
         if (!skip && !close_to(f, json_object_get(got, key), value))
             return false;
@@ -163,7 +165,7 @@ static bool close_to(const struct fixture *f, const json_t *got, const json_t *w
     return true;
 }
 
-/* Every parameter of the one is in the other; empty ones may be missing. */
+/* Returns true if both strings have the same parameters. Empty parameters may be missing. */
 static bool same_params(struct arena *a, struct str got, struct str want)
 {
     struct http_params g, w;
@@ -207,7 +209,7 @@ static struct str own_header(const struct send_request *q, struct str name)
     return STR_EMPTY;
 }
 
-/* What the client adds by itself is not the row's. */
+/* Compares headers, except those that the HTTP client adds itself. */
 static bool same_headers(const struct send_request *q, const json_t *want, const char **which)
 {
     for (size_t i = 0; i < json_array_size(want); i++) {
@@ -260,8 +262,9 @@ static void compare(struct fixture *f, const char *what, const struct send_reque
 
 /* ---- mail ---- */
 
-/* The message without what no two messages share: id, date, boundary. Header lines are sorted, the dots that the dialogue
- * stuffs are taken out again, and the built-in page (whose layout changed since 0.25) is cut off. */
+/* Email messages are normalized before comparison. The ID, date and boundary are removed, headers
+ * are sorted, and SMTP dot-stuffing is undone. The default HTML body is removed, because its layout
+ * changed since 0.25. */
 static int line_order(const void *a, const void *b)
 {
     return str_cmp(*(const struct str *)a, *(const struct str *)b);
@@ -292,9 +295,9 @@ static struct str normal_message(struct arena *a, struct str s, bool on_wire)
         buf_str(&out, lines[i]);
         buf_byte(&out, '\n');
     }
-    struct str body = str_trim(str_sub(
-        all, head,
-        str_find(str_from(all, head), STR("<!DOCTYPE")))); /* the page is compared in templates.c */
+
+    /* templates.c compares the HTML body. */
+    struct str body = str_trim(str_sub(all, head, str_find(str_from(all, head), STR("<!DOCTYPE"))));
     for (size_t i; on_wire && (i = str_find(body, STR("\r\n.."))) != STR_NPOS;
          body = str_from(body, i + 4))
         buf_append(&out, body.p, i + 3);
@@ -338,20 +341,20 @@ static void compare_mail(struct fixture *f, const char *what, const struct smtp_
 
 /* ---- driving ---- */
 
-/* What a server that is content says, where the case does not. */
-static struct str good_answer(const struct receiver_row *row, int step)
+/* Returns a success response for cases that do not record one. */
+static struct str good_answer(const struct receiver_type *row, int step)
 {
-    if (row == &wechat_row)
+    if (row == &wechat_type)
         return step == 0 ? STR("{\"errcode\":0,\"access_token\":\"TOKEN123\"}")
                          : STR("{\"errcode\":0}");
-    if (row == &slack_row)
+    if (row == &slack_type)
         return STR("ok");
-    if (row == &telegram_row)
+    if (row == &telegram_type)
         return STR("{\"ok\":true,\"result\":{}}");
-    return row == &rocketchat_row ? STR("{\"success\":true}") : STR_EMPTY;
+    return row == &rocketchat_type ? STR("{\"success\":true}") : STR_EMPTY;
 }
 
-static struct send_response *answer_of(struct fixture *f, const struct receiver_row *row, int step,
+static struct send_response *answer_of(struct fixture *f, const struct receiver_type *row, int step,
                                        const json_t *want)
 {
     struct send_response *res = ARENA_NEW(&f->arena, struct send_response);
@@ -372,7 +375,7 @@ static void run_requests(struct fixture *f, const char *what, struct send_attemp
 {
     struct send_error why = { 0 };
     struct send_request next = { 0 };
-    enum send_verdict verdict = at->row->step(at, NULL, &next, &why);
+    enum send_outcome verdict = at->type->step(at, NULL, &next, &why);
     char name[256];
     for (size_t i = 0; i < json_array_size(wants); i++) {
         const json_t *want = json_array_get(wants, i);
@@ -383,9 +386,9 @@ static void run_requests(struct fixture *f, const char *what, struct send_attemp
         }
         compare(f, name, &next, want);
         bool token = str_contains(next.url, STR("gettoken"));
-        struct send_response *res = answer_of(f, at->row, token ? 0 : 1, want);
+        struct send_response *res = answer_of(f, at->type, token ? 0 : 1, want);
         next = (struct send_request){ 0 };
-        verdict = at->row->step(at, res, &next, &why);
+        verdict = at->type->step(at, res, &next, &why);
     }
     if (verdict != SEND_DONE)
         cases_fail(what, "verdict %d at the end, %s %.*s", (int)verdict, why.err.text,
@@ -397,14 +400,14 @@ static void run_mail(struct fixture *f, const char *what, struct send_attempt *a
 {
     struct send_error why = { 0 };
     struct send_request next = { 0 };
-    enum send_verdict verdict = at->row->step(at, NULL, &next, &why);
+    enum send_outcome verdict = at->type->step(at, NULL, &next, &why);
     if (verdict != SEND_REQUEST || !next.smtp)
         cases_fail(what, "verdict %d, %s", (int)verdict, why.err.text);
     else
         compare_mail(f, what, next.smtp, json_array_get(wants, 0));
 }
 
-static void run_phase(struct fixture *f, const json_t *file, const struct receiver_row *row,
+static void run_phase(struct fixture *f, const json_t *file, const struct receiver_type *row,
                       const void *config, size_t number)
 {
     const json_t *phase = json_array_get(json_object_get(file, "phases"), number);
@@ -421,14 +424,15 @@ static void run_phase(struct fixture *f, const json_t *file, const struct receiv
                                 .hostname = STR("host"),
                                 .read_file = no_file };
     struct send_attempt at = { .env = &env,
-                               .row = row,
+                               .type = row,
                                .config = config,
                                .n = n,
                                .now = now,
                                .renderer = f->renderer,
                                .arena = &f->arena,
                                .cache = f->cache };
-    /* With nothing to say the pipeline asks for nothing. */
+
+    /* The pipeline sends no request when there are no alerts to notify. */
     if (n->alerts_count == 0 || json_array_size(wants) == 0) {
         if (n->alerts_count == 0 && json_array_size(wants) == 0)
             cases_pass();
@@ -453,7 +457,7 @@ static void run_file(const char *path, void *arg)
     const char *key =
         phases ? json_object_iter_key(json_object_iter(json_object_get(file, "receiver_config")))
                : NULL;
-    const struct receiver_row *row = key ? find_row(key) : NULL;
+    const struct receiver_type *row = key ? find_row(key) : NULL;
     if (row) {
         struct err err = { 0 };
         arena_init(&f->arena, ARENA_NO_LIMIT);

@@ -1,4 +1,5 @@
-/* What /api/v1/status/config shows: the recording of a server that ran on the configuration of live_setup.json. */
+/* Compares the output of /api/v1/status/config with a recording of a Prometheus that ran with the
+ * configuration in live_setup.json. */
 #include "lib/cases.h"
 #include "server/config/config.h"
 
@@ -6,7 +7,8 @@
 
 #define FOLDER "/etc/prometheus"
 
-/* Where the recording has placeholders, the dump has what the configuration says, but for the folder. */
+/* Removes the directory from the text. Apart from the directory, the dump has the configured values
+ * where the recording has placeholders. */
 static struct str without_folder(struct str text, struct buf *out)
 {
     while (text.n) {

@@ -1,5 +1,6 @@
-/* Configuration and rule files that Prometheus takes or refuses (prometheus/config and prometheus/rules in the cases): the verdict must agree.
- * How many refusals carry the case's gist is printed; the cases were gathered from several releases, whose words differ. */
+/* Checks that tocsin accepts and rejects the same configuration and rule files as Prometheus
+ * (prometheus/config and prometheus/rules). The number of errors that contain the expected phrase
+ * is only printed, because the cases come from several releases with different messages. */
 #include "io/os/fs_posix.h"
 #include "lib/cases.h"
 #include "rules/rule_file.h"

@@ -1,5 +1,6 @@
-/* Recorded answers of a real server: the data goes into a store in memory, each query through the HTTP API's handlers, and the
- * body is compared as check_queries.py compares it: values within a relative tolerance, label sets and times exactly. */
+/* Compares query results with responses recorded from a real Prometheus. The data is loaded into an
+ * in-memory store, and each query goes through the HTTP API handlers. Values must match within a
+ * relative tolerance, and label sets and timestamps must match exactly. */
 #include "base/num.h"
 #include "base/url/url.h"
 #include "base/wire/gzip.h"
@@ -14,7 +15,7 @@
 #define RELATIVE       1e-9
 #define ABSOLUTE       1e-14
 
-/* Series text up to the closing brace, then value and seconds. */
+/* Loads one line: a series up to its closing brace, a value, and a time in seconds. */
 static bool load_line(struct arena *a, struct appender *ap, struct str line)
 {
     size_t end = str_rfind_byte(line, '}');

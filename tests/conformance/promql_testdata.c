@@ -1,4 +1,4 @@
-/* PromQL test scripts. A case is an evaluation in a script. */
+/* Runs PromQL test scripts. Each evaluation in a script counts as one case. */
 #include "lib/cases.h"
 #include "promql/testscript.h"
 

@@ -1,4 +1,4 @@
-/* Relabeling rules over label sets. */
+/* Applies relabeling rules to label sets and compares the results with the recorded cases. */
 #include "model/relabel.h"
 #include "base/num.h"
 #include "lib/cases.h"
@@ -11,7 +11,7 @@ struct rules {
     size_t n;
 };
 
-/* Numbers stand for their text; those past 63 bits come as text already. */
+/* Returns a JSON value as text. Integers that exceed 63 bits are already strings. */
 static struct str text_of(struct arena *a, const json_t *value)
 {
     if (json_is_integer(value))

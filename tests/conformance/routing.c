@@ -1,5 +1,5 @@
-/* Routing against amtool: which receivers an alert's labels reach, and how the tree is drawn
- * (conformance/alertmanager/routing). Label arguments that amtool refuses must fail to parse here too. */
+/* Compares routing with amtool (alertmanager/routing): the receivers that a label set reaches, and
+ * the printed tree. Label arguments that amtool rejects must be rejected too. */
 #include "dispatch/route_print.h"
 #include "lib/cases.h"
 #include "server/config/config.h"
@@ -40,7 +40,7 @@ static void unload(struct loaded *l)
         config_release(l->config);
 }
 
-/* `k=v` arguments as amtool reads them: one matcher each, equality only. */
+/* Parses `k=v` arguments as amtool does. Each argument is one equality matcher. */
 static bool parse_labels(struct arena *a, const json_t *args, struct labels *ls, struct err *err)
 {
     size_t n = json_array_size(args);
@@ -89,7 +89,8 @@ static void run_case(const json_t *value, size_t line, void *arg)
         route_print_receivers(&got, l.tree, ls);
         buf_byte(&got, '\n');
         bool same_tree = cases_check_str(what, buf_view(&got), cases_get_str(value, "tree_stdout"));
-        /* The router, with its memory, must agree with the plain walk. */
+
+        /* The caching router must agree with a direct walk of the tree. */
         struct router *r = router_new(l.tree);
         uint32_t plain[64];
         size_t n = route_tree_match(l.tree, ls, plain, ARRAY_LEN(plain));

@@ -1,4 +1,5 @@
-/* Rules over simulated time: the life of alerts, what is recorded, templates, and `for` after a restart. */
+/* Checks rule evaluation over simulated time: alert state transitions, recorded series, templates,
+ * and restoring `for` after a restart. */
 #include "rules/rules.h"
 #include "lib/cases.h"
 #include "model/duration.h"
@@ -8,13 +9,13 @@
 #define GROUPS_MAX 16
 #define STEP_MS    60000
 
-/* A store, groups over it, and what the last evaluations left. */
+/* A store, the rule groups that use it, and the results of the latest evaluations. */
 struct run {
     struct arena arena;
     struct storage *store;
     struct rule_group *groups[GROUPS_MAX];
     size_t groups_count;
-    struct rule_world world;
+    struct rule_env world;
     struct script_line series[GROUPS_MAX * 4];
     size_t series_count;
     int64_t step_ms;
@@ -25,7 +26,7 @@ static void run_begin(struct run *r)
     *r = (struct run){ .step_ms = STEP_MS };
     arena_init(&r->arena, ARENA_NO_LIMIT);
     r->store = memory_storage_new();
-    r->world = (struct rule_world){ .storage = r->store, .resend_ms = 60000 };
+    r->world = (struct rule_env){ .storage = r->store, .resend_ms = 60000 };
 }
 static void run_end(struct run *r)
 {
@@ -68,7 +69,7 @@ static struct labels pairs_of(struct arena *a, const json_t *o, const json_t *un
     json_object_foreach (all, key, value)
         v[n++] = (struct label){ arena_str(a, str_c(key)), arena_str(a, text_of(a, value)) };
     json_decref(all);
-    for (size_t i = 1; i < n; i++) /* by name, empty values stay */
+    for (size_t i = 1; i < n; i++) /* Sort by name and keep empty values. */
         for (size_t k = i; k && str_cmp(v[k - 1].name, v[k].name) > 0; k--) {
             struct label l = v[k];
             v[k] = v[k - 1];
@@ -140,18 +141,18 @@ static void evaluate(struct run *r, size_t step)
     for (size_t i = 0; i < r->series_count; i++)
         if (step < r->series[i].n && !r->series[i].v[step].omitted)
             put(r, r->series[i].labels, t_ms, r->series[i].v[step].v);
-    const struct rule_turn turn = { .at = t_ms * RULE_NS_PER_MS, .now = t_ms * RULE_NS_PER_MS };
+    const struct rule_tick turn = { .at = t_ms * RULE_NS_PER_MS, .now = t_ms * RULE_NS_PER_MS };
     for (size_t i = 0; i < r->groups_count; i++)
         rule_group_evaluate(r->groups[i], &r->world, &turn);
 }
 
-/* ---- what is there ---- */
+/* ---- actual results ---- */
 
-struct lines { /* of text, to be sorted and compared */
+struct lines { /* Lines of text that are sorted and then compared. */
     struct str v[512];
     size_t n;
     struct arena *a;
-    struct str error; /* the first that a rule had */
+    struct str error; /* The first rule error. */
     bool errors_only;
 };
 static void add_line(struct lines *l, struct buf *b)
@@ -232,7 +233,7 @@ static struct str samples_wanted(struct run *r, const json_t *list)
     return joined(&l);
 }
 
-/* Everything that rules wrote, as an instant query sees it. */
+/* Returns all samples that the rules wrote, as an instant query at t_ms sees them. */
 static struct str samples_there(struct run *r, const json_t *rules, int64_t t_ms)
 {
     struct lines l = { .a = &r->arena };
@@ -400,7 +401,7 @@ static void restore_case(const json_t *value, size_t line, void *arg)
         (double)cases_get_int(value, "stored_active_at", 0));
     int64_t at = cases_get_int(value, "restore_at", 0);
     for (int64_t t = at - 1; t <= at; t++) {
-        const struct rule_turn turn = { .at = t * RULE_NS_PER_SECOND,
+        const struct rule_tick turn = { .at = t * RULE_NS_PER_SECOND,
                                         .now = t * RULE_NS_PER_SECOND };
         rule_group_evaluate(r.groups[0], &r.world, &turn);
     }

@@ -1,5 +1,5 @@
-/* Snapshot files written by the real program (conformance/alertmanager/snapshots): they load, show what the decoded form
- * says, and are written again byte for byte. */
+/* Checks snapshot files that a real Alertmanager wrote (alertmanager/snapshots). Each must load,
+ * match its recorded decoding, and be written back byte for byte. */
 #include "dispatch/nflog/nflog.h"
 #include "lib/cases.h"
 #include "silence/silence.h"
@@ -66,7 +66,7 @@ static void check_nflog(void)
     if (cases_read("alertmanager/snapshots/nflog.bin", &file)) {
         if (!nflog_load(log, buf_view(&file), &err))
             cases_fail("nflog.bin", "%.*s", STR_ARG(err_text(&err)));
-        struct replica row = nflog_replica(log);
+        struct replicated_state row = nflog_replica(log);
         replica_encode_all(&row, &again);
         cases_check_str("nflog.bin written again", buf_view(&again), buf_view(&file));
         json_t *list = cases_json("alertmanager/snapshots/nflog.json"), *value;

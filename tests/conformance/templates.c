@@ -1,5 +1,5 @@
-/* Alertmanager's templates: texts and data with what a real engine made of them. Texts of errors are informative there
- * and not compared; of the page of mails it is what a reader sees. */
+/* Compares template output with that of Alertmanager's engine. Error messages are not compared. For
+ * the HTML email template, only the visible content is compared. */
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/notify/render_data.h"
 #include "io/os/fs_posix.h"
@@ -45,7 +45,7 @@ static bool read_data(struct arena *a, struct str name, struct render_data *data
     return ok;
 }
 
-/* The markup of this page is our own; what it says and where it leads is not. */
+/* Compares the text and links of the HTML email. Its markup is tocsin's own and may differ. */
 static void check_page(const char *what, struct str got, struct str want)
 {
     struct buf ours = { 0 }, theirs = { 0 };

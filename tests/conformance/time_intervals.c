@@ -1,4 +1,4 @@
-/* Time intervals: is the time inside? Zones come from the system's tzdata. */
+/* Checks whether time intervals contain given times. Time zones come from the system's tzdata. */
 #include "lib/cases.h"
 #include "model/timeinterval.h"
 
@@ -43,8 +43,9 @@ static bool read_times(const json_t *list, struct field *f, struct err *err)
     return true;
 }
 
-/* A configuration refuses days like "28:-1", because in the shortest month they could be the wrong way round. The cases
- * ask about containment only, so the range counts, which is filled in before the pair is judged. */
+/* Parses a day range without validating the pair. A configuration rejects "28:-1", because it could
+ * be reversed in the shortest month. The cases test only containment, so they use the range, which
+ * is set before that validation. */
 static bool parse_days_unpaired(struct str text, struct interval_range *r, struct err *err)
 {
     return interval_parse_days_of_month(text, r, err) ||

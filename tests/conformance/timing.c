@@ -1,7 +1,9 @@
-/* Grouping, repeats, resolution and retries over time (conformance/alertmanager/timing.json): the recorded posts are made
- * at their instants under a virtual clock, the recorded answers are given, and what each receiver hears is compared with
- * the recording, tolerance 0.3 s. Retries are jittered: their waits may be anything from half to one and a half times of
- * the nominal one. Case "basic" may repeat at either of two flushes (the recording's own note). */
+/* Compares grouping, repeats, resolution and retries with a recording of Alertmanager
+ * (alertmanager/timing.json). The recorded posts and responses are replayed on a virtual clock, and
+ * notifications must match within 0.3 s.
+ *
+ * Retries have jitter, so a wait may be 0.5 to 1.5 times its nominal value. As the recording notes,
+ * the case "basic" may repeat at either of two flushes. */
 #include "lib/alert_fixture.h"
 #include "lib/cases.h"
 
@@ -36,7 +38,7 @@ static size_t heard_before(const struct alert_world *w, struct str receiver)
     return n;
 }
 
-static enum send_verdict answer(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome answer(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
 {
     struct replay *r = arg;
     const json_t *want = recorded(r, s->receiver, heard_before(&r->w, s->receiver));

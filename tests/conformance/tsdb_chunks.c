@@ -1,4 +1,5 @@
-/* Chunks that a real server wrote: decoded, encoded again to the same bytes, and cut where it cut them. */
+/* Checks chunks that a real Prometheus wrote. They must decode, encode again to the same bytes, and
+ * be cut at the same samples. */
 #include "lib/cases.h"
 
 #include "base/bytes.h"
@@ -33,7 +34,8 @@ static bool floats_decode(struct str bytes, const json_t *samples)
     return ok;
 }
 
-/* Encodes the samples; equal, or equal but for the one zero byte that old writers leave behind. */
+/* Returns true if the samples encode to `bytes`, ignoring one trailing zero byte that old writers
+ * add. */
 static bool floats_encode(struct str bytes, const json_t *samples)
 {
     struct xor_state state = { 0 };
@@ -110,7 +112,7 @@ static double *floats(struct arena *a, const json_t *v, size_t *n)
     return out;
 }
 
-/* A sample of a case: layout from `layout`, buckets under the keys p and n. */
+/* Builds a histogram sample from `layout` and the buckets under the keys p and n. */
 static struct histogram_sample sample_of(struct arena *a, const json_t *layout, const json_t *s,
                                          const char *p, const char *n, bool is_float)
 {
@@ -185,7 +187,7 @@ static bool histograms_decode(struct arena *a, struct str bytes, bool is_float,
     return ok;
 }
 
-/* The decoded samples, written again with the chunk's own flag. */
+/* Encodes the decoded samples again with the chunk's original flag and compares the bytes. */
 static bool histograms_encode(struct arena *a, struct str bytes, bool is_float,
                               const json_t *decoded)
 {
@@ -218,7 +220,8 @@ static bool histograms_encode(struct arena *a, struct str bytes, bool is_float,
     return ok;
 }
 
-/* What was appended gives the chunks that are there, but for flags that re-encoding cleared. */
+/* Checks that appending the samples produces the recorded chunks, except for flags that re-encoding
+ * cleared. */
 static bool histograms_cut(struct arena *a, const json_t *c)
 {
     const json_t *appended = json_object_get(c, "appended"), *chunks = json_object_get(c, "chunks");

@@ -1,6 +1,7 @@
-/* Directories that real servers wrote: opened, and everything in them read. The dump must be promtool's line for line (in
- * any order), the raw samples those that the server answered; damaged ones start or refuse as recorded and keep exactly
- * the samples that the server kept. */
+/* Opens and reads data directories that real Prometheus servers wrote. The dump must have the same
+ * lines as promtool's, in any order, and the raw samples must match the server's responses. A
+ * corrupt directory must open or fail as recorded, and must keep exactly the samples that the
+ * server kept. */
 #include "lib/cases.h"
 
 #include "base/mem.h"
@@ -136,7 +137,7 @@ static void dump(struct tsdb *db, struct buf *out)
     arena_deinit(&a);
 }
 
-/* ---- what the server answered ---- */
+/* ---- recorded query responses ---- */
 
 static void metric_labels(struct arena *a, const json_t *metric, struct labels *out)
 {
@@ -282,7 +283,9 @@ static void run_fixture(const struct fixture *f)
         cases_fail(f->archive, "cannot unpack");
         return;
     }
-    for (int round = 0; round < 2; round++) { /* the second time over what the first left behind */
+
+    /* The second round opens the files that the first one left. */
+    for (int round = 0; round < 2; round++) {
         struct tsdb *db = open_dir(f->ooo_ms, f->snapshot, &err);
         if (!db) {
             cases_fail(f->archive, "does not open: %s", err.text);
@@ -304,7 +307,7 @@ static void run_fixture(const struct fixture *f)
     buf_deinit(&want);
 }
 
-/* ---- damaged logs ---- */
+/* ---- corrupt WALs ---- */
 
 static void count_series(struct tsdb *db, size_t *series, size_t *samples)
 {

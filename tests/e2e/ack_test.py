@@ -113,7 +113,7 @@ def test_ack_is_replicated_and_survives_a_crash():
         ]
     ]
     assert wait_for("the history event", text)[0].startswith(
-        "acknowledgement of 1 alert by ann: rolling back, expires "
+        "acknowledgement for 1 alert by ann: rolling back, expires "
     )
 
     second.kill()

@@ -1,6 +1,10 @@
-"""Debian's amtool, every command that it has: against tocsin it prints what it prints against Debian's Alertmanager in the same
-state, but for ids, times and what names the program itself. And tocsinctl, called amtool, repeats the session that was recorded of
-amtool 0.25 against an Alertmanager 0.25."""
+"""Tests compatibility with Debian's amtool. Every amtool command must print the same output against
+tocsin as against Debian's Alertmanager in the same state, except for IDs, times and the program's
+name.
+
+In addition, tocsinctl, invoked as amtool, must reproduce a session that was recorded with amtool
+0.25 against Alertmanager 0.25.
+"""
 
 import concurrent.futures
 import difflib
@@ -47,7 +51,8 @@ IMPORTED = json.dumps(
     ]
 )
 
-# (arguments, standard input, name under which the id that is printed is kept); @name@ stands for a kept id.
+# Each entry is (arguments, standard input, name under which the printed ID is saved). @name@ is
+# replaced by a saved ID.
 COMMANDS = []
 
 
@@ -283,7 +288,9 @@ def set_up(port):
 
 
 class Eraser:
-    """Takes out what must differ: ids in order of appearance, times as minutes from the start of the session."""
+    """Normalizes the output: IDs are numbered in order of appearance, and times become minutes
+    since the start of the session.
+    """
 
     def __init__(self, port):
         self.ids, self.port = {}, port
@@ -307,7 +314,7 @@ class Eraser:
         return found[0] if abs(offset) > 20 * 86400 else "<%+07d min>" % round(offset / 60)
 
     def __call__(self, text):
-        # It compares its own version with the server's, which are 0.25 and 0.34.
+        # amtool warns that its version (0.25) differs from the server's (0.34).
         text = re.sub(r"^Warning: \w+ version .* are different\.\n", "", text, flags=re.M)
         text = text.replace(f"127.0.0.1:{self.port}", "SERVER")
         text = re.sub(
@@ -318,7 +325,7 @@ class Eraser:
         )
 
 
-# What 0.34 words or does differently from 0.25: (exit code, the text of the error).
+# The cases in which 0.34 differs from 0.25, as (exit code, error text).
 NEWER = {
     ("silence", "add", "a=~.*", "-c", "x", "-a", "me"): (
         1,
@@ -329,19 +336,20 @@ NEWER = {
 READS_THE_DUMP = (
     "config",
     "routes",
-)  # 0.25 refuses the keys that 0.34 dumps (receivers' labels): tocsinctl reads them instead
+)  # 0.25 rejects the receiver labels that 0.34 dumps, so tocsinctl reads the dump instead.
 
 
 def what_was_written(dump):
-    """The part of a dumped configuration below its global section: a newer server dumps more defaults there. So are the labels of
-    receivers left out."""
+    """Returns a dumped configuration without the global section and the receiver labels, because a
+    newer server dumps more defaults there.
+    """
     whole = dump[dump.index("\nroute:") :].rstrip() + "\n"
     return re.sub(r"(?m)^  labels:\n    name: .*\n", "", whole)
 
 
 def comparable(args, out):
     if "--expired" in args:
-        return sorted(out.splitlines(True))  # several end in the same millisecond
+        return sorted(out.splitlines(True))  # Several end in the same millisecond.
     if args[-2:] != ("config", "show") and args != ("config",):
         return out.splitlines(True)
     if "json" in args:
@@ -379,8 +387,8 @@ def session(binary, name):
     return results
 
 
-def test_tables_of_many_lines_are_amtools():
-    """What breaks lines and columns in a table breaks them in the same places."""
+def test_multiline_tables_match_amtool():
+    """Line and column breaks in a table occur at the same positions as with amtool."""
     server = Server(CONFIG)
     set_up(server.port)
     post_silence(
@@ -414,7 +422,7 @@ def test_tables_of_many_lines_are_amtools():
         assert told[0][0] == 0 and told[0] == told[1], f"{line}\n{told[0][1]}\n{told[1][1]}"
 
 
-def test_every_command_prints_the_same_against_both():
+def test_amtool_output_matches_against_both_servers():
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
         peers, ours = pool.map(
             session, ("prometheus-alertmanager", None), ("alertmanager", "tocsin")
@@ -422,7 +430,7 @@ def test_every_command_prints_the_same_against_both():
     different = []
     for (args, _, _), (code, out, err), (code2, out2, err2) in zip(COMMANDS, peers, ours):
         if re.match(r"0x[0-9a-f]+\n", out) and re.match(r"0x[0-9a-f]+\n", out2):
-            continue  # this amtool prints pointers here
+            continue  # This version of amtool prints pointers here.
         if args in NEWER:
             assert NEWER[args][0] == code2 and NEWER[args][1] in err2, (args, code2, err2)
             continue
@@ -436,18 +444,18 @@ def test_every_command_prints_the_same_against_both():
     assert not different, f"{len(different)} of {len(COMMANDS)}:\n" + "\n".join(different)
 
 
-# ---- the recorded session ----
+# The recorded session
 
 RECORDED = os.path.join(CASES, "alertmanager", "amtool.jsonl")
 A_UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 A_TIME = re.compile(r"(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.\d+)?(?:Z| UTC)")
-# The files that the session names, as far as their content can be seen in what was recorded.
+# The files that the session uses, reconstructed from the recorded output.
 SESSION_FILES = {
     "bad.yml": "nope",
     "tc.yml": "route: {receiver: a}\nreceivers: [{name: a}]\ntemplates: ['t.tmpl']\n",
     "t.tmpl": '{{ define "x" }}a{{ end }}',
 }
-# Lines that only newer versions write: the parser's fallback, and a version that is not the server's.
+# Lines that only newer versions print: the parser fallback and version mismatch warnings.
 NEWER_LINES = re.compile(
     r'^(Warning: \w+ version .* are different\.|level=WARN msg="Only the classic matcher syntax .*)\n',
     re.M,
@@ -469,7 +477,7 @@ def seconds(found):
 
 
 def by_minutes(text, base):
-    """Times near the session as minutes from its start, in a width that tables keep."""
+    """Replaces times near the session by minutes since its start, keeping the column width."""
 
     def one(found):
         offset = seconds(found) - base
@@ -485,7 +493,9 @@ def without_newer(value):
 
 
 def what_was_wrong(err):
-    """The text of an error, without the words of a JSON parser, and as 0.34 names a flag that is missed and ends a line."""
+    """Normalizes an error text: removes the JSON parser's wording, and uses the line ending and the
+    missing-flag message of 0.34.
+    """
     err = err.replace(" \n", "\n")
     return re.sub(
         r"(?<=is it JSON\?: ).*",
@@ -495,7 +505,9 @@ def what_was_wrong(err):
 
 
 class Recording:
-    """The rows in their order against a server of our own: {{name}} stands for an id that the recording saw first there."""
+    """Replays the recorded commands in order against a new server. {{name}} stands for an ID that
+    first appeared at that point of the recording.
+    """
 
     def __init__(self, rows):
         self.rows, self.known = rows, {"AM": None, "DOWN": str(free_port())}
@@ -523,7 +535,7 @@ class Recording:
         return text
 
     def learn(self, expected, out):
-        """Names of ids that are new in what is expected."""
+        """Binds the ID placeholders that appear in the expected output for the first time."""
         for name in re.findall(r"\{\{(sid\d+)\}\}", expected):
             found = A_UUID.search(out)
             if name not in self.known and found:
@@ -534,7 +546,7 @@ class Recording:
             return re.match(r"amtool, version \d+\.\d+\.\d+ \(branch: ", out)
         if (
             row["args"][-1] in ("config", "show") and "config" in row["args"]
-        ):  # what is dumped is the version's own
+        ):  # The dump depends on the version.
             original = get_json(self.server.port, "/api/v2/status")["config"]["original"]
             return (
                 json.loads(out)["config"]["original"] == original
@@ -545,13 +557,13 @@ class Recording:
         if "json" in row["args"]:
             return without_newer(json.loads(expected)) == without_newer(json.loads(out))
         if A_UUID.fullmatch(expected.strip()) and A_UUID.fullmatch(out.strip()):
-            return True  # an id that nothing refers to later
+            return True  # No later command refers to this ID.
         return re.sub(r"into config\.\w+", "into TYPE", expected) == re.sub(
             r"into config\.\w+", "into TYPE", out
         )
 
     def repeat(self, row):
-        """What is wrong with this row; nothing if it is as recorded."""
+        """Runs one recorded command and returns its differences from the recording, if any."""
         argv, stdin = (
             [self.filled(a) for a in row["args"]],
             row["stdin"] and self.filled(row["stdin"]),
@@ -567,7 +579,7 @@ class Recording:
         expected = self.filled(row["stdout"])
         if (
             "0.26" in (row["note"] or "") and row["exit"] != code
-        ):  # a flag that is newer than the recording
+        ):  # The flag is newer than the recording.
             return None if code == 0 and self.known["sid1"] in out else f"{code} {out!r} {err!r}"
         if (
             code != row["exit"]
@@ -580,7 +592,7 @@ class Recording:
         return None
 
 
-def test_the_recorded_session_is_repeated():
+def test_tocsinctl_reproduces_the_recorded_session():
     session = Recording(recorded())
     wrong = [problem for problem in map(session.repeat, session.rows) if problem]
     print(

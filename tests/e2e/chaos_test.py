@@ -1,6 +1,10 @@
-"""A bad week in minutes: three replicas under load, while a scheduler breaks them and all that they depend on. At least one replica is
-whole at any time. Afterwards a model that has only seen what was sent and what was told says what is missing. `./dev chaos SECONDS SEED`
-runs it for longer; the seed repeats the plan, not the interleaving. With TOCSIN_KEEP=1 the logs and the story of a run are kept."""
+"""Runs three replicas under load while a scheduler injects faults into them and their dependencies.
+At least one replica is healthy at any time. Afterwards, a model that knows only the alerts sent and
+the notifications received reports what is missing.
+
+`./dev chaos SECONDS SEED` runs the test for longer. The seed reproduces the fault plan, but not the
+interleaving. With TOCSIN_KEEP=1, the logs and the timeline of a run are kept.
+"""
 
 import collections
 import contextlib
@@ -18,12 +22,16 @@ from tsdb_lib import write_request
 pytestmark = pytest.mark.release
 
 SEND_EVERY, ALERT_TTL, GROUP_INTERVAL = 3, 30, 5
-TOLD_WITHIN = 20  # while one replica is whole: it may have to wait for both others' turns. An alert that ends sooner may go untold
-SOON = 12  # from a silence until it must be known everywhere, and from the end of the trouble until all is quiet
+# The notification deadline in seconds. The healthy replica may have to wait for both peers. An
+# alert that resolves sooner need not be notified.
+TOLD_WITHIN = 20
+# The seconds allowed for a silence to reach all replicas, and for the cluster to settle after the
+# last fault.
+SOON = 12
 TARGETS, TARGET_DOWN = (
     4,
     TOLD_WITHIN + 10,
-)  # they fail in turn; two scrapes and two evaluations come before the alert
+)  # The targets fail in rotation. Two scrapes and two evaluations precede the alert.
 OF_REPLICAS = (
     "kill",
     "damage",
@@ -42,11 +50,11 @@ PARTITIONS = (
     "delay",
     "loss",
     "dns",
-)  # replicas do not hear each other in time; or one's attempt hangs, and is taken over
+)  # Gossip is delayed, or a peer takes over a stalled attempt.
 HALTS, HALTED = (
     ("kill", "damage", "pause"),
     "halted in a delivery",
-)  # the receiver has the page, and its sender cannot tell the others
+)  # The notification was delivered, but its sender cannot inform its peers.
 OF_OTHERS = ("receiver", "target", "bucket")
 
 PROMETHEUS = """
@@ -59,13 +67,14 @@ scrape_configs: {jobs}
 Alert = collections.namedtuple("Alert", "name begin end tag")
 Page = collections.namedtuple(
     "Page", "at name status node seen_by"
-)  # seen_by: whose rule it is of, if any
+)  # seen_by is the replica whose rule produced the alert, if any.
 Fault = collections.namedtuple("Fault", "kind node begin end skew", defaults=[0])
 
 
 def plan(rng, seconds, kinds):
-    """Faults in the order of their beginning, in seconds from the start: every kind once before any comes again. Two replicas at most are in
-    trouble at a time, each in one."""
+    """Returns the faults ordered by start time, in seconds. Every kind occurs once before any
+    repeats. At most two replicas are faulty at a time, with one fault each.
+    """
     faults, deck, busy, at = [], [], collections.defaultdict(float), 0
     while (at := at + rng.uniform(0.2, min(6, seconds / 20))) < seconds:
         free = [i for i in range(3) if busy[i] < at]
@@ -91,7 +100,9 @@ def write_file(name, text):
 
 
 class Replica(NetNode):
-    """With a disk and a clock of its own. It finds its peers and the receiver by their names. Two come back under their old names, one as another."""
+    """A replica with its own disk and clock, which finds its peers and the receiver through DNS.
+    Two replicas keep their names across restarts, and one gets a new name.
+    """
 
     def __init__(self, world, index, disk, resolv, flags):
         self.disk, self.store, self.clock = disk, disk.path + "/store", Clock()
@@ -108,7 +119,7 @@ class Replica(NetNode):
         super().begin(storage=self.disk.path, env={"REPLICA": str(self.index), **self.clock.env})
 
     def queue(self, verb, *how):
-        """Of what it sends; whether the kernel has such a one."""
+        """Configures the outgoing queueing discipline. Returns whether the kernel supports it."""
         return (
             subprocess.run(
                 ["tc", "qdisc", verb, "dev", "eth0", "root", *how],
@@ -137,7 +148,7 @@ class Targets:
                     )
 
         server = http.server.ThreadingHTTPServer((host, 0), Handler)
-        server.handle_error = lambda *_: None  # clients are killed
+        server.handle_error = lambda *_: None  # Clients get killed.
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.names = [f"Down{i}" for i in range(TARGETS)]
         rules = [{"alert": n, "expr": f'up{{job="{n}"}} == 0', "for": "2s"} for n in self.names]
@@ -156,7 +167,7 @@ class Targets:
 
 
 class World(NetCluster):
-    """The replicas and what is around them. `afterwards` gets what has to be undone."""
+    """The replicas and their environment. Cleanup actions are registered with `afterwards`."""
 
     def __init__(self, seconds, afterwards):
         super().__init__(3, start=False, receiver=Receiver, interval=f"{GROUP_INTERVAL}s")
@@ -183,13 +194,15 @@ class World(NetCluster):
 
 
 class Load:
-    """Alerts as a Prometheus sends them: all that fire, again and again, to every replica; people who silence; samples by remote write."""
+    """Generates the load: alerts that are resent to every replica as Prometheus does, silences, and
+    remote write samples.
+    """
 
     def __init__(self, cluster, rng):
         self.cluster, self.rng, self.alerts, self.silences, self.refused = cluster, rng, [], {}, 0
         self.samples = [
             [] for _ in cluster.nodes
-        ]  # the times of those that each replica has acknowledged, until they are looked for
+        ]  # The timestamps of the samples that each replica has acknowledged, until verified.
         self.samples_checked, self.samples_lost = 0, []
         self.ending = False
         self.threads = [
@@ -214,7 +227,7 @@ class Load:
             try:
                 node.ask("POST", "/api/v2/alerts", list(self.current()))
             except (OSError, http.client.HTTPException, AssertionError):
-                pass  # a Prometheus tries again, too
+                pass  # Prometheus also retries.
             time.sleep(max(0.0, SEND_EVERY - (time.monotonic() - began)))
 
     def write(self, node):
@@ -244,7 +257,7 @@ class Load:
         self.alerts.append(Alert(f"a{len(self.alerts)}", now, now + seconds, tag))
 
     def mute(self):
-        """By whoever answers; only what was acknowledged counts."""
+        """Creates a silence on any replica that responds. Only acknowledged silences are recorded."""
         tag = f"quiet{len(self.silences) + self.refused}"
         try:
             self.silences[tag] = (
@@ -266,7 +279,7 @@ class Load:
             time.sleep(rng.uniform(0.2, 1.5))
 
     def look_for_samples(self, node):
-        """Those that were acknowledged since the last time."""
+        """Verifies the samples that were acknowledged since the last call."""
         due = list(self.samples[node.index])
         if not due:
             return
@@ -281,7 +294,9 @@ class Load:
 
 
 class Trouble:
-    """Carries out a plan. Each kind of fault is a method that breaks something, yields, and mends it."""
+    """Executes a fault plan. Each kind of fault is a generator method that injects the fault,
+    yields, and repairs it.
+    """
 
     def __init__(self, world, load, rng):
         self.world, self.load, self.rng = world, load, rng
@@ -317,12 +332,14 @@ class Trouble:
         node.restart()
 
     def damage(self, node, _):
-        """A kill, and one bit of one file. That may cost samples, which this replica alone has: they are looked for before."""
+        """Kills the replica and flips one bit in one file. This may destroy samples that only this
+        replica has, so they are verified first.
+        """
         self.load.look_for_samples(node)
         node.kill()
         files = collections.defaultdict(
             list
-        )  # all blocks together have the chance of one other folder
+        )  # All blocks together are as likely to be chosen as one other directory.
         for at, _, names in (found for top in (node.storage, node.store) for found in os.walk(top)):
             for path in (os.path.join(at, name) for name in names):
                 if os.path.getsize(path):
@@ -341,7 +358,8 @@ class Trouble:
         if named := re.search(
             r"corrupted block (\w{26})|backfill checkpoint", "" if node.alive() else node.output()
         ):
-            self.starts_refused += 1  # as by Prometheus: what follows is an operator's work
+            # Prometheus also fails to start in this case. The next steps are the operator's repair.
+            self.starts_refused += 1
             for folder in [named[1]] if named[1] else ["wal", "chunks_head"]:
                 shutil.rmtree(f"{node.store}/{folder}")
             node.restart()
@@ -368,7 +386,7 @@ class Trouble:
         return self.dropping(node, "udp sport 53")
 
     def delay(self, node, _):
-        """A line that is too thin: packets wait for up to a second."""
+        """Limits the bandwidth, so that packets are delayed by up to a second."""
         if node.queue("add", "tbf", "rate", "48kbit", "burst", "2k", "latency", "1s"):
             yield
             node.queue("del")
@@ -406,7 +424,9 @@ class Trouble:
         self.world.targets.down.remove(name)
 
     def around(self, begin, end, nodes=None):
-        """What went wrong then, with these replicas or at all, that bears on notifications; the network needs a while to be whole again."""
+        """Returns the faults that could affect notifications at that time, on these replicas or
+        globally. It allows time for the network to recover.
+        """
         kinds = {
             f.kind
             for f in self.faults
@@ -416,13 +436,13 @@ class Trouble:
 
 
 class Receiver(Sink):
-    """Keeps what it has accepted."""
+    """A receiver that records the notifications it accepts."""
 
     def __init__(self, host):
         self.told, self.is_broken, self.out_of_reach = [], False, set()
         super().__init__(answer=self.take, host=host)
         self.server.RequestHandlerClass.protocol_version = (
-            "HTTP/1.0"  # a connection that is kept needs no DNS
+            "HTTP/1.0"  # A keep-alive connection would bypass DNS.
         )
         self.server.handle_error = lambda *_: None
 
@@ -448,8 +468,13 @@ class Receiver(Sink):
 
 
 def why_twice(trouble, pages, first, second):
-    """The sender of the first was halted as it delivered; or one who told of the alert from then to the second was partitioned; or one of those pages
-    is of an outage of its own: behind its thin line, that replica could not scrape. Else all that was wrong."""
+    """Explains a duplicate notification. The accepted causes are:
+    - The sender of the first notification was halted during delivery.
+    - A replica that notified about the alert between the two was partitioned.
+    - One of the notifications came from a throttled replica that could not scrape.
+
+    Otherwise, the result lists all faults that were active.
+    """
     if any(
         f.kind in HALTS and f.node == first.node and f.begin - 0.25 < first.at < f.end
         for f in trouble.faults
@@ -468,12 +493,14 @@ def why_twice(trouble, pages, first, second):
 
 
 def stands(pages, at):
-    """Is "firing" the last word before that time?"""
+    """Returns whether the last notification before that time had the status "firing"."""
     return next((p.status == "firing" for p in reversed(pages) if p.at < at), False)
 
 
 def what_is_missed(a, pages, again):
-    """Of an alert that does not fire again before `again`. A page may stand from before it began: a replica could not scrape."""
+    """Checks an alert that does not fire again before `again`. A firing notification may predate
+    the alert, because a replica could not scrape.
+    """
     last_due = a.end - TOLD_WITHIN
     firing = [p.at for p in pages if p.status == "firing" and a.begin <= p.at < again]
     if not firing and not stands(pages, a.begin):
@@ -488,7 +515,7 @@ def what_is_missed(a, pages, again):
 
 
 def judge(load, trouble, told):
-    """{what: number or list of causes}."""
+    """Returns the findings as {category: count or list of causes}."""
     by_alert = collections.defaultdict(list)
     for page in told:
         by_alert[page.name].append(page)
@@ -626,7 +653,7 @@ def show(seconds, seed, result):
         print(f"| {what} | {found} |", flush=True)
 
 
-def test_a_bad_minute_loses_nothing():
+def test_random_faults_lose_nothing():
     seconds = integer_setting("SECONDS", 30)
     seed = integer_setting(
         "SEED", 23

@@ -1,5 +1,6 @@
-"""Buckets of the types GCS and AZURE: a server ships blocks into one, a compactor joins them, and no sample is missing. The stand-ins check who asks,
-and each body's MD5."""
+"""Tests GCS and AZURE buckets: a server uploads blocks, a compactor merges them, and no sample is
+lost. The fake services verify the credentials and the MD5 of each body.
+"""
 
 import base64
 import filecmp
@@ -39,7 +40,7 @@ def b64(data):
 
 
 class Cloud(S3):
-    """Gives out tokens, and is busy at the first request."""
+    """Issues tokens, but reports that it is busy on the first request."""
 
     page_size = 2
 
@@ -198,7 +199,7 @@ def ship_and_compact(cloud, bucket_flag):
     large = f"/{blocks[0]}/chunks/000001"
     with open(
         data + large, "ab"
-    ) as f:  # nobody reads behind the last chunk, but it has to go up in parts
+    ) as f:  # Padding after the last chunk is never read, but forces a multipart upload.
         f.write(random.Random(1).randbytes(9 << 20))
     shipper = server(
         data,
@@ -219,7 +220,7 @@ def ship_and_compact(cloud, bucket_flag):
     assert dump(cloud.bucket()) == before
 
 
-def test_google_is_asked_with_one_token_a_process():
+def test_gcs_uses_one_token_per_process():
     cloud = Google()
     os.environ["STORAGE_EMULATOR_HOST"] = cloud.address
     account = {
@@ -235,7 +236,7 @@ def test_google_is_asked_with_one_token_a_process():
     assert [login["refresh_token"] for login in cloud.logins] == ["r"] * 3, cloud.logins
 
 
-def test_azure_is_asked_with_a_key_and_gets_its_container():
+def test_azure_shared_key_authenticates_and_creates_container():
     cloud = Azure()
     code, said = compact(azure_flag(cloud.address, "AccountKey=" + b64(b"another")))
     assert code == 1 and "Who are you?" in said, said
@@ -246,7 +247,7 @@ def test_azure_is_asked_with_a_key_and_gets_its_container():
     ship_and_compact(cloud, azure_flag(cloud.address, "AccountKey=" + b64(KEY)))
 
 
-def test_a_shared_access_signature_is_sent_and_never_logged():
+def test_azure_sas_is_sent_and_never_logged():
     signature = "SharedAccessSignature=sv=1&sig=s%2Bcret"
     code, said = compact(azure_flag(Azure().address, signature))
     assert code == 0, said
@@ -254,7 +255,7 @@ def test_a_shared_access_signature_is_sent_and_never_logged():
     assert code == 1 and "refused" in said and "cret" not in said, said
 
 
-def test_an_application_signs_in_before_azure_is_asked():
+def test_azure_application_authenticates_before_requests():
     cloud = Cloud()
     application = flag(
         "AZURE",
@@ -292,7 +293,7 @@ class Keyed(S3):
             request.answer(403)
 
 
-def test_s3_is_asked_with_the_keys_of_a_web_identity_or_it_is_said_why_not():
+def test_s3_uses_web_identity_or_reports_the_error():
     keys = b"<AccessKeyId>WEB</AccessKeyId><SecretAccessKey>sesame</SecretAccessKey><SessionToken>session</SessionToken>"
     sts, refusing = (
         Gate(answer=lambda _: (200, {}, keys)),
@@ -344,12 +345,12 @@ class Redirecting(S3):
             super().serve(request, body)
 
 
-def test_a_list_that_does_not_go_on_is_an_error():
+def test_listing_that_does_not_advance_is_an_error():
     code, said = compact("--objstore.config=" + Endless().config)
     assert code == 1 and "same page" in said, said
 
 
-def test_a_redirected_upload_is_no_upload():
+def test_redirected_upload_fails():
     shipper = server(make_data(2), free_port(), "--objstore.config=" + Redirecting().config)
     wait_for("the complaint", lambda: "302 Found" in shipper.output())
     assert "upload new block" not in shipper.output()
@@ -364,6 +365,6 @@ def peak_of_shipping(file_bytes):
         return int(re.search(r"VmHWM:\s*(\d+)", f.read())[1]) << 10
 
 
-def test_an_upload_costs_no_memory_by_its_size():
+def test_upload_memory_is_independent_of_size():
     more = peak_of_shipping(60 << 20) - peak_of_shipping(1 << 20)
     assert more < 30 << 20, more

@@ -1,4 +1,6 @@
-"""Clusters of real processes: nodes that know each other, alerts for many groups, what a receiver must have heard."""
+"""Helpers for clusters of real processes: peered nodes, alerts for many groups, and checks of the
+notifications that a receiver got.
+"""
 
 import base64
 import os
@@ -22,7 +24,7 @@ receivers:
 
 
 class Clock:
-    """For a process that is started with `env`."""
+    """An adjustable clock for a process that is started with `env`."""
 
     def __init__(self):
         folder = scratch()
@@ -44,12 +46,14 @@ class Clock:
     def skew(self, seconds):
         with open(
             os.open(self.env["SKEW_FILE"], os.O_WRONLY | os.O_CREAT), "wb"
-        ) as f:  # in place: it is mapped
+        ) as f:  # Write in place, because the file is memory-mapped.
             f.write(struct.pack("q", seconds))
 
 
 class Node(Server):
-    """A member on loopback (or at `host`, in a network namespace); restart() keeps its directory and ports."""
+    """A cluster member on loopback, or at `host` in a network namespace. restart() keeps its
+    directory and ports.
+    """
 
     def __init__(self, cluster, index, kind="tocsin", host="127.0.0.1", gossip=None, extra=()):
         self.cluster, self.index, self.kind, self.host = cluster, index, kind, host
@@ -138,7 +142,9 @@ class Cluster:
         )
 
     def expect_once(self, names, status="firing", deadline=30, quiet=None):
-        """Each is heard, and after every member's wait is over none was heard twice."""
+        """Checks that each name is notified, and that no duplicate has arrived after all peer
+        waits.
+        """
         wanted = set(names)
         wait_for(
             f"all of {len(wanted)} are {status}",
@@ -220,7 +226,7 @@ def certificates(folder):
 
 
 def ssl_certificate(port, folder):
-    """What the port of the mesh shows, or None."""
+    """Returns the certificate that the gossip port presents, or None."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.load_cert_chain(os.path.join(folder, "node.crt"), os.path.join(folder, "node.key"))

@@ -1,5 +1,7 @@
-"""The invariants of the simulator in real processes: three tocsin nodes, each in a network namespace, whose network is cut, loses in
-one direction or in all, heals, and whose names move. Needs root, ip and nft."""
+"""Checks the simulator's invariants with real processes. Three tocsin nodes run in separate network
+namespaces and are subjected to partitions, one-way and random packet loss, and DNS changes.
+Requires root, ip and nft.
+"""
 
 import pytest
 
@@ -9,7 +11,7 @@ from net_lib import Resolver
 pytestmark = [pytest.mark.release, pytest.mark.long]
 
 
-def test_a_partition_notifies_on_both_sides_and_heals():
+def test_partition_notifies_on_both_sides_and_heals():
     c = NetCluster(3)
     try:
         both = c.nodes[0].make_silence("both")
@@ -51,7 +53,7 @@ def test_a_partition_notifies_on_both_sides_and_heals():
         c.end()
 
 
-def test_loss_in_one_direction_doubles_nothing():
+def test_one_way_packet_loss_causes_no_duplicates():
     c = NetCluster(3)
     try:
         c.net.rules(2, f"ip saddr {NET}.10 udp dport {PORT}")
@@ -66,7 +68,7 @@ def test_loss_in_one_direction_doubles_nothing():
         c.end()
 
 
-def test_thirty_percent_loss_doubles_nothing():
+def test_thirty_percent_packet_loss_causes_no_duplicates():
     c = NetCluster(3)
     try:
         for i in range(3):
@@ -84,10 +86,10 @@ def test_thirty_percent_loss_doubles_nothing():
         c.end()
 
 
-def test_a_name_that_moves_is_followed():
+def test_peer_dns_change_is_followed():
     c = NetCluster(3, start=False)
     try:
-        addresses = [f"{NET}.99"]  # nobody lives there
+        addresses = [f"{NET}.99"]  # This address is unused.
         asked = []
         resolver = Resolver(f"{NET}.1", lambda name: asked.append(name) or addresses)
         resolv = os.path.join(scratch(), "resolv.conf")
@@ -108,7 +110,7 @@ def test_a_name_that_moves_is_followed():
         c.end()
 
 
-def test_a_request_that_was_given_up_does_not_arrive_when_the_network_is_back():
+def test_cancelled_request_is_not_delivered_after_partition():
     c = NetCluster(1, interval="1s")
     try:
 

@@ -1,5 +1,6 @@
-"""Three replicas, one notification: bursts, a killed node, a load balancer in front, restarts, TLS, encryption, and a cluster mixed with
-Debian's Alertmanager."""
+"""Tests that three replicas send each notification once. It covers bursts, a killed node, a load
+balancer, restarts, TLS, encryption, and a mixed cluster with Debian's Alertmanager.
+"""
 
 import pytest
 
@@ -19,7 +20,7 @@ def test_five_hundred_groups_are_notified_once_each():
 
 
 @pytest.mark.quick
-def test_a_killed_node_loses_nothing_and_comes_back_with_all():
+def test_killed_node_loses_nothing_and_recovers_its_state():
     c = Cluster("tocsin", "tocsin", "tocsin")
     ids = {post_silence(c.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(30)}
     names = [f"before{i}" for i in range(50)]
@@ -40,7 +41,7 @@ def test_a_killed_node_loses_nothing_and_comes_back_with_all():
     c.expect_once(names + later, quiet=0)
 
 
-def test_a_load_balancer_may_tell_each_alert_to_one_node_only():
+def test_alert_sent_to_only_one_node_is_notified():
     c = Cluster("tocsin", "tocsin", "tocsin")
     names = [f"spread{i}" for i in range(120)]
     chance = random.Random(7)
@@ -57,7 +58,7 @@ def test_a_load_balancer_may_tell_each_alert_to_one_node_only():
     assert sum(c.heard().values()) == len(names)
 
 
-def test_restarts_one_after_another_repeat_nothing():
+def test_rolling_restart_causes_no_duplicates():
     c = Cluster("tocsin", "tocsin", "tocsin")
     ids = {post_silence(c.nodes[0].port, silence({"tag": f"s{i}"})) for i in range(5)}
     names = [f"steady{i}" for i in range(40)]
@@ -72,8 +73,8 @@ def test_restarts_one_after_another_repeat_nothing():
     c.expect_once(names)
 
 
-def test_a_replica_without_a_directory_is_not_ready_before_it_has_the_silences():
-    """Or a rollout would take the next one away, and the last copy with it."""
+def test_empty_replica_is_not_ready_until_it_has_silences():
+    """Otherwise a rollout would stop the next replica, which may hold the last copy."""
     c = Cluster("tocsin", "tocsin")
     old, new = c.nodes
     sid = post_silence(old.port, silence({"tag": "kept"}))
@@ -90,7 +91,7 @@ def test_a_replica_without_a_directory_is_not_ready_before_it_has_the_silences()
     assert sid in new.silences()
 
 
-def test_a_receiver_that_recovers_hears_each_group_once(first_dies=False):
+def test_recovered_receiver_gets_each_group_once(first_dies=False):
     def take(_, __, body):
         if not recovered.is_set():
             return 500
@@ -104,19 +105,19 @@ def test_a_receiver_that_recovers_hears_each_group_once(first_dies=False):
     names = [f"late{i}" for i in range(100)]
     c.fire(names)
     time.sleep(6.5)
-    if first_dies:  # and is still a member when the others' retries are woken
+    if first_dies:  # It is still a member when its peers retry.
         min(c.nodes, key=lambda n: n.status()["name"]).kill()
     time.sleep(1.5)
     recovered.set()
     c.expect_once(names)
 
 
-def test_a_receiver_that_recovers_hears_each_group_once_without_the_first_replica():
-    test_a_receiver_that_recovers_hears_each_group_once(first_dies=True)
+def test_recovered_receiver_gets_groups_once_if_first_dies():
+    test_recovered_receiver_gets_each_group_once(first_dies=True)
 
 
-def test_two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn():
-    """Each retry is due when the attempt before it has failed."""
+def test_slow_failures_on_two_replicas_do_not_starve_third():
+    """Each retry is already due when the previous attempt fails."""
 
     def only_the_last_gets_through(_, __, body):
         if json.loads(body)["externalURL"].endswith(f":{last.port}"):
@@ -135,8 +136,8 @@ def test_two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn():
     assert through.wait(45), "by Alertmanager's timetable it is told after 31 s"
 
 
-def test_a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager():
-    """The others cannot tell it from a page that never arrived."""
+def test_notification_is_resent_if_sender_dies_mid_request():
+    """The peers cannot distinguish this from a lost notification. Alertmanager also resends."""
     for kind in ("am", "tocsin"):
 
         def kill_the_sender(n, _, body):
@@ -154,8 +155,10 @@ def test_a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertman
         wait_for(f"{kind}: it is told again", lambda: c.heard()["page"] == 2, 30, 0.1)
 
 
-def test_an_end_that_arrives_after_the_next_start_is_not_the_last_word():
-    """The first "resolved" is slow on its way. Meanwhile another replica tells the end, and that the alert fires anew."""
+def test_late_resolved_notification_is_followed_by_firing():
+    """The first "resolved" notification is delayed in transit. In that time, another replica
+    notifies the resolution and then that the alert fires again.
+    """
     for kind in ("am", "tocsin"):
         taken, arrives = [], threading.Event()
 
@@ -179,8 +182,10 @@ def test_an_end_that_arrives_after_the_next_start_is_not_the_last_word():
         )
 
 
-def test_a_late_answer_does_not_hide_the_next_start():
-    """The receiver takes all in order, but answers the first late: after another replica has told the end, as the alert fires anew."""
+def test_late_response_does_not_suppress_next_firing():
+    """The receiver gets all notifications in order, but responds to the first one late: after
+    another replica has notified the resolution, when the alert fires again.
+    """
     answers = threading.Event()
     c = Cluster(
         "tocsin",
@@ -226,7 +231,7 @@ def test_silences_and_notifications_cross_a_mixed_cluster():
     c.expect_once(names)
 
 
-def test_debians_alertmanagers_and_we_agree_over_mutual_tls():
+def test_mixed_cluster_works_over_mutual_tls():
     folder = scratch()
     c = Cluster("am", "am", "tocsin", extra=[f"--cluster.tls-config={certificates(folder)}"])
     ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
@@ -236,7 +241,7 @@ def test_debians_alertmanagers_and_we_agree_over_mutual_tls():
     c.expect_once(["secret"])
 
 
-def test_a_new_certificate_is_used_without_a_restart():
+def test_new_certificate_is_used_without_restart():
     folder = scratch()
     c = Cluster("tocsin", "tocsin", extra=[f"--cluster.tls-config={certificates(folder)}"])
 
@@ -244,13 +249,13 @@ def test_a_new_certificate_is_used_without_a_restart():
         return ssl_certificate(c.nodes[0].gossip, folder)
 
     before = shown()
-    certificates(folder)  # another CA, too: who kept the old one would now be alone
+    certificates(folder)  # The CA changes too, so a node that kept the old one would be isolated.
     wait_for("the new one", lambda: shown() not in (None, before), 10)
     id = post_silence(c.nodes[0].port, silence({"tag": "renewed"}))
     wait_for("the other has it", lambda: id in c.nodes[1].silences(), 10)
 
 
-def test_a_shared_key_encrypts_and_a_wrong_one_is_refused():
+def test_shared_key_encrypts_and_wrong_key_is_rejected():
     folder = scratch()
     right, other = os.urandom(32), os.urandom(16)
     c = Cluster("tocsin", "tocsin", extra=[f"--cluster.secret-key-file={key_file(folder, right)}"])

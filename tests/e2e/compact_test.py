@@ -1,5 +1,6 @@
-"""`tocsin compact` as a process: killed at any moment it loses nothing, a group that needs people is named, and what is wrong on the command
-line ends it. The bucket is a folder, its blocks are made by tocsinctl."""
+"""Tests `tocsin compact` as a process: crash safety, groups that need manual repair, and command
+line errors. The bucket is a directory with blocks that tocsinctl creates.
+"""
 
 import json
 import os
@@ -14,7 +15,7 @@ HOUR = 3600
 
 
 def make_bucket(hours, servers=("a",), step=300, start=START):
-    """Blocks of two hours of each server."""
+    """Creates a bucket with two-hour blocks for each server."""
     bucket = scratch()
     for server in servers:
         folder = scratch()
@@ -35,7 +36,8 @@ def make_bucket(hours, servers=("a",), step=300, start=START):
                 continue
             with open(path + "/meta.json", encoding="utf-8") as f:
                 meta = json.load(f)
-            meta["minTime"] -= meta["minTime"] % (2 * HOUR * 1000)  # as a server cuts them
+            # Align the block as a server does.
+            meta["minTime"] -= meta["minTime"] % (2 * HOUR * 1000)
             meta["maxTime"] = meta["minTime"] + 2 * HOUR * 1000
             meta["thanos"] = {
                 "labels": {"server": server},
@@ -62,7 +64,7 @@ def command(bucket, *more, port=None):
 
 
 def metas(bucket):
-    """(meta, whether it is marked for deletion) of each whole block."""
+    """Yields (meta, whether it is marked for deletion) for each complete block."""
     for name in sorted(os.listdir(bucket)):
         path = os.path.join(bucket, name)
         if os.path.exists(path + "/meta.json"):
@@ -77,7 +79,9 @@ def samples_of(folder):
 
 
 def dump(bucket, all_blocks=False, server=None):
-    """The samples of the raw blocks that are to stay, of one server or all, sorted; doubled ones twice."""
+    """Returns the sorted samples of the raw blocks that are not marked for deletion, for one server
+    or all. Duplicates are kept.
+    """
     folder = scratch()
     os.makedirs(folder + "/wal")
     for meta, marked in metas(bucket):
@@ -90,8 +94,8 @@ def dump(bucket, all_blocks=False, server=None):
     return samples_of(folder)
 
 
-def test_killed_at_any_moment_it_loses_no_sample():
-    """Not even if there are two, which nobody should want."""
+def test_kill_at_any_moment_loses_no_samples():
+    """This holds even with two concurrent compactors, which is not a recommended setup."""
     bucket = make_bucket(56, step=600)
     before = dump(bucket)
     assert len(before) == 3 * 56 * 6
@@ -101,7 +105,7 @@ def test_killed_at_any_moment_it_loses_no_sample():
         processes = [
             Process(command(bucket, *more), name="compact") for more in ([], ["--delete-delay=0s"])
         ]
-        time.sleep(chance.random() * 0.5)  # the moment is the test: any is right
+        time.sleep(chance.random() * 0.5)  # The kill must be safe at any moment.
         for process in processes:
             ended += not process.alive()
             process.kill()
@@ -114,12 +118,12 @@ def test_killed_at_any_moment_it_loses_no_sample():
     assert widths == [2, 2, 2, 2, 48, 48], (
         widths,
         ended,
-    )  # the copy of 5 minutes is the second of 48
+    )  # The 5-minute downsampled block is the second one of 48 hours.
     code, out, err = run(command(bucket, "--delete-delay=0s"))
     assert code == 0 and len(list(metas(bucket))) == len(left) and dump(bucket) == before, out + err
 
 
-def test_a_group_that_needs_people_is_named_and_the_others_go_on():
+def test_halted_group_is_reported_and_others_continue():
     bucket = make_bucket(10, ("a", "b"))
     first = next(m for m, _ in metas(bucket) if m["thanos"]["labels"]["server"] == "a")
     copy = first["ulid"][:-3] + "ZZZ"
@@ -132,7 +136,7 @@ def test_a_group_that_needs_people_is_named_and_the_others_go_on():
     )
     wait_for("the halt to be told", lambda: samples(port).get("thanos_compact_halted") == 1)
     wait_for("the round's end", lambda: samples(port)["thanos_compact_iterations_total"] == 1)
-    assert any(name.startswith('tocsin_compact_aside{what="0@') for name in samples(port))
+    assert any(name.startswith('tocsin_compact_quarantined{what="0@') for name in samples(port))
     assert call(port, "GET", "/-/healthy")[0] == call(port, "GET", "/-/ready")[0] == 200
     assert process.stop() == 0
     assert "blocks overlap" in process.output() and copy in process.output(), process.output()
@@ -167,16 +171,16 @@ def test_a_group_that_needs_people_is_named_and_the_others_go_on():
     assert [b["marks"] for b in json.loads(out) if b["ulid"] == copy] == [["no-compact"]], out + err
 
 
-def test_samples_outside_of_their_blocks_time_are_not_dropped():
+def test_samples_outside_block_time_range_are_kept():
     bucket = make_bucket(12)
     first = next(m for m, _ in metas(bucket) if m["minTime"] == START * 1000)
     with open(os.path.join(bucket, first["ulid"], "meta.json"), "w", encoding="utf-8") as f:
         json.dump({**first, "minTime": (START + HOUR) * 1000}, f)
     code, out, err = run(command(bucket))
-    assert code == 1 and "outside of its time" in out + err, out + err
+    assert code == 1 and "outside its time range" in out + err, out + err
 
 
-def test_a_selector_takes_variables_from_the_environment():
+def test_selector_expands_environment_variables():
     bucket = make_bucket(12, servers=("a", "b"))
     others = "--selector.relabel-config=[{action: drop, source_labels: [server], regex: '$(OTHER)$(NONE)', unknown: key}]"
     code, out, err = run(command(bucket, others), env={"OTHER": "b", "NONE": ""})
@@ -184,7 +188,7 @@ def test_a_selector_takes_variables_from_the_environment():
     assert {meta["thanos"]["labels"]["server"] for meta, marked in metas(bucket) if marked} == {"a"}
 
 
-def test_flags_that_all_roles_have_may_come_before_its_name():
+def test_common_flags_may_precede_the_role_name():
     code, out, err = run(
         [TOCSIN, "--log.level", "warn", "--debug.name=query", "@/dev/stdin"],
         stdin="\n".join(command(scratch())[1:]),
@@ -192,7 +196,7 @@ def test_flags_that_all_roles_have_may_come_before_its_name():
     assert code == 0 and "flag=debug.name" in err and "level=INFO" not in err, out + err
 
 
-def test_what_is_wrong_on_the_command_line_ends_it():
+def test_invalid_command_line_exits_with_error():
     bucket = scratch()
     for more, text in (
         (["--no-such-flag"], "unknown long flag '--no-such-flag'"),

@@ -1,4 +1,6 @@
-"""tocsinctl as a person on call uses it: several replicas as one, acknowledging, what a silence mutes, tables that fit the terminal."""
+"""Tests the tocsinctl features for on-call use: a merged view of several replicas,
+acknowledgements, feedback on what a silence mutes, and tables that fit the terminal.
+"""
 
 import contextlib
 import fcntl
@@ -56,7 +58,7 @@ def on_a_terminal(columns, *argv):
     ) as program:
         os.close(slave)
         text = b""
-        with contextlib.suppress(OSError):  # how a terminal says that the other end is closed
+        with contextlib.suppress(OSError):  # A terminal reports a closed peer with OSError.
             while piece := os.read(master, 65536):
                 text += piece
         assert program.wait(60) == 0, text
@@ -64,7 +66,7 @@ def on_a_terminal(columns, *argv):
     return text.decode().split("\r\n")[:-1]
 
 
-def test_a_terminal_gets_a_line_an_alert_that_tells_it_from_the_others():
+def test_terminal_shows_one_distinguishing_line_per_alert():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     url = f"--alertmanager.url=http://127.0.0.1:{s.port}"
@@ -84,12 +86,12 @@ def test_a_terminal_gets_a_line_an_alert_that_tells_it_from_the_others():
         ), lines
 
 
-def test_a_silence_says_when_it_mutes_nothing():
+def test_silence_that_matches_nothing_is_reported():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     code, out, err = ctl([s], "-v", "silence", "add", "PodCrashing", "pod=web-9", "-c", "x")
-    assert code == 0 and "warning: the silence mutes no alert now" in err, err
-    assert "mutes no alert" in ctl([s], "-v", "silence", "update", "-d", "3h", out.strip())[2]
+    assert code == 0 and "warning: the silence currently matches no alerts" in err, err
+    assert "matches no alerts" in ctl([s], "-v", "silence", "update", "-d", "3h", out.strip())[2]
     for pod in ("web-1", "web-9"):
         assert ctl([s], "silence", "add", "PodCrashing", f"pod={pod}", "-c", "x")[::2] == (0, ""), (
             pod
@@ -97,7 +99,7 @@ def test_a_silence_says_when_it_mutes_nothing():
     assert "mutes 3 alerts now" in ctl([s], "-v", "silence", "add", "PodCrashing", "-c", "x")[2]
 
 
-def test_a_silence_by_fingerprint_mutes_that_alert_alone():
+def test_silence_by_fingerprint_mutes_only_that_alert():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     chosen = get_json(s.port, "/api/v2/alerts")[1]
@@ -111,7 +113,7 @@ def test_a_silence_by_fingerprint_mutes_that_alert_alone():
     )
     for wrong, why in (
         (["--alert=zz"], "no alert has the fingerprint"),
-        (["--alert=" + chosen["fingerprint"], "x=y"], "matchers beside it"),
+        (["--alert=" + chosen["fingerprint"], "x=y"], "cannot be combined with matchers"),
     ):
         code, _, err = ctl([s], "silence", "add", *wrong, "-c", "x")
         assert code == 1 and why in err, err
@@ -127,7 +129,7 @@ def test_ack_by_fingerprint_covers_that_alert():
     assert made["annotations"]["ack_alerts"] == fingerprint and made["createdBy"] == "ann"
 
 
-def test_replicas_are_one_view_and_their_differences_are_named():
+def test_replicas_are_merged_and_differences_reported():
     a, b = Server(CONFIG), Server(CONFIG)
     three = pods()
     post_alerts(a.port, *three)
@@ -137,14 +139,14 @@ def test_replicas_are_one_view_and_their_differences_are_named():
         code == 0
         and out == ctl([a], "alert")[1]
         and err.count("differ") == 1
-        and f"not at http://127.0.0.1:{b.port}" in err
+        and f"missing on http://127.0.0.1:{b.port}" in err
     ), (out, err)
     code, out, _ = ctl([b], "silence", "add", "PodCrashing", "pod=web-2", "-c", "x")
     assert ctl([a, b], "silence", "query", "-q")[1] == out
     wait_for(
         "another state is named",
         lambda: (
-            f"active at http://127.0.0.1:{a.port}, suppressed at" in ctl([a, b], "alert", "-as")[2]
+            f"active on http://127.0.0.1:{a.port}, suppressed on" in ctl([a, b], "alert", "-as")[2]
         ),
     )
     gone = free_port()
@@ -152,7 +154,7 @@ def test_replicas_are_one_view_and_their_differences_are_named():
     assert (
         code == 0
         and out.count("PodCrashing") == 3
-        and f"no answer from http://127.0.0.1:{gone}" in err
+        and f"request to http://127.0.0.1:{gone} failed" in err
     ), err
     assert ctl([gone, a], "silence", "add", "Q", "-c", "x")[0] == 0, (
         "the one that is there takes it"
@@ -162,7 +164,7 @@ def test_replicas_are_one_view_and_their_differences_are_named():
     assert code == 1 and "cannot be repeated" in err, err
 
 
-def test_pods_that_differ_at_the_end_of_long_names_are_told_apart():
+def test_long_pod_names_remain_distinguishable():
     s = Server(CONFIG)
     ends = ("x2k9f", "x8h2q", "zz81b")
     post_alerts(
@@ -183,7 +185,7 @@ def test_pods_that_differ_at_the_end_of_long_names_are_told_apart():
         ), lines
 
 
-def test_an_alert_that_nobody_hears_of_says_so():
+def test_alert_that_notifies_no_receiver_is_reported():
     s = Server("""
 route:
   receiver: down
@@ -196,7 +198,7 @@ route:
 time_intervals: [{name: always, time_intervals: [{}]}]
 receivers: [{name: "null"}, {name: down, webhook_configs: [{url: "http://127.0.0.1:1"}]}]
 """)
-    states = {"Dropped": "to nobody", "Night": "muted", "Soon": "active", "Down": "failing"}
+    states = {"Dropped": "no integration", "Night": "muted", "Soon": "active", "Down": "failing"}
     post_alerts(s.port, *map(alert, states))
 
     def shown():
@@ -212,7 +214,7 @@ receivers: [{name: "null"}, {name: down, webhook_configs: [{url: "http://127.0.0
     assert ctl([s], "alert")[1].count("active") == 4, "a pipe gets amtool's"
 
 
-def test_a_replica_that_never_met_its_peer_says_so():
+def test_replica_that_never_joined_its_peer_is_reported():
     s = Server(
         CONFIG,
         cluster=f"127.0.0.1:{free_port()}",
@@ -227,7 +229,7 @@ def test_a_replica_that_never_met_its_peer_says_so():
     assert ctl([s], "cluster")[::2] == (0, "") and ctl([s], "check", "healthy")[0] == 0
 
 
-def test_a_label_cannot_command_the_terminal():
+def test_labels_cannot_inject_terminal_escapes():
     s = Server(CONFIG)
     post_alerts(s.port, alert("Evil", {"a": "\x1b]0;title\x07\x9b2J"}))
     for verb in (
@@ -243,7 +245,7 @@ def test_a_label_cannot_command_the_terminal():
         assert "title" in shown and not re.search("\x1b]|\x07|\x9b", shown), (verb, shown)
 
 
-def test_a_backup_to_a_full_disk_fails():
+def test_backup_to_full_disk_fails():
     url = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}"
     with open("/dev/full", "r+b") as full:
         done = subprocess.run(
@@ -255,7 +257,7 @@ def test_a_backup_to_a_full_disk_fails():
     assert done.returncode == 1 and b"no space left" in done.stderr, done.stderr
 
 
-def test_long_work_shows_how_far_it_is():
+def test_long_operation_shows_progress():
     url, folder = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}", scratch()
     samples = "".join(f"m 1 {t}\n" for t in range(20000)) + "# EOF\n"
     for text, verb, more, what in (
@@ -276,7 +278,7 @@ def test_long_work_shows_how_far_it_is():
         assert run([TOCSINCTL, *argv])[::2] == (0, "")
 
 
-def test_a_listener_shows_the_notifications_that_it_is_sent():
+def test_listener_prints_received_notifications():
     port = free_port()
     listener = Process([TOCSINCTL, "listen", f"127.0.0.1:{port}", "--count=1"])
     wait_for("the listener", lambda: call(port, "GET", "/")[0] == 405, 60)

@@ -1,5 +1,7 @@
-"""tocsinctl beside Debian's amtool: the same command lines against servers in the same state give the same stdout and exit code; and
-what tocsinctl can beyond it. What a silence's id or the present minute is differs from run to run and is replaced."""
+"""Compares tocsinctl with Debian's amtool, and tests the features that only tocsinctl has. The same
+command line against servers in the same state must give the same standard output and exit code.
+Silence IDs and current times are normalized first.
+"""
 
 import fcntl
 import json
@@ -75,7 +77,8 @@ FILES = {
     "folder/file": "",
 }
 UNKNOWN = "11111111-2222-4333-8444-555555555555"
-# Words are split at blanks, '' quotes; @1@ is the id of the first silence that was made, and so on.
+# Arguments are split at spaces, and single quotes group them. @1@ is the ID of the first silence
+# created, and so on.
 AGAINST_A_SERVER = r"""
 alert
 alert query
@@ -271,7 +274,7 @@ def fill(port, base):
 
 
 class Session:
-    """One program against one server of its own."""
+    """Runs one client program against a dedicated server."""
 
     def __init__(self, program, base):
         self.program, self.base = program, base
@@ -283,7 +286,7 @@ class Session:
     def normal(self, text, quiet_update=False):
         text = text.replace(f"127.0.0.1:{self.server.port}", "SERVER").replace(
             "\u00a0", " "
-        )  # 0.25 indents a tree by other blanks
+        )  # 0.25 indents trees with different space characters.
         text = re.sub(
             r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}",
             lambda m: (
@@ -308,7 +311,7 @@ class Session:
         text = re.sub(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d UTC", minute, text)
         text = (
             re.sub(r"(?m)^0x[0-9a-f]+$|^id \d+$", "an id", text) if quiet_update else text
-        )  # amtool prints a pointer
+        )  # amtool prints a pointer.
         return re.sub(r"into config\.\w+", "into TYPE", text)
 
     def run(self, line, server):
@@ -343,15 +346,15 @@ def compare(lines, server):
     assert not wrong, f"{len(wrong)} of {count} differ:\n" + "\n".join(wrong)
 
 
-def test_commands_against_a_server_are_amtools():
+def test_server_commands_match_amtool():
     compare(AGAINST_A_SERVER, True)
 
 
-def test_commands_without_a_server_are_amtools():
+def test_offline_commands_match_amtool():
     compare(WITHOUT_A_SERVER, False)
 
 
-def test_json_output_is_what_the_api_says():
+def test_json_output_matches_the_api():
     s = Session(TOCSINCTL, int(time.time()))
     for line, path in (
         ("-o json alert query", "/api/v2/alerts"),
@@ -372,7 +375,7 @@ def test_json_output_is_what_the_api_says():
 
 
 def answered(body, *argv, status=200, **how):
-    """A command against a server that says this to everything."""
+    """Runs a command against a server that returns this response to every request."""
     server = Gate(
         answer=lambda _: (
             status,
@@ -395,7 +398,7 @@ def ctl(s, *argv, **how):
 
 
 class SlowApi:
-    """Keeps what is posted, and lets nobody go before `together` have waited at once (or 10 s have passed)."""
+    """Records posted requests and blocks them until `together` are waiting, or for 10 s."""
 
     def __init__(self, together):
         self.together, self.bodies, self.most = together, [], 0
@@ -413,7 +416,7 @@ class SlowApi:
         return 200
 
 
-def test_an_import_sends_as_many_silences_at_a_time_as_it_has_workers():
+def test_import_concurrency_equals_worker_count():
     folder, api = scratch(), SlowApi(8)
     silences = [
         {
@@ -444,7 +447,7 @@ def test_an_import_sends_as_many_silences_at_a_time_as_it_has_workers():
     assert sorted(b["comment"] for b in api.bodies) == sorted(s["comment"] for s in silences)
 
 
-def test_an_import_says_which_silences_were_not_taken_and_takes_the_rest():
+def test_import_reports_rejected_silences_and_adds_the_rest():
     s, folder = Server(CONFIG), scratch()
     good = {
         "comment": "c",
@@ -473,7 +476,7 @@ def test_an_import_says_which_silences_were_not_taken_and_takes_the_rest():
     assert len(held) == 31 and set(out.split()) == held and UNKNOWN not in held, (out, held)
 
 
-def test_a_preview_shows_what_a_silence_would_mute_and_adds_nothing():
+def test_preview_lists_muted_alerts_without_adding_silence():
     s = Session(TOCSINCTL, int(time.time()))
     before = get_json(s.server.port, "/api/v2/silences")
     code, out, _ = ctl(
@@ -486,7 +489,7 @@ def test_a_preview_shows_what_a_silence_would_mute_and_adds_nothing():
     assert get_json(s.server.port, "/api/v2/silences") == before
 
 
-def test_a_watch_tells_of_new_changed_and_gone_alerts():
+def test_watch_reports_new_changed_and_removed_alerts():
     s = Session(TOCSINCTL, int(time.time()))
     log = os.path.join(s.folder, "watched")
     with open(log, "wb") as out:
@@ -552,8 +555,8 @@ def test_a_watch_tells_of_new_changed_and_gone_alerts():
     assert code == 1 and err, "a watch that cannot begin ends"
 
 
-def test_a_watch_fits_the_terminal():
-    """A table that is longer than the terminal keeps its head and its end."""
+def test_watch_fits_the_terminal():
+    """A table that is longer than the terminal keeps its header and its last lines."""
     s = Session(TOCSINCTL, int(time.time()))
     post(
         s.server.port,
@@ -595,7 +598,7 @@ def test_a_watch_fits_the_terminal():
     ), drawn
 
 
-def test_a_cluster_watch_shows_the_members():
+def test_cluster_watch_shows_members():
     s = Session(TOCSINCTL, int(time.time()))
     code, out, _ = ctl(s, "cluster", "watch", "--count=1", "-o", "json")
     status = get_json(s.server.port, "/api/v2/status")["cluster"]
@@ -604,7 +607,7 @@ def test_a_cluster_watch_shows_the_members():
     assert len(out.splitlines()) == 1 + len(status["peers"])
 
 
-def test_a_diff_names_the_alerts_that_would_go_elsewhere():
+def test_diff_lists_alerts_whose_routing_would_change():
     s = Session(TOCSINCTL, int(time.time()))
     new = os.path.join(s.folder, "new.yml")
 
@@ -636,7 +639,7 @@ def test_a_diff_names_the_alerts_that_would_go_elsewhere():
     assert ctl(s, "config", "diff")[0] == 1, "the file is required"
 
 
-def test_relative_times_are_for_people():
+def test_relative_times_are_human_readable():
     s = Session(TOCSINCTL, int(time.time()))
     _, out, _ = ctl(s, "--date.format=relative", "alert", "query", "Disk", "host=db1")
     assert re.search(r"\s1h30m ago\s", out), out
@@ -644,7 +647,7 @@ def test_relative_times_are_for_people():
     assert re.search(r"\sin (59m|1h)", out), out
 
 
-def test_times_keep_the_zone_that_they_were_written_in():
+def test_times_keep_their_original_zone():
     sink = Sink()
     code, _, err = run(
         [
@@ -669,8 +672,8 @@ def test_times_keep_the_zone_that_they_were_written_in():
         assert "2024-01-02 00:00:00 +0200  " in out, out
 
 
-def test_many_alerts_are_sorted_at_once():
-    """By start, and those of one start as the API gave them."""
+def test_many_alerts_are_sorted_quickly():
+    """Alerts are sorted by start time. Equal start times keep the order of the API."""
     server = Server(CONFIG)
     now = time.time()
     post(
@@ -689,7 +692,7 @@ def test_many_alerts_are_sorted_at_once():
     assert len(names) == 20000 and names == sorted(order, key=lambda name: -(int(name[1:]) % 7))
 
 
-def test_defaults_come_from_amtools_files_and_the_command_line_wins():
+def test_command_line_overrides_amtool_config_files():
     s = Session(TOCSINCTL, int(time.time()))
     home = scratch()
     os.makedirs(os.path.join(home, ".config", "amtool"))
@@ -712,7 +715,7 @@ def test_defaults_come_from_amtools_files_and_the_command_line_wins():
     assert code == 1 and "required flag --alertmanager.url not provided" in err, err
 
 
-def test_called_amtool_it_is_amtool():
+def test_invoked_as_amtool_behaves_as_amtool():
     folder = scratch()
     link = os.path.join(folder, "amtool")
     os.symlink(os.path.abspath(TOCSINCTL), link)
@@ -724,7 +727,7 @@ def test_called_amtool_it_is_amtool():
     assert code == 0 and out.startswith("usage: amtool "), out
 
 
-def test_help_is_given_for_every_command_in_every_way():
+def test_every_command_supports_every_form_of_help():
     def commands(path):
         code, text, err = run([TOCSINCTL, *path, "--help"])
         assert code == 0, err
@@ -765,7 +768,7 @@ def test_shells_complete_commands_flags_and_choices():
     assert code == 0 and out.strip() == "routes", out + err
 
 
-# A zsh behind a terminal of its own, as one that a person types into.
+# Runs an interactive zsh on its own pseudo-terminal.
 TYPED_INTO_ZSH = """
 zmodload zsh/zpty
 zpty z zsh -f -i
@@ -777,7 +780,7 @@ echo completed
 """
 
 
-def test_zsh_completes_sourced_and_from_a_folder():
+def test_zsh_completion_works_sourced_and_from_directory():
     require_program("zsh")
     folder = scratch()
     _, script, _ = run([TOCSINCTL, "--completion-script-zsh"])
@@ -796,7 +799,7 @@ def test_zsh_completes_sourced_and_from_a_folder():
         assert code == 0 and out.strip() == "completed", out + err
 
 
-def test_features_choose_the_parser_of_matchers():
+def test_feature_flags_select_the_matcher_parser():
     folder = folder_with_files()
     with open(os.path.join(folder, "quoted.yml"), "w", encoding="utf-8") as f:
         f.write(
@@ -818,7 +821,7 @@ def test_features_choose_the_parser_of_matchers():
         assert code == 1 and why in err, err
 
 
-def test_only_another_release_is_warned_of_once():
+def test_version_mismatch_warns_once_for_other_releases():
     s = Session(TOCSINCTL, int(time.time()))
     assert ctl(s, "alert")[::2] == (0, "")
     if shutil.which("prometheus-alertmanager"):
@@ -834,7 +837,7 @@ def test_only_another_release_is_warned_of_once():
             ), err
 
 
-def test_a_password_goes_by_file_or_by_url_but_not_by_both():
+def test_password_in_both_file_and_url_is_rejected():
     folder = scratch()
     made = subprocess.run(
         [
@@ -867,7 +870,7 @@ def test_a_password_goes_by_file_or_by_url_but_not_by_both():
     assert code == 1 and "mutually exclusive" in err, err
 
 
-def test_the_author_is_the_account_and_a_pasted_url_leads_to_the_api():
+def test_author_defaults_to_user_and_pasted_url_is_accepted():
     server = Server(CONFIG)
     program = [
         TOCSINCTL,
@@ -886,7 +889,7 @@ def test_the_author_is_the_account_and_a_pasted_url_leads_to_the_api():
     assert run(program + ["expire", UNKNOWN])[2].endswith("deleteSilenceNotFound\n\n")
 
 
-def test_an_alert_names_the_receivers_of_its_muted_groups_too():
+def test_alert_lists_receivers_of_muted_groups():
     server = Server("""
 route: {receiver: day, group_wait: 0s, routes: [{receiver: day, continue: true}, {receiver: night, mute_time_intervals: [ever]}]}
 receivers: [{name: day}, {name: night}]
@@ -901,7 +904,7 @@ time_intervals: [{name: ever, time_intervals: [{years: ['2000:2999']}]}]
     ]
 
 
-def test_the_proxy_of_the_environment_counts_unless_a_file_configures_the_client():
+def test_environment_proxy_applies_without_http_config():
     proxy, folder = Gate(answer=lambda _: (200, {}, b"[]")), scratch()
     env = {"HTTP_PROXY": proxy.url(), "NO_PROXY": "", "http_proxy": "", "no_proxy": ""}
     program = [TOCSINCTL, "--alertmanager.url=http://0.0.0.0:1//a/../b/", "silence"]
@@ -919,7 +922,7 @@ def test_the_proxy_of_the_environment_counts_unless_a_file_configures_the_client
         assert code == 1 and said in err, err
 
 
-def test_what_is_not_the_api_is_an_error():
+def test_non_api_response_is_an_error():
     assert answered("<html>Sign in</html>", "-o", "json", "alert")[:2] == (1, "")
     assert (
         "[GET /alerts] getAlerts (status 404): no page"
@@ -927,7 +930,7 @@ def test_what_is_not_the_api_is_an_error():
     )
 
 
-def test_tables_are_amtools_in_any_zone_and_with_any_bytes():
+def test_tables_match_amtool_for_any_zone_and_bytes():
     alert = {
         "labels": {"a": "x\0y\fz"},
         "startsAt": "2024-07-01T12:00:00.000+02:00",
@@ -948,7 +951,7 @@ def test_tables_are_amtools_in_any_zone_and_with_any_bytes():
     assert out.splitlines()[3:] == ["Address       Name"] + [f"{a:14}n  " for a in order], out
 
 
-def test_the_file_of_defaults_is_read_as_amtool_reads_it_and_not_by_promtool():
+def test_config_file_is_read_as_amtool_and_not_by_promtool():
     s = Session(TOCSINCTL, int(time.time()))
     os.makedirs(s.folder + "/.config/amtool")
     path = write(
@@ -974,7 +977,7 @@ def test_the_file_of_defaults_is_read_as_amtool_reads_it_and_not_by_promtool():
         assert "could not load config file" in ctl(s, "alert")[2], text
 
 
-def test_an_update_counts_though_the_next_replica_has_not_heard_of_it():
+def test_update_succeeds_before_it_reaches_next_replica():
     old = {
         "id": UNKNOWN,
         "status": {"state": "pending"},
@@ -1009,7 +1012,7 @@ def test_an_update_counts_though_the_next_replica_has_not_heard_of_it():
         assert code == 0 and json.loads(out) == [dict(old, id=given, comment="new")], (out, err)
 
 
-def test_a_change_is_one_line_whatever_its_labels_hold():
+def test_change_prints_one_line_for_any_label_value():
     _, out, _ = answered(
         [{"labels": {"a": "x\ny"}, "fingerprint": "1"}], "alert", "watch", "--count=1"
     )

@@ -1,4 +1,6 @@
-"""What the API says of an alert is so at that moment: silences and inhibition are asked, not remembered."""
+"""Tests that the API reports the current state of an alert. Silences and inhibition are evaluated
+for each request and are not cached.
+"""
 
 from harness import *
 
@@ -11,7 +13,7 @@ inhibit_rules:
 
 
 def state_of(port, name):
-    """(state, silencedBy, inhibitedBy) of the one alert of that name, by both endpoints."""
+    """Returns (state, silencedBy, inhibitedBy) of the named alert, checked on both endpoints."""
     listed = [a for a in get_json(port, "/api/v2/alerts") if a["labels"]["alertname"] == name]
     grouped = [
         a
@@ -27,7 +29,7 @@ def state_of(port, name):
     return states[0]
 
 
-def test_a_silence_shows_in_the_next_answer_and_so_does_its_end():
+def test_silence_and_its_expiry_show_immediately():
     server = Server(CONFIG)
     post_alerts(server.port, alert("A", {"zone": "x"}))
     assert state_of(server.port, "A") == ("active", [], [])
@@ -38,7 +40,7 @@ def test_a_silence_shows_in_the_next_answer_and_so_does_its_end():
         assert state_of(server.port, "A") == ("active", [], []), i
 
 
-def test_a_silence_that_starts_or_ends_by_the_clock_shows_at_its_time():
+def test_scheduled_silence_starts_and_ends_on_time():
     server = Server(CONFIG)
     post_alerts(server.port, alert("A", {"zone": "x"}))
     begins, ends = time.time() + 1.5, time.time() + 3
@@ -53,7 +55,7 @@ def test_a_silence_that_starts_or_ends_by_the_clock_shows_at_its_time():
             assert state == "suppressed", (asked - begins, silence_id)
 
 
-def test_inhibition_shows_in_the_next_answer_and_so_does_its_end():
+def test_inhibition_and_its_end_show_immediately():
     server = Server(CONFIG)
     post_alerts(server.port, alert("Target", {"kind": "target", "zone": "x"}))
     for i in range(20):
@@ -64,7 +66,7 @@ def test_inhibition_shows_in_the_next_answer_and_so_does_its_end():
             server.port, alert("Source", {"kind": "source", "zone": "x"}, ends=time.time() - 1)
         )
         assert state_of(server.port, "Target") == ("active", [], []), i
-    # One that matches, but in another zone, and a target that comes after its source.
+    # Add an alert that matches but is in another zone, and a target that arrives after its source.
     post_alerts(
         server.port,
         alert("Source", {"kind": "source", "zone": "y"}),
@@ -76,7 +78,7 @@ def test_inhibition_shows_in_the_next_answer_and_so_does_its_end():
     )
 
 
-def test_a_reload_that_drops_the_rule_or_brings_it_shows_when_it_is_answered():
+def test_inhibit_rule_change_shows_when_reload_returns():
     server = Server(CONFIG)
     post_alerts(
         server.port,

@@ -1,5 +1,8 @@
-"""What deploy/ holds works: manifests render and fit together, the arguments in them start tocsin, the unit and the package are
-sound, the image is small and complete, the mixin's alerts ask for metrics that exist. What a machine cannot do is skipped by name."""
+"""Tests the files in deploy/. The manifests must render and be consistent, and their arguments must
+start tocsin. The systemd unit and the package must be valid, the image small and complete, and the
+mixin's alerts must use metrics that exist. A test that the machine cannot run is skipped with a
+reason.
+"""
 
 import base64
 import functools
@@ -46,7 +49,8 @@ KINDS = {
 IMAGE_BYTES_MAX = 20_000_000
 
 
-# ---- YAML as kustomize writes it: block style, plain, quoted or literal scalars, empty collections in flow style ----
+# A parser for the YAML that kustomize writes: block style; plain, quoted or literal scalars; and
+# empty collections in flow style.
 
 
 def scalar(text):
@@ -115,16 +119,16 @@ class Reader:
 
 @functools.cache
 def with_keys():
-    """A copy of the manifests as an operator has them: with a secret of their own."""
+    """Returns a copy of the manifests with a generated secret, as an operator would have."""
     copy = os.path.join(scratch(), "kubernetes")
     shutil.copytree(KUBERNETES, copy)
-    for _ in range(2):  # the second time it stays
+    for _ in range(2):  # The second run keeps the secret.
         assert run([os.path.join(copy, "generate-keys")])[0] == 0
     return copy
 
 
 def keys_of(documents):
-    """The keys, in a folder of their own as they are mounted."""
+    """Writes the keys to a separate directory, as they would be mounted."""
     folder = scratch()
     os.chmod(folder, 0o755)
     for name, value in only(documents, "Secret")["data"].items():
@@ -236,7 +240,7 @@ def test_selectors_select_the_pods():
     for_each_variant(check)
 
 
-def test_ports_probes_and_volumes_fit_together():
+def test_ports_probes_and_volumes_are_consistent():
     def check(variant, documents):
         one = container_of(documents)
         ports = {p["name"]: (p["containerPort"], p.get("protocol", "TCP")) for p in one["ports"]}
@@ -303,7 +307,9 @@ def test_ports_probes_and_volumes_fit_together():
 
 
 def start_with(arguments, config, answers, keys=""):
-    """tocsin with exactly these arguments, but for the folders and addresses that exist elsewhere; `answers` are (port, path)."""
+    """Starts tocsin with these arguments, substituting local directories and addresses. `answers`
+    lists the (port, path) pairs that must respond.
+    """
     folder = scratch()
     with open(os.path.join(folder, "tocsin.yml"), "w", encoding="utf-8") as f:
         f.write(config)
@@ -336,7 +342,7 @@ def start_with(arguments, config, answers, keys=""):
     assert process.stop() == 0, process.output()[-2000:]
 
 
-def test_the_arguments_of_the_manifests_start_tocsin():
+def test_manifest_arguments_start_tocsin():
     def check(_, documents):
         one = container_of(documents)
         named = {p["name"]: p["containerPort"] for p in one["ports"]}
@@ -359,7 +365,7 @@ def unit_text():
         return f.read()
 
 
-def test_the_unit_is_sound():
+def test_systemd_unit_is_valid():
     text = unit_text()
     require_program("systemd-analyze")
     path = os.path.join(scratch(), "tocsin.service")
@@ -369,11 +375,11 @@ def test_the_unit_is_sound():
     assert code == 0 and "tocsin.service" not in out + err, out + err
     code, out, err = run(
         ["systemd-analyze", "security", "--offline=true", "--threshold=20", path]
-    )  # of 100: how much it may do
+    )  # The exposure score, out of 100.
     assert code == 0, out[-300:] + err
 
 
-def test_the_command_of_the_unit_starts_and_tells_the_manager():
+def test_unit_command_starts_and_notifies_systemd():
     assert re.search(r"^ExecStart=/usr/bin/tocsin \$ARGS$", unit_text(), re.M)
     places = dict(re.findall(r"(TOCSIN_\w+)=(\S+)", unit_text()))
     folder = scratch()
@@ -387,7 +393,8 @@ def test_the_command_of_the_unit_starts_and_tells_the_manager():
         k: v.replace("/etc/tocsin", folder).replace("/var/lib/tocsin", folder)
         for k, v in places.items()
     }
-    for more in ([], [f"--storage.path={folder}/old"]):  # the second: ARGS of Debian's Alertmanager
+    # The second case is the ARGS variable of Debian's Alertmanager.
+    for more in ([], [f"--storage.path={folder}/old"]):
         process = Process(
             [
                 TOCSIN,
@@ -404,7 +411,7 @@ def test_the_command_of_the_unit_starts_and_tells_the_manager():
     assert {"alerts", "old"} <= set(os.listdir(folder))
 
 
-def test_the_package_holds_what_it_should():
+def test_package_contains_the_expected_files():
     for tool in ("cpack", "dpkg-deb", "dpkg-shlibdeps"):
         require_program(tool)
     folder = scratch()
@@ -476,7 +483,9 @@ def sanitized():
 
 
 def stage(target):
-    """A stage of deploy/Dockerfile, on top of those below it: {instruction: its last arguments}."""
+    """Returns {instruction: last arguments} for a stage of deploy/Dockerfile, including its base
+    stages.
+    """
     with open(os.path.join(DEPLOY, "Dockerfile"), encoding="utf-8") as f:
         found = re.search(
             rf"^FROM (\S+) AS {target}\n(.*?)^FROM ", f.read().replace("\\\n", " "), re.M | re.S
@@ -498,7 +507,7 @@ def image_tree():
 
 
 def test_the_image_is_complete():
-    """The tree that the Dockerfile copies into an empty image runs on its own: nothing outside of it is loaded."""
+    """The tree that the Dockerfile copies into an empty image runs without any outside file."""
     if os.geteuid() != 0 or sanitized():
         pytest.skip("chroot needs root, sanitizers need /proc")
     out = image_tree()
@@ -529,8 +538,10 @@ def test_the_image_is_complete():
 
 
 def test_the_image_is_small():
-    """Of what Debian's libcurl brings with it (LDAP, Kerberos, SSH and their OpenSSL) and of the C++ runtime, the Dockerfile's build has
-    nothing, so they do not count here; what it links statically instead is smaller than what it leaves out besides."""
+    """The Dockerfile's build includes neither the C++ runtime nor the extra dependencies of
+    Debian's libcurl (LDAP, Kerberos, SSH and their OpenSSL), so they are not counted. The code that
+    it links statically is smaller than the other libraries that it omits.
+    """
     if sanitized():
         pytest.skip("a build with sanitizers")
     foreign = (
@@ -562,7 +573,7 @@ def test_the_image_is_small():
     print(f"     {sum(sizes.values()) / 1e6:.1f} MB")
 
 
-def test_the_mixin_is_valid_and_asks_for_metrics_that_exist():
+def test_mixin_is_valid_and_uses_existing_metrics():
     paths = [os.path.join(DEPLOY, "mixin", f) for f in ("alerts.yml", "rules.yml")]
     texts = []
     for path in paths:

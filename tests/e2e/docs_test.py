@@ -1,8 +1,13 @@
-"""Every command of README.md and docs/*.md is run. A page's blocks marked `sh` are one bash script in their order, run with
-errors fatal in a network of its own, so that the ports that the page names are free, in a folder that looks like the repository after
-`./dev build`. Nothing but what the page itself says leads to the programs.
-Blocks marked `console` hold what cannot be run by a test; each of their lines is in NOT_RUN with its reason. Also: the generated
-pages are those that the tables give, links between pages lead somewhere, and every flag that a page names exists."""
+"""Runs every command in README.md and docs/*.md.
+
+The `sh` blocks of a page form one bash script that stops at the first error. It runs in its own
+network namespace, so that the documented ports are free, and in a directory that looks like the
+repository after `./dev build`. The programs are reachable only in the way that the page describes.
+`console` blocks contain commands that a test cannot run; NOT_RUN lists each of them with a reason.
+
+Other tests check that generated pages are current, that links resolve, and that every documented
+flag exists.
+"""
 
 import glob
 import os
@@ -27,7 +32,7 @@ from harness import (
 
 NOT_RUN = {
     "./dev build": "the build that this test is part of",
-    "./dev run": "installs and builds; what it shows then is run by the_demo_says_each_thing_once",
+    "./dev run": "installs and builds; what it shows then is run by test_demo_sends_each_notification_once",
     "./dev run --config.file=prometheus.yml --config.file=alertmanager.yml": "combined_test runs the script behind it",
     "./dev bench production --prometheus=PATH --combined": "takes ten minutes",
     "./dev test": "runs this test",
@@ -56,7 +61,7 @@ NOT_RUN = {
     "journalctl -u tocsin -p warning": "as above",
 }
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.M | re.S)
-# "unchanged": in a chroot / is no mount point, and changing its propagation fails there.
+# Use "unchanged" because / is not a mount point in a chroot, so changing its propagation fails.
 ISOLATED = [
     "unshare",
     "-n",
@@ -92,7 +97,7 @@ def blocks(path, kind):
 
 
 def prepare():
-    """A folder that looks like the repository after a build."""
+    """Creates a directory that looks like the repository after a build."""
     folder = scratch()
     os.makedirs(os.path.join(folder, "build"))
     os.symlink(BIN, os.path.join(folder, "build", "release"))
@@ -154,11 +159,11 @@ def test_readme_example_sends_a_notification():
     )
 
 
-def test_what_is_not_run_is_listed_with_a_reason():
+def test_commands_not_run_are_listed_with_a_reason():
     for path in pages():
         for body in blocks(path, "console"):
             lines = body.splitlines()
-            if body.startswith("$ "):  # a recording: what follows a command is its output
+            if body.startswith("$ "):  # In a transcript, output follows each command.
                 lines = [line[2:] for line in lines if line.startswith("$ ")]
             for line in lines:
                 assert not line.strip() or line.strip() in NOT_RUN, (
@@ -170,7 +175,7 @@ def test_what_is_not_run_is_listed_with_a_reason():
             )
 
 
-def test_the_configuration_page_is_what_the_tables_say():
+def test_configuration_page_is_up_to_date():
     code, page, errors = run([os.path.join(BIN, "gen_docs")])
     assert code == 0, errors
     assert page == text_of(os.path.join(ROOT, "docs", "configuration.md")), (
@@ -178,7 +183,7 @@ def test_the_configuration_page_is_what_the_tables_say():
     )
 
 
-def test_whatever_has_no_effect_is_on_the_page_of_differences():
+def test_ignored_settings_are_documented_as_differences():
     page = text_of(os.path.join(ROOT, "docs", "compatibility.md"))
     inactive = page[page.index("## Accepted, not active") : page.index("## Differs on purpose")]
     patterns = [
@@ -200,7 +205,7 @@ def test_whatever_has_no_effect_is_on_the_page_of_differences():
     assert not unlisted, f"neither active nor listed: {unlisted}"
 
 
-def test_what_has_no_effect_is_warned_of_with_its_line():
+def test_ignored_settings_warn_with_line_number():
     folder = scratch()
     sections = {
         "tracing": "{endpoint: localhost:1}",
@@ -230,7 +235,7 @@ def test_what_has_no_effect_is_warned_of_with_its_line():
             "--web.page-title=x",
         ]
     )
-    assert code == 0 and "Prometheus half: yes" in out, out + log
+    assert code == 0 and "Prometheus component: yes" in out, out + log
     _, out, said = run([TOCSINCTL, "check-config", path])
     assert "SUCCESS" in out
     for line, name in enumerate(sections, 1):
@@ -257,9 +262,11 @@ def root_pages():
     ]
 
 
-def test_the_paths_of_the_api_page_are_there_and_those_said_to_be_missing_are_not():
+def test_api_page_lists_present_and_missing_paths_correctly():
     def named(text):
-        """`/a/b`, `/c` in one cell: a later one continues where the first one's last part was."""
+        """Expands a cell such as `/a/b`, `/c`. A later entry replaces the last component of the
+        first one.
+        """
         for cell in text:
             base = ""
             for path in re.findall(r"`(?:[A-Z, …]+ )?(/[\w/{}.-]+)`", cell):
@@ -302,7 +309,7 @@ def test_the_paths_of_the_api_page_are_there_and_those_said_to_be_missing_are_no
     assert absent and not any(status(p) for p in absent), [p for p in absent if status(p)]
 
 
-def test_the_metrics_to_watch_are_exposed():
+def test_documented_metrics_are_exposed():
     server = Server(
         "route: {receiver: r}\nreceivers: [{name: r}]\nremote_write: [{url: 'http://127.0.0.1:1'}]\n"
         "global: {external_labels: {server: a}}\n",
@@ -324,7 +331,7 @@ def test_the_metrics_to_watch_are_exposed():
     assert len(named) > 10 and named <= exposed, named - exposed
 
 
-def test_the_map_is_the_tree():
+def test_documented_layout_matches_the_source_tree():
     page = text_of(os.path.join(ROOT, "ARCHITECTURE.md"))
     directories = {entry.name for entry in os.scandir(os.path.join(ROOT, "src")) if entry.is_dir()}
     assert set(re.findall(r"^\| \[`(\w+)`\]\(src/", page, re.M)) == directories
@@ -341,7 +348,7 @@ def test_the_map_is_the_tree():
     assert len(threads) >= 6 and not missing, missing
 
 
-def test_paths_that_pages_name_are_there():
+def test_documented_paths_exist():
     for path in pages() + root_pages():
         for name in re.findall(
             r"`((?:src|tests|tools|docs|deploy|config|bench)/[\w./*<>\[\]-]+)`", text_of(path)
@@ -350,7 +357,7 @@ def test_paths_that_pages_name_are_there():
             assert glob.glob(os.path.join(ROOT, pattern)) or name == "src/x/x.h", f"{path}: {name}"
 
 
-def test_links_between_pages_lead_somewhere():
+def test_links_between_pages_resolve():
     for path in pages() + root_pages():
         for target in re.findall(r"\]\(([^)#\s]+)", text_of(path)):
             if not re.match(r"\w+:", target):
@@ -359,7 +366,7 @@ def test_links_between_pages_lead_somewhere():
                 )
 
 
-def test_every_flag_that_a_page_names_exists():
+def test_documented_flags_exist():
     known = set()
     roles = re.findall(r"^  tocsin ([a-z]+) ", run([TOCSIN, "--help"])[1], re.M)
     assert "compact" in roles
@@ -371,7 +378,7 @@ def test_every_flag_that_a_page_names_exists():
         }
     for path in glob.glob(
         os.path.join(ROOT, "src", "server", "thanos", "*_role.c")
-    ):  # older names that are accepted and not shown
+    ):  # These older names are accepted but hidden.
         known |= set(flags_marked("hidden", path))
     assert "config.file" in known and "alertmanager.url" in known and len(known) > 80
     for path in pages():
@@ -382,7 +389,7 @@ def test_every_flag_that_a_page_names_exists():
                 assert name in known, f"{path}: --{name}"
 
 
-def test_the_demo_says_each_thing_once():
+def test_demo_sends_each_notification_once():
     code, out, err = run(
         ["python3", os.path.join(ROOT, "tools", "demo.py"), "--bin", BIN], timeout=120
     )
@@ -392,7 +399,7 @@ def test_the_demo_says_each_thing_once():
     ), out + err
 
 
-def test_both_programs_have_a_page_of_the_manual():
+def test_both_programs_have_a_man_page():
     for program in (TOCSIN, TOCSINCTL):
         name = os.path.basename(program)
         code, page, errors = run([program, "--help-man"], env={"HOME": "/nonexistent"})
@@ -404,4 +411,4 @@ def test_both_programs_have_a_page_of_the_manual():
                 ["groff", "-man", "-Tutf8", "-ww", "-rLL=200n", "-"], stdin=page
             )
             assert code == 0 and errors == "", errors
-            assert "OPTIONS" in re.sub(".\b", "", shown)  # bold is struck twice
+            assert "OPTIONS" in re.sub(".\b", "", shown)  # Bold text is overstruck.

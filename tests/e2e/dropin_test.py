@@ -1,5 +1,8 @@
-"""The image in place of prom/alertmanager and prom/prometheus, started as others start those: prometheus-operator 0.93 (and so
-kube-prometheus-stack), the charts alertmanager 1.42 and prometheus 29.27, compose files. Pods are those of statefulset_test."""
+"""Tests the image as a replacement for prom/alertmanager and prom/prometheus. It is started with
+the arguments that prometheus-operator 0.93 (and thus kube-prometheus-stack), the charts
+alertmanager 1.42 and prometheus 29.27, and Compose files use. Pods are simulated as in
+statefulset_test.
+"""
 
 import contextlib
 
@@ -55,21 +58,19 @@ CHART = Workload(
         *(f"--cluster.peer=a-alertmanager-{i}.a-alertmanager-headless:9094" for i in range(3)),
     ],
 )
-COMPOSE = (
-    Workload(  # names no address of its own, in a network without a default route (internal: true)
-        name="am",
-        service="compose",
-        replicas=3,
-        volume="/alertmanager",
-        fs_group=False,
-        config="/etc/alertmanager/config.yml",
-        argv=[
-            "/bin/alertmanager",
-            "--config.file=/etc/alertmanager/config.yml",
-            "--storage.path=/alertmanager",
-            *(f"--cluster.peer=am-{i}.compose:9094" for i in range(3)),
-        ],
-    )
+COMPOSE = Workload(  # No advertise address, in a network without a default route (internal: true).
+    name="am",
+    service="compose",
+    replicas=3,
+    volume="/alertmanager",
+    fs_group=False,
+    config="/etc/alertmanager/config.yml",
+    argv=[
+        "/bin/alertmanager",
+        "--config.file=/etc/alertmanager/config.yml",
+        "--storage.path=/alertmanager",
+        *(f"--cluster.peer=am-{i}.compose:9094" for i in range(3)),
+    ],
 )
 PROMETHEUS_OF_OPERATOR = Workload(
     user=(1000, 2000),
@@ -168,7 +169,7 @@ def life_of_a_cluster(workload):
             pod.stop()
             pod.start()
             wait_for(f"{pod.name} is ready", pod.ready, 120)
-            kube.whole(("settling", "ready"))  # the seconds until a kubelet's first probe
+            kube.whole(("settling", "ready"))  # The delay before a kubelet's first probe.
         kube.whole()
         fire(kube, "first", "second")
         for pod in kube.pods:
@@ -178,25 +179,25 @@ def life_of_a_cluster(workload):
         for pod in kube.pods:
             pod.stop()
         assert kube.heard() == {"first": 1, "second": 1}, kube.heard()
-        pod.start(read_only=True)  # no probe passes, so that an update goes no further
+        pod.start(read_only=True)  # No probe passes, so a rolling update stops.
         assert pod.process.p.wait(120) == 1 and "read-only file system" in pod.process.output(), (
             pod.process.output()
         )
 
 
-def test_the_operators_pods():
+def test_operator_alertmanager_pods_run():
     life_of_a_cluster(OPERATOR)
 
 
-def test_the_charts_pods():
+def test_chart_alertmanager_pods_run():
     life_of_a_cluster(CHART)
 
 
-def test_the_services_of_a_compose_file():
+def test_compose_services_run():
     life_of_a_cluster(COMPOSE)
 
 
-def test_prometheus_of_the_operator_and_of_its_chart():
+def test_operator_and_chart_prometheus_pods_run():
     for workload in (PROMETHEUS_OF_OPERATOR, PROMETHEUS_OF_CHART):
         with running(workload) as kube:
             pod = kube.pods[0]
@@ -213,7 +214,7 @@ def test_prometheus_of_the_operator_and_of_its_chart():
             pod.stop()
 
 
-def test_each_image_alone():
+def test_each_image_runs_standalone():
     for said, port in ((stage("prometheus"), 9090), (stage("alertmanager"), 9093)):
         version = run([TOCSIN, "--version"])[1].split()[2]
         assert f'image.version="{version}"' in said["LABEL"]

@@ -1,5 +1,7 @@
-"""What was acknowledged is there after the process was killed; what was sent is not sent again; a full disk is survived.
-The random kills are seeded; --long makes 200 of them."""
+"""Tests durability: acknowledged writes survive a kill, notifications are not repeated after a
+restart, and the server survives a full disk. The random kills are seeded; --long performs 200 of
+them.
+"""
 
 import random
 import re
@@ -29,12 +31,14 @@ def active_names(port):
 
 
 class Ledger:
-    """What the server has acknowledged. A write in flight at the kill may be there or not."""
+    """The state that the server has acknowledged. A write that was in flight at the kill may or may
+    not have been stored.
+    """
 
     def __init__(self):
         self.lock = threading.Lock()
         self.silences = {}  # id -> (comment, end) or None once expired
-        self.doubtful = {}  # id -> the other state that it may be in
+        self.doubtful = {}  # id -> the alternative state, if a write was in flight
         self.alerts = {}  # name -> annotation
         self.doubtful_alerts = {}
         self.number = 0
@@ -149,10 +153,10 @@ def settle_alerts(ledger, port):
     return len(found)
 
 
-def test_what_was_acknowledged_survives_kill_9():
+def test_acknowledged_writes_survive_kill_9():
     rng, ledger, folder = random.Random(20), Ledger(), scratch()
     for kill in range(200 if LONG_RUN else 25):
-        # A short maintenance interval makes some kills hit the folding of the journal.
+        # A short maintenance interval makes some kills interrupt journal compaction.
         server = Server(
             QUIET,
             storage=folder,
@@ -168,7 +172,7 @@ def test_what_was_acknowledged_survives_kill_9():
         ]
         for w in writers:
             w.start()
-        time.sleep(rng.uniform(0.02, 0.25))  # the random moment
+        time.sleep(rng.uniform(0.02, 0.25))  # Kill at a random moment.
         server.kill()
         for w in writers:
             w.join(20)
@@ -188,11 +192,13 @@ def test_what_was_acknowledged_survives_kill_9():
 
 
 def all_is_written(server):
-    """What was sent is in the log: records are written in order, and a silence is acknowledged when its own is synced."""
+    """Waits until the notification log is on disk. Records are written in order, and a silence is
+    acknowledged only after its record is synced.
+    """
     post_silence(server.port, silence({"n": "barrier"}, comment="barrier", ends=FAR))
 
 
-def test_alerts_come_back_as_they_were():
+def test_alerts_are_restored_unchanged():
     for end in (Process.stop, Process.kill):
         server = Server(QUIET)
         started = time.time() - 100
@@ -209,7 +215,7 @@ def test_alerts_come_back_as_they_were():
         again.kill()
 
 
-def test_a_start_with_a_mended_route_pages_at_once_and_one_with_the_same_file_keeps_its_timers():
+def test_restart_notifies_at_once_only_if_route_changed():
     for end in (Process.stop, Process.kill):
         sink = Sink()
         config = (
@@ -252,7 +258,7 @@ def test_a_start_with_a_mended_route_pages_at_once_and_one_with_the_same_file_ke
         server.kill()
 
 
-def test_a_resolution_while_the_process_was_dead_is_still_told():
+def test_resolution_during_downtime_is_notified():
     for end in (Process.stop, Process.kill):
         sink = Sink()
         config = "global: {resolve_timeout: 2s}\n" + GROUPED % sink.url
@@ -273,9 +279,11 @@ def test_a_resolution_while_the_process_was_dead_is_still_told():
         )
         all_is_written(server)
         end(server)
-        time.sleep(max(0.0, soon - time.time()) + 0.2)  # two of them run out while nobody listens
+        # Two alerts expire while the server is down.
+        time.sleep(max(0.0, soon - time.time()) + 0.2)
         again = Server(config, storage=server.folder)
-        # Their sender is given the resolve timeout to come back: one does, and nothing is said about it.
+        # The sender has the resolve timeout to resend them. One is resent and causes no
+        # notification.
         post_alerts(again.port, alert("BySender", ends=time.time() - 1), alert("Returns", ends=FAR))
         wait_for("two resolved calls", lambda: len(sink.calls) >= 5)
         told = sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())
@@ -289,7 +297,7 @@ def test_a_resolution_while_the_process_was_dead_is_still_told():
         again.kill()
 
 
-def test_a_thousand_firing_alerts_and_a_downtime_tell_only_what_changed():
+def test_restart_with_1000_alerts_notifies_only_changes():
     sink = Sink()
     server = Server(GROUPED % sink.url)
     batch = [alert(f"A{i}", {"instance": f"i{i}"}) for i in range(1000)]
@@ -324,7 +332,8 @@ def test_a_thousand_firing_alerts_and_a_downtime_tell_only_what_changed():
         return sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies()[1000:])
 
     wait_for("what changed", lambda: len(told()) >= len(expected), 30)
-    # Two more intervals of every group have to pass without a word: the marker's group is told in its third.
+    # Two more group intervals must pass without a notification. The marker's group is notified in
+    # its third interval.
     post_alerts(again.port, alert("Marker", {"instance": "m"}))
     for change in ("first", "second"):
         post_alerts(again.port, alert("Marker", {"instance": "m"}, {"v": change}))
@@ -332,10 +341,10 @@ def test_a_thousand_firing_alerts_and_a_downtime_tell_only_what_changed():
     assert told() == sorted(expected + [("firing", "Marker")]), told()
 
 
-# ---- the peers' directories ----
+# Data directories shared with Alertmanager
 
 
-def test_a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
+def test_data_directory_round_trips_with_alertmanager():
     sink = Sink()
     config = GROUPED % sink.url
     config = config.replace("group_by: ['...']", "group_by: [alertname]")
@@ -368,7 +377,7 @@ def test_a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
     ), comments(ours)
     ids[silence_of(ours.port, "by-tocsin")] = "by-tocsin"
     post_alerts(ours.port, alert("First"), alert("Second"))
-    told("First", "Second")  # the first one is in the log that the peer wrote
+    told("First", "Second")  # The first is in the notification log that Alertmanager wrote.
     wait_for(
         "the second is logged",
         lambda: samples(ours.port)['alertmanager_notifications_total{integration="webhook"}'] == 1,
@@ -390,7 +399,7 @@ def test_a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
 # ---- a full disk ----
 
 
-def test_a_full_disk_is_said_and_survived():
+def test_full_disk_is_reported_and_survived():
     with Tmpfs("2m") as disk:
         sink = Sink()
         server = Server(
@@ -410,7 +419,8 @@ def test_a_full_disk_is_said_and_survived():
                 silence({"n": "lost"}, comment="c" * 2000, ends=FAR),
             )
             if status == 200:
-                kept.append(json.loads(body)["silenceID"])  # room was left in a block: it must hold
+                # The write fit into an allocated disk block, so it must be durable.
+                kept.append(json.loads(body)["silenceID"])
             return status >= 500 and body
 
         body = wait_for("a silence is refused", refusal)

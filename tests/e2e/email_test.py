@@ -1,4 +1,6 @@
-"""Mail: against a small SMTP server of the test's own (plain, STARTTLS, implicit TLS, three mechanisms) and Debian's aiosmtpd."""
+"""Tests email notifications against Debian's aiosmtpd and a small built-in SMTP server, which
+supports plain text, STARTTLS, implicit TLS and three authentication mechanisms.
+"""
 
 import asyncio
 import base64
@@ -15,8 +17,9 @@ USER, PASSWORD, SECRET = "am", "pa ss", "cram secret"
 
 
 class Post:
-    """An SMTP server. `mechanisms` are offered as written; `tls` allows STARTTLS, or is used at once if `implicit`.
-    `refuse`: verb -> answer."""
+    """An SMTP server that advertises `mechanisms` verbatim. `tls` enables STARTTLS, or implicit TLS
+    if `implicit` is set. `refuse` maps an SMTP command to an error reply.
+    """
 
     def __init__(
         self, mechanisms="", tls=None, implicit=False, refuse=None, extensions=("8BITMIME",)
@@ -164,7 +167,9 @@ def read(state):
 
 
 def one_of_each(receivers, posts, deadline=20):
-    """Sends one alert through all receivers; the first session of each post that delivered."""
+    """Sends one alert through all receivers, and returns the first session of each SMTP server that
+    got a message.
+    """
     server = Server(configuration(receivers))
     post_alerts(server.port, alert("Mail"))
 
@@ -178,7 +183,7 @@ def one_of_each(receivers, posts, deadline=20):
     return {k: p.mails[0] for k, p in posts.items()}
 
 
-def test_a_message_has_its_parts_and_headers():
+def test_message_has_expected_parts_and_headers():
     post, html_only, text_only = Post(), Post(), Post()
     both = mail_to(
         post,
@@ -241,7 +246,7 @@ def test_a_message_has_its_parts_and_headers():
     server.stop()
 
 
-def test_replies_of_a_group_stay_in_its_thread():
+def test_messages_of_a_group_share_a_thread():
     daily, never = Post(), Post()
     group = hashlib.sha256(b'{}/{}:{alertname="Mail"}').hexdigest()[:16]
     server = Server(
@@ -278,7 +283,7 @@ def test_replies_of_a_group_stay_in_its_thread():
     server.stop()
 
 
-def test_tls_is_plain_started_or_from_the_first_byte():
+def test_plain_starttls_and_implicit_tls_work():
     ca = Authority("mail")
     context = server_tls(ca.issue("post"))
     trust = {"tls_config": {"ca_file": ca.crt}}
@@ -314,7 +319,7 @@ def test_tls_is_plain_started_or_from_the_first_byte():
     assert [v.split(" ")[0] for v in sent["started"]["verbs"][:3]] == ["EHLO", "STARTTLS", "EHLO"]
 
 
-def test_client_certificates_are_shown_to_the_mail_server():
+def test_client_certificate_is_presented():
     ca, clients = Authority("mail"), Authority("clients")
     post = Post(tls=server_tls(ca.issue("post"), client_ca=clients.crt))
     crt, key = clients.issue("tocsin")
@@ -330,7 +335,7 @@ def test_client_certificates_are_shown_to_the_mail_server():
     )
 
 
-def test_each_mechanism_is_spoken():
+def test_each_auth_mechanism_works():
     folder = scratch()
     password, secret = (
         write(os.path.join(folder, "password"), PASSWORD + "\n"),
@@ -378,7 +383,7 @@ def test_each_mechanism_is_spoken():
     assert sent["plain"]["identity"] == "ident"
 
 
-def test_refusals_are_said_and_repeated_as_upstream_does():
+def test_rejections_are_reported_and_retried_as_upstream():
     ca = Authority("mail")
     posts = {
         "no starttls": Post(),
@@ -450,7 +455,7 @@ def test_helo_when_ehlo_is_unknown():
     assert "HELO localhost" in sent["verbs"] and sent["from"] == "FROM:<am@example.org>", sent
 
 
-def test_debians_smtp_server_takes_it():
+def test_aiosmtpd_accepts_the_message():
     program = shutil.which("aiosmtpd", path="/usr/bin:/usr/local/bin")
     if not program:
         skip_missing("aiosmtpd")

@@ -1,4 +1,6 @@
-"""The event recorder: what happens to alerts goes to a file that may be moved away, to a webhook that fails at first, and to standard output."""
+"""Tests the event recorder with its outputs: a file that is rotated, a webhook that fails at first,
+standard output, and Kafka.
+"""
 
 import ctypes
 
@@ -33,7 +35,7 @@ def kind_of(event):
     return next(iter(event["data"]))
 
 
-def test_what_happens_is_recorded_everywhere():
+def test_events_are_written_to_every_output():
     pager, hook = Sink(), Sink(answer=lambda n, path, body: 500 if n == 0 else 200)
     s = Server(
         CONFIG % {"pager": pager.url, "hook": hook.url}, extra=["--enable-feature=event-recorder"]
@@ -60,7 +62,7 @@ def test_what_happens_is_recorded_everywhere():
     assert '"silenceMutedAlert"' in s.output() and '"alertmanagerShutdownEvent"' in s.output()
 
 
-def test_metrics_name_a_webhook_without_its_secrets():
+def test_webhook_metric_labels_omit_secrets():
     hook = Sink()
     url = hook.url.replace("//", "//me@here:open@sesame@") + "in?token=sesame"
     s = Server(CONFIG % {"pager": hook.url, "hook": url}, extra=["--enable-feature=event-recorder"])
@@ -71,7 +73,7 @@ def test_metrics_name_a_webhook_without_its_secrets():
 
 
 class Kafka:
-    """A broker and a reader of one topic, both of librdkafka."""
+    """A Kafka broker and a consumer of one topic, both provided by librdkafka."""
 
     class Message(ctypes.Structure):
         _fields_ = [
@@ -102,7 +104,7 @@ class Kafka:
         rd.rd_kafka_consume_start(self.topic, 0, ctypes.c_int64(-2))
 
     def read(self):
-        """The next message's key and value; None: none came within a second."""
+        """Returns the next message's key and value, or None after one second."""
         m = self.rd.rd_kafka_consume(self.topic, 0, 1000)
         if not m or m.contents.err:
             return None
@@ -114,7 +116,7 @@ class Kafka:
         return got
 
 
-def test_kafka_is_told():
+def test_events_are_published_to_kafka():
     kafka = Kafka("alerts")
     s = Server(
         """

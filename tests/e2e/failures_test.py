@@ -1,4 +1,4 @@
-"""Lines of the table of failures in docs/operate.md that no other test holds."""
+"""Tests the documented failure modes that no other test covers."""
 
 import shutil
 
@@ -22,7 +22,7 @@ def told(sink):
     return sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())
 
 
-def test_a_group_wait_goes_on_after_kill_9():
+def test_group_wait_continues_after_kill_9():
     sink = Sink()
     server = Server(GROUPED % ("6s", sink.url))
     fired = time.time()
@@ -38,7 +38,7 @@ def test_a_group_wait_goes_on_after_kill_9():
     again.kill()
 
 
-def test_a_sender_that_died_lets_its_alerts_resolve():
+def test_alerts_resolve_after_their_sender_dies():
     sink = Sink()
     server = Server(GROUPED % ("0s", sink.url))
     post_alerts(server.port, alert("NamedAnEnd", ends=time.time() + 3), alert("NamedNone"))
@@ -47,7 +47,7 @@ def test_a_sender_that_died_lets_its_alerts_resolve():
     assert server.stop() == 0
 
 
-def test_a_name_that_does_not_resolve_delays_nobody_else():
+def test_dns_failure_does_not_delay_other_receivers():
     sink = Sink()
     server = Server(
         """
@@ -76,7 +76,7 @@ receivers:
     server.kill()
 
 
-def test_a_lost_directory_is_filled_by_the_others():
+def test_lost_data_directory_is_restored_from_peers():
     c = Cluster("tocsin", "tocsin", "tocsin")
     ids = {post_silence(c.nodes[0].port, silence({"tag": f"s{i}"})) for i in range(20)}
     names = [f"before{i}" for i in range(20)]
@@ -91,7 +91,7 @@ def test_a_lost_directory_is_filled_by_the_others():
     c.expect_once(names)
 
 
-def test_who_comes_back_hears_what_ended_long_ago():
+def test_rejoining_peer_receives_old_resolutions():
     c = Cluster("tocsin", "tocsin")
     away, other = c.nodes
     began = time.time() - 600
@@ -99,13 +99,13 @@ def test_who_comes_back_hears_what_ended_long_ago():
         post_alerts(node.port, alert("Over", starts=began, ends=began + 7200))
     away.kill()
     post_alerts(other.port, alert("Over", starts=began, ends=began + 300))
-    other.kill()  # with whatever it still had to tell
+    other.kill()  # This discards its pending broadcasts.
     for node in c.nodes:
         node.restart()
     wait_for("it has ended there, too", lambda: not get_json(away.port, "/api/v2/alerts"), 90, 0.1)
 
 
-def test_with_different_configurations_each_notifies():
+def test_replicas_with_different_configs_each_notify():
     c = Cluster("tocsin", "tocsin")
     c.nodes[1].kill()
     c.config = c.config.replace("receiver: hook", "receiver: other").replace(
@@ -119,7 +119,7 @@ def test_with_different_configurations_each_notifies():
     wait_for("each notifies", lambda: c.heard()["Twice"] == 2)
 
 
-def test_a_folder_has_one_process():
+def test_data_directory_is_locked_by_one_process():
     server = Server(GROUPED % ("0s", "http://127.0.0.1:1"))
     code, _, err = run(
         [
@@ -135,7 +135,7 @@ def test_a_folder_has_one_process():
     assert Server(GROUPED % ("0s", "http://127.0.0.1:1"), storage=server.folder).stop() == 0
 
 
-def test_a_folder_that_cannot_be_written_ends_the_start_in_one_line():
+def test_unwritable_directory_fails_start_with_one_line():
     server = Server(GROUPED % ("0s", "http://127.0.0.1:1"))
     assert server.stop() == 0
     code, _, err = run(
@@ -151,7 +151,7 @@ def test_a_folder_that_cannot_be_written_ends_the_start_in_one_line():
     assert code == 1 and len(errors) == 1 and "cannot be written" in errors[0], (code, err)
 
 
-def test_a_damaged_snapshot_costs_what_is_damaged():
+def test_corrupt_snapshot_loses_only_corrupt_records():
     sink = Sink()
     server = Server(GROUPED % ("0s", sink.url))
     kept = {post_silence(server.port, silence({"alertname": f"Quiet{i}"})) for i in range(5)}
@@ -163,17 +163,17 @@ def test_a_damaged_snapshot_costs_what_is_damaged():
             whole = f.read()
             first = 2 if whole[0] & 0x80 else 1  # the length of the first record
             f.seek(first)
-            f.write(b"\x07")  # a field of no kind
+            f.write(b"\x07")  # An invalid field tag.
     again = Server(GROUPED % ("0s", sink.url), storage=server.folder)
     there = {s["id"] for s in get_json(again.port, "/api/v2/silences")}
     assert len(there) == 4 and there < kept, there
-    assert again.output().count("A snapshot is damaged") == 2, again.output()
+    assert again.output().count("Snapshot is corrupt") == 2, again.output()
     with open(os.path.join(server.storage, "nflog.damaged"), "rb") as f:
         assert f.read()[first] == 7
     assert again.stop() == 0
 
 
-def test_a_changed_letter_in_a_snapshot_is_put_right_by_the_others():
+def test_corrupt_snapshot_byte_is_repaired_by_peers():
     c = Cluster("tocsin", "tocsin")
     node = c.nodes[0]
     post_silence(node.port, silence({"tag": "quiet"}))
@@ -190,10 +190,10 @@ def test_a_changed_letter_in_a_snapshot_is_put_right_by_the_others():
             lambda n=n: get_json(n.port, "/api/v2/silences")[0]["matchers"][0]["value"] == "quiet",
             10,
         )
-    assert "A snapshot is not as tocsin wrote it" in node.output()
+    assert "Snapshot checksum does not match" in node.output()
 
 
-def test_who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had():
+def test_wrong_clock_with_one_peer_uses_former_majority_time():
     c, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
     for node in c.nodes[1:]:
         assert node.stop() == 0
@@ -201,14 +201,14 @@ def test_who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had():
     node.restart(env=clock.env)
     wait_for(
         "it knows the time",
-        lambda: 39 < samples(node.port)["tocsin_clock_off_seconds"] < 41,
+        lambda: 39 < samples(node.port)["tocsin_clock_offset_seconds"] < 41,
         20,
         0.1,
     )
-    assert samples(c.nodes[0].port)["tocsin_clock_off_seconds"] == 0
+    assert samples(c.nodes[0].port)["tocsin_clock_offset_seconds"] == 0
 
 
-def test_rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_start():
+def test_rules_api_on_full_disk_is_server_error_and_restarts():
     with Tmpfs("2m") as disk:
 
         def start():
@@ -229,7 +229,9 @@ def test_rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_st
         assert post("kept")[0] == 202
         disk.fill()
         status, _, body = post("refused")
-        assert status == 500 and b"in force, but not on this replica's disk" in body, (status, body)
+        assert (
+            status == 500 and b"the change was applied but not persisted on this replica" in body
+        ), (status, body)
         assert server.stop() == 0
         server = start()
         assert [g["name"] for g in get_json(server.port, "/api/v1/rules")["data"]["groups"]] == [
@@ -238,8 +240,8 @@ def test_rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_st
         assert server.stop() == 0
 
 
-def test_who_is_killed_and_back_under_a_new_name_does_not_outvote_the_other():
-    """What it sends to the member that it was arrives at itself."""
+def test_renamed_replica_does_not_outvote_peer_after_kill():
+    """Messages that the replica sends to its former identity arrive at the replica itself."""
     c, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
     assert c.nodes[1].stop() == 0
     node = c.nodes[2]
@@ -247,8 +249,8 @@ def test_who_is_killed_and_back_under_a_new_name_does_not_outvote_the_other():
     clock.skew(-40)
     node.restart(env=clock.env)
     c.wait_whole(2)
-    off = [round(samples(n.port)["tocsin_clock_off_seconds"]) for n in (c.nodes[0], node)]
-    assert off == [0, 40] and "agrees with that of most replicas again" not in node.output(), (
+    off = [round(samples(n.port)["tocsin_clock_offset_seconds"]) for n in (c.nodes[0], node)]
+    assert off == [0, 40] and "agrees with the majority of replicas again" not in node.output(), (
         off,
         node.output(),
     )

@@ -1,4 +1,7 @@
-"""`tocsin store` and `tocsin query`: a pair's blocks in a bucket, asked as one, by a querier and by one above it; and what is said when the store is gone."""
+"""Tests `tocsin store` and `tocsin query`. The blocks of an HA pair are in a bucket and are queried
+with deduplication, directly and through a second querier. The tests also cover the errors and
+warnings for an unavailable store.
+"""
 
 import contextlib
 import json
@@ -51,7 +54,7 @@ def ask(querier, query, t, **more):
     )
 
 
-def test_a_pair_is_one_and_a_store_that_is_gone_is_named():
+def test_pair_is_deduplicated_and_missing_store_reported():
     bucket = make_bucket(4, servers=("a", "b"))
     config = json.dumps({"type": "FILESYSTEM", "config": {"directory": bucket}})
     store = role("store", f"--objstore.config={config}", f"--data-dir={scratch()}")
@@ -77,7 +80,7 @@ def test_a_pair_is_one_and_a_store_that_is_gone_is_named():
             "thanos_objstore_bucket_operations_total",
             "thanos_store_bucket_operations_total",
         )
-    )  # the second is the name that guides have
+    )  # Published guides use the second name.
     assert not [
         fd
         for fd in os.scandir(f"/proc/{store.pid}/fd")
@@ -94,7 +97,7 @@ def test_a_pair_is_one_and_a_store_that_is_gone_is_named():
         assert process.stop() == 0, process.output()
 
 
-def test_a_store_that_is_given_up_is_not_awaited_anew():
+def test_timed_out_store_is_not_awaited_again():
     store = gateway()
     querier = role("query", f"--endpoint=127.0.0.1:{store.grpc}", "--store.unhealthy-timeout=3s")
     wait_for(
@@ -128,12 +131,12 @@ def is_refused(why, *flags):
     assert code == 1 and why in out + err, (code, out + err)
 
 
-def test_an_empty_grpc_address_is_an_error():
+def test_empty_grpc_address_is_an_error():
     code, out, err = run([TOCSIN, "query", "--http-address=127.0.0.1:0", "--grpc-address="])
     assert code == 1 and "listen tcp" in err, (code, out + err)
 
 
-def test_a_group_may_say_how_it_is_looked_up():
+def test_endpoint_group_accepts_a_lookup_scheme():
     querier = role("query", "--endpoint-group=dns+127.0.0.1:1", "--endpoint-group=127.0.0.1:2")
     assert sorted(
         e["name"] for e in get_json(querier.port, "/api/v1/stores")["data"]["unknown"]
@@ -141,7 +144,7 @@ def test_a_group_may_say_how_it_is_looked_up():
     is_refused("a strict endpoint is one address", "--endpoint-strict=dns+a:1")
 
 
-def test_a_querier_heeds_its_features_and_that_cors_is_off():
+def test_querier_honors_feature_flags_and_disabled_cors():
     querier = role(
         "query",
         "--enable-feature=promql-experimental-functions",
@@ -175,7 +178,7 @@ def test_queriers_and_rulers_show_their_flags_without_secrets():
     assert shown["eval-interval"] == "1m0s" and "sesame" not in str(shown), shown
 
 
-def test_a_store_without_a_pause_or_a_span_of_time_does_not_start():
+def test_store_rejects_zero_interval_or_empty_time_range():
     config = json.dumps({"type": "FILESYSTEM", "config": {"directory": scratch()}})
     for flags in (["--sync-block-duration=0s"], ["--min-time=-1w", "--max-time=-2w"]):
         code, _, err = run(
@@ -193,12 +196,12 @@ def test_a_store_without_a_pause_or_a_span_of_time_does_not_start():
         assert code == 1 and "greater than" in err, (flags, err)
 
 
-def test_a_tenant_sees_its_own_series_only():
+def test_tenant_sees_only_its_own_series():
     store = gateway()
     for label, own, other in (
         ("server", "a", "b"),
         ("n", "1", "2"),
-    ):  # an external label, and one of the series
+    ):  # Test an external label and a series label.
         querier = querier_of(
             store,
             "--query.enforce-tenancy",
@@ -228,7 +231,7 @@ def test_a_tenant_sees_its_own_series_only():
     )
 
 
-def test_a_request_beyond_the_limits_fails():
+def test_request_over_the_limits_fails():
     querier = querier_of(
         gateway("--store.limits.request-series=3", "--store.grpc.series-sample-limit=96")
     )
@@ -243,7 +246,7 @@ def test_a_request_beyond_the_limits_fails():
 
 
 def certificate():
-    """A folder with public.crt, for 127.0.0.1 and its own CA, and private.key."""
+    """Creates a directory with private.key and a self-signed public.crt for 127.0.0.1."""
     folder = scratch()
     run(
         [
@@ -266,7 +269,7 @@ def certificate():
     return folder
 
 
-def test_over_tls_a_store_answers_those_it_trusts():
+def test_tls_store_serves_only_trusted_clients():
     folder = certificate()
     cert, key = folder + "/public.crt", folder + "/private.key"
     store = gateway(
@@ -284,7 +287,7 @@ def test_over_tls_a_store_answers_those_it_trusts():
     assert store.stop() == 0, store.output()
 
 
-def test_shards_share_the_series():
+def test_shards_partition_the_series():
     querier = querier_of(gateway())
     shards = [
         ask(
@@ -304,7 +307,7 @@ def test_shards_share_the_series():
     ]
 
 
-def test_only_stores_that_are_chosen_are_asked_and_none_at_all_may_be_an_error():
+def test_only_selected_stores_are_queried_and_none_may_fail():
     store = gateway()
     querier = role(
         "query", f"--endpoint-strict=127.0.0.1:{store.grpc}", "--endpoint-strict=127.0.0.1:1"
@@ -314,13 +317,13 @@ def test_only_stores_that_are_chosen_are_asked_and_none_at_all_may_be_an_error()
         assert (len(answer["data"]["result"]), "warnings" in answer) == (series, warned), answer
     for q, path, why in (
         (querier, "labels?", b"receive from 127.0.0.1:1"),
-        (role("query"), "query?query=m&", b"no StoreAPIs"),
+        (role("query"), "query?query=m&", b"no StoreAPI endpoints"),
     ):
         status, _, body = call(q.port, "GET", f"/api/v1/{path}partial_response=false")
         assert status >= 400 and why in body, (status, body)
 
 
-def test_a_time_that_counts_from_now_moves_on():
+def test_relative_time_bound_advances():
     store = gateway(
         f"--max-time={START + 2 * HOUR - int(time.time()) - 3}s", "--sync-block-duration=0.1s"
     )
@@ -330,7 +333,9 @@ def test_a_time_that_counts_from_now_moves_on():
 
 
 def replica_with(name, points):
-    """The flag that names a server whose series m has these (second, value), each with an exemplar."""
+    """Starts a server whose series m has these (second, value) samples, each with an exemplar.
+    Returns the flag that points to it.
+    """
     port, grpc = free_port(), free_port()
     server(
         scratch(),
@@ -347,7 +352,7 @@ def replica_with(name, points):
     return f"--endpoint=127.0.0.1:{grpc}"
 
 
-def test_by_interval_a_pair_has_no_gap_and_its_resets():
+def test_interval_dedup_has_no_gap_and_keeps_resets():
     querier = role(
         "query",
         "--query.replica-label=replica",
@@ -361,7 +366,7 @@ def test_by_interval_a_pair_has_no_gap_and_its_resets():
     assert ask(querier, "resets(m[1m])", START + 50)["data"]["result"][0]["value"][1] == "1"
 
 
-def test_a_series_that_ended_is_gone_from_a_pair():
+def test_ended_series_disappears_from_deduplicated_pair():
     (marker,) = struct.unpack(">d", bytes.fromhex("7ff0000000000002"))
     querier = role(
         "query",
@@ -375,13 +380,13 @@ def test_a_series_that_ended_is_gone_from_a_pair():
     )
 
 
-def test_a_dot_matches_a_line_break():
+def test_regex_dot_matches_newline():
     assert ask(role("query", replica_with('"a\\nb"', [(10, 1)])), 'm{replica=~"a.b"}', START + 10)[
         "data"
     ]["result"]
 
 
-def test_the_external_prefix_is_that_of_the_routes():
+def test_external_prefix_follows_route_prefix():
     assert (
         get_json(role("query", "--web.external-prefix=/t").port, "/t/api/v1/labels")["data"] == []
     )
@@ -402,7 +407,7 @@ def grpc_call(process, method, *messages, packed=False):
     )
 
 
-def test_a_request_may_come_in_snappy():
+def test_snappy_compressed_request_is_accepted():
     plain, packed = field(1, "__name__"), field(5, 1 << 60)
     pieces = (
         (0xFF, b"sNaPpY"),
@@ -415,7 +420,7 @@ def test_a_request_may_come_in_snappy():
     )
 
 
-def test_exemplars_of_a_pair_are_one_list():
+def test_exemplars_of_a_pair_are_merged():
     def found(querier, selector):
         data = get_json(querier.port, "/api/v1/query_exemplars?query=" + selector)["data"]
         return [(s["seriesLabels"], [x["timestamp"] - START for x in s["exemplars"]]) for s in data]
@@ -441,7 +446,7 @@ def test_exemplars_of_a_pair_are_one_list():
     assert found(querier, 'm{replica="b"}') == found(tenant, "m") == [({"__name__": "m"}, [20, 30])]
 
 
-def test_reflection_answers_each_question_of_a_call():
+def test_grpc_reflection_responds_to_each_stream_request():
     questions = (
         field(7, ""),
         field(4, "thanos.info.Info.Info"),
@@ -464,7 +469,7 @@ def test_reflection_answers_each_question_of_a_call():
         rest = rest[end:]
 
 
-def test_a_querier_answers_what_is_under_way_at_sigterm():
+def test_querier_finishes_running_queries_at_sigterm():
     querier, form = role("query"), b"query=vector(42)"
     with socket.create_connection(("127.0.0.1", querier.port), timeout=20) as running:
         running.sendall(
@@ -482,12 +487,12 @@ def test_a_querier_answers_what_is_under_way_at_sigterm():
     assert b'"42"' in answer and querier.p.wait(20) == 0, (answer, querier.output())
 
 
-def test_a_server_that_stops_is_not_asked_for_the_rules_that_it_has_dropped():
+def test_stopping_server_does_not_serve_freed_rules():
     rules, grpc, slow = (
         os.path.join(scratch(), "rules.yml"),
         free_port(),
         Sink(delay=2),
-    )  # which holds up the end
+    )  # This delays the shutdown.
     with open(rules, "w", encoding="utf-8") as f:
         f.write("groups: [{name: some, interval: 100ms, rules: [{alert: A, expr: vector(1)}]}]")
     process = server(
@@ -506,7 +511,7 @@ def test_a_server_that_stops_is_not_asked_for_the_rules_that_it_has_dropped():
     assert process.p.wait(20) == 0, process.output()
 
 
-def test_stores_are_named_in_files():
+def test_stores_are_discovered_from_files():
     folder = scratch()
 
     def write(name, text):
@@ -523,7 +528,7 @@ def test_stores_are_named_in_files():
 
     write(
         "a.json", '[{"targets": ["127.0.0.1:1", "dns+no-port"]}]'
-    )  # a name that fails holds up no other
+    )  # A name that fails to resolve does not delay the others.
     write("endpoints.yml", "endpoints: [{address: '127.0.0.1:2', strict: true}]")
     querier = role(
         "query",
@@ -546,7 +551,7 @@ def test_stores_are_named_in_files():
 
 
 class Replica:
-    """One of a pair in a mesh: each has an address of its own, and the same ports."""
+    """One replica of a clustered pair. Each has its own address and the same ports."""
 
     def __init__(self, name, host, ports, peer):
         self.host, self.port = host, ports[0]
@@ -589,7 +594,7 @@ scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{self.po
         return max(b - a for a, b in zip(times, times[1:])) if len(times) > 1 else 1000
 
 
-def test_a_replica_that_was_away_shows_no_gap():
+def test_restarted_replica_shows_no_gap():
     ports = [free_port() for _ in range(3)]
     stays, goes = (
         Replica("a", "127.0.0.2", ports, "127.0.0.3"),
@@ -602,14 +607,14 @@ def test_a_replica_that_was_away_shows_no_gap():
     goes.start()
     wait_for("new samples", lambda: goes.times() and goes.times()[-1] > last + 6)
     wait_for("the gap to close", lambda: goes.widest() < 3, deadline=30)
-    assert not goes.times('up{cluster="c"}[1m]')  # external labels are no labels of what is here
+    assert not goes.times('up{cluster="c"}[1m]')  # Local series do not carry the external labels.
     assert (
         "replica"
         not in json.loads(call(goes.port, "GET", "/api/v1/labels", host=goes.host)[2])["data"]
     )
     assert [t for t in goes.times('up{cluster="own"}[1m]') if last + 1 < t < last + 5]
     goes.process.kill()
-    goes.start()  # it remembers when it was away
+    goes.start()  # The replica remembers its downtime.
     wait_for("the gap to close", lambda: goes.widest() < 3, deadline=30)
     stays.process.kill()
     wait_for("the gap without the other one", lambda: goes.widest() > 4)

@@ -60,7 +60,7 @@ static void on_need_state(void *arg, uint64_t tag, bool own)
     for (size_t i = 0; i < states_count; i++)
         if (own || !gossip_key_is_own(states[i].key))
             gossip_full_state_add(&state, states[i].key, buf_view(&states[i].data));
-    gossip_io_state_take(mesh, tag, &state);
+    gossip_io_provide_state(mesh, tag, &state);
 }
 
 static void on_member(void *arg, struct str name, bool joined, bool tocsin, bool is_self)

@@ -1,5 +1,7 @@
-"""The mesh against Debian's Alertmanager 0.25: membership both ways, silences both ways, death and good-bye as it sees them and as we
-do, large states, TLS; and tocsin nodes among themselves: labels, encryption, messages of their own."""
+"""Tests gossip with Debian's Alertmanager 0.25 in both directions: membership, silences, failure
+detection, graceful leave, large states and TLS. Tests between tocsin nodes cover cluster labels,
+encryption and tocsin's own messages.
+"""
 
 import base64
 import subprocess
@@ -13,7 +15,7 @@ AM_CONFIG = "route: {receiver: none}\nreceivers: [{name: none}]\n"
 
 
 class Peer(Process):
-    """A bare member: lines of what happened, commands."""
+    """A gossip-only member that prints events as lines and accepts commands."""
 
     def __init__(self, port, *args, host="127.0.0.1", name="peer"):
         self.port, self.lines = port, []
@@ -36,7 +38,7 @@ class Peer(Process):
             self.lines.append((time.monotonic(), line.decode().rstrip("\n")))
 
     def find(self, *words, since=0.0):
-        """The first line that has all the words."""
+        """Returns the first line that contains all the words."""
         for t, line in list(self.lines):
             if t >= since and all(w in line for w in words):
                 return line
@@ -113,7 +115,7 @@ def stamp(t):
 
 
 def silence_record(id, comment="c", value="x"):
-    """A MeshSilence with its length before it."""
+    """Returns a length-prefixed MeshSilence."""
     now = time.time()
     matcher = field(2, "a") + field(3, value)
     silence = (
@@ -141,7 +143,7 @@ def agree(*nodes, count=None):
     return same
 
 
-def test_we_join_and_both_see_both():
+def test_tocsin_joins_alertmanager():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -150,7 +152,7 @@ def test_we_join_and_both_see_both():
     assert am.members()[peer.node] == f"127.0.0.1:{peer.port}"
 
 
-def test_it_joins_us_and_both_see_both():
+def test_alertmanager_joins_tocsin():
     g = free_port()
     peer = Peer(free_port())
     am = Alertmanager(g, peers=[peer.port])
@@ -158,7 +160,7 @@ def test_it_joins_us_and_both_see_both():
     wait_for("a member that is no tocsin", lambda: peer.find("member joined", "tocsin=0"), 5)
 
 
-def test_silences_cross_in_both_directions():
+def test_silences_replicate_in_both_directions():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -174,7 +176,7 @@ def test_silences_cross_in_both_directions():
     assert am.silences()[uuid(1)]["status"]["state"] == "active"
 
 
-def test_what_is_too_long_for_a_packet_goes_by_tcp():
+def test_oversized_message_is_sent_over_tcp():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -187,7 +189,7 @@ def test_what_is_too_long_for_a_packet_goes_by_tcp():
     wait_for("our long silence there", lambda: uuid(2) in am.silences(), 3)
 
 
-def test_a_burst_arrives_whole_and_soon():
+def test_burst_arrives_completely_and_promptly():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -199,7 +201,7 @@ def test_a_burst_arrives_whole_and_soon():
     assert time.monotonic() - started < 8
 
 
-def test_states_reach_a_joiner_by_push_pull():
+def test_joining_peer_receives_state_by_push_pull():
     g = free_port()
     am = Alertmanager(g)
     for i in range(300):
@@ -214,7 +216,7 @@ def test_states_reach_a_joiner_by_push_pull():
     wait_for("our state there", lambda: len(late.silences()) == 2000, 10)
 
 
-def test_a_killed_alertmanager_is_found_out_in_upstreams_time():
+def test_killed_alertmanager_is_detected_as_fast_as_upstream():
     a, b = free_port(), free_port()
     am, other = Alertmanager(a), Alertmanager(b, peers=[a])
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{a}")
@@ -228,7 +230,7 @@ def test_a_killed_alertmanager_is_found_out_in_upstreams_time():
     wait_for("its death there", lambda: name not in am.members(), 12)
 
 
-def test_we_are_found_out_when_killed_and_let_go_when_leaving():
+def test_alertmanager_detects_killed_and_leaving_tocsin():
     g = free_port()
     am = Alertmanager(g)
     third = Alertmanager(free_port(), peers=[g])
@@ -249,7 +251,8 @@ def test_we_are_found_out_when_killed_and_let_go_when_leaving():
     assert leaver.p.wait(10) == 0 and leaver.find("left")
     killed = time.monotonic()
     peer.kill()
-    # Four names are listed for a while, the one that left among them: 24 s unless both survivors suspect.
+    # Four members are listed for a while, including the one that left. This lasts 24 s unless both
+    # survivors suspect it.
     wait_for(
         "our death there",
         lambda: peer.node not in am.members() and peer.node not in third.members(),
@@ -258,7 +261,7 @@ def test_we_are_found_out_when_killed_and_let_go_when_leaving():
     assert 4.0 <= time.monotonic() - killed <= 28
 
 
-def test_its_good_bye_is_no_death():
+def test_alertmanager_leave_is_not_a_failure():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -270,7 +273,7 @@ def test_its_good_bye_is_no_death():
     assert peer.when("member left", name) - started < 2.5
 
 
-def test_a_returning_alertmanager_is_a_member_again():
+def test_restarted_alertmanager_rejoins():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -281,7 +284,7 @@ def test_a_returning_alertmanager_is_a_member_again():
     wait_for("agreement again", agree(am, peer), 20)
 
 
-def test_nothing_is_queued_or_failed_there():
+def test_alertmanager_has_no_queued_or_failed_messages():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -354,7 +357,7 @@ def certificates(folder):
     )
 
 
-def test_over_tls_all_of_it_works_too():
+def test_gossip_works_over_tls():
     folder = scratch()
     certificates(folder)
     tls = os.path.join(folder, "tls.yml")
@@ -395,7 +398,7 @@ def test_over_tls_all_of_it_works_too():
     assert time.monotonic() - killed >= 4
 
 
-def test_tocsins_know_each_other_and_keep_their_own_keys_to_themselves():
+def test_tocsin_keys_are_sent_only_to_tocsin_peers():
     a = Peer(free_port())
     b = Peer(free_port(), "--peer", f"127.0.0.1:{a.port}")
     g = free_port()
@@ -418,7 +421,7 @@ def test_tocsins_know_each_other_and_keep_their_own_keys_to_themselves():
     wait_for("the burst", lambda: len(b.delivered("tocsin.alert")) == 501, 5)
 
 
-def test_labels_and_keys_keep_strangers_out():
+def test_wrong_label_or_key_cannot_join():
     folder = scratch()
     keys = [base64.b64encode(bytes([n]) * 32).decode() for n in range(2)]
     for n, text in (("first", keys[0]), ("both", keys[1] + "\n" + keys[0]), ("other", keys[1])):
@@ -473,7 +476,7 @@ def test_labels_and_keys_keep_strangers_out():
     assert rotating.p.poll() is None
 
 
-def test_over_ipv6_and_by_name():
+def test_join_works_over_ipv6_and_by_name():
     if (
         not socket.has_ipv6
         or "0000000000000001" not in open("/proc/net/if_inet6", encoding="ascii").read()
@@ -488,13 +491,13 @@ def test_over_ipv6_and_by_name():
     wait_for("its silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 3)
     named = Peer(
         free_port(), "--peer", f"localhost:{peer.port}"
-    )  # by name: nobody there over IPv4, and that is no harm
+    )  # The name also resolves to an IPv4 address without a listener, which is harmless.
     assert wait_for("a start", lambda: named.find("started"), 10).strip() == "started"
     second = Peer(free_port(), "--peer", f"localhost:{named.port}")
     wait_for("agreement", agree(named, second), 10)
 
 
-def test_a_port_that_is_taken_is_said_at_once():
+def test_port_in_use_is_reported_immediately():
     port = free_port()
     with socket.socket() as s:
         s.bind(("127.0.0.1", port))

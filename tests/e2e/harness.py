@@ -84,7 +84,9 @@ def scratch():
 
 
 def free_port():
-    """A port nobody listens on, for TCP and UDP. The kernel hands out others until it comes round again."""
+    """Returns a port that is free for TCP and UDP. The kernel does not assign it again until its
+    port range wraps around.
+    """
     while True:
         with socket.socket() as tcp, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
             tcp.bind(("127.0.0.1", 0))
@@ -101,7 +103,9 @@ def _die_with_parent():
 
 
 class Process:
-    """A child with its output in a file. It is killed when the test ends, however it ends; if it is shared, with the last one."""
+    """A child process whose output goes to a file. It is always killed when the test ends, or after
+    the last test if it is shared.
+    """
 
     shared = False
 
@@ -146,7 +150,7 @@ class Process:
         self.p.wait(20)
 
     def stop(self, timeout=20):
-        """SIGTERM; the exit code, or None if it had to be killed."""
+        """Sends SIGTERM. Returns the exit code, or None if the process had to be killed."""
         if self.alive():
             self.p.terminate()
         try:
@@ -181,7 +185,7 @@ atexit.register(_clean)
 
 
 def call(port, method, path, body=None, headers=None, timeout=20, host="127.0.0.1"):
-    """(status, headers in lower case, body bytes)."""
+    """Sends an HTTP request and returns (status, lowercase headers, body bytes)."""
     connection = http.client.HTTPConnection(host, port, timeout=timeout)
     try:
         sent = dict(headers or {})
@@ -205,7 +209,9 @@ def get_json(port, path, timeout=20):
 
 
 def wait_for(what, condition, deadline=15.0, every=0.02):
-    """The first true value of condition(); fails by name when the deadline has passed."""
+    """Polls condition() and returns its first true value. Fails with the given description when the
+    deadline passes.
+    """
     end = time.monotonic() + deadline
     problem = None
     while time.monotonic() < end:
@@ -222,7 +228,7 @@ def wait_for(what, condition, deadline=15.0, every=0.02):
 
 
 class Server(Process):
-    """tocsin, or Debian's prometheus-alertmanager when `binary` says so."""
+    """A tocsin server, or Debian's prometheus-alertmanager if `binary` selects it."""
 
     def __init__(
         self,
@@ -308,7 +314,7 @@ class Sink:
 
 
 def samples(port):
-    """/metrics as {'name{labels}': value}."""
+    """Returns /metrics as {'name{labels}': value}."""
     out = {}
     for line in call(port, "GET", "/metrics")[2].decode().splitlines():
         if line and not line.startswith("#"):
@@ -332,7 +338,7 @@ def post_alerts(port, *alerts):
 
 
 def silence(matchers, comment="c", starts=None, ends=None, author="e2e"):
-    """The body of a silence; matchers: {name: value}, all by equality."""
+    """Returns the request body for a silence. `matchers` is {name: value}, all equality matchers."""
     now = time.time()
     return {
         "matchers": [

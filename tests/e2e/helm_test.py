@@ -1,5 +1,7 @@
-"""The chart and the overlays in their shapes: they render, their parts fit together, and every container starts with its own arguments and
-configuration. Needs helm; ./dev setup has it from conda-forge."""
+"""Tests the Helm chart and the overlays in each variant: they render, their parts are consistent,
+and every container starts with its arguments and configuration. Requires helm, which ./dev setup
+installs from conda-forge.
+"""
 
 import functools
 import json
@@ -47,7 +49,7 @@ def helm(*argv):
 
 @functools.cache
 def rendered(shape, *more):
-    """kubectl reads what helm wrote, and writes it in the one way that Reader knows."""
+    """Renders a variant. kubectl rewrites helm's output in the YAML style that Reader parses."""
     if shape in OVERLAYS:
         return deploy_test.rendered(shape)
     folder = scratch()
@@ -62,12 +64,12 @@ def rendered(shape, *more):
     return [Reader(part).block(0) for part in re.split(r"^---$", out, flags=re.M)]
 
 
-def test_the_chart_is_clean_in_every_shape():
+def test_chart_is_valid_in_every_variant():
     for shape, values in SHAPES.items():
         assert "0 chart(s) failed" in helm("lint", CHART, *values), shape
 
 
-def test_mounts_and_selectors_lead_somewhere():
+def test_mounts_and_selectors_resolve():
     for shape in [*SHAPES, *OVERLAYS]:
         documents = rendered(shape)
         made = {(d["kind"], d["metadata"]["name"]) for d in documents}
@@ -101,7 +103,7 @@ def test_mounts_and_selectors_lead_somewhere():
             assert {p["targetPort"] for p in service["spec"]["ports"]} <= ports
 
 
-def test_no_default_is_merged_into_what_the_operator_wrote():
+def test_defaults_are_not_merged_into_user_values():
     documents = rendered("alerts", "--set", "config.route.receiver=r,config.receivers[0].name=r")
     assert Reader(only(documents, "ConfigMap")["data"]["tocsin.yml"]).block(0) == {
         "route": {"receiver": "r"},
@@ -111,7 +113,7 @@ def test_no_default_is_merged_into_what_the_operator_wrote():
 
 
 def start(container, files):
-    """The container's command with its arguments, but for the folders and addresses that exist elsewhere; until it is ready."""
+    """Runs the container's command with local directories and addresses until it is ready."""
     ports, folder = {}, scratch()
     for path, text in files.items():
         os.makedirs(os.path.dirname(folder + path), exist_ok=True)
@@ -162,14 +164,14 @@ def test_every_container_starts_with_its_arguments():
             start(one["spec"]["template"]["spec"]["containers"][0], files)
 
 
-def test_notifications_link_to_where_people_reach_the_pages():
+def test_notifications_link_to_the_external_web_ui_url():
     assert (
         "--web.external-url=https://ops.example.com/alerts"
         in deploy_test.container_of(rendered("single"))["args"]
     )
 
 
-def test_pods_are_scraped_by_their_annotations_under_their_names_while_they_run():
+def test_running_pods_are_scraped_by_annotation_and_name():
     pods = [
         {
             "targets": [f"127.0.0.{n}"],

@@ -1,4 +1,6 @@
-"""Bad configurations, bad requests and bad clients: a clear answer to each, and afterwards the server is as it was. Seeded."""
+"""Tests invalid configurations, malformed requests and misbehaving clients. Each must get a clear
+response and leave the server's state unchanged. The random inputs are seeded.
+"""
 
 import random
 import struct
@@ -149,7 +151,7 @@ def no_sanitizer_spoke(process):
 
 
 class Canary:
-    """Something to find unchanged afterwards."""
+    """Creates state that must be unchanged after the test."""
 
     def __init__(self, port):
         self.port = port
@@ -187,7 +189,7 @@ class Canary:
 CONFIGS = 1000
 
 
-def test_a_thousand_broken_configurations_are_judged_alike_by_check_config_and_reload():
+def test_check_config_and_reload_agree_on_broken_configs():
     rng, folder = random.Random(1), scratch()
     texts = [mutated(RICH, rng) for _ in range(CONFIGS)]
     names = []
@@ -220,7 +222,7 @@ def test_a_thousand_broken_configurations_are_judged_alike_by_check_config_and_r
         connection.request("POST", "/-/reload")
         answer = connection.getresponse()
         body = answer.read().decode("utf-8", "replace")
-        if "what runs is fixed at start" in body:
+        if "a restart is required to change components" in body:
             continue
         good = verdicts[name].startswith("SUCCESS")
         assert answer.status == (200 if good else 500), (name, answer.status, body, verdicts[name])
@@ -415,7 +417,7 @@ def request_text(rng):
 
 
 class Talker:
-    """One keep-alive connection, opened again when the server closes it."""
+    """A keep-alive connection that is reopened when the server closes it."""
 
     def __init__(self, port):
         self.port, self.socket, self.opened = port, None, 0
@@ -426,7 +428,7 @@ class Talker:
         self.socket = None
 
     def ask(self, method, raw):
-        """(status, body); None if the connection was closed without an answer."""
+        """Returns (status, body), or None if the connection was closed without a response."""
         if not self.socket:
             self.socket = socket.create_connection(("127.0.0.1", self.port), timeout=20)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -435,7 +437,7 @@ class Talker:
         try:
             self.socket.sendall(raw)
         except (BrokenPipeError, ConnectionResetError):
-            pass  # refused in the middle: the answer may be there all the same
+            pass  # The server rejected the request early, but may still have responded.
         try:
             answer.begin()
             body = answer.read()
@@ -458,7 +460,7 @@ def talk(port, seed, count, problems, figures):
             problems.append(f"{e}: {raw[:200]!r}")
             return
         if answer is None:
-            # A kept-alive connection may be closed under us once; a fresh one must be answered.
+            # The server may close a reused connection once, but must respond on a new one.
             if fresh:
                 problems.append(f"no answer to {raw[:200]!r}")
             fresh = True
@@ -481,7 +483,7 @@ def talk(port, seed, count, problems, figures):
     talker.close()
 
 
-def test_ten_thousand_mutated_requests_are_answered_and_change_nothing():
+def test_mutated_requests_get_responses_and_change_nothing():
     server = Server(QUIET, extra=["--web.get-concurrency=100"])
     canary = Canary(server.port)
     problems, figures = [], {}
@@ -559,7 +561,7 @@ def seconds_until_end(s, began):
     return time.monotonic() - began
 
 
-def test_every_bad_client_is_ended_within_20_s():
+def test_misbehaving_clients_are_disconnected_within_20_s():
     server = Server(
         QUIET, env={"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"}
     )
@@ -590,7 +592,7 @@ def test_every_bad_client_is_ended_within_20_s():
                 s.sendall(trickle)
                 time.sleep(0.5)
         except OSError:
-            pass  # it was ended while we were sending
+            pass  # The server closed the connection during the send.
         try:
             seconds = seconds_until_end(s, began)
         except socket.timeout:
@@ -630,7 +632,8 @@ def test_every_bad_client_is_ended_within_20_s():
     quick = {name: round(s, 1) for name, s in took.items() if "closes its side" in name and s > 5}
     assert not quick, f"a client that has closed its side is not waited for: {quick}"
     assert slowest < 1.5, f"/-/healthy took {slowest:.1f} s meanwhile"
-    # Those that do not read see no end: the server's descriptors tell. Their time began when their answers had filled the sockets.
+    # Clients that do not read cannot see the close, so check the server's descriptors. Their
+    # timeout started when the responses had filled the socket buffers.
     wait_for(
         "no descriptor is left over",
         lambda: descriptors() <= base + 4,
@@ -644,7 +647,7 @@ def test_every_bad_client_is_ended_within_20_s():
     no_sanitizer_spoke(server)
 
 
-def test_clients_that_reset_leave_nothing_behind():
+def test_connection_resets_leak_nothing():
     server = Server(QUIET)
     canary = Canary(server.port)
     base = len(os.listdir(f"/proc/{server.pid}/fd"))

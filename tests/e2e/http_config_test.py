@@ -1,5 +1,6 @@
-"""Every field of http_config against local servers that refuse when it is missing: each row is sent with its fields, and must pass,
-and without them, and must not."""
+"""Tests every http_config field against local servers that reject a request without it. Each case
+must succeed with its fields and fail without them.
+"""
 
 import base64
 import ssl
@@ -28,7 +29,7 @@ def basic(user, password):
 
 
 class World:
-    """Authorities, certificates and secret files, shared by all rows."""
+    """The certificate authorities, certificates and secret files that all cases share."""
 
     def __init__(self):
         self.folder = scratch()
@@ -42,7 +43,9 @@ class World:
 
 
 class Row:
-    """fields: what the row is about; base: what is needed besides. gate passes what is sent with both."""
+    """One test case. `fields` are the settings under test, and `base` are the other required
+    settings. `gate` accepts a request that is sent with both.
+    """
 
     def __init__(self, name, gate, fields, base=None, url=None, proxy=None, passes_without=False):
         self.name, self.gate, self.fields, self.base = name, gate, fields, base or {}
@@ -78,7 +81,7 @@ def configuration(receivers):
 
 
 def drive(make_rows, env=None):
-    """One server sends for every row twice. The two requests differ by their path, /with and /without."""
+    """Sends each case twice from one server, to the paths /with and /without."""
     world = World()
     rows = make_rows(world)
     receivers = []
@@ -111,7 +114,7 @@ def drive(make_rows, env=None):
     )
 
     def all_tried():
-        """Whoever is refused by HTTP is refused once; handshakes and dials are repeated."""
+        """An HTTP rejection counts once, whereas failed handshakes and connects are retried."""
         found = samples(server.port)
         return sum(
             v for k, v in found.items() if k.startswith("alertmanager_notification_requests_total")
@@ -250,7 +253,7 @@ def test_tls():
     drive(rows)
 
 
-def test_min_version_refuses_older_servers():
+def test_min_version_rejects_older_servers():
     w = World()
     gate = Gate(tls=server_tls(w.pair, max_version=ssl.TLSVersion.TLSv1_2))
     server = Server(
@@ -317,7 +320,7 @@ def test_proxies():
         )
         p_tls = Proxy(header, tls=server_tls(w.pair))
         p_tls_tunnel = Proxy(secure[3], tls=server_tls(w.pair))
-        # What is called by the configured name is the proxy, too, as in Go.
+        # As in Go, the configured server name also applies to the proxy.
         by_name, tunnel_by_name = Gate(), Gate(tls=server_tls(w.inside))
         p_by_name, p_tunnel_by_name = (
             Proxy(g, tls=server_tls(w.inside)) for g in (by_name, tunnel_by_name)
@@ -413,7 +416,7 @@ def test_proxies():
     drive(rows)
 
 
-def test_a_no_proxy_entry_with_another_port_does_not_count():
+def test_no_proxy_entry_with_other_port_does_not_match():
     target = Gate()
     proxy = Proxy(target)
     server = Server(
@@ -432,7 +435,7 @@ def test_a_no_proxy_entry_with_another_port_does_not_count():
     server.stop()
 
 
-def test_a_proxy_that_has_not_the_configured_name_is_refused():
+def test_proxy_with_wrong_server_name_is_rejected():
     w = World()
     gate = Gate(tls=server_tls(w.inside))
     proxy = Proxy(gate, tls=server_tls(w.pair))
@@ -448,7 +451,7 @@ def test_a_proxy_that_has_not_the_configured_name_is_refused():
     server.stop()
 
 
-def test_the_proxy_of_the_environment():
+def test_proxy_is_read_from_the_environment():
     target = Gate()
     proxy, direct = Proxy(target), Gate()
 
@@ -476,7 +479,7 @@ def test_the_proxy_of_the_environment():
     )
 
 
-def test_the_authorities_of_the_environment():
+def test_ca_certificates_are_read_from_the_environment():
     ca = Authority("company")
     pair = ca.issue("server")
     for env in (
@@ -572,7 +575,7 @@ def test_credentials_do_not_cross_hosts():
 
 
 class TokenServer(Gate):
-    """OAuth2: gives tokens to those whom `judge` (form, headers) finds nothing wrong with."""
+    """An OAuth2 endpoint that issues a token if `judge(form, headers)` returns no error."""
 
     def __init__(self, judge, tls=None):
         self.given = []
@@ -765,7 +768,7 @@ def test_oauth2():
     drive(rows)
 
 
-def test_what_changes_on_disk_is_used_by_the_next_notification():
+def test_changed_files_are_used_by_the_next_notification():
     w = World()
     expected = {"password": "one", "token": "one", "header": "one"}
     files = {k: w.file(k, v) for k, v in expected.items()}
@@ -824,7 +827,7 @@ def test_what_changes_on_disk_is_used_by_the_next_notification():
         return True
 
     wait_for("the first round", lambda: passed(1), 20)
-    # Everything changes: the secrets, the servers' authority and certificates, the client's certificate.
+    # Replace the secrets, the servers' CA and certificates, and the client certificate.
     new_ca = Authority("servers again")
     new_pair = new_ca.issue("server2")
     other = w.client_ca.issue("renewed", "DNS:renewed")
@@ -841,7 +844,7 @@ def test_what_changes_on_disk_is_used_by_the_next_notification():
     gates["client"].tls = server_tls(new_pair, client_ca=w.client_ca.crt)
     post_alerts(server.port, alert("After"))
     wait_for("the second round", lambda: passed(2), 20)
-    # And the old authority is trusted no more.
+    # The old CA is no longer trusted.
     old = Gate(tls=server_tls(w.pair))
     write(server.config_path, configuration([receiver("old", old.url(), trusted)]))
     assert call(server.port, "POST", "/-/reload")[0] == 200

@@ -1,6 +1,9 @@
-"""However a client phrases a request, every endpoint of both halves understands it as Go's servers do: a table of phrasings times a table
-of endpoints. Where a peer is installed it is asked the same, and must answer with a status of the same kind; newer ones than Debian's
-are found in the folder $TOCSIN_PEERS."""
+"""Tests that every endpoint of both components interprets each form of a request as Go's HTTP
+server does. A table of request forms is combined with a table of endpoints.
+
+If the upstream program is installed, it gets the same requests and must return the same class of
+status. Versions newer than Debian's are looked up in the directory $TOCSIN_PEERS.
+"""
 
 import contextlib
 import gzip
@@ -43,7 +46,8 @@ PARTS = (
     + "--c--\r\n"
 )
 
-# name -> (target of a path, headers, body, what comes: "same" as for the plain request, or "lead", to the plain one)
+# name -> (function from path to request target, headers, body, expected result). The result is
+# "same" for the response to the plain request, or "lead" for a redirect to it.
 PHRASINGS = {
     "two slashes": (lambda p: "/" + p + "?" + QUERY, {}, None, "lead"),
     "a dot": (lambda p: "/." + p + "?" + QUERY, {}, None, "lead"),
@@ -101,7 +105,7 @@ def check_phrasings(server, endpoints, peer):
                 assert status in (307, 308) and got["Location"] == PREFIX + path + "?" + QUERY, case
             else:
                 assert plain(status, got, data) == want, case
-            if peer and name != "an escaped letter":  # /api/v2 knows no escapes there
+            if peer and name != "an escaped letter":  # Upstream's /api/v2 does not decode escapes.
                 theirs = ask(peer.port, method, asked, headers, body)[0]
                 assert theirs // 100 == status // 100, (*case, theirs)
 
@@ -133,7 +137,7 @@ def write_config(text):
 URL = f"--web.external-url=http://127.0.0.1{PREFIX}"
 
 
-def test_the_alert_half_understands_every_phrasing():
+def test_alertmanager_accepts_every_request_form():
     config = "route: {receiver: r}\nreceivers: [{name: r}]\n"
     server = server_of(config, [URL])
     peer = peer_of(
@@ -160,7 +164,7 @@ def test_the_alert_half_understands_every_phrasing():
         assert got[0] == status, (method, headers, body, got)
 
 
-def test_the_prometheus_half_understands_every_phrasing_and_form():
+def test_prometheus_accepts_every_request_form():
     flags = [URL, "--web.enable-lifecycle", "--web.enable-admin-api"]
     server = server_of("global: {}\n", [*flags, "--storage.tsdb.path=" + scratch()])
     peer = peer_of(
@@ -181,8 +185,10 @@ def test_the_prometheus_half_understands_every_phrasing_and_form():
                 assert got[0] < 300, (method, path, name, got)
 
 
-def test_the_alert_half_lets_pages_of_other_sites_read():
-    """As github.com/rs/cors with its defaults: reading and posting; anything else only to who asks from here."""
+def test_alertmanager_allows_cross_origin_reads():
+    """As with the defaults of github.com/rs/cors, other origins may read and post. Other methods
+    are limited to the same origin.
+    """
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     for method, headers, allowed in (
         ("GET", {}, True),
@@ -210,7 +216,7 @@ def test_the_alert_half_lets_pages_of_other_sites_read():
         )
 
 
-def test_the_prometheus_half_lets_them_read_what_upstream_does():
+def test_prometheus_cors_matches_upstream():
     server = Server("global: {}\n", extra=["--storage.tsdb.path=" + scratch()])
     for method, path, allowed in (
         ("GET", "labels", True),
@@ -227,7 +233,7 @@ def test_the_prometheus_half_lets_them_read_what_upstream_does():
         assert ("access-control-allow-origin" in got) == allowed, (method, path, got)
 
 
-def test_odd_heads_are_read_as_go_reads_them():
+def test_unusual_request_headers_are_parsed_as_in_go():
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     for target, more, status, location in (
         ("http:/-/healthy", "", 200, None),
@@ -248,7 +254,7 @@ def test_odd_heads_are_read_as_go_reads_them():
             )
 
 
-def test_a_long_head_on_a_kept_connection_is_sent_back_to_a_new_one():
+def test_long_headers_on_reused_connection_force_a_new_one():
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     bystanders = [
         http.client.HTTPConnection("127.0.0.1", server.port, timeout=20) for _ in range(4)

@@ -1,4 +1,4 @@
-"""What a node costs that has nothing to do."""
+"""Measures the resource usage of an idle node."""
 
 import pytest
 
@@ -15,9 +15,9 @@ def status_of(server, *keys):
     return [int(found[key].split()[0]) for key in keys]
 
 
-def test_an_idle_node_is_small_and_sleeps():
+def test_idle_node_uses_little_memory_and_cpu():
     server = Server(QUIET)
-    time.sleep(1)  # what starting needed goes
+    time.sleep(1)  # Let the server release its startup memory.
     resident, anonymous = (kib / 1024 for kib in status_of(server, "VmRSS", "RssAnon"))
     assert resident <= 14 and anonymous <= 4, (resident, anonymous)
 

@@ -1,5 +1,7 @@
-"""deploy/Dockerfile is built by podman, and its images are run. No registry is asked: a fresh Debian stands in for debian:12-slim, and
-borrows this machine's certificate authorities and compiler cache. The layers are kept in build/systems."""
+"""Builds deploy/Dockerfile with podman and runs the images. No registry is contacted: a freshly
+bootstrapped Debian replaces debian:12-slim and uses this machine's CA certificates and compiler
+cache. The layers are cached in build/systems.
+"""
 
 import contextlib
 import functools
@@ -58,7 +60,9 @@ podman = functools.partial(must, "podman")
 
 
 def compiler_cache():
-    """Arguments that lend ours to a build. What was compiled here under a base_dir is found, if the locale is the same."""
+    """Returns the arguments that share the host's compiler cache with a build. Objects compiled
+    under a base_dir are cache hits if the locale is the same.
+    """
     folder, size = (
         must("ccache", "--get-config", key).strip() for key in ("cache_dir", "max_size")
     )
@@ -82,7 +86,7 @@ def compiler_cache():
 
 @functools.cache
 def builder():
-    """Sets podman up; the arguments that build the Dockerfile."""
+    """Sets up podman and returns the arguments that build the Dockerfile."""
     debian = fresh("debian_12")
     for variable, text in SETTINGS.items():
         System("/run/").write(variable, text)
@@ -119,8 +123,8 @@ def image(tag, *options):
 
 @contextlib.contextmanager
 def container(tag, port, *options):
-    """The image without a command, and with no more than a careful operator grants; yields its `docker exec`."""
-    net = Network(NET, 1)  # as upstream, it wants a private address
+    """Runs the image with its default command and minimal privileges. Yields its `docker exec`."""
+    net = Network(NET, 1)  # Like upstream, tocsin needs a private address.
     name = podman(
         "run",
         "--detach",
@@ -154,7 +158,7 @@ def container(tag, port, *options):
 
 
 @in_private_namespaces
-def test_the_steps_of_the_dockerfile_make_a_small_image_that_runs():
+def test_dockerfile_builds_a_small_working_image():
     for tag, port, tool in (
         (image("tocsin"), 9093, "amtool"),
         (image("tocsin:prometheus", "--target=prometheus"), 9090, "promtool"),
@@ -172,7 +176,7 @@ def test_the_steps_of_the_dockerfile_make_a_small_image_that_runs():
 
 
 @in_private_namespaces
-def test_the_compose_file_of_the_page_notifies_and_keeps_its_silences():
+def test_documented_compose_file_notifies_and_keeps_silences():
     image("tocsin")
     with contextlib.closing(Network(NET, 1)) as net:
         project, sink = System(scratch()), Sink(host=NET + ".1")
@@ -222,7 +226,7 @@ def test_the_compose_file_of_the_page_notifies_and_keeps_its_silences():
 
 
 @in_private_namespaces
-def test_an_image_without_a_shell_is_probed_and_its_debug_variant_has_one():
+def test_shell_less_image_is_probed_and_debug_image_has_shell():
     with container(image("tocsin:bare", "--build-arg=TOOLS="), 9093) as execute:
         execute("tocsinctl", "check", "healthy", "--url=localhost:9093")
     assert sorted(os.listdir(podman("image", "mount", "tocsin:bare").strip() + "/bin")) == [
@@ -234,4 +238,4 @@ def test_an_image_without_a_shell_is_probed_and_its_debug_variant_has_one():
     with container(image("tocsin:debug", "--build-arg=TOOLS=", "--target=debug"), 9093) as execute:
         execute(
             "sh", "-c", "grep -qF .debug_line /proc/1/exe"
-        )  # only of a process that lets itself be looked at
+        )  # This works only for a process that can be inspected.

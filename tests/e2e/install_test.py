@@ -1,5 +1,6 @@
-"""What is shipped works where nothing of it was before: the package in a fresh Debian 12 and, with --long, in the other systems that it
-is for. With --dist FOLDER it is the package of that release."""
+"""Installs the package on a fresh Debian 12 and, with --long, on the other supported systems. With
+--dist, the package comes from the given release directory.
+"""
 
 import platform
 
@@ -14,7 +15,7 @@ pytestmark = pytest.mark.release
 
 
 def test_two_users_build_on_one_machine():
-    """./dev as it is, in a folder of each with a project that has nothing to compile."""
+    """Each user runs the unmodified ./dev in a separate directory with an empty project."""
     need_own_mounts()
     tmp = scratch()
     os.chmod(tmp, 0o1777)
@@ -50,7 +51,7 @@ def test_two_users_build_on_one_machine():
         assert done.returncode == 0, done.stderr
 
 
-def test_a_machine_with_only_a_public_address_is_told_the_flags_that_help():
+def test_host_with_only_public_address_gets_flag_hints():
     network = 'ip link add eth0 up type veth && ip link set veth0 up && ip address add 11.0.0.1/24 dev eth0 && exec "$@"'
     if run(["unshare", "--net", "sh", "-c", network, "sh", "true"])[0] != 0:
         pytest.skip("no network namespaces here")
@@ -79,11 +80,11 @@ def test_a_machine_with_only_a_public_address_is_told_the_flags_that_help():
 @pytest.mark.parametrize(
     "name", [pytest.param(s, marks=[] if s == "debian_12" else pytest.mark.long) for s in SUITES]
 )
-def test_the_package_installs_and_leaves(name):
+def test_package_installs_and_uninstalls(name):
     system = fresh(name).copy()
     shutil.copy(package(), system.root + "/tocsin.deb")
     system.update()
-    system.install("systemd", "procps")  # a machine has them
+    system.install("systemd", "procps")  # A real host has these.
     system.install("/tocsin.deb")
     assert system.must("tocsin", "--version").startswith("tocsin, version ")
     assert "route" in system.must(
@@ -106,8 +107,8 @@ def test_the_package_installs_and_leaves(name):
 
 
 @pytest.mark.long
-def test_notifications_go_out_by_the_libcurl_of_debian_13():
-    """As for who builds it there: that system's loader takes its own libraries first."""
+def test_notifications_work_with_debian_13_libcurl():
+    """This imitates a build on Debian 13: that system's loader prefers its own libraries."""
     root, folder = fresh("debian_13", "libcurl3t64-gnutls").root, scratch()
     libraries = f"{root}/usr/lib/{platform.machine()}-linux-gnu"
     with open(folder + "/tocsin", "w", encoding="utf-8") as f:

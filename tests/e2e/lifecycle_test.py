@@ -1,4 +1,4 @@
-"""The life of the process as its operator sees it: start, flags, listeners, signals, reload, shutdown, metrics."""
+"""Tests the process lifecycle: startup, flags, listeners, signals, reload, shutdown and metrics."""
 
 import gzip
 import re
@@ -46,7 +46,7 @@ def read_answer(connection):
 # ---- shutdown ----
 
 
-def test_sigterm_closes_listeners_answers_what_runs_writes_snapshots_and_exits_0():
+def test_sigterm_drains_requests_writes_snapshots_and_exits_0():
     server = Server(QUIET)
     kept = post_silence(server.port, silence({"alertname": "Kept"}))
     body = json.dumps([alert("Late")]).encode()
@@ -60,7 +60,7 @@ def test_sigterm_closes_listeners_answers_what_runs_writes_snapshots_and_exits_0
     idle.sendall(b"GET /-/healthy HTTP/1.1\r\nHost: x\r\n\r\n")
     assert b"200 OK" in idle.recv(
         4096
-    )  # the pool has turned since, so the other request is being read
+    )  # The worker loop has run since, so it is reading the other request.
     server.signal(signal.SIGTERM)
     wait_for("the listener closes", lambda: refused(server.port), 5)
     assert read_answer(idle) == b"", "an idle connection ends"
@@ -86,7 +86,7 @@ def test_sigterm_closes_listeners_answers_what_runs_writes_snapshots_and_exits_0
     assert [a["labels"]["alertname"] for a in get_json(again.port, "/api/v2/alerts")] == ["Late"]
 
 
-def test_an_attempt_in_flight_at_sigterm_is_finished_and_remembered():
+def test_attempt_in_flight_at_sigterm_completes_and_is_logged():
     sink = Sink(delay=1.5)
     server = Server(CONFIG % sink.url)
     post_alerts(server.port, alert("Slow"))
@@ -101,7 +101,7 @@ def test_an_attempt_in_flight_at_sigterm_is_finished_and_remembered():
     assert names.count("Slow") == 1, names
 
 
-def test_an_attempt_that_does_not_end_holds_the_exit_for_5_s_at_most():
+def test_stalled_attempt_delays_exit_by_at_most_5_s():
     sink = Sink(delay=60)
     server = Server(
         CONFIG % sink.url,
@@ -116,7 +116,7 @@ def test_an_attempt_that_does_not_end_holds_the_exit_for_5_s_at_most():
     began = time.monotonic()
     server.signal(signal.SIGTERM)
     wait_for("the listener closes", lambda: refused(server.port), 5)
-    write(server.config_path, QUIET)  # too late: the rules have ended
+    write(server.config_path, QUIET)  # This is too late, because rule evaluation has stopped.
     assert server.p.wait(15) == 0 and "Loading configuration file" not in server.output(), (
         server.output()[-800:]
     )
@@ -124,7 +124,7 @@ def test_an_attempt_that_does_not_end_holds_the_exit_for_5_s_at_most():
     assert 4 < took < 9, f"{took:.1f} s"
 
 
-def test_a_second_sigterm_ends_it_at_once():
+def test_second_sigterm_exits_immediately():
     sink = Sink(delay=60)
     server = Server(CONFIG % sink.url)
     post_alerts(server.port, alert("Hangs"))
@@ -154,7 +154,7 @@ def test_sighup_reloads():
     assert samples(server.port)["alertmanager_config_hash"] != before
 
 
-def test_a_bad_reload_keeps_the_old_configuration_and_says_so():
+def test_failed_reload_keeps_old_config_and_reports_error():
     server = Server(QUIET)
     before = samples(server.port)
     assert before["alertmanager_config_last_reload_successful"] == 1
@@ -194,7 +194,7 @@ def test_a_bad_reload_keeps_the_old_configuration_and_says_so():
     assert call(server.port, "GET", "/-/reload")[0] == 405
 
 
-def test_certificates_that_cannot_be_used_are_refused_while_the_old_configuration_stands():
+def test_reload_with_unusable_certificates_keeps_old_config():
     server = Server(QUIET, extra=["--web.enable-lifecycle", f"--storage.tsdb.path={scratch()}"])
     hook = "route: {receiver: r}\nreceivers: [{name: r, webhook_configs: [{url: 'http://x/', http_config: {tls_config: %s}}]}]\n"
     client = "url: 'http://127.0.0.1:1/', tls_config: %s"
@@ -221,8 +221,10 @@ def test_certificates_that_cannot_be_used_are_refused_while_the_old_configuratio
     assert call(server.port, "POST", "/-/reload")[0] == 200
 
 
-def test_what_a_start_would_fail_on_is_refused_by_a_reload_and_a_check():
-    """A query log that cannot be opened leaves the old one as it is; far ends are named."""
+def test_reload_and_check_reject_what_would_fail_at_start():
+    """If the new query log cannot be opened, the old one is unchanged. Errors name the remote write
+    endpoint.
+    """
     folder = scratch()
     data, log = (
         [f"--storage.path={folder}/alerts", f"--storage.tsdb.path={folder}/metrics"],
@@ -252,7 +254,7 @@ def test_what_a_start_would_fail_on_is_refused_by_a_reload_and_a_check():
     wait_for("the query log goes on", lambda: "vector(7)" in open(log, encoding="utf-8").read())
 
 
-def test_a_part_of_the_disk_bounds_the_store():
+def test_disk_percentage_limits_tsdb_size():
     folder = scratch()
     disk = os.statvfs(folder)
     server = Server(
@@ -274,7 +276,7 @@ def test_a_part_of_the_disk_bounds_the_store():
     )
 
 
-def test_the_15_days_are_the_default_of_the_flags_only():
+def test_default_15_day_retention_applies_only_to_flags():
     for retention, flags, days in (
         ("null", [], 15),
         ("{time: 0s}", [], 0),
@@ -290,7 +292,7 @@ def test_the_15_days_are_the_default_of_the_flags_only():
         )
 
 
-def test_the_flags_are_shown_as_they_count():
+def test_flags_endpoint_shows_effective_values():
     server = Server(
         "storage: {tsdb: {retention: {time: 20h}}}\n",
         extra=[f"--storage.tsdb.path={scratch()}", "--storage.tsdb.retention.time=1y"],
@@ -306,7 +308,7 @@ def test_the_flags_are_shown_as_they_count():
     ] == ["20h", "2h", "/"], shown
 
 
-def test_flags_do_what_they_say_that_they_do():
+def test_flags_have_their_documented_effect():
     server = Server(
         "scrape_configs: []\n",
         extra=[
@@ -322,7 +324,7 @@ def test_flags_do_what_they_say_that_they_do():
     assert "scrape_native_histograms" in server.output(), server.output()
 
 
-def test_features_of_prometheus_take_effect_and_unknown_ones_are_warned_of():
+def test_feature_flags_apply_and_unknown_ones_warn():
     server = Server(
         "scrape_configs: [{job_name: a}]\n" + QUIET,
         extra=[
@@ -339,7 +341,7 @@ def test_features_of_prometheus_take_effect_and_unknown_ones_are_warned_of():
     )
 
 
-def test_with_auto_reload_a_changed_file_is_read():
+def test_auto_reload_loads_a_changed_file():
     folder = scratch()
     rules, template = os.path.join(folder, "rules.yml"), os.path.join(folder, "t.tmpl")
     group = "groups: [{name: %s, rules: [{record: a, expr: '1'}]}]\n"
@@ -372,7 +374,7 @@ def test_with_auto_reload_a_changed_file_is_read():
         assert loaded() == 4, server.output()
 
 
-def test_a_retention_section_without_a_bound_keeps_everything():
+def test_retention_section_without_limit_keeps_everything():
     server = Server(
         "storage: {tsdb: {retention: {time: 0}}}\n",
         extra=["--web.enable-lifecycle", f"--storage.tsdb.path={scratch()}"],
@@ -385,8 +387,8 @@ def test_a_retention_section_without_a_bound_keeps_everything():
         assert days() == want, section
 
 
-def test_a_reload_does_not_wait_for_the_maintenance_of_the_store():
-    """A pipe in the place of a block's file holds the maintenance as a long compaction would."""
+def test_reload_does_not_wait_for_tsdb_maintenance():
+    """A FIFO in place of a block file stalls maintenance, as a long compaction would."""
     data = scratch()
     server = Server(
         "{}\n",
@@ -412,8 +414,8 @@ def test_a_reload_does_not_wait_for_the_maintenance_of_the_store():
     os.close(held)
 
 
-def test_auto_reload_misses_no_change_during_the_start_and_tries_again_what_failed():
-    """The start is held where it reads the web configuration, a pipe, as a long log would hold it."""
+def test_auto_reload_sees_changes_during_start_and_retries():
+    """The web configuration is a FIFO, which stalls startup as a long WAL replay would."""
     folder = scratch()
     web, jobs = folder + "/web.yml", folder + "/jobs.yml"
     os.mkfifo(web)
@@ -441,7 +443,7 @@ def test_auto_reload_misses_no_change_during_the_start_and_tries_again_what_fail
     )
 
 
-def test_an_alertmanager_never_gets_the_credentials_of_a_section_that_is_put_before_its_own():
+def test_inserted_alertmanager_section_leaks_no_credentials():
     sink, silent, rules = Sink(), socket.create_server(("127.0.0.1", 0)), scratch() + "/rules.yml"
     write(rules, "groups: [{name: g, interval: 100ms, rules: [{alert: A, expr: vector(1)}]}]\n")
     config = f"rule_files: [{rules}]\nalerting: {{alertmanagers: [%s]}}\n"
@@ -464,7 +466,7 @@ def test_an_alertmanager_never_gets_the_credentials_of_a_section_that_is_put_bef
     assert server.stop() == 0, server.output()[-800:]
 
 
-def test_a_storm_of_reloads_ends_in_the_last_file():
+def test_rapid_reloads_end_with_the_last_file():
     server = Server(QUIET)
     for i in range(30):
         write(server.config_path, OTHER if i % 2 else QUIET)
@@ -478,7 +480,7 @@ def test_a_storm_of_reloads_ends_in_the_last_file():
 # ---- clients and listeners ----
 
 
-def test_a_client_that_hangs_up_in_mid_answer_does_not_end_the_process():
+def test_client_disconnect_during_response_is_survived():
     server = Server(QUIET)
     post_alerts(
         server.port, *[alert(f"A{i}", annotations={"text": "x" * 2000}) for i in range(500)]
@@ -495,7 +497,7 @@ def test_a_client_that_hangs_up_in_mid_answer_does_not_end_the_process():
     assert server.stop() == 0
 
 
-def test_the_service_manager_hears_ready_and_stopping():
+def test_systemd_is_notified_of_ready_and_stopping():
     path = os.path.join(scratch(), "notify")
     manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     manager.bind(path)
@@ -511,7 +513,7 @@ def test_inherited_listeners_are_served():
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
     first, second = socket.create_server(("127.0.0.1", 0)), socket.create_server(("127.0.0.1", 0))
-    # Popen gives the variables no chance to name the child's own pid: a small launcher does.
+    # Popen cannot put the child's PID into its environment, so a small launcher does that.
     launcher = (
         "import os, sys; a = int(sys.argv[1]); b = int(sys.argv[2]); os.dup2(a, 30); os.dup2(b, 31); os.dup2(30, 3);"
         " os.dup2(31, 4); os.environ.update(LISTEN_PID=str(os.getpid()), LISTEN_FDS='2');"
@@ -542,7 +544,7 @@ def test_inherited_listeners_are_served():
     assert process.stop() == 0
 
 
-def test_without_inherited_listeners_the_flag_is_an_error():
+def test_socket_activation_without_listeners_is_an_error():
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
     code, _, err = run(
@@ -558,7 +560,7 @@ def test_without_inherited_listeners_the_flag_is_an_error():
 
 
 def listening(addresses):
-    """The started process and the ports that it logged for the addresses given."""
+    """Starts a server on the given addresses. Returns the process and the ports that it logged."""
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
     process = Process(
@@ -606,7 +608,7 @@ def test_ipv6_and_both_families_are_served():
     host, _, port = six.rpartition(":")
     assert host == "[::1]", six
     assert call(int(port), "GET", "/-/healthy", host="::1")[0] == 200
-    # Somebody else may have that port on IPv4; not time and again.
+    # Another process may hold that port on IPv4, so try several ports.
     others = (int(listening(["[::1]:0"])[1][0].rpartition(":")[2]) for _ in range(3))
     assert refused(int(port)) or any(refused(p) for p in others), (
         "the listener of ::1 answers on IPv4"
@@ -615,13 +617,13 @@ def test_ipv6_and_both_families_are_served():
     assert host == "[::]", both
     assert call(int(port), "GET", "/-/healthy", host="::1")[0] == 200
     assert call(int(port), "GET", "/-/healthy", host="127.0.0.1")[0] == 200
-    for every in ("0.0.0.0:0", "[::]:0"):  # as in Go, each stands for both
+    for every in ("0.0.0.0:0", "[::]:0"):  # As in Go, either wildcard covers both families.
         port = int(listening([every])[1][0].rpartition(":")[2])
         for host in ("127.0.0.1", "::1"):
             assert call(port, "GET", "/-/healthy", host=host)[0] == 200, (every, host)
 
 
-def test_the_mesh_is_reached_by_both_families():
+def test_gossip_is_reachable_over_ipv4_and_ipv6():
     need_ipv6()
     for every in (":%d", "0.0.0.0:%d", "[::]:%d", "somename:%d"):
         port = free_port()
@@ -672,7 +674,7 @@ PROCESS = (
 )
 
 
-def test_every_metric_of_upstream_is_there_and_the_process_ones_are_true():
+def test_upstream_metrics_exist_and_process_metrics_are_right():
     sink = Sink()
     server = Server(CONFIG % sink.url)
     post_alerts(server.port, alert("One"))
@@ -699,7 +701,7 @@ def test_every_metric_of_upstream_is_there_and_the_process_ones_are_true():
     ]
     assert got['alertmanager_alerts_received_total{status="firing",version="v2"}'] == 1
     assert got["alertmanager_cluster_enabled"] == 0
-    # promtool is the judge of the text itself.
+    # promtool validates the exposition format.
     text = call(server.port, "GET", "/metrics")[2]
     code, out, err = run(["promtool", "check", "metrics"], stdin=text)
     broken = [
@@ -713,7 +715,7 @@ def test_every_metric_of_upstream_is_there_and_the_process_ones_are_true():
 # ---- prefixes, limits, flags ----
 
 
-def test_prefixes_and_external_url_lead_to_each_other():
+def test_route_prefix_and_external_url_are_consistent():
     def location(port, path):
         status, headers, _ = call(port, "GET", path)
         return status, headers.get("location")
@@ -744,10 +746,11 @@ def test_prefixes_and_external_url_lead_to_each_other():
     assert call(port, "GET", "/alerts/api/v2/alerts")[0] == 200
     port = start(
         "--web.external-url=http://am.example:9999/path/", "--web.route-prefix="
-    )  # a chart's empty value
+    )  # A Helm chart may pass an empty value.
     wait_for("ready", lambda: call(port, "GET", "/path/-/ready")[0] == 200)
     assert location(port, "/") == (302, "/path")
-    write(config, "scrape_configs: []\n")  # without alerts a path will do, as for Prometheus
+    # Without alerting, a bare path is valid, as in Prometheus.
+    write(config, "scrape_configs: []\n")
     port = start("--web.external-url=/prometheus/", f"--storage.tsdb.path={scratch()}")
     wait_for("ready", lambda: call(port, "GET", "/prometheus/-/ready")[0] == 200)
     assert location(port, "/") == (302, "/prometheus")
@@ -766,7 +769,7 @@ def test_prefixes_and_external_url_lead_to_each_other():
     wait_for("ready", lambda: call(port, "GET", "/-/ready")[0] == 200)
 
 
-def test_the_external_url_reaches_the_notification():
+def test_external_url_appears_in_notifications():
     sink = Sink()
     server = Server(
         CONFIG % sink.url,
@@ -785,7 +788,7 @@ def test_the_external_url_reaches_the_notification():
     )
 
 
-def test_gets_beyond_the_limit_are_refused_in_upstreams_words():
+def test_gets_over_the_limit_are_rejected_as_upstream():
     server = Server(QUIET, extra=["--web.get-concurrency=1"])
     post_alerts(server.port, *[alert(f"A{i}") for i in range(300)])
     refusals, stop = [], threading.Event()
@@ -815,7 +818,7 @@ def test_gets_beyond_the_limit_are_refused_in_upstreams_words():
     assert call(server.port, "GET", "/-/healthy")[0] == 200
 
 
-def test_a_burst_of_clients_that_half_close_is_answered_without_exception():
+def test_half_closing_clients_all_get_responses():
     server = Server(QUIET)
     body = json.dumps([alert("A")])
     requests = [
@@ -867,7 +870,7 @@ def test_paths_are_cleaned_as_upstream_does():
         assert (status, headers.get("location")) == (307, clean), (dirty, status, headers)
 
 
-def test_metrics_are_compressed_for_who_asks():
+def test_metrics_are_compressed_on_request():
     server = Server(QUIET)
     status, headers, body = call(
         server.port, "GET", "/metrics", headers={"Accept-Encoding": "gzip"}
@@ -882,7 +885,7 @@ def test_metrics_are_compressed_for_who_asks():
     assert "content-encoding" not in call(server.port, "GET", "/metrics")[1]
 
 
-def test_the_query_log_has_a_client_of_ipv6_without_brackets():
+def test_query_log_has_ipv6_client_without_brackets():
     need_ipv6()
     log, port = scratch() + "/queries", free_port()
     Server(
@@ -894,11 +897,11 @@ def test_the_query_log_has_a_client_of_ipv6_without_brackets():
     assert line["httpRequest"]["clientIP"] == "::1", line
 
 
-def test_the_longest_timeout_does_not_overflow():
+def test_maximum_timeout_does_not_overflow():
     assert Server(QUIET, extra=["--web.timeout=2562047h47m16.854775807s"]).stop() == 0
 
 
-def test_every_unknown_feature_counts():
+def test_every_unknown_feature_is_detected():
     folder = scratch()
     write(f"{folder}/c.yml", QUIET)
     code, _, err = run(
@@ -913,10 +916,10 @@ def test_every_unknown_feature_counts():
     assert code == 1 and "unknown option 'clasic-mode'" in err, (code, err)
 
 
-def test_a_request_that_takes_too_long_is_answered_503():
+def test_request_timeout_returns_503():
     server = Server(QUIET, extra=["--web.timeout=300ms"])
     os.unlink(server.config_path)
-    os.mkfifo(server.config_path)  # a reload now waits until somebody writes
+    os.mkfifo(server.config_path)  # A reload now blocks until the FIFO is written.
     began = time.monotonic()
     status, _, body = call(server.port, "POST", "/-/reload")
     took = time.monotonic() - began
@@ -928,7 +931,7 @@ def test_a_request_that_takes_too_long_is_answered_503():
     wait_for("the reload ends", lambda: "receiver: other" in config_in_force(server))
 
 
-def test_wrong_flags_exit_1_in_kingpins_words():
+def test_invalid_flags_exit_1_with_kingpin_messages():
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
     for flags, text in (
@@ -1003,7 +1006,7 @@ def test_wrong_flags_exit_1_in_kingpins_words():
         assert code == 1 and text in err and "level=ERROR" in err, (flags, code, err)
 
 
-def test_files_of_arguments_are_read_as_kingpin_reads_them():
+def test_argument_files_are_parsed_as_in_kingpin():
     folder = scratch()
     write(folder + "/alertmanager.yml", QUIET)
     write(folder + "/outer", "# Windows wrote this\r\n \t\r\n--config.check\r\n@inner\r\n")
@@ -1020,7 +1023,7 @@ def test_files_of_arguments_are_read_as_kingpin_reads_them():
         assert code == 1 and text in err, (words, err)
 
 
-def test_config_check_says_what_would_run():
+def test_config_check_reports_what_would_run():
     folder = scratch()
     good, bad = os.path.join(folder, "good.yml"), os.path.join(folder, "bad.yml")
     write(good, QUIET)
@@ -1028,7 +1031,9 @@ def test_config_check_says_what_would_run():
     code, out, err = run(
         [TOCSIN, "--config.check", f"--config.file={good}", f"--storage.path={folder}/data"]
     )
-    assert code == 0 and "alert half: yes" in out and "Prometheus half: no" in out, (code, out, err)
+    assert (
+        code == 0 and "Alertmanager component: yes" in out and "Prometheus component: no" in out
+    ), (code, out, err)
     assert not os.path.exists(f"{folder}/data"), "a check leaves nothing behind"
     code, _, err = run(
         [TOCSIN, "--config.check", f"--config.file={bad}", f"--storage.path={folder}/data"]
@@ -1040,10 +1045,10 @@ def test_config_check_says_what_would_run():
             assert code == 1 and "level=ERROR" in err, (flag, path, err)
 
 
-def test_config_check_names_what_another_user_left():
+def test_config_check_reports_files_of_another_user():
     folder, program = scratch(), os.path.join(scratch(), "tocsin")
     if os.getuid() != 0:
-        return  # root alone can be somebody else
+        return  # Only root can switch users.
     shutil.copy(TOCSIN, program)
     write(f"{folder}/c.yml", QUIET + "scrape_configs: []\n")
     for path in (folder, os.path.dirname(program)):
@@ -1074,9 +1079,9 @@ def test_config_check_names_what_another_user_left():
         )
 
 
-def test_what_another_user_left_keeps_out_no_silence_and_still_a_second_process():
+def test_other_users_files_allow_silences_and_keep_the_lock():
     if os.getuid() != 0:
-        return  # root alone can be somebody else
+        return  # Only root can switch users.
     first, program = Server(QUIET, preexec=lambda: os.umask(0o022)), shutil.copy(TOCSIN, scratch())
     silence = {
         "matchers": [{"name": "a", "value": "b", "isRegex": False}],
@@ -1099,7 +1104,7 @@ def test_what_another_user_left_keeps_out_no_silence_and_still_a_second_process(
     )
 
 
-def test_closed_standard_files_and_stray_signals_do_no_harm():
+def test_closed_stdio_and_stray_signals_are_harmless():
     server = Server(QUIET, preexec=lambda: os.closerange(0, 3))
     assert [os.readlink(f"/proc/{server.pid}/fd/{fd}") for fd in range(3)] == ["/dev/null"] * 3
     for signo in (signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGXFSZ, signal.SIGRTMAX):
@@ -1107,7 +1112,7 @@ def test_closed_standard_files_and_stray_signals_do_no_harm():
     assert server.stop() == 0
 
 
-def test_with_too_few_files_the_start_ends_and_says_so():
+def test_low_descriptor_limit_fails_start_with_error():
     server = Server(QUIET)
     needed = len(os.listdir(f"/proc/{server.pid}/fd"))
     for limit in (8, needed):
@@ -1122,7 +1127,7 @@ def test_with_too_few_files_the_start_ends_and_says_so():
         )
 
 
-def test_secrets_of_all_sections_are_tried_when_the_file_is_loaded():
+def test_secrets_of_all_sections_are_checked_on_load():
     folder = scratch()
     write(f"{folder}/token", "t")
     write(f"{folder}/jobs.yml", "scrape_configs: [{job_name: far, tls_config: {ca_file: lost}}]")
@@ -1142,7 +1147,7 @@ remote_write: [{url: "http://127.0.0.1:1", http_headers: {a: {files: [lost]}}}]
         "the line that scripts wait for",
         lambda: "Server is ready to receive web requests." in server.output(),
     )
-    assert sorted(re.findall(r"A secret cannot be read.* field=(\S+)", server.output())) == [
+    assert sorted(re.findall(r"Failed to read a secret file.* field=(\S+)", server.output())) == [
         "alerting.alertmanagers[0].authorization.credentials_file",
         "remote_write[0].http_headers.a.files",
         "scrape_configs[far].tls_config.ca_file",
@@ -1159,7 +1164,7 @@ remote_write: [{url: "http://127.0.0.1:1", http_headers: {a: {files: [lost]}}}]
     assert code == 0 and f"password_file: open {folder}/lost" in err, err
 
 
-def test_what_cannot_work_ends_start_and_check_alike_in_one_line():
+def test_invalid_setup_fails_start_and_check_with_one_line():
     folder = scratch()
     os.symlink("nowhere/x", f"{folder}/link")
     write(f"{folder}/c.yml", QUIET + "scrape_configs: []\n")
@@ -1198,7 +1203,7 @@ def test_what_cannot_work_ends_start_and_check_alike_in_one_line():
             ), (flags, mode, err)
 
 
-def test_roles_try_their_folder_at_the_start_and_log_as_thanos():
+def test_roles_check_directory_at_start_and_log_as_thanos():
     folder = scratch()
     for role in ("compact", "store"):
         code, _, err = run(
@@ -1215,7 +1220,7 @@ def test_roles_try_their_folder_at_the_start_and_log_as_thanos():
         ), (role, code, err)
 
 
-def test_the_metric_of_the_build_names_the_commit():
+def test_build_info_metric_names_the_commit():
     commit = re.search(r"revision: (.*)\)", run([TOCSIN, "--version"])[1])[1]
     assert any(
         name.startswith("tocsin_build_info") and f'revision="{commit}"' in name
@@ -1223,7 +1228,7 @@ def test_the_metric_of_the_build_names_the_commit():
     )
 
 
-def test_metrics_are_asked_for_safely_while_a_start_fails():
+def test_scraping_metrics_during_failed_start_is_safe():
     first = Server(QUIET)
 
     def ask(server):
@@ -1236,7 +1241,7 @@ def test_metrics_are_asked_for_safely_while_a_start_fails():
     for storage, flags in 3 * [
         (first.folder, []),
         (None, [f"--grpc-address=127.0.0.1:{first.port}"]),
-    ]:  # one half fails, or the other
+    ]:  # Each case makes one of the two components fail.
         server = Server(
             QUIET + "scrape_configs: []\n",
             storage=storage,
@@ -1253,7 +1258,7 @@ def test_metrics_are_asked_for_safely_while_a_start_fails():
         ), server.output()[:3000]
 
 
-def test_a_taken_port_is_an_error_at_start():
+def test_port_in_use_fails_start():
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         server = Server(QUIET, port=port, wait=False)
@@ -1263,7 +1268,7 @@ def test_a_taken_port_is_an_error_at_start():
         )
 
 
-def test_config_check_fails_where_a_start_or_a_notification_would_and_only_there():
+def test_config_check_fails_only_if_start_or_notify_would():
     folder = scratch()
 
     def check(more, *flags):
@@ -1307,10 +1312,10 @@ def test_config_check_fails_where_a_start_or_a_notification_would_and_only_there
     assert code == 1 and "not a directory" in err, err
 
 
-def test_a_reload_counts_the_receivers_in_use_and_names_the_half_that_would_go():
+def test_reload_counts_receivers_and_names_removed_component():
     server = Server(QUIET)
     write(server.config_path, "route: {receiver: b}\nreceivers: [{name: a}, {name: b}]\n")
     assert call(server.port, "POST", "/-/reload")[0] == 200
     assert samples(server.port)["alertmanager_receivers"] == 1
     write(server.config_path, "scrape_configs: []\n")
-    assert b"would remove the alert half" in call(server.port, "POST", "/-/reload")[2]
+    assert b"would remove the Alertmanager component" in call(server.port, "POST", "/-/reload")[2]

@@ -1,7 +1,9 @@
-"""Servers that judge what a sender does: HTTP gates with and without TLS, proxies, and a certificate authority by openssl.
+"""Local servers that verify a client's requests: HTTP and HTTPS servers (Gate), proxies, and a
+certificate authority that uses openssl.
 
-A gate lets a request pass when its check finds nothing wrong and answers 403 otherwise. What passed and what was refused, a
-failed TLS handshake too, is kept for the test to read."""
+A Gate accepts a request if its check returns no error, and otherwise responds with 403. It records
+accepted requests, rejected requests and failed TLS handshakes for the test.
+"""
 
 import http.client
 import http.server
@@ -14,7 +16,7 @@ from harness import run, scratch
 
 
 def write(path, text):
-    """Replaces the file as a whole, as mounted secrets are."""
+    """Replaces the file atomically, as Kubernetes does with mounted secrets."""
     with open(path + ".new", "w", encoding="utf-8") as f:
         f.write(text)
     os.rename(path + ".new", path)
@@ -57,7 +59,7 @@ class Authority:
         assert code == 0, err
 
     def issue(self, name, san="DNS:localhost,IP:127.0.0.1", usage=None):
-        """(certificate, key), files."""
+        """Issues a certificate and returns the paths (certificate, key)."""
         crt, key, csr, ext = (
             os.path.join(self.folder, name + s) for s in (".crt", ".key", ".csr", ".ext")
         )
@@ -132,7 +134,9 @@ class Request:
 
 
 class Gate:
-    """check(request) gives what is wrong with it or None; answer(request) gives (status, headers, body) for what passed."""
+    """An HTTP server that verifies requests. check(request) returns an error or None.
+    answer(request) returns (status, headers, body) for an accepted request.
+    """
 
     def __init__(self, check=None, tls=None, answer=None):
         self.check, self.tls, self.answer = check, tls, answer
@@ -200,7 +204,9 @@ class Gate:
 
 
 class Proxy(Gate):
-    """Sends everything it is asked for to the gate `to`, whatever the name; tunnels are checked by connect_check(handler)."""
+    """A proxy that forwards every request to the Gate `to`, regardless of the host name.
+    connect_check(handler) verifies CONNECT requests.
+    """
 
     def __init__(self, to, check=None, connect_check=None, tls=None):
         super().__init__(check=check, tls=tls, answer=self.forward)

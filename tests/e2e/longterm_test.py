@@ -1,8 +1,14 @@
-"""The four Thanos manifests of a guide to high availability, as processes on a bucket that speaks S3: two servers with their sidecars, two store gateways, two
-queriers, a compactor. A week passes (without --long: 56 hours), two hours at a time. A sidecar is lost, the bucket is away, the compactor is killed 50 times
-(8) at work. Every answer is whole or says that it is not, and in the end every block can be read and no sample is missing.
+"""Runs the four Thanos manifests of a high availability guide as processes on an S3 bucket: two
+servers with sidecars, two store gateways, two queriers and a compactor.
 
-The command lines are the guide's, with a folder for each volume and a free port for each port. HASTE is what is added, so that a week takes minutes."""
+The test simulates 56 hours (a week with --long) in steps of two hours. A sidecar is killed, the
+bucket becomes unavailable, and the compactor is killed 8 times (50 with --long) while it works.
+Every query result must be complete or carry a warning. At the end, every block must be readable and
+no sample may be missing.
+
+The command lines are the guide's, with a directory for each volume and a free port for each port.
+HASTE holds the extra flags that make a week pass in minutes.
+"""
 
 import os
 import random
@@ -52,7 +58,7 @@ HASTE = {
 
 
 class Pod:
-    """Has its own files and ports, and its name as its key to the bucket."""
+    """A pod with its own files and ports. Its name is its access key for the bucket."""
 
     def __init__(self, name, s3, name_server):
         self.root, self.containers = scratch(), {}
@@ -91,7 +97,9 @@ class Pod:
 
 
 class DeadlyS3(S3):
-    """Kills the compactor at random ones of the requests that it makes at work, with the request done or not. At random times it would mostly be idle."""
+    """Kills the compactor at a random one of its bucket requests, before or after the request takes
+    effect. A kill at a random time would usually find it idle.
+    """
 
     def __init__(self):
         super().__init__()
@@ -138,7 +146,7 @@ class World:
         self.asker = threading.Thread(target=self.keep_asking, daemon=True)
         self.compactor.start("compact")
         self.deploy(self.servers, "prometheus", 9090)
-        self.write(HOUR + 2 * STEP)  # from now on, every two hours cut a block
+        self.write(HOUR + 2 * STEP)  # From now on, a block is cut every two hours.
         self.deploy(self.servers, "sidecar", 10902)
         self.deploy(self.stores, "store", 10902)
         self.deploy(self.queriers, "query", 9090)
@@ -153,7 +161,7 @@ class World:
         )
 
     def wait(self, what, condition):
-        """Meanwhile a compactor that was killed is started again."""
+        """Waits for a condition, and restarts the compactor if it is killed during the wait."""
 
         def restart_and_look():
             if self.compactor.containers["compact"].p.poll() == -9:
@@ -177,7 +185,9 @@ class World:
         self.now += seconds
 
     def ask(self, querier, end, store=None):
-        """Whether all samples before `end` are there, and no others; whether there are warnings."""
+        """Returns whether the result has exactly the samples before `end`, and whether it has
+        warnings.
+        """
         query = {"query": f"m[{end - self.start}s]", "time": end - 1}
         if store:
             query["storeMatch[]"] = f'{{__address__="127.0.0.1:{store.ports[10901]}"}}'
@@ -197,7 +207,9 @@ class World:
         self.wait(f"an answer that is {kind}", lambda: kind in self.answers[before:])
 
     def settle(self):
-        """What takes minutes of two real hours: the block that was cut is shipped, and the gateways see it."""
+        """Waits until the new block is uploaded and the store gateways have loaded it. In
+        production this takes a few minutes of every two hours.
+        """
         for querier, store in zip(self.queriers, self.stores):
             self.wait(
                 "the block in the gateways",
@@ -211,19 +223,19 @@ class World:
             self.settle()
 
 
-def test_nothing_is_lost_and_no_answer_is_wrong_unsaid():
+def test_no_samples_are_lost_and_partial_results_warn():
     need_own_mounts()
     w = World()
     w.pass_hours(12)
 
-    w.servers[0].containers["sidecar"].kill()  # for longer than its server keeps blocks
+    w.servers[0].containers["sidecar"].kill()  # It stays down longer than the retention.
     w.pass_hours(8)
     w.deploy(w.servers[:1], "sidecar", 10902)
     w.pass_hours(8)
 
     w.s3.away = True
     w.write(BLOCK)
-    for pod in w.stores:  # they know nothing, and can ask nobody
+    for pod in w.stores:  # They have no cached state and cannot reach the bucket.
         pod.start("store")
     w.await_answer("partial")
     w.wait("requests to a bucket that is away", lambda: w.s3.refused > 20)

@@ -1,4 +1,6 @@
-"""Against a real S3 server, if `minio` is on the PATH: over TLS and without, with each kind of encryption, blocks go up in parts, are compacted, and are read."""
+"""Tests against a real S3 server, if `minio` is on the PATH. Blocks are uploaded in parts,
+compacted and read, with and without TLS and with each kind of server-side encryption.
+"""
 
 import base64
 import json
@@ -80,7 +82,7 @@ def there_and_back(tls, **more):
         lambda: shipper.output().count("upload new block") == 6 or "WARN" in shipper.output(),
         deadline=120,
     )
-    assert "-6&#34;</ETag>" in minio.curl()[1], shipper.output()  # of six parts
+    assert "-6&#34;</ETag>" in minio.curl()[1], shipper.output()  # The upload had six parts.
     for _ in ("compacts", "deletes"):
         code, said = compact(bucket)
         assert code == 0, said
@@ -103,22 +105,22 @@ def there_and_back(tls, **more):
     assert code == 1 and "SignatureDoesNotMatch" in said, said
 
 
-def test_plain_with_the_region_found():
+def test_plain_http_with_region_discovery():
     there_and_back(False, put_user_metadata={"team": "a  b"})
 
 
-def test_with_the_servers_key_and_old_lists():
+def test_sse_s3_with_list_objects_v1():
     there_and_back(True, sse_config={"type": "SSE-S3"}, list_objects_version="v1")
 
 
-def test_with_a_key_of_kms():
+def test_sse_kms_encryption():
     there_and_back(
         True,
         sse_config={"type": "SSE-KMS", "kms_key_id": "key", "kms_encryption_context": {"a": "b"}},
     )
 
 
-def test_with_our_own_key():
+def test_sse_c_encryption():
     key = os.path.join(scratch(), "key")
     with open(key, "wb") as f:
         f.write(bytes(range(32)))

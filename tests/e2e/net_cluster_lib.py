@@ -1,14 +1,17 @@
-"""A cluster whose members have machines of their own: network namespaces (net_lib.py), so that their network can be cut."""
+"""A cluster whose members run in separate network namespaces (net_lib.py), so that tests can
+partition it.
+"""
 
 from cluster_lib import *
 from net_lib import Network, bind, enter, own_mounts
 
-NET = f"10.{214 + os.getpid() // 250 % 20}.{os.getpid() % 250}"  # another one for each test that runs at the same time
+# The subnet depends on the PID, so that concurrent tests do not collide.
+NET = f"10.{214 + os.getpid() // 250 % 20}.{os.getpid() % 250}"
 PORT, WEB = 9094, 9093
 
 
 def into(space, resolv=None):
-    """What a child does before it becomes the node: into the namespace, and with a resolv.conf of its own."""
+    """Returns a preexec function that enters the namespace and mounts a private resolv.conf."""
 
     def before():
         enter(space)

@@ -1,5 +1,7 @@
-"""Machines of a test: network namespaces behind one bridge, children that start inside of one, a name server that answers what the
-test wants, a disk that can be filled. Tests are skipped without root or the ip program."""
+"""Simulated hosts for tests: network namespaces on one bridge, child processes inside them, a
+programmable DNS server, and a disk that can be filled. Tests are skipped without root or the ip
+program.
+"""
 
 import atexit
 import ctypes
@@ -20,7 +22,9 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def ip(*args, space=None, check=True):
-    """In a namespace, if one is named; ip's own -n wants to change the mounts of /, which a chroot does not allow."""
+    """Runs ip, in a namespace if one is given. `ip -n` is not used, because it changes the mount
+    propagation of /, which fails in a chroot.
+    """
     done = subprocess.run(
         ["ip", *args],
         capture_output=True,
@@ -32,7 +36,9 @@ def ip(*args, space=None, check=True):
 
 
 class Network:
-    """A bridge that has `net`.1 here, and `count` namespaces behind it; the i-th has `net`.(10 + i)."""
+    """A bridge with the host address `net`.1 and `count` attached namespaces. Namespace i has the
+    address `net`.(10 + i).
+    """
 
     made = 0
 
@@ -57,12 +63,14 @@ class Network:
             self.give(i, f"{net}.{10 + i}")
 
     def give(self, i, address):
-        """The i-th namespace has this address and no other."""
+        """Makes this the only address of namespace i."""
         ip("addr", "flush", "dev", "eth0", "scope", "global", space=self.spaces[i])
         ip("addr", "add", f"{address}/24", "dev", "eth0", space=self.spaces[i])
 
     def rules(self, i, *rules):
-        """What namespace i drops of what comes in; none: all is let in."""
+        """Sets the rules by which namespace i drops incoming packets. Without rules, it accepts
+        everything.
+        """
         text = "flush ruleset\n"
         if rules:
             text += "table inet t {\n chain in {\n type filter hook input priority 0;\n"
@@ -86,27 +94,30 @@ class Network:
             ip("netns", "del", space, check=False)
         ip("link", "del", self.bridge, check=False)
         self.spaces = []
-        # ip mounts the folder over itself for the first namespace and leaves it so: a chroot could not be removed.
+        # ip bind-mounts this directory for the first namespace and never unmounts it, which would
+        # prevent the removal of a chroot.
         if os.path.isdir(NAMES) and not os.listdir(NAMES):
             _libc.umount(os.fsencode(NAMES))
 
 
 def enter(space):
-    """For preexec: into the network namespace."""
+    """Enters the network namespace. Call it from a preexec function."""
     with open(f"{NAMES}/{space}", "rb") as f:
         if _libc.setns(f.fileno(), CLONE_NEWNET):
             os._exit(90)
 
 
 def _nothing_is_shared():
-    """But where ip keeps the names of namespaces."""
+    """Returns whether no mount is shared, except the directory where ip keeps namespace names."""
     with open("/proc/1/mountinfo", encoding="utf-8") as f:
         return not any(" shared:" in line and NAMES not in line.split()[4] for line in f)
 
 
 def own_mounts():
-    """For preexec: what is mounted from here on is seen by this child only. In a chroot whose root is no mount point the kernel
-    cannot be asked for that; it holds where no mount of the machine is shared."""
+    """Makes later mounts private to this child. Call it from a preexec function. In a chroot whose
+    root is not a mount point, propagation cannot be changed; mounts are then private only if the
+    host has no shared mount.
+    """
     if _libc.unshare(CLONE_NEWNS) or (
         _libc.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None) and not _nothing_is_shared()
     ):
@@ -119,7 +130,7 @@ def need_own_mounts():
 
 
 def bind(source, target, read_only=False):
-    """For preexec, after own_mounts()."""
+    """Bind-mounts source on target. Call it from a preexec function, after own_mounts()."""
     source, target = os.fsencode(source), os.fsencode(target)
     if _libc.mount(source, target, None, MS_BIND, None) or (
         read_only and _libc.mount(b"none", target, None, MS_BIND | MS_REMOUNT | MS_RDONLY, None)
@@ -155,7 +166,9 @@ class Tmpfs:
 
 
 class Resolver:
-    """Answers A questions with the addresses that find(name) gives, SRV ones with its (name, port); nothing for AAAA; None: there is no such name."""
+    """A DNS server. find(name) returns the addresses for an A query, the (name, port) pairs for an
+    SRV query, or None for NXDOMAIN. AAAA queries get an empty response.
+    """
 
     def __init__(self, host, find):
         self.find, self.closed = find, False

@@ -1,4 +1,6 @@
-"""Notifications to receivers that behave, that fail and that hang: who is told, how often, and what the metrics say."""
+"""Tests notifications to receivers that succeed, fail or hang: which receivers are notified, how
+often, and what the metrics report.
+"""
 
 import re
 import struct
@@ -17,7 +19,9 @@ route:
 
 
 def routed(receivers, interval="1s"):
-    """A configuration with a receiver for each (name, webhook options as YAML flow); the alert's label `to` chooses."""
+    """Returns a configuration with one receiver for each (name, webhook options in YAML flow
+    style). The alert's `to` label selects the receiver.
+    """
     text = HEAD % {"interval": interval}
     for name, _ in receivers:
         text += f"  - {{matchers: ['to=\"{name}\"'], receiver: {name}}}\n"
@@ -37,7 +41,7 @@ def count(server, name, receiver, reason=None):
 NAMES = "--enable-feature=receiver-name-in-metrics"
 
 
-# ---- one call for each thing that happened ----
+# One notification for each state change
 
 
 def test_one_firing_and_one_resolved_call_with_complete_bodies():
@@ -63,7 +67,8 @@ def test_one_firing_and_one_resolved_call_with_complete_bodies():
         x["endsAt"] = rfc3339(time.time() - 1)
     post_alerts(server.port, a, b)
     wait_for("the resolved call", lambda: len(sink.calls) >= 2)
-    # A second alert's call comes two intervals later: had anything more been said about the first, it would be here.
+    # The second alert is notified two intervals later. Any further notification for the first alert
+    # would have arrived by then.
     post_alerts(server.port, alert("Marker", {"to": "hook"}))
     wait_for(
         "the marker", lambda: any(x["groupLabels"]["alertname"] == "Marker" for x in sink.bodies())
@@ -129,7 +134,7 @@ def test_one_firing_and_one_resolved_call_with_complete_bodies():
     ]
 
 
-def test_a_receiver_that_recovers_hears_of_a_group_once():
+def test_recovered_receiver_gets_a_group_once():
     sink = Sink(answer=lambda n, path, body: 500 if n < 3 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])
     post_alerts(server.port, alert("A", {"to": "hook"}))
@@ -149,7 +154,7 @@ def test_a_receiver_that_recovers_hears_of_a_group_once():
     )
 
 
-def test_the_outage_of_a_receiver_is_followed_by_one_message_for_each_group():
+def test_receiver_outage_ends_with_one_message_per_group():
     down = threading.Event()
     down.set()
     sink = Sink(answer=lambda n, path, body: 503 if down.is_set() else 200)
@@ -181,11 +186,11 @@ def test_the_outage_of_a_receiver_is_followed_by_one_message_for_each_group():
     assert sorted(firing) == sorted(f"G{i}" for i in range(10, 50)), sorted(firing)
 
 
-# ---- how each failure counts ----
+# How each kind of failure is counted
 
 
 class Scripted:
-    """A receiver that does to each path what its script says; keeps when it was called."""
+    """A receiver with a scripted behavior for each path. It records the time of each request."""
 
     def __init__(self):
         self.calls, self.lock = {}, threading.Lock()
@@ -289,7 +294,8 @@ class Scripted:
             return len([c for c in self.calls.get(path, []) if c[0] < until])
 
 
-# path, more options, is it tried again, reason of the failure (None: it counts as delivered)
+# Each entry is (path, extra options, whether it is retried, failure reason). A reason of None means
+# that the notification counts as delivered.
 OUTCOMES = [
     ("status/200", "", False, None),
     ("status/204", "", False, None),
@@ -311,7 +317,7 @@ OUTCOMES = [
     ("hang", ", timeout: 500ms", True, "other"),
     ("huge/200", "", False, None),
     ("huge/500", "", True, "serverError"),
-    ("endless", "", False, None),  # it has said 200
+    ("endless", "", False, None),  # The status 200 was already received.
 ]
 
 
@@ -324,12 +330,13 @@ def resident_mb(server):
         return next(int(l.split()[1]) // 1024 for l in f if l.startswith("VmRSS"))
 
 
-def test_every_kind_of_answer_is_retried_and_counted_as_it_should():
+def test_each_response_kind_is_retried_and_counted_correctly():
     sink = Scripted()
     receivers = [
         (receiver_of(p), '{url: "%s/%s"%s}' % (sink.url, p, more)) for p, more, _, _ in OUTCOMES
     ]
-    # The interval bounds a flush (10 s at least): by its end what was tried again has failed.
+    # A flush times out after the group interval (at least 10 s), so all retries have failed by
+    # then.
     server = Server(
         routed(receivers, interval="10s"),
         extra=[NAMES],
@@ -340,7 +347,7 @@ def test_every_kind_of_answer_is_retried_and_counted_as_it_should():
     most, flushed = (
         base,
         time.monotonic() + 9.5,
-    )  # the next flush, which tries everything again, is later
+    )  # The next flush, which retries everything, comes later.
     end = flushed + 2
     while time.monotonic() < end:
         most = max(most, resident_mb(server))
@@ -386,11 +393,11 @@ def test_every_kind_of_answer_is_retried_and_counted_as_it_should():
     assert server.stop() == 0
 
 
-# ---- nobody starves ----
+# Fairness between receivers
 
 
 class Blackhole:
-    """Takes connections as far as the kernel does, and never says a word."""
+    """A listener that lets the kernel complete connections but never responds."""
 
     def __init__(self, backlog):
         self.socket = socket.socket()
@@ -399,9 +406,9 @@ class Blackhole:
         self.url = f"http://127.0.0.1:{self.socket.getsockname()[1]}/"
 
 
-def test_dead_hosts_among_many_receivers_starve_nobody():
+def test_dead_hosts_do_not_starve_other_receivers():
     sink, holes = Sink(), [Blackhole(1024), Blackhole(0), Blackhole(1024)]
-    # Two of them swallow 300 groups, one refuses to connect at all once its queue is full.
+    # Two hosts absorb 300 groups. One stops accepting connections when its backlog is full.
     receivers = [(f"dead{i}", '{url: "%s"}' % hole.url) for i, hole in enumerate(holes)]
     receivers += [(f"live{i}", '{url: "%s%d"}' % (sink.url, i)) for i in range(50)]
     server = Server(routed(receivers))
@@ -427,7 +434,7 @@ def test_dead_hosts_among_many_receivers_starve_nobody():
     assert server.stop() == 0 and time.monotonic() - began < 9
 
 
-def test_a_group_that_fails_does_not_delay_others_of_its_receiver():
+def test_failing_group_does_not_delay_others_of_its_receiver():
     sink = Sink(answer=lambda n, path, body: 500 if b'"alertname":"Bad"' in body else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]))
     post_alerts(server.port, alert("Bad", {"to": "hook"}))
@@ -446,8 +453,8 @@ def test_a_group_that_fails_does_not_delay_others_of_its_receiver():
     assert good() == sorted(f"Good{i}" for i in range(20)), good()
 
 
-def test_what_failed_once_is_sent_by_the_next_flush():
-    """Not retried within a flush is not forgotten: the next interval tries again."""
+def test_failed_notification_is_sent_by_the_next_flush():
+    """A failure that is not retried within a flush is still retried at the next group interval."""
     sink = Sink(answer=lambda n, path, body: 404 if n == 0 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])
     post_alerts(server.port, alert("A", {"to": "hook"}))

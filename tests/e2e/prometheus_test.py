@@ -1,4 +1,6 @@
-"""Debian's Prometheus with a rule that fires and then resolves -> tocsin -> a webhook: one call each, bodies complete."""
+"""Debian's Prometheus sends tocsin an alert that fires and then resolves. The webhook must receive
+one complete notification for each change.
+"""
 
 import http.server
 import os
@@ -35,7 +37,7 @@ groups:
 """
 
 
-def test_prometheus_fires_and_resolves_through_to_one_webhook_call_each():
+def test_prometheus_alert_fires_and_resolves_once_each():
     sink, folder, target = Sink(), scratch(), free_port()
     server = Server(ALERT_CONFIG % sink.url)
     rules = os.path.join(folder, "rules.yml")

@@ -1,4 +1,6 @@
-"""Queries that mean harm, and the fate of queries: limits, the queue, the log of active ones, the query log, metadata."""
+"""Tests hostile queries and query handling: limits, the queue, the active query tracker, the query
+log and metadata.
+"""
 
 import socket
 import threading
@@ -18,7 +20,7 @@ def prometheus_config(more=""):
 
 
 def blocks(lines):
-    """A data folder with blocks of these OpenMetrics lines, made by the peer's tool."""
+    """Returns a data directory with blocks that promtool created from these OpenMetrics lines."""
     folder = scratch()
     text = os.path.join(folder, "in.om")
     with open(text, "w", encoding="ascii") as f:
@@ -76,7 +78,8 @@ class Store(Process):
             return next(int(line.split()[1]) / 1024 for line in f if line.startswith(key))
 
 
-# Each: what, path, parameters, the status that is due. Sizes are near the limits from both sides.
+# Each case is (description, path, parameters, expected status). The sizes are just below and just
+# above the limits.
 def hostile():
     deep = 900
     yield "parentheses", "query", {"query": "(" * deep + "1" + ")" * deep}, {200}
@@ -183,7 +186,7 @@ def hostile():
     )
 
 
-def test_hostile_queries_end_inside_their_limits():
+def test_hostile_queries_stay_within_limits():
     series = 100000 if LONG_RUN else 20000
     data = blocks(["# TYPE x gauge\n"] + [f'x{{i="n{i}"}} {i} {BASE}\n' for i in range(series)])
     server = Store(data, extra=["--query.timeout=60s"])
@@ -217,12 +220,12 @@ def test_hostile_queries_end_inside_their_limits():
     assert all(status == 200 for _, status in lag)
     assert max(t for t, _ in lag) < 5, max(t for t, _ in lag)
     peak = server.memory_mib("VmHWM")
-    assert peak < 2048 + 1024, peak  # the bound of one query, and what is not in its arena
+    assert peak < 2048 + 1024, peak  # One query's limit, plus memory outside its arena.
     wait_for("memory is given back", lambda: server.memory_mib() < before + 150, 10)
 
 
 def a_slow_query(server, **params):
-    """Sends it and leaves the connection open."""
+    """Sends a query and leaves the connection open."""
     s = socket.create_connection(("127.0.0.1", server.port))
     body = urllib.parse.urlencode(
         {
@@ -260,7 +263,7 @@ def busy(server):
     return samples(server.port)["prometheus_engine_queries"]
 
 
-def test_the_bound_on_concurrent_queries_is_one_for_all():
+def test_query_concurrency_limit_is_global():
     server = Store(few_series(), extra=["--query.max-concurrency=1", "--query.timeout=20s"])
     assert samples(server.port)["prometheus_engine_queries_concurrent_max"] == 1
     first = a_slow_query(server, timeout="3s")
@@ -291,7 +294,7 @@ def test_limits_come_from_the_flags():
     assert server.ask("query", query='x{i="n1"}', time=BASE + 10)[1]["data"]["result"] == []
 
 
-def test_a_query_that_the_process_died_of_is_told_at_the_next_start():
+def test_query_active_at_crash_is_logged_at_next_start():
     server = Store(few_series())
     slow = a_slow_query(server)
     path = os.path.join(server.data, "queries.active")
@@ -305,7 +308,7 @@ def test_a_query_that_the_process_died_of_is_told_at_the_next_start():
     assert len(open(path, "rb").read()) == 1 + 20 * 1000
 
 
-def test_queries_are_logged_where_the_configuration_says():
+def test_queries_are_logged_to_the_configured_file():
     folder = scratch()
     log = os.path.join(folder, "q.log")
     server = Store(
@@ -347,7 +350,7 @@ def test_queries_are_logged_where_the_configuration_says():
     assert len(open(log, encoding="utf-8").readlines()) == 3
 
 
-def test_samples_are_counted_as_upstream_does_and_by_step():
+def test_sample_statistics_match_upstream_per_step():
     server = Store(few_series(), extra=["--enable-feature=promql-per-step-stats"])
     for query, each in (
         ("x", 200),

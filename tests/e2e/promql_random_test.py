@@ -1,16 +1,19 @@
-"""Random queries, typed and from a seed, asked of tocsin and of Debian's prometheus over the same blocks.
+"""Runs seeded, well-typed random queries against tocsin and Debian's Prometheus over the same
+blocks, and compares the results.
 
-The two versions differ in places that docs/compatibility.md names; the generator keeps out of those:
-  - ranges and lookback are left-open here: samples lie 7 ms past a second, evaluations half a second past one, steps of
-    subqueries on whole seconds, so that nothing is ever on an edge;
-  - sums are compensated here: values are equal within 1e-9, and what decides by comparison (filters, topk, count_values)
-    gets only expressions that both compute exactly;
-  - a standard deviation of one NaN or infinity is NaN here and was 0; atan2 drops the metric's name here;
-  - count_values of unsorted labels, and predict_linear of a range pinned by @, were wrong and are right here;
-  - two partners for one element are an error here before a comparison drops one of them;
-  - the date of a NaN is what the processor makes of it;
-  - which limit of extrapolation counts first was changed: rate and increase are of counters that are far from zero where
-    they begin and where they have gaps.
+The generator avoids the documented differences between the two versions:
+- Ranges and lookback are left-open in tocsin. Samples lie 7 ms after a second, evaluations 500 ms
+  after one, and subquery steps on whole seconds, so no sample is on a boundary.
+- tocsin uses compensated sums. Values must match within 1e-9, and operations that compare values
+  (filters, topk, count_values) get only expressions that both compute exactly.
+- The standard deviation of a single NaN or infinity is NaN in tocsin and was 0 before. atan2 drops
+  the metric name in tocsin.
+- The older version has bugs in count_values with unsorted labels, and in predict_linear of a range
+  with the @ modifier.
+- tocsin reports two matches for one element as an error before a comparison drops one.
+- Date functions of NaN depend on the processor.
+- The order of the extrapolation limits changed. rate and increase therefore use counters that are
+  far from zero at their start and around their gaps.
 
 TOCSIN_COUNT and TOCSIN_SEED select the queries. The long tier runs 100,000.
 """
@@ -30,7 +33,7 @@ SEED = integer_setting("SEED", 20240517)
 
 # ---- the data ----
 
-FAMILIES = {  # name: (type, labels of each series); the values of a family differ between its series at any time
+FAMILIES = {  # name: (type, labels of each series). The series of a family never have equal values.
     "requests_total": [
         {"instance": f"i{i}", "job": f"j{i % 2}", "code": c}
         for i in range(4)
@@ -52,7 +55,7 @@ FAMILIES = {  # name: (type, labels of each series); the values of a family diff
 
 
 def series_values(r, name, k, labels):
-    """(time in ms, value) of one series, each 15 s with a few ms of jitter."""
+    """Generates the (time in ms, value) samples of one series, every 15 s with a few ms of jitter."""
     start = (END - HOURS * 3600) * 1000
     v = 1000000 + 1000 * k
     skip_until = 0
@@ -175,8 +178,10 @@ LABELS = ["instance", "job", "code", "room", "version", "le"]
 
 
 class Generator:
-    """Expressions by type. `exact` asks for one that both servers compute to the last bit; `inside` says that it is
-    evaluated at the whole seconds of a subquery, where ranges must avoid edges by a millisecond."""
+    """Generates expressions by type. `exact` requests an expression that both servers compute bit
+    for bit. `inside` means that it is evaluated at the whole seconds of a subquery, where ranges
+    must miss the boundaries by a millisecond.
+    """
 
     def __init__(self, seed):
         self.r = random.Random(seed)
@@ -258,7 +263,7 @@ class Generator:
         return f"{op}{grouping}({self.vector(depth - 1, exact, inside)})"
 
     def chosen(self, depth, inside):
-        """topk and the like: what they choose among differs in value."""
+        """Returns an operand for topk and similar operators, whose elements have distinct values."""
         kind = self.r.randrange(4)
         if kind == 0:
             return f"{self.pick('topk', 'bottomk')}{self.grouping()}({self.r.randrange(0, 5)}, {self.selector(inside, ['temperature', 'requests_total'])})"
@@ -304,7 +309,7 @@ class Generator:
             return f"({left} {op}{self.matching()} {self.vector(depth - 1, True, inside)})"
         op = self.r.choice(["+", "-", "*"] if exact else ["+", "-", "*", "/", "%", "^"])
         if op in ("%", "^", "*"):
-            exact = True  # an error of the last digit is no longer one afterwards
+            exact = True  # This function would amplify an error in the last digit.
         left, right = self.vector(depth - 1, exact, inside), self.vector(depth - 1, exact, inside)
         if kind == 2:
             right = self.scalar(depth - 1, exact, inside)
@@ -336,7 +341,7 @@ class Generator:
         if not exact and self.r.random() < 0.3:
             return f"{self.pick('rate', 'increase')}({self.selector(inside, COUNTERS, f'[{self.duration(inside)}]')})"
         name = self.r.choice(EXACT_OVER_TIME if exact or self.r.random() < 0.5 else ROUGH_OVER_TIME)
-        # a difference of rates of rates is all error
+        # A difference of nested rates consists only of rounding error.
         return f"{name}({self.matrix(depth - 1, True, inside)})"
 
     def function(self, depth, exact, inside):
@@ -391,7 +396,7 @@ class Generator:
         return self.function(depth, exact, inside)
 
     def query(self):
-        """(path, parameters)"""
+        """Returns the (path, parameters) of a random query."""
         text = self.vector(self.r.randrange(1, 5), False, False)
         if self.r.random() < 0.05:
             text = self.scalar(3, False, False)
@@ -409,7 +414,7 @@ class Generator:
         }
 
 
-# ---- asking and comparing ----
+# Querying and comparing
 
 COMPARISON = re.compile("[<>]|[!=]=(?!~)")
 
@@ -440,7 +445,7 @@ def close(a, b, scale):
 
 
 def difference(query, want, got):
-    """None, or what differs."""
+    """Returns a description of the difference, or None."""
     if want["status"] != got["status"]:
         if "multiple matches for labels" in got.get("error", "") and COMPARISON.search(query):
             return None
@@ -462,14 +467,14 @@ def difference(query, want, got):
         got_points = b[key]
         if [t for t, _ in want_points] != [t for t, _ in got_points]:
             return f"times of {key}: {want_points[:3]} but {got_points[:3]}"
-        # what is left of large values that cancel is as inexact as they are
+        # When large values cancel, the result keeps their absolute error.
         for (t, x), (_, y) in zip(want_points, got_points):
             if not close(x, y, 1) and not (y == "NaN" and "std" in query):
                 return f"{key} at {t}: {x} but {y}"
     return None
 
 
-def test_random_queries_give_what_prometheus_gives():
+def test_random_queries_match_prometheus():
     folder = scratch()
     write_data(os.path.join(folder, "in.om"))
     code, _, err = run(

@@ -1,5 +1,7 @@
-"""tocsinctl as promtool: checks of configurations and rules, unit tests of rules. What Debian's promtool can, it is asked as well: the
-same exit code and the same stdout, but for the lines without text, which newer ones place otherwise."""
+"""Tests tocsinctl as a replacement for promtool, including configuration checks, rule checks and
+rule unit tests. Where Debian's promtool supports a command, both must give the same exit code and
+standard output. Blank lines are ignored, because newer versions place them differently.
+"""
 
 import collections
 import http.server
@@ -80,12 +82,12 @@ def ctl(at, *words):
     return ask(TOCSINCTL, at, *words)
 
 
-def test_the_same_as_debians_promtool():
+def test_output_matches_debian_promtool():
     peer = require_program("promtool")
     at = folder()
     for line in COMMANDS.strip().splitlines():
         want, got = ask(peer, at, *line.split()), ctl(at, *line.split())
-        lint = "--lint-fatal" in line  # 3 since 3.x
+        lint = "--lint-fatal" in line  # The exit code is 3 since Prometheus 3.x.
         assert lint or want.returncode == got.returncode, (
             line,
             want.returncode,
@@ -96,7 +98,7 @@ def test_the_same_as_debians_promtool():
         assert old == re.sub(r"^\n", "", got.stdout, flags=re.M), (line, old, got.stdout)
 
 
-def test_lint_has_an_exit_code_of_its_own():
+def test_lint_failure_has_its_own_exit_code():
     at = folder()
     assert ctl(at, "check", "rules", "--lint-fatal", "twice.yml").returncode == 3
     assert ctl(at, "check", "rules", "--lint=all,none", "--lint-fatal", "twice.yml").returncode == 3
@@ -116,7 +118,7 @@ def test_lint_has_an_exit_code_of_its_own():
     assert ctl(at, "check", "rules", "--ignore-unknown-fields", "extra.yml").returncode == 0
 
 
-def test_unit_tests_say_what_differs():
+def test_failed_unit_tests_show_the_difference():
     at = folder()
     got = ctl(at, "test", "--junit=out.xml", "rules", "test.yml")
     assert got.returncode == 1
@@ -165,7 +167,7 @@ def test_input_series_are_read_as_promtool_reads_them():
 
 
 @pytest.mark.external_cases
-def test_recorded_unit_tests_end_as_upstreams():
+def test_recorded_unit_test_results_match_upstream():
     data = os.path.join(CASES, "prometheus", "promtool_test")
     with open(os.path.join(data, "cases.jsonl"), encoding="utf-8") as f:
         cases = [json.loads(line) for line in f]
@@ -196,7 +198,7 @@ def test_metrics_are_linted_and_counted():
     ], got.stdout
 
 
-def test_a_page_is_read_as_the_pushgateway_reads_it():
+def test_exposition_is_parsed_as_by_pushgateway():
     at = scratch()
     for page, says in (
         ("a 1", "1: unexpected end of input stream"),
@@ -231,7 +233,7 @@ def test_a_page_is_read_as_the_pushgateway_reads_it():
 
 
 class Api(http.server.BaseHTTPRequestHandler):
-    """Behind a proxy that lets GET through, and nothing below /closed."""
+    """Runs a command behind a proxy that allows only GET and rejects paths below /closed."""
 
     histogram = {
         "count": "3",
@@ -271,7 +273,7 @@ def serve(handler):
     return f"http://127.0.0.1:{server.server_port}"
 
 
-def test_answers_are_shown_as_promtool_shows_them():
+def test_query_results_are_formatted_as_by_promtool():
     at, url = scratch(), serve(Api)
     got = ctl(at, "query", "range", "--step=0.5s", url, "x")
     assert got.stdout == (
@@ -288,7 +290,7 @@ def test_answers_are_shown_as_promtool_shows_them():
     )
 
 
-def test_a_backfill_may_take_longer_than_one_request():
+def test_backfill_may_exceed_the_request_timeout():
     class Slow(Api):
         result = []
 
@@ -312,7 +314,7 @@ def test_a_backfill_may_take_longer_than_one_request():
     assert got.returncode == 0, got
 
 
-def test_discovery_shows_what_relabeling_makes():
+def test_discovery_shows_relabeling_results():
     at = folder()
     with open(os.path.join(at, "sd.yml"), "w", encoding="utf-8") as f:
         f.write(
@@ -325,14 +327,14 @@ def test_discovery_shows_what_relabeling_makes():
     assert "\ta\n" in ctl(at, "check", "service-discovery", "sd.yml", "b").stderr
 
 
-def test_a_push_is_repeated_while_the_server_is_busy():
+def test_push_is_retried_while_the_server_is_busy():
     for first, code, calls in ((503, 0, 2), (429, 0, 2), (400, 1, 1)):
         sink = Sink(answer=lambda n, path, body, first=first: 200 if n else first)
         got = ask(TOCSINCTL, scratch(), "push", "metrics", sink.url, stdin="a 1\n")
         assert (got.returncode, len(sink.calls)) == (code, calls), (first, got)
 
 
-def test_what_is_pushed_can_be_asked_for():
+def test_pushed_samples_can_be_queried():
     server = Server(
         "global: {}\n",
         extra=["--storage.tsdb.path=" + scratch(), "--web.enable-remote-write-receiver"],
@@ -347,7 +349,7 @@ def test_what_is_pushed_can_be_asked_for():
             ask(TOCSINCTL, at, "push", "metrics", url, "--label=job=mine", stdin=page).returncode
             == 0
         )
-        time.sleep(0.01)  # samples of one millisecond would be duplicates
+        time.sleep(0.01)  # Samples in the same millisecond would be duplicates.
     assert ctl(at, "check", "ready", "--url", url).returncode == 0
     assert ctl(at, "query", "instant", url, 'sum(h_bucket{job="mine"})').stdout.startswith(
         "{} => 15 @["
@@ -368,7 +370,7 @@ def test_what_is_pushed_can_be_asked_for():
     start, end = (
         str(int(time.time()) - 60),
         str(int(time.time()) + 2),
-    )  # the group's turns lie anywhere in a second
+    )  # The group is evaluated at an arbitrary offset within a second.
     with open(os.path.join(at, "record.yml"), "w", encoding="utf-8") as f:
         f.write(
             "groups: [{name: g, interval: 1s, rules: [{record: 'h:sum', expr: sum(h_bucket), labels: {a: b}}]}]\n"
@@ -417,11 +419,11 @@ def test_what_is_pushed_can_be_asked_for():
     assert len(os.listdir(os.path.join(at, "long"))) == 1, got
     assert ctl(at, "tsdb", "dump", "long").stdout.startswith(
         '{__name__="one", a="\\t"} 1 1700001097436\n'
-    )  # where promtool has it
+    )  # promtool uses the same location.
 
     with open(
         os.path.join(at, "twice.yml"), "w", encoding="utf-8"
-    ) as f:  # one series, from two rules by turns
+    ) as f:  # Two rules write the same series alternately.
         f.write(
             "groups: [{name: g, rules: [{record: a, expr: vector(time()) > 1700000120}, {record: a, expr: vector(time()) <= 1700000120}]}]\n"
         )
@@ -440,7 +442,7 @@ def test_what_is_pushed_can_be_asked_for():
     assert len(ctl(at, "tsdb", "dump", "twice").stdout.splitlines()) == 4, got
 
 
-def test_dumps_have_promtools_forms():
+def test_dump_formats_match_promtool():
     at = scratch()
     with open(os.path.join(at, "in.txt"), "w", encoding="utf-8") as f:
         f.write('a 1 1000\nb{x="y"} 2 1000.5\nb{x="y"} 3 1001\n# EOF\n')
@@ -455,7 +457,7 @@ def test_dumps_have_promtools_forms():
     )
 
 
-def test_matchers_of_a_query_are_changed():
+def test_query_label_matchers_can_be_edited():
     at = scratch()
     assert ctl(at, "promql", "format", 'sum by(a)(x{b="c"})').stdout == 'sum by (a) (x{b="c"})\n'
     assert (
@@ -465,7 +467,7 @@ def test_matchers_of_a_query_are_changed():
     assert ctl(at, "promql", "label-matchers", "delete", 'x{b="c"}', "b").stdout == "x\n"
 
 
-def test_called_promtool_it_is_promtool():
+def test_invoked_as_promtool_behaves_as_promtool():
     at = folder()
     os.symlink(os.path.abspath(TOCSINCTL), os.path.join(at, "promtool"))
     helps = ask(os.path.join(at, "promtool"), at, "--help").stdout

@@ -1,4 +1,6 @@
-"""How a server protects itself and its machine: --memory.limit, protective mode, --sandbox, core dumps; and where it can be made to call."""
+"""Tests how a server protects itself and its host: --memory.limit, safe mode, --sandbox and core
+dumps. It also tests which outgoing requests other parties can cause.
+"""
 
 import glob
 import platform
@@ -18,11 +20,13 @@ PATIENCE = 60
 SANDBOX = {
     "TOCSIN_SANDBOX": "true",
     "ASAN_OPTIONS": "detect_leaks=0",
-}  # the search for leaks traces the process
+}  # The leak checker needs ptrace.
 
 
 class Both:
-    """A server with both halves, and a rule that pages for `trouble`. Its files come as those of a config map do."""
+    """A server with both components and a rule that alerts on the metric `trouble`. Its files are
+    laid out like a mounted ConfigMap.
+    """
 
     def __init__(self, *flags):
         self.sink, self.data, self.map, self.flags = Sink(), scratch(), Path(scratch()), flags
@@ -108,7 +112,9 @@ class Both:
 
 
 class Site:
-    """Answers a GET with page(path), which is (status, headers, text), and keeps who asked with what."""
+    """Responds to a GET with page(path), which returns (status, headers, text), and records each
+    request.
+    """
 
     def __init__(self, page):
         self.asked = asked = []
@@ -140,7 +146,7 @@ class Site:
 
 
 class Reading:
-    """A file of /proc that says what the test wants, to the server alone."""
+    """A fake /proc file that the test controls and that only the server sees."""
 
     def __init__(self, path, text):
         need_own_mounts()
@@ -160,14 +166,14 @@ class Reading:
 # ---- memory ----
 
 
-def test_queries_are_shed_then_new_series_and_alerts_never():
+def test_load_shedding_drops_queries_then_series_never_alerts():
     memory, site = Reading("/proc/self/statm", "0 0 0"), Site(lambda _: (200, {}, "scraped 1\n"))
     s = Both(f"--memory.limit={100_000 * resource.getpagesize()}B").start(preexec=memory.mount)
 
     def use(percent, level):
         memory.say(f"0 {500 + percent}000 500000")  # mapped files do not count
         wait_for(
-            f"level {level}", lambda: s.metric("tocsin_memory_shedding") == level, PATIENCE, 0.1
+            f"level {level}", lambda: s.metric("tocsin_load_shedding_level") == level, PATIENCE, 0.1
         )
 
     use(85, 1)
@@ -178,7 +184,7 @@ def test_queries_are_shed_then_new_series_and_alerts_never():
     s.pages("Trouble")
     s.configure(scrape_configs=[site.job("j")])
     s.reload()
-    wait_for("a scrape", lambda: s.metric("tocsin_tsdb_refused_samples_total") > 1, PATIENCE)
+    wait_for("a scrape", lambda: s.metric("tocsin_tsdb_rejected_samples_total") > 1, PATIENCE)
 
     def names():
         return {
@@ -196,12 +202,12 @@ def test_queries_are_shed_then_new_series_and_alerts_never():
     assert s.process.output().count("limit_bytes=") == 4 and s.process.stop() == 0
 
 
-def test_the_memory_is_the_process_s_own():
+def test_memory_usage_is_measured_for_the_process():
     s = Both("--memory.limit=100KB").start()
-    wait_for("shedding", lambda: s.metric("tocsin_memory_shedding") == 2, PATIENCE)
+    wait_for("shedding", lambda: s.metric("tocsin_load_shedding_level") == 2, PATIENCE)
 
 
-def test_alerts_that_have_ended_are_let_go_while_memory_is_short():
+def test_resolved_alerts_are_freed_under_memory_pressure():
     s = Both("--memory.limit=100KB").start()
     post_alerts(
         s.port, alert("Firing"), alert("Over", starts=time.time() - 3600, ends=time.time() - 600)
@@ -210,7 +216,7 @@ def test_alerts_that_have_ended_are_let_go_while_memory_is_short():
     def kept():
         call(
             s.port, "POST", "/api/v2/silences", silence({"a": "b"})
-        )  # brings the next round forward
+        )  # This triggers the next periodic run early.
         return get_json(s.port, "/api/v2/tocsin/cluster")["replicas"][0]["alerts"]
 
     wait_for("one alert less", lambda: kept() == 1, 20, 0.2)
@@ -219,7 +225,7 @@ def test_alerts_that_have_ended_are_let_go_while_memory_is_short():
 
 
 @pytest.mark.long  # It waits for the periodic maintenance of the TSDB.
-def test_a_flood_of_series_is_stopped_and_got_over():
+def test_series_flood_is_stopped_and_server_recovers():
     s = Both("--memory.limit=100MB", "--storage.tsdb.min-block-duration=10s").start()
     assert any(
         s.write(trouble=0, **{f"one_of_a_flood_of_series_{batch}_{i}": 1 for i in range(5000)})
@@ -241,23 +247,20 @@ def test_a_flood_of_series_is_stopped_and_got_over():
     )
 
 
-# ---- deaths ----
+# Crashes
 
 
-def test_three_crashes_start_protective_mode_and_a_reload_ends_it():
+def test_three_crashes_enter_safe_mode_until_reload():
     s = Both().start()
     for of in (signal.SIGKILL,) * 4 + (signal.SIGABRT, signal.SIGSEGV, signal.SIGABRT):
-        assert s.query()[0] == 200 and "protective" not in s.process.output()
+        assert s.query()[0] == 200 and "safe mode" not in s.process.output()
         s.die(of)
         s.start()
-    assert (
-        "Starting in protective mode" in s.process.output()
-        and s.metric("tocsin_protective_mode") == 1
-    )
+    assert "Starting in safe mode" in s.process.output() and s.metric("tocsin_safe_mode") == 1
     assert s.query()[0] == 503 and s.write(trouble=1) == 204
     post_alerts(s.port, alert("Sent"))
     s.pages("Sent")
-    time.sleep(0.5)  # two turns of the rule
+    time.sleep(0.5)  # Wait for two rule evaluations.
     assert s.metric("prometheus_rule_evaluations_total") == 0
     if LONG_RUN:
         wait_for(
@@ -270,13 +273,13 @@ def test_three_crashes_start_protective_mode_and_a_reload_ends_it():
     s.reload()
     s.pages("Trouble")
     assert s.query()[0] == 200 and s.process.stop() == 0
-    assert s.start().metric("tocsin_protective_mode") == 0
+    assert s.start().metric("tocsin_safe_mode") == 0
 
 
-def test_kills_for_memory_count_and_rules_run_at_every_other_start():
+def test_oom_kills_count_and_rules_run_every_other_start():
     kills, s = Reading("/proc/vmstat", "oom_kill 0"), Both()
     for n in range(4):
-        assert s.start(preexec=kills.mount).metric("tocsin_protective_mode") == (n == 3)
+        assert s.start(preexec=kills.mount).metric("tocsin_safe_mode") == (n == 3)
         s.die(signal.SIGKILL)
         kills.say(f"oom_kill {n + 1}")
     s.start(preexec=kills.mount)
@@ -288,7 +291,7 @@ def test_kills_for_memory_count_and_rules_run_at_every_other_start():
     s.pages("Trouble")
 
 
-def test_a_crash_dumps_no_core():
+def test_crash_dumps_no_core():
     def allow_cores():
         resource.setrlimit(resource.RLIMIT_CORE, (resource.getrlimit(resource.RLIMIT_CORE)[1],) * 2)
 
@@ -307,10 +310,10 @@ def test_a_crash_dumps_no_core():
 # ---- the sandbox ----
 
 
-def test_in_the_sandbox_a_reload_may_name_new_files():
+def test_sandboxed_reload_may_name_new_files():
     s, far = Both("--enable-feature=event-recorder").start(env=SANDBOX), Path(scratch())
     if "landlock=true seccomp=true" not in s.process.output():
-        assert "The sandbox does without" in s.process.output()
+        assert "so the sandbox does not" in s.process.output()
         pytest.skip("the kernel has no Landlock or no seccomp")
     (far / "url").write_text(s.sink.url.replace("127.0.0.1", "localhost"))
     s.configure(
@@ -325,7 +328,7 @@ def test_in_the_sandbox_a_reload_may_name_new_files():
         {"url_file": f"{far}/url"}, event_recorder={"file_outputs": [{"path": f"{far}/events"}]}
     )
     s.reload()
-    s.configure(not_a_section=1)  # what is in force counts, not what is on the disk now
+    s.configure(not_a_section=1)  # The active configuration applies, not the file on disk.
     assert s.write(trouble=1) == 204
     s.pages("Trouble")
     wait_for("the log of events", (far / "events").read_text, PATIENCE)
@@ -339,9 +342,9 @@ def test_in_the_sandbox_a_reload_may_name_new_files():
     assert s.process.stop() == 0
 
 
-def test_a_kernel_without_landlock_is_said_and_served():
+def test_missing_landlock_is_reported_and_server_runs():
     def old_kernel():
-        """Call 444, landlock_create_ruleset, fails with ENOSYS."""
+        """Makes system call 444 (landlock_create_ruleset) fail with ENOSYS."""
         steps = [(0x20, 0, 0, 0), (0x15, 0, 1, 444), (6, 0, 0, 0x50000 | 38), (6, 0, 0, 0x7FFF0000)]
         code, prctl = (
             ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps)),
@@ -354,15 +357,15 @@ def test_a_kernel_without_landlock_is_said_and_served():
     if platform.machine() not in ("x86_64", "aarch64"):
         pytest.skip("no filter for this processor")
     s = Both().start(env=SANDBOX, preexec=old_kernel)
-    assert "does without Landlock" in s.process.output() and s.write(trouble=1) == 204
+    assert "Landlock is unavailable" in s.process.output() and s.write(trouble=1) == 204
     s.pages("Trouble")
     assert "sandbox" not in Both("--no-sandbox").start(env=SANDBOX).process.output()
 
 
-# ---- whom it calls ----
+# Outgoing requests
 
 
-def test_an_alert_chooses_the_address_only_where_the_url_is_a_template():
+def test_alert_controls_address_only_if_url_is_a_template():
     s, inner = Both().start(), Sink()
     post_alerts(
         s.port,
@@ -383,7 +386,7 @@ def test_an_alert_chooses_the_address_only_where_the_url_is_a_template():
     )
 
 
-def test_who_answers_discovery_chooses_the_targets():
+def test_discovery_response_controls_the_targets():
     s, inner = Both(), Site(lambda _: (200, {}, ""))
     groups = [
         {"targets": [inner.address], "labels": {"__metrics_path__": path}}
@@ -407,7 +410,7 @@ def test_who_answers_discovery_chooses_the_targets():
     assert set(inner.asked) == {("/admin", "Bearer hush")}
 
 
-def test_a_redirect_leads_to_any_address_but_only_by_http():
+def test_redirect_may_reach_any_address_but_only_by_http():
     s, inner = Both(), Site(lambda _: (200, {}, "private page\n"))
     places = {
         "http": f"http://{inner.address}/",

@@ -1,4 +1,6 @@
-"""Protobuf as it is on the wire, as far as tests write it: integers, and bytes with a length."""
+"""A minimal protobuf encoder for tests, with integers and length-delimited fields, and a snappy
+decoder.
+"""
 
 
 def varint(n):
@@ -17,7 +19,7 @@ def field(number, value):
 
 
 def unsnappy(packed):
-    """What a block of snappy holds."""
+    """Decompresses a snappy block."""
     out, at = bytearray(), next(i for i, byte in enumerate(packed) if byte < 0x80) + 1
     while at < len(packed):
         kind, n = packed[at] & 3, packed[at] >> 2

@@ -1,5 +1,7 @@
-"""The whole server under TSan: the soak's three replicas with intervals of seconds, and clients that do all at once what people, senders
-and operators do. A replica in which TSan sees a race does not end with 0."""
+"""Runs the whole server under TSan. The soak test's three replicas use intervals of seconds, while
+clients concurrently act as users, alert senders and operators. A replica exits with a nonzero code
+if TSan detects a race.
+"""
 
 import concurrent.futures
 import itertools
@@ -49,7 +51,7 @@ ENOUGH = {
 }
 
 
-def test_no_thread_races_with_another():
+def test_concurrent_load_has_no_data_races():
     soak.TARGETS, soak.SERIES, soak.ALERTS = 4, 100, 30
     folder, over = scratch(), threading.Event()
     with open(folder + "/rules.yml", "w", encoding="ascii") as f:

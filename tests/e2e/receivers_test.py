@@ -1,5 +1,7 @@
-"""Each integration that Debian's Alertmanager has: it and tocsin send the same groups, firing, partly and wholly resolved, to servers
-that keep what they hear; the requests are equal in method, path, query, headers and body but for what 0.34 documents as new."""
+"""Compares every integration of Debian's Alertmanager with tocsin's. Both send the same groups
+(firing, partly resolved and fully resolved) to recording servers. The requests must have the same
+method, path, query, headers and body, except for the changes documented for 0.34.
+"""
 
 import email
 import email.policy
@@ -31,7 +33,8 @@ def always(status, body=b"", headers=None):
     return lambda _: (status, headers or JSON, body)
 
 
-# name: (kind, answer, fields with %s for the server's URL, whether it is reached through a proxy that ends TLS)
+# name: (kind, response, fields with %s for the server's URL, whether it is reached through a
+# TLS-terminating proxy)
 INTEGRATIONS = {
     "webhook": ("webhook", always(200), {"url": "%shook?a=b"}, False),
     "webhook limited": (
@@ -276,7 +279,7 @@ def filled(value, url):
 
 
 class Side:
-    """One of the two servers with a capture server for each integration."""
+    """Either tocsin or Alertmanager, with a recording server for each integration."""
 
     def __init__(self, binary, name, pair):
         self.heard, receivers = {}, []
@@ -294,7 +297,8 @@ class Side:
                     }
             self.heard[key] = capture
             receivers.append({"name": key, f"{kind}_configs": [own]})
-        # Alerts older than group_wait are flushed at once, in the peer while the rest of their request is still being read.
+        # Alerts older than group_wait are flushed immediately. Alertmanager does so while it is
+        # still reading the rest of their request.
         config = {
             "route": {
                 "receiver": "none",
@@ -325,7 +329,9 @@ class Side:
 
 
 def as_seen(page):
-    """What a reader of an HTML mail has: its text and where its links lead. The markup is ours."""
+    """Returns the text and the link targets of an HTML email. The markup is not compared, because
+    tocsin has its own.
+    """
     links = sorted(set(re.findall(r'<a [^>]*href="([^"]*)"', page)))
     text = re.sub(r"<head.*?</head>|<!DOCTYPE[^>]*>", "", page, flags=re.S)
     text = re.sub(r"</?(?:a|b|strong|span|em|code)\b[^>]*>", "", text)
@@ -371,7 +377,7 @@ IGNORED = {
 
 def body_value(kind, request):
     text = request.body.decode()
-    if kind == "sns":  # the SDK of 0.34 no longer says that there are none
+    if kind == "sns":  # The SDK in 0.34 no longer sends the empty list.
         text = text.replace("&MessageAttributes=&", "&")
     if "x-www-form-urlencoded" in request.headers.get("content-type", ""):
         return sorted(urllib.parse.parse_qsl(text, keep_blank_values=True))
@@ -379,10 +385,11 @@ def body_value(kind, request):
         value = json.loads(text)
     except ValueError:
         return text
-    if kind == "webhook":  # said by 0.34 in addition
+    if kind == "webhook":  # 0.34 sends additional fields.
         value.pop("notification_reason", None)
         value.pop("routeLabels", None)
-    if kind == "pagerduty":  # numbers and lists of objects since 0.30, texts before
+    # These are numbers and lists of objects since 0.30, and were strings before.
+    if kind == "pagerduty":
         for details in ((value.get("payload") or {}).get("custom_details"), value.get("details")):
             for name in ("firing", "resolved", "num_firing", "num_resolved"):
                 (details or {}).pop(name, None)
@@ -445,7 +452,7 @@ def difference(a, b, path=""):
     return f"{path}: tocsin {str(a)[max(0, at - 40) : at + 160]!r}, the peer {str(b)[max(0, at - 40) : at + 160]!r}"
 
 
-def test_every_integration_sends_what_debians_alertmanager_sends():
+def test_every_integration_matches_debian_alertmanager():
     pair = Authority("capture").issue("any")
     own, peer = Side(None, "tocsin", pair), Side(PEER, "alertmanager", pair)
     now = int(time.time())
@@ -486,7 +493,9 @@ def test_every_integration_sends_what_debians_alertmanager_sends():
         heard, since = None, 0
 
         def settled():
-            """Both sides have said as much, and nothing more for half a second: some say several things one after another."""
+            """Returns whether both servers have sent the same number of requests, and none for half
+            a second. Some integrations send several requests in sequence.
+            """
             nonlocal heard, since
             now = own.counts(), peer.counts()
             if now != heard:
@@ -496,7 +505,7 @@ def test_every_integration_sends_what_debians_alertmanager_sends():
         try:
             wait_for(f"{phase}: as many of tocsin", settled, 10)
         except AssertionError:
-            pass  # said below, by name
+            pass  # The check below reports the failure by name.
         for key, (kind, *_) in INTEGRATIONS.items():
             a, b = own.requests(key)[seen[key] :], peer.requests(key)[seen[key] :]
             seen[key] += len(b)
@@ -516,7 +525,7 @@ def test_every_integration_sends_what_debians_alertmanager_sends():
 
 
 def keys(name):
-    """What a container or an instance answers."""
+    """Returns the credentials response of a container or instance metadata service."""
     return json.dumps(
         {
             "Code": "Success",
@@ -529,7 +538,9 @@ def keys(name):
 
 
 def metadata_service():
-    """An EC2 instance's: a token for who asks with PUT, and nothing without it."""
+    """Imitates the EC2 instance metadata service: PUT returns a token, which all other requests
+    require.
+    """
 
     def check(r):
         if r.method == "PUT":
@@ -557,7 +568,7 @@ def metadata_service():
     return Gate(check=check, answer=answer)
 
 
-def test_sns_finds_the_credentials_of_its_machine():
+def test_sns_finds_host_credentials():
     folder = scratch()
     token = os.path.join(folder, "jwt")
     with open(token, "w", encoding="utf-8") as f:

@@ -1,5 +1,7 @@
-"""A release is whole, and each of its archives works wherever it is unpacked. `./dev release` ends with this and TOCSIN_DIST set, where an
-archive for another processor runs under qemu; without it, a release is made of the build at hand."""
+"""Tests that a release is complete and that each archive works wherever it is unpacked. `./dev
+release` runs this file last, with TOCSIN_DIST set; an archive for another architecture then runs
+under qemu. Without TOCSIN_DIST, a release is made from the current build.
+"""
 
 import functools
 import glob
@@ -42,7 +44,7 @@ def release():
 
 
 def package():
-    """The one for this machine."""
+    """Returns the package for this machine's architecture."""
     return glob.glob(f"{release()}/*_{run(['dpkg', '--print-architecture'])[1].strip()}.deb")[0]
 
 
@@ -53,7 +55,7 @@ def sums(folder):
 
 @functools.cache
 def unpacked():
-    """{architecture: folder}"""
+    """Unpacks the archives and returns {architecture: directory}."""
     found = {}
     for name, architecture in re.findall(r"(\S+-(\w+)\.tar\.gz)", sums(release())):
         found[architecture] = scratch()
@@ -79,7 +81,7 @@ def test_packing_twice_gives_the_same_bytes():
     assert sums(release()) == sums(make())
 
 
-def test_there_is_a_package_for_each_archive_and_the_sums_hold():
+def test_each_archive_has_a_package_and_checksums_match():
     assert run(["sha256sum", "-c", "SHA256SUMS"], cwd=release())[0] == 0
     for architecture in unpacked():
         fields = run(
@@ -92,7 +94,7 @@ def test_there_is_a_package_for_each_archive_and_the_sums_hold():
         )
 
 
-def test_an_archive_needs_only_glibc_and_says_what_it_holds():
+def test_archive_needs_only_glibc_and_lists_its_contents():
     for architecture, root in unpacked().items():
         headers = run(
             ["readelf", "-dlW", *glob.glob(root + "/bin/*"), *glob.glob(root + "/lib/tocsin/*.so*")]
@@ -104,14 +106,14 @@ def test_an_archive_needs_only_glibc_and_says_what_it_holds():
             re.match(r"ld-linux|lib(c|m|dl|pthread|resolv)\.so", name) for name in outside
         ), outside
         assert len(re.findall(r"\(RPATH\).*\[\$ORIGIN/\.\./lib/tocsin\]", headers)) == 2
-        if architecture == "arm64":  # some of its kernels have pages of 64 KiB
+        if architecture == "arm64":  # Some arm64 kernels use 64 KiB pages.
             assert set(re.findall(r"LOAD .* (\w+)$", headers, re.M)) == {"0x10000"}
         with open(root + "/lib/tocsin/sbom.cdx.json", encoding="utf-8") as f:
             parts = {c["name"]: c["purl"] for c in json.load(f)["components"]}
         assert "preact" in parts and f"arch={architecture}" in parts["librdkafka1"], parts
 
 
-def test_a_sample_becomes_a_notification_and_a_silence_survives_a_kill():
+def test_release_notifies_and_keeps_silence_after_kill():
     for architecture, root in unpacked().items():
         processor = PROCESSORS[architecture]
         through = (

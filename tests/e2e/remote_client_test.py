@@ -1,4 +1,6 @@
-"""tocsin as the client of far ends that are played here: how it signs in, which version it speaks, its metadata, and remote read."""
+"""Tests tocsin as a client of fake remote storage endpoints: authentication, protocol version
+negotiation, metadata and remote read.
+"""
 
 import hashlib
 import hmac
@@ -27,7 +29,7 @@ ROLE = {
 
 
 class Played(Gate):
-    """A request waits until the test gives its answer."""
+    """A fake endpoint that holds each request until the test supplies the response."""
 
     def __init__(self):
         self.waiting = queue.Queue()
@@ -85,11 +87,11 @@ def form(request):
     return dict(urllib.parse.parse_qsl(request.body.decode()))
 
 
-# ---- signing in ----
+# Authentication
 
 
 def signer(request):
-    """(key, region, service) of a request whose signature is right."""
+    """Verifies a request's signature and returns (key, region, service)."""
     key, scope, names, signature = re.fullmatch(
         r"AWS4-HMAC-SHA256 Credential=(\w+)/(\S+), SignedHeaders=(\S+), Signature=(\w+)",
         request.headers["authorization"],
@@ -118,7 +120,7 @@ def signer(request):
     return key, *scope.split("/")[1:3]
 
 
-def test_a_role_is_assumed_once_and_signs_every_request():
+def test_assumed_role_is_cached_and_signs_every_request():
     far, sts = Played(), Played()
     sender = start(
         writing(far, sigv4=ROLE, headers={"X-Scope-OrgID": "t"}), AWS_ENDPOINT_URL_STS=sts.url()
@@ -127,7 +129,8 @@ def test_a_role_is_assumed_once_and_signs_every_request():
     sts.next((403, {}, b"<Message>Not you.</Message>"))
     asked = sts.next(KEYS)
     assert signer(asked) == ("OWN", "r", "sts") and form(asked)["RoleArn"] == ROLE["role_arn"]
-    for answer in (503, {}, b""), (503, {}, b""), TAKEN:  # by the client, and on a line
+    # Cover the general and keep-alive clients.
+    for answer in (503, {}, b""), (503, {}, b""), TAKEN:
         request = far.next(answer)
         assert (
             signer(request) == ("ROLE", "r", "aps")
@@ -137,7 +140,7 @@ def test_a_role_is_assumed_once_and_signs_every_request():
     assert len(sts.passed) == 2 and re.search("403.*Not you", sender.output()), sender.output()
 
 
-def test_a_signed_request_outlives_a_reload():
+def test_signed_request_survives_a_reload():
     far = Played()
     config = writing(far, sigv4={"region": "r"})
     sender = start(
@@ -147,12 +150,12 @@ def test_a_signed_request_outlives_a_reload():
     far.next((200, {}, b'{"AccessKeyId": "BOX", "SecretAccessKey": "sesame", "Token": "session"}'))
     held = far.next()
     reload(sender, config)
-    held.answer.put((307, {"Location": "/other"}, b""))  # its headers are read again
+    held.answer.put((307, {"Location": "/other"}, b""))  # The redirect rereads the headers.
     assert far.next(TAKEN).headers["x-amz-security-token"] == "session"
     ends_well(sender)
 
 
-def test_what_keeps_from_signing_in_is_said():
+def test_authentication_errors_are_reported():
     far, lost = Played(), scratch() + "/lost"
     ways = {
         "region not configured": {"sigv4": {}},
@@ -179,7 +182,7 @@ def entra(far, secret="sesame", **more):
     )
 
 
-def test_shards_wait_for_one_token_through_a_reload_and_until_the_end():
+def test_shards_share_one_token_request_across_reload_and_stop():
     far, login = Played(), Played()
     shards = {"min_shards": 2, "batch_send_deadline": "10ms"}
     sender = start(entra(far, "old", queue_config=shards), AZURE_AUTHORITY_HOST=login.url())
@@ -188,7 +191,7 @@ def test_shards_wait_for_one_token_through_a_reload_and_until_the_end():
     reload(sender, entra(far, queue_config=shards))
     assert (
         form(login.next((*TOKEN[:2], TOKEN[2].replace(b"3600", b"5"))))["client_secret"] == "sesame"
-    )  # too short to be kept
+    )  # The token expires too soon to be cached.
     assert [far.next(TAKEN).headers["authorization"] for _ in range(2)] == ["Bearer t"] * 2 and len(
         login.passed
     ) == 2
@@ -197,7 +200,7 @@ def test_shards_wait_for_one_token_through_a_reload_and_until_the_end():
     ends_well(sender)
 
 
-def test_a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept():
+def test_google_token_is_retried_after_rejection_then_cached():
     far, login = Played(), Played()
     account = {
         "type": "authorized_user",
@@ -228,8 +231,10 @@ def test_a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept():
     assert "invalid_grant" in sender.output()
 
 
-def test_a_login_service_gets_nothing_that_is_meant_for_the_far_end():
-    """Headers stand for all of http_config: with the far end's CA or server_name no login would succeed."""
+def test_token_endpoint_gets_no_remote_write_http_config():
+    """Headers represent all of http_config here. With the remote write endpoint's CA or
+    server_name, no token request would succeed.
+    """
     far, login = Played(), Played()
     own = {"http_headers": {"X-Key": {"secrets": ["sesame"]}}}
     for config, answer in (entra(far, **own), TOKEN), (writing(far, sigv4=ROLE, **own), KEYS):
@@ -247,7 +252,7 @@ def test_a_login_service_gets_nothing_that_is_meant_for_the_far_end():
         )
 
 
-def test_a_password_is_not_in_the_complaint_about_equal_entries():
+def test_duplicate_entry_error_omits_the_password():
     path = write_file(
         scratch() + "/config.yml",
         json.dumps({"remote_write": [{"url": "http://me:sesame@h/"}] * 2}),
@@ -270,7 +275,7 @@ def test_a_password_is_not_in_the_complaint_about_equal_entries():
 # ---- versions and metadata ----
 
 
-def test_a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0():
+def test_remote_write_2_0_falls_back_to_1_0():
     def version(request):
         return request.headers["x-prometheus-remote-write-version"], request.headers["content-type"]
 
@@ -293,10 +298,10 @@ def test_a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0():
             put(sender, "next")
         assert metric(sender.port, "prometheus_remote_storage_samples_failed_total") == 1  # m0
         ends_well(sender)
-        assert sender.output().count("going on with 1.0") == 1
+        assert sender.output().count("falling back to 1.0") == 1
 
 
-def test_metadata_go_in_parts_and_are_repeated_like_samples():
+def test_metadata_is_batched_and_retried_like_samples():
     page = b"# HELP a Of a.\n# TYPE a counter\na 1\n# HELP b Of b.\n# TYPE b gauge\nb 1\n"
     far, target = (
         Played(),
@@ -327,7 +332,7 @@ def test_metadata_go_in_parts_and_are_repeated_like_samples():
         field(3, field(1, kind) + field(2, n) + field(4, f"Of {n}.") + field(5, ""))
         for kind, n in ((1, "a"), (2, "b"))
     }, told
-    far.next()  # the next round, which the end cuts short
+    far.next()  # Shutdown interrupts this next round.
     counted = [
         metric(sender.port, f"prometheus_remote_storage_metadata_{name}total")
         for name in ("", "retried_", "failed_", "bytes_")
@@ -341,7 +346,7 @@ def test_metadata_go_in_parts_and_are_repeated_like_samples():
 
 
 def query(store, text, t=NOW):
-    """({name: value}, warnings)"""
+    """Runs a query and returns ({name: value}, warnings)."""
     answer = get_json(
         store.port, "/api/v1/query?" + urllib.parse.urlencode({"query": text, "time": t / 1000})
     )
@@ -350,7 +355,7 @@ def query(store, text, t=NOW):
     )
 
 
-def test_a_remote_is_asked_for_what_is_older_than_the_store():
+def test_remote_read_covers_times_before_local_storage():
     old, far = NOW - 5 * 3600000, start({})
     put(far, "theirs", old)
     put(far, "theirs")
@@ -368,13 +373,13 @@ def test_a_remote_is_asked_for_what_is_older_than_the_store():
     ends_well(reader)
 
 
-def test_a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning():
+def test_remote_read_survives_removal_and_errors_are_warnings():
     far, got = Played(), queue.Queue()
     config = {"remote_read": [{"url": far.url(), "headers": {"X-Scope-OrgID": "t"}}]}
     reader = start(config)
     samples = field(
         1, unsnappy(write_request([({"__name__": "m"}, [(NOW, 7)])]))
-    )  # a QueryResult is written as a WriteRequest is
+    )  # A QueryResult is encoded like a WriteRequest.
     packed = bytes([len(samples), len(samples) - 1 << 2]) + samples
     proto = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
     for answer, found, warning in (
@@ -399,7 +404,7 @@ def test_a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning():
     ends_well(reader)
 
 
-def test_a_silent_remote_does_not_hold_up_the_end_nor_is_a_rule_answered_without_it():
+def test_stalled_remote_neither_delays_exit_nor_is_skipped_by_rule():
     far, rule = Played(), {"record": "missed", "expr": "absent(m)"}
     rules = write_file(
         scratch() + "/rules.yml",

@@ -1,5 +1,7 @@
-"""A pair of Debian's Prometheus servers scrapes the same exporter and pushes to tocsin with the labels of the HA guide. One is killed and
-returns, the other one is frozen: the series have neither a gap nor doubles."""
+"""Two of Debian's Prometheus servers scrape the same exporter and write to tocsin with the labels
+from the HA guide. One is killed and restarted, and the other is suspended. The series must have no
+gaps and no duplicates.
+"""
 
 import signal
 import time
@@ -25,7 +27,7 @@ FLAGS_OF_THE_TRACKER = [
 ]
 
 
-def test_a_failover_leaves_neither_a_gap_nor_doubles():
+def test_failover_leaves_no_gaps_or_duplicates():
     exporter, far = free_port(), free_port()
     Process(
         [
@@ -56,10 +58,10 @@ def test_a_failover_leaves_neither_a_gap_nor_doubles():
         )
 
     def pushes_and_is_refused():
-        before = metric(far, "tocsin_ha_tracker_refused_requests_total")
+        before = metric(far, "tocsin_ha_tracker_rejected_requests_total")
         wait_for(
             "the other one to push",
-            lambda: metric(far, "tocsin_ha_tracker_refused_requests_total") > before + 3,
+            lambda: metric(far, "tocsin_ha_tracker_rejected_requests_total") > before + 3,
             30,
             every=0.2,
         )

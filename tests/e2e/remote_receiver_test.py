@@ -1,4 +1,6 @@
-"""What one sender gets wrong, or does to an extreme, is answered clearly and does not cost the others their samples."""
+"""Tests that an invalid or extreme request from one sender gets a clear response and does not cause
+the loss of other senders' samples.
+"""
 
 import time
 
@@ -25,7 +27,7 @@ def stored(store):
     return [json.loads(labels) for labels in sorted(store.everything())]
 
 
-def test_a_histogram_may_lose_all_its_buckets():
+def test_histogram_may_lose_all_its_buckets():
     store = Store(TOCSIN, scratch())
     assert (
         write(store.port, [({"__name__": "h"}, [(NOW, (0, 0.0, [0])), (NOW + 1, (0, 0.0, []))])])
@@ -34,7 +36,7 @@ def test_a_histogram_may_lose_all_its_buckets():
     assert [len(histograms) for _, histograms in store.everything().values()] == [2]
 
 
-def test_exemplars_and_histograms_count_as_what_they_cost():
+def test_exemplars_and_histograms_count_by_their_cost():
     store = Store(TOCSIN, scratch())
     for status, text in (
         push(store, [({"__name__": "m", "long": "x" * 10**6}, ONE * 300)], trace="t"),
@@ -43,7 +45,7 @@ def test_exemplars_and_histograms_count_as_what_they_cost():
         assert status == 400 and "request too large" in text, (status, text[:200])
 
 
-def test_a_giant_series_is_left_out_and_the_rest_is_kept():
+def test_oversized_series_is_dropped_and_the_rest_is_kept():
     store = Store(TOCSIN, scratch(), extra=TRACKER)
     pair = {"cluster": "c", "__replica__": "a"}
     giants = [
@@ -66,7 +68,7 @@ def test_a_giant_series_is_left_out_and_the_rest_is_kept():
     ], stored(store)
 
 
-def test_a_label_that_only_some_series_have_names_no_replica():
+def test_label_on_only_some_series_is_not_a_replica_label():
     store = Store(TOCSIN, scratch(), extra=TRACKER)
     lags, other = (
         [{"__name__": "lag", "cluster": "db", "replica": r} for r in "12"],
@@ -78,7 +80,7 @@ def test_a_label_that_only_some_series_have_names_no_replica():
     assert "longer than" in push(store, [({**other, "replica": "x" * 2000}, ONE)])[1]
 
 
-def test_a_giant_attribute_is_refused_before_it_is_printed():
+def test_oversized_attribute_is_rejected_before_formatting():
     store = Store(TOCSIN, scratch(), extra=["--web.enable-otlp-receiver"])
     point = {
         "timeUnixNano": str(NOW * 10**6),
@@ -103,7 +105,7 @@ def test_a_giant_attribute_is_refused_before_it_is_printed():
     assert status == 400 and b"attribute too large" in text, (status, text[:200])
 
 
-def test_metadata_and_federation_do_not_ask_remote_read():
+def test_metadata_and_federation_skip_remote_read():
     sink = Sink(answer=lambda *_: 400)
     store = Store(TOCSIN, scratch(), f"remote_read: [{{url: '{sink.url}', read_recent: true}}]")
     assert [

@@ -1,5 +1,6 @@
-"""tocsin scrapes and writes to Debian's Prometheus, which is away by turns, and dies itself meanwhile: every sample arrives,
-once."""
+"""Tests remote write from tocsin to Debian's Prometheus while either side is stopped or killed.
+Every scraped sample must arrive exactly once.
+"""
 
 import shutil
 import signal
@@ -43,7 +44,7 @@ def without_replica(found):
     }
 
 
-def test_every_sample_arrives_through_outages_and_deaths_of_either_side():
+def test_every_sample_arrives_despite_outages_and_crashes():
     exporter, far, theirs, ours = free_port(), free_port(), scratch() + "/data", scratch() + "/data"
     config = CONFIG % {"exporter": exporter, "far": far}
     Process(
@@ -65,7 +66,7 @@ def test_every_sample_arrives_through_outages_and_deaths_of_either_side():
     for stop_far, stop_own in ((Process.kill, Process.stop), (Process.stop, Process.kill)):
         stop_far(receiver)
         scrapes_go_on(tocsin, OUTAGE_SCRAPES)
-        stop_own(tocsin)  # with what it could not send
+        stop_own(tocsin)  # It still has unsent samples.
         time.sleep(OUTAGE_SCRAPES / 4 if stop_own is Process.kill else 0)
         tocsin = Store(TOCSIN, ours, config)
         scrapes_go_on(tocsin, 4)
@@ -107,7 +108,7 @@ def test_prometheus_sends_and_reads_through_outages_of_either_side():
     tocsin.kill()
     scrapes_go_on(sender, OUTAGE_SCRAPES)
     tocsin = Store(TOCSIN, ours, port=far)
-    sender.signal(signal.SIGSTOP)  # one that is killed forgets what it had not sent
+    sender.signal(signal.SIGSTOP)  # A killed Prometheus would lose its unsent samples.
     time.sleep(OUTAGE_SCRAPES / 4)
     sender.signal(signal.SIGCONT)
     scrapes_go_on(sender, 8)
@@ -121,7 +122,7 @@ def test_prometheus_sends_and_reads_through_outages_of_either_side():
     )
 
 
-def test_sending_goes_on_after_the_log_was_removed():
+def test_sending_continues_after_the_wal_was_removed():
     receiver, data = Store(TOCSIN, scratch() + "/data"), scratch() + "/data"
     config = (
         "remote_write: [{url: 'http://127.0.0.1:%d/api/v1/write', queue_config: {batch_send_deadline: 50ms}}]"
@@ -135,8 +136,10 @@ def test_sending_goes_on_after_the_log_was_removed():
         shutil.rmtree(data + "/wal")
 
 
-def test_what_waits_is_sent_after_its_entry_moved_or_was_named():
-    """Both entries have one URL, as tenants do; the first sends nothing, so it is always at the end of the log."""
+def test_pending_samples_are_sent_after_entry_is_moved_or_named():
+    """Both entries have the same URL, as tenants do. The first sends nothing, so it is always at
+    the end of the WAL.
+    """
     port = free_port()
     entry = f"url: 'http://127.0.0.1:{port}/api/v1/write', queue_config: {{batch_send_deadline: 50ms, max_backoff: 200ms}}"
     idle, moved, named = (
@@ -169,7 +172,7 @@ def test_what_waits_is_sent_after_its_entry_moved_or_was_named():
     wait_for("all samples", lambda: all(receiver.everything(name) for name in cases), 30)
 
 
-def test_shards_stay_together_through_a_backlog_of_hours():
+def test_shards_stay_in_step_through_hours_of_backlog():
     receiver, now = Store(TOCSIN, scratch()), int(time.time() * 1000)
     entry = {
         "url": f"http://127.0.0.1:{receiver.port}/api/v1/write",
@@ -189,7 +192,7 @@ def test_shards_stay_together_through_a_backlog_of_hours():
     )
 
 
-def test_there_are_no_more_shards_than_a_restart_can_read():
+def test_shard_count_is_limited_to_what_a_restart_can_read():
     entry = {
         "url": f"http://127.0.0.1:{free_port()}/api/v1/write",
         "queue_config": {"min_shards": 10001, "max_shards": 20000},
@@ -197,13 +200,14 @@ def test_there_are_no_more_shards_than_a_restart_can_read():
     data, config = scratch(), json.dumps({"remote_write": [entry]})
     assert Store(TOCSIN, data, config).stop() == 0
     sender = Store(TOCSIN, data, config)
-    assert "it begins anew" not in sender.output()
+    assert "Failed to read remote write progress" not in sender.output()
     assert metric(sender.port, "prometheus_remote_storage_shards") == 10000
 
 
-def test_a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood():
-    """Each kind of answer comes behind three requests that were taken, by when requests go on a line (post_io.c, PO3). The far end
-    serves one connection at a time."""
+def test_keep_alive_does_not_change_requests_or_responses():
+    """Each kind of response follows three accepted requests, after which requests use the
+    keep-alive client (post_io.c, PO3). The endpoint serves one connection at a time.
+    """
     script, asked, taken = [], [], []
 
     class Far(http.server.BaseHTTPRequestHandler):
@@ -252,10 +256,10 @@ def test_a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood
     ):
         script[:] = [answer] * (
             2 if answer[0] == "3" else 1
-        )  # the client asks again before it follows
+        )  # The general client repeats the request before it follows the redirect.
         write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
         wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, 30, every=0.005)
-    script[:] = ["200 Stalls"]  # for the client, too
+    script[:] = ["200 Stalls"]  # It also stalls the general client.
     for n in range(len(taken), len(taken) + 2):
         write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
         wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, 30, every=0.005)
@@ -277,7 +281,7 @@ def test_a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood
     assert metric(sender.port, "prometheus_remote_storage_samples_retried_total") == 2
 
 
-def test_an_agent_scrapes_and_sends_and_answers_no_queries():
+def test_agent_scrapes_and_sends_but_rejects_queries():
     exporter, far = free_port(), free_port()
     Process(
         [

@@ -1,6 +1,8 @@
-"""The way back: three tocsin nodes become three of Debian's Alertmanagers, one at a time, on their directories and under a steady
-stream of alerts. One silence comes from a snapshot of Alertmanager 0.33.0 and has matcher sets only: an older node that is given it
-as it is would mute everything."""
+"""Tests a rollback: three tocsin nodes are replaced by Debian's Alertmanager one at a time, on the
+same data directories and under a steady stream of alerts. One silence comes from an Alertmanager
+0.33.0 snapshot and has only matcher sets. An older node that received it unchanged would mute every
+alert.
+"""
 
 import threading
 
@@ -36,7 +38,7 @@ def snapshot_of_a_later_alertmanager():
 
 
 class Opened(Node):
-    """A node whose directory is there before it begins."""
+    """A node whose data directory is populated before it starts."""
 
     def begin(self, wait=True, **kept):
         if "storage" not in kept:
@@ -60,7 +62,7 @@ class Opening(Cluster):
         self.wait_whole()
 
 
-def test_back_to_alertmanager_nothing_is_lost_or_said_twice():
+def test_rollback_to_alertmanager_has_no_loss_or_duplicates():
     c = Opening()
     ids = {post_silence(c.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(100)} | {
         ONLY_SETS
@@ -76,7 +78,7 @@ def test_back_to_alertmanager_nothing_is_lost_or_said_twice():
                 try:
                     c.fire(names, to=[node])
                 except OSError:
-                    pass  # it is being replaced
+                    pass  # The node is being replaced.
 
     thread = threading.Thread(target=feed, daemon=True)
     thread.start()

@@ -1,4 +1,6 @@
-"""`tocsin rule`: asks queriers, tells Alertmanagers, keeps series of its own. The querier here is a stand-in that remembers what it was asked."""
+"""Tests `tocsin rule`, which evaluates rules through queriers, sends alerts to Alertmanagers and
+stores its own series. A fake querier records the queries that it receives.
+"""
 
 import http.server
 import json
@@ -19,7 +21,7 @@ class Querier:
             [],
             None,
             self,
-        )  # since: when a replica saw the alert that waits
+        )  # since is the time at which a replica first saw the pending alert.
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_POST(self):
@@ -124,12 +126,12 @@ def write_rules(folder, text):
         f.write(text)
 
 
-def test_a_ruler_asks_tells_and_goes_on_after_a_restart():
+def test_ruler_queries_alerts_and_resumes_after_restart():
     folder, querier, sink = scratch(), Querier(), Sink()
     write_rules(folder, RULES)
     flags = (
         f"--query=127.0.0.1:{free_port()}",
-        f"--query={querier.address}",  # nobody listens at the first
+        f"--query={querier.address}",  # The first address has no listener.
         f"--alertmanagers.url=http://127.0.0.1:{sink.port}/am",
         "--alert.query-url=http://q",
         "--for-grace-period=0s",
@@ -193,7 +195,7 @@ def test_a_ruler_asks_tells_and_goes_on_after_a_restart():
     assert second.stop() == 0, second.output()
 
 
-def test_a_new_ruler_learns_from_its_replicas_how_long_an_alert_has_waited():
+def test_new_ruler_restores_for_state_from_its_replicas():
     folder, querier = scratch(), Querier()
     write_rules(folder, RULES)
     querier.since = int(time.time()) - 1800
@@ -203,7 +205,7 @@ def test_a_new_ruler_learns_from_its_replicas_how_long_an_alert_has_waited():
     assert ruler.stop() == 0, ruler.output()
 
 
-def test_a_querier_shows_the_rules_of_two_replicas_once():
+def test_querier_deduplicates_rules_of_two_replicas():
     folder, querier = scratch(), Querier()
     write_rules(folder, RULES)
     rulers = [
@@ -261,7 +263,7 @@ def test_a_querier_shows_the_rules_of_two_replicas_once():
     assert [p.stop() for p in (view, rulers[1])] == [0, 0], view.output()
 
 
-def test_queriers_are_asked_by_grpc():
+def test_ruler_queries_over_grpc():
     folder, ports = scratch(), [free_port(), free_port()]
     write_rules(
         folder,
@@ -288,7 +290,7 @@ def test_queriers_are_asked_by_grpc():
     assert [p.stop() for p in (ruler, querier)] == [0, 0], ruler.output()
 
 
-def test_its_blocks_go_into_the_bucket():
+def test_ruler_uploads_its_blocks():
     folder, bucket, querier = scratch(), scratch(), Querier()
     os.rename(make_data(6), folder + "/x")
     blocks = {m for m in os.listdir(folder + "/x") if os.path.exists(f"{folder}/x/{m}/meta.json")}
@@ -297,7 +299,7 @@ def test_its_blocks_go_into_the_bucket():
     )
     ruler = Ruler(
         folder, f"--query={querier.address}", store, "--tsdb.retention=1h"
-    )  # all are too old from the first moment on
+    )  # All blocks are past retention from the start.
     wait_for("the uploads", lambda: {m["ulid"] for m, _ in metas(bucket)} == blocks)
     assert len(blocks) == 3 and ruler.stop() == 0, ruler.output()
     assert {
@@ -306,7 +308,7 @@ def test_its_blocks_go_into_the_bucket():
     } == {("ruler", '{"replica": "x", "ruler": "r"}')}
 
 
-def test_with_remote_write_it_is_no_store():
+def test_ruler_with_remote_write_is_not_a_store():
     folder, querier, port = scratch(), Querier(), free_port()
     write_rules(folder, RULES)
     far = server(scratch(), port, "--web.enable-remote-write-receiver")
@@ -324,21 +326,21 @@ def test_with_remote_write_it_is_no_store():
     found = get_json(port, "/api/v1/query?query=a:recorded")["data"]["result"][0]["metric"]
     assert found == {"__name__": "a:recorded", "job": "a", "replica": "q", "ruler": "r"}, (
         found
-    )  # its own labels win
+    )  # The series' own labels take precedence.
     wait_for(
         "series of the alert that waits",
         lambda: get_json(port, "/api/v1/query?query=ALERTS_FOR_STATE")["data"]["result"],
     )
     assert ruler.stop() == 0 and far.stop() == 0, ruler.output()
     stopped = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    second = Ruler(folder, *flags)  # the far end is gone
+    second = Ruler(folder, *flags)  # The remote write endpoint is down.
     wait_for(
         "the pending alert as it was", lambda: [t for t in second.pending_since() if t < stopped]
     )
     assert second.stop() == 0, second.output()
 
 
-def test_flags_that_cannot_be_meant_end_it():
+def test_invalid_flags_exit_with_error():
     for flags, why in (
         (["--query=a:1", "--label=x"], "unrecognized label"),
         ([], "no query configuration"),

@@ -1,4 +1,6 @@
-"""Rules that clients of Mimir's and Cortex's ruler keep here: in force at once, in every replica, after a restart."""
+"""Tests the ruler API of Mimir and Cortex. Stored rules must become active immediately, reach every
+replica and survive a restart.
+"""
 
 import os
 import threading
@@ -116,7 +118,7 @@ def test_replicas_have_the_same_rules():
     assert Process([TOCSINCTL, "check", "rules", f"{b.folder}/ruler/{files[1]}"]).p.wait(20) == 0
 
 
-def test_changes_and_reloads_do_not_lose_each_other():
+def test_api_changes_and_reloads_preserve_each_other():
     server = start("a", free_port(), free_port())
 
     def reload():
@@ -132,7 +134,7 @@ def test_changes_and_reloads_do_not_lose_each_other():
     wait_for("all groups", lambda: groups(server) == expected)
 
 
-def test_a_deletion_that_the_disk_refused_is_kept_by_the_next_attempt():
+def test_deletion_is_persisted_by_retry_after_disk_error():
     server = start("a", free_port(), free_port())
     post(server, "/config/v1/rules/space", "g", "one", 1)
     kept = server.folder + "/ruler/groups"

@@ -1,5 +1,7 @@
-"""From a page to a notification in three replicas that are both halves, each in a network namespace. While an alert is pending, something
-happens to the replica that would tell it: each time it is told once, and so is its end. Needs root, ip and nft."""
+"""Tests the path from scrape to notification with three combined-mode replicas in separate network
+namespaces. While an alert is pending, a fault hits the replica that would notify. The firing and
+the resolution must each be notified once. Requires root, ip and nft.
+"""
 
 import contextlib
 
@@ -57,7 +59,7 @@ def cluster(*flags, pending="5s"):
     Page.event, Page.hidden_from = None, ()
     c, rules = NetCluster(3, start=False), os.path.join(scratch(), "rules.yml")
     page = http.server.ThreadingHTTPServer((f"{NET}.1", 0), Page)
-    page.handle_error = lambda *_: None  # its clients are killed
+    page.handle_error = lambda *_: None  # Its clients get killed.
     threading.Thread(target=page.serve_forever, daemon=True).start()
     with open(rules, "w", encoding="ascii") as f:
         f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: %s}]}]" % pending)
@@ -71,10 +73,10 @@ def cluster(*flags, pending="5s"):
         c.end()
 
 
-def test_each_event_is_told_once_and_so_is_its_end():
+def test_firing_and_resolution_are_notified_once_per_fault():
     with cluster() as c:
         first = c.nodes[0]
-        events = {  # what happens, and what ends it once the alert has been told
+        events = {  # Each fault, and the action that repairs it after the notification.
             "restart": (lambda: (first.stop(), first.begin()), lambda: None),
             "death": (first.kill, first.begin),
             "freeze": (lambda: first.signal(signal.SIGSTOP), lambda: first.signal(signal.SIGCONT)),
@@ -106,14 +108,16 @@ def test_each_event_is_told_once_and_so_is_its_end():
             )
             Page.event = None
             wait_for(f"{event}: its end is told", lambda: "resolved" in told(event), 60, 0.1)
-        time.sleep(3 * c.peer_timeout)  # the last replica's turn is over by then
+        time.sleep(3 * c.peer_timeout)  # The last replica's peer wait has ended by then.
         assert all(told(event) == ["firing", "resolved"] for event in events), {
             event: told(event) for event in events
         }
 
 
-def test_a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others():
-    """Only the sleeper's rule knows the alert, as when the others have just been restarted. Their copies run out before its own."""
+def test_suspended_replica_does_not_renotify_expired_alert():
+    """Only the suspended replica's rule has the alert, as after a restart of the others. Their
+    copies expire before its own.
+    """
     with cluster("--rules.alert.resend-delay=5s") as c:
         *others, sleeper = c.nodes
 
@@ -141,8 +145,10 @@ def test_a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_th
         assert told() == ["firing", "resolved"], told()
 
 
-def test_a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew():
-    """What its rules told lasts 16 s, and they are pending for 25: by default four minutes, and often five."""
+def test_rolling_restart_keeps_alert_firing_while_for_restarts():
+    """Alerts from the rules are valid for 16 s, and the rules are pending for 25 s. In production,
+    the default validity is four minutes and `for` is often five.
+    """
     with cluster("--rules.alert.resend-delay=4s", pending="25s") as c:
 
         def told():
@@ -173,8 +179,8 @@ def test_a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew():
         wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)
 
 
-def test_and_one_that_ends_while_it_is_pending_on_all_does_not_wait_to_run_out():
-    """It would inhibit for four minutes more."""
+def test_alert_ending_while_pending_everywhere_resolves_promptly():
+    """Otherwise the alert would inhibit others for four more minutes."""
     with cluster(pending="0s") as c:
         Page.event, Page.hidden_from = "upgrade", ()
         wait_for("it is told", c.sink.bodies, 60, 0.1)
@@ -198,8 +204,10 @@ def test_and_one_that_ends_while_it_is_pending_on_all_does_not_wait_to_run_out()
         )
 
 
-def test_a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.stop):
-    """Its own rule ends, as it sees nothing any more. The others would not speak again for minutes."""
+def test_restarted_replica_learns_other_sources_of_an_alert(end=Replica.stop):
+    """The replica's own rule resolves, because it no longer sees the data. The other replicas would
+    not resend for minutes.
+    """
     with cluster(pending="0s") as c:
         first = c.nodes[0]
         Page.event, Page.hidden_from = "blind", ()
@@ -219,18 +227,20 @@ def test_a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Rep
         )
         Page.hidden_from = [first.host]
         wait_for("its rule has ended", lambda: not first.holds("blind"), 30, 0.1)
-        time.sleep(2 * c.peer_timeout)  # three of the group's intervals
+        time.sleep(2 * c.peer_timeout)  # This is three group intervals.
         assert [body["status"] for body in c.sink.bodies()] == ["firing"] and first.ask(
             "GET", "/api/v2/alerts"
         ), c.sink.bodies()
 
 
-def test_so_does_one_that_was_killed_and_not_missed():
-    test_a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.kill)
+def test_replica_learns_other_sources_after_undetected_kill():
+    test_restarted_replica_learns_other_sources_of_an_alert(end=Replica.kill)
 
 
-def test_what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed():
-    """The new process has never seen the alert, and tells no end. The old one's word would last for four minutes."""
+def test_killed_source_is_removed_despite_quick_restart():
+    """The new process has never seen the alert and sends no resolution. The old process's alert
+    would stay valid for four minutes.
+    """
     with cluster(pending="0s") as c:
         last = c.nodes[-1]
         Page.event, Page.hidden_from = "ghost", ()
@@ -251,8 +261,10 @@ def test_what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_
         )
 
 
-def test_a_rule_that_a_reload_removes_has_no_say_any_more():
-    """A rollout has reached two replicas when the alert ends: on one the group has another name, on the other the rule."""
+def test_rule_removed_by_reload_is_no_longer_a_source():
+    """A rollout has reached two replicas when the alert ends. It renamed the group on one and the
+    rule on the other.
+    """
     with cluster(pending="0s") as c:
 
         def told():

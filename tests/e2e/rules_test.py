@@ -1,4 +1,6 @@
-"""Rules of tocsin itself: from a scraped page to one notification, alone and in a pair of which one half sees nothing."""
+"""Tests tocsin's own rules from scrape to notification, on a single server and in a pair in which
+one replica sees no data.
+"""
 
 import http.server
 import os
@@ -81,7 +83,7 @@ def told(sink):
     return [b["status"] for b in sink.bodies()]
 
 
-def test_a_rule_fires_and_ends_with_one_notification_each():
+def test_rule_fires_and_resolves_with_one_notification_each():
     sink = Sink()
     server = start("alone", sink)
     server.page.value = 75
@@ -105,7 +107,7 @@ def test_a_rule_fires_and_ends_with_one_notification_each():
     wait_for("its end is told", lambda: told(sink) == ["firing", "resolved"], 20)
 
 
-def test_a_replica_that_sees_nothing_does_not_end_what_the_other_sees():
+def test_replica_without_data_does_not_resolve_peers_alert():
     sink, ports = Sink(), [free_port(), free_port()]
     pair = [
         start(
@@ -139,14 +141,14 @@ def test_a_replica_that_sees_nothing_does_not_end_what_the_other_sees():
         "one does not see it any more",
         lambda: get_json(pair[1].port, "/api/v1/alerts")["data"]["alerts"] == [],
     )
-    time.sleep(6)  # three intervals of the group, in which nothing may be told
+    time.sleep(6)  # No notification may be sent in these three group intervals.
     assert told(sink) == ["firing"], told(sink)
     assert len(get_json(pair[1].port, "/api/v2/alerts")) == 1
     pair[0].page.value = 1
     wait_for("its end is told", lambda: told(sink) == ["firing", "resolved"], 20)
 
 
-def test_a_replica_that_is_gone_has_no_say_though_it_also_told_by_http():
+def test_departed_source_is_removed_even_if_it_posted_by_http():
     sink, mesh = Sink(), f"127.0.0.1:{free_port()}"
     flags = ["--cluster.peer-timeout=1s", "--cluster.settle-timeout=1s"]
     stays = start("stays", sink, flags, mesh)
@@ -174,11 +176,13 @@ def test_a_replica_that_is_gone_has_no_say_though_it_also_told_by_http():
     wait_for("its end is told", lambda: told(sink)[-1] == "resolved", 30)
 
 
-def test_a_link_to_nothing_is_a_file_that_cannot_be_read():
-    """Not a file that is absent: rules would be gone in silence, and a discovery would drop its targets."""
+def test_dangling_symlink_is_an_unreadable_file():
+    """If it counted as a missing file, rules would disappear without an error and file discovery
+    would drop its targets.
+    """
     at = scratch()
     os.symlink("nothing", os.path.join(at, "rules.yml"))
     with open(os.path.join(at, "p.yml"), "w", encoding="utf-8") as f:
         f.write("rule_files: [rules.yml]\n")
     got = run([TOCSIN, "--config.check", f"--config.file={at}/p.yml"])
-    assert got[0] == 1 and "rules.yml: no such file" in got[2], got
+    assert got[0] == 1 and 'rules.yml" does not exist' in got[2], got

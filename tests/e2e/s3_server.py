@@ -1,4 +1,6 @@
-"""A bucket on a loopback port: a folder, served as S3, as far as Thanos's roles ask it. Signatures are not looked at."""
+"""Serves a directory as an S3 bucket on a loopback port, with the operations that the Thanos roles
+use. Signatures are not verified.
+"""
 
 import http.server
 import os
@@ -12,7 +14,7 @@ from harness import scratch
 
 
 class S3:
-    page_size = 50  # keys of a listing
+    page_size = 50  # The maximum number of keys in a listing.
 
     def __init__(self, host="127.0.0.1"):
         self.folder, self.away, self.refused = scratch(), False, 0
@@ -25,7 +27,7 @@ class S3:
             def handle_one(self):
                 length = int(self.headers.get("Content-Length") or 0)
                 body = self.rfile.read(length)
-                if len(body) < length:  # the sender died
+                if len(body) < length:  # The client disconnected.
                     self.close_connection = True
                 elif s3.away:
                     s3.refused += 1
@@ -51,7 +53,7 @@ class S3:
         self.server.daemon_threads, self.server.handle_error = (
             True,
             lambda *_: None,
-        )  # clients are killed
+        )  # Clients get killed.
         self.address = f"{host}:{self.server.server_address[1]}"
         self.config = (
             f"{{type: S3, config: {{bucket: b, endpoint: '{self.address}', insecure: true, region: r, "
@@ -116,7 +118,9 @@ class S3:
         )
 
     def contents(self, key):
-        """By the time a compactor tells an upload that goes on from one that was given up."""
+        """Returns the modification time, which a compactor uses to distinguish a running upload
+        from an abandoned one.
+        """
         try:
             st = os.stat(os.path.join(self.bucket(), key))
         except FileNotFoundError:
@@ -125,7 +129,7 @@ class S3:
         return f"<Contents><Key>{escape(key)}</Key><LastModified>{modified}</LastModified><Size>{st.st_size}</Size></Contents>"
 
     def page(self, prefix, delimiter, after):
-        """Names, whether each is an object's, and whether more follow."""
+        """Returns the names, whether each one is an object, and whether more follow."""
         found = {}
         for key in self.keys():
             if key.startswith(prefix):

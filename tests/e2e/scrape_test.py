@@ -1,5 +1,7 @@
-"""Scraping as a user sees it: targets of every temper on one server. The exact behaviour of single scrapes is held against recordings
-of Prometheus in the shared cases; here is what no recording has: hostile targets beside good ones, many beside dead ones."""
+"""Tests scraping of many kinds of targets on one server. The conformance cases compare single
+scrapes with recordings of Prometheus. This file covers what recordings cannot: hostile targets next
+to healthy ones, and many targets next to dead ones.
+"""
 
 import json
 import os
@@ -24,7 +26,9 @@ scrape_configs:
 
 
 class Exporter:
-    """Answers GET /name by calling pages[name](connection); raw, so that it may lie."""
+    """Handles GET /name by calling pages[name](connection). It uses raw sockets, so that it can
+    send invalid HTTP.
+    """
 
     def __init__(self, pages, tls=None):
         self.pages, self.asked, self.tls = pages, [], tls
@@ -83,7 +87,7 @@ def good(connection):
 
 
 def huge(connection):
-    """A gigabyte of it, as fast as it is taken."""
+    """Sends a gigabyte of metrics as fast as the client reads."""
     piece = b"".join(b'huge{n="%d"} 1\n' % i for i in range(5000))
     connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n\r\n")
     for _ in range((1 << 30) // len(piece)):
@@ -98,7 +102,7 @@ ZSTD_HEAD = b"\x28\xb5\x2f\xfd\x00\x58"
 
 
 def zstd_bomb(connection):
-    """10 GB, in blocks of one byte that is repeated."""
+    """Sends 10 GB, compressed as blocks of one repeated byte."""
     answer(
         connection,
         ZSTD_HEAD + b"\x02\x00\x10#" * 80000 + b"\x03\x00\x10#",
@@ -124,7 +128,7 @@ def circle(connection):
 
 
 def many(connection):
-    """Series that nobody has seen before, each time."""
+    """Sends new series on every scrape."""
     stamp = time.time_ns()
     answer(connection, b"".join(b'many{n="%d"} 1\n' % (stamp + i) for i in range(20000)))
 
@@ -159,7 +163,7 @@ def resident(server):
         return next(int(line.split()[1]) for line in f if line.startswith("VmRSS")) / 1024
 
 
-def test_hostile_targets_harm_nobody():
+def test_hostile_targets_do_not_affect_others():
     exporter = Exporter({"good": good, "many": many, **HOSTILE})
     jobs = job("good", [f"127.0.0.1:{exporter.port}"], "metrics_path: /good\n  ")
     for name in HOSTILE:
@@ -178,7 +182,7 @@ def test_hostile_targets_harm_nobody():
     gaps = [b - a for a, b in zip(times, times[1:])]
     assert len(times) >= 5 and max(gaps) < 2, (
         gaps
-    )  # no turn is lost; under the sanitizer a huge page of the same thread makes one late
+    )  # No scrape is skipped. Under the sanitizer, a huge response on the same thread delays one.
     up = value(server, "up")
     assert up.pop(f"good127.0.0.1:{exporter.port}") == 1, up
     assert not any(up.values()) and len(up) == len(HOSTILE) + 1, up
@@ -196,11 +200,11 @@ def test_hostile_targets_harm_nobody():
     ), errors
     assert resident(server) < 1500, resident(
         server
-    )  # the sanitizer keeps what was freed for a while
+    )  # The sanitizer quarantines freed memory for a while.
     exporter.socket.close()
 
 
-def test_long_pages_are_unpacked_and_endless_ones_not_begun():
+def test_large_bodies_are_decompressed_and_endless_ones_rejected():
     def gzipped(text):
         body = zlib.compress(text, 1, 31)
         return lambda c: answer(c, body, b"Content-Encoding: gzip\r\n")
@@ -232,11 +236,11 @@ def test_long_pages_are_unpacked_and_endless_ones_not_begun():
     exporter.socket.close()
 
 
-def test_dead_targets_delay_nobody():
+def test_dead_targets_do_not_delay_others():
     exporter = Exporter({"metrics": good})
     silent = socket.create_server(
         ("127.0.0.1", 0), backlog=1024
-    )  # takes connections, and nothing else
+    )  # It accepts connections but never responds.
     dead = [
         f"127.0.0.{i % 250 + 1}:{silent.getsockname()[1] if i % 250 == 0 else free_port()}"
         for i in range(200)
@@ -256,7 +260,7 @@ def test_dead_targets_delay_nobody():
     exporter.socket.close()
 
 
-def test_a_silent_name_server_and_a_pipe_hold_up_nobody():
+def test_stalled_dns_and_fifo_do_not_delay_other_targets():
     if run(["unshare", "--mount", "true"])[0] != 0:
         pytest.skip("no mount namespace")
     exporter, folder, address = (
@@ -283,7 +287,7 @@ def test_a_silent_name_server_and_a_pipe_hold_up_nobody():
     exporter.socket.close()
 
 
-FEW_FILES = 512  # up to half of them are open before any target is asked
+FEW_FILES = 512  # Up to half of them are open before the first scrape.
 PAGING = "route: {receiver: r, group_by: [alertname], group_wait: 0s}\nreceivers: [{name: r, webhook_configs: [{url: '%s'}]}]\n"
 
 
@@ -327,13 +331,13 @@ def pages_though_scrapes_give_way(exporter, server, sink):
         "it is up", lambda: [t["health"] for t in targets_of(server, "alive")] == ["up"], 30, 0.1
     )
     assert (
-        server.output().count("Descriptors run short") == 1
+        server.output().count("File descriptors are running out") == 1
         and "Notify attempt failed" not in server.output()
     ), server.output()
 
 
-def test_hanging_targets_leave_descriptors_to_paging():
-    """The sound one hangs, too, when it is first asked: it has to get in again."""
+def test_hanging_targets_leave_descriptors_for_notifications():
+    """The healthy target also hangs on its first scrape, so it must be admitted again."""
     exporter = Exporter({"metrics": lambda c: good(c) if len(exporter.asked) > 1 else c.recv(1)})
     with socket.create_server(("127.0.0.1", 0), backlog=4096) as silent:
         dead = [
@@ -346,7 +350,7 @@ def test_hanging_targets_leave_descriptors_to_paging():
         pages_though_scrapes_give_way(exporter, *with_few_files(jobs))
 
 
-def test_names_without_an_answer_leave_descriptors_to_paging():
+def test_stalled_lookups_leave_descriptors_for_notifications():
     need_own_mounts()
     exporter, address = (
         Exporter({"metrics": good}),
@@ -366,7 +370,7 @@ def test_names_without_an_answer_leave_descriptors_to_paging():
         )
 
 
-def test_more_sound_targets_than_descriptors_are_all_up():
+def test_more_healthy_targets_than_descriptors_are_all_up():
     exporter = Exporter({"metrics": good})
     groups = [
         {"targets": [f"127.0.0.1:{exporter.port}"], "labels": {"n": str(n)}}
@@ -383,8 +387,10 @@ def test_more_sound_targets_than_descriptors_are_all_up():
     )
 
 
-def test_name_servers_are_tried_in_turn_however_they_are_written():
-    """The first is no address. The second is IPv4 written as IPv6, cuts its answer short, and hangs up on TCP. The third answers."""
+def test_name_servers_are_tried_in_order_in_any_notation():
+    """The first entry is not an address. The second is an IPv4-mapped IPv6 address whose server
+    truncates its response and closes TCP connections. The third server responds.
+    """
     need_own_mounts()
     address = f"127.54.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
     resolv = write(
@@ -416,12 +422,12 @@ def test_name_servers_are_tried_in_turn_however_they_are_written():
     wait_for("the target", lambda: b"127.0.0.9:1" in call(server.port, "GET", "/api/v1/targets")[2])
     assert (
         server.stop() == 0
-        and "nowhere:53 is no address" in server.output()
+        and "nowhere:53 is not a valid address" in server.output()
         and "EOF" in server.output()
     ), server.output()
 
 
-def test_a_target_that_explodes_loses_only_its_new_series():
+def test_target_over_series_limit_loses_only_new_series():
     exporter = Exporter(
         {
             "metrics": lambda c: answer(
@@ -445,7 +451,7 @@ def test_a_target_that_explodes_loses_only_its_new_series():
     exporter.socket.close()
 
 
-def test_failures_are_written_to_their_file():
+def test_failures_are_written_to_the_scrape_failure_log():
     folder = scratch()
     config = CONFIG % job(
         "dead", [f"127.0.0.1:{free_port()}"], "scrape_failure_log_file: failed.log\n  "
@@ -464,7 +470,9 @@ def test_failures_are_written_to_their_file():
 
 
 def last(text):
-    """The connection ends with it: over TLS without close_notify, as with Python's own servers."""
+    """Sends a response that ends when the connection closes. Over TLS it omits close_notify, as
+    Python's servers do.
+    """
 
     def page(connection):
         connection.sendall(text)
@@ -474,7 +482,9 @@ def last(text):
 
 
 def expect_errors(cases):
-    """cases: (page, fields of the job, TLS of the exporter, host, how the target's last error ends; "": it is up)."""
+    """Checks the scrape result of each case. A case is (response, job fields, the exporter's TLS
+    settings, host, expected suffix of the last error). An empty suffix means that the target is up.
+    """
     jobs = [
         {
             "job_name": str(i),
@@ -505,7 +515,7 @@ def expect_errors(cases):
     assert not wrong, wrong
 
 
-def test_certificates_are_judged_as_by_go():
+def test_certificates_are_verified_as_in_go():
     ca = Authority("exporters")
     plain, wild = ca.issue("plain"), server_tls(ca.issue("wild", "DNS:*.monitoring"))
     unnamed = server_tls(ca.issue("localhost", None))
@@ -553,7 +563,7 @@ def test_certificates_are_judged_as_by_go():
     )
 
 
-def test_answers_are_taken_and_told_as_by_go():
+def test_responses_are_accepted_and_reported_as_in_go():
     tls, unchecked = (
         server_tls(Authority("exporters").issue("plain")),
         {"tls_config": {"insecure_skip_verify": True}},
@@ -574,7 +584,7 @@ def test_answers_are_taken_and_told_as_by_go():
     expect_errors([(last(text), *way, error) for text, error in answers for way in ways])
 
 
-def test_a_replica_marks_what_ended_while_it_was_away():
+def test_replica_marks_series_stale_that_ended_during_downtime():
     body = [b"stays 1\ngoes 1\n"]
     exporter = Exporter({"metrics": lambda connection: answer(connection, body[0])})
     config = (

@@ -1,5 +1,7 @@
-"""docs/security.md says who can do what at which port, and names a test for each claim: here are those that need real processes, and
-the one that finds a claim whose test is gone."""
+"""The security documentation describes the access that each port allows, and names a test for each
+statement. This file has the tests that need real processes, and one that checks that every named
+test exists.
+"""
 
 import base64
 import glob
@@ -22,7 +24,7 @@ QUIET = "route: {receiver: none, group_wait: 1h}\nreceivers: [{name: none}]\n"
 SECRET = (
     "$2b$04$wdTr0JedUidnsnE0pDGl/e/Rn/9VBv738dlYNb0PgK3niRbJU8q.C"  # bcrypt of "secret", cost 4
 )
-OTHER = "$2b$04$Lno8oHMj.1TE1OvO1SbNp.RfZqZmnLQgRVKvXlIwUfPTHhIa3oAdS"  # of something else
+OTHER = "$2b$04$Lno8oHMj.1TE1OvO1SbNp.RfZqZmnLQgRVKvXlIwUfPTHhIa3oAdS"  # another password
 ADMIN = {"Authorization": "Basic " + base64.b64encode(b"admin:secret").decode()}
 
 
@@ -77,7 +79,7 @@ class Member(Server):
 
 
 def exchange(a, b):
-    """What each hears of the other's: silences always, alerts or not."""
+    """Checks what each node receives from the other: always silences, and alerts only if expected."""
     wait_for("both are members", lambda: a.members() == b.members() == 2)
     a.tell("FromA")
     b.tell("FromB")
@@ -87,23 +89,23 @@ def exchange(a, b):
         )
 
 
-def test_a_password_on_the_web_port_closes_the_mesh_for_alerts():
+def test_web_password_disables_alert_gossip_without_key():
     a = Member(web=with_password())
     b = Member(a)
     assert "The cluster has no secret" in a.output() and "level=WARN" in a.output()
     exchange(a, b)
-    time.sleep(0.5)  # an alert is as fast as a silence, which has come
+    time.sleep(0.5)  # An alert travels as fast as the silence, which has arrived.
     assert a.names() == {"FromA"} and b.names() == {"FromB"}
 
 
-def test_an_open_mesh_can_be_closed_for_alerts_without_a_password():
+def test_alert_gossip_can_be_disabled_without_a_password():
     a = Member(extra=["--cluster.require-secret"])
     exchange(a, b := Member(a))
     time.sleep(0.5)
     assert a.names() == {"FromA"} and b.names() == {"FromB"}
 
 
-def test_members_that_share_a_key_exchange_alerts_behind_passwords():
+def test_peers_with_shared_key_gossip_alerts_despite_passwords():
     web, key = with_password(), "--cluster.secret-key-file=" + key_file()
     a = Member(web=web, extra=[key])
     b = Member(a, web=web, extra=[key])
@@ -113,7 +115,7 @@ def test_members_that_share_a_key_exchange_alerts_behind_passwords():
     assert "no secret" not in a.output()
 
 
-def test_who_has_no_key_is_no_member():
+def test_peer_without_key_cannot_join():
     a = Member(extra=["--cluster.secret-key-file=" + key_file()])
     b = Member(a, extra=["--cluster.secret-key-file=" + key_file()])
     a.tell("FromA")
@@ -121,7 +123,7 @@ def test_who_has_no_key_is_no_member():
     assert a.members() == b.members() == 1 and not b.names("silences")
 
 
-def test_thousands_of_connects_silence_nobody():
+def test_connection_flood_does_not_block_notifications():
     server = Server(QUIET, preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024)))
     for _ in range(2):
         held = []
@@ -145,7 +147,7 @@ def test_thousands_of_connects_silence_nobody():
     wait_for(
         "they are counted",
         lambda: (
-            b"\ntocsin_http_server_connections_displaced_total "
+            b"\ntocsin_http_server_connections_evicted_total "
             in call(server.port, "GET", "/metrics")[2]
         ),
         5,
@@ -153,7 +155,7 @@ def test_thousands_of_connects_silence_nobody():
     assert server.stop() == 0
 
 
-def test_a_changed_password_counts_whatever_the_file_s_time_says():
+def test_changed_password_applies_regardless_of_mtime():
     web = with_password(OTHER)
     server = Server(QUIET, extra=[f"--web.config.file={web}"], wait=False)
     wait_for("it answers", lambda: call(server.port, "GET", "/-/healthy", headers=ADMIN)[0] == 401)
@@ -170,14 +172,14 @@ def test_a_changed_password_counts_whatever_the_file_s_time_says():
     )
 
 
-def test_a_group_with_a_huge_label_is_told_once_and_the_server_starts_again():
+def test_group_with_huge_label_notifies_once_and_restarts():
     sink = Sink()
     config = (
         "route: {receiver: r, group_by: [alertname], group_wait: 0s, group_interval: 100ms}\n"
         f"receivers: [{{name: r, webhook_configs: [{{url: '{sink.url}'}}]}}]\n"
     )
     server = Server(config)
-    post_alerts(server.port, alert("\x7f" * 1100000))  # four bytes each in the key of the group
+    post_alerts(server.port, alert("\x7f" * 1100000))  # Each takes four bytes in the group key.
     wait_for("it is told", sink.bodies, 60)
     post_alerts(server.port, alert("Small"))
     wait_for("so is the next", lambda: len(sink.bodies()) == 2, 60)
@@ -185,7 +187,7 @@ def test_a_group_with_a_huge_label_is_told_once_and_the_server_starts_again():
     Server(config, storage=server.folder)
 
 
-def test_the_expressions_of_a_request_are_bounded_together():
+def test_regexes_of_a_request_share_one_limit():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch()])
     one = 'a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"'
     for path, name, values in [
@@ -203,7 +205,7 @@ def test_the_expressions_of_a_request_are_bounded_together():
             ), (path, n)
 
 
-def test_the_password_of_a_remote_is_not_in_warnings():
+def test_remote_password_is_not_in_warnings():
     sink = Sink(answer=lambda *_: 400)
     server = Server(
         QUIET
@@ -230,7 +232,7 @@ def test_passwords_in_urls_are_not_shown():
     assert "hidden" not in server.output()
 
 
-def test_a_refusal_that_quotes_a_secret_url_does_not_show_it():
+def test_error_response_quoting_secret_url_is_redacted():
     class Quoting(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             self.rfile.read(int(self.headers["Content-Length"]))
@@ -258,7 +260,7 @@ def test_a_refusal_that_quotes_a_secret_url_does_not_show_it():
     )
 
 
-def test_a_refusal_that_quotes_credentials_does_not_show_them():
+def test_error_response_quoting_credentials_is_redacted():
     sent = []
 
     class Quoting(http.server.BaseHTTPRequestHandler):
@@ -304,7 +306,7 @@ def test_a_refusal_that_quotes_credentials_does_not_show_them():
     for name, (kind, config, how) in cases.items():
         how.setdefault("http_headers", {})["X-Case"] = {
             "values": [name]
-        }  # not in the request for a token
+        }  # These are not in the token request.
         receivers.append({"name": name, kind + "_configs": [{**config, "http_config": how}]})
     routes = [{"receiver": name, "continue": True} for name in cases]
     server = Server(
@@ -327,8 +329,8 @@ def test_a_refusal_that_quotes_credentials_does_not_show_them():
     assert "GenieKey xxxxxxxx " in shown
 
 
-def test_a_user_s_name_may_be_any_bytes():
-    server = Server(QUIET, extra=["--web.user-header=X-User", "--web.user-header-from=127.0.0.1"])
+def test_user_name_may_contain_any_bytes():
+    server = Server(QUIET, extra=["--web.user-header=X-User", "--web.trusted-proxies=127.0.0.1"])
     assert (
         call(server.port, "POST", "/api/v2/silences", silence({"a": "b"}), {"X-User": b"Ren\xe9"})[
             0
@@ -339,7 +341,7 @@ def test_a_user_s_name_may_be_any_bytes():
 
 
 def packed(**fields):
-    """A map of msgpack, as memberlist has them."""
+    """Encodes a msgpack map as memberlist does."""
 
     def one(v):
         return (
@@ -354,7 +356,9 @@ def packed(**fields):
 
 
 def unpacked(packet):
-    """What a packet says, if it was made smaller (LZW; too short here for its table to fill up)."""
+    """Returns a packet's payload, decompressed if necessary. The packets here are too short to fill
+    the LZW table.
+    """
     packet = packet[5:] if packet[0] == 12 else packet
     if packet[0] != 9:
         return packet
@@ -374,7 +378,7 @@ def unpacked(packet):
     return b"".join(out)
 
 
-def test_rules_do_not_leave_by_a_mesh_without_a_secret():
+def test_rules_are_not_gossiped_without_a_secret():
     a = Member(
         web=with_password(),
         extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()],
@@ -405,7 +409,7 @@ def test_rules_do_not_leave_by_a_mesh_without_a_secret():
 
 
 def gossip_silences(to, values, kind=0):
-    """One packet with a silence for each id in `values`."""
+    """Sends one packet with a silence for each ID in `values`."""
     now = int(time.time())
     times = b"".join(
         field(number, field(1, now + later)) for number, later in ((3, -5), (4, 600), (5, -5))
@@ -428,7 +432,7 @@ def gossip_silences(to, values, kind=0):
         )
 
 
-def test_costly_silences_of_one_packet_are_merged_between_other_work():
+def test_costly_gossiped_silences_do_not_block_other_work():
     a = Member()
     gossip_silences(
         a, {str(i): f"{i}a{{0,1000}}b{{0,1000}}c{{0,1000}}d{{0,1000}}" for i in range(200)}, kind=1
@@ -437,7 +441,7 @@ def test_costly_silences_of_one_packet_are_merged_between_other_work():
     a.kill()
 
 
-def test_a_silence_of_a_peer_is_ended_whatever_its_id():
+def test_peer_silence_with_any_id_can_be_expired():
     gossip_silences(a := Member(), {"no/uuid": "b"})
     wait_for("it is taken", lambda: a.names("silences"))
     assert a.ask("DELETE", "/api/v2/silence/no%2Fuuid")[0] == 200
@@ -449,7 +453,7 @@ def test_a_silence_of_a_peer_is_ended_whatever_its_id():
     )
 
 
-def test_odd_alerts_of_rules_keep_no_others_from_peers():
+def test_unusual_rule_alerts_do_not_block_gossip_of_others():
     b = Member()
     a = Member(
         b,
@@ -470,7 +474,7 @@ def test_odd_alerts_of_rules_keep_no_others_from_peers():
     assert a.names() == {"Cut", "Whole"}
 
 
-def test_a_page_of_another_site_sets_no_rules():
+def test_cross_site_request_cannot_set_rules():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()])
     for path, headers, status in [
         ("/config/v1/rules/n", {"Sec-Fetch-Site": "cross-site"}, 403),
@@ -490,7 +494,7 @@ def test_a_page_of_another_site_sets_no_rules():
         assert got == status, (path, headers, got)
 
 
-def test_the_selectors_of_a_querier_s_request_are_bounded_together():
+def test_selectors_of_a_querier_request_share_one_limit():
     port = free_port()
     querier = Process(
         [
@@ -507,11 +511,11 @@ def test_the_selectors_of_a_querier_s_request_are_bounded_together():
             answer = call(
                 port, "GET", path + "?" + urllib.parse.urlencode({name: [one] * n}, True)
             )[2]
-            assert (b"too large together" in answer) == (n == 4), (path, n, answer)
+            assert (b"too large in total" in answer) == (n == 4), (path, n, answer)
     querier.stop()
 
 
-def test_certificates_that_a_plain_port_cannot_ask_for_let_nobody_in():
+def test_client_cert_config_on_plain_port_denies_access():
     web, ca = with_password(), Authority("one")
     a, (crt, key) = Member(web=web), ca.issue("server")
     with open(web + ".new", "w", encoding="utf-8") as f:
@@ -522,7 +526,7 @@ def test_certificates_that_a_plain_port_cannot_ask_for_let_nobody_in():
     assert call(a.port, "GET", "/api/v2/alerts")[0] == 500
 
 
-def test_who_guesses_learns_nothing_from_remembered_passwords():
+def test_password_cache_reveals_nothing_to_guessing_client():
     server = Member(web=with_password())
 
     def send(credentials, source):
@@ -537,7 +541,7 @@ def test_who_guesses_learns_nothing_from_remembered_passwords():
     guesses = [send(b"unknown:%d" % i, "127.0.0.2") for i in range(60)]
     assert b" 503 " in select.select(guesses[-20:], [], [], 30)[0][0].recv(
         100
-    )  # all turns of this address are taken
+    )  # This address has used all its password check slots.
     assert b" 200 " in send(b"admin:secret", "127.0.0.1").recv(100)
     answer = send(b"admin:secret", "127.0.0.2").recv(100)
     assert b" 503 " in answer or len(select.select(guesses, [], [], 0)[0]) == len(guesses), (
@@ -546,7 +550,7 @@ def test_who_guesses_learns_nothing_from_remembered_passwords():
     server.kill()
 
 
-def test_the_grpc_port_leaves_descriptors_to_the_others():
+def test_grpc_port_leaves_descriptors_for_other_listeners():
     port = free_port()
     server = Server(
         QUIET + "global: {external_labels: {a: b}}\n",
@@ -558,13 +562,13 @@ def test_the_grpc_port_leaves_descriptors_to_the_others():
     assert held[-1].recv(1) and call(server.port, "GET", "/-/healthy")[0] == 200
 
 
-# ---- work that a user of the HTTP port can ask for ----
+# Expensive work that an HTTP client can request
 
 COSTLY = "[ab]*a" + "[ab]{999}" * 10
 
 
-def test_a_costly_expression_is_not_tried_on_a_huge_label():
-    """Tried, it would take minutes, and one of the two operators would match."""
+def test_costly_regex_is_not_run_on_a_huge_label():
+    """Running the regex would take minutes, and one of the two operators would match."""
     server = Server(QUIET)
     huge = os.urandom(1000000).translate(b"ab" * 128).decode()
     post_alerts(server.port, alert("Huge", {"x": huge}), alert("Small", {"x": "ab"}))
@@ -605,7 +609,7 @@ def test_a_costly_expression_is_not_tried_on_a_huge_label():
         assert set(listed(filter=matcher)) == names, matcher[:20]
 
 
-def test_a_costly_filter_takes_turns_with_other_requests():
+def test_costly_filter_yields_to_other_requests():
     server = Server(QUIET)
     post_alerts(
         server.port,
@@ -621,7 +625,7 @@ def test_a_costly_filter_takes_turns_with_other_requests():
                 f"GET {path} HTTP/1.1\r\nHost: h\r\nAccept-Encoding: {packing}\r\n\r\n".encode()
             )
             assert b" 200 " in c.recv(100), "the whole would take minutes"
-    cheap = "c" + COSTLY  # as large, but over at once
+    cheap = "c" + COSTLY  # This is equally large, but finishes immediately.
     post_alerts(server.port, alert("One"))
     found = get_json(
         server.port, "/api/v2/alerts/groups?" + urllib.parse.urlencode({"filter": f'x=~"{cheap}|"'})
@@ -658,7 +662,7 @@ def query(server, text):
     return status, body.decode()
 
 
-def test_the_matchers_of_a_selector_are_bounded():
+def test_selector_matchers_are_limited():
     server = with_a_store("--web.enable-remote-write-receiver")
     assert push(server, {"a": "b"}) == 204
     for matcher, most, refusal in (
@@ -682,7 +686,7 @@ def test_hundreds_of_costly_requests_leave_the_workers_free():
     assert call(server.port, "GET", "/-/healthy", timeout=10)[0] == 200
     with socket.create_connection(
         ("127.0.0.1", server.port), 30, ("127.0.0.2", 0)
-    ) as other:  # whose turn is the next
+    ) as other:  # This client is served next.
         other.sendall(b"GET /api/v2/status HTTP/1.1\r\nHost: h\r\n\r\n")
         assert other.recv(12) == b"HTTP/1.1 200"
     server.kill()
@@ -704,7 +708,7 @@ def test_a_deep_query_is_formatted_in_one_pass():
             {"Content-Type": "application/x-www-form-urlencoded"},
             timeout=10,
         )
-        assert got[0] == status and (status == 200 or b"formatted, it has more than" in got[2]), (
+        assert got[0] == status and (status == 200 or b"the formatted query exceeds" in got[2]), (
             got[0],
             got[2][:200],
         )
@@ -733,7 +737,7 @@ def test_label_replace_is_bounded_like_a_selector():
     )
 
 
-def test_the_expressions_of_a_posted_group_are_bounded_together():
+def test_regexes_of_a_posted_rule_group_share_one_limit():
     def group(n, expr):
         return {
             "name": "g",
@@ -753,14 +757,14 @@ def test_the_expressions_of_a_posted_group_are_bounded_together():
         (300, 'm{code=~"5..",a=~"[a-z]+-.*"}', 202),
     ):
         got, _, body = call(server.port, "POST", "/config/v1/rules/n", group(n, expr))
-        assert got == status and (b"too large together" in body) == (status == 400), (
+        assert got == status and (b"too large in total" in body) == (status == 400), (
             n,
             got,
             body[:300],
         )
 
 
-def test_endless_templates_hold_up_neither_changes_nor_the_stop():
+def test_endless_templates_block_neither_changes_nor_shutdown():
     log = scratch() + "/queries"
     server = with_a_store(
         "--web.enable-lifecycle", config=QUIET + f"global: {{query_log_file: {log}}}\n"
@@ -797,10 +801,10 @@ def test_endless_templates_hold_up_neither_changes_nor_the_stop():
     assert server.stop() == 0
 
 
-# ---- what the page says beside its tables of attempts ----
+# Statements in the documentation outside its attack tables
 
 
-def test_an_open_port_offers_all_but_what_needs_a_flag():
+def test_open_port_serves_everything_not_gated_by_a_flag():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch()])
     post_alerts(server.port, alert("A"))
     post_silence(server.port, silence({"a": "b"}))
@@ -817,7 +821,7 @@ def test_an_open_port_offers_all_but_what_needs_a_flag():
         assert call(server.port, "POST", path)[0] == status, path
 
 
-def test_who_has_a_password_may_do_all_also_from_another_site():
+def test_password_grants_full_access_even_cross_site():
     server = Member(
         web=with_password(),
         extra=[
@@ -840,7 +844,7 @@ def test_who_has_a_password_may_do_all_also_from_another_site():
         ], path
 
 
-def test_a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox():
+def test_role_port_is_secured_by_own_flag_and_has_no_sandbox():
     port = free_port()
     querier = Process(
         [
@@ -856,7 +860,7 @@ def test_a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox():
     assert call(port, "GET", "/api/v1/labels")[0] == 401 and "sandbox" not in querier.output()
 
 
-def test_the_grpc_port_asks_for_no_password():
+def test_grpc_port_requires_no_password():
     port, grpc = free_port(), free_port()
     server = Member(
         web=with_password(),
@@ -883,7 +887,7 @@ def test_the_grpc_port_asks_for_no_password():
     )
 
 
-def test_replicas_are_not_asked_over_tls():
+def test_replicas_are_not_queried_over_tls():
     crt, key = Authority("one").issue("server")
     code, _, err = run(
         [
@@ -900,7 +904,7 @@ def test_replicas_are_not_asked_over_tls():
     assert code == 1 and "without TLS" in err, err
 
 
-def test_client_certificates_close_the_mesh_and_tls_alone_does_not():
+def test_gossip_is_secured_by_client_certs_not_by_tls_alone():
     web, mutual = with_password(), certificates(scratch())
     a = Member(web=web, extra=["--cluster.tls-config=" + mutual])
     b = Member(a, web=web, extra=["--cluster.tls-config=" + mutual])
@@ -912,7 +916,7 @@ def test_client_certificates_close_the_mesh_and_tls_alone_does_not():
     )
     stranger = Member(a, web=web, extra=["--cluster.tls-config=" + bare])
     wait_for("it is turned away", lambda: "failed to join" in stranger.output().lower())
-    gossip_silences(a, {"by a packet": "b"})  # none is heard, so none can be sent again
+    gossip_silences(a, {"by a packet": "b"})  # No packet is accepted, so none can be replayed.
     exchange(a, b)
     wait_for("alerts cross", lambda: a.names() == b.names() == {"FromA", "FromB"})
     assert a.names("silences") == {"FromA", "FromB"} and stranger.members() == 1
@@ -932,13 +936,15 @@ def test_keys_are_rotated_by_reloads():
             member.tell(name := f"Round{i}At{member.port}")
             wait_for(name, lambda: name in a.names() & b.names())
     write(files[0], "no key\n")
-    assert a.ask("POST", "/-/reload")[0] == 200 and "the keys in use stay" in a.output()
+    assert a.ask("POST", "/-/reload")[0] == 200 and "keeping the current keys" in a.output()
     Member(a, extra=["--cluster.secret-key-file=" + write(scratch() + "/keys", new)])
     wait_for("the new key alone lets in", lambda: a.members() == 3)
 
 
-def test_elections_do_not_travel_by_a_mesh_without_a_secret():
-    """With the alert half's mesh, and with the one that the tracker has where there is no alert half."""
+def test_ha_elections_are_not_gossiped_without_a_secret():
+    """This covers the Alertmanager component's cluster, and the HA tracker's own cluster when that
+    component is disabled.
+    """
 
     def node(config, *others, **how):
         data = scratch()
@@ -976,7 +982,7 @@ def test_elections_do_not_travel_by_a_mesh_without_a_secret():
         assert b"Own" not in a.elections()
 
 
-def test_the_web_configuration_counts_at_once_for_the_mesh_too():
+def test_web_config_change_applies_to_gossip_immediately():
     web = write(scratch() + "/web.yml", "")
     a = Member(web=web)
     b = Member(a)
@@ -990,7 +996,7 @@ def test_the_web_configuration_counts_at_once_for_the_mesh_too():
     assert "Later" not in a.names()
 
 
-def test_secrets_are_hidden_and_what_is_none_is_shown():
+def test_secrets_are_hidden_and_other_values_are_shown():
     sink = Sink(answer=lambda *_: 400)
     config = (
         QUIET.replace(
@@ -1037,7 +1043,7 @@ def test_secrets_are_hidden_and_what_is_none_is_shown():
     assert b"pasword_quoted" in call(server.port, "POST", "/-/reload")[2]
 
 
-def test_the_data_directory_is_as_open_as_the_umask_and_its_links():
+def test_data_directory_follows_umask_and_symlinks():
     folder, outside = scratch(), scratch()
     kept, through = write(outside + "/kept", "x"), write(outside + "/through", "")
     os.makedirs(folder + "/data")
@@ -1061,12 +1067,12 @@ def test_the_data_directory_is_as_open_as_the_umask_and_its_links():
     assert os.stat(folder + "/data/alerts").st_mode & 0o777 == 0o640
 
 
-def test_the_unit_and_the_image_ask_for_the_sandbox():
+def test_unit_and_image_enable_the_sandbox():
     assert "\nEnvironment=TOCSIN_SANDBOX=true\n" in text_of(ROOT + "/deploy/systemd/tocsin.service")
     assert "\nENV TOCSIN_SANDBOX=true\n" in text_of(ROOT + "/deploy/Dockerfile")
 
 
-def test_every_test_that_the_page_names_exists():
+def test_every_test_named_in_security_docs_exists():
     with open(os.path.join(ROOT, "docs", "security.md"), encoding="utf-8") as f:
         named = re.findall(r"`(\w+(?=` \|$)|[a-z]+(?:_[a-z0-9]+){3,})`", f.read(), re.M)
     paths = [

@@ -1,4 +1,4 @@
-"""Blocks on their way into a bucket, by the server itself and by `tocsin sidecar` beside one. The bucket is a folder."""
+"""Tests block uploads by the server itself and by `tocsin sidecar`. The bucket is a directory."""
 
 import json
 import os
@@ -11,7 +11,7 @@ from s3_server import S3
 
 
 def make_data(hours, **more):
-    """The data folder of a server that has run so long."""
+    """Returns the data directory of a server that has run for this many hours."""
     folder = make_bucket(hours, **more)
     for meta, _ in list(metas(folder)):
         del meta["thanos"]
@@ -58,7 +58,7 @@ def value_at(port, t, expression='m{n="0"}'):
     return float(found[0]["value"][1]) if found else None
 
 
-def test_a_server_keeps_its_blocks_until_they_are_in_the_bucket_and_reads_them_back():
+def test_server_keeps_blocks_until_uploaded_and_reads_them_back():
     data, bucket, port = make_data(12), scratch(), free_port()
     blocks = {m for m in os.listdir(data) if os.path.exists(f"{data}/{m}/meta.json")}
     store = (
@@ -67,7 +67,7 @@ def test_a_server_keeps_its_blocks_until_they_are_in_the_bucket_and_reads_them_b
     flags = (
         store,
         "--storage.tsdb.retention.time=4h",
-    )  # all but two blocks are too old from the first moment on
+    )  # All but two blocks are past retention from the start.
     first = server(data, port, *flags)
     wait_for("the server", ready(port))
     wait_for("the uploads", lambda: set(uploaded(bucket)) == blocks)
@@ -101,7 +101,7 @@ def test_a_server_keeps_its_blocks_until_they_are_in_the_bucket_and_reads_them_b
     assert third.p.wait(20) != 0 and "external_labels" in third.output(), third.output()
 
 
-def test_compaction_waits_for_the_uploads_of_somebody_else():
+def test_compaction_waits_for_external_uploader():
     data, port = make_data(12), free_port()
     blocks = {m for m in os.listdir(data) if os.path.exists(f"{data}/{m}/meta.json")}
     uploads = os.path.join(scratch(), "thanos.shipper.json")
@@ -123,7 +123,7 @@ def test_compaction_waits_for_the_uploads_of_somebody_else():
         assert process.stop() == 0, process.output()
 
 
-def test_a_sidecar_ships_reloads_and_is_ready_while_its_prometheus_answers():
+def test_sidecar_uploads_reloads_and_tracks_prometheus_readiness():
     data, bucket, port, own = make_data(4), scratch(), free_port(), free_port()
     prometheus = server(
         data,
@@ -182,7 +182,7 @@ def test_a_sidecar_ships_reloads_and_is_ready_while_its_prometheus_answers():
     shutil.rmtree(data)
 
 
-def test_a_sidecar_whose_grpc_port_is_taken_fails():
+def test_sidecar_fails_if_grpc_port_is_in_use():
     port = free_port()
     server(scratch(), port)
     wait_for("the server", ready(port))
@@ -196,7 +196,7 @@ def test_a_sidecar_whose_grpc_port_is_taken_fails():
         ],
         timeout=20,
     )
-    assert code == 1 and "StoreAPI cannot be served" in err, (code, err)
+    assert code == 1 and "Failed to start the StoreAPI server" in err, (code, err)
 
 
 class Unlisted(S3):
@@ -215,9 +215,9 @@ def test_uploaded_blocks_stay_until_they_are_found_in_the_bucket():
     )
     wait_for(
         "the uploads",
-        lambda: len(uploaded(s3.bucket())) == 6 and "cannot be listed" in process.output(),
+        lambda: len(uploaded(s3.bucket())) == 6 and "Failed to list blocks" in process.output(),
     )
-    time.sleep(0.5)  # rounds of retention
+    time.sleep(0.5)  # Let retention run several times.
     assert value_at(port, START + HOUR) == (START + HOUR) % 9973
 
 
@@ -232,7 +232,7 @@ def oldest_first(folder):
     return sorted((m for m, _ in metas(folder)), key=lambda m: m["minTime"])
 
 
-def test_a_block_that_cannot_be_shipped_stays_and_hides_nothing():
+def test_block_that_fails_to_upload_stays_and_hides_no_data():
     data = make_data(12)
     stuck = oldest_first(data)[0]
     stuck["compaction"]["level"] = 2
@@ -246,16 +246,16 @@ def test_a_block_that_cannot_be_shipped_stays_and_hides_nothing():
     )
     wait_for("retention", lambda: len(list(metas(data))) <= 2)
     assert value_at(port, START + 12 * HOUR - 1, "count_over_time(m[12h])") == 12 * 12
-    assert samples(port)["tocsin_shipper_blocks_waiting"] == 1
+    assert samples(port)["tocsin_shipper_blocks_pending"] == 1
 
 
-def test_long_steps_find_what_the_samples_would_give():
+def test_long_step_queries_match_raw_samples():
     bucket = make_bucket(2, step=60)
     meta = oldest_first(bucket)[0]
     with open(f"{bucket}/{meta['ulid']}/meta.json", "w", encoding="utf-8") as f:
         json.dump(
             {**meta, "maxTime": (START + 14 * 24 * HOUR) * 1000}, f
-        )  # wide enough for all resolutions
+        )  # The range is wide enough for all resolutions.
     assert run(command(bucket))[0] == 0 and len(list(metas(bucket))) == 3
     port, t = reader_of(bucket, scratch()), START + HOUR + 1800
     for query in ("m", "max_over_time(m[10m])", "count_over_time(m[3h])==91"):
@@ -271,7 +271,7 @@ def test_long_steps_find_what_the_samples_would_give():
     assert len(get_json(reader_of(bucket, scratch()), "/api/v1/series?match[]=m")["data"]) == 3
 
 
-def test_a_damaged_download_is_told_and_fetched_again():
+def test_corrupt_download_is_reported_and_fetched_again():
     bucket = make_bucket(2)
     with open(f"{bucket}/{oldest_first(bucket)[0]['ulid']}/index", "r+b", buffering=0) as index:
         whole, port = index.read(), reader_of(bucket, scratch())
@@ -283,7 +283,7 @@ def test_a_damaged_download_is_told_and_fetched_again():
 
 class BreakingOff(S3):
     def serve(self, request, _body):
-        frame = bytes.fromhex("02 cea48653 1000")  # a whole one, without series
+        frame = bytes.fromhex("02 cea48653 1000")  # A complete frame without series.
         request.wfile.write(
             b"HTTP/1.1 200 OK\r\nContent-Type: application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse\r\n"
             b"Content-Length: 100\r\n\r\n" + frame
@@ -291,7 +291,7 @@ class BreakingOff(S3):
         request.close_connection = True
 
 
-def test_a_remote_read_that_breaks_off_between_frames_is_not_whole():
+def test_remote_read_truncated_between_frames_is_incomplete():
     port = free_port()
     server(
         scratch(),

@@ -1,4 +1,6 @@
-"""Thousands of receivers that do not answer: nobody else waits for them, and they hold no more sockets than their share."""
+"""Tests thousands of unresponsive receivers. They must not delay other receivers or use more than
+their share of sockets.
+"""
 
 import resource
 
@@ -8,7 +10,8 @@ from harness import *
 
 pytestmark = pytest.mark.release
 
-# The url is a template, so that groups of the slow receiver can have a host each in 127.0.0.0/8.
+# The URL is a template, so that each group of the slow receiver can have its own host in
+# 127.0.0.0/8.
 CONFIG = """
 route:
   receiver: slow
@@ -26,7 +29,7 @@ SLOW = 5000
 
 
 class Silent:
-    """Takes every connection at every address of this machine and never says a word."""
+    """Accepts connections on every local address and never responds."""
 
     def __init__(self):
         self.taken = []
@@ -74,23 +77,23 @@ def nothing_failed(server):
     assert not [l for l in server.output().splitlines() if "too many open files" in l.lower()]
 
 
-def test_five_thousand_slow_receivers_delay_nobody_else():
+def test_five_thousand_slow_receivers_do_not_delay_others():
     raise_own_limit(3 * SLOW)
     sink, silent = Sink(), Silent()
     server = Server(CONFIG % (silent.port, sink.url))
     post_slow(server, lambda n: (1 + n // 250, n % 250))
     wait_for(
         "every slow one is being called",
-        lambda: samples(server.port)["tocsin_send_connections"] == SLOW,
+        lambda: samples(server.port)["tocsin_http_client_requests_in_flight"] == SLOW,
         60,
     )
-    assert samples(server.port)["tocsin_send_waiting"] == 0
+    assert samples(server.port)["tocsin_http_client_requests_queued"] == 0
     live_groups_are_told_at_once(server, sink)
     nothing_failed(server)
     server.kill()
 
 
-def test_one_dead_host_leaves_half_of_few_sockets_to_the_others():
+def test_one_dead_host_leaves_half_of_the_sockets_free():
     files = 1024
     sink, silent = Sink(), Silent()
     server = Server(
@@ -106,7 +109,10 @@ def test_one_dead_host_leaves_half_of_few_sockets_to_the_others():
     wait_for(
         "what has no socket is counted",
         lambda: (
-            sum(samples(server.port)[f"tocsin_send_{k}"] for k in ("waiting", "connections"))
+            sum(
+                samples(server.port)[f"tocsin_http_client_requests_{k}"]
+                for k in ("queued", "in_flight")
+            )
             == SLOW
         ),
         30,
@@ -114,8 +120,8 @@ def test_one_dead_host_leaves_half_of_few_sockets_to_the_others():
     live_groups_are_told_at_once(server, sink)
     now = samples(server.port)
     assert (
-        now["tocsin_send_connections"] <= files / 2
-        and now["tocsin_send_waiting"] >= SLOW - files / 2
+        now["tocsin_http_client_requests_in_flight"] <= files / 2
+        and now["tocsin_http_client_requests_queued"] >= SLOW - files / 2
     ), now
     assert len(os.listdir(f"/proc/{server.pid}/fd")) < files / 2 + 100
     nothing_failed(server)
@@ -123,7 +129,7 @@ def test_one_dead_host_leaves_half_of_few_sockets_to_the_others():
     assert server.stop() == 0 and time.monotonic() - began < 9
 
 
-def test_thousands_of_dead_hosts_leave_a_quarter_of_few_sockets_to_who_has_answered():
+def test_dead_hosts_leave_quarter_of_sockets_to_responsive_ones():
     sink, silent = Sink(), Silent()
     server = Server(
         CONFIG % (silent.port, sink.url),
@@ -135,7 +141,10 @@ def test_thousands_of_dead_hosts_leave_a_quarter_of_few_sockets_to_who_has_answe
     wait_for(
         "what has no socket is counted",
         lambda: (
-            sum(samples(server.port)[f"tocsin_send_{k}"] for k in ("waiting", "connections"))
+            sum(
+                samples(server.port)[f"tocsin_http_client_requests_{k}"]
+                for k in ("queued", "in_flight")
+            )
             == SLOW
         ),
         30,

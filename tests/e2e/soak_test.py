@@ -1,6 +1,8 @@
-"""Three replicas under a load in which everything comes and goes: targets, series, alerts, groups, silences, configurations. Whatever is kept
-is kept for minutes, so that all ways in which memory is given back are gone many times. Memory and descriptors must then be flat: no
-higher in the last quarter of the run than in its second. `./dev soak SECONDS`."""
+"""Runs three replicas under constant churn of targets, series, alerts, groups, silences and
+configurations. All retention periods are minutes, so every path that frees memory runs many times.
+Memory and descriptor usage must be no higher in the last quarter of the run than in the second. Run
+it with `./dev soak SECONDS`.
+"""
 
 import collections
 import statistics
@@ -13,8 +15,8 @@ from harness import *
 pytestmark = [pytest.mark.release, pytest.mark.long]
 
 TARGETS, SERIES, ALERTS = 10, 1000, 300
-TURN = 2  # seconds between two rounds of what people and senders do
-GROWTH = 1.1  # what is still flat
+TURN = 2  # The seconds between two rounds of client activity.
+GROWTH = 1.1  # The largest growth factor that still counts as flat.
 FLAGS = [
     "--data.retention=2m",
     "--data.maintenance-interval=1m",
@@ -61,7 +63,7 @@ def minute():
 
 
 def rules():
-    """One of them is another each minute."""
+    """Returns the rule file. One rule changes every minute."""
     return json.dumps(
         {
             "groups": [
@@ -90,7 +92,9 @@ def rules():
 
 
 class World(http.server.BaseHTTPRequestHandler):
-    """Discovery, targets and the receiver. Each minute one target is replaced, and a tenth of the series of the others."""
+    """Serves discovery, the targets and the receiver. Every minute it replaces one target and a
+    tenth of the other targets' series.
+    """
 
     protocol_version = "HTTP/1.1"
     told = 0
@@ -131,7 +135,7 @@ class World(http.server.BaseHTTPRequestHandler):
 def cluster(folder, config=CONFIG, flags=FLAGS):
     http.server.ThreadingHTTPServer.request_queue_size = 1024
     world = http.server.ThreadingHTTPServer(("127.0.0.1", 0), World)
-    world.handle_error = lambda *_: None  # a reload may end a scrape in its middle
+    world.handle_error = lambda *_: None  # A reload may interrupt a scrape.
     threading.Thread(target=world.serve_forever, daemon=True).start()
     web, mesh = [free_port() for _ in range(3)], [f"127.0.0.1:{free_port()}" for _ in range(3)]
     return [
@@ -176,7 +180,7 @@ def one_turn(replicas, n):
 
 
 def held_by(replica):
-    """MiB of memory that is no file's, and descriptors."""
+    """Returns the anonymous memory in MiB and the number of open descriptors."""
     with open(f"/proc/{replica.pid}/status", encoding="ascii") as f:
         anonymous = next(int(line.split()[1]) for line in f if line.startswith("RssAnon:"))
     return anonymous / 1024, len(os.listdir(f"/proc/{replica.pid}/fd"))

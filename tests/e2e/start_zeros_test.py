@@ -1,4 +1,6 @@
-"""With created-timestamp-zero-ingestion the start of a counter is a sample of 0, however it comes. What is expected is what Prometheus 3.14 does."""
+"""Tests that created-timestamp-zero-ingestion inserts a zero sample at a counter's start time, for
+every ingestion path. The expected values are those of Prometheus 3.14.
+"""
 
 import http.server
 import threading
@@ -57,7 +59,7 @@ class Exporter(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def test_starts_of_scrapes_and_of_otlp_become_zeros():
+def test_scrape_and_otlp_start_times_become_zero_samples():
     exporter = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Exporter)
     threading.Thread(target=exporter.serve_forever, daemon=True).start()
     store = Store(

@@ -1,6 +1,8 @@
-"""The three replicas of deploy/kubernetes without a Kubernetes: each pod is a network namespace with an address of its own, the tree
-of the image as its read-only root, the ConfigMap and its volume mounted, user 65534, and exactly the arguments that kustomize
-renders. A name server gives the names of the headless service, as CoreDNS would, and a pod that starts again has a new address."""
+"""Runs the three replicas of deploy/kubernetes without Kubernetes. Each pod is a network namespace
+with its own address. It has the image's file tree as a read-only root, mounts the ConfigMap and its
+volume, and runs as user 65534 with exactly the arguments that kustomize renders. A DNS server
+resolves the headless service as CoreDNS would. A restarted pod gets a new address.
+"""
 
 import base64
 import dataclasses
@@ -29,7 +31,7 @@ NOBODY = 65534
 
 @dataclasses.dataclass
 class Workload:
-    """How somebody starts the image."""
+    """The settings with which a deployment starts the image."""
 
     argv: list
     volume: str
@@ -37,9 +39,9 @@ class Workload:
     service: str = "pods"
     replicas: int = 1
     user: tuple = (NOBODY, NOBODY)
-    fs_group: bool = True  # else the volume is as Docker makes it: like the image's folder
+    fs_group: bool = True  # If false, the volume is like the image's directory, as in Docker.
     config: str = None  # where CONFIG is mounted
-    files: dict = dataclasses.field(default_factory=dict)  # others, by path
+    files: dict = dataclasses.field(default_factory=dict)  # Additional files, by path.
     port: int = 9093
     probe: str = "/-/ready"
 
@@ -66,7 +68,9 @@ def of_the_manifests():
 
 
 def image():
-    """What deploy/Dockerfile copies into an empty image, with the mount points that a container engine makes."""
+    """Returns the tree that deploy/Dockerfile copies into an empty image, plus the mount points
+    that a container engine creates.
+    """
     root = image_tree()
     for folder in ("proc", "dev"):
         os.makedirs(os.path.join(root, folder), exist_ok=True)
@@ -74,7 +78,7 @@ def image():
 
 
 class Pod:
-    """What the StatefulSet's controller and the kubelet know of one replica."""
+    """One replica, as the StatefulSet controller and the kubelet manage it."""
 
     def __init__(self, kube, ordinal):
         self.kube, self.workload, self.name = kube, kube.workload, f"{kube.workload.name}-{ordinal}"
@@ -127,7 +131,7 @@ class Pod:
         )
 
     def execute(self, *argv):
-        """kubectl exec"""
+        """Runs a command in the pod, like kubectl exec."""
         done = subprocess.run(
             argv,
             preexec_fn=self.inside,
@@ -163,7 +167,7 @@ class Kube:
         if sanitized():
             pytest.skip("the image holds a release build")
         need_own_mounts()
-        os.umask(0o022)  # the pods' user reads what is put here
+        os.umask(0o022)  # The pods' user must be able to read these files.
         self.workload, self.image = workload, scratch() + "/image"
         subprocess.run(["cp", "-al", image(), self.image], check=True)
         self.net, self.addresses, self.records = Network(net, workload.replicas), 0, {}
@@ -190,7 +194,7 @@ class Kube:
             raise
 
     def put(self, path, text):
-        """A file that every pod sees, replaced at once as the kubelet does it."""
+        """Writes a file that every pod sees, replacing it atomically as the kubelet does."""
         os.makedirs(os.path.dirname(self.image + path), exist_ok=True)
         with open(self.image + path + ".new", "w", encoding="utf-8") as f:
             f.write(text)
@@ -224,7 +228,9 @@ class Kube:
 
 
 class Flow:
-    """A Prometheus: a new alert every half second, all that fire sent again to every pod every two seconds, whoever answers."""
+    """Imitates Prometheus: it adds an alert every half second, and resends all firing alerts to
+    every pod every two seconds, ignoring failures.
+    """
 
     def __init__(self, kube):
         self.kube, self.names, self.stopped = kube, [], threading.Event()
@@ -241,7 +247,7 @@ class Flow:
                     timeout=3,
                 )
             except (OSError, AssertionError, http.client.HTTPException):
-                pass  # that pod is away
+                pass  # That pod is down.
 
     def work(self):
         started, turn = {}, 0
@@ -258,7 +264,7 @@ class Flow:
         self.thread.join(30)
 
 
-def test_the_replicas_find_each_other_by_name_and_say_each_thing_once():
+def test_replicas_join_by_dns_and_notify_once():
     kube = Kube(of_the_manifests())
     try:
         kube.whole()
@@ -278,8 +284,10 @@ def test_the_replicas_find_each_other_by_name_and_say_each_thing_once():
         kube.end()
 
 
-def test_a_rolling_restart_loses_nothing_and_doubles_nothing():
-    """As the controller does it: from the last ordinal to the first, the next one once the one before is ready."""
+def test_rolling_restart_has_no_loss_or_duplicates():
+    """As the controller does, restart from the highest ordinal to the lowest, and wait for each pod
+    to be ready.
+    """
     kube = Kube(of_the_manifests())
     try:
         kube.whole()
@@ -300,7 +308,7 @@ def test_a_rolling_restart_loses_nothing_and_doubles_nothing():
         wait_for("more after it", lambda n=len(flow.names): len(flow.names) >= n + 10, 30)
         flow.stop()
         wait_for("nothing is lost", lambda: set(flow.names) <= set(kube.heard()), 60)
-        time.sleep(2 * 15 + 2)  # what the last position waits for by default
+        time.sleep(2 * 15 + 2)  # This is the default peer wait of the last position.
         twice = {n: c for n, c in kube.heard().items() if c > 1}
         assert not twice, f"of {len(flow.names)} twice: {twice}"
         for pod in kube.pods:

@@ -1,5 +1,7 @@
-"""docs/install/debian.md on systems that are booted, with their own systemd, journal, Alertmanager and Prometheus. Needs systemd-nspawn.
-With --dist FOLDER it is the package of that release."""
+"""Tests the Debian installation guide on booted systems that have their own systemd, journal,
+Alertmanager and Prometheus. Requires systemd-nspawn. With --dist, the package comes from the given
+release directory.
+"""
 
 import contextlib
 import re
@@ -25,7 +27,7 @@ SCRAPES = "global: {scrape_interval: 1s}\nscrape_configs: [{job_name: self, stat
 
 
 class Machine(System):
-    """A system that runs: commands are run beside its first process."""
+    """A booted system. Commands run in the namespaces of its init process."""
 
     def __init__(self, root, group):
         super().__init__(root)
@@ -93,7 +95,7 @@ class Machine(System):
 
 @contextlib.contextmanager
 def cgroup():
-    """A new one below ours, for systemd to do with as it likes."""
+    """Creates a child of the current cgroup for systemd to manage."""
     mounted = run(["findmnt", "-nf", "-t", "cgroup2", "-o", "TARGET"])[1].strip()
     if not os.access(mounted, os.W_OK):
         pytest.skip("no cgroups of one's own here")
@@ -115,7 +117,7 @@ def cgroup():
 
 @contextlib.contextmanager
 def booted(name):
-    """With the package installed, and none of the services started."""
+    """Boots a system with the package installed and none of its services started."""
     require_program("systemd-nspawn")
     system = fresh(name, "systemd", "procps", "tzdata", "prometheus", OLD).copy()
     system.must("systemctl", "disable", "prometheus", OLD)
@@ -207,7 +209,7 @@ def test_the_unit_serves_in_its_sandbox(name):
 
 
 @each_system
-def test_the_unit_takes_the_old_arguments_and_folder(name):
+def test_unit_accepts_old_arguments_and_directory(name):
     with booted(name) as m:
         m.must("systemctl", "start", OLD)
         m.silence("before")
@@ -225,7 +227,7 @@ def test_the_unit_takes_the_old_arguments_and_folder(name):
 
 
 @each_system
-def test_alertmanager_is_taken_over_and_given_back(name):
+def test_alertmanager_takeover_can_be_reverted(name):
     with booted(name) as m:
         m.must("systemctl", "start", OLD)
         m.silence("before")
@@ -261,7 +263,7 @@ def test_prometheus_is_taken_over_until_the_package_is_removed(name):
     with booted(name) as m:
 
         def scraped():
-            """The moment of a new sample."""
+            """Waits for a new sample and returns its time."""
             since = time.time()
             return wait_for("a scrape", lambda: m.query(f"timestamp(up)>{since}", 9090), 120, 0.3)[
                 0

@@ -1,5 +1,7 @@
-"""Fresh systems of the distributions that the package is for. Tests are skipped without root, debootstrap or a package mirror.
-What was fetched is kept in build/systems, and a test gets a copy."""
+"""Bootstraps fresh systems of the distributions that the package supports. Tests are skipped
+without root, debootstrap or a package mirror. Each system is cached in build/systems, and a test
+gets a copy.
+"""
 
 import fcntl
 import glob
@@ -24,8 +26,9 @@ CLEAN = {
     "DEBIAN_FRONTEND": "noninteractive",
     "LC_ALL": "C.UTF-8",
 }
-# For container engines: what follows has its cgroup as the root of a unified hierarchy, whichever kind the machine has mounted, and its
-# processes, mounts and /run end with it.
+# A command prefix for container engines. The command sees its cgroup as the root of a unified
+# hierarchy, regardless of the host's cgroup version. Its processes, mounts and /run are removed
+# when it exits.
 APART = [
     "unshare",
     "--cgroup",
@@ -96,7 +99,7 @@ class System:
 
 
 def kept(name, make):
-    """make(folder) is called once, whichever tests ask at the same time."""
+    """Returns a cached directory. make(folder) is called only once, even if tests run concurrently."""
     require_program("debootstrap")
     if not os.path.exists(SOURCES):
         pytest.skip(f"needs {SOURCES}")
@@ -114,7 +117,7 @@ def kept(name, make):
 
 
 def ubuntu_mirror():
-    """Without its scheme; debootstrap knows it."""
+    """Returns Ubuntu's mirror without the URL scheme, as found in debootstrap's script."""
     with open("/usr/share/debootstrap/scripts/gutsy", encoding="utf-8") as f:
         return re.search(r"default_mirror http://(archive\S+)", f.read())[1]
 
@@ -123,7 +126,8 @@ def bootstrap(name, root):
     with open(SOURCES, encoding="utf-8") as f:
         sources = f.read()
     ubuntu = name.startswith("ubuntu")
-    # Debian has not Ubuntu's keys, hence TLS; and one script serves all its releases, also those that debootstrap has not heard of.
+    # Debian lacks Ubuntu's signing keys, so use TLS. One debootstrap script works for all Ubuntu
+    # releases, including those that debootstrap does not list.
     origin = (
         ["https://" + ubuntu_mirror(), "gutsy"]
         if ubuntu
@@ -158,13 +162,16 @@ def bootstrap(name, root):
 
 
 def fresh(name, *packages):
-    """As small as the distribution's image, and these packages. To be copied before it is changed."""
+    """Returns a system as minimal as the distribution's image, plus these packages. The caller must
+    copy it before changing it.
+    """
     base = kept(name, lambda root: bootstrap(name, root))
 
     def add(root):
         system = base.copy(root)
         system.update()
-        system.write("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n")  # no service starts
+        # Prevent services from starting.
+        system.write("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n")
         os.chmod(root + "/usr/sbin/policy-rc.d", 0o755)
         system.install(*packages)
         system.must("apt-get", "clean")

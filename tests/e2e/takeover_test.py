@@ -1,6 +1,7 @@
-"""tocsin-takeover puts tocsin in place of Debian's Alertmanager service, and back. systemd_test boots systems for that; here a stand-in
-does with the unit, its drop-ins and its environment file what `systemctl restart` does.
-/etc and /var/lib are the test's own."""
+"""Tests tocsin-takeover, which replaces Debian's Alertmanager service with tocsin and can revert
+that. systemd_test does this on booted systems. Here, a fake `systemctl restart` interprets the
+unit, its drop-ins and its environment file. The test has a private /etc and /var/lib.
+"""
 
 import shutil
 
@@ -11,7 +12,8 @@ from net_lib import bind, need_own_mounts, own_mounts
 
 pytestmark = pytest.mark.release
 
-PEER = "/usr/bin/prometheus-alertmanager"  # The unit names this path; the stand-in starts the unpacked program.
+# The unit names this path, but the fake systemctl starts the unpacked program.
+PEER = "/usr/bin/prometheus-alertmanager"
 UNIT = os.path.join(PEERS, "root/lib/systemd/system/prometheus-alertmanager.service")
 SYSTEMCTL = r"""#!/bin/bash
 STATE=$(dirname "$0")
@@ -34,7 +36,7 @@ esac
 
 
 class Machine:
-    """What a Debian with a running Alertmanager has."""
+    """Imitates a Debian system with a running Alertmanager."""
 
     def __init__(self, config="route: {receiver: r}\nreceivers: [{name: r}]\n"):
         need_own_mounts()
@@ -81,7 +83,7 @@ class Machine:
 
         with open(
             os.path.join(self.root, "said"), "w+", encoding="utf-8"
-        ) as said:  # a pipe would be held by what is started
+        ) as said:  # The started service would keep a pipe open.
             code = subprocess.run(
                 argv,
                 preexec_fn=inside,
@@ -135,7 +137,7 @@ class Machine:
             os.kill(int(f.read()), signal.SIGTERM)
 
 
-def test_silences_go_there_and_back():
+def test_silences_survive_takeover_and_revert():
     m = Machine()
     m.start()
     try:
@@ -158,7 +160,7 @@ def test_silences_go_there_and_back():
         m.stop()
 
 
-def test_what_would_not_run_changes_nothing():
+def test_takeover_that_would_fail_changes_nothing():
     m = Machine()
     m.start()
     try:
@@ -171,7 +173,7 @@ def test_what_would_not_run_changes_nothing():
         m.stop()
 
 
-def test_the_flags_of_an_edited_unit_stay_and_removing_the_package_goes_back():
+def test_edited_unit_flags_are_kept_and_removal_reverts():
     m = Machine()
     dropins = "etc/systemd/system/prometheus-alertmanager.service.d"
     os.mkdir(os.path.join(m.root, dropins))

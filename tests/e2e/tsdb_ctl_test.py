@@ -1,4 +1,6 @@
-"""tocsinctl tsdb beside promtool tsdb: the same verbs over the same directories print the same."""
+"""Compares tocsinctl tsdb with promtool tsdb. The same subcommands on the same directories must
+print the same output.
+"""
 
 import re
 
@@ -33,7 +35,7 @@ def ctl(*words):
 
 
 def directories():
-    """The same samples imported by promtool and by tocsinctl."""
+    """Imports the same samples with promtool and with tocsinctl."""
     folder = scratch()
     text = os.path.join(folder, "in.om")
     with open(text, "w", encoding="utf-8") as f:
@@ -50,7 +52,8 @@ def directories():
 def test_imports_make_the_same_blocks():
     theirs, ours, printed = directories()
     columns = [[re.split(r"  +", line) for line in out.splitlines()] for out in printed]
-    # Older releases cut chunks of floats by count only, newer ones at a kibibyte, too; sizes and names are each one's own.
+    # Older releases cut float chunks only by sample count, and newer ones also at 1 KiB. Block
+    # sizes and names differ between the programs.
     same = [[line[1:5] + line[6:7] for line in out] for out in columns]
     assert same[0] == same[1], printed
     assert dump(theirs) == dump(ours) and len(dump(ours)) == 300 * 10
@@ -69,7 +72,7 @@ def test_lists_and_dumps_are_the_same():
         assert promtool(*words, theirs) == ctl(*words, theirs), words
 
 
-def test_analyses_count_the_same():
+def test_analyze_counts_match_promtool():
     theirs, _, _ = directories()
     for words in (["analyze"], ["analyze", "--limit=100"]):
         want, got = (
@@ -78,19 +81,21 @@ def test_analyses_count_the_same():
         )
         if words == ["analyze", "--limit=100"]:
             assert want[: len(got)] == got, (want, got)
-        else:  # promtool shows equal counts in any order, and cuts the list there
+        else:  # promtool lists equal counts in any order, and truncates the list among them.
             assert [[x[0] for x in s] for s in want[: len(got)]] == [
                 [x[0] for x in s] for s in got
             ], (want, got)
 
 
 def normal(section):
-    """Lines of a section, those with equal counts in one order; newer releases call the first figure Total Series."""
+    """Returns the lines of a section, with equal counts in a fixed order. Newer releases label the
+    first figure "Total Series".
+    """
     lines = [line.split(" ") for line in section.replace("Total Series", "Series").splitlines()]
     return lines[:1] + sorted(lines[1:], key=lambda x: (-int(x[0]) if x[0].isdigit() else 0, x))
 
 
-def test_openmetrics_comes_back_the_same():
+def test_openmetrics_import_and_dump_round_trip():
     _, ours, _ = directories()
     text = ctl("dump-openmetrics", ours)
     assert text.endswith("# EOF\n")
@@ -130,7 +135,7 @@ def test_import_error_names_the_line():
     assert code == 1 and "line 3: expected timestamp for series a" in err, err
 
 
-def test_an_import_may_be_of_any_size():
+def test_import_has_no_size_limit():
     path = scratch() + "/large.om"
     with open(path, "w", encoding="utf-8") as f:
         f.write("a 1\n")
@@ -143,7 +148,7 @@ def test_an_import_may_be_of_any_size():
     assert "expected timestamp" in done.stderr, done.stderr
 
 
-def test_bench_write_says_how_fast():
+def test_bench_write_reports_throughput():
     folder = scratch()
     with open(folder + "/metrics.json", "w", encoding="utf-8") as f:
         for i in range(300):

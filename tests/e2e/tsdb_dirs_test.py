@@ -1,4 +1,6 @@
-"""Data directories go between tocsin and Debian's Prometheus and lose nothing; a full disk costs nothing but memory."""
+"""Tests that tocsin and Debian's Prometheus can use each other's data directories without loss, and
+that a full disk only increases memory usage.
+"""
 
 import shutil
 import subprocess
@@ -13,7 +15,7 @@ STEP = 60 * 1000
 LATE = "storage: {tsdb: {out_of_order_time_window: 30m}}\n"
 START = (
     (int(time.time()) - 12 * 3600) // 7200 * 7200 * 1000
-)  # what is older than an hour behind the newest is refused
+)  # Samples more than an hour older than the newest are rejected.
 
 
 def labels(i, name="requests_total"):
@@ -36,7 +38,7 @@ def histogram_at(i, t):
 
 
 def send_hours(store, first, last, skip=(), status=204):
-    """Floats and histograms of [first, last) hours after START, an hour a request."""
+    """Writes floats and histograms for the hours [first, last) after START, one hour per request."""
     for hour in range(first, last):
         times = range(START + hour * HOUR, START + (hour + 1) * HOUR, STEP)
         series = [
@@ -54,7 +56,9 @@ def blocks(data):
 
 
 def contents(store):
-    """All samples as texts; native histograms of several series in one answer are wrong in Debian's Prometheus."""
+    """Returns all samples as text. Debian's Prometheus returns wrong results if one response has
+    native histograms of several series.
+    """
     found = store.everything('requests_total{job="e2e"}')
     for i in range(4):
         found.update(store.everything(f'latency{{instance="host-{i}:9100"}}'))
@@ -80,7 +84,9 @@ def count(found):
 
 
 def test_prometheus_reads_what_tocsin_wrote():
-    """Ingest, late samples, a kill, a restart, deletion, compaction: after each the peer and promtool read the same."""
+    """Prometheus and promtool must read the same data after each step: ingestion, out-of-order
+    samples, a kill, a restart, deletion and compaction.
+    """
     data = scratch() + "/data"
     store = Store(TOCSIN, data, LATE)
 
@@ -155,12 +161,12 @@ def test_prometheus_reads_what_tocsin_wrote():
     same(want, contents(peer), "clean stop")
 
 
-def test_a_directory_goes_to_tocsin_and_back():
+def test_prometheus_directory_round_trips_through_tocsin():
     data = scratch() + "/data"
     peer = Store("prometheus", data, LATE)
     send_hours(peer, 0, 3)
     want = contents(peer)
-    peer.kill()  # everything is in its log
+    peer.kill()  # All its data is in the WAL.
     store = Store(TOCSIN, data, LATE)
     same(want, contents(store), "taken over")
     send_hours(store, 3, 8)
@@ -184,8 +190,10 @@ def test_a_directory_goes_to_tocsin_and_back():
     same(want, contents(peer), "given back after a clean stop")
 
 
-def test_ingestion_goes_on_while_the_disk_is_full():
-    """In memory, said by log and metric; written when there is room again, and there after a kill. Who can send again is told to."""
+def test_ingestion_continues_while_the_disk_is_full():
+    """Samples stay in memory, and a log message and a metric report the condition. They are written
+    when space is available, and then survive a kill. Senders that can retry get an error.
+    """
     if (
         subprocess.run(["unshare", "-m", "true"], stderr=subprocess.DEVNULL, check=False).returncode
         != 0
@@ -215,7 +223,7 @@ def test_ingestion_goes_on_while_the_disk_is_full():
             pass
     send_hours(store, 1, 4, status=500)
     want = contents(store)
-    assert count(want) == 16 * 120, count(want)  # the request that found the disk full is there
+    assert count(want) == 16 * 120, count(want)  # This includes the request that hit the full disk.
     with open(store.config, "w", encoding="utf-8") as f:
         f.write(
             f"scrape_configs: [{{job_name: j, scrape_interval: 1s, static_configs: [{{targets: ['127.0.0.1:{store.port}']}}]}}]"
@@ -225,7 +233,7 @@ def test_ingestion_goes_on_while_the_disk_is_full():
     wait_for("scrapes", lambda: len(scraped()) > 2, 60, every=0.5)
     meanwhile = scraped()
     assert metric(store.port, "tocsin_tsdb_stalled") == 1
-    wait_for("the log line", lambda: "The disk takes nothing" in store.output(), 90, every=0.5)
+    wait_for("the log line", lambda: "Disk writes are failing" in store.output(), 90, every=0.5)
     os.remove(inside + "/ballast")
     assert write(store.port, [({"__name__": "again"}, [(int(time.time() * 1000), 1.0)])]) == 204
     wait_for("recovery", lambda: metric(store.port, "tocsin_tsdb_stalled") == 0, 90, every=0.5)

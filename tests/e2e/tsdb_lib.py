@@ -1,4 +1,6 @@
-"""What the end-to-end tests of the store share: the peers, and what a store says of itself."""
+"""Helpers for the end-to-end TSDB tests: running tocsin and the upstream programs, reading their
+samples, and encoding remote write requests.
+"""
 
 import json
 import os
@@ -18,7 +20,7 @@ FLAGS = [
 
 
 class Store(Process):
-    """tocsin or prometheus over a data directory."""
+    """A tocsin or Prometheus server on a data directory."""
 
     def __init__(
         self, binary, data, config="global: {}\n", port=None, extra=(), prefix=(), deadline=60
@@ -51,7 +53,7 @@ class Store(Process):
         )["data"]
 
     def samples(self, selector, at, seconds):
-        """{labels: {time: value}} of floats in (at - seconds, at]."""
+        """Returns {labels: {time: value}} for the float samples in (at - seconds, at]."""
         found = self.get("/api/v1/query", query=f"{selector}[{seconds}s]", time=at)["result"]
         return {
             json.dumps(s["metric"], sort_keys=True): {t: v for t, v in s.get("values", [])}
@@ -59,7 +61,7 @@ class Store(Process):
         }
 
     def everything(self, selector='{__name__!=""}', at=4102444800, seconds=4000000000):
-        """All floats and histograms of all time, one series at a time being enough for histograms."""
+        """Returns all float and histogram samples. For histograms, select one series at a time."""
         found = self.get("/api/v1/query", query=f"{selector}[{seconds}s]", time=at)["result"]
         return {
             json.dumps(s["metric"], sort_keys=True): (s.get("values", []), s.get("histograms", []))
@@ -74,7 +76,7 @@ def promtool(*words):
 
 
 def dump(data):
-    """The lines of promtool's dump, sorted: sources differ in the order of what they print."""
+    """Returns the lines of promtool's dump, sorted because the order depends on the data's source."""
     os.makedirs(os.path.join(data, "wal"), exist_ok=True)
     return sorted(promtool("dump", data).splitlines())
 
@@ -86,7 +88,7 @@ def metric(port, name):
     raise KeyError(name)
 
 
-# ---- remote write 1.0, as bytes ----
+# Remote write 1.0 encoding
 
 
 def _varint(v):
@@ -114,7 +116,9 @@ def _number(number, encoded):
 
 
 def _histogram(t, h):
-    """h: (count, sum, [bucket counts from index 0]); a float count makes a float histogram."""
+    """Encodes h, which is (count, sum, [bucket counts from index 0]). A float count produces a
+    float histogram.
+    """
     count, total, buckets = h
     out = _double(2, count) if isinstance(count, float) else _number(1, _varint(count))
     out += _double(3, total) + _number(4, _zigzag(1)) + _double(5, 0.001)
@@ -129,7 +133,10 @@ def _histogram(t, h):
 
 
 def write_request(series, trace=None, times=1):
-    """series: [(labels, [(t in ms, float or histogram)])]; trace: what an exemplar beside each sample leads to; times: of each series"""
+    """Encodes a write request. `series` is [(labels, [(time in ms, float or histogram)])]. `trace`
+    is the trace ID of an exemplar that is added to each sample. `times` is how often each series is
+    repeated.
+    """
     out = b""
     for labels, samples in series:
         one = b"".join(
@@ -158,7 +165,7 @@ def write_request(series, trace=None, times=1):
 
 
 def write(port, series, trace=None):
-    """The status of the answer."""
+    """Sends a remote write request and returns the response status."""
     status, _, body = call(
         port,
         "POST",

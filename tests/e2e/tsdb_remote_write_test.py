@@ -1,5 +1,6 @@
-"""Debian's Prometheus scrapes its node exporter and writes to tocsin through kills and restarts of either: both stores have
-the same samples."""
+"""Debian's Prometheus scrapes a node exporter and writes to tocsin while either server is killed
+and restarted. Both must end with the same samples.
+"""
 
 import time
 
@@ -22,7 +23,7 @@ def newest(store):
 
 
 def scrapes_go_on(prometheus, count=8):
-    """So many from now on; a server that has just started begins after five seconds."""
+    """Waits for this many new scrapes. A server starts scraping five seconds after startup."""
     since = time.time()
 
     def scraped():
@@ -34,7 +35,7 @@ def scrapes_go_on(prometheus, count=8):
     wait_for(f"{count} more scrapes", scraped, 40, every=0.1)
 
 
-def test_both_stores_have_the_same_through_kills_and_restarts():
+def test_both_stores_match_after_kills_and_restarts():
     exporter, port, theirs, ours = (
         free_port(),
         free_port(),
@@ -61,7 +62,7 @@ def test_both_stores_have_the_same_through_kills_and_restarts():
     began = time.time()
     scrapes_go_on(prometheus)
 
-    for stop in (Process.kill, Process.stop):  # the receiver: the sender tries again
+    for stop in (Process.kill, Process.stop):  # Stop the receiver. The sender retries.
         stop(tocsin)
         scrapes_go_on(prometheus, 4)
         tocsin = Store(TOCSIN, ours, port=port)
@@ -77,7 +78,7 @@ def test_both_stores_have_the_same_through_kills_and_restarts():
     for stop in (
         Process.kill,
         Process.stop,
-    ):  # the sender: it does not send again what it had scraped before its start
+    ):  # Stop the sender. It does not resend samples that it scraped before the restart.
         wait_for(
             "most of what was scraped to be sent",
             lambda: newest(tocsin) >= newest(prometheus) - 0.6,
@@ -96,7 +97,9 @@ def test_both_stores_have_the_same_through_kills_and_restarts():
 
 
 def compare(prometheus, tocsin, until, seconds, blind):
-    """The same samples; in the blind times the sender may have some that it never sent."""
+    """Checks that both servers have the same samples. In the blind intervals, the sender may have
+    samples that it never sent.
+    """
     want, got = (s.samples('{job="node"}', until, seconds) for s in (prometheus, tocsin))
     assert want and set(want) == set(got), (len(want), len(got), sorted(set(want) ^ set(got))[:3])
     total = 0
@@ -115,8 +118,10 @@ def compare(prometheus, tocsin, until, seconds, blind):
     assert total > 20 * len(want), (total, len(want))
 
 
-def test_many_series_of_the_head_give_the_same_answers():
-    """Of several shapes, and more than the head makes ready at once; asked so often that it keeps what they select."""
+def test_queries_over_many_head_series_match_prometheus():
+    """The series have several shapes and exceed one batch of the head. The queries are repeated
+    until the head caches their selections.
+    """
     at = int(time.time())
     series = [
         (

@@ -1,5 +1,7 @@
-"""A browser, and what it looks at: two replicas with both halves, a receiver that answers and one that refuses, a target that is gone.
-They are started once; each journey has labels of its own. Screenshots go to build/ui-shots: look at them."""
+"""A browser driver and the servers for the web UI tests: two combined-mode replicas, one working
+and one failing receiver, and a target that is down. They are started once, and each test uses its
+own labels. Screenshots are saved in build/ui-shots for manual review.
+"""
 
 import atexit
 import http.client
@@ -91,7 +93,9 @@ class Replica(Process):
 
 
 class LoginProxy:
-    """Serves the pages below /am/, as somebody, and lets nobody end a silence."""
+    """A proxy that serves the web UI below /am/ as an authenticated user, and forbids expiring
+    silences.
+    """
 
     def __init__(self, port, user):
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -167,7 +171,7 @@ class Browser:
         os.makedirs(SHOTS, exist_ok=True)
 
     def phone(self, small):
-        """360 wide and dark, or a laptop and light."""
+        """Emulates a 360-pixel phone with the dark theme, or a laptop with the light theme."""
         self.driver.execute_cdp_cmd(
             "Emulation.setDeviceMetricsOverride",
             {
@@ -186,12 +190,12 @@ class Browser:
         self.driver.get(f"http://127.0.0.1:{port}/{address}")
 
     def load(self, port, address):
-        """As open(), but nothing is left of the page before, even if only the fragment differs."""
+        """Like open(), but discards the previous page even if only the fragment differs."""
         self.driver.get("about:blank")
         self.open(port, address)
 
     def press(self, css, text):
-        """As click(), for what may still move while the rest of the page arrives."""
+        """Like click(), for an element that may still move while the page loads."""
         self.driver.execute_script("arguments[0].click()", self.find(css, text))
 
     def text(self):
@@ -228,14 +232,14 @@ class Browser:
         )
 
     def agree(self):
-        """To the question that the page asks, which is returned."""
+        """Responds to the page's confirmation dialog and returns its text."""
         question = wait_for("a question", lambda: alert_is_present()(self.driver), 20, 0.05)
         text = question.text
         question.accept()
         return text
 
     def refresh(self):
-        """As when the tab is looked at again."""
+        """Triggers a refresh, as when the tab becomes visible again."""
         self.driver.execute_script("document.dispatchEvent(new Event('visibilitychange'))")
 
     def after(self, script, text):
@@ -257,7 +261,7 @@ class Browser:
         }
 
     def heap(self):
-        """Bytes that are alive, of scripts and of the document."""
+        """Returns the live bytes of the script heap and the document."""
         self.driver.execute_cdp_cmd("HeapProfiler.collectGarbage", {})
         usage = self.driver.execute_cdp_cmd("Runtime.getHeapUsage", {})
         return usage["usedSize"] + usage.get("embedderHeapUsedSize", 0)
@@ -266,7 +270,7 @@ class Browser:
         return [e["message"] for e in self.driver.get_log("browser") if e["level"] == "SEVERE"]
 
     def asked(self):
-        """Addresses that were asked for since the last call."""
+        """Returns the URLs that were requested since the last call."""
         messages = (json.loads(e["message"])["message"] for e in self.driver.get_log("performance"))
         return [
             m["params"]["request"]["url"]
@@ -275,7 +279,7 @@ class Browser:
         ]
 
     def violations(self):
-        """What axe-core finds against WCAG A and AA, a line each."""
+        """Returns the WCAG A and AA violations that axe-core finds, one line each."""
         with open(AXE, encoding="utf-8") as f:
             if not self.driver.execute_script("return !!window.axe"):
                 self.driver.execute_script(f.read())

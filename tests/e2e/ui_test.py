@@ -1,5 +1,7 @@
-"""The pages in a real browser, against real servers that scrape, evaluate and notify: journeys from the pager to its silence, the links that
-other programs have written for ten years, hostile texts, accessibility, budgets."""
+"""Tests the web UI in a real browser, against servers that scrape, evaluate rules and notify. It
+covers workflows from a notification to a silence, upstream's link formats, hostile text,
+accessibility and performance budgets.
+"""
 
 import fcntl
 import glob
@@ -31,7 +33,7 @@ PAGES = (
 )
 BY_NAME = "route: {receiver: x, group_by: [alertname, cluster]}\nreceivers: [{name: x}]\n"
 quote = urllib.parse.quote
-W = None  # the world: made by the first journey
+W = None  # The shared fixture, which the first test creates.
 
 
 class World:
@@ -41,7 +43,7 @@ class World:
             self.sink,
             extra=[
                 "--web.user-header=X-User",
-                "--web.user-header-from=127.0.0.1/32",
+                "--web.trusted-proxies=127.0.0.1/32",
                 "--web.enable-remote-write-receiver",
                 "--enable-feature=exemplar-storage",
             ],
@@ -160,7 +162,7 @@ def test_notification_link_opens_the_group_for_acknowledgement(w, b):
 
 
 @in_browser
-def test_a_group_is_silenced_with_a_preview_and_the_silence_is_edited_and_ended(w, b):
+def test_group_silence_is_previewed_edited_and_expired(w, b):
     b.open(w.port, "#/alerts?filter=" + quote('{alertname="Told"}'))
     b.press(".row > .actions button", "Silence")
     b.see("Mutes now: 1 alert")
@@ -190,13 +192,13 @@ def test_a_group_is_silenced_with_a_preview_and_the_silence_is_edited_and_ended(
     b.click("fieldset button", "1w")
     b.click("button.primary", "Save")
     b.see("in 6d23h")
-    b.click("button", "End")
+    b.click("button", "Expire")
     assert b.agree() == "1 alert may notify again."
     b.see("expired")
 
 
 @in_browser
-def test_strange_labels_make_the_round_trip_and_what_cannot_be_read_blocks(w, b):
+def test_unusual_labels_round_trip_and_invalid_input_blocks(w, b):
     wanted = [("path", 'a"b\\c+d', False), ("größe", "1+1", False), ("host", "web.+[0-9]", True)]
     text = ", ".join(f'"{n}"{"=~" if r else "="}{json.dumps(v)}' for n, v, r in wanted)
     b.open(w.port, "#/silences/new?author=ann&comment=strange&filter=" + quote("{" + text + "}"))
@@ -209,14 +211,14 @@ def test_strange_labels_make_the_round_trip_and_what_cannot_be_read_blocks(w, b)
     b.see('instance=~"db1|db2"', "Mutes now: 2 alerts")
     b.open(w.port, "#/silences/new?author=ann&comment=broken&filter=" + quote('{a="b", nonsense}'))
     b.click("button.primary", "Silence")
-    b.see("nonsense", "not taken yet")
+    b.see("nonsense", "not added yet")
     assert not [s for s in get_json(w.port, "/api/v2/silences") if s["comment"] == "broken"]
 
 
 @in_browser
-def test_why_says_the_true_reason_on_the_replica_that_did_not_send(w, b):
+def test_why_is_correct_on_the_replica_that_did_not_send(w, b):
     for name, words in (
-        ("Source", "pager/webhook[0] was told"),
+        ("Source", "pager/webhook[0] was notified"),
         ("Quiet", "being fixed"),
         ("Target", "by an inhibition rule, because"),
         ("Night", "the time interval never"),
@@ -235,7 +237,7 @@ def test_why_says_the_true_reason_on_the_replica_that_did_not_send(w, b):
 
 
 @in_browser
-def test_links_of_ten_years_open_the_right_page(w, b):
+def test_upstream_link_formats_open_the_right_page(w, b):
     for address, seen in (
         (
             "#/silences/new?filter=" + quote('{alertname="Disk Full", instance=~"db.+"}'),
@@ -272,10 +274,10 @@ def test_links_of_ten_years_open_the_right_page(w, b):
         ),
         (
             "#/history?filter=" + quote('{alertname="DiskFull", instance="db1"}'),
-            ["fires", "told oncall"],
+            ["firing", "sent to oncall"],
         ),
         ("#/alerts?filter=alertname%3DQuiet", ["Not shown: 1 silenced"]),
-        ("alertmanager-discovery", ["no other program"]),
+        ("alertmanager-discovery", ["No external Alertmanagers"]),
         ("flags?search=tsdb.path", ["storage.tsdb.path"]),
         ("tsdb-status", ["Series by metric"]),
         ("service-discovery", ["active"]),
@@ -293,7 +295,7 @@ def silences_of(w, name):
 
 
 @in_browser
-def test_an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert(w, b):
+def test_ack_spares_other_teams_and_link_outlives_the_alert(w, b):
     post_alerts(w.port, alert("Shared", {"team": "db"}), alert("Shared", {"team": "web"}))
     link = wait_for(
         "the notification",
@@ -334,7 +336,9 @@ receivers: [{name: pager, webhook_configs: [{url: "%s"}]}]
 
 
 def kubernetes_alert(name, severity, labels):
-    """An alert in the namespace "shop" with the labels and annotations that kube-prometheus's rules have."""
+    """Returns an alert in the namespace "shop" with the labels and annotations of kube-prometheus's
+    rules.
+    """
     shared = {
         "namespace": "shop",
         "severity": severity,
@@ -467,7 +471,7 @@ def test_graph_is_local_only_if_this_server_has_the_data(w, b):
 
 
 @in_browser
-def test_a_link_shows_what_it_was_about_whatever_else_fires_or_was_open(w, b):
+def test_link_shows_its_subject_regardless_of_other_state(w, b):
     sink = Sink()
     s = Server(
         "route: {receiver: pager, group_by: [alertname], group_wait: 0s, routes: [{receiver: chat (eu), matchers: [to=chat]}]}\nreceivers:\n"
@@ -501,7 +505,7 @@ def test_a_link_shows_what_it_was_about_whatever_else_fires_or_was_open(w, b):
 
 
 @in_browser
-def test_a_replica_without_a_name_is_called_by_its_address(w, b):
+def test_unnamed_replica_is_shown_by_address(w, b):
     mesh = f"127.0.0.1:{free_port()}"
     s = Server(
         BY_NAME, cluster=mesh, extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"]
@@ -511,7 +515,7 @@ def test_a_replica_without_a_name_is_called_by_its_address(w, b):
 
 
 @in_browser
-def test_the_routing_tree_leads_to_alerts_which_have_bars_of_their_day(w, b):
+def test_routing_tree_links_to_alerts_with_activity_bars(w, b):
     post_alerts(
         w.port,
         alert(
@@ -530,12 +534,12 @@ def test_the_routing_tree_leads_to_alerts_which_have_bars_of_their_day(w, b):
         b.find(where + ' [aria-label="fired in 6 of the last 24 hours"]')
     b.shot("the last day")
     b.press("a", "Details")
-    b.see("all of the story", "looked at every")
+    b.see("all of the story", "group_interval")
     b.shot("one alert")
 
 
 @in_browser
-def test_silences_say_what_they_mute_and_three_are_ended_at_once(w, b):
+def test_silences_show_muted_alerts_and_expire_in_bulk(w, b):
     post_alerts(w.port, alert("Bulk", {"n": "0"}))
     for n in "012":
         post_silence(
@@ -548,20 +552,20 @@ def test_silences_say_what_they_mute_and_three_are_ended_at_once(w, b):
     b.see("still mutes 1 alert")
     b.load(w.port, "#/why?filter=alertname%3DBulk")
     b.see("2026-99-99T1Z")
-    b.open(w.port, "#/silences?words=bulk")
+    b.open(w.port, "#/silences?search=bulk")
     b.see("mutes 1 alert", "mutes nothing now")
-    b.press("button", "Mark all 3")
+    b.press("button", "Select all 3")
     b.shot("marked silences")
-    b.press("button", "End 3")
+    b.press("button", "Expire 3")
     b.agree()
     b.see("No active silences")
     assert silences_of(w, "Quiet") and not silences_of(w, "Bulk")
 
 
 @in_browser
-def test_a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be(w, b):
+def test_silence_is_created_once_using_the_server_clock(w, b):
     b.load(w.port, "#/help")
-    b.see("Keys")
+    b.see("Shortcuts")
     b.driver.execute_script(
         "const now = Date.now; Date.now = () => now() - 5 * 3600e3; location.hash = '#/silences/new?author=ann&filter=alertname=Once'"
     )
@@ -577,18 +581,18 @@ def test_a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be(w, b
     b.driver.execute_script(
         "window.fetch = real; arguments[0].click(); arguments[0].click()", b.find("button.primary")
     )
-    b.see("What it mutes")
+    b.see("Affected alerts")
     assert [s["status"]["state"] for s in silences_of(w, "Once")] == ["active"]
     b.load(w.port, "#/help")
 
 
 @in_browser
-def test_a_tap_does_no_more_than_the_page_shows(w, b):
+def test_tap_affects_only_what_the_page_shows(w, b):
     id = post_silence(w.port, silence({"alertname": "Stale"}))
     b.load(w.port, f"#/silences/{id}")
     end_then_tap = "const r = new XMLHttpRequest(); r.open('DELETE', arguments[0], false); r.send(); arguments[1].click()"
     b.driver.execute_script(end_then_tap, f"api/v2/silence/{id}", b.find("button", "+1h"))
-    b.see("has ended meanwhile")
+    b.see("has already expired")
     assert not silences_of(w, "Stale")
     odd = {"i": "\x1b[2J\r\tz"}
     post_alerts(w.port, alert("Family", odd), alert("Family", {**odd, "x": "sibling"}))
@@ -633,7 +637,7 @@ def test_a_tap_does_no_more_than_the_page_shows(w, b):
 
 
 @in_browser
-def test_huge_labels_leave_the_buttons_on_a_phone_s_screen(w, b):
+def test_huge_labels_keep_buttons_visible_on_a_phone(w, b):
     labels = {"huge": "yes", "text": "\u202e" + "W" * 1000}
     post_alerts(w.port, alert("W" * 500, labels, {"summary": "W" * 10_000}))
     b.phone(True)
@@ -646,7 +650,7 @@ def test_huge_labels_leave_the_buttons_on_a_phone_s_screen(w, b):
 
 
 @in_browser
-def test_a_query_is_typed_run_and_shared(w, b):
+def test_query_is_typed_run_and_shared(w, b):
     b.open(w.port, "query")
     b.click(".editor:not([hidden])")
     assert (
@@ -690,7 +694,7 @@ def test_a_query_is_typed_run_and_shared(w, b):
 
 
 @in_browser
-def test_a_rule_shows_its_graph_and_a_dropped_target_where_it_was_dropped(w, b):
+def test_rule_shows_graph_and_dropped_target_shows_cause(w, b):
     b.open(w.port, "rules")
     b.click("button.name", "TargetDown")
     b.find(".chart canvas")
@@ -725,7 +729,7 @@ def test_native_histograms_and_exemplars_are_drawn(w, b):
 
 
 @in_browser
-def test_every_parameter_of_a_graph_s_link_counts(w, b):
+def test_every_graph_link_parameter_is_applied(w, b):
     now = int(time.time() * 1000)
     write(
         w.port,
@@ -747,11 +751,11 @@ def test_every_parameter_of_a_graph_s_link_counts(w, b):
         w.port,
         "query?" + "&".join(f"g{i}.{p}" for i, panel in enumerate(panels) for p in panel.split()),
     )
-    b.see("step 7s", "step 30s", "4 series, 3 without a partner")
+    b.see("step 7s", "step 30s", "4 series, 3 without a match")
     b.find("[aria-pressed=true]", "heatmap")
     b.find(".chart canvas")
     b.shot("panels")
-    b.press("button", "Add a panel")
+    b.press("button", "Add panel")
     for kept in (
         "g0.range_input=12m30s",
         "g0.res_density=low",
@@ -765,7 +769,7 @@ def test_every_parameter_of_a_graph_s_link_counts(w, b):
 
 
 @in_browser
-def test_new_rows_wait_while_one_reads_below_a_prefix(w, b):
+def test_new_rows_are_deferred_while_reading_under_a_prefix(w, b):
     s = Server(BY_NAME, extra=["--web.route-prefix=/am", "--data.retention=48h"], wait=False)
     post = lambda names: (
         call(s.port, "POST", "/am/api/v2/alerts", [alert(name) for name in names])[0] == 200
@@ -798,7 +802,7 @@ def test_new_rows_wait_while_one_reads_below_a_prefix(w, b):
 
 
 @in_browser
-def test_a_start_shows_how_far_it_is(w, b):
+def test_startup_shows_progress(w, b):
     folder = scratch()
     os.mkdir(f"{folder}/wal")
     for segment in range(3):
@@ -807,19 +811,20 @@ def test_a_start_shows_how_far_it_is(w, b):
     with open(f"{folder}/wal/00000001", "wb") as held:
         fcntl.fcntl(
             held, fcntl.F_SETLEASE, fcntl.F_WRLCK
-        )  # who opens the file waits until it is closed here
+        )  # Opening the file blocks until the test closes it.
         s = Server(
             "global: {scrape_interval: 1m}\n", extra=[f"--storage.tsdb.path={folder}"], wait=False
         )
         wait_for("the door to be ajar", lambda: call(s.port, "GET", "/-/ready")[0] == 503, 20)
         b.open(s.port, "flags")
-        b.see("Starting", " of 4")  # with the one that it has begun
+        # The count includes the segment that the server has just created.
+        b.see("Starting", " of 4")
         b.shot("starting")
     b.see("--storage.tsdb.path")
 
 
 @in_browser
-def test_behind_a_login_proxy_with_a_prefix_the_user_is_the_author(w, b):
+def test_user_of_prefixed_login_proxy_is_the_author(w, b):
     proxy = LoginProxy(w.port, "grace")
     b.open(
         proxy.port,
@@ -828,7 +833,7 @@ def test_behind_a_login_proxy_with_a_prefix_the_user_is_the_author(w, b):
     b.see("grace")
     b.click("button.primary", "Silence")
     b.see("by grace", "proxied")
-    b.click("button", "End")
+    b.click("button", "Expire")
     b.see("Ask the team that owns it.")
     b.shot("behind a proxy")
     for page, seen in (
@@ -856,7 +861,7 @@ def test_behind_a_login_proxy_with_a_prefix_the_user_is_the_author(w, b):
 
 
 @in_browser
-def test_every_page_is_accessible_fits_a_phone_and_asks_nobody_else(w, b):
+def test_pages_are_accessible_responsive_and_self_contained(w, b):
     b.driver.get("about:blank")
     b.errors(), b.asked()
     problems = []
@@ -889,13 +894,13 @@ def test_every_page_is_accessible_fits_a_phone_and_asks_nobody_else(w, b):
 
 
 @in_browser
-def test_a_replica_that_dies_is_named_and_the_page_recovers_by_itself(w, b):
+def test_dead_replica_is_reported_and_the_page_recovers(w, b):
     b.open(w.port, "#/alerts")
     b.see("2 replicas in sync", "DiskFull")
     w.b.kill()
-    b.see("node-b does not answer", deadline=40)
+    b.see("node-b is unreachable", deadline=40)
     b.open(w.port, "#/status")
-    b.see("does not answer", "node-b")
+    b.see("is unreachable", "node-b")
     b.shot("a replica is gone")
     b.open(w.port, "#/alerts")
     b.see("DiskFull")
@@ -910,7 +915,7 @@ def test_a_replica_that_dies_is_named_and_the_page_recovers_by_itself(w, b):
 
 
 @in_browser
-def test_budgets_hold(w, b):
+def test_performance_budgets_are_met(w, b):
     s, over = Server(BY_NAME + "global: {resolve_timeout: 1h}\n"), []
 
     def budget(what, n, most, unit="bytes"):
@@ -972,7 +977,9 @@ def test_budgets_hold(w, b):
     budget("heap", heap, 60_000_000)
     for turn in range(
         60
-    ):  # 1 % of the alerts end or begin each time; one more begins, by which the refresh is seen
+        # Each round, 1% of the alerts end or start. One extra alert starts, to make the refresh
+        # visible.
+    ):
         post_alerts(
             s.port, *hosts(100 * turn, 100, ends=time.time()), *hosts(20_000 + 101 * turn, 101)
         )
@@ -981,7 +988,7 @@ def test_budgets_hold(w, b):
     assert not over, over
 
 
-def test_types_hold():
+def test_ui_sources_pass_the_type_check():
     modules = os.path.join(ROOT, "build", "ui", "node_modules")
     if not os.path.isdir(modules):
         skip_missing("npm")

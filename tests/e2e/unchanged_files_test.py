@@ -1,4 +1,6 @@
-"""Files and pages that are unusual, and that Prometheus takes. Each is a difference that a comparison with 3.14 has shown."""
+"""Tests unusual configuration files and scrape responses that Prometheus accepts. Each case is a
+difference that a comparison with Prometheus 3.14 revealed.
+"""
 
 import http.server
 import os
@@ -29,7 +31,7 @@ class Page(http.server.BaseHTTPRequestHandler):
 
 
 class Scraped:
-    """A server with one target, whose page may be changed."""
+    """A server with one target, whose response the test can change."""
 
     def __init__(
         self, page, kind=TEXT, job="", rules="", host="127.0.0.1", feature="exemplar-storage"
@@ -86,23 +88,23 @@ def family(name, *histograms):
 
 
 def native(more=b""):
-    """Schema 0, with the buckets 1, 0, 0, 1."""
+    """Encodes a native histogram with schema 0 and the buckets 1, 0, 0, 1."""
     return field(1, 2) + field(12, field(2, 4)) + field(13, bytes([2, 1, 0, 2])) + more
 
 
-def test_a_port_alone_is_of_this_machine():
+def test_target_with_only_a_port_means_localhost():
     Scraped(b"a 1\n", host="").finds("a")
 
 
-def test_a_negative_body_size_limit_is_none():
+def test_negative_body_size_limit_means_unlimited():
     Scraped(b"a 1\n", job="body_size_limit: -1B").finds("a")
 
 
-def test_a_page_may_end_as_a_c_string():
+def test_exposition_may_end_with_a_nul_byte():
     Scraped(b"a 1\n\0").finds("a")
 
 
-def test_a_bound_of_zero_has_no_sign():
+def test_zero_bucket_bound_has_no_sign():
     Scraped(b'# TYPE h histogram\nh_bucket{le="-0"} 1\n').finds('h_bucket{le="0.0"}')
 
 
@@ -116,7 +118,7 @@ def test_type_and_unit_become_labels():
     s.finds('h_count{__type__="histogram",__unit__="seconds"}')
 
 
-def test_comments_are_read_again_in_another_format():
+def test_metadata_is_reparsed_after_format_change():
     page = b"# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes 1\n"
     s = Scraped(page)
     s.finds("a_bytes")
@@ -124,7 +126,7 @@ def test_comments_are_read_again_in_another_format():
     wait_for("the unit", lambda: s.ask("metadata")["a_bytes"][0]["unit"] == "bytes", PATIENCE)
 
 
-def test_a_converted_histogram_keeps_its_time():
+def test_converted_histogram_keeps_its_timestamp():
     t = int(time.time()) - 10
     s = Scraped(
         b'# TYPE h histogram\nh_bucket{le="+Inf"} 3 %d000\n' % t,
@@ -133,7 +135,7 @@ def test_a_converted_histogram_keeps_its_time():
     assert s.finds("h[1h]")[0]["histograms"][0][0] == t
 
 
-def test_a_native_histogram_has_the_exemplars_of_its_classic_buckets():
+def test_native_histogram_gets_classic_bucket_exemplars():
     exemplar = (
         field(1, field(1, "trace") + field(2, "x"))
         + double(2, 1)
@@ -164,7 +166,7 @@ def test_extra_metrics_end_when_they_are_switched_off():
     s.finds("a unless scrape_timeout_seconds")
 
 
-def test_a_file_needs_no_job():
+def test_config_without_jobs_is_valid():
     server = Server(
         "global: {scrape_interval: 5s}",
         extra=["--web.enable-lifecycle"],
@@ -175,7 +177,7 @@ def test_a_file_needs_no_job():
     assert call(server.port, "POST", "/-/reload")[0] == 200
 
 
-def test_numbers_meant_as_no_limit_end_nothing():
+def test_huge_limit_values_are_harmless():
     server = Server(
         "scrape_configs: []",
         extra=[
@@ -191,14 +193,14 @@ def test_numbers_meant_as_no_limit_end_nothing():
     assert status == 500 and b"max_exemplars must be at most" in body, body
 
 
-def test_a_default_regex_is_not_shown():
+def test_default_regex_is_not_shown():
     s = Scraped(
         b"", job="relabel_configs: [{action: keepequal, source_labels: [a], target_label: b}]"
     )
     assert "regex" not in s.ask("status/config")["yaml"]  # keepequal could not be loaded with it
 
 
-def test_a_rule_over_its_limit_makes_no_series():
+def test_rule_over_its_limit_creates_no_series():
     s = Scraped(
         b'a{n="1"} 1\na{n="2"} 1\n',
         rules="groups: [{name: g, limit: 1, rules: [{record: r, expr: a}]}]",
@@ -211,7 +213,7 @@ def test_a_rule_over_its_limit_makes_no_series():
     assert "r" not in s.ask("label/__name__/values")
 
 
-def test_merges_of_rule_files_bring_what_is_missing():
+def test_yaml_merge_keys_in_rule_files_fill_missing_fields():
     s = Scraped(
         b"",
         rules="""
@@ -227,7 +229,7 @@ groups:
     assert got == [("A", "db", "low"), ("B", "db", "high"), ("C", "web", "high")], got
 
 
-def test_templates_see_histograms():
+def test_templates_can_read_histograms():
     text = '{{ $value.Count }} {{ (query "last_over_time(h[1h])" | first | value).Sum }}'
     s = Scraped(
         HISTOGRAM,

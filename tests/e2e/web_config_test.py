@@ -1,4 +1,6 @@
-"""The web configuration file: TLS, client certificates, users, headers, rate limit, and their change while serving."""
+"""Tests the web configuration file: TLS, client certificates, users, headers and the rate limit,
+including changes while the server runs.
+"""
 
 import base64
 import ssl
@@ -37,7 +39,9 @@ class Web:
             wait_for("the listener", bound, 20)
 
     def put(self, name, source):
-        """A copy beside the web configuration; replaced as a whole, as mounted secrets are."""
+        """Copies a file next to the web configuration, replacing it atomically like a mounted
+        secret.
+        """
         target = os.path.join(self.folder, name)
         shutil.copy(source, target + ".new")
         os.rename(target + ".new", target)
@@ -55,7 +59,7 @@ class Web:
 
 
 def handshake(port, ca, client=None, path="/-/healthy", minimum=None, maximum=None):
-    """(status, headers, the server's certificate as DER)."""
+    """Sends an HTTPS request and returns (status, headers, the server's certificate as DER)."""
     context = ssl.create_default_context(cafile=ca)
     if client:
         context.load_cert_chain(*client)
@@ -104,7 +108,7 @@ def test_tls_is_served_and_plain_http_is_not():
     assert web.server.stop() == 0
 
 
-def test_versions_outside_the_range_are_refused():
+def test_tls_versions_outside_the_range_are_rejected():
     ca = Authority("one")
     crt, key = ca.issue("server")
     web = Web(
@@ -123,7 +127,7 @@ def test_versions_outside_the_range_are_refused():
     assert handshake_fails(web.port, ca.crt, minimum=ssl.TLSVersion.TLSv1_3)
 
 
-def test_client_certificates_are_asked_for_as_configured():
+def test_client_certificates_are_requested_as_configured():
     ca, stranger = Authority("one"), Authority("two")
     crt, key = ca.issue("server")
     known, unknown = ca.issue("client"), stranger.issue("client")
@@ -163,7 +167,7 @@ def test_client_certificates_are_asked_for_as_configured():
         web.server.kill()
 
 
-def test_the_key_usage_of_certificates_is_not_looked_at():
+def test_certificate_key_usage_is_ignored():
     ca = Authority("one")
     server, client = (
         ca.issue(name, usage="keyEncipherment,dataEncipherment") for name in ("server", "client")
@@ -192,7 +196,7 @@ def test_certificates_change_without_a_restart():
     wait_for("the new certificate", changed)
 
 
-def test_a_key_that_goes_bad_refuses_requests_until_it_is_good_again():
+def test_invalid_key_rejects_requests_until_fixed():
     ca = Authority("one")
     crt, key = ca.issue("server")
     web = Web(TLS, server_crt=crt, server_key=key)
@@ -243,7 +247,7 @@ def test_users_change_without_a_restart():
     wait_for("everybody comes in", lambda: web.get("/-/healthy")[0] == 200)
 
 
-def test_headers_are_sent_with_every_answer():
+def test_headers_are_sent_with_every_response():
     web = Web(
         "http_server_config:\n  headers:\n    X-Frame-Options: deny\n    X-Content-Type-Options: nosniff\n"
         "    Content-Security-Policy: default-src 'self'\n    Strict-Transport-Security: max-age=60\n"
@@ -266,7 +270,7 @@ def test_headers_are_sent_with_every_answer():
             assert headers.get(name) == value, (args, name, headers)
 
 
-def test_requests_beyond_the_rate_are_refused():
+def test_requests_over_the_rate_limit_are_rejected():
     web = Web("rate_limit: {interval: 1h, burst: 5}\n")
     answers = [web.get() for _ in range(8)]
     statuses = [a[0] for a in answers]
@@ -276,7 +280,7 @@ def test_requests_beyond_the_rate_are_refused():
     wait_for("no limit any more", lambda: all(web.get()[0] == 200 for _ in range(20)))
 
 
-def test_a_file_that_goes_bad_gives_500_until_it_is_good_again():
+def test_invalid_file_returns_500_until_fixed():
     good = f"basic_auth_users: {{ann: '{SECRET}'}}\n"
     web = Web(good)
     assert web.get("/-/healthy", "ann", "secret")[0] == 200
@@ -284,7 +288,7 @@ def test_a_file_that_goes_bad_gives_500_until_it_is_good_again():
         web.rewrite(bad)
         wait_for("500", lambda: web.get("/-/healthy", "ann", "secret")[0] == 500)
         assert web.get()[0] == 500
-        assert web.server.output().count("web configuration cannot be read") < 20, (
+        assert web.server.output().count("Failed to load web configuration") < 20, (
             "one line per change, not per request"
         )
         web.rewrite(good)
@@ -296,7 +300,7 @@ def test_a_file_that_goes_bad_gives_500_until_it_is_good_again():
     wait_for("service again", lambda: web.get("/-/healthy", "ann", "secret")[0] == 200)
 
 
-def test_a_file_that_is_bad_at_start_ends_the_process():
+def test_invalid_file_at_start_exits_with_error():
     ca = Authority("one")
     crt, key = ca.issue("server")
     for text in (

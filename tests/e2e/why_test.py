@@ -1,5 +1,7 @@
-"""Why was somebody told, or nobody: nine alerts, each with its own fate, asked over the API and by tocsinctl; also after kill -9, and of a
-replica that did not send. And what replicas know of each other."""
+"""Tests the explanation of why an alert was or was not notified. Nine alerts with different
+outcomes are queried through the API and tocsinctl, also after kill -9 and on a replica that did not
+send. The file also tests the status that replicas report about each other.
+"""
 
 import datetime
 import pathlib
@@ -38,15 +40,15 @@ time_intervals:
 - {name: never, time_intervals: [{years: ['1999']}]}
 """
 FATES = {
-    "Told": "pager/webhook[0] was told",
+    "Told": "pager/webhook[0] was notified",
     "Silenced": "muted by silence",
     "Target": "by an inhibition rule, because",
     "Night": "time interval never",
     "Nowhere": "no integration",
     "Dead": "connection refused",
     "Refused": "401",
-    "Waits": "waits for its time",
-    "Unknown": "No such alert fires",
+    "Waits": "waiting for its next flush",
+    "Unknown": "No such alert is firing",
 }
 
 
@@ -69,7 +71,7 @@ def why(port, name, host=""):
 
 
 def true_reason(port, name, words, host=""):
-    wait_for(f"{name}: {words}", lambda: words in why(port, name, host)["answer"], 20, 0.1)
+    wait_for(f"{name}: {words}", lambda: words in why(port, name, host)["summary"], 20, 0.1)
 
 
 def on_disk(s, text):
@@ -82,7 +84,7 @@ def events(port, query):
     return get_json(port, "/api/v2/tocsin/events?" + query)["events"]
 
 
-def test_each_fate_has_its_true_reason_also_after_a_kill():
+def test_each_outcome_has_the_right_reason_also_after_kill():
     sink = strict_sink()
     s = Server(config(sink))
     post_silence(s.port, silence({"alertname": "Silenced"}, comment="being fixed"))
@@ -123,7 +125,7 @@ alerting: {alert_relabel_configs: [{regex: replica, action: labeldrop}, {source_
 """
 
 
-def test_an_alert_that_never_came_is_held_up_in_its_rule_and_has_the_rule_s_labels():
+def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
     folder = scratch()
     pathlib.Path(folder, "rules.yml").write_text(RULES)
     s = Server(
@@ -131,12 +133,14 @@ def test_an_alert_that_never_came_is_held_up_in_its_rule_and_has_the_rule_s_labe
         storage=folder,
         extra=[f"--storage.tsdb.path={folder}/samples"],
     )
-    true_reason(s.port, "Told", "when it has held for 1h", "soon")
-    true_reason(s.port, "Told", "alert_relabel_configs drop such an alert", "test")
-    true_reason(s.port, "Told", "Its rule does not hold for it now", "other")
-    true_reason(s.port, "Broken", "Its rule fails: invalid regular expression")
+    true_reason(s.port, "Told", "after it has matched for 1h", "soon")
+    true_reason(s.port, "Told", "alert_relabel_configs would drop this alert", "test")
+    true_reason(s.port, "Told", "rule does not currently match these labels", "other")
+    true_reason(s.port, "Broken", "rule failed to evaluate: invalid regular expression")
     assert why(s.port, "Quiet")["labels"] == {"alertname": "Quiet", "cluster": "eu", "team": "db"}
-    assert "-> dead" in str(why(s.port, "Quiet")) and "rule" not in why(s.port, "Unknown")["answer"]
+    assert (
+        "-> dead" in str(why(s.port, "Quiet")) and "rule" not in why(s.port, "Unknown")["summary"]
+    )
     _, out, _ = run(
         [
             TOCSINCTL,
@@ -148,10 +152,10 @@ def test_an_alert_that_never_came_is_held_up_in_its_rule_and_has_the_rule_s_labe
             "host=soon",
         ]
     )
-    assert re.search(r"Its rule holds since \w+ ago, ", out), out
+    assert re.search(r"rule has matched since \w+ ago and ", out), out
 
 
-def test_nobody_was_told_comes_with_its_reason():
+def test_missing_notification_has_a_reason():
     s = Server(config(strict_sink()))
     id = post_silence(s.port, silence({"alertname": "Rare"}, author="ann"))
     post_alerts(s.port, alert("Rare"), alert("Waits"))
@@ -160,17 +164,17 @@ def test_nobody_was_told_comes_with_its_reason():
     true_reason(
         s.port,
         "Rare",
-        f"Nobody was told. It was muted by silence {id} of ann. Its group for pager waits",
+        f"No notification was sent. The alert was muted by silence {id} of ann. The group for pager is waiting",
     )
     post_alerts(s.port, alert("Waits", ends=time.time()))
     true_reason(
         s.port,
         "Waits",
-        "Nobody was told while it fired. It was over sooner than its group may wait",
+        "No notification was sent while the alert fired. The alert resolved within",
     )
 
 
-def test_what_happened_is_told_newest_first():
+def test_events_are_listed_newest_first():
     sink = strict_sink()
     s = Server(config(sink))
     post_alerts(s.port, alert("Told", {"host": "a"}), alert("Dead"))
@@ -187,7 +191,7 @@ def test_what_happened_is_told_newest_first():
     assert call(s.port, "GET", "/api/v2/tocsin/events?limit=0")[0] == 400
 
 
-def test_changes_and_due_groups_are_told_while_they_are_news():
+def test_recent_changes_and_due_groups_are_reported():
     s = Server(config(strict_sink()))
     texts = lambda query: [e["text"] for e in reversed(events(s.port, query))]
     for value in range(20):
@@ -202,9 +206,9 @@ def test_changes_and_due_groups_are_told_while_they_are_news():
     post_alerts(s.port, host("b"))
     true_reason(s.port, "Told", FATES["Told"], "b")
     post_alerts(s.port, host("b", ends=time.time()))
-    true_reason(s.port, "Told", "its end was told", "b")
+    true_reason(s.port, "Told", "the resolution was sent", "b")
     assert texts("kind=group&receiver=pager") == [
-        'due to tell pager of %s {alertname="Told"}' % n for n in ("1 alert", "2 alerts")
+        'flush due pager for %s {alertname="Told"}' % n for n in ("1 alert", "2 alerts")
     ]
     made = get_json(
         s.port, "/api/v2/silence/" + post_silence(s.port, silence({"a": "b"}, author="ann"))
@@ -222,12 +226,12 @@ def test_changes_and_due_groups_are_told_while_they_are_news():
         "one change more",
         lambda: (
             [t.split()[0] for t in sorted(texts("kind=alert")[len(before) :])]
-            == ["changed", "fires"]
+            == ["changed", "firing"]
         ),
     )
 
 
-def test_what_has_not_changed_is_not_sent_again():
+def test_unchanged_data_is_not_sent_again():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Waits"))
     ask = lambda tag: call(s.port, "GET", "/api/v2/tocsin/groups", headers={"If-None-Match": tag})
@@ -241,7 +245,7 @@ def sent(port, name):
     return [step["text"] for step in why(port, name)["steps"] if step["step"] == "sent"]
 
 
-def test_that_its_group_was_told_does_not_mean_that_an_alert_was():
+def test_notified_group_does_not_imply_notified_alert():
     s = Server(config(strict_sink()))
     post_silence(s.port, silence({"host": "quiet"}))
     post_alerts(
@@ -251,22 +255,25 @@ def test_that_its_group_was_told_does_not_mean_that_an_alert_was():
         alert("Both"),
         alert("Source"),
     )
-    true_reason(s.port, "Rare", "pager/webhook[0] was told", "first")
-    assert "told of 1 alert " in str(why(s.port, "Rare", "first"))
+    true_reason(s.port, "Rare", "pager/webhook[0] was notified", "first")
+    assert "sent for 1 alert " in str(why(s.port, "Rare", "first"))
     assert "not in the last notification" in str(why(s.port, "Rare", "quiet"))
     post_alerts(s.port, alert("Rare", {"host": "late"}))
     true_reason(
-        s.port, "Rare", "Nobody was told. Its group for pager waits for its time, 2", "late"
+        s.port,
+        "Rare",
+        "No notification was sent. The group for pager is waiting for its next flush at 2",
+        "late",
     )
     true_reason(
-        s.port, "Both", "pager/webhook[0] was told. The route to strict is active only during"
+        s.port, "Both", "pager/webhook[0] was notified. The route to strict is active only during"
     )
     totals = get_json(s.port, "/api/v2/tocsin/groups?filter=alertname%3DBoth")["totals"]
     assert (totals["active"], totals["muted"]) == (1, 0), totals
     true_reason(s.port, "Target", "would be muted by an inhibition rule")
 
 
-def test_the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out():
+def test_history_keeps_muting_and_expiry_of_a_past_alert():
     s = Server(config(strict_sink()))
     id = post_silence(s.port, silence({"alertname": "Silenced"}, author="ann"))
     post_alerts(s.port, alert("Silenced"))
@@ -274,12 +281,14 @@ def test_the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out()
     post_alerts(
         s.port, alert("Silenced", ends=time.time() - 1), alert("Lapses", ends=time.time() + 3)
     )
-    true_reason(s.port, "Silenced", f"It was muted by silence {id} of ann. Nobody was told")
+    true_reason(
+        s.port, "Silenced", f"The alert was muted by silence {id} of ann. No notification was sent"
+    )
     wait_for(
         "its end",
         lambda: (
             [e["text"].split()[0] for e in events(s.port, "kind=alert&filter=alertname%3DLapses")]
-            != ["fires"]
+            != ["firing"]
         ),
         30,
     )
@@ -289,13 +298,13 @@ def host(name, **times):
     return alert("Told", {"host": name}, **times)
 
 
-def test_the_past_is_not_judged_by_the_routes_of_today():
+def test_history_is_not_explained_by_current_routes():
     text = config(strict_sink())
     s = Server(text.replace("[alertname]", "[dc]"))
     post_alerts(s.port, host("over"), host("on"))
     true_reason(s.port, "Told", FATES["Told"], "over")
     post_alerts(s.port, host("over", ends=time.time()))
-    true_reason(s.port, "Told", "its end was told", "over")
+    true_reason(s.port, "Told", "the resolution was sent", "over")
     told = [e["text"] for e in events(s.port, "kind=notification&filter=host%3Dover")]
     assert "(1 resolved)" in told[0] and "resolved" not in told[-1], told
     pathlib.Path(s.config_path).write_text(text.replace("Nowhere", "Told"))
@@ -303,13 +312,13 @@ def test_the_past_is_not_judged_by_the_routes_of_today():
     true_reason(
         s.port,
         "Told",
-        "was told that it fired (by a route that it does not take now); its end was told",
+        "was notified that the alert fired (through a route that no longer matches); the resolution was sent",
         "over",
     )
-    true_reason(s.port, "Told", "was told (by a route", "on")
+    true_reason(s.port, "Told", "was notified (through a route", "on")
 
 
-def test_each_alert_of_a_group_has_its_own_story():
+def test_each_alert_of_a_group_has_its_own_history():
     status = [200]
     s = Server(config(Sink(answer=lambda n, path, body: status[0])))
     post_silence(s.port, silence({"host": "never"}))
@@ -318,42 +327,46 @@ def test_each_alert_of_a_group_has_its_own_story():
     post_silence(s.port, silence({"host": "b"}))
     post_alerts(s.port, host("c"), host("never", ends=time.time()))
     true_reason(s.port, "Told", FATES["Told"], "c")
-    true_reason(s.port, "Told", "was told before", "b")
-    true_reason(s.port, "Told", "Nobody was told while it fired", "never")
+    true_reason(s.port, "Told", "was notified earlier", "b")
+    true_reason(s.port, "Told", "No notification was sent while the alert fired", "never")
     assert not events(s.port, "kind=notification&filter=alertname%3DTold&filter=host%3Dnever")
     status[0] = 401
     post_alerts(s.port, host("a", ends=time.time()))
-    true_reason(s.port, "Told", "was told that it fired; its end was not delivered", "a")
-    true_reason(s.port, "Told", "it was told of this alert before", "c")
+    true_reason(
+        s.port, "Told", "was notified that the alert fired; the resolution was not delivered", "a"
+    )
+    true_reason(s.port, "Told", "it was notified of this alert earlier", "c")
 
 
-def test_what_is_cut_or_not_listed_is_not_called_told():
+def test_truncated_or_unlisted_alert_is_not_shown_as_notified():
     s = Server(config(Sink()).replace('strict"}', 'strict", max_alerts: 1, send_resolved: false}'))
     post_alerts(
         s.port,
         *[alert("Refused", {"host": h}) for h in "ab"],
         *[host(f"h{i:03}") for i in range(130)],
     )
-    true_reason(s.port, "Refused", "max_alerts cut it", "b")
+    true_reason(s.port, "Refused", "max_alerts removed the alert", "b")
     true_reason(s.port, "Told", FATES["Told"], "h129")
     post_alerts(
         s.port, alert("Refused", {"host": "a"}, ends=time.time()), host("h129", ends=time.time())
     )
-    true_reason(s.port, "Refused", "was told that it fired; its end is not sent", "a")
-    true_reason(s.port, "Told", "whether of this alert is not known", "h129")
+    true_reason(
+        s.port, "Refused", "was notified that the alert fired; the resolution is not sent", "a"
+    )
+    true_reason(s.port, "Told", "unknown whether this one was included", "h129")
 
 
-def test_an_alert_that_flaps_between_two_flushes_was_not_told_anew():
+def test_flap_between_flushes_is_not_a_new_notification():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Rare"))
     true_reason(s.port, "Rare", FATES["Told"])
     for over in (True, False, True):
-        time.sleep(0.005)  # the history counts milliseconds
+        time.sleep(0.005)  # The history has millisecond resolution.
         post_alerts(s.port, alert("Rare", ends=time.time() if over else None))
-    true_reason(s.port, "Rare", "was not told anew")
+    true_reason(s.port, "Rare", "was not notified again")
 
 
-def test_a_replica_that_was_away_knows_when_an_alert_ended():
+def test_restarted_replica_knows_when_an_alert_ended():
     c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     here, away = c.nodes
     post_alerts(here.port, alert("Told"))
@@ -363,25 +376,28 @@ def test_a_replica_that_was_away_knows_when_an_alert_ended():
     away.kill()
     post_alerts(here.port, alert("Told", ends=time.time()), alert("Missed"))
     ended = time.time()
-    wait_for("the notification", lambda: "[0] was told" in why(here.port, "Missed")["answer"], 60)
+    wait_for(
+        "the notification", lambda: "[0] was notified" in why(here.port, "Missed")["summary"], 60
+    )
     post_alerts(here.port, alert("Missed", ends=time.time()))
     away.restart()
     for name in ("Told", "Missed"):
         wait_for(
             "its story",
             lambda n=name: (
-                "was told that it fired; its end was told" in why(away.port, n)["answer"]
+                "was notified that the alert fired; the resolution was sent"
+                in why(away.port, n)["summary"]
             ),
             60,
         )
     said = lambda: datetime.datetime.strptime(
-        why(away.port, "Told")["answer"].split()[3][:-1], "%Y-%m-%dT%H:%M:%S.%f%z"
+        why(away.port, "Told")["summary"].split()[4][:-1], "%Y-%m-%dT%H:%M:%S.%f%z"
     ).timestamp()
     wait_for("the time of its end", lambda: said() < ended + 0.01, 20)
     assert "resolved" not in sent(away.port, "Told")[0]
 
 
-def test_a_replica_that_had_left_under_its_name_hears_what_it_missed():
+def test_replica_rejoining_with_same_name_gets_missed_events():
     c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     here, away = c.nodes
     away.more.append("--cluster.peer-name=away")
@@ -395,7 +411,7 @@ def test_a_replica_that_had_left_under_its_name_hears_what_it_missed():
     on_disk(away, b"pager/webhook[0]")
 
 
-def test_a_receiver_that_hangs_was_not_reached():
+def test_hanging_receiver_is_reported_as_not_reached():
     with socket.create_server(("127.0.0.1", 0)) as mute:
         s = Server(
             config(strict_sink()).replace("127.0.0.1:1/", f"127.0.0.1:{mute.getsockname()[1]}/")
@@ -403,13 +419,13 @@ def test_a_receiver_that_hangs_was_not_reached():
         post_alerts(s.port, alert("Dead"))
         wait_for(
             "the reason",
-            lambda: "dead/webhook[0] was not reached" in why(s.port, "Dead")["answer"],
+            lambda: "dead/webhook[0] could not be notified" in why(s.port, "Dead")["summary"],
             60,
             0.2,
         )
 
 
-def test_a_torn_end_of_the_file_costs_nothing_that_comes_later():
+def test_torn_history_file_loses_no_later_events():
     s = Server(config(strict_sink()))
     for host in ("before", "after"):
         post_alerts(s.port, alert("Waits", {"host": host}))
@@ -425,7 +441,7 @@ def test_a_torn_end_of_the_file_costs_nothing_that_comes_later():
         assert len(events(s.port, f"filter=host%3D{host}")) == 2, host
 
 
-def test_labels_steer_no_terminal_and_hide_no_group():
+def test_labels_cannot_inject_escapes_or_hide_groups():
     s = Server(config(strict_sink()))
     name = 'a:{"b\x1b[2J\n'
     post_alerts(s.port, alert(name, {"host": "odd"}))
@@ -438,22 +454,22 @@ def test_labels_steer_no_terminal_and_hide_no_group():
     assert "\x1b" not in out and "\\u001b[2J\\u000a" in out, out
 
 
-def test_replicas_that_did_not_hear_each_other_are_why_it_was_told_twice():
+def test_duplicate_is_explained_by_partitioned_replicas():
     text, addresses = config(strict_sink()), [f"127.0.0.1:{free_port()}" for _ in range(3)]
     for address in addresses[:2]:
         s = Server(text, cluster=address, extra=["--cluster.settle-timeout=0s"])
         post_alerts(s.port, alert("Rare"))
-        true_reason(s.port, "Rare", "pager/webhook[0] was told")
+        true_reason(s.port, "Rare", "pager/webhook[0] was notified")
     both = Server(text, cluster=addresses[2], extra=[f"--cluster.peer={a}" for a in addresses[:2]])
     post_alerts(both.port, alert("Rare"))
     wait_for(
         "the reason",
-        lambda: "twice" in [step["step"] for step in why(both.port, "Rare")["steps"]],
+        lambda: "duplicate" in [step["step"] for step in why(both.port, "Rare")["steps"]],
         60,
     )
 
 
-def test_alerts_are_counted_by_hour_route_and_muter():
+def test_alerts_are_counted_by_hour_route_and_mute_source():
     s = Server(config(strict_sink()))
     own = lambda path: get_json(s.port, "/api/v2/tocsin/" + path)
     id = post_silence(s.port, silence({"alertname": "Both"}))
@@ -467,24 +483,24 @@ def test_alerts_are_counted_by_hour_route_and_muter():
     post_alerts(s.port, alert("Told", {"host": "a"}, starts=ago(4.5), ends=ago(0)))
     post_alerts(
         s.port, alert("Told", {"host": "a"})
-    )  # of its first life only the history knows now
+    )  # Only the history still has the alert's first firing.
     group = own("groups?filter=host%3Db")["groups"][0]
     b = group["examples"][0]["fingerprint"]
-    assert own(f"day?ids={group['id']},{b},0,nonsense") == {
+    assert own(f"activity?ids={group['id']},{b},0,nonsense") == {
         group["id"]: [0] * 19 + [1, 1, 1, 2, 2],
         b: [0] * 22 + [1, 1],
         "0": [0] * 24,
     }
     routes = own("routes?filter=alertname%3DBoth")["routes"]
-    assert (routes[0]["own"], routes[0]["all"]) == (2, 3), routes
-    assert [(r["receiver"], r["own"]) for r in routes if r["taken"]] == [
+    assert (routes[0]["alerts"], routes[0]["subtreeAlerts"]) == (2, 3), routes
+    assert [(r["receiver"], r["alerts"]) for r in routes if r["matched"]] == [
         ("strict", 1),
         ("pager", 1),
     ], routes
     assert own("mutes") == {id: 1}
 
 
-def test_every_replica_knows_what_one_of_them_did():
+def test_every_replica_knows_the_actions_of_its_peers():
     c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     post_silence(c.nodes[0].port, silence({"alertname": "Silenced"}, comment="being fixed"))
     post_alerts(c.nodes[0].port, *[alert(name) for name in [*FATES, "Source"] if name != "Unknown"])
@@ -511,15 +527,15 @@ def test_every_replica_knows_what_one_of_them_did():
 
 
 def replicas(port):
-    return {n["name"]: n["troubles"] for n in get_json(port, "/api/v2/tocsin/cluster")["replicas"]}
+    return {n["name"]: n["problems"] for n in get_json(port, "/api/v2/tocsin/cluster")["replicas"]}
 
 
-def test_replicas_that_differ_or_are_gone_are_named():
+def test_inconsistent_or_missing_replicas_are_reported():
     c = Cluster("tocsin", "tocsin", "tocsin", "am")
     ask = lambda node: get_json(node.port, "/api/v2/tocsin/cluster")
     names = {node.port: node.status()["name"] for node in c.nodes}
     alike = lambda: all(
-        ask(n)["agree"] and len([r for r in ask(n)["replicas"] if "version" in r]) == 3
+        ask(n)["consistent"] and len([r for r in ask(n)["replicas"] if "version" in r]) == 3
         for n in c.nodes[:3]
     )
     wait_for("three replicas that agree", alike, 20)
@@ -538,13 +554,13 @@ def test_replicas_that_differ_or_are_gone_are_named():
     for node in c.nodes[:3]:
         wait_for(
             "the odd one to be named",
-            lambda n=node: replicas(n.port)[odd] == ["has another configuration"],
+            lambda n=node: replicas(n.port)[odd] == ["has a different configuration"],
         )
-        assert [t for t in replicas(node.port).values() if t] == [["has another configuration"]]
+        assert [t for t in replicas(node.port).values() if t] == [["has a different configuration"]]
     c.nodes[2].kill()
     wait_for(
         "the dead one to be named",
-        lambda: replicas(c.nodes[0].port)[odd] == ["does not answer"],
+        lambda: replicas(c.nodes[0].port)[odd] == ["is unreachable"],
         30,
     )
     c.nodes[1].stop()
@@ -572,13 +588,13 @@ def test_why_names_an_acknowledgement_until_the_alert_resolves():
         )[0]
         == 0
     )
-    assert "The alert is acknowledged by ann" in why(s.port, "Told")["answer"]
+    assert "The alert is acknowledged by ann" in why(s.port, "Told")["summary"]
     post_alerts(s.port, alert("Told", ends=time.time()))
-    wait_for("the resolution", lambda: "It was resolved" in why(s.port, "Told")["answer"])
-    assert "acknowledged" not in why(s.port, "Told")["answer"]
+    wait_for("the resolution", lambda: "The alert resolved at" in why(s.port, "Told")["summary"])
+    assert "acknowledged" not in why(s.port, "Told")["summary"]
 
 
-def test_one_that_never_met_its_peers_says_so():
+def test_replica_that_never_joined_its_peers_is_reported():
     s = Server(
         "route: {receiver: all}\nreceivers: [{name: all}]\n",
         cluster=f"127.0.0.1:{free_port()}",
@@ -590,7 +606,7 @@ def test_one_that_never_met_its_peers_says_so():
     )
 
 
-def test_replicas_that_are_stopped_at_once_end_at_once():
+def test_replicas_stopped_together_exit_promptly():
     c = Cluster("tocsin", "tocsin", "tocsin")
     wait_for("a cluster", lambda: all(len(node.status()["peers"]) == 3 for node in c.nodes))
     started = time.monotonic()

@@ -1,4 +1,5 @@
-/* Records and snapshots of alerts: what parses is written again byte for byte, and can be stored. */
+/* Fuzzes alert records and snapshots. A record that parses must encode to the same bytes and be
+ * accepted by the store. */
 #include "alert/record.h"
 
 #include <stdlib.h>

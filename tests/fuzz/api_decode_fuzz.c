@@ -1,4 +1,5 @@
-/* Any bytes as the bodies of POST /api/v2/alerts, /api/v2/silences and /api/v2/tocsin/acks, or as their times. The first byte chooses. */
+/* Fuzzes the request bodies of POST /api/v2/alerts, /api/v2/silences and /api/v2/tocsin/acks, and
+ * their timestamps. The first byte selects the decoder. */
 #include "server/api/alerts_decode.h"
 #include "server/api/silence_decode.h"
 #include "server/api/time_param.h"
@@ -16,18 +17,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct str in = str_of((const char *)data + 1, size - 1);
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct api_refusal refusal = { 0 };
+    struct api_rejection refusal = { 0 };
     struct wire_time now = { 1767225600, 0 };
     if (data[0] & 1) {
-        struct alerts_in alerts;
-        struct alerts_in_rules rules = { .now = now,
-                                         .resolve_timeout_ms = 300000,
-                                         .classic_names = data[0] & 2 };
-        (void)!alerts_in_parse(&a, in, &rules, &alerts, &refusal);
+        struct decoded_alerts alerts;
+        struct alerts_decode_options rules = { .now = now,
+                                               .resolve_timeout_ms = 300000,
+                                               .classic_names = data[0] & 2 };
+        (void)!alerts_decode(&a, in, &rules, &alerts, &refusal);
     } else if (data[0] & 2) {
         struct silence_spec spec;
         struct err err = { 0 };
-        (void)!(silence_in_parse(&a, in, &spec, &refusal) && silence_in_check(&spec, now, &err));
+        (void)!(silence_decode(&a, in, &spec, &refusal) && silence_check_times(&spec, now, &err));
         struct ack_request ack;
         (void)!ack_request_parse(&a, in, &ack, &(struct err){ 0 });
     } else {

@@ -1,4 +1,4 @@
-/* What peers say of the rules that came by the API. */
+/* Fuzzes the peer messages that replicate rule groups created through the API. */
 #include "rules/api_groups.h"
 
 #include <stddef.h>
@@ -12,7 +12,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct buf out = { 0 };
     struct err err = { 0 };
     struct str space;
-    (void)!api_groups_hear(&g, str_of((const char *)data, size), 1000000, &out, &err);
+    (void)!api_groups_receive(&g, str_of((const char *)data, size), 1000000, &out, &err);
     while (api_groups_unsaved(&g, &space))
         (void)api_groups_write_yaml(&g, space, space, &out);
     api_groups_write(&g, &out);

@@ -1,4 +1,5 @@
-/* Any bytes as snappy, zstd, gzip or deflate: decoded within the limit or refused. The first byte chooses. */
+/* Fuzzes the snappy, zstd, gzip and deflate decoders. The first byte selects one. Input must decode
+ * within the size limit or be rejected. */
 #include "base/base64.h"
 #include "base/wire/gzip.h"
 #include "base/wire/snappy.h"

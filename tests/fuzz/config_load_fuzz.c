@@ -1,5 +1,6 @@
-/* Any bytes as a configuration, in each matcher mode: loaded, dumped, and dropped without a leak or an assert. A dump is
- * taken again, since secrets and filled-in defaults are legal input. */
+/* Fuzzes configuration loading in each matcher mode. Loading, dumping and freeing must not leak or
+ * fail an assertion. The dump is loaded again, because masked secrets and filled-in defaults are
+ * valid input. */
 #include "server/config/config.h"
 #include "server/config/lint.h"
 

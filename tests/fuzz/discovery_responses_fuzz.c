@@ -1,5 +1,7 @@
-/* What mechanisms of discovery are answered: the first byte chooses the mechanism, the rest are answers, apart by 0xFF, that are
- * given to whatever is asked, streams in pieces. Whatever comes, targets come out or do not, and everything is given back. */
+/* Fuzzes the responses that service discovery providers receive. The first byte selects the
+ * provider. The rest is a list of responses separated by 0xFF, which are returned for any request;
+ * streams arrive in fragments. The provider may or may not produce targets, but must free all
+ * memory. */
 #include "base/log.h"
 #include "base/yaml/doc.h"
 #include "discovery/mechanism.h"
@@ -70,29 +72,30 @@ static struct str next_answer(struct str *rest)
     return answer;
 }
 
-static void answer(struct mechanism *m, struct ask *a, struct str bytes)
+static void answer(struct mechanism *m, struct sd_request *a, struct str bytes)
 {
     static const struct http_header headers[] = { { STR_INIT("Content-Type"),
                                                     STR_INIT("application/json") },
                                                   { STR_INIT("X-Consul-Index"), STR_INIT("7") } };
-    a->answer =
-        (struct answer){ .arrived = true, .status = 200, .headers = headers, .headers_count = 2 };
+    a->response = (struct sd_response){
+        .arrived = true, .status = 200, .headers = headers, .headers_count = 2
+    };
     if (a->streamed) {
-        a->answer.arrived = m->type->piece(m, a, str_sub(bytes, 0, bytes.n / 2)) &&
-                            m->type->piece(m, a, str_from(bytes, bytes.n / 2));
+        a->response.arrived = m->type->on_data(m, a, str_sub(bytes, 0, bytes.n / 2)) &&
+                              m->type->on_data(m, a, str_from(bytes, bytes.n / 2));
     } else {
-        if (a->kind == ASK_UDP || a->kind == ASK_TCP)
-            buf_append(&a->answer.body, a->body.p, 2); /* the question's number */
-        buf_str(&a->answer.body, bytes);
+        if (a->kind == SD_REQUEST_UDP || a->kind == SD_REQUEST_TCP)
+            buf_append(&a->response.body, a->body.p, 2); /* The number of the request. */
+        buf_str(&a->response.body, bytes);
     }
-    m->type->answer(m, a);
+    m->type->on_response(m, a);
 }
 
 static void land(struct mechanism *m)
 {
-    for (struct ask *a; (a = m->dropped) != NULL;) {
+    for (struct sd_request *a; (a = m->dropped) != NULL;) {
         m->dropped = a->next;
-        ask_free(a);
+        sd_request_free(a);
     }
 }
 
@@ -101,9 +104,9 @@ static void play(struct mechanism *m, struct str data)
     m->type->start(m);
     for (int round = 0; round < ROUNDS_MAX && data.n; round++) {
         land(m);
-        struct ask *a = m->asks;
+        struct sd_request *a = m->requests;
         if (a) {
-            m->asks = a->next;
+            m->requests = a->next;
             answer(m, a, next_answer(&data));
         } else if (m->wake.ms != MONO_NEVER.ms) {
             m->now = m->wake;
@@ -115,9 +118,9 @@ static void play(struct mechanism *m, struct str data)
     land(m);
 }
 
-/* What does not depend on the input, made once. */
-static struct mechanism_world world;
-static const struct kind_config *configs[ARRAY_LEN(mechanisms)];
+/* State that does not depend on the input and is created once. */
+static struct mechanism_env world;
+static const struct provider_config *configs[ARRAY_LEN(mechanisms)];
 
 static void prepare(void)
 {
@@ -129,12 +132,12 @@ static void prepare(void)
     log_configure(LOG_ERROR + 1, LOG_LOGFMT);
     arena_init(&arena, ARENA_NO_LIMIT);
     memfs_put(files, STR("/etc/resolv.conf"), STR("nameserver 1.2.3.4\nsearch x\n"));
-    world = (struct mechanism_world){ .fs = memfs_fs(files),
-                                      .stats = discovery_stats_new(NULL),
-                                      .seed = 1 };
+    world = (struct mechanism_env){ .fs = memfs_fs(files),
+                                    .stats = discovery_stats_new(NULL),
+                                    .seed = 1 };
     for (size_t i = 0; i < ARRAY_LEN(mechanisms); i++) {
         const struct bind_type *type = &mechanisms[i].kind->bind;
-        struct kind_config *config = arena_alloc(&arena, type->size);
+        struct provider_config *config = arena_alloc(&arena, type->size);
         if (!yaml_parse(&docs[i], str_c(mechanisms[i].config), &err) ||
             !bind_document(&b, type, docs[i].root, config, &err))
             abort();

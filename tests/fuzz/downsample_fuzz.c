@@ -1,7 +1,9 @@
-/* Chunks of any bytes, downsampled: refused, or made into chunks that can be read and downsampled again.
+/* Fuzzes downsampling. Arbitrary chunks must be rejected, or produce chunks that can be read and
+ * downsampled again.
  *
- * Input: a byte that says from which resolution, then pieces that 0xfe ends, each an encoding and bytes. A piece is a raw chunk; or one of
- * the parts of an aggregate chunk, and the bits above its encoding say which of them. */
+ * The first byte selects the source resolution. It is followed by items that each end with 0xfe and
+ * consist of an encoding byte and data. An item is a raw chunk or one part of an aggregate chunk.
+ * The bits above the encoding select the part. */
 #include "base/mem.h"
 #include "longterm/downsample/downsample.h"
 #include "tsdb/block/chunkenc/chunk.h"

@@ -1,4 +1,4 @@
-/* Any bytes as a duration: what parses prints as something that parses to the same. */
+/* Fuzzes duration parsing. A parsed duration must format to text that parses to the same value. */
 #include "model/duration.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

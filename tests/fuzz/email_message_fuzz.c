@@ -1,5 +1,5 @@
-/* Any text as an address list: what is taken can be said in an SMTP command. And any text as a header and as a body: what
- * is written has only printable ASCII and whole lines. */
+/* Fuzzes email address lists, headers and bodies. An accepted address must be usable in an SMTP
+ * command. Encoded headers and bodies must consist of complete lines of printable ASCII. */
 #include "dispatch/notify/receivers/email_message.h"
 
 #include <stdint.h>

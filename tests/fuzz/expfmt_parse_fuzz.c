@@ -1,6 +1,9 @@
-/* Any bytes as an exposition: entries or an error. What an entry says lies in the text, labels decode within their bounds,
- * and a second pass that expects the series of the first gives the same entries. First byte: syntax and options; with 0x20
- * classic histograms are made native. */
+/* Fuzzes the exposition format parser. Entries must point into the input, and labels must decode
+ * within their bounds. A second pass that expects the series of the first must produce the same
+ * entries.
+ *
+ * The first byte selects the syntax and options. Bit 0x20 converts classic histograms to native
+ * ones. */
 #include "model/expfmt/starts.h"
 
 #include <string.h>
@@ -40,7 +43,8 @@ static void look(struct expfmt_parser *p, struct arena *a)
     } while (expfmt_next_exemplar(p));
 }
 
-/* expected NULL: the first pass, entries are kept. Returns how many there were; *failed: an error ended them. */
+/* Parses the input once and returns the number of entries. If `expected` is NULL, this is the first
+ * pass and the entries are saved. Sets *failed if an error ended the pass. */
 static size_t pass(struct expfmt_parser *p, struct seen *seen, const struct seen *expected,
                    bool *failed)
 {

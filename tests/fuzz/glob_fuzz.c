@@ -10,7 +10,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct memfs *files = memfs_new();
     memfs_put(files, STR("a/b.yml"), STR("x"));
     memfs_put(files, STR("a/[c]/*"), STR("x"));
-
     struct str pattern = str_of((const char *)data, size);
     struct buf paths = { 0 };
     struct err err;

@@ -1,5 +1,5 @@
-/* Messages of the alert repair, at a replica that knows one other and has a handful of alerts: the first byte of each
- * picks the kind. */
+/* Fuzzes alert synchronization messages on a replica with one peer and a few alerts. The first byte
+ * of each message selects its type. */
 #include "cluster/alert_sync.h"
 
 #include <stdlib.h>
@@ -76,7 +76,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         alert_sync_step(s, now, 1000, &ev, &out);
     }
     if (!mono_before(now, alert_sync_deadline(s)))
-        abort(); /* work without an end */
+        abort(); /* The work does not terminate. */
     alert_sync_free(s);
     return 0;
 }

@@ -1,5 +1,5 @@
-/* A datagram, at a node that knows two others, and the seconds after it. What the node sends is taken apart again: it must
- * be sound, whatever came in. */
+/* Delivers a fuzzed datagram to a node with two peers and runs the node for some seconds. Every
+ * packet that the node sends must decode correctly. */
 #include "gossip/gossip_int.h"
 
 #include <stdlib.h>
@@ -61,7 +61,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err err;
     struct gossip_config config = gossip_config_default();
     config.name = STR("self");
-    config.at_word = 2; /* the two that it knows: any other is a stranger */
+    config.unverified_burst = 2; /* Only the two known peers fit into the burst. */
     config.advertise = gossip_addr_v4(0x0a000001, 9094);
     struct gossip *g = gossip_new(&config, &stats, &err);
     struct gossip_event ev = { .kind = GOSSIP_START };

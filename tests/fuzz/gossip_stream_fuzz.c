@@ -1,5 +1,5 @@
-/* A stream that a node accepts or that answers its join: the first byte says which, and in what pieces it arrives. Both
- * ways of cutting it must lead to the same reading. */
+/* Fuzzes gossip streams. The first byte selects an accepted stream or the response to a join, and
+ * the fragment size. The result must not depend on the fragmentation. */
 #include "gossip/gossip_int.h"
 
 #include <stdlib.h>
@@ -68,7 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct str bytes = str_of((const char *)data + 1, size - 1);
     struct gossip_config config = gossip_config_default();
     config.name = STR("self");
-    config.at_word = 1; /* the second new name of a list is a stranger */
+    config.unverified_burst = 1; /* The second new name in a list exceeds the burst. */
     config.advertise = gossip_addr_v4(0x0a000001, 9094);
     struct gossip *g = gossip_new(&config, &stats, &err);
     struct gossip_event ev = { .kind = GOSSIP_START };
@@ -91,7 +91,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (g->streams.count != 0)
         abort();
     gossip_free(g);
-    if (size < 2000) /* in pieces of one byte the reading is looked at often */
+    if (size < 2000) /* Single-byte fragments are slow for large inputs. */
         whole_and_in_pieces(bytes, accepted, piece);
     return 0;
 }

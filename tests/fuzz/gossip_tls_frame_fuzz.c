@@ -1,4 +1,5 @@
-/* Frames of the TLS transport, one after another; a packet frame that was read is written and read again. */
+/* Fuzzes a sequence of TLS transport frames. Each decoded packet frame is encoded and decoded
+ * again. */
 #include "gossip/tls_frame_int.h"
 
 #include <stdint.h>

@@ -1,4 +1,5 @@
-/* Any layout and text: what parses can be formatted with the same layout, and the result parses. */
+/* Fuzzes Go time layouts and texts. A parsed time must format with the same layout to text that
+ * parses again. */
 #include "model/gotime.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

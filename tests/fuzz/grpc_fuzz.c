@@ -1,5 +1,6 @@
-/* Frames of HTTP/2 and gRPC, sent over loopback to the server, or to the client as its answer. The first byte chooses: bit 0 the client; bit 1
- * that the rest is the body of a call that is right otherwise, instead of frames. An answer that is called good consists of whole messages. */
+/* Fuzzes HTTP/2 and gRPC frames over loopback. Bit 0 of the first byte sends them to the client as
+ * a response instead of to the server. Bit 1 makes the input the body of an otherwise valid call
+ * instead of raw frames. A successful response must consist of complete messages. */
 #include "io/grpc/grpc_client.h"
 #include "io/grpc/grpc_server.h"
 
@@ -17,7 +18,7 @@ enum { DATA = 0, HEADERS = 1, SETTINGS = 4, END_STREAM = 1, END_HEADERS = 4 };
 
 static struct grpc_server *server;
 static struct buf peer_address;
-static struct lock lock; /* guards wire */
+static struct mutex lock; /* Protects `wire`. */
 static struct buf wire;
 
 static void frame(unsigned type, int flags, struct str payload)
@@ -48,13 +49,13 @@ static void make_wire(bool is_answer, bool is_body, struct str input)
     }
 }
 
-/* Says all, and listens until the other side closes. */
+/* Sends all data and then reads until the other side closes the connection. */
 static void talk(int fd)
 {
     char heard[4096];
-    lock_take(&lock);
+    mutex_lock(&lock);
     (void)!write(fd, wire.p, wire.n);
-    lock_give(&lock);
+    mutex_unlock(&lock);
     shutdown(fd, SHUT_WR);
     while (read(fd, heard, sizeof heard) > 0)
         continue;
@@ -85,7 +86,7 @@ static void begin(void)
     struct addr address;
     struct err err;
     signal(SIGPIPE, SIG_IGN);
-    lock_init(&lock);
+    mutex_init(&lock);
     server = grpc_server_start(
         &(struct grpc_server_options){ .address = STR("127.0.0.1:0"), .handle = echo }, &err);
     ASSERT(server);
@@ -115,10 +116,10 @@ static void try_server(void)
 static void try_client(void)
 {
     struct grpc_client *client = grpc_client_new();
-    struct grpc_ask ask = { .target = buf_view(&peer_address),
-                            .method = STR("/m"),
-                            .message = STR("q") };
-    grpc_ask_all(client, &ask, 1, NULL);
+    struct grpc_request ask = { .target = buf_view(&peer_address),
+                                .method = STR("/m"),
+                                .message = STR("q") };
+    grpc_request_all(client, &ask, 1, NULL);
     struct str rest = buf_view(&ask.messages), message;
     while (grpc_next(&rest, &message))
         continue;
@@ -133,9 +134,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         return 0;
     if (!server)
         begin();
-    lock_take(&lock);
+    mutex_lock(&lock);
     make_wire(data[0] & 1, data[0] & 2, str_of((const char *)data + 1, n - 1));
-    lock_give(&lock);
+    mutex_unlock(&lock);
     if (data[0] & 1)
         try_client();
     else

@@ -1,4 +1,4 @@
-/* What peers say of their elections. */
+/* Fuzzes the election messages that the HA tracker receives from peers. */
 #include "longterm/remote/ha_tracker.h"
 
 #include <stddef.h>
@@ -16,7 +16,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err err = { 0 };
     struct str elected;
     (void)!ha_tracker_merge(t, str_of((const char *)data, size), 1000000, &err);
-    (void)ha_tracker_ask(t, STR("c"), STR("a"), 1000000, &elected, &news);
+    (void)ha_tracker_check(t, STR("c"), STR("a"), 1000000, &elected, &news);
     ha_tracker_write(t, &news);
     buf_deinit(&news);
     ha_tracker_free(t);

@@ -1,5 +1,7 @@
-/* A series of histograms whose layouts differ, written into chunks: each reads back with the buckets that it had. All are valid by
- * construction, because a search does not find two in a row whose spans, buckets and count agree. First byte: floats or integers. */
+/* Writes a series of histograms with varying layouts into chunks. Each must read back with its
+ * original buckets. The histograms are valid by construction, because a fuzzer does not find two
+ * consecutive ones with consistent spans, buckets and counts. The first byte selects float or
+ * integer histograms. */
 #include "model/sample.h"
 #include "tsdb/block/chunkenc/chunk.h"
 #include "tsdb/block/chunkenc/histogram.h"
@@ -51,11 +53,11 @@ static struct int_histogram any_histogram(struct arena *a, struct str *in)
     h.positive = any_side(a, in, &h.count);
     h.negative = any_side(a, in, &h.count);
     ASSERT(int_histogram_check(&h, &err));
-    int_histogram_copy(a, &h, &h); /* as the head has it: what is empty is NULL */
+    int_histogram_copy(a, &h, &h); /* As in the head, empty arrays are NULL. */
     return h;
 }
 
-/* Of the buckets that are not empty, however spans are cut. */
+/* Hashes the non-empty buckets, independently of the span layout. */
 static uint64_t digest(const struct float_side *s)
 {
     uint64_t sum = 0;
@@ -69,7 +71,7 @@ static uint64_t digest(const struct float_side *s)
     return sum;
 }
 
-/* written: by time. */
+/* Checks that the chunk decodes to `written`, which is indexed by time. */
 static void reads_back(const struct histogram_chunk *c, const struct float_histogram *written)
 {
     const struct str bytes = str_of((const char *)c->out.p, histogram_chunk_bytes(c));
@@ -91,7 +93,7 @@ static void reads_back(const struct histogram_chunk *c, const struct float_histo
     columns_deinit(&out);
 }
 
-/* What rate() and sum() do with two of them. */
+/* Performs the operations that rate() and sum() apply to two histograms. */
 static void compute(struct arena *a, const struct float_histogram *before,
                     const struct float_histogram *after)
 {

@@ -1,4 +1,5 @@
-/* Everything a request's lines are read for: media types, Accept, credentials, query strings, addresses, routes. */
+/* Fuzzes the parsers for request lines and headers: media types, Accept, credentials, query
+ * strings, addresses and routes. */
 #include "base/url/ip.h"
 #include "io/auth/auth.h"
 #include "io/auth/oauth.h"
@@ -59,7 +60,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     enum http_route_result r =
         http_route(HTTP_ROUTES(routes), size % 2 ? STR("GET") : STR("POST"), text, &a, &m);
     if (r != HTTP_ROUTE_FOUND)
-        http_answer_unrouted(&res, &req, r, &m, STR("/x"));
+        http_respond_unrouted(&res, &req, r, &m, STR("/x"));
     buf_deinit(&res.body);
     arena_deinit(&a);
     return 0;

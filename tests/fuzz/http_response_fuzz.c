@@ -1,29 +1,30 @@
-/* Any bytes as an answer, in pieces of any length: the same as in one piece. First byte: how long the pieces are. */
+/* Fuzzes the HTTP response parser. Parsing in fragments must give the same result as parsing all at
+ * once. The first byte sets the fragment size. */
 #include "io/http/response_parser.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void read_all(struct str text, size_t step, struct buf *out)
 {
-    struct http_answer a = { 0 };
+    struct http_response_parser a = { 0 };
     struct err err = { 0 };
     struct str piece;
-    enum http_answer_state state = HTTP_ANSWER_MORE;
-    http_answer_begin(&a);
-    while (text.n && (state == HTTP_ANSWER_MORE || state == HTTP_ANSWER_PIECE)) {
+    enum http_parser_state state = HTTP_PARSER_MORE;
+    http_parser_begin(&a);
+    while (text.n && (state == HTTP_PARSER_MORE || state == HTTP_PARSER_BODY)) {
         struct str part = str_sub(text, 0, step);
         text = str_from(text, part.n);
         do {
-            state = http_answer_take(&a, &part, &piece, &err);
-            if (state == HTTP_ANSWER_PIECE)
+            state = http_parser_feed(&a, &part, &piece, &err);
+            if (state == HTTP_PARSER_BODY)
                 buf_str(out, piece);
-        } while (state == HTTP_ANSWER_PIECE);
+        } while (state == HTTP_PARSER_BODY);
     }
-    if (state == HTTP_ANSWER_MORE)
-        buf_printf(out, "|%d", http_answer_end(&a, &err));
-    buf_printf(out, "|%d|%d|%zu|%s", (int)state, a.status, http_answer_header(&a, STR("a")).n,
+    if (state == HTTP_PARSER_MORE)
+        buf_printf(out, "|%d", http_parser_eof(&a, &err));
+    buf_printf(out, "|%d|%d|%zu|%s", (int)state, a.status, http_parser_header(&a, STR("a")).n,
                err.text);
-    http_answer_deinit(&a);
+    http_parser_deinit(&a);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -1,5 +1,6 @@
-/* A mail server that says anything: the dialogue ends or waits, and keeps within its bounds. The first byte chooses the
- * job, the rest is what the server says; 0x00 stands for the end of a TLS handshake. */
+/* Fuzzes the replies of an SMTP server. The client must finish or wait, and stay within its limits.
+ * The first byte selects the job, and the rest is the server's output. The byte 0x00 completes a
+ * TLS handshake. */
 #include "io/smtp/smtp.h"
 
 #include <stdint.h>

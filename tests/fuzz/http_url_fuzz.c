@@ -1,6 +1,9 @@
-/* URLs: whatever is taken, writes to a text that is taken again and writes the same; joins and references do not crash. One
- * text is an exception, in Go too: where there is no host, a path that begins with two slashes ("/%2Fa" written with its escape
- * undone, because something else in it needs one) reads as one. */
+/* Fuzzes URL parsing. An accepted URL must format to text that parses and formats identically.
+ * Joining and resolving references must not crash.
+ *
+ * There is one exception, which Go shares: in a URL without a host, a path that starts with two
+ * slashes parses as a host. This happens when "/%2Fa" is written unescaped because another
+ * character in the path needs escaping. */
 #include "base/url/url.h"
 
 #include <stdint.h>

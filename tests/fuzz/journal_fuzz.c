@@ -1,6 +1,8 @@
-/* A segment of the journal, good frames made from the input and then damaged by it: opening cuts the segment to its good
- * frames, and opening again finds the same ones. Input: a byte that says how many frames, a length byte and payload
- * for each, and the rest as raw bytes that follow the frames. The last two bytes choose one to change. */
+/* Builds a journal segment from valid frames and then corrupts it. Opening must truncate the
+ * segment to its valid frames, and a second open must find the same frames.
+ *
+ * The input is a frame count byte, a length byte and payload for each frame, and raw bytes that
+ * follow the frames. The last two bytes select a byte to modify. */
 #include "base/bytes.h"
 #include "base/wire/crc.h"
 #include "cluster/journal/journal.h"

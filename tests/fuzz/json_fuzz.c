@@ -1,4 +1,4 @@
-/* Any bytes through the JSON reader: what reads well writes well, and reads the same again. */
+/* Fuzzes the JSON reader. Valid input must be written to text that reads back identically. */
 #include "base/json/reader.h"
 #include "base/json/writer.h"
 

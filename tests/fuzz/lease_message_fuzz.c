@@ -1,49 +1,52 @@
-/* Claims from peers: whatever comes, what was read is written the same, and no turn is lent for longer than it was asked to be. */
+/* Fuzzes lease messages from peers. A decoded message must encode identically, and no lease may be
+ * granted for longer than requested. */
 #include "dispatch/nflog/lease.h"
 
 #include <stdlib.h>
 
 enum { LOAN_MS = 3000 };
 
-static void again(const struct claim_message *m)
+static void again(const struct lease_message *m)
 {
-    struct claim_batch b = { 0 };
-    struct claim_reader r;
-    struct claim_message same;
-    if (!claim_batch_add(&b, m))
+    struct lease_batch b = { 0 };
+    struct lease_reader r;
+    struct lease_message same;
+    if (!lease_batch_add(&b, m))
         abort();
-    claim_reader_init(&r, buf_view(&b.bytes));
-    if (!claim_reader_next(&r, &same) || r.rest.n || same.kind != m->kind || same.key != m->key ||
+    lease_reader_init(&r, buf_view(&b.bytes));
+    if (!lease_reader_next(&r, &same) || r.rest.n || same.kind != m->kind || same.key != m->key ||
         same.serial != m->serial || same.wait_ms != m->wait_ms ||
         wire_time_cmp(same.seen, m->seen) != 0)
         abort();
-    claim_batch_deinit(&b);
+    lease_batch_deinit(&b);
 }
 
-static void hear(struct claims *c, mono_ms now, const struct claim_message *m)
+static void hear(struct lease_table *c, mono_ms now, const struct lease_message *m)
 {
-    if (m->kind == CLAIM_FAIL)
-        claims_failed(c, now, m->key, m->holder, m->serial);
-    else if (m->kind == CLAIM_BUSY)
-        claims_logged(c, m->key, (struct wire_time){ m->wait_ms, 0 });
-    else if (!claims_lend(c, now, m, LOAN_MS) && !claims_offered(c, now, m->key, CLAIM_BOUND_MS) &&
-             !mono_before(now, claims_lent_until(c, m->key)))
-        abort(); /* refused, and nobody has it and nobody failed */
-    if (mono_before(mono_add(now, LOAN_MS), claims_lent_until(c, m->key)))
+    if (m->kind == LEASE_RELEASE)
+        lease_record_release(c, now, m->key, m->holder, m->serial);
+    else if (m->kind == LEASE_DENY)
+        lease_record_logged(c, m->key, (struct wire_time){ m->wait_ms, 0 });
+    else if (!lease_grant(c, now, m, LOAN_MS) &&
+             !lease_is_offered(c, now, m->key, LEASE_AGE_MAX_MS) &&
+             !mono_before(now, lease_granted_until(c, m->key)))
+        abort(); /* The lease was denied although no peer holds it or has failed. */
+    if (mono_before(mono_add(now, LOAN_MS), lease_granted_until(c, m->key)))
         abort();
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct claims *c = claims_new();
+    struct lease_table *c = lease_table_new();
     mono_ms now = { 1000 };
-    /* Batches, each with a byte of length before it. */
+
+    /* Each batch is preceded by a length byte. */
     while (size > 0) {
         size_t n = data[0];
         n = n < size - 1 ? n : size - 1;
-        struct claim_reader r;
-        struct claim_message m;
-        for (claim_reader_init(&r, str_of((const char *)data + 1, n)); claim_reader_next(&r, &m);) {
+        struct lease_reader r;
+        struct lease_message m;
+        for (lease_reader_init(&r, str_of((const char *)data + 1, n)); lease_reader_next(&r, &m);) {
             again(&m);
             hear(c, now, &m);
         }
@@ -51,6 +54,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         size -= 1 + n;
         now = mono_add(now, 500);
     }
-    claims_free(c);
+    lease_table_free(c);
     return 0;
 }

@@ -1,4 +1,5 @@
-/* LZW: any bytes decode within the limit or fail; any bytes encode to something that decodes to them. */
+/* Fuzzes LZW. Input must decode within the size limit or fail, and must survive encoding followed
+ * by decoding. */
 #include "base/wire/lzw.h"
 
 #include <stddef.h>

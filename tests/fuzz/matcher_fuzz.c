@@ -1,4 +1,5 @@
-/* Any bytes as matchers: all modes, and what was parsed prints as something that parses to the same. */
+/* Fuzzes the matcher parsers in all modes. Parsed matchers must format to text that parses to the
+ * same matchers. */
 #include "model/matcher.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -9,7 +10,9 @@ static void round_trip(struct arena *a, const struct matchers *ms)
     struct matchers again;
     struct err err;
     matchers_write(&text, ms);
-    /* A value that is no UTF-8 prints as it is; an empty name cannot be written without quotes. */
+
+    /* A value that is not UTF-8 is printed unchanged, and an empty name cannot be written without
+     * quotes. */
     bool printable = true;
     for (size_t i = 0; i < ms->n; i++)
         printable = printable && label_name_is_utf8(ms->v[i].name) &&

@@ -1,4 +1,5 @@
-/* Any bytes as a message of the mesh: a walk ends, and what was understood is written to bytes that read the same. */
+/* Fuzzes msgpack gossip messages. Decoding must terminate, and a decoded message must survive a
+ * round trip. */
 #include "base/wire/msgpack.h"
 
 #include <stddef.h>

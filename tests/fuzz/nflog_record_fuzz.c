@@ -1,4 +1,5 @@
-/* Entries of the notification log from a peer or a file: what is accepted can be asked, and is written as it came. */
+/* Fuzzes notification log entries from a peer or a file. An accepted entry must be queryable and be
+ * written back unchanged. */
 #include "dispatch/nflog/nflog.h"
 
 #include <stdlib.h>
@@ -14,7 +15,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct str bytes = { (const char *)data, size };
     struct wire_time now = { 1767225600, 0 };
     struct nflog *l = nflog_new(3600 * 1000), *again = nflog_new(3600 * 1000);
-    struct replica r = nflog_replica(l), ra = nflog_replica(again);
+    struct replicated_state r = nflog_replica(l), ra = nflog_replica(again);
     struct arena a;
     struct err err;
     arena_init(&a, ARENA_NO_LIMIT);

@@ -1,4 +1,4 @@
-/* Texts as numbers, and doubles as texts: what is written reads back as the same bits. */
+/* Fuzzes number parsing and formatting. A formatted double must parse to the same bits. */
 #include "base/num.h"
 #include "base/utf8.h"
 

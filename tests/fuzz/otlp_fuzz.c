@@ -1,4 +1,5 @@
-/* OTLP metrics into a store in memory, as protobuf and as JSON; the first byte chooses how names are translated. */
+/* Fuzzes OTLP ingestion into an in-memory store, as protobuf and as JSON. The first byte selects
+ * the name translation strategy. */
 #include "longterm/remote/receive.h"
 #include "model/storage/memory.h"
 
@@ -14,7 +15,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct arena a;
     struct buf message = { 0 };
     struct err err = { 0 };
-    struct write_answer answer;
+    struct write_response answer;
     if (size == 0)
         return 0;
     const struct otlp_config c = { .translation = (enum otlp_translation)(data[0] & 3),

@@ -1,4 +1,5 @@
-/* Any bytes as a protobuf message, and as a stream of delimited ones: walks end, and fields written again read the same. */
+/* Fuzzes protobuf messages and streams of delimited messages. Decoding must terminate, and fields
+ * must survive a round trip. */
 #include "base/wire/pb.h"
 
 #include <stddef.h>

@@ -1,18 +1,18 @@
-/* What other replicas tell of themselves and of what they did: whatever comes, it can be listed, stays within its bounds, and what was
- * read is written the same. */
+/* Fuzzes the status messages and history events that peers send. The resulting state must be
+ * listable and stay within its limits, and decoded data must survive a round trip. */
 #include "alert/history/history.h"
 #include "server/alertmanager/peer_status.h"
 
 #include <stdlib.h>
 
-/* What was read is written, and read the same. */
+/* Checks that an event survives encoding and decoding. */
 static void again(const struct history_event *e, struct arena *a)
 {
     struct history *h = history_new(0);
     struct history_event same;
     struct buf written = { 0 };
     history_write(&written, e);
-    history_hear(h, 1000000, buf_view(&written));
+    history_merge(h, 1000000, buf_view(&written));
     struct history_view *v = history_view(h);
     if (!history_view_next(v, a, &same) || same.at != e->at || !str_eq(same.text, e->text) ||
         !str_eq(same.node, e->node) ||
@@ -31,11 +31,11 @@ static void hear_events(struct str bytes)
     size_t n = 0;
     wall_ms last = INT64_MAX;
     arena_init(&a, ARENA_NO_LIMIT);
-    history_hear(h, 1000000, bytes);
+    history_merge(h, 1000000, bytes);
     struct history_view *v = history_view(h);
     for (; history_view_next(v, &a, &e); n++) {
         if (e.at > last)
-            abort(); /* one message leaves no disorder */
+            abort(); /* A single message must leave the events in order. */
         last = e.at;
         if (n < 8)
             again(&e, &a);
@@ -47,30 +47,30 @@ static void hear_events(struct str bytes)
 
 static void hear_cards(struct str bytes)
 {
-    struct node_cards *c = node_cards_new(1000);
+    struct peer_status_table *c = peer_status_table_new(1000);
     const struct api_node self = { .name = STR("self"), .self = true };
     const struct api_cluster nobody = { 0 };
     struct arena a;
     mono_ms now = { 1 };
     arena_init(&a, ARENA_NO_LIMIT);
-    while (bytes.n) { /* each with a byte of length before it */
+    while (bytes.n) { /* Each message is preceded by a length byte. */
         size_t n = (uint8_t)bytes.p[0];
         n = n < bytes.n - 1 ? n : bytes.n - 1;
-        node_cards_hear(c, now, 1000000, STR("a"), str_sub(bytes, 1, n));
+        peer_status_receive(c, now, 1000000, STR("a"), str_sub(bytes, 1, n));
         bytes = str_from(bytes, 1 + n);
         now.ms++;
     }
     wall_ms at_zero;
-    if (node_cards_agreed_clock(c, now, &at_zero) && at_zero + now.ms < 0)
+    if (peer_status_cluster_time(c, now, &at_zero) && at_zero + now.ms < 0)
         abort();
-    struct api_ask q = { 0 };
-    node_cards_list(c, &a, now, &nobody, &self, &q);
-    if (q.nodes_count == 0 || q.nodes_count > NODE_CARDS_MAX + 1)
+    struct api_op q = { 0 };
+    peer_status_list(c, &a, now, &nobody, &self, &q);
+    if (q.nodes_count == 0 || q.nodes_count > PEER_STATUS_PEERS_MAX + 1)
         abort();
     for (size_t i = 0; i < q.nodes_count; i++)
         if (q.nodes[i].name.n == 0)
             abort();
-    node_cards_free(c);
+    peer_status_table_free(c);
     arena_deinit(&a);
 }
 

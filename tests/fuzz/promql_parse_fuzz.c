@@ -1,4 +1,5 @@
-/* Any bytes as a query: they parse or are refused; what parses is printed, and the print parses to the same print. */
+/* Fuzzes the PromQL parser. A parsed query must print as text that parses and prints identically.
+ */
 #include "base/buf.h"
 #include "promql/promql.h"
 
@@ -21,7 +22,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct promql_expr *again = promql_parse(buf_view(&once), all, &err);
     if (again) {
         promql_print(&twice, promql_root(again));
-        /* Upstream prints infinity with a sign, which reads as an operator that binds less than ^. */
+
+        /* Prometheus prints infinity with a sign, which parses as an operator with lower precedence
+         * than ^. */
         ASSERT(str_eq(buf_view(&once), buf_view(&twice)) ||
                str_contains(buf_view(&once), STR("Inf ^")));
     }

@@ -1,4 +1,4 @@
-/* Any bytes as a test script: loads, evaluations and all. */
+/* Fuzzes PromQL test scripts, including their load and evaluation commands. */
 #include "promql/testscript.h"
 
 #include <stdint.h>

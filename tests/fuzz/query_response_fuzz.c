@@ -1,4 +1,5 @@
-/* What a querier answers to a ruler, or is asked, over HTTP and gRPC, and the ruler's own files: rules with their strategies, its Alertmanagers and queriers. */
+/* Fuzzes the query requests and responses between a ruler and a querier, over HTTP and gRPC. Also
+ * fuzzes the ruler's files: rules with their strategies, Alertmanagers and queriers. */
 #include "rules/rule_file.h"
 #include "server/thanos/query_message.h"
 #include "server/thanos/query_response.h"
@@ -31,7 +32,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct arena a;
     struct err err;
     arena_init(&a, ARENA_NO_LIMIT);
-    (void)!query_answer_read(&a, text, &found, &warnings, &err);
+    (void)!query_response_read(&a, text, &found, &warnings, &err);
     (void)!query_found_read(&a, text, &by_grpc, &err);
     (void)!query_request_read(&a, n & 1, text, &request, &err);
     read_peers(&a, text, true);

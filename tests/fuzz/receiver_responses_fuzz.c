@@ -1,5 +1,6 @@
-/* Every receiver against any answers. The first byte chooses the receiver and where AWS's credentials come from, then each answer is two bytes of status and type
- * and a body up to the next zero byte; the last answer repeats until the attempt is over. */
+/* Fuzzes the responses that every integration receives. The first byte selects the integration and
+ * the source of AWS credentials. Each response is two bytes for the status and content type,
+ * followed by a body up to the next zero byte. The last response repeats until the attempt ends. */
 #include "base/log.h"
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/notify/receivers_config.h"
@@ -61,14 +62,14 @@ static void prepare(void)
     defaults.smtp_from = STR("f@x");
     defaults.smtp_smarthost = (struct smtp_smarthost){ STR("mail.test"), STR("25") };
     for (size_t i = 0; i < RECEIVER_KINDS; i++) {
-        const struct receiver_row *row = receiver_rows[i];
+        const struct receiver_type *row = receiver_types[i];
         struct err err = { 0 };
         void *config = arena_alloc(&config_arena, row->bind.size);
         bool ok = yaml_parse(&docs[i], str_c(configs[i]), &err) &&
                   bind_document(&b, &row->bind, docs[i].root, config, &err) &&
                   row->finish(config, &defaults, &config_arena, &err);
         if (!ok)
-            log_error(err.text, LOG_STR("receiver", str_c(receiver_rows[i]->name)));
+            log_error(err.text, LOG_STR("receiver", str_c(receiver_types[i]->name)));
         ASSERT(ok);
         if (row->use)
             row->use(config, &config_arena);
@@ -76,7 +77,8 @@ static void prepare(void)
     }
 }
 
-/* Keys of the environment, a web identity, a container; an instance is what is left. */
+/* The source of credentials: environment keys, a web identity, a container, or otherwise the
+ * instance. */
 static unsigned source;
 
 static struct str environment(const char *name)
@@ -112,7 +114,8 @@ static struct notification *make_notification(bool resolved)
     return n;
 }
 
-/* The next answer out of the input; without any, none has arrived. */
+/* Reads the next response from the input. An input without responses simulates a request that got
+ * none. */
 static void take_answer(struct str *in, struct http_header *type, struct send_response *res)
 {
     static const char *const types[] = { "application/json", "text/plain; charset=utf-8",
@@ -146,7 +149,7 @@ static void run(enum receiver_kind kind, struct str in, bool resolved)
     struct notification *n = make_notification(resolved);
     arena_init(&arena, 256 << 20);
     struct send_attempt at = { .env = &env,
-                               .row = receiver_rows[kind],
+                               .type = receiver_types[kind],
                                .config = parsed[kind],
                                .n = n,
                                .renderer = renderer,
@@ -156,11 +159,11 @@ static void run(enum receiver_kind kind, struct str in, bool resolved)
     struct send_response res;
     struct http_header type;
     const struct send_response *last = NULL;
-    enum send_verdict verdict = SEND_REQUEST;
+    enum send_outcome verdict = SEND_REQUEST;
     for (int i = 0; verdict == SEND_REQUEST && i < STEPS_MAX; i++) {
         struct send_request next = { 0 };
         struct send_error why = { .reason = SEND_REASON_OTHER };
-        verdict = at.row->step(&at, last, &next, &why);
+        verdict = at.type->step(&at, last, &next, &why);
         if (verdict == SEND_REQUEST)
             ASSERT(next.smtp || (next.method.n > 0 && next.url.n > 0));
         else

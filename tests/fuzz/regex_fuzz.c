@@ -1,4 +1,4 @@
-/* Any bytes as a pattern and a subject: nothing crashes, the fast paths agree with the automaton. */
+/* Fuzzes regular expressions and their subjects. The fast paths must agree with the automaton. */
 #include "base/buf.h"
 #include "base/regex/regex.h"
 

@@ -1,5 +1,8 @@
-/* Any rules over any labels: refused, dropped, or a label set again. Input: lines; first `name=value`s up to an empty one, then for each
- * rule a byte that chooses the action, source label, regex, target and replacement. What is empty is not given. */
+/* Fuzzes relabeling. The rules must be rejected, drop the labels, or produce a valid label set.
+ *
+ * The input consists of lines. `name=value` lines come first and end at an empty line. Each rule
+ * then has an action byte, a source label, a regex, a target and a replacement. An empty field is
+ * left unset. */
 #include "model/relabel.h"
 
 enum {

@@ -1,4 +1,4 @@
-/* Remote read: requests to a server, and answers to a client, as samples and as frames. */
+/* Fuzzes remote read requests on the server, and sample and streamed responses on the client. */
 #include "longterm/remote/read.h"
 #include "longterm/remote/read/client_int.h"
 #include "model/storage/memory.h"
@@ -37,7 +37,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err err = { 0 };
     struct series_set *set;
     struct read_request q;
-    struct read_ask none = { 0 };
+    struct read_selector none = { 0 };
     if (size == 0)
         return 0;
     struct str text = str_of((const char *)data + 1, size - 1);
@@ -48,9 +48,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         (void)!read_samples(&q, &from, 10, &out, &err);
         read_request_deinit(&q);
         memory_storage_free(st);
-    } else if (data[0] % 3 == 1 && read_answer_samples(&a, text, &none, &set, &err)) {
+    } else if (data[0] % 3 == 1 && read_response_samples(&a, text, &none, &set, &err)) {
         read_all(set);
-    } else if (data[0] % 3 == 2 && read_answer_frames(&a, text, &none, 1000, &set, &err)) {
+    } else if (data[0] % 3 == 2 && read_response_frames(&a, text, &none, 1000, &set, &err)) {
         read_all(set);
     }
     buf_deinit(&out);

@@ -1,4 +1,4 @@
-/* Times: what is read is written to a text that reads as the same time. */
+/* Fuzzes RFC 3339 timestamps. A parsed time must format to text that parses to the same time. */
 #include "base/clock.h"
 
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* Any bytes as a file of rules, checked under either kind of names; what passes becomes groups of the engine. */
+/* Fuzzes rule files under both name validation schemes. Valid files are converted into rule groups.
+ */
 #include "rules/rule_file.h"
 
 #include <stdint.h>

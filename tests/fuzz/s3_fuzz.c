@@ -1,4 +1,4 @@
-/* Lists of objects and refusals, as S3, Google or Azure may answer them. */
+/* Fuzzes the object listings and error responses of S3, Google Cloud Storage and Azure. */
 #include "longterm/objstore/azure_int.h"
 #include "longterm/objstore/s3.h"
 
@@ -28,7 +28,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     for (size_t i = 0; i < 2; i++)
         (void)!s3_list_page(&a, &configs[i], STR("X/"), text, look, &bytes, &after, &err);
     (void)!azure_list_page(&a, text, look, &bytes, &after, &err);
-    (void)rest_refused(&a, 400, text, &err);
+    (void)rest_response_error(&a, 400, text, &err);
     arena_deinit(&a);
     return 0;
 }

@@ -1,4 +1,5 @@
-/* Silences from a peer or a file: what is accepted can be merged, asked, encoded and read again, with the same result. */
+/* Fuzzes silences from a peer or a file. An accepted silence is merged and queried, and must
+ * survive a round trip. */
 #include "lib/silence_match.h"
 #include "silence/ack.h"
 #include "silence/silence.h"
@@ -17,7 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct silence_options options = { .retention_ms = 3600 * 1000 };
     struct wire_time now = { 1767225600, 0 };
     struct silence_store *a = silence_store_new(&options), *b = silence_store_new(&options);
-    struct replica ra = silence_store_replica(a), rb = silence_store_replica(b);
+    struct replicated_state ra = silence_store_replica(a), rb = silence_store_replica(b);
     struct err err;
     if (ra.check(bytes, &err)) {
         size_t done = 0;

@@ -1,5 +1,5 @@
-/* StoreAPI's messages, as a client or a store may send them: requests, frames with their chunks, lists, and who a store is; and what Prometheus
- * says in JSON, on its way into messages. */
+/* Fuzzes StoreAPI messages: requests, series frames with their chunks, lists and store information.
+ * Also fuzzes the conversion of Prometheus's JSON responses into these messages. */
 #include "longterm/querier/dedup.h"
 #include "longterm/querier/rules.h"
 #include "longterm/querier/targets.h"
@@ -20,14 +20,14 @@ static bool look(void *arg, const struct store_series *s, struct err *err)
     size_t n = 0;
     while (n < ARRAY_LEN(seen->chunks) && store_chunk_next(&rest, &seen->chunks[n], &failed))
         n++;
-    for (int w = WISH_AVERAGE; w <= WISH_COUNTER; w++) {
+    for (int w = VIEW_AGGREGATE_AVERAGE; w <= VIEW_AGGREGATE_COUNTER; w++) {
         const struct view_series v = { .v = seen->chunks,
                                        .n = n,
-                                       .wish = (enum view_wish)w,
+                                       .aggregate = (enum view_aggregate)w,
                                        .mint = INT64_MIN,
                                        .maxt = INT64_MAX,
                                        .dedup = true,
-                                       .is_counter = w == WISH_COUNTER };
+                                       .is_counter = w == VIEW_AGGREGATE_COUNTER };
         columns_reset(&seen->columns);
         (void)!view_series_read(&v, INT64_MIN, INT64_MAX, &seen->columns, err);
     }
@@ -47,7 +47,7 @@ static bool take(void *arg, struct str message)
     return true;
 }
 
-/* Rules, targets and metadata, on their way into one list. */
+/* Merges rules, targets and metadata messages into one list. */
 static void show_topics(struct arena *a, struct str message)
 {
     const struct view_rules_filter all = { .names = { NULL, 0 } };
@@ -75,15 +75,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct err err;
     arena_init(&a, ARENA_NO_LIMIT);
     if (data[0] < 100) {
-        (void)!store_request_read(&a, (enum store_question)(data[0] % 3), message, &q, &err);
+        (void)!store_request_read(&a, (enum store_method)(data[0] % 3), message, &q, &err);
         store_request_deinit(&q);
     } else if (data[0] < 220) {
         (void)!store_frame_read(&a, message, &calls, &err);
     } else if (data[0] >= 240) {
         struct buf path = { 0 };
-        enum store_topic t = (enum store_topic)(data[0] % STORE_TOPICS);
-        (void)!store_topic_path(t, message, &path, &err);
-        (void)!store_topic_send(t, message, (struct labels){ NULL, 0 }, take, NULL, &err);
+        enum metadata_api t = (enum metadata_api)(data[0] % METADATA_APIS);
+        (void)!metadata_api_path(t, message, &path, &err);
+        (void)!metadata_api_send(t, message, (struct labels){ NULL, 0 }, take, NULL, &err);
         buf_deinit(&path);
     } else {
         (void)!store_texts_read(&a, message, &texts, &warnings, &err);

@@ -1,4 +1,5 @@
-/* Any text is rendered as a template over a little data, within narrow bounds: it must end, and soon. */
+/* Executes arbitrary text as a template with a small data set and tight limits. Execution must end
+ * quickly. */
 #include "model/template/template.h"
 
 #include <stdint.h>

@@ -1,5 +1,6 @@
-/* The first half of the input is HTML around an action, the second half the value: whatever the context, the value must
- * not bring a tag or a quote of its own into text. And any text at all is escaped without harm. */
+/* Fuzzes HTML escaping. The first half of the input is the HTML around an action, and the second
+ * half is the value. In no context may the value inject a tag or a quote. Escaping arbitrary text
+ * must also be safe. */
 #include "model/template/template.h"
 
 #include <stdint.h>

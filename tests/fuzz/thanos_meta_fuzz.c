@@ -1,4 +1,4 @@
-/* meta.json of a block in a bucket: refused, or read to what is the same after it was written and read again. */
+/* Fuzzes the meta.json of a block in a bucket. It must be rejected or survive a round trip. */
 #include "base/mem.h"
 #include "longterm/block/thanos_meta.h"
 

@@ -1,4 +1,5 @@
-/* Any bytes as the text of a time interval's field: what is taken prints and parses to the same range. */
+/* Fuzzes the fields of a time interval. An accepted range must format to text that parses to the
+ * same range. */
 #include "model/timeinterval.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

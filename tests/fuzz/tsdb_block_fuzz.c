@@ -1,6 +1,9 @@
-/* A good block with bytes changed in its index and its chunks, checksums made right again where the good block had them:
- * it is refused or answers, and merging it with a good one fails or gives a block that opens. Input: edits of four bytes
- * (file and high byte of the place, low byte of the place, what to do, operand). */
+/* Modifies the index and chunks of a valid block and recomputes the checksums at their original
+ * positions. The block must be rejected or be queryable. Merging it with a valid block must fail or
+ * produce a block that opens.
+ *
+ * The input is a list of four-byte edits: the file and the high byte of the offset, the low byte of
+ * the offset, the operation, and the operand. */
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "base/wire/crc.h"
@@ -59,7 +62,7 @@ static void add_sum(struct file *f, uint64_t from, uint64_t at)
     f->sums[f->sums_count++] = (struct sum){ (uint32_t)from, (uint32_t)at };
 }
 
-/* be32 length | bytes | checksum; its end. */
+/* Records a section (big-endian 32-bit length, data, checksum) and returns its end offset. */
 static uint64_t add_section(struct file *f, uint64_t at)
 {
     uint64_t end = at + 4 + get_be32(f->bytes.p + at);
@@ -144,7 +147,7 @@ static void edit(struct file *f, struct buf *bytes, size_t at, uint8_t what, uin
     case 2:
         p[at] ^= (uint8_t)(1u << operand % 8);
         break;
-    default: /* another place's bytes */
+    default: /* Copy bytes from another offset. */
         for (size_t i = 0; i < (operand & 7u) && at + i < bytes->n; i++)
             p[at + i] = (uint8_t)f->bytes.p[(at + operand + i) % bytes->n];
     }

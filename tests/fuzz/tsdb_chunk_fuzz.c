@@ -1,5 +1,5 @@
-/* Any bytes as a chunk of any encoding: they decode or are refused. What decodes ascends in time, and written again by us
- * it gives the same samples. First byte: the encoding. */
+/* Fuzzes chunk decoding. The first byte selects the encoding. Decoded samples must ascend in time
+ * and survive a round trip. */
 #include "base/buf.h"
 #include "base/mem.h"
 #include "tsdb/block/chunkenc/chunk.h"
@@ -42,7 +42,7 @@ static void floats_survive(const struct columns *c)
     mem_free(v);
 }
 
-/* The chunk that is written last decodes to the last samples of what was read. */
+/* Encodes the histograms again and checks that the last chunk decodes to the last samples. */
 static void histograms_survive(const struct columns *in)
 {
     struct histogram_chunk c = { 0 };
@@ -54,7 +54,7 @@ static void histograms_survive(const struct columns *in)
         enum reset_flag flag = FLAG_UNKNOWN;
         if (!float_histogram_check(in->h[i], &err)) {
             histogram_chunk_deinit(&c);
-            return; /* an appender would have refused it */
+            return; /* An appender would have rejected this sample. */
         }
         if (i == 0 || !histogram_chunk_append(&c, &s, &flag)) {
             histogram_chunk_start(&c, &s, flag);

@@ -1,5 +1,5 @@
-/* Any bytes as the small files of a block: meta.json and tombstones (given a right checksum). What is read is written again
- * and reads the same. */
+/* Fuzzes a block's meta.json and its tombstones file, which is given a valid checksum. Accepted
+ * input must survive a round trip. */
 #include "base/bytes.h"
 #include "tsdb/block/meta.h"
 #include "tsdb/block/tombstones.h"

@@ -1,8 +1,9 @@
-/* A store is opened over whatever lies in its directory: records of any content, rightly framed, in the log, the write-behind
- * log, a checkpoint and a chunk snapshot; chunks of any content with right checksums in chunks_head; and raw bytes at the
- * end of a log. It opens, answers, is written to, stops, and opens again with the same data.
+/* Opens a TSDB on a fuzzed directory. The WAL, the write-behind log, a checkpoint and a chunk
+ * snapshot hold correctly framed records with arbitrary content. chunks_head holds arbitrary chunks
+ * with valid checksums, and a log may end in raw bytes. The TSDB must open, serve queries, accept
+ * writes, close, and reopen with the same data.
  *
- * Input: pieces of a destination byte, a length byte and so many bytes. */
+ * The input is a list of items, each with a destination byte, a length byte and data. */
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/wire/crc.h"
@@ -47,7 +48,8 @@ static void put_records(struct memfs *m, struct str dir, struct str in, uint8_t 
     buf_deinit(&packed);
 }
 
-/* Chunks: the input has all fields but the checksum; a byte short of data the chunk is left out. */
+/* Writes chunks whose fields, except for the checksum, come from the input. A chunk with incomplete
+ * data is omitted. */
 static void put_chunks(struct memfs *m, struct str in)
 {
     static const char head[8] = { 0x01, 0x30, (char)0xBC, (char)0x91, 1 };
@@ -106,7 +108,7 @@ static uint64_t count(struct tsdb *db)
     while (series_set_next(set, &s, &err) && s) {
         columns_reset(&c);
         if (!series_read(s, INT64_MIN, INT64_MAX, &c, &err))
-            continue; /* a damaged chunk */
+            continue; /* The chunk is corrupt. */
         for (size_t i = 1; i < c.n; i++)
             ASSERT(c.t[i - 1] < c.t[i]);
         total += c.n + c.hn;

@@ -1,4 +1,4 @@
-/* Any bytes as a zone file; a zone that is taken answers for every time. */
+/* Fuzzes TZif zone files. An accepted zone must return a result for every time. */
 #include "base/bytes.h"
 #include "model/timezone.h"
 

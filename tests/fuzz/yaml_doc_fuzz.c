@@ -1,5 +1,6 @@
-/* Any bytes as YAML: what is taken is written and read until its forms have settled (-.0 becomes -0, then 0); from then
- * on writings are equally long (go-yaml's order of keys is no total order where digits abound). */
+/* Fuzzes YAML. An accepted document is written and read until its scalars are stable (-.0 becomes
+ * -0, then 0). Further output must keep the same length. Only lengths are compared, because
+ * go-yaml's key order is not a total order for keys with many digits. */
 #include "base/yaml/bind.h"
 #include "base/yaml/doc.h"
 #include "base/yaml/emit.h"
@@ -15,7 +16,7 @@ static const struct bind fields[] = {
 };
 static const struct bind_type holder_bind = BIND_TYPE("fuzz.Holder", struct holder, fields);
 
-/* Is the tree one that go-yaml would take (no duplicates, no maps as keys)? */
+/* Returns true if go-yaml would accept the tree: it has no duplicate keys and no maps as keys. */
 static bool acceptable(const struct yaml_node *root)
 {
     struct yaml_node key = { .kind = YAML_STRING, .text = STR_INIT("tree") };
@@ -46,8 +47,8 @@ static bool write_again(struct str text, struct buf *out)
     return ok;
 }
 
-/* libyaml itself reads some of what it writes differently: line and paragraph separators, byte order marks. And a key -.0
- * becomes -0, which is the same key as 0. */
+/* Returns true for strings that do not survive a round trip. libyaml changes line separators,
+ * paragraph separators and byte order marks. The key -.0 becomes -0, which equals the key 0. */
 static bool cannot_come_back(struct str s)
 {
     return str_contains(s, STR("-0")) || str_contains(s, STR("\xe2\x80\xa8")) ||

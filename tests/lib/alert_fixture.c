@@ -1,5 +1,5 @@
-/* See alert_fixture.h. The world's loop is what app does with the same cores: step, perform effects, sleep until the
- * deadline or the next answer. */
+/* Implements alert_fixture.h. The loop mirrors the server's: it steps the dispatcher, performs the
+ * effects, and advances to the next deadline or response. */
 #include "lib/alert_fixture.h"
 
 #include "base/mem.h"
@@ -66,7 +66,7 @@ void alert_world_deinit(struct alert_world *w)
 
 /* ---- Configuration ---- */
 
-struct made { /* what a dispatch_config is made of, until the last reference goes */
+struct made { /* Owns the data behind a dispatch_config until the last reference is released. */
     struct notify_receivers receivers;
     struct config *config;
     struct arena arena;
@@ -92,7 +92,7 @@ static struct notify_receiver make_receiver(struct arena *a, const struct config
             const struct receiver_common *c =
                 config_receiver_integration(r, (enum receiver_kind)k, i);
             v[n++] = (struct notify_integration){ .config = c,
-                                                  .name = receiver_rows[k]->name,
+                                                  .name = receiver_types[k]->name,
                                                   .idx = u32_from_size(i),
                                                   .send_resolved = c->send_resolved };
         }
@@ -154,9 +154,9 @@ void alert_world_configure(struct alert_world *w, const char *yaml)
     notify_receivers_release(dc.receivers);
 }
 
-void alert_world_peers(struct alert_world *w, const struct claim_members *members, bool settled)
+void alert_world_peers(struct alert_world *w, const struct lease_members *members, bool settled)
 {
-    struct claim_members alone = { 0 };
+    struct lease_members alone = { 0 };
     alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_PEERS,
                                                   .members = members ? members : &alone,
                                                   .settled = settled });
@@ -313,7 +313,7 @@ static void perform_attempt(struct alert_world *w, const struct notify_attempt *
     if (w->answer)
         s->verdict = w->answer(w->answer_arg, s, &delay_ms);
     mono_ms when = mono_add(w->now, delay_ms);
-    if (!mono_before(when, at->deadline)) { /* the sender minds the deadline */
+    if (!mono_before(when, at->deadline)) { /* The sender enforces the deadline. */
         when = at->deadline;
         s->verdict = SEND_RETRY;
         s->cancelled = true;
@@ -324,7 +324,8 @@ static void perform_attempt(struct alert_world *w, const struct notify_attempt *
     notify_receivers_release(at->receivers);
 }
 
-/* What hangs ends at once; what was accepted is answered all the same. */
+/* Ends a pending attempt immediately. An attempt that the receiver accepted still gets its normal
+ * response. */
 static void cancel(struct alert_world *w, uint64_t id)
 {
     for (size_t i = 0; i < w->pending_count; i++) {
@@ -336,13 +337,13 @@ static void cancel(struct alert_world *w, uint64_t id)
     }
 }
 
-static void perform_claim(struct alert_world *w, const struct claim_message *claim, struct str to)
+static void perform_claim(struct alert_world *w, const struct lease_message *claim, struct str to)
 {
-    struct claim_batch b = { 0 };
-    bool ok = claim_batch_add(&b, claim);
+    struct lease_batch b = { 0 };
+    bool ok = lease_batch_add(&b, claim);
     ASSERT(ok);
     w->on_claim(w->peer_arg, to, buf_view(&b.bytes));
-    claim_batch_deinit(&b);
+    lease_batch_deinit(&b);
 }
 
 static void perform(struct alert_world *w)
@@ -367,13 +368,13 @@ static void perform(struct alert_world *w)
             if (w->on_record)
                 w->on_record(w->peer_arg, e->bytes);
             break;
-        case NOTIFY_CLAIM:
+        case NOTIFY_LEASE:
             w->claims++;
             if (w->on_claim)
-                perform_claim(w, &e->claim, e->to);
+                perform_claim(w, &e->lease, e->to);
             break;
-        case NOTIFY_HEAR:
-            w->hear = e->hear;
+        case NOTIFY_SYNC:
+            w->hear = e->sync_id;
             break;
         case NOTIFY_NOTICE:
             w->notices[e->notice.kind]++;
@@ -397,7 +398,7 @@ void alert_world_step(struct alert_world *w, const struct dispatch_event *ev)
     if (hear && w->on_hear)
         w->on_hear(w->peer_arg, hear);
     else if (hear)
-        alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_HEARD, .heard = hear });
+        alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_SYNCED, .sync_id = hear });
 }
 
 static void answer(struct alert_world *w, size_t sent)
@@ -406,7 +407,7 @@ static void answer(struct alert_world *w, size_t sent)
     s->answered = true;
     struct notify_result r = {
         .attempt = s->id,
-        .verdict = s->verdict,
+        .outcome = s->verdict,
         .reason = s->cancelled ? SEND_REASON_DEADLINE : SEND_REASON_SERVER,
         .error =
             s->cancelled ? STR("context deadline exceeded") : STR("unexpected status code 500"),
@@ -417,7 +418,7 @@ static void answer(struct alert_world *w, size_t sent)
     alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &r });
 }
 
-/* The answer that comes first, or NULL. */
+/* Returns the response that is due first, or NULL. */
 static struct alert_world_pending *first_pending(struct alert_world *w)
 {
     struct alert_world_pending *first = NULL;

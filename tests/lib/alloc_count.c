@@ -1,4 +1,4 @@
-/* One thread-local counter, raised by whichever of the two ways the build allows. */
+/* Counts allocations in a thread-local variable, through sanitizer hooks or by replacing malloc. */
 #include "lib/alloc_count.h"
 
 #include <stddef.h>
@@ -16,7 +16,7 @@ static _Thread_local uint64_t count;
 
 #ifdef SANITIZED
 
-/* gcc's packages do not carry the sanitizers' header. */
+/* The gcc packages do not include the header that declares this function. */
 int __sanitizer_install_malloc_and_free_hooks(void (*malloc_hook)(const volatile void *, size_t),
                                               void (*free_hook)(const volatile void *));
 
@@ -39,7 +39,7 @@ __attribute__((constructor)) static void install(void)
 
 #else
 
-/* glibc's own names for what malloc and its kin do. */
+/* These are glibc's internal names for the allocation functions. */
 void *__libc_malloc(size_t n);
 void *__libc_calloc(size_t items, size_t n);
 void *__libc_realloc(void *p, size_t n);

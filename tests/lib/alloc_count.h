@@ -1,16 +1,18 @@
-/* How often did this thread ask the heap for memory? For the promise that a hot path allocates nothing once warm:
+/* Counts heap allocations, so that a test can check that a hot path does not allocate in steady
+ * state:
  *
- *     uint64_t before = alloc_count();
- *     gossip_step(...);
- *     assert_int_equal(alloc_count() - before, 0);
+ *      uint64_t before = alloc_count();
+ *      gossip_step(...);
+ *      assert_int_equal(alloc_count() - before, 0);
  *
- * Counts malloc, calloc and realloc of the calling thread, in plain builds by taking libc's place, in sanitized ones by
- * the sanitizer's hooks. Calls made inside shared libraries count as well. */
+ * Plain builds replace the allocation functions of libc, and sanitized builds use the sanitizer's
+ * hooks. Calls from shared libraries are counted too. */
 #ifndef TOCSIN_TESTS_LIB_ALLOC_COUNT_H
 #define TOCSIN_TESTS_LIB_ALLOC_COUNT_H
 
 #include <stdint.h>
 
+/* Returns the number of malloc, calloc and realloc calls that this thread has made. */
 uint64_t alloc_count(void);
 
 #endif

@@ -1,4 +1,4 @@
-/* See block_fixture.h. */
+/* Writes and uploads the test blocks that block_fixture.h describes. */
 #include "lib/block_fixture.h"
 
 #include "base/bytes.h"
@@ -26,7 +26,7 @@ static bool write_series(struct block_writer *w, const struct given_block *g, si
     return ok;
 }
 
-/* The numbers of the series, then the other texts: in the order of bytes. */
+/* Returns the symbol table in byte order: the series numbers, followed by the other strings. */
 static struct str *symbols_of(struct arena *a, size_t series)
 {
     struct str *v = arena_alloc_array(a, series + 3, sizeof *v);

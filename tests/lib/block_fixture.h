@@ -1,19 +1,24 @@
-/* Blocks in a bucket, made for a test: series m{n="0"}, m{n="1"} ... (of more than ten: "00", "01" ...) of evenly spaced samples.
+/* Creates test blocks in a bucket. A block holds the series m{n="0"}, m{n="1"} and so on, with
+ * evenly spaced samples. With more than ten series, the numbers are padded: "00", "01".
  *
- * Programs that use it link bucketblocks/. */
+ * Programs that use this fixture must link the longterm/block module. */
 #ifndef TOCSIN_TESTS_LIB_BLOCK_FIXTURE_H
 #define TOCSIN_TESTS_LIB_BLOCK_FIXTURE_H
 
 #include "longterm/block/bucketblocks.h"
 
 struct given_block {
-    struct labels labels; /* external */
-    int64_t mint, maxt;   /* [mint, maxt) */
+    struct labels labels; /* The external labels. */
+    int64_t mint, maxt;   /* The time range in ms; maxt is exclusive. */
     int64_t offset_ms, step_ms;
     size_t series;
-    double value; /* of the first sample; each next one, series after series, is 1 more */
+
+    /* The value of the first sample. Each further sample adds 1, continuing across series. */
+    double value;
 };
-/* Uploaded as a sidecar would at maxt. What is written on the way, in the folder "given", is removed. */
+
+/* Writes the block with ID u and uploads it as a sidecar would at time maxt. Temporary files in the
+ * directory "given" are removed. Returns false and sets err on failure. */
 MUST_CHECK bool give_block(struct bucket *b, struct fs *fs, const struct ulid *u,
                            const struct given_block *g, struct err *err);
 

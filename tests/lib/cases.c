@@ -1,4 +1,4 @@
-/* Conformance runners' ground floor. State is one set of counters per program: a runner has one thread. */
+/* Implements cases.h. The counters are global because a runner has only one thread. */
 #include "lib/cases.h"
 
 #include "base/utf8.h"
@@ -66,7 +66,8 @@ bool cases_read(const char *relative, struct buf *out)
     return ok;
 }
 
-/* The text with every integer of 19 digits and more, outside of strings, put into quotes. */
+/* Copies JSON text to out and quotes every integer of 19 or more digits that is outside a string.
+ */
 static void quote_big_integers(struct str text, struct buf *out)
 {
     bool in_string = false;

@@ -34,31 +34,43 @@ int cases_finish(void);
  * repository does not include. */
 bool cases_are_external(void);
 
-/* Path under the folder, in a static buffer that the next call overwrites. */
+/* Returns the path of a file in the case directory. The next call overwrites the result. */
 const char *cases_path(const char *relative);
-/* The file's bytes, appended. A file that is missing is a failed case; returns false. */
+
+/* Appends the contents of a file to out. If the file is missing, counts a failed case and returns
+ * false. */
 bool cases_read(const char *relative, struct buf *out);
-/* The parsed file (json_decref it) or NULL, which has been counted as a failed case. */
+
+/* Parses a JSON file. The caller releases the result with json_decref(). On failure, counts a
+ * failed case and returns NULL. */
 json_t *cases_json(const char *relative);
-/* Calls `run` for each line that is not empty, with its number from 1. Lines that are no JSON are failed cases. */
+
+/* cases_jsonl() calls `run` for each non-empty line, with line numbers starting at 1. A line that
+ * is not valid JSON counts as a failed case. */
 typedef void case_runner(const json_t *value, size_t line, void *arg);
 void cases_jsonl(const char *relative, case_runner *run, void *arg);
-/* Calls `visit` for the names in a folder, sorted, without . and .. */
+
+/* Calls `visit` for each entry of a directory except "." and "..", in sorted order. */
 void cases_list(const char *relative, void (*visit)(const char *relative_path, void *arg),
                 void *arg);
 
+/* Counts a passed case. */
 void cases_pass(void);
-/* Prints `FAIL <what>: ...` and counts. */
+
+/* Prints `FAIL <what>: ...` and counts a failed case. */
 void cases_fail(const char *what, const char *fmt, ...) PRINTF_LIKE(2, 3);
-/* Passes if equal, else fails with both texts, quoted. */
+
+/* Counts a passed case if the strings are equal. Otherwise counts a failure and prints both. */
 bool cases_check_str(const char *what, struct str got, struct str want);
 
-/* Members of a case. Absent or of another type: the fallback. */
+/* These functions read a member of a JSON object. If it is absent or has another type, they return
+ * the fallback, or a string whose p is NULL. A string may contain NUL bytes. */
 struct str cases_get_str(const json_t *object,
                          const char *key); /* may hold NUL; p == NULL if absent */
 int64_t cases_get_int(const json_t *object, const char *key, int64_t fallback);
 bool cases_get_bool(const json_t *object, const char *key, bool fallback);
-/* Text of hex digits as bytes, appended. False if it is none. */
+
+/* Decodes hexadecimal text and appends the bytes to out. Returns false if the text is invalid. */
 bool cases_unhex(struct str hex, struct buf *out);
 
 #endif

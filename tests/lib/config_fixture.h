@@ -1,11 +1,12 @@
-/* The configuration that a step of a scenario has in its further lines. */
+/* Loads a configuration from the body of a scenario step. */
 #ifndef TOCSIN_TESTS_LIB_CONFIG_FIXTURE_H
 #define TOCSIN_TESTS_LIB_CONFIG_FIXTURE_H
 
 #include "lib/scenario.h"
 #include "server/config/config.h"
 
-/* Takes the place of *c, which may be NULL; the caller releases it. */
+/* Replaces *c, which may be NULL, with the configuration of the current step and releases the old
+ * one. The caller releases the new one. An invalid configuration fails the test. */
 static inline void given_config(const struct config **c)
 {
     const struct config_options options = { .path = STR("tocsin.yml"),

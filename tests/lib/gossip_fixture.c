@@ -1,9 +1,12 @@
-/* The simulated world of meshes. One heap of events orders everything; equal times fire in the order of arming, so a run
- * depends on nothing but the seed.
+/* Implements the cluster simulation. One heap orders all events. Events with equal times fire in
+ * the order in which they were scheduled, so a run depends only on its seed.
  *
- * W1  A node's clock never goes back: offset + t * (1 + drift), drift within 1 %.
- * W2  A stream's bytes arrive in order and whole, or the stream stays silent (cut), or both ends learn of its end.
- * W3  What reaches a paused node waits until it wakes; what reaches a crashed one is lost, and streams to it are refused. */
+ * - W1: A node's clock never goes backwards. It reads offset + t * (1 + drift), with a drift of at
+ *   most 1 %.
+ * - W2: A stream delivers all bytes in order, or delivers nothing because of a partition, or
+ *   reports its end to both sides.
+ * - W3: Input for a paused node is queued until the node resumes. Input for a crashed node is lost,
+ *   and connections to it are refused. */
 #include "lib/gossip_fixture.h"
 
 #include "base/heap.h"
@@ -30,10 +33,10 @@ enum event_kind {
 
 struct event {
     struct timer_entry entry;
-    struct event *next; /* of those that wait for the same paused node */
+    struct event *next; /* The next event queued for the same paused node. */
     enum event_kind kind;
     size_t node, from;
-    unsigned life; /* of the node it is for: a restart makes it void */
+    unsigned life; /* The run of the target node. A restart invalidates the event. */
     uint64_t stream, tag;
     struct gossip_addr addr;
     size_t bytes_n;
@@ -41,9 +44,9 @@ struct event {
 };
 
 struct link {    /* one stream between two nodes */
-    size_t a, b; /* who dialled, who accepted */
+    size_t a, b; /* Node a connected, and node b accepted. */
     uint64_t id_a, id_b;
-    int64_t busy_until[2]; /* keeps the order: toward b, toward a */
+    int64_t busy_until[2]; /* Preserves the byte order towards b and towards a. */
     bool gone;
 };
 
@@ -121,7 +124,7 @@ static mono_ms clock_of(const struct world *w, const struct vnode *n)
     return (mono_ms){ n->offset_ms + w->now + w->now * n->drift_ppm / 1000000 };
 }
 
-/* The world's time at which the node's clock shows `at`. */
+/* Returns the simulation time at which the node's clock reads `at`. */
 static int64_t world_time(const struct vnode *n, mono_ms at)
 {
     int64_t local = at.ms - n->offset_ms;
@@ -178,7 +181,7 @@ static void event_at(struct world *w, struct event *e, int64_t t)
     timer_arm(&w->events, &e->entry, (mono_ms){ t < w->now ? w->now : t });
 }
 
-/* ---- links ------------------------------------------------------------------------------------------------------------ */
+/* ---- Streams ---- */
 
 static uint64_t link_key(size_t node, uint64_t id)
 {
@@ -195,7 +198,7 @@ static void link_forget(struct world *w, size_t node, uint64_t id)
     map64_remove(&w->links, link_key(node, id));
 }
 
-/* The other end, and its id; false if that end is not there (yet, or any more). */
+/* Finds the node and stream ID at the other end. Returns false if that end is not open. */
 static bool link_peer(const struct link *l, size_t node, uint64_t id, size_t *other,
                       uint64_t *other_id)
 {
@@ -222,7 +225,7 @@ static void link_send(struct world *w, struct link *l, size_t node, uint64_t id,
     event_at(w, e, t);
 }
 
-/* ---- one node's step ---------------------------------------------------------------------------------------------------- */
+/* ---- Stepping a node ---- */
 
 static void step(struct world *w, size_t i, const struct gossip_event *ev);
 
@@ -265,7 +268,7 @@ static void dial(struct world *w, size_t i, const struct gossip_effect *e)
     size_t to = node_at(w, e->addr);
     w->traffic.streams++;
     if (to == SIZE_MAX || is_cut(w, i, to))
-        return; /* silence: the core's own timer ends it */
+        return; /* The gossip timeout ends the stream. */
     struct link *l = MEM_NEW(struct link);
     *l = (struct link){ .a = i, .b = to, .id_a = e->stream };
     if (w->links_count == w->links_capacity) {
@@ -372,7 +375,8 @@ static void perform(struct world *w, size_t i, const struct gossip_effect *e)
     }
 }
 
-/* Effects may cause further steps of the same node: each depth has its own list. */
+/* Passes an event to node i and performs the effects. Effects can step the same node again, so each
+ * recursion level has its own effect list. */
 static void step(struct world *w, size_t i, const struct gossip_event *ev)
 {
     struct vnode *n = &w->nodes[i];
@@ -391,7 +395,7 @@ static void step(struct world *w, size_t i, const struct gossip_event *ev)
 static void perform_peer(struct world *w, size_t i, const struct peer_effect *e)
 {
     switch (e->kind) {
-    case PEER_RESOLVE: { /* names are "n<index>": one address each */
+    case PEER_RESOLVE: { /* Each name "n<index>" resolves to one address. */
         struct event *r = event_new(w, EV_RESOLVED, i, e->host);
         r->tag = e->tag;
         event_at(w, r, w->now + 1);
@@ -429,7 +433,7 @@ static void peer_do(struct world *w, size_t i, const struct peer_event *ev)
     w->peer_out = out;
 }
 
-/* ---- life and death --------------------------------------------------------------------------------------------------------- */
+/* ---- Starting and stopping nodes ---- */
 
 static void sim_nonce(void *arg, uint8_t nonce[12])
 {
@@ -462,7 +466,7 @@ static void wait_for(struct vnode *n, struct event *e)
     e->next = NULL;
 }
 
-/* What has come since the node was paused happens now. */
+/* Delivers the events that were queued while the node was paused. */
 static void resume(struct world *w, size_t i)
 {
     struct vnode *n = &w->nodes[i];
@@ -627,7 +631,7 @@ void world_heal(struct world *w)
         resume(w, i);
 }
 
-/* ---- running ------------------------------------------------------------------------------------------------------------------ */
+/* ---- Event loop ---- */
 
 static void links_sweep(struct world *w)
 {
@@ -864,10 +868,10 @@ void world_prefill(struct world *w)
     }
 }
 
-/* ---- the default application: sets of records ----------------------------------------------------------------------------------- */
+/* ---- Default application: sets of records ---- */
 
 struct record {
-    struct str key, framed, body; /* framed: with its length before it */
+    struct str key, framed, body; /* `framed` includes the length prefix. */
 };
 struct world_sets {
     size_t nodes;
@@ -899,7 +903,7 @@ void world_sets_free(struct world_sets *s)
     mem_free(s);
 }
 
-/* Keys and bodies share one map: the identity of a record is its key, a slash, its body. */
+/* Adds a record to the map, which identifies it by "key/body". */
 static bool set_add(struct map *m, struct str key, struct str body, struct record **added)
 {
     struct record *r = mem_alloc(sizeof *r + key.n + 1 + 10 + body.n);
@@ -962,7 +966,7 @@ static void sets_crashed(void *arg, struct world *w, size_t node)
 {
     (void)arg;
     (void)w;
-    (void)node; /* records are on disk */
+    (void)node; /* Records are persistent. */
 }
 
 struct world_app world_sets_app(struct world_sets *s)

@@ -1,10 +1,11 @@
-/* The memory file system.
+/* Implements the in-memory file system.
  *
- * Two views are kept of everything: now, and what a crash leaves for sure. Between them lie logs of changes, one per file
- * (writes and truncations) and one of names per file system; a sync empties a log into the durable view, a crash replays a
- * prefix of it, none by default.
+ * Files and names each have two views: the current one, and the durable one that is certain to
+ * survive a crash. Change logs hold the difference: one for each file (writes and truncations), and
+ * one for all names. A sync applies a log to the durable view. A crash applies a prefix of it,
+ * which is empty by default.
  *
- * A name is a whole path; folders are nodes too. */
+ * A name is a complete path. Directories are nodes too. */
 #include "lib/memfs.h"
 
 #include "base/lock.h"
@@ -13,14 +14,14 @@
 #include <errno.h>
 #include <stdlib.h>
 
-struct change { /* of a file */
+struct change { /* An unsynced change to a file. */
     bool truncate;
-    uint64_t at; /* or the new size */
+    uint64_t at; /* The write offset, or the new size. */
     struct buf bytes;
 };
 
 struct node {
-    uint64_t refs; /* names in either view, name changes, handles */
+    uint64_t refs; /* Counts names in both views, name changes and handles. */
     bool is_dir, locked;
     struct buf now, durable;
     struct change *changes;
@@ -36,10 +37,10 @@ struct names {
     size_t count, capacity;
 };
 
-struct name_change { /* node NULL: the name was removed */
+struct name_change { /* An unsynced change to a name. A NULL node means removal. */
     struct buf path;
     struct node *node;
-    struct buf from; /* not empty: a folder was renamed, with all that is in it */
+    struct buf from; /* If not empty, the old path of a renamed directory. */
 };
 
 struct fs_file {
@@ -50,15 +51,17 @@ struct fs_file {
 };
 
 struct memfs {
-    struct fs fs;     /* first, so that a struct fs * is a struct memfs * */
-    struct lock lock; /* everything below */
+    struct fs fs;      /* Must be first, so that the pointer can be cast to struct memfs. */
+    struct mutex lock; /* Protects all fields below. */
     struct names now, durable;
     struct name_change *changes;
     size_t changes_count, changes_capacity;
     struct memfs_faults faults;
     uint64_t ops, writes, syncs;
-    uint64_t ops_base, writes_base, syncs_base; /* when the faults were set */
-    uint64_t epoch;                             /* rises with each crash */
+
+    /* The counter values at the time when the faults were set. */
+    uint64_t ops_base, writes_base, syncs_base;
+    uint64_t epoch; /* Incremented by each crash. */
     void (*on_sync)(void *arg);
     void *on_sync_arg;
 };
@@ -75,7 +78,8 @@ static void change_free(struct change *c)
     buf_deinit(&c->bytes);
 }
 
-static void node_settle(struct node *n) /* now becomes durable */
+/* Makes the current contents durable. */
+static void node_settle(struct node *n)
 {
     for (size_t i = 0; i < n->changes_count; i++)
         change_free(&n->changes[i]);
@@ -146,7 +150,7 @@ static void node_truncate(struct node *n, uint64_t size)
     c->at = size;
 }
 
-/* What is left of a file: durable, and with rng a prefix of the rest. */
+/* Resets a file to its durable contents plus, if rng is set, a random prefix of its changes. */
 static void node_crash(struct node *n, struct rng *rng)
 {
     size_t keep = rng ? (size_t)rng_below(rng, n->changes_count + 1) : 0;
@@ -168,7 +172,8 @@ static void node_crash(struct node *n, struct rng *rng)
 
 /* Names */
 
-/* "./a//b/" is "a/b"; the root is "". An absolute path keeps its slash out: the two roots are one. */
+/* Normalizes a path: "./a//b/" becomes "a/b", and the root becomes "". A leading slash is dropped,
+ * so absolute and relative paths share one root. */
 static void clean_path(struct str path, struct buf *out)
 {
     struct str rest = path, part;
@@ -202,7 +207,7 @@ static struct node *names_get(const struct names *names, struct str path)
     return found ? names->list[i].node : NULL;
 }
 
-/* node NULL removes. */
+/* Binds a path to a node, or removes the path if node is NULL. */
 static void names_set(struct names *names, struct str path, struct node *node)
 {
     bool found;
@@ -253,7 +258,7 @@ static bool is_dir(const struct memfs *m, struct str path)
     return path.n == 0 || (n && n->is_dir);
 }
 
-/* A change of the namespace, logged until the directory is synced. */
+/* Changes a name and logs the change until its directory is synced. */
 static void change_name(struct memfs *m, struct str path, struct node *node)
 {
     if (m->changes_count == m->changes_capacity) {
@@ -271,7 +276,7 @@ static bool is_below(struct str path, struct str dir)
     return path.n > dir.n && path.p[dir.n] == '/' && str_starts(path, dir);
 }
 
-/* The path with the folder `from` at its start replaced, if it is that or below it. */
+/* Replaces the prefix `from` with `to` if the path is that directory or lies below it. */
 static void repath(struct buf *path, struct str from, struct str to)
 {
     struct str was = buf_view(path);
@@ -284,14 +289,14 @@ static void repath(struct buf *path, struct str from, struct str to)
     *path = moved;
 }
 
-/* A folder and its content under another name. */
+/* Renames a directory and everything in it. */
 static void names_move(struct names *names, struct str from, struct str to)
 {
     bool found;
     size_t i = names_place(names, from, &found);
     while (i < names->count && str_starts(buf_view(&names->list[i].path), from)) {
         struct str path = buf_view(&names->list[i].path);
-        if (!str_eq(path, from) && !is_below(path, from)) { /* from.tmp is before from/a */
+        if (!str_eq(path, from) && !is_below(path, from)) { /* "from.tmp" sorts before "from/a". */
             i++;
             continue;
         }
@@ -303,11 +308,14 @@ static void names_move(struct names *names, struct str from, struct str to)
         names_set(names, buf_view(&target), n);
         node_release(n);
         buf_deinit(&target);
-        i = names_place(names, from, &found); /* the new name may have come before it */
+
+        /* The new name may have been inserted before this position. */
+        i = names_place(names, from, &found);
     }
 }
 
-/* As change_name, for a folder: what is in it goes along at once, whenever the change becomes durable. */
+/* Like change_name(), for a directory. Its contents move with it atomically when the change becomes
+ * durable. */
 static void change_folder(struct memfs *m, struct str from, struct str to)
 {
     struct node *n = node_retain(names_get(&m->now, from));
@@ -332,8 +340,9 @@ static void name_change_free(struct name_change *c)
     node_release(c->node);
 }
 
-/* Changes of names in the folder become durable. A folder above it whose renaming is not durable still has its old name
- * there; and once it is, what is not durable of its content goes by the new one. */
+/* Makes the name changes in a directory durable. An ancestor whose rename is not durable keeps its
+ * old name in the durable view. Once that rename is durable, pending changes below it use the new
+ * name. */
 static void sync_names(struct memfs *m, struct str dir)
 {
     size_t kept = 0;
@@ -363,7 +372,8 @@ static bool stopped(const struct memfs *m)
     return stop == UINT64_MAX || (stop && m->ops - m->ops_base >= stop);
 }
 
-/* Every operation begins here: false if the machine is dead. `changes` says that it is counted. */
+/* Starts an operation, and counts it if `changes` is set. Returns false if the file system has
+ * stopped. */
 static bool begin(struct memfs *m, bool changes, struct str path, struct err *err)
 {
     if (stopped(m))
@@ -418,14 +428,14 @@ static bool fs_open(struct fs *fs, struct str path, unsigned flags, struct fs_fi
     struct memfs *m = self(fs);
     struct buf clean = { 0 };
     clean_path(path, &clean);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     struct node *n = NULL;
     bool ok = open_node(m, buf_view(&clean), flags, &n, err);
     if (ok) {
         *f = MEM_NEW(struct fs_file);
         **f = (struct fs_file){ .node = node_retain(n), .flags = flags, .epoch = m->epoch };
     }
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     buf_deinit(&clean);
     return ok;
 }
@@ -433,11 +443,11 @@ static bool fs_open(struct fs *fs, struct str path, unsigned flags, struct fs_fi
 static void fs_close(struct fs *fs, struct fs_file *f)
 {
     struct memfs *m = self(fs);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     if (f->holds_lock && f->epoch == m->epoch)
         f->node->locked = false;
     node_release(f->node);
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     mem_free(f);
 }
 
@@ -445,7 +455,7 @@ static bool fs_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size
                     struct err *err)
 {
     struct memfs *m = self(fs);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = usable(m, f, err) && begin(m, false, STR("read"), err);
     if (ok) {
         struct str rest = str_from(buf_view(&f->node->now), (size_t)at);
@@ -453,11 +463,11 @@ static bool fs_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size
         if (*got)
             memcpy(p, rest.p, *got);
     }
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return ok;
 }
 
-/* How much of this write gets through, and why not all. */
+/* Returns how many bytes of a write succeed, and sets *errnum if the write fails. */
 static size_t allowed(struct memfs *m, uint64_t end, uint64_t size, size_t n, int *errnum)
 {
     const struct memfs_faults *faults = &m->faults;
@@ -483,7 +493,7 @@ static bool fs_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *
                      struct err *err)
 {
     struct memfs *m = self(fs);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = usable(m, f, err) && begin(m, true, STR("write"), err);
     if (ok && !(f->flags & FS_WRITE))
         ok = err_errno(err, EBADF, "write");
@@ -497,7 +507,7 @@ static bool fs_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *
             node_write(f->node, at, str_of(p, keep));
         ok = errnum == 0 || err_errno(err, errnum, "write");
     }
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return ok;
 }
 
@@ -512,7 +522,7 @@ static bool fs_sync(struct fs *fs, struct fs_file *f, struct err *err)
     struct memfs *m = self(fs);
     if (m->on_sync)
         m->on_sync(m->on_sync_arg);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = usable(m, f, err) && begin(m, true, STR("sync"), err);
     if (ok) {
         m->syncs++;
@@ -521,41 +531,41 @@ static bool fs_sync(struct fs *fs, struct fs_file *f, struct err *err)
         else
             node_settle(f->node);
     }
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return ok;
 }
 
 static bool fs_truncate(struct fs *fs, struct fs_file *f, uint64_t size, struct err *err)
 {
     struct memfs *m = self(fs);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = usable(m, f, err) && begin(m, true, STR("truncate"), err);
     if (ok && !(f->flags & FS_WRITE))
         ok = err_errno(err, EINVAL, "truncate");
     if (ok)
         node_truncate(f->node, size);
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return ok;
 }
 
 static bool fs_size(struct fs *fs, struct fs_file *f, uint64_t *size, struct err *err)
 {
     struct memfs *m = self(fs);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = usable(m, f, err) && begin(m, false, STR("size"), err);
     *size = f->node->now.n;
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return ok;
 }
 
 static bool fs_map(struct fs *fs, struct fs_file *f, struct fs_map *map, struct err *err)
 {
     struct memfs *m = self(fs);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = usable(m, f, err) && begin(m, false, STR("map"), err);
     if (ok)
         *map = (struct fs_map){ mem_dup(f->node->now.p, f->node->now.n), f->node->now.n };
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return ok;
 }
 
@@ -571,7 +581,7 @@ static bool fs_stat(struct fs *fs, struct str path, struct fs_stat *st, struct e
     struct memfs *m = self(fs);
     struct buf clean = { 0 };
     clean_path(path, &clean);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = begin(m, false, path, err);
     if (ok) {
         const struct node *n = names_get(&m->now, buf_view(&clean));
@@ -580,12 +590,12 @@ static bool fs_stat(struct fs *fs, struct str path, struct fs_stat *st, struct e
         else
             *st = (struct fs_stat){ .size_bytes = n ? n->now.n : 0, .is_dir = !n || n->is_dir };
     }
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     buf_deinit(&clean);
     return ok;
 }
 
-/* Moves a name and, for a folder, every name below it. */
+/* Moves a name and, for a directory, every name below it. */
 static bool with_two_paths(struct fs *fs, struct str from, struct str to,
                            bool (*act)(struct memfs *m, struct str from, struct str to,
                                        struct err *err),
@@ -595,9 +605,9 @@ static bool with_two_paths(struct fs *fs, struct str from, struct str to,
     struct buf a = { 0 }, b = { 0 };
     clean_path(from, &a);
     clean_path(to, &b);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = begin(m, true, from, err) && act(m, buf_view(&a), buf_view(&b), err);
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     buf_deinit(&a);
     buf_deinit(&b);
     return ok;
@@ -610,7 +620,7 @@ static bool has_children(const struct memfs *m, struct str dir)
         struct str name = buf_view(&m->now.list[i].path);
         if (!str_starts(name, dir))
             break;
-        if (str_eq(parent_of(name), dir)) /* what lost its folder in a crash is not in the way */
+        if (str_eq(parent_of(name), dir)) /* Entries orphaned by a crash do not count. */
             return true;
     }
     return false;
@@ -667,9 +677,9 @@ static bool with_path(struct fs *fs, struct str path, bool changes,
     struct memfs *m = self(fs);
     struct buf clean = { 0 };
     clean_path(path, &clean);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = begin(m, changes, path, err) && act(m, buf_view(&clean), err);
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     buf_deinit(&clean);
     return ok;
 }
@@ -728,7 +738,7 @@ static bool fs_list(struct fs *fs, struct str path, struct buf *out, struct err 
     struct buf clean = { 0 };
     clean_path(path, &clean);
     struct str dir = buf_view(&clean);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = begin(m, false, path, err);
     if (ok && !is_dir(m, dir))
         ok = err_errno(err, ENOENT, "open %.*s", STR_ARG(path));
@@ -742,7 +752,7 @@ static bool fs_list(struct fs *fs, struct str path, struct buf *out, struct err 
         buf_str(out, str_from(name, dir.n ? dir.n + 1 : 0));
         buf_byte(out, 0);
     }
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     buf_deinit(&clean);
     return ok;
 }
@@ -750,22 +760,22 @@ static bool fs_list(struct fs *fs, struct str path, struct buf *out, struct err 
 static bool fs_lock(struct fs *fs, struct fs_file *f, struct err *err)
 {
     struct memfs *m = self(fs);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     bool ok = usable(m, f, err) && begin(m, false, STR("lock"), err);
     if (ok && f->node->locked && !f->holds_lock)
         ok = err_set(err, ERR_CONFLICT, "resource temporarily unavailable");
     if (ok)
         f->node->locked = f->holds_lock = true;
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return ok;
 }
 
-/* Tests' side */
+/* Functions for tests */
 
 struct memfs *memfs_new(void)
 {
     struct memfs *m = MEM_NEW(struct memfs);
-    lock_init(&m->lock);
+    mutex_init(&m->lock);
     m->fs = (struct fs){
         .open = fs_open,
         .close = fs_close,
@@ -803,7 +813,7 @@ void memfs_free(struct memfs *m)
     mem_free(m->changes);
     names_deinit(&m->now);
     names_deinit(&m->durable);
-    lock_deinit(&m->lock);
+    mutex_deinit(&m->lock);
     mem_free(m);
 }
 
@@ -814,19 +824,19 @@ struct fs *memfs_fs(struct memfs *m)
 
 void memfs_set_faults(struct memfs *m, const struct memfs_faults *faults)
 {
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     m->faults = faults ? *faults : (struct memfs_faults){ 0 };
     m->ops_base = m->ops;
     m->writes_base = m->writes;
     m->syncs_base = m->syncs;
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
 }
 
 static uint64_t read_locked(struct memfs *m, const uint64_t *counter)
 {
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     uint64_t v = *counter;
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return v;
 }
 
@@ -847,13 +857,13 @@ uint64_t memfs_syncs(struct memfs *m)
 
 uint64_t memfs_bytes(struct memfs *m)
 {
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     uint64_t v = bytes_in_use(m);
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return v;
 }
 
-/* The names of now become those that last. */
+/* Makes the current names durable. */
 static void settle_names(struct memfs *m)
 {
     names_deinit(&m->durable);
@@ -864,7 +874,7 @@ static void settle_names(struct memfs *m)
 
 void memfs_crash(struct memfs *m, struct rng *rng)
 {
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     m->epoch++;
     m->faults = (struct memfs_faults){ 0 };
     size_t keep = rng ? (size_t)rng_below(rng, m->changes_count + 1) : 0;
@@ -875,26 +885,25 @@ void memfs_crash(struct memfs *m, struct rng *rng)
     m->now = (struct names){ 0 };
     for (size_t i = 0; i < m->durable.count; i++) {
         struct str path = buf_view(&m->durable.list[i].path);
-        if (!is_dir(
-                m,
-                parent_of(
-                    path))) /* a folder comes before what is in it; what was in a lost one is lost */
+
+        /* A directory sorts before its contents. The contents of a lost directory are lost too. */
+        if (!is_dir(m, parent_of(path)))
             continue;
         node_crash(m->durable.list[i].node, rng);
         names_set(&m->now, path, m->durable.list[i].node);
     }
     settle_names(m);
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
 }
 
 void memfs_write_back(struct memfs *m)
 {
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     forget_changes(m);
     for (size_t i = 0; i < m->now.count; i++)
         node_settle(m->now.list[i].node);
     settle_names(m);
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
 }
 
 static void put_dirs(struct memfs *m, struct str path)
@@ -913,7 +922,7 @@ void memfs_put(struct memfs *m, struct str path, struct str bytes)
 {
     struct buf clean = { 0 };
     clean_path(path, &clean);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     put_dirs(m, buf_view(&clean));
     struct node *n = names_get(&m->now, buf_view(&clean));
     if (!n) {
@@ -924,7 +933,7 @@ void memfs_put(struct memfs *m, struct str path, struct str bytes)
     buf_reset(&n->now);
     buf_str(&n->now, bytes);
     node_settle(n);
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     buf_deinit(&clean);
 }
 
@@ -932,12 +941,12 @@ bool memfs_get(struct memfs *m, struct str path, struct buf *out)
 {
     struct buf clean = { 0 };
     clean_path(path, &clean);
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     const struct node *n = names_get(&m->now, buf_view(&clean));
     bool found = n && !n->is_dir;
     if (found)
         buf_str(out, buf_view(&n->now));
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     buf_deinit(&clean);
     return found;
 }

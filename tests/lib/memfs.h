@@ -1,14 +1,18 @@
-/* A struct fs in memory that can fail, fill up, stop and lose what was not synced: the other side of the seam in base/fs.h.
+/* An in-memory implementation of struct fs (base/fs.h) that can fail, fill up, stop, and lose
+ * unsynced data.
  *
- * Durability is strict, as POSIX allows it: a file's bytes survive a crash once the file was synced, a name (created,
- * renamed, linked, removed) once its directory was. memfs_crash() forgets the rest, or with a struct rng keeps a random
- * prefix of it: of each file's unsynced writes, the last one perhaps cut, and of each directory's unsynced changes.
+ * It gives only the durability that POSIX guarantees. A file's contents survive a crash after the
+ * file was synced. A created, renamed, linked or removed name survives after its directory was
+ * synced. memfs_crash() discards everything else, or keeps a random prefix of each file's unsynced
+ * writes and of each directory's unsynced changes. The last write that is kept may be partial.
  *
- * Operations that change something (open that creates or truncates, write, sync, truncate, rename, remove, mkdir, sync_dir,
- * link) are counted. A test that cuts at every one runs its scenario once to learn the count and then, for each n, with
- * stop_after_ops = n: everything after the n-th fails as on a dead machine, memfs_crash() brings it back.
+ * Modifying operations are counted: an open that creates or truncates, write, sync, truncate,
+ * rename, remove, mkdir, sync_dir and link. To crash at every operation, a test runs once to get
+ * the count, and then once for each n with stop_after_ops = n. All operations after the n-th fail
+ * until memfs_crash() is called.
  *
- * Thread: any (one lock). Handles that were open at a crash only fail and can be closed. */
+ * Any thread may call these functions; one mutex protects the state. A handle that was open during
+ * a crash fails all operations but can be closed. */
 #ifndef TOCSIN_TESTS_LIB_MEMFS_H
 #define TOCSIN_TESTS_LIB_MEMFS_H
 
@@ -20,36 +24,56 @@
 
 struct memfs;
 
-struct memfs_faults {        /* 0 switches each off; counts start when the faults are set */
-    uint64_t fail_write_at;  /* the n-th write fails ... */
-    size_t fail_write_keep;  /* ... after this many of its bytes */
-    uint64_t fail_writes;    /* and so do the following, this many in all; 0 counts as 1 */
-    uint64_t fail_sync_at;   /* the n-th sync of a file */
-    uint64_t capacity_bytes; /* of all files together: past it a write is cut and gives ENOSPC */
-    uint64_t stop_after_ops; /* after this many changing operations all fail; UINT64_MAX: at once */
+/* The faults to inject. A value of 0 disables a fault. Counting starts when the faults are set. */
+struct memfs_faults {
+    uint64_t fail_write_at; /* The write with this number fails. */
+    size_t fail_write_keep; /* The failing write stores this many bytes. */
+    uint64_t fail_writes;   /* The number of consecutive writes that fail; 0 means 1. */
+    uint64_t fail_sync_at;  /* The file sync with this number fails. */
+
+    /* The limit for all files together. A write that exceeds it is partial and fails with ENOSPC.
+     */
+    uint64_t capacity_bytes;
+
+    /* All operations fail after this many modifying ones. UINT64_MAX makes them fail immediately.
+     */
+    uint64_t stop_after_ops;
 };
 
+/* Creates an empty file system. */
 struct memfs *memfs_new(void);
-void memfs_free(struct memfs *m); /* every handle has been closed */
+
+/* Frees the file system. All handles must be closed first. */
+void memfs_free(struct memfs *m);
+
+/* Returns the file system interface, which is valid until memfs_free(). */
 struct fs *memfs_fs(struct memfs *m);
 
-void memfs_set_faults(struct memfs *m, const struct memfs_faults *faults); /* NULL: none */
-uint64_t memfs_ops(struct memfs *m); /* changing operations so far */
-uint64_t memfs_writes(struct memfs *m);
-uint64_t memfs_syncs(struct memfs *m); /* of files */
-uint64_t memfs_bytes(struct memfs *m); /* in all files */
+/* Replaces the injected faults. NULL disables all of them. */
+void memfs_set_faults(struct memfs *m, const struct memfs_faults *faults);
 
-/* Called before each sync of a file, on its thread: what others do while the disk takes its time. NULL: nothing. */
+/* These functions return the number of modifying operations, writes and file syncs so far, and the
+ * total size of all files. */
+uint64_t memfs_ops(struct memfs *m);
+uint64_t memfs_writes(struct memfs *m);
+uint64_t memfs_syncs(struct memfs *m);
+uint64_t memfs_bytes(struct memfs *m);
+
+/* Sets a callback that runs before each file sync, on the syncing thread. Tests use it to simulate
+ * activity during a slow sync. NULL removes the callback. */
 void memfs_on_sync(struct memfs *m, void (*wait)(void *arg), void *arg);
 
-/* The machine died and is back: unsynced changes are gone (rng NULL) or cut at random, faults are off. */
+/* Simulates a power failure and a reboot, and disables all faults. If rng is NULL, all unsynced
+ * changes are lost. Otherwise a random prefix of them survives. */
 void memfs_crash(struct memfs *m, struct rng *rng);
 
-/* Time passed: the kernel made all durable by itself, synced or not. */
+/* Makes all changes durable, as the kernel's background writeback eventually would. */
 void memfs_write_back(struct memfs *m);
 
-/* Files as a test sees them, without faults or counting; what memfs_put writes is durable, folders are made. */
+/* Writes a file durably and creates its directories. Faults and counters are bypassed. */
 void memfs_put(struct memfs *m, struct str path, struct str bytes);
+
+/* Reads a file into out, bypassing faults and counters. Returns false if it does not exist. */
 bool memfs_get(struct memfs *m, struct str path,
                struct buf *out); /* false if there is no such file */
 

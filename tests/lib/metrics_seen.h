@@ -1,4 +1,4 @@
-/* The metrics of the process as /metrics would show them. */
+/* Reads metric values in tests, as /metrics would report them. */
 #ifndef TOCSIN_TESTS_LIB_METRICS_SEEN_H
 #define TOCSIN_TESTS_LIB_METRICS_SEEN_H
 
@@ -23,7 +23,8 @@ static inline void metric_seen_visit(void *arg, const struct metric_sample *s)
         m->value += (double)atomic_load(&s->histogram->buckets[i]);
 }
 
-/* label: the value of the first one, or NULL. Of a histogram its count; NaN: there is no such series. */
+/* Returns the value of a series in r, or NaN if it does not exist. For a histogram, returns the
+ * observation count. `label` is the value of the first label, or NULL for any series. */
 static inline double metric_seen_in(struct metric_registry *r, const char *name, const char *label)
 {
     struct metric_seen m = { name, label, (double)NAN };
@@ -31,10 +32,11 @@ static inline double metric_seen_in(struct metric_registry *r, const char *name,
     return m.value;
 }
 
+/* Like metric_seen_in(), for the global metrics of the process. */
 static inline double metric_seen(const char *name, const char *label)
 {
     struct metric_registry *r = metric_registry_new();
-    metric_registry_add_process(r);
+    metric_registry_add_globals(r);
     double value = metric_seen_in(r, name, label);
     metric_registry_free(r);
     return value;

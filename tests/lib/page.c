@@ -1,4 +1,5 @@
-/* Tags are cut out one by one; head, style and title are not seen. Markup that does not nest properly is not for this. */
+/* Extracts text from HTML by removing tags one at a time. The head, style and title elements are
+ * not visible text. The markup must be properly nested. */
 #include "lib/page.h"
 
 static bool is_inline(struct str tag)

@@ -1,11 +1,13 @@
-/* What a reader of an HTML page has: its title, the text that is seen, with blanks and line ends as one blank, and where links
- * lead, in their order. For pages whose markup is our own while what they say is not. */
+/* Extracts what a reader sees of an HTML page. Tests use it to compare pages whose content must
+ * match upstream's although the markup differs. */
 #ifndef TOCSIN_TESTS_LIB_PAGE_H
 #define TOCSIN_TESTS_LIB_PAGE_H
 
 #include "base/buf.h"
 #include "base/str.h"
 
-void page_told(struct str html, struct buf *out); /* three lines, appended */
+/* Appends three lines to out: the title, the visible text with each run of whitespace reduced to
+ * one space, and the link targets in order. */
+void page_told(struct str html, struct buf *out);
 
 #endif

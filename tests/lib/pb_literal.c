@@ -1,3 +1,4 @@
+/* Parses the notation of pb_literal.h and encodes it as protobuf. */
 #include "lib/pb_literal.h"
 
 #include "base/wire/pb.h"
@@ -5,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Up to the brace that ends them; returns what is behind that. */
+/* Encodes fields up to the closing brace and returns the position after it. */
 static char *write_fields(struct buf *out, char *at)
 {
     while (*(at += strspn(at, " ")) && *at != '}') {

@@ -1,3 +1,4 @@
+/* Parses and formats the protobuf notation of pb_text.h. */
 #include "lib/pb_text.h"
 
 #include "base/base64.h"
@@ -10,7 +11,7 @@
 
 #include <math.h>
 
-/* Cuts off what stands before one of these characters or a blank. */
+/* Consumes and returns the text before the first space or character in `stops`. */
 static struct str until(struct str *text, const char *stops)
 {
     size_t n = 0;
@@ -37,7 +38,7 @@ static int64_t integer(struct str word)
     return v;
 }
 
-/* `field` 0: an element of a packed one. */
+/* Encodes a number. If `field` is 0, it is an element of a packed field and has no tag. */
 static void write_number(struct buf *out, uint32_t field, struct str *text)
 {
     bool fixed = take(text, '#'), zigzag = take(text, 'z');

@@ -1,3 +1,4 @@
+/* Builds and evaluates rule groups for scenarios; see rules_fixture.h. */
 #include "lib/rules_fixture.h"
 
 #include "base/mem.h"
@@ -25,10 +26,10 @@ struct rule_list *given_rules(void)
     return l;
 }
 
-void given_rules_evaluate(const struct rule_list *l, const struct rule_world *w, int64_t at_ms)
+void given_rules_evaluate(const struct rule_list *l, const struct rule_env *w, int64_t at_ms)
 {
     for (size_t i = 0; i < l->n; i++)
         rule_group_evaluate(l->v[i], w,
-                            &(struct rule_turn){ .at = at_ms * RULE_NS_PER_MS,
+                            &(struct rule_tick){ .at = at_ms * RULE_NS_PER_MS,
                                                  .now = (at_ms + 7) * RULE_NS_PER_MS });
 }

@@ -1,8 +1,9 @@
+/* Parses and formats the sample notation of samples_text.h. */
 #include "lib/samples_text.h"
 
 #include "lib/scenario.h"
 
-/* Cuts off what stands before `end`. */
+/* Consumes and returns the text before `end`. */
 static struct str cut(struct str *text, const char *end)
 {
     const struct str head = str_sub(*text, 0, str_find(*text, str_c(end)));

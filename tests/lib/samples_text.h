@@ -1,18 +1,24 @@
-/* Samples and chunks as a scenario writes them down. Times are seconds, and may have a fraction.
+/* Converts between samples and their notation in scenarios. Times are in seconds and may have a
+ * fraction. Results are allocated in the scenario's arena.
  *
- *     10=1 20=stale 30=NaN          floats
- *     40=h3 50=i3:gauge:schema=1    a float or an integer histogram with so many in each of two buckets; :reset :zero=N :bound=N
- *     60..90/10=5+2                 from, to, step; the first value and what each next one has more
+ *      10=1 20=stale 30=NaN    float samples
+ *      40=h3                   a float histogram with a count of 3 in each of two buckets
+ *      50=i3:gauge:schema=1    an integer histogram; other modifiers: :reset :zero=N :bound=N
+ *      60..90/10=5+2           start..end/step = first value + increment
  *
- * Programs that use it link block/. */
+ * Programs that use this file must link the tsdb/block module. */
 #ifndef TOCSIN_TESTS_LIB_SAMPLES_TEXT_H
 #define TOCSIN_TESTS_LIB_SAMPLES_TEXT_H
 
 #include "tsdb/block/chunkenc/aggr.h"
 #include "tsdb/block/rechunk.h"
 
-/* All in the scenario's arena. One chunk; of "damaged" or "damaged histograms" one that cannot be read, of no text CHUNK_NONE. */
+/* Encodes the samples as one chunk. The texts "damaged" and "damaged histograms" give a corrupt
+ * chunk, and an empty text gives CHUNK_NONE. */
 struct encoded_chunk chunk_of_text(struct str text);
+
+/* Formats the samples, floats first. A histogram is shown as half of its count, its counter reset
+ * hint (unless that is "no reset"), its schema and its zero bucket. */
 const char *columns_as_text(
     const struct columns *
         c); /* floats first; a histogram as half its count, its hint unless that is "no reset", schema and zero bucket */

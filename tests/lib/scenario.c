@@ -1,4 +1,5 @@
-/* A file is cut into claims; each is played into a transcript, which has to be the claim's own text. */
+/* Implements the scenario runner. It splits a file into tests and runs each one to produce a
+ * transcript. A test passes if the transcript equals its text in the file. */
 #include "lib/scenario.h"
 
 #include "base/log.h"
@@ -34,7 +35,7 @@ static struct {
     struct buf said;
 } s;
 
-/* ---- the step ---- */
+/* ---- Arguments of the current step ---- */
 
 struct arena *scenario_arena(void)
 {
@@ -130,7 +131,7 @@ const char *scenario_code_text(enum err_code code)
     return codes[code];
 }
 
-/* ---- what it says ---- */
+/* ---- Output ---- */
 
 void scenario_say(const char *fmt, ...)
 {
@@ -226,7 +227,7 @@ static struct str with_names(struct str text)
     return text;
 }
 
-/* Without the place in the source. */
+/* Moves the captured log lines to the output, without their source locations. */
 static void say_log(void)
 {
     char line[4096];
@@ -257,7 +258,7 @@ static void write_folded(struct buf *out, struct str line)
     }
 }
 
-/* ---- playing ---- */
+/* ---- Running a test ---- */
 
 static void cut_words(struct str line)
 {
@@ -405,7 +406,7 @@ int scenario_main(const struct scenario_world *world, const char *const *paths)
     s.writes = getenv("TOCSIN_SCENARIO_WRITE") != NULL;
     s.log = tmpfile();
     ASSERT(s.log);
-    (void)setvbuf(s.log, NULL, _IONBF, 0); /* the log writes to the descriptor */
+    (void)setvbuf(s.log, NULL, _IONBF, 0); /* The logger writes directly to the descriptor. */
     log_set_fd(fileno(s.log));
     arena_init(&a, ARENA_NO_LIMIT);
     for (; *paths; paths++)

@@ -1,15 +1,20 @@
-/* Tests as text: a file of steps, each with what it must say. A test program names the verbs and is one call of scenario_main().
+/* Runs tests that are written as text files of steps and expected output. A test program defines
+ * the commands (verbs) and calls scenario_main().
  *
- *     verb word --option=value 'two words'     a step. Those before the first claim are taken before each
- *       | more                                 lines that belong to it: a configuration, a body
- *       > what it says                         all of it, log lines last; long lines are folded behind a comma
- *     == a claim                               one test, in a new world
- *     # a comment
+ *      verb word --option=value 'two words'   a step
+ *        | text                               the step's body, such as a configuration
+ *        > text                               the step's complete output, with log lines last
+ *      == test name                           starts a test, which gets a new fixture
+ *      # a comment
  *
- * The expected lines are snapshots of tocsin's own output. They detect a change in behaviour; they do not show that the behaviour
- * matches another program. With TOCSIN_SCENARIO_WRITE=1 the files are rewritten from the current output. Review the diff.
+ * Steps before the first test run before every test. Long output lines are wrapped after a comma.
  *
- * Thread: one. Programs run in the repository's root. Whatever is handed out here lives as long as the claim's world. */
+ * The expected lines are snapshots of tocsin's own output. They detect a change in behaviour; they
+ * do not show that the behaviour matches another program. With TOCSIN_SCENARIO_WRITE=1 the files
+ * are rewritten from the current output. Review the diff.
+ *
+ * All functions must be called on one thread. Programs run in the root of the repository. Returned
+ * memory is valid until the current test ends. */
 #ifndef TOCSIN_TESTS_LIB_SCENARIO_H
 #define TOCSIN_TESTS_LIB_SCENARIO_H
 
@@ -24,43 +29,74 @@
 #include "base/metric.h"
 #include "model/labels.h"
 
+/* A command that steps can use. `run` reads its arguments with the functions below. */
 struct scenario_verb {
     const char *name;
     void (*run)(void);
 };
 
+/* The fixture of a test program. `begin` runs before each test and `end` after it. */
 struct scenario_world {
     void (*begin)(void), (*end)(void);
-    const struct scenario_verb *verbs; /* until one without a name */
+    const struct scenario_verb *verbs; /* Ends with an entry that has no name. */
 };
 
-/* `paths` ends with NULL. main()'s result. */
+/* Runs the files in the NULL-terminated list `paths`. Returns the exit status for main(). */
 int scenario_main(const struct scenario_world *world, const char *const *paths);
 
-/* ---- the step that is being taken ---- */
+/* ---- Arguments of the current step ---- */
 
-struct str scenario_word(size_t i); /* 0: the verb. Options are no words. Empty: there are fewer */
+/* Returns word i of the step, or an empty string if there are fewer words. Word 0 is the verb.
+ * Options do not count as words. */
+struct str scenario_word(size_t i);
+
+/* Returns the body of the step. */
 struct str scenario_more(void);
+
+/* Returns true if the step has the option, whose name is given without the dashes. */
 bool scenario_has(const char *option);
-struct str scenario_option(const char *option); /* empty: not given */
+
+/* Returns the value of the option, or an empty string if it is absent. */
+struct str scenario_option(const char *option);
+
+/* These functions return an option as an integer or as a duration in milliseconds, or the fallback
+ * if it is absent. An invalid value fails the test. */
 int64_t scenario_number(const char *option, int64_t fallback);
 int64_t scenario_span(const char *option, int64_t fallback_ms);
+
+/* Returns the arena of the current test. */
 struct arena *scenario_arena(void);
 
-int64_t scenario_ms(struct str text);           /* "-1m30s" */
-double scenario_f64(struct str text);           /* also "stale" */
-struct labels scenario_labels(struct str text); /* "up,job=a": a name alone is the metric's */
-enum err_code scenario_code(struct str text);   /* "limit" */
+/* Parses a signed duration such as "-1m30s" into milliseconds, or fails the test. */
+int64_t scenario_ms(struct str text);
+
+/* Parses a number, or "stale" for the staleness marker, or fails the test. */
+double scenario_f64(struct str text);
+
+/* Parses labels such as "up,job=a". An item without "=" is the metric name. */
+struct labels scenario_labels(struct str text);
+
+/* These functions convert between an error code and its name, such as "limit". */
+enum err_code scenario_code(struct str text);
 const char *scenario_code_text(enum err_code code);
 
-/* ---- what it says ---- */
+/* ---- Output of the current step ---- */
 
-void scenario_say(const char *fmt, ...) PRINTF_LIKE(1, 2); /* a line */
+/* Appends one line to the output. */
+void scenario_say(const char *fmt, ...) PRINTF_LIKE(1, 2);
+
+/* Appends the line "code: message". */
 void scenario_say_err(const struct err *err);
-/* Those whose names contain `part` and that are not 0. Of times that were measured only that they were. */
+
+/* Prints the non-zero metrics whose names contain `part`. Measured durations vary between runs, so
+ * their values are omitted. */
 void scenario_say_metrics(struct metric_registry *r, struct str part);
-const char *scenario_show(struct labels ls); /* up{job="a"} */
-/* From now on `name` stands for `value`, in steps and in what they say: for ids that are drawn or hashed. */
+
+/* Formats labels as in up{job="a"}. */
+const char *scenario_show(struct labels ls);
+
+/* Defines an alias for a random or hashed ID. From now on, `name` is replaced by `value` in steps,
+ * and `value` by `name` in the output. */
 void scenario_alias(struct str name, struct str value);
 
 #endif

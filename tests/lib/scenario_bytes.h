@@ -1,11 +1,12 @@
-/* Any bytes in and out of a scenario's steps, for the tests of parsers and printers. */
+/* Lets scenario steps accept and print arbitrary bytes, for tests of parsers and formatters. */
 #ifndef TOCSIN_TESTS_LIB_SCENARIO_BYTES_H
 #define TOCSIN_TESTS_LIB_SCENARIO_BYTES_H
 
 #include "lib/scenario.h"
 
-/* Word i with «0d0a» read as those bytes, «» as none. A text with single quotes stands below the step, and counts as its last word.
- * p is NULL past that. */
+/* Returns word i, with hexadecimal escapes such as «0d0a» decoded; «» is the empty string. The body
+ * of the step counts as the last word, which allows text with single quotes. After the last word,
+ * the result's p is NULL. */
 static inline struct str scenario_bytes(size_t i)
 {
     struct str s = scenario_word(i);
@@ -24,7 +25,7 @@ static inline struct str scenario_bytes(size_t i)
     return arena_str_take(scenario_arena(), &b);
 }
 
-/* Says what b holds, and frees it. */
+/* Prints the contents of b with NUL bytes escaped, and frees b. */
 static inline void scenario_say_take(struct buf *b)
 {
     struct buf shown = { 0 };

@@ -1,4 +1,5 @@
-/* See seeds.h. Each job is a process of its own; a job that dies fails what it had left. */
+/* Implements seeds.h. Each job runs in its own process. If a job crashes, its remaining seeds count
+ * as failed. */
 #include "lib/seeds.h"
 
 #include "base/num.h"

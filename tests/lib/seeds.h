@@ -1,13 +1,15 @@
-/* main() of a simulation that runs many seeds, on all processors, and one seed again with its story.
+/* Provides main() for simulations. It runs many seeds on all processors, or replays one seed with a
+ * trace.
  *
- *     PROGRAM [--seeds N] [--seed S] [--jobs J] */
+ *      PROGRAM [--seeds N] [--seed S] [--jobs J] */
 #ifndef TOCSIN_TESTS_LIB_SEEDS_H
 #define TOCSIN_TESTS_LIB_SEEDS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-/* simulate(): true if all held; it has said otherwise what did not. Returns the exit code. */
+/* Calls simulate() for each seed and returns the exit status. `seeds` is the default number of
+ * seeds. simulate() returns true if all checks passed; otherwise it prints the failure. */
 int seeds_main(int argc, char **argv, const char *program, uint64_t seeds,
                bool (*simulate)(uint64_t seed, bool verbose));
 

@@ -1,4 +1,5 @@
-/* Names that are made at one time are in the order in which they were given. */
+/* Implements the commands of spy_blocks.h. Block IDs with the same timestamp sort in the order in
+ * which they were defined. */
 #include "lib/spy_blocks.h"
 
 #include "lib/block_fixture.h"
@@ -186,7 +187,7 @@ void spy_blocks_say(const struct bucket_blocks *all)
         buf_printf(&out, "%s%s%.*s", b->ulid.text, states[b->state], STR_ARG(buf_view(&b->why)));
         if (scenario_has("made"))
             buf_printf(&out, " made at %s,", spy_time(ulid_time(&b->ulid)));
-        if (b->state == BLOCK_WHOLE)
+        if (b->state == BLOCK_COMPLETE)
             write_whole(&out, b);
         for (size_t k = 0; k < BLOCK_MARKS; k++)
             if (b->marked[k])
@@ -199,7 +200,7 @@ void spy_blocks_say(const struct bucket_blocks *all)
 void spy_blocks_list(void)
 {
     struct bucket_blocks all = { 0 };
-    struct bucket *plain = bucket_in_folder(site.fs, STR("bucket"));
+    struct bucket *plain = bucket_in_dir(site.fs, STR("bucket"));
     struct err err;
     site.own++;
     assert_true(bucket_blocks_sync(&all, plain, NULL, NULL, &err));

@@ -1,4 +1,5 @@
-/* The disk's calls are replaced in place. What the bucket asks of the disk is not told, and does not fail. */
+/* Implements spy_bucket.h by replacing the disk's function pointers in place. Disk calls that the
+ * bucket makes are neither traced nor failed. */
 #include "lib/spy_bucket.h"
 
 struct spy_site site;
@@ -252,7 +253,7 @@ void spy_bucket_begin(void)
     fs->link = disk_link;
     fs->list = disk_list;
     spy.base.ops = &ops;
-    spy.under = bucket_in_folder(fs, STR("bucket"));
+    spy.under = bucket_in_dir(fs, STR("bucket"));
 }
 
 void spy_bucket_end(void)
@@ -286,7 +287,7 @@ static void add_fault(void)
     spy.faults_count = scenario_word(1).n ? spy.faults_count + 1 : 0;
 }
 
-/* Files, and folders that are empty. */
+/* Lists the files and empty directories below path. */
 static void add_tree(struct buf *out, struct str path, size_t root)
 {
     struct buf names = { 0 };

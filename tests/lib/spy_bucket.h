@@ -1,13 +1,21 @@
-/* The disk and the bucket of a scenario: both in memory, the bucket in the folder "bucket". They say what they are asked, and fail where
- * they are told to. Calls of the bucket are GET, DOWNLOAD, HEAD, PUT, DELETE and LIST; those of the disk have the names of base/fs.h.
+/* An in-memory disk and bucket for scenarios, with call tracing and fault injection. The bucket is
+ * stored in the directory "bucket". Bucket calls are named GET, DOWNLOAD, HEAD, PUT, DELETE and
+ * LIST. Disk calls have the names used in base/fs.h.
  *
- *     fault CALLS [PART] [--after=N] [--times=N] [--code=io]   such calls fail, of names that contain PART; `fault` alone: none does
- *           [--erases=PATH] [--stops] [--empty]                in the place of failing; empty: a read gets nothing
- *     tell CALLS                                               "PUT,DELETE"; `tell` alone: none
- *     write PATH TEXT [--times=N]     erase PATH     touch PART TIME     show PATH     tree FOLDER [--sizes]
- *     cut PATH --to=N [--of=PATH]                              it, or a copy of another, is cut or filled up to so many bytes
+ *      fault CALLS [PART] [--after=N] [--times=N] [--code=io]
+ *                            fails these calls for names that contain PART; `fault` resets
+ *            [--erases=PATH] [--stops] [--empty]
+ *                            instead of failing: removes PATH, stops, or reads no data
+ *      tell CALLS            traces calls such as "PUT,DELETE"; `tell` turns tracing off
+ *      write PATH TEXT [--times=N]
+ *      erase PATH
+ *      touch PART TIME
+ *      show PATH
+ *      tree DIRECTORY [--sizes]
+ *      cut PATH --to=N [--of=PATH]
+ *                            truncates or pads the file, or a copy of another, to N bytes
  *
- * Programs that use it link objstore/. */
+ * Programs that use this fixture must link the longterm/objstore module. */
 #ifndef TOCSIN_TESTS_LIB_SPY_BUCKET_H
 #define TOCSIN_TESTS_LIB_SPY_BUCKET_H
 
@@ -19,15 +27,22 @@ struct spy_site {
     struct memfs *disk;
     struct fs *fs;
     struct bucket *bucket;
-    void (*stop)(void); /* what --stops does; at first bucket_stop() */
-    void (*before)(const char *call, struct str name); /* each call of the bucket; may be NULL */
-    int own; /* while it is not 0 the test itself calls: nothing is told or fails */
+    void (*stop)(void); /* The action of --stops. The default calls bucket_stop(). */
+
+    /* Called before each bucket call. May be NULL. */
+    void (*before)(const char *call, struct str name);
+
+    /* While this is non-zero, calls come from the test itself and are neither traced nor failed. */
+    int own;
 };
 extern struct spy_site site;
 
+/* These functions set up and free the fixture, which is the global `site`. */
 void spy_bucket_begin(void);
 void spy_bucket_end(void);
-void spy_bucket_step(void); /* any of its verbs */
+
+/* Runs the current step, which may be any of the commands above. */
+void spy_bucket_step(void);
 #define SPY_BUCKET_VERBS                                                                           \
     { "fault", spy_bucket_step }, { "tell", spy_bucket_step }, { "write", spy_bucket_step },       \
         { "erase", spy_bucket_step }, { "cut", spy_bucket_step }, { "touch", spy_bucket_step },    \
@@ -36,7 +51,7 @@ void spy_bucket_step(void); /* any of its verbs */
         "tree", spy_bucket_step                                                                    \
     }
 
-/* A bucket_parallel that says how many it is given, and does the last one first. */
+/* A bucket_parallel implementation that prints the number of jobs and runs the last one first. */
 void spy_parallel(void *arg, size_t n, void (*one)(void *job, size_t i), void *job);
 
 #endif

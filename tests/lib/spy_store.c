@@ -1,4 +1,5 @@
-/* Queriers and appenders are on the heap, so that one that is not ended is a leak. */
+/* Implements spy_store.h. Queriers and appenders are allocated on the heap, so one that is not
+ * closed is reported as a leak. */
 #include "lib/spy_store.h"
 
 #include "base/mem.h"
@@ -13,8 +14,8 @@ static struct {
     enum err_code code;
     enum append_status status;
     bool tells_reads, quiet;
-    series_ref life;       /* the upper half of references */
-    struct labels *series; /* by the inner reference */
+    series_ref life;       /* The upper half of every series reference. */
+    struct labels *series; /* Indexed by the inner store's reference. */
     size_t series_capacity;
 } spy;
 
@@ -109,7 +110,7 @@ static bool refuses(struct labels ls, bool exemplar)
            exemplar == of_exemplars;
 }
 
-/* A series that came by its reference alone has a star. */
+/* Traces an append. A series that was identified only by its reference is marked with a star. */
 static enum append_status tell(struct appender *a, struct labels of, bool by_ref, const char *what,
                                int64_t t, enum append_status status)
 {
@@ -360,7 +361,7 @@ static bool spy_start_time(struct storage *st, int64_t *t)
     return storage_start_time(spy.inner, t);
 }
 
-/* ---- an operator's wishes ---- */
+/* ---- admin operations ---- */
 
 static bool spy_delete(struct storage *st, const struct matchers *sets, size_t n, int64_t mint,
                        int64_t maxt, struct err *err)
@@ -434,7 +435,7 @@ void spy_store_set(void)
         [APPEND_DUPLICATE] = "duplicate",
         [APPEND_EXEMPLAR_DUPLICATE] = "exemplar-duplicate",
         [APPEND_EXEMPLAR_OUT_OF_ORDER] = "exemplar-late",
-        [APPEND_REFUSED] = "full",
+        [APPEND_STORAGE_FULL] = "full",
         [APPEND_SERIES_CAPPED] = "capped",
     };
     for (size_t i = 0; i < ARRAY_LEN(statuses); i++)

@@ -1,24 +1,31 @@
-/* The store of a scenario: one in memory that says what it is given, and fails where it is told to. Two verbs come with it:
+/* An in-memory store for scenarios that prints what is appended and can inject faults. Its chunks
+ * hold four samples. It provides two commands:
  *
- *     series up,job=a 10s=1 20s=stale 30s=h2   samples, h: a histogram of so many; --exemplar=20s, --type=counter --help= --unit=,
- *                                              --count=N: so many series, numbered by the label i
- *     store [--fails=WHAT] [--code=io]         appender, commit, querier, select, next, read, labels, exemplars or admin fails
- *           [--refuses=NAME --status=late]     the metric's samples or exemplars
- *           [--forgets] [--warns=TEXT]         references die; queriers have a warning
- *           [--tells-reads] [--quiet]          each `store` says it all anew
+ *      series up,job=a 10s=1 20s=stale 30s=h2    adds samples; h2 is a histogram of count 2
+ *            [--exemplar=20s] [--type=counter] [--help=] [--unit=]
+ *            [--count=N]                         adds N series, numbered by the label i
+ *      store [--fails=OPERATION] [--code=io]     makes an operation fail
+ *            [--refuses=NAME --status=late]      rejects the metric's samples or exemplars
+ *            [--forgets]                         invalidates series references
+ *            [--warns=TEXT]                      makes queriers return a warning
+ *            [--tells-reads] [--quiet]           control the tracing
  *
- * Its chunks have four samples. */
+ * OPERATION is appender, commit, querier, select, next, read, labels, exemplars or admin. Each
+ * `store` step replaces all earlier settings. */
 #ifndef TOCSIN_TESTS_LIB_SPY_STORE_H
 #define TOCSIN_TESTS_LIB_SPY_STORE_H
 
 #include "model/storage/storage.h"
 
-struct storage *spy_store_begin(void); /* there is one at a time */
+/* Creates the store. Only one can exist at a time; spy_store_end() frees it. */
+struct storage *spy_store_begin(void);
 void spy_store_end(void);
+
+/* These functions implement the commands `series` and `store`. */
 void spy_store_series(void);
 void spy_store_set(void);
 
-/* "a{b="c"} 1@1000 2@2000" */
+/* Prints a series in the form a{b="c"} 1@1000 2@2000. */
 void spy_store_say_columns(struct labels ls, const struct columns *c);
 
 #endif

@@ -1,3 +1,4 @@
+/* Builds HTTP requests from scenario steps and prints the responses; see visit.h. */
 #include "lib/visit.h"
 
 #include "base/mem.h"
@@ -58,7 +59,7 @@ struct api_call visit_begin(struct visit *v)
     return c;
 }
 
-/* ---- some members of a body ---- */
+/* ---- Printing selected JSON members ---- */
 
 struct picking {
     struct buf line;
@@ -74,7 +75,7 @@ static void end_line(struct picking *p)
     p->in_line = 0;
 }
 
-/* A line ends before a name that it has already. */
+/* Prints a member. A new line starts if the current line already has a member of this name. */
 static void pick_member(struct picking *p, size_t word, const json_t *value)
 {
     char *dumped = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
@@ -128,7 +129,7 @@ static void say_members(struct str body)
     json_decref(root);
 }
 
-/* ---- a whole body ---- */
+/* ---- Printing a complete body ---- */
 
 static void say_text(struct str body)
 {
@@ -149,7 +150,7 @@ static void say_text(struct str body)
     buf_deinit(&b);
 }
 
-/* Messages behind their lengths and checksums. */
+/* Prints messages that are each preceded by a length and a checksum. */
 static void say_frames(struct str body, size_t sum_bytes)
 {
     for (uint64_t n; uvarint_take(&body, &n); body = str_from(body, sum_bytes + n))

@@ -1,13 +1,15 @@
-/* A step of a scenario as a request, and its response as what the step says.
+/* Converts a scenario step into an HTTP request and prints the response. By default the output is
+ * the status, Content-Type (unless it is JSON), Location, Allow and the body.
  *
- *     GET /alerts?active=false           the status, a Content-Type unless it is JSON's, Location, Allow, and the body
- *       | Accept: text/plain             headers, then the body. --pb: it is a pb_text.h, --snappy or --gzip: packed
- *     GET /alerts | n state              of a body of JSON only the members of these names; `#n`: how many there are
- *     POST /silences | silenceID <id>    the same, and the values get these aliases, in order
- *     GET /status --from=a --until=b     of the body only what begins with the one text and ends before the other
- *     GET /alerts --headers              all headers, and not the body. An ETag is <etag> from then on
+ *      GET /alerts?active=false
+ *        | Accept: text/plain             request headers, followed by the request body
+ *      GET /alerts | n state              prints only these JSON members; `#n` counts them
+ *      POST /silences | silenceID <id>    also assigns these aliases to the values, in order
+ *      GET /status --from=a --until=b     prints the body from text a up to, but excluding, b
+ *      GET /alerts --headers              prints all headers and no body; aliases <etag>
  *
- * Numbers with a fraction whose names end in Time were measured, and are said as ~. */
+ * With --pb, the request body is in the notation of pb_text.h. --snappy and --gzip compress it.
+ * Fractional numbers whose names end in "Time" are measurements and are printed as ~. */
 #ifndef TOCSIN_TESTS_LIB_VISIT_H
 #define TOCSIN_TESTS_LIB_VISIT_H
 
@@ -20,9 +22,10 @@ struct visit {
     int finished;
 };
 
-/* Returns a call with req, res, params and finish. */
+/* Builds the request of the current step. Returns a call with req, res, params and finish set. */
 struct api_call visit_begin(struct visit *v);
-/* It has to be answered, once. Says how, and frees it. */
+
+/* Checks that the call was finished exactly once, prints the response and frees v's memory. */
 void visit_end(struct visit *v);
 
 #define VISIT_VERBS(run)                                                                           \

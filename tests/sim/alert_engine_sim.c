@@ -1,19 +1,23 @@
-/* One keeper (src/cluster/) under a seed, on a disk that fills up, fails, hangs and is cut off, with a process that is killed,
- * stopped and started again at any moment.
+/* Simulates one alert engine on a disk that fills up, fails, hangs and loses power. The process is
+ * killed, stopped and restarted at random times.
  *
- *     alert_engine_sim [--seeds N] [--seed S]
+ *      alert_engine_sim [--seeds N] [--seed S]
  *
- * Clients make, edit and expire silences and post alerts; a peer tells of silences of its own. Held against each:
- *   answered   every ask is answered within 5 s, whatever the disk does
- *   silences   what was acknowledged is there, as acknowledged, after every cut; what was refused, or not answered yet, is neither
- *              in force nor passed on, and does not come back (a cut in the very trouble that refused it excepted: nobody can write
- *              then)
- *   alerts     what was acknowledged is there after the process has died; after a power cut all but the last second
- *   heals      once the disk is well a silence is accepted, and the keeper says that it is not in trouble
- *   told       trouble is logged when it begins and when it ends, and not in between
- *   news       over restarts and reloads nothing is told again that was told, and all else is told in time
+ * Clients create, edit and expire silences and post alerts, and a peer sends its own silences. The
+ * checks are listed by the names that failure messages use:
  *
- * A schedule is its seed: prints seed=0x… and on failure how to replay it. */
+ * - answered: Every request gets a response within 5 s, regardless of the disk.
+ * - silences: An acknowledged silence survives every power failure unchanged. A rejected or pending
+ *   silence is neither active nor broadcast, and does not reappear after a restart. The exception
+ *   is a crash during the disk fault that caused the rejection, because nothing can be written
+ *   then.
+ * - alerts: Acknowledged alerts survive a process crash. A power failure loses at most the last
+ *   second.
+ * - heals: After the disk recovers, a silence is accepted and the engine reports no fault.
+ * - told: A fault is logged when it starts and when it ends, and not in between.
+ * - news: Restarts and reloads cause no duplicate notifications, and all others are sent in time.
+ *
+ * The seed determines the whole run. The program prints it and, on failure, how to replay it. */
 #include "base/mem.h"
 #include "base/num.h"
 #include "cluster/engine.h"
@@ -30,17 +34,17 @@ enum {
     ALERTS = 12,
     JOBS = 8,
     PROMISE_MS = 5000,
-    WAIT_MS = 8000, /* of a group */
+    WAIT_MS = 8000, /* The group_wait of the route. */
     INTERVAL_MS = 10000,
     SLACK_MS = 1500,
     EXPIRED = -1,
 };
 
 struct ask {
-    struct keeper_ask ask;
+    struct engine_request ask;
     bool open;
     int64_t since_ms;
-    int number; /* of what it writes: in the comment or annotation */
+    int number; /* Identifies the write; stored in the comment or annotation. */
     struct err err;
     char id[SILENCE_ID_TEXT], id_out[SILENCE_ID_TEXT], comment[24];
     struct silence_spec silence;
@@ -50,10 +54,10 @@ struct ask {
     struct alert_spec spec;
     struct label labels[2], annotation;
 };
-struct known { /* a silence that was acknowledged */
+struct known { /* A silence that was acknowledged. */
     char id[SILENCE_ID_TEXT];
     int state;          /* the number in its comment, or EXPIRED */
-    int doubts[DOUBTS]; /* what it may be instead after the next start */
+    int doubts[DOUBTS]; /* Other states that are allowed after the next start. */
     size_t doubts_count;
 };
 struct sender {
@@ -61,30 +65,32 @@ struct sender {
     bool firing;
     int posted, acked; /* numbers */
     int safe;          /* survives a power cut */
-    int kept;          /* answered while the disk was in trouble: in memory until it is well */
+
+    /* Acknowledged during a disk fault, so it is only in memory until the disk recovers. */
+    int kept;
     int64_t acked_ms;
-    int64_t since_ms;                /* its state changed */
-    int64_t down_ms;                 /* of the process since then */
-    bool told_firing, told_resolved; /* what the receiver knows, by its last word */
+    int64_t since_ms;                /* The time of the last state change. */
+    int64_t down_ms;                 /* The downtime of the process since then. */
+    bool told_firing, told_resolved; /* The state in the last notification. */
 };
 struct attempt {
     uint64_t id;
     int64_t at_ms;
 };
 struct sim {
-    struct keeper *k;
+    struct alert_engine *k;
     struct memfs *disk;
     struct rng rng;
     uint64_t seed;
     int64_t now_ms;
-    bool dead; /* nobody hears the effects any more */
-    struct keeper_job *jobs[JOBS];
+    bool dead; /* The process has died, so effects are discarded. */
+    struct engine_job *jobs[JOBS];
     size_t jobs_count;
     bool in_sync;
-    bool killed;     /* while the disk thread was in a sync */
-    int64_t hang_ms; /* of the next sync */
+    bool killed;     /* The process was killed during a sync. */
+    int64_t hang_ms; /* The duration of the next sync. */
     int64_t trouble_until, well_since;
-    bool has_trouble; /* this seed's disk */
+    bool has_trouble; /* This seed injects disk faults. */
     struct ask asks[ASKS];
     struct known known[SILENCES];
     size_t known_count;
@@ -101,11 +107,11 @@ struct sim {
     bool verbose;
 };
 
-static struct keeper_now now(const struct sim *s)
+static struct engine_time now(const struct sim *s)
 {
-    return (struct keeper_now){ { 1000 + s->now_ms },
-                                wire_time_add_ms((struct wire_time){ ALERT_WORLD_EPOCH, 0 },
-                                                 s->now_ms) };
+    return (struct engine_time){ { 1000 + s->now_ms },
+                                 wire_time_add_ms((struct wire_time){ ALERT_WORLD_EPOCH, 0 },
+                                                  s->now_ms) };
 }
 
 static void fail(struct sim *s, const char *what, struct str detail)
@@ -128,7 +134,7 @@ static bool chance(struct sim *s, uint64_t one_in)
     return rng_below(&s->rng, one_in) == 0;
 }
 
-/* ---- What should be there ---- */
+/* ---- Expected state ---- */
 
 static struct known *known_of(struct sim *s, struct str id)
 {
@@ -166,13 +172,14 @@ static bool is_among(const int *v, size_t n, int x)
     return false;
 }
 
-/* While it runs: the store is exactly what was acknowledged. After a start it may also be what was in doubt. */
+/* Checks that the store holds exactly the acknowledged silences. After a start, it may also hold
+ * writes whose outcome was uncertain. */
 static void check_silences(struct sim *s, bool started)
 {
-    struct silence_view *v = silence_store_view(keeper_silences(s->k));
+    struct silence_view *v = silence_store_view(alert_engine_silences(s->k));
     for (size_t i = 0; i < v->n; i++) {
-        int state =
-            state_of(v->v[i], wire_time_add_ms(now(s).wall, 1)); /* an end belongs to its silence */
+        /* A silence is still active at its end time. */
+        int state = state_of(v->v[i], wire_time_add_ms(now(s).wall, 1));
         struct known *n = known_of(s, v->v[i]->id);
         bool doubted = started && (n ? is_among(n->doubts, n->doubts_count, state)
                                      : is_among(s->maybe, s->maybe_count, state));
@@ -186,7 +193,7 @@ static void check_silences(struct sim *s, bool started)
     }
     for (size_t i = 0; i < s->known_count; i++) {
         struct str id = str_of(s->known[i].id, SILENCE_ID_TEXT);
-        if (!silence_store_get(keeper_silences(s->k), id))
+        if (!silence_store_get(alert_engine_silences(s->k), id))
             fail(s, "an acknowledged silence is lost", id);
     }
     silence_view_release(v);
@@ -199,7 +206,7 @@ static void check_alerts(struct sim *s, bool power_cut)
         struct label l[] = { { STR("alertname"), str_c(a->name) },
                              { STR("team"), str_c(a->team) } };
         struct alert_slot *slot =
-            alert_store_get(keeper_alerts(s->k), labels_fingerprint((struct labels){ l, 2 }));
+            alert_store_get(alert_engine_alerts(s->k), labels_fingerprint((struct labels){ l, 2 }));
         int64_t found = 0;
         struct label annotation;
         if (slot) {
@@ -213,21 +220,22 @@ static void check_alerts(struct sim *s, bool power_cut)
     }
 }
 
-/* ---- Answers ---- */
+/* ---- Responses ---- */
 
 static void add_doubt(struct sim *s, const struct ask *a)
 {
     struct known *n = a->id[0] ? known_of(s, str_of(a->id, SILENCE_ID_TEXT)) : NULL;
-    int state = a->ask.what == KEEPER_EXPIRE_SILENCE ? EXPIRED : a->number;
+    int state = a->ask.kind == ENGINE_EXPIRE_SILENCE ? EXPIRED : a->number;
     if (n && n->doubts_count < DOUBTS)
         n->doubts[n->doubts_count++] = state;
-    if (n && a->ask.what == KEEPER_SET_SILENCE && n->doubts_count < DOUBTS)
+    if (n && a->ask.kind == ENGINE_SET_SILENCE && n->doubts_count < DOUBTS)
         n->doubts[n->doubts_count++] = EXPIRED; /* replaced by a new one */
-    if (a->ask.what == KEEPER_SET_SILENCE && s->maybe_count < SILENCES)
+    if (a->ask.kind == ENGINE_SET_SILENCE && s->maybe_count < SILENCES)
         s->maybe[s->maybe_count++] = a->number;
 }
 
-/* Written a while ago on a disk that was well since: it is synced. */
+/* Marks an alert as synced if it was written long enough ago and the disk has been healthy since.
+ */
 static void settle_alert(const struct sim *s, struct sender *x)
 {
     if (s->now_ms - x->acked_ms > 2500 && s->well_since < x->acked_ms && !s->trouble_until)
@@ -243,9 +251,9 @@ static void answered(struct sim *s, struct ask *a)
          a->number);
     if (s->now_ms - a->since_ms > PROMISE_MS)
         fail(s, "an ask took too long", str_c(a->comment));
-    if (a->ask.what == KEEPER_PUT_ALERTS) {
+    if (a->ask.kind == ENGINE_PUT_ALERTS) {
         struct sender *x = &s->alerts[a->alert];
-        if (keeper_trouble(s->k).n) {
+        if (alert_engine_disk_error(s->k).n) {
             x->kept = a->number;
             return;
         }
@@ -259,7 +267,7 @@ static void answered(struct sim *s, struct ask *a)
             add_doubt(s, a);
         return;
     }
-    if (a->ask.what == KEEPER_EXPIRE_SILENCE) {
+    if (a->ask.kind == ENGINE_EXPIRE_SILENCE) {
         know(s, str_of(a->id, SILENCE_ID_TEXT), EXPIRED);
         return;
     }
@@ -269,7 +277,7 @@ static void answered(struct sim *s, struct ask *a)
     know(s, id, a->number);
 }
 
-/* What was refused is cut off from the files once the disk works: it is in doubt no longer. */
+/* Clears the uncertain states. The engine truncates rejected writes once the disk works again. */
 static void end_doubts(struct sim *s)
 {
     for (size_t i = 0; i < s->known_count; i++)
@@ -277,7 +285,7 @@ static void end_doubts(struct sim *s)
     s->maybe_count = 0;
 }
 
-/* ---- What a receiver hears ---- */
+/* ---- Notifications ---- */
 
 static struct sender *alert_of(struct sim *s, struct str name)
 {
@@ -290,8 +298,8 @@ static struct sender *alert_of(struct sim *s, struct str name)
 static void hear(struct sim *s, const struct notify_attempt *at)
 {
     bool news = false,
-         strict = !s->has_trouble ||
-                  s->starts == 1; /* a cut may take what was said in its last second */
+         /* A power failure may lose the notification log entries of its last second. */
+        strict = !s->has_trouble || s->starts == 1;
     for (size_t i = 0; i < at->n->alerts_count; i++) {
         const struct notification_alert *n = &at->n->alerts[i];
         struct sender *a = alert_of(s, alert_label_value(n->alert, STR("alertname")));
@@ -324,42 +332,42 @@ static void check_told(struct sim *s)
 
 static void perform(struct sim *s)
 {
-    struct keeper_out *out = keeper_out(s->k);
+    struct engine_output *out = alert_engine_output(s->k);
     size_t changed = 0, broadcast = 0;
     for (size_t i = 0; i < out->notify.n; i++)
         if (out->notify.v[i].kind == NOTIFY_ATTEMPT)
             hear(s, &out->notify.v[i].attempt);
     for (size_t i = 0; i < out->n; i++) {
-        struct keeper_effect *e = &out->v[i];
+        struct engine_effect *e = &out->v[i];
         switch (e->kind) {
-        case KEEPER_ANSWER:
-            answered(s, container_of(e->ask, struct ask, ask));
+        case ENGINE_EFFECT_RESPONSE:
+            answered(s, container_of(e->request, struct ask, ask));
             break;
-        case KEEPER_BROADCAST:
+        case ENGINE_EFFECT_BROADCAST:
             broadcast += str_eq(e->key, STR("sil"));
             break;
-        case KEEPER_DISK:
+        case ENGINE_EFFECT_DISK_JOB:
             ASSERT(s->jobs_count < JOBS);
             s->jobs[s->jobs_count++] = e->job;
             break;
-        case KEEPER_CHANGED:
+        case ENGINE_EFFECT_SILENCE:
             changed++;
             break;
-        case KEEPER_LOG:
+        case ENGINE_EFFECT_LOG:
             tell(s, e->text,
                  e->fields_count && e->fields[0].kind == LOG_KIND_STR ? e->fields[0].u.s
                                                                       : STR_EMPTY,
                  0);
             s->lines++;
             break;
-        case KEEPER_ALERT:
-        case KEEPER_RELAY:
+        case ENGINE_EFFECT_ALERT:
+        case ENGINE_EFFECT_RELAY:
             break;
         }
     }
     if (changed != broadcast)
         fail(s, "peers hear of other silences than are in force", STR_EMPTY);
-    keeper_out_reset(s->k);
+    alert_engine_output_reset(s->k);
     if (changed && !s->dead)
         check_silences(s, false);
 }
@@ -367,7 +375,7 @@ static void perform(struct sim *s)
 static void end_turn(struct sim *s)
 {
     perform(s);
-    keeper_flush(s->k, now(s));
+    alert_engine_flush(s->k, now(s));
     perform(s);
 }
 
@@ -376,9 +384,9 @@ static void end_turn(struct sim *s)
 static void run_jobs(struct sim *s)
 {
     while (s->jobs_count && !s->in_sync && !s->killed) {
-        struct keeper_job *job = s->jobs[0];
+        struct engine_job *job = s->jobs[0];
         memmove(s->jobs, s->jobs + 1, --s->jobs_count * sizeof *s->jobs);
-        if (keeper_job_step(job)) {
+        if (engine_job_step(job)) {
             s->jobs[s->jobs_count++] = job;
             continue;
         }
@@ -386,8 +394,8 @@ static void run_jobs(struct sim *s)
             s->jobs[s->jobs_count++] = job;
             return;
         }
-        bool synced = job->kind == KEEPER_WRITE && job->ok && job->sync;
-        keeper_job_done(s->k, now(s), job);
+        bool synced = job->kind == ENGINE_JOB_WRITE && job->ok && job->sync;
+        alert_engine_job_done(s->k, now(s), job);
         end_turn(s);
         if (synced)
             end_doubts(s);
@@ -402,26 +410,26 @@ static void answer_attempts(struct sim *s)
             continue;
         }
         const struct notify_result r = { .attempt = s->attempts[i].id,
-                                         .verdict = SEND_DONE,
+                                         .outcome = SEND_DONE,
                                          .seconds = 0.003 };
         s->attempts[i] = s->attempts[--s->attempts_count];
-        keeper_feed(s->k, now(s),
-                    &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &r });
+        alert_engine_dispatch_event(
+            s->k, now(s), &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &r });
         end_turn(s);
     }
 }
 
 static void act(struct sim *s);
 
-/* A few milliseconds of everybody. */
+/* Runs all components for ms milliseconds. */
 static void live(struct sim *s, int64_t ms)
 {
     int64_t end = s->now_ms + ms;
     while (s->now_ms < end && !s->failure && !s->killed) {
         int64_t step = 1 + (int64_t)rng_below(&s->rng, 20);
         s->now_ms = s->now_ms + step < end ? s->now_ms + step : end;
-        for (int i = 0; i < 50 && !mono_before(now(s).mono, keeper_deadline(s->k)); i++) {
-            keeper_step(s->k, now(s));
+        for (int i = 0; i < 50 && !mono_before(now(s).mono, alert_engine_deadline(s->k)); i++) {
+            alert_engine_step(s->k, now(s));
             end_turn(s);
         }
         answer_attempts(s);
@@ -435,7 +443,7 @@ static void live(struct sim *s, int64_t ms)
     }
 }
 
-/* The disk thread waits in a sync; everybody else goes on. */
+/* Keeps the other components running while the disk thread is blocked in a sync. */
 static void on_sync(void *arg)
 {
     struct sim *s = arg;
@@ -451,7 +459,7 @@ static void on_sync(void *arg)
         memfs_set_faults(s->disk, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
 }
 
-/* ---- What clients do ---- */
+/* ---- Client actions ---- */
 
 static struct ask *free_ask(struct sim *s)
 {
@@ -466,7 +474,7 @@ static struct ask *free_ask(struct sim *s)
     return NULL;
 }
 
-static void ask_silence(struct sim *s, bool expire)
+static void submit_silence(struct sim *s, bool expire)
 {
     struct ask *a = free_ask(s);
     if (!a || s->known_count + ASKS >= SILENCES) {
@@ -492,15 +500,15 @@ static void ask_silence(struct sim *s, bool expire)
                                         .ends_at = wire_time_add_ms(now(s).wall, 100 * 3600000LL),
                                         .created_by = STR("me"),
                                         .comment = str_c(a->comment) };
-    const struct silence *before = id.n ? silence_store_get(keeper_silences(s->k), id) : NULL;
+    const struct silence *before = id.n ? silence_store_get(alert_engine_silences(s->k), id) : NULL;
     if (before)
         a->silence.starts_at = before->starts_at;
-    a->ask.what = expire ? KEEPER_EXPIRE_SILENCE : KEEPER_SET_SILENCE;
+    a->ask.kind = expire ? ENGINE_EXPIRE_SILENCE : ENGINE_SET_SILENCE;
     a->ask.silence = &a->silence;
     a->ask.id = id;
     a->ask.id_out = a->id_out;
     tell(s, expire ? "expire" : "set", id, a->number);
-    keeper_ask(s->k, now(s), &a->ask);
+    alert_engine_submit(s->k, now(s), &a->ask);
     end_turn(s);
 }
 
@@ -515,7 +523,7 @@ static void post(struct sim *s, size_t i, bool change)
         x->since_ms = s->now_ms;
         x->down_ms = 0;
     }
-    x->told_resolved = false; /* whatever is heard of it puts it back into its group */
+    x->told_resolved = false; /* Any update puts the alert back into its group. */
     x->posted = a->number;
     a->alert = i;
     a->labels[0] = (struct label){ STR("alertname"), str_c(x->name) };
@@ -528,11 +536,11 @@ static void post(struct sim *s, size_t i, bool change)
                                    .updated_at = now(s).wall,
                                    .ends_at = wire_time_add_ms(now(s).wall,
                                                                x->firing ? 100 * 3600000LL : 0) };
-    a->ask.what = KEEPER_PUT_ALERTS;
+    a->ask.kind = ENGINE_PUT_ALERTS;
     a->ask.specs = &a->spec;
     a->ask.specs_count = 1;
     tell(s, x->firing ? "fires" : "resolves", str_c(x->name), a->number);
-    keeper_ask(s->k, now(s), &a->ask);
+    alert_engine_submit(s->k, now(s), &a->ask);
     end_turn(s);
 }
 
@@ -540,12 +548,12 @@ static void act(struct sim *s)
 {
     switch (rng_below(&s->rng, 12)) {
     case 0:
-        ask_silence(s, true);
+        submit_silence(s, true);
         return;
     case 1:
     case 2:
     case 3:
-        ask_silence(s, false);
+        submit_silence(s, false);
         return;
     case 4:
         if (chance(s, s->has_trouble ? 20 : 5)) {
@@ -558,7 +566,7 @@ static void act(struct sim *s)
     }
 }
 
-/* ---- What happens to the disk and the process ---- */
+/* ---- Disk and process faults ---- */
 
 static void break_disk(struct sim *s)
 {
@@ -600,7 +608,8 @@ static void configure(struct sim *s)
         alert_world_read("route: {receiver: r, group_by: [team], group_wait: 8s, group_interval: "
                          "10s, repeat_interval: 100h}\n"
                          "receivers: [{name: r, webhook_configs: [{url: 'http://x'}]}]\n");
-    keeper_feed(s->k, now(s), &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &c });
+    alert_engine_dispatch_event(s->k, now(s),
+                                &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &c });
     end_turn(s);
     route_tree_release(c.routes);
     notify_receivers_release(c.receivers);
@@ -608,19 +617,20 @@ static void configure(struct sim *s)
 
 static void start(struct sim *s, bool power_cut)
 {
-    struct keeper_options o = { .silences = { .retention_ms = 120 * 3600000LL },
-                                .retention_ms = 120 * 3600000LL,
-                                .maintenance_ms =
-                                    50 + (int64_t)rng_below(&s->rng, chance(s, 2) ? 400 : 20000),
-                                .alerts_gc_ms = 1800000,
-                                .clustered = true,
-                                .trouble_bytes_max = chance(s, 2) ? 500 : 0 };
+    struct alert_engine_options o = {
+        .silences = { .retention_ms = 120 * 3600000LL },
+        .retention_ms = 120 * 3600000LL,
+        .maintenance_ms = 50 + (int64_t)rng_below(&s->rng, chance(s, 2) ? 400 : 20000),
+        .alerts_gc_ms = 1800000,
+        .clustered = true,
+        .failure_buffer_bytes_max = chance(s, 2) ? 500 : 0
+    };
     struct err err = { 0 };
     rng_seed(&o.rng, rng_u64(&s->rng));
     rng_seed(&o.dispatch.rng, rng_u64(&s->rng));
     s->dead = false;
-    s->k = keeper_new(&o, now(s).mono);
-    if (!keeper_open(s->k, memfs_fs(s->disk), STR("data"), STR("me"), now(s), &err)) {
+    s->k = alert_engine_new(&o, now(s).mono);
+    if (!alert_engine_open(s->k, memfs_fs(s->disk), STR("data"), STR("me"), now(s), &err)) {
         fail(s, "it does not start", err_text(&err));
         return;
     }
@@ -629,14 +639,14 @@ static void start(struct sim *s, bool power_cut)
     check_silences(s, true);
     end_doubts(s);
     check_alerts(s, power_cut);
-    const struct claim_members alone = { 0 };
-    keeper_feed(
+    const struct lease_members alone = { 0 };
+    alert_engine_dispatch_event(
         s->k, now(s),
         &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = &alone, .settled = true });
     configure(s);
 }
 
-/* The process is gone; what it had asked of the disk was done up to some operation. */
+/* Kills the process. The disk has completed only a prefix of the pending operations. */
 static void die(struct sim *s, bool power_cut)
 {
     struct memfs_faults f = { .stop_after_ops = 1 + rng_below(&s->rng, 12) };
@@ -644,20 +654,20 @@ static void die(struct sim *s, bool power_cut)
     for (size_t i = 0; i < ALERTS; i++)
         settle_alert(s, &s->alerts[i]);
     for (size_t i = 0; i < ASKS; i++)
-        if (s->asks[i].open && s->asks[i].ask.what != KEEPER_PUT_ALERTS)
+        if (s->asks[i].open && s->asks[i].ask.kind != ENGINE_PUT_ALERTS)
             add_doubt(s, &s->asks[i]);
     s->dead = true;
     memfs_set_faults(s->disk,
                      chance(s, 3) ? &(struct memfs_faults){ .stop_after_ops = UINT64_MAX } : &f);
     for (size_t i = 0; i < s->jobs_count; i++) {
-        while (keeper_job_step(s->jobs[i]))
+        while (engine_job_step(s->jobs[i]))
             continue;
-        keeper_job_done(s->k, now(s), s->jobs[i]);
+        alert_engine_job_done(s->k, now(s), s->jobs[i]);
     }
-    keeper_end(s->k);
+    alert_engine_reject_pending(s->k);
     perform(s);
     s->jobs_count = s->attempts_count = 0;
-    keeper_free(s->k);
+    alert_engine_free(s->k);
     s->k = NULL;
     s->killed = false;
     memfs_set_faults(s->disk, NULL);
@@ -668,20 +678,20 @@ static void die(struct sim *s, bool power_cut)
 static void stop(struct sim *s)
 {
     tell(s, "stop", STR_EMPTY, 0);
-    keeper_feed(s->k, now(s), &(struct dispatch_event){ .kind = DISPATCH_STOP });
+    alert_engine_dispatch_event(s->k, now(s), &(struct dispatch_event){ .kind = DISPATCH_STOP });
     end_turn(s);
     answer_attempts(s);
-    keeper_stop(s->k, now(s));
+    alert_engine_stop(s->k, now(s));
     end_turn(s);
-    for (int i = 0; i < 10000 && !keeper_is_done(s->k); i++) {
+    for (int i = 0; i < 10000 && !alert_engine_is_done(s->k); i++) {
         s->now_ms++;
-        keeper_step(s->k, now(s));
+        alert_engine_step(s->k, now(s));
         end_turn(s);
         run_jobs(s);
     }
-    if (!keeper_is_done(s->k))
+    if (!alert_engine_is_done(s->k))
         fail(s, "it does not end", STR_EMPTY);
-    keeper_end(s->k);
+    alert_engine_reject_pending(s->k);
     perform(s);
     die(s, false);
 }
@@ -697,7 +707,9 @@ static void restart(struct sim *s)
         answer_attempts(s);
         run_jobs(s);
     }
-    for (int i = 0; i < 20 && !s->has_trouble; i++) { /* and its log entry is written */
+
+    /* Wait until the notification log entry is written. */
+    for (int i = 0; i < 20 && !s->has_trouble; i++) {
         s->now_ms++;
         end_turn(s);
         run_jobs(s);
@@ -716,8 +728,8 @@ static void restart(struct sim *s)
 
 static void check_healed(struct sim *s)
 {
-    if (keeper_trouble(s->k).n)
-        fail(s, "the disk is well, and the keeper does not see it", keeper_trouble(s->k));
+    if (alert_engine_disk_error(s->k).n)
+        fail(s, "the disk is well, and the keeper does not see it", alert_engine_disk_error(s->k));
     for (size_t i = 0; i < ALERTS; i++) {
         struct sender *x = &s->alerts[i];
         if (x->kept > x->acked) {
@@ -729,7 +741,7 @@ static void check_healed(struct sim *s)
 
 static bool simulate(uint64_t seed, bool verbose)
 {
-    static struct sim sim; /* large */
+    static struct sim sim; /* Too large for the stack. */
     struct sim *s = &sim;
     memset(s, 0, sizeof *s);
     s->seed = seed;

@@ -1,9 +1,11 @@
-/* Alerts between replicas under a seed: senders that each know one replica only, re-sending as Prometheus does, on a mesh
- * that loses packets, splits, and whose members die and come back with or without their memory. Then it heals, and
- *   - all replicas soon hold the same alerts, firing or resolved alike, and
- *   - no alert that is still re-sent to any of them lapses at any of them.
+/* Simulates alert replication. Each sender knows only one replica and resends its alert as
+ * Prometheus does. The network loses packets and partitions, and replicas crash and restart with or
+ * without their data. After the faults end, the simulation checks two properties:
  *
- * alert_sync_sim --nodes N --seeds K [--seed S] */
+ * - All replicas soon hold the same alerts in the same state, firing or resolved.
+ * - An alert that is still being resent to one replica does not expire on any replica.
+ *
+ *      alert_sync_sim --nodes N --seeds K [--seed S] */
 #include "lib/gossip_fixture.h"
 
 #include "base/bytes.h"
@@ -30,9 +32,9 @@ struct side {
     struct map64 alerts;
 };
 
-struct source { /* who sends one alert */
+struct source { /* The sender of one alert. */
     uint64_t fp;
-    size_t node; /* to whom */
+    size_t node; /* The replica that it sends to. */
     bool active;
     int64_t next_ms;
 };
@@ -51,7 +53,7 @@ static bool resolved(const struct alert_sync_entry *e)
     return e->ends_at <= wall_now();
 }
 
-/* ---- the store --------------------------------------------------------------------------------------------------------- */
+/* ---- Alert store ---- */
 
 static void bucket_hashes(void *arg, wall_ms now, uint64_t out[ALERT_SYNC_BUCKETS])
 {
@@ -102,7 +104,8 @@ static bool encode(void *arg, uint64_t fp, struct buf *out)
     return true;
 }
 
-/* True if it is news: unknown, or resolved where it was firing, or the reverse. */
+/* Merges an entry into replica i. Returns true if the alert is new or changed between firing and
+ * resolved. */
 static bool merge(size_t i, struct alert_sync_entry in)
 {
     struct alert_sync_entry *e = map64_get(&sides[i].alerts, in.fp);
@@ -126,7 +129,7 @@ static void forget_all(size_t i)
     sides[i].alerts = (struct map64){ 0 };
 }
 
-/* ---- between the store and the mesh ---------------------------------------------------------------------------------------- */
+/* ---- Connecting the store to gossip ---- */
 
 static void sync_step(size_t i, const struct alert_sync_event *ev)
 {
@@ -150,7 +153,7 @@ static void on_deliver(void *arg, struct world *w, size_t i, struct str key, str
     if (alert_sync_key(key) && sides[i].sync) {
         struct alert_sync_event ev = { .kind = ALERT_SYNC_MESSAGE, .key = key, .bytes = bytes };
         sync_step(i, &ev);
-    } else if (str_eq(key, STR(ALERT_SYNC_NEWS))) {
+    } else if (str_eq(key, STR(ALERT_SYNC_RECORDS))) {
         for (size_t at = 0; at + RECORD <= bytes.n; at += RECORD)
             (void)merge(i, (struct alert_sync_entry){ get_le64(bytes.p + at),
                                                       (wall_ms)get_le64(bytes.p + at + 8),
@@ -193,10 +196,10 @@ static void on_crash(void *arg, struct world *w, size_t i)
     alert_sync_free(sides[i].sync);
     sides[i].sync = NULL;
     if (rng_below(world_rng(w), 2))
-        forget_all(i); /* the disk is gone as well */
+        forget_all(i); /* The disk is lost too. */
 }
 
-/* ---- senders --------------------------------------------------------------------------------------------------------------------- */
+/* ---- Senders ---- */
 
 static void send_alert(struct source *s, bool firing)
 {
@@ -207,7 +210,7 @@ static void send_alert(struct source *s, bool firing)
         return;
     struct buf record = { 0 };
     (void)encode(&sides[s->node], s->fp, &record);
-    world_broadcast(world, s->node, STR(ALERT_SYNC_NEWS), buf_view(&record));
+    world_broadcast(world, s->node, STR(ALERT_SYNC_RECORDS), buf_view(&record));
     buf_deinit(&record);
 }
 
@@ -259,7 +262,7 @@ static void trouble(void)
     }
 }
 
-/* The same alerts everywhere: firing or not, whoever holds them. */
+/* Returns true if all replicas agree on which alerts are firing. */
 static bool agree(void)
 {
     for (size_t k = 0; k < ALERTS; k++) {
@@ -289,7 +292,8 @@ static const char *check(void)
             return world_converged(world) ? "alerts differ" : "members differ";
         pass(500);
     }
-    /* Every sender that is active is heard by one replica only. */
+
+    /* Each active sender reaches only one replica. */
     for (int64_t t = 0; t < 900000; t += 5000) {
         pass(5000);
         for (size_t k = 0; k < ALERTS; k++)

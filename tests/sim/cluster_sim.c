@@ -1,28 +1,36 @@
-/* Five replicas under a seed: the real stores, dispatchers and claims (lib/alert_fixture.h) on the real mesh (lib/gossip_fixture.h).
- * Senders tell every replica; silences are made at any of them; one receiver hears all.
+/* Simulates five replicas with the real stores, dispatchers and send leases (lib/alert_fixture.h)
+ * on the real gossip protocol (lib/gossip_fixture.h). Senders post alerts to every replica,
+ * silences are created on any replica, and one receiver gets all notifications.
  *
- *     cluster_sim [--seeds N] [--seed S] [--jobs J]
+ *      cluster_sim [--seeds N] [--seed S] [--jobs J]
  *
- * Three kinds of seeds. A mild one has loss, delay, doubled and reordered packets, skewed clocks, pauses and runs of total loss,
- * too short for a verdict that somebody is dead, several of these at once. A broken one has all that and a receiver that fails, for all
- * replicas or for one. A wild one has partitions in one direction or both, long pauses, crashes, departures, restarts with the
- * old state, under the old name or a new one, and members of upstream's kind. One replica, any of them, stays alive. At the
- * end everything heals, who is down comes back, and new groups fire. Held against each:
- *   members    who is up agrees on who is up
- *   silence    every acknowledged silence is at every replica
- *   unsaid     what fires and is not muted is said within its bound, also while the cluster is in trouble
- *   twice      the receiver accepts nothing that says only what it has accepted before: in mild and broken seeds all along, in wild ones
- *              of the groups that fire after the end of the trouble
- *   muted      what a silence covers everywhere is not said
+ * A seed selects one of four kinds of run. A mild run combines loss, delay, duplicated and
+ * reordered packets, clock skew, pauses, and outages too short for a peer to be declared dead. A
+ * broken run adds a receiver that fails for one replica or for all. A wild run has one-way and
+ * two-way partitions, long pauses, crashes, departures, restarts with the old state under the old
+ * or a new name, and members that behave like Alertmanager. One random replica always stays alive.
+ * At the end all faults stop, stopped replicas restart, and new groups fire. The checks are listed
+ * by the names that failure messages use:
  *
- * A timed one has a good network, some nodes of upstream's behaviour anywhere in line, groups that go on quietly and then change,
- * reloads, and one page after the other while something is wrong: replicas whose requests hang, receivers that fail once or twice,
- * a replica that vanishes a second before the page is due, or is paused over it while it is silenced elsewhere. Held against each page:
- *   late       it is said no later than upstream's timetable would have it; and a way that hangs costs that only once
- *   muted      a silenced one is not said, also not by who wakes up
- *   twice      as above
+ * - members: The running replicas agree on the membership.
+ * - silence: Every replica has every acknowledged silence.
+ * - unsaid: Every firing alert that is not muted is notified within its bound, even during faults.
+ * - twice: The receiver accepts no duplicate notification. In wild runs, this applies only to
+ *   groups that fire after the faults end.
+ * - muted: An alert that is silenced on all replicas is not notified.
  *
- * A schedule is its seed: prints seed=0x… and on failure how to replay it. */
+ * A timed run has a reliable network, Alertmanager-like nodes at random positions, groups that are
+ * stable and then change, and reloads. Alerts fire one after another, each during a fault: a
+ * replica's requests hang, the receiver fails once or twice, a replica disappears one second before
+ * the notification is due, or a replica is paused while the alert is silenced elsewhere. The checks
+ * for each alert are:
+ *
+ * - late: The notification is no later than Alertmanager's peer wait would make it. A replica whose
+ *   requests hang causes that delay only once.
+ * - muted: A silenced alert is not notified, even by a replica that resumes from a pause.
+ * - twice: As above.
+ *
+ * The seed determines the whole run. The program prints it and, on failure, how to replay it. */
 #include "base/bytes.h"
 #include "base/crypto/aead.h"
 #include "base/mem.h"
@@ -36,42 +44,46 @@
 enum {
     NODES = 5,
     SENDERS = 14,
-    FINAL = 3, /* senders that fire only at the end; and one more, silenced */
-    PAGES = 6, /* senders of timed seeds, one after the other */
+    FINAL = 3, /* Senders that fire only at the end. One more sender is silenced. */
+    PAGES = 6, /* Senders in timed runs, which fire one after another. */
     TEAMS = 3 + PAGES,
     SILENCES_MAX = 24,
     ACCEPTED_MAX = 512,
     GROUPS_MAX = 32,
     PEER_TIMEOUT_MS = 15000,
-    CLAIM_MS = CLAIM_BOUND_MS,
+    CLAIM_MS = LEASE_AGE_MAX_MS,
     RESEND_MS = 15000,
     LIFE_MS = 240000,
-    TURN_LEAD_MS = 3000, /* as the alert thread does */
+    TURN_LEAD_MS = 3000, /* Matches the alert thread. */
     TURN_EVERY_MS = 2000,
     SETTLE_MAX_MS = 400000,
     SKEW_MS = 5000,
     MILD_PAUSE_MS = 6000,
     PAGE_SLACK_MS = 2500,
     CROSSED_MS = 1000,
-    MILD_CUT_MS = 4000, /* nobody is taken for dead: upstream's timetable goes by who is a member */
+    MILD_CUT_MS = 4000, /* Too short to declare a peer dead, which would change the peer waits. */
 };
 
 struct replica_node {
     struct alert_world a;
-    struct replica states[2];
+    struct replicated_state states[2];
     int64_t skew_ms, paused_until, turn_told;
     bool alive, ready;
-    bool woken; /* from a pause, and the dispatcher does not know yet */
+    bool woken; /* The node resumed from a pause, and the dispatcher has not been informed yet. */
     size_t turns_count, absent;
     unsigned generation;
     struct buf timers;
-    uint64_t hear; /* a question to the peers that goes out then, too */
+    uint64_t hear; /* A synchronization request that is sent after the step. */
     struct buf
         said; /* records and claims that go out when the step is over: to, zero, key, zero, le32 length, bytes */
-    bool due[SENDERS + FINAL + 1 + PAGES]; /* told while it was paused */
-    int64_t hangs_since; /* timed seeds: the first request that was never answered; 0: none yet */
+
+    /* The alerts that were posted while the node was paused. */
+    bool due[SENDERS + FINAL + 1 + PAGES];
+
+    /* In timed runs, the time of the first request that got no response, or 0. */
+    int64_t hangs_since;
     bool hangs;
-    bool doubts; /* it has a way out again, and has not been answered since */
+    bool doubts; /* The receiver is reachable again but has not responded since. */
 };
 struct sender {
     char labels[96];
@@ -81,14 +93,14 @@ struct sender {
     bool firing;
     int64_t since_ms, sent_ms;
 };
-struct accepted { /* by the receiver, at a time to come */
+struct accepted { /* A notification that the receiver accepts at a future time. */
     int64_t at_ms;
     size_t node, sent;
 };
-struct group { /* what the receiver knows of it */
+struct group { /* The receiver's view of a group. */
     struct str key;
-    size_t node, sent; /* the last thing accepted, as that replica's attempt */
-    bool any, unknown; /* unknown: its sender may not have heard of the last acceptance */
+    size_t node, sent; /* The replica and attempt of the last accepted notification. */
+    bool any, unknown; /* `unknown`: the sender may not know that its last attempt was accepted. */
     unsigned count, refused;
     int64_t accepted_ms;
 };
@@ -104,7 +116,7 @@ struct sim {
     size_t survivor;
     struct replica_node nodes[NODES];
     struct sender senders[SENDERS + FINAL + 1 + PAGES];
-    unsigned refusals; /* attempts that a new group's receiver refuses first */
+    unsigned refusals; /* How many attempts for a new group the receiver rejects. */
     struct accepted accepted[ACCEPTED_MAX];
     size_t accepted_count;
     struct group groups[GROUPS_MAX];
@@ -113,8 +125,8 @@ struct sim {
     size_t silences_count;
     bool silenced[TEAMS];
     int64_t broken_until, broken_last;
-    size_t broken_node; /* NODES: for all */
-    int64_t ready_ms;   /* the survivor may send since then */
+    size_t broken_node; /* NODES means all replicas. */
+    int64_t ready_ms;   /* The time from which the surviving replica can send. */
     int64_t cut_until;
     bool verbose;
     size_t attempts;
@@ -137,7 +149,7 @@ static void fail(struct sim *s, const char *what, struct str detail)
                    STR_ARG(detail));
 }
 
-/* One line of the story, for a seed that is looked at alone. */
+/* Prints one line of the trace when a single seed is replayed. */
 static void tell(const struct sim *s, const char *what, size_t i, struct str detail)
 {
     if (s->verbose)
@@ -151,9 +163,9 @@ static void tell_claim(const struct sim *s, size_t i, const char *what, uint64_t
                STR_ARG(to));
 }
 
-static struct sim *current; /* callbacks of a replica know only its number */
+static struct sim *current; /* Replica callbacks receive only the replica's index. */
 
-/* ---- A replica: the glue that server/alertmanager/alert_thread.c is ---- */
+/* ---- A replica, wired as in server/alertmanager/alert_thread.c ---- */
 
 static bool awake(const struct sim *s, size_t i)
 {
@@ -168,11 +180,12 @@ static void set_clock(struct sim *s, size_t i)
         n->a.now = now;
     if (!n->woken || !n->alive)
         return;
-    n->woken = false; /* as gossip_io_pauses() tells the alert thread */
+    n->woken = false; /* The server reports this through gossip_io_pauses(). */
     alert_world_step(&n->a, &(struct dispatch_event){ .kind = DISPATCH_PAUSED });
 }
 
-/* A broadcast may fire the mesh's timers, which may tell the replica of members: not from inside its step. */
+/* Queues a message until the replica's step ends. Sending can fire gossip timers that report
+ * membership changes, which must not happen inside a step. */
 static void say_later(struct sim *s, size_t i, struct str to, struct str key, struct str bytes)
 {
     struct buf *said = &s->nodes[i].said;
@@ -214,16 +227,16 @@ static void on_record(void *arg, struct str bytes)
 
 static void on_claim(void *arg, struct str to, struct str bytes)
 {
-    static const char *const words[] = { [CLAIM_FAIL] = "fails",
-                                         [CLAIM_ASK] = "asks",
-                                         [CLAIM_DUE] = "is due",
-                                         [CLAIM_YES] = "says yes",
-                                         [CLAIM_BUSY] = "is busy" };
-    struct claim_message m;
-    struct claim_reader r;
-    for (claim_reader_init(&r, bytes); claim_reader_next(&r, &m);)
+    static const char *const words[] = { [LEASE_RELEASE] = "fails",
+                                         [LEASE_REQUEST_EARLY] = "asks",
+                                         [LEASE_REQUEST] = "is due",
+                                         [LEASE_GRANT] = "says yes",
+                                         [LEASE_DENY] = "is busy" };
+    struct lease_message m;
+    struct lease_reader r;
+    for (lease_reader_init(&r, bytes); lease_reader_next(&r, &m);)
         tell_claim(current, (size_t)(uintptr_t)arg, words[m.kind], m.key, to);
-    say_later(current, (size_t)(uintptr_t)arg, to, STR(CLAIMS_MESH_KEY), bytes);
+    say_later(current, (size_t)(uintptr_t)arg, to, STR(LEASE_GOSSIP_KEY), bytes);
 }
 
 static void on_hear(void *arg, uint64_t id)
@@ -239,7 +252,7 @@ static void compared(void *arg, struct world *w, size_t i, uint64_t tag)
     set_clock(s, i);
     tell(s, "has heard the others", i, STR_EMPTY);
     alert_world_step(&s->nodes[i].a,
-                     &(struct dispatch_event){ .kind = DISPATCH_HEARD, .heard = tag });
+                     &(struct dispatch_event){ .kind = DISPATCH_SYNCED, .sync_id = tag });
 }
 
 static void ignore_record(void *arg, struct str record)
@@ -249,7 +262,7 @@ static void ignore_record(void *arg, struct str record)
     *news = true;
 }
 
-static void merge(struct sim *s, size_t i, const struct replica *r, struct str bytes)
+static void merge(struct sim *s, size_t i, const struct replicated_state *r, struct str bytes)
 {
     struct str rest = bytes;
     struct err err;
@@ -271,19 +284,19 @@ static void deliver(void *arg, struct world *w, size_t i, struct str key, struct
 {
     struct sim *s = arg;
     struct replica_node *n = &s->nodes[i];
-    struct claim_message claim;
-    struct claim_reader r;
+    struct lease_message claim;
+    struct lease_reader r;
     (void)w;
     (void)full;
     set_clock(s, i);
     for (size_t k = 0; k < ARRAY_LEN(n->states); k++)
         if (str_eq(n->states[k].key, key))
             merge(s, i, &n->states[k], bytes);
-    if (!str_eq(key, STR(CLAIMS_MESH_KEY)))
+    if (!str_eq(key, STR(LEASE_GOSSIP_KEY)))
         return;
-    for (claim_reader_init(&r, bytes); claim_reader_next(&r, &claim);)
+    for (lease_reader_init(&r, bytes); lease_reader_next(&r, &claim);)
         alert_world_step(&n->a, &(struct dispatch_event){
-                                    .kind = DISPATCH_CLAIMS, .claims = &claim, .claims_count = 1 });
+                                    .kind = DISPATCH_LEASES, .leases = &claim, .leases_count = 1 });
 }
 
 static void state(void *arg, struct world *w, size_t i, bool own, struct buf *out)
@@ -300,8 +313,9 @@ static void state(void *arg, struct world *w, size_t i, bool own, struct buf *ou
     buf_deinit(&data);
 }
 
-/* As server/alertmanager/gossip_thread.c: who failed a short time ago is still in the view, but no member. */
-static struct claim_member claims_as(struct sim *s, size_t i, struct str name)
+/* Describes a peer as server/alertmanager/gossip_thread.c does: a recently failed peer is still in
+ * the view but is not a member. */
+static struct lease_member claims_as(struct sim *s, size_t i, struct str name)
 {
     struct gossip *g = world_gossip(s->world, i);
     struct gossip_member m;
@@ -309,13 +323,13 @@ static struct claim_member claims_as(struct sim *s, size_t i, struct str name)
         gossip_node_at(g, k, &m);
         bool member = m.state == GOSSIP_ALIVE || m.state == GOSSIP_SUSPECT;
         if (str_eq(m.name, name))
-            return (struct claim_member){ name, m.tocsin && member, m.tocsin && !member };
+            return (struct lease_member){ name, m.tocsin && member, m.tocsin && !member };
     }
-    return (struct claim_member){ .name = name };
+    return (struct lease_member){ .name = name };
 }
 
-/* A node of upstream's kind knows nothing of claims, and nobody who failed. */
-static size_t as_upstream(struct claim_members *m, struct claim_member *v)
+/* Reduces the view to that of Alertmanager, which knows neither leases nor failed peers. */
+static size_t as_upstream(struct lease_members *m, struct lease_member *v)
 {
     size_t n = 0, self = m->self;
     for (size_t k = 0; k < m->n; k++) {
@@ -323,7 +337,7 @@ static size_t as_upstream(struct claim_members *m, struct claim_member *v)
             continue;
         if (k == self)
             m->self = n;
-        v[n++] = (struct claim_member){ .name = v[k].name };
+        v[n++] = (struct lease_member){ .name = v[k].name };
     }
     return n;
 }
@@ -331,12 +345,12 @@ static size_t as_upstream(struct claim_members *m, struct claim_member *v)
 static void tell_members(struct sim *s, size_t i)
 {
     struct peer_view v;
-    struct claim_member members[NODES * 4];
+    struct lease_member members[NODES * 4];
     peer_view_get(world_peer(s->world, i), &v);
-    size_t n = v.turns_count < ARRAY_LEN(members) ? v.turns_count : ARRAY_LEN(members);
+    size_t n = v.send_order_count < ARRAY_LEN(members) ? v.send_order_count : ARRAY_LEN(members);
     for (size_t k = 0; k < n; k++)
-        members[k] = claims_as(s, i, v.turns[k]);
-    struct claim_members all = { members, n, v.turn };
+        members[k] = claims_as(s, i, v.send_order[k]);
+    struct lease_members all = { members, n, v.send_position };
     if (world_is_upstream(s->world, i))
         all.n = as_upstream(&all, members);
     s->nodes[i].ready = v.ready;
@@ -347,10 +361,10 @@ static void tell_members(struct sim *s, size_t i)
     (void)snprintf(text, sizeof text, "is %zu of %zu, %zu absent, %s", all.self, all.n, absent,
                    v.ready ? "settled" : "settling");
     tell(s, text, i, STR_EMPTY);
-    s->nodes[i].turns_count = v.turns_count;
+    s->nodes[i].turns_count = v.send_order_count;
     s->nodes[i].absent = absent;
     set_clock(s, i);
-    if (n && v.turn < n)
+    if (n && v.send_position < n)
         alert_world_peers(&s->nodes[i].a, &all, v.ready);
 }
 
@@ -398,7 +412,8 @@ static void crashed(void *arg, struct world *w, size_t i)
     "  webhook_configs:\n"                                                                         \
     "  - url: http://x/\n"
 static const char config_usual[] = CONFIG("20s"),
-                  config_short[] = CONFIG("8s"); /* shorter than the peer timeout */
+                  /* The interval is shorter than the peer timeout. */
+    config_short[] = CONFIG("8s");
 enum { GROUP_WAIT_MS = 2000, GROUP_INTERVAL_MS = 20000 };
 
 static void start(struct sim *s, size_t i, bool new_name)
@@ -429,7 +444,7 @@ static void start(struct sim *s, size_t i, bool new_name)
         s->ready_ms = INT64_MAX;
 }
 
-/* ---- What the receiver hears ---- */
+/* ---- The receiver ---- */
 
 static struct group *group_of(struct sim *s, struct str key)
 {
@@ -442,7 +457,7 @@ static struct group *group_of(struct sim *s, struct str key)
     return g;
 }
 
-static enum send_verdict answer(void *arg, struct alert_world_sent *sent, int64_t *delay_ms)
+static enum send_outcome answer(void *arg, struct alert_world_sent *sent, int64_t *delay_ms)
 {
     struct sim *s = current;
     size_t i = (size_t)(uintptr_t)arg;
@@ -512,15 +527,18 @@ static void accept_one(struct sim *s, const struct accepted *x)
                     !is_subset(a->resolved_hashes, a->resolved_count, last->resolved_hashes,
                                last->resolved_count);
         bool must_be = s->mild || str_find(g->key, STR("Final")) != STR_NPOS;
-        /* An upstream node and another cannot know of each other before the log has travelled; nor can, where packets are lost, who
-         * wakes up while another is at it, and tries or lends; nor who takes a replica for dead that is not. */
+
+        /* A duplicate is unavoidable in three cases. An Alertmanager node and another node do not
+         * know of each other's attempts until the log entry arrives. With packet loss, a replica
+         * that resumes during another's attempt may send or grant a lease. A replica may wrongly
+         * consider a peer dead. */
         bool strangers = world_is_upstream(s->world, x->node) ||
                          world_is_upstream(s->world, g->node) || any_has_just_woken(s) ||
                          s->nodes[x->node].absent || s->nodes[g->node].absent;
         bool crossed = strangers && now_ms(s) - g->accepted_ms < CROSSED_MS;
         bool given_up =
             crossed || g->unknown ||
-            a->cancelled; /* accepted after its flush's time was over: nobody can know */
+            a->cancelled; /* It was accepted after the flush timed out, so no replica knows. */
         if (!news && must_be && !given_up) {
             char text[200];
             int n = snprintf(text, sizeof text, "%.*s by %zu at %lld, before by %zu at %lld",
@@ -535,7 +553,7 @@ static void accept_one(struct sim *s, const struct accepted *x)
     }
     g->any = true;
     g->unknown = a->cancelled || !awake(s, x->node) ||
-                 in_any_order; /* nobody hears of it, or knows which came last */
+                 in_any_order; /* No replica learns of it or knows which came last. */
     g->node = x->node;
     g->sent = x->sent;
     g->accepted_ms = now_ms(s);
@@ -571,7 +589,7 @@ static int64_t to_world(const struct sim *s, size_t i, mono_ms at)
 static int64_t turn_due(const struct sim *s, size_t i)
 {
     const struct replica_node *n = &s->nodes[i];
-    int64_t turn = to_world(s, i, dispatch_next_turn(n->a.d));
+    int64_t turn = to_world(s, i, dispatch_next_dedup_time(n->a.d));
     if (turn == INT64_MAX)
         return turn;
     turn -= TURN_LEAD_MS;
@@ -625,7 +643,7 @@ static void note_readiness(struct sim *s)
         if (!awake(s, i))
             continue;
         peer_view_get(world_peer(s->world, i), &v);
-        if (v.ready == s->nodes[i].ready && v.turns_count == s->nodes[i].turns_count)
+        if (v.ready == s->nodes[i].ready && v.send_order_count == s->nodes[i].turns_count)
             continue;
         tell_members(s, i);
         if (i == s->survivor && v.ready)
@@ -654,7 +672,7 @@ static void run(struct sim *s, int64_t ms)
     }
 }
 
-/* ---- What happens ---- */
+/* ---- Events and faults ---- */
 
 static void send(struct sim *s, size_t k)
 {
@@ -733,7 +751,8 @@ static void pause_node(struct sim *s, size_t i, int64_t ms)
     world_pause(s->world, i, ms);
 }
 
-/* Cuts at random; mild ones are short and leave everybody reachable by a detour. */
+/* Creates a random partition. In mild runs it is short and leaves every node reachable indirectly.
+ */
 static void cut(struct sim *s)
 {
     if (s->mild) {
@@ -808,7 +827,7 @@ static void trouble(struct sim *s)
     }
 }
 
-/* ---- What is expected ---- */
+/* ---- Checks ---- */
 
 static bool is_muted(const struct sim *s, const struct sender *x)
 {
@@ -817,7 +836,7 @@ static bool is_muted(const struct sim *s, const struct sender *x)
 
 static void check_said(struct sim *s)
 {
-    /* Its own turn, as upstream counts it, a claim that ends by its bound, a flush that is repeated, an attempt. */
+    /* The bound adds up the peer wait, a lease that expires, a repeated flush and one attempt. */
     const int64_t bound_ms =
         GROUP_WAIT_MS + (NODES - 1) * PEER_TIMEOUT_MS + CLAIM_MS + 2 * GROUP_INTERVAL_MS + 20000;
     if (now_ms(s) < s->broken_until)
@@ -928,7 +947,7 @@ static void last_groups(struct sim *s)
             fail(s, "muted", s->groups[g].key);
 }
 
-/* ---- One page after the other ---- */
+/* ---- Timed runs ---- */
 
 enum wrong { NOTHING, HANGS, REFUSES, VANISHES, SLEEPS_OVER_SILENCE, RELOADS, WRONGS };
 
@@ -949,9 +968,10 @@ static size_t count_good(const struct sim *s)
     return n;
 }
 
-/* When upstream's timetable has the page at the latest: the first good replica, each before it a peer timeout. A tocsin that is known to
- * hang costs nobody anything, unless an Alertmanager stands in line, which does not know; one that is not known yet may be lent the turn,
- * by who hung himself or did so until now. */
+/* Returns the latest allowed notification time: one peer timeout for each replica before the first
+ * healthy one. A tocsin replica that is known to hang adds no delay, unless the cluster has an
+ * Alertmanager node, which cannot know that. A replica not yet known to hang may be granted the
+ * lease by a coordinator whose own requests hang or did so until now. */
 static int64_t allowed_ms(const struct sim *s, size_t vanishes)
 {
     int64_t ms = GROUP_WAIT_MS + PAGE_SLACK_MS + s->refusals * 1200;
@@ -964,7 +984,7 @@ static int64_t allowed_ms(const struct sim *s, size_t vanishes)
         bool good = awake(s, i) && i != vanishes && !n->hangs;
         found = found || good;
         lends = lends || known || n->doubts || (!found && n->hangs);
-        lost = lost || i == vanishes; /* with it who would lend its turn */
+        lost = lost || i == vanishes; /* The lease coordinator is lost with it. */
         if (!found && (!known || mixed || lost))
             ms += PEER_TIMEOUT_MS;
         else if (found && lends && n->hangs && !known)
@@ -1026,7 +1046,7 @@ static void page(struct sim *s, size_t k)
     set_firing(s, FIRST_PAGE + k, false);
 }
 
-/* ---- A seed ---- */
+/* ---- Running one seed ---- */
 
 static void make_senders(struct sim *s)
 {
@@ -1107,7 +1127,7 @@ static bool simulate(uint64_t seed, bool verbose)
     static const char *const kinds[] = {
         [MILD] = "mild", [BROKEN] = "broken", [WILD] = "wild", [TIMED] = "timed"
     };
-    static struct sim sim; /* large */
+    static struct sim sim; /* Too large for the stack. */
     struct sim *s = current = &sim;
     memset(s, 0, sizeof *s);
     s->seed = seed;

@@ -1,14 +1,18 @@
-/* The compactor killed again and again: blocks of several servers in a bucket, rounds that end at a random change of any file, power
- * cuts that forget or tear what was not synced, full disks, days that pass; on files in memory.
+/* Simulates a compactor that is killed repeatedly, on an in-memory file system. The bucket holds
+ * blocks from several servers. Over several simulated days, runs stop at a random file operation,
+ * power failures drop or tear unsynced data, and the disk fills up.
  *
- *     compactor_sim [--seeds N] [--seed S] [--jobs J]
+ *      compactor_sim [--seeds N] [--seed S] [--jobs J]
  *
- * Checked after each death:
- *   kept    every sample that was uploaded is in a whole block
- *   whole   every block with a meta.json can be read to its last chunk
- * and at the end, undisturbed:
- *   once    no sample is there twice, and nothing is left of blocks that were given up
- *   coarse  counts of the downsampled blocks add up to the samples that they stand for */
+ * These checks run after each crash:
+ *
+ * - kept: Every uploaded sample is in a complete block.
+ * - whole: Every block that has a meta.json can be read up to its last chunk.
+ *
+ * These checks run at the end, after runs without faults:
+ *
+ * - once: No sample is stored twice, and nothing remains of abandoned blocks.
+ * - coarse: The counts in the downsampled blocks add up to the number of source samples. */
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -32,12 +36,12 @@ enum { SERVERS_MAX = 3, BLOCKS_MAX = 30, SERIES = 2, POINTS = 6, LIVES_MAX = 12 
 struct sim {
     uint64_t seed;
     bool verbose, replicas;
-    bool forgets; /* the second series of each block may go once it is two days old */
+    bool forgets; /* The second series of each block may be deleted once it is two days old. */
     struct rng rng;
     struct memfs *disk;
     struct bucket *bucket;
     size_t servers, blocks;
-    int64_t times[SAMPLES_MAX]; /* of each sample; its value is its number */
+    int64_t times[SAMPLES_MAX]; /* The timestamp of each sample. A sample's value is its index. */
     size_t samples;
     unsigned seen[SAMPLES_MAX];
     double counted,
@@ -56,7 +60,7 @@ static bool fail(const struct sim *s, const char *what, const char *why)
     return false;
 }
 
-/* ---- what is uploaded ---- */
+/* ---- Uploading blocks ---- */
 
 static bool upload_block(struct sim *s, size_t server, size_t number, struct err *err)
 {
@@ -89,7 +93,7 @@ static bool fill(struct sim *s)
     return true;
 }
 
-/* ---- what can be read ---- */
+/* ---- Checking the bucket ---- */
 
 static bool see_chunk(struct sim *s, int64_t resolution_ms, const struct chunk_bytes *c,
                       struct err *err)
@@ -139,7 +143,7 @@ static bool see_block(struct sim *s, const struct bucket_block *b, struct err *e
     return ok;
 }
 
-/* Of a downsampled block: the samples of the raw one with the same sources. */
+/* Returns the sample count of the raw block that has the same sources as a downsampled block. */
 static double samples_behind(const struct bucket_blocks *all, const struct bucket_block *coarse)
 {
     for (size_t i = 0; i < all->n && coarse->thanos.resolution_ms > 0; i++) {
@@ -157,7 +161,8 @@ static bool may_go(const struct sim *s, size_t sample)
     return s->forgets && sample / POINTS % SERIES == 1;
 }
 
-/* ended: nothing is marked or partial any more, and each sample is there once. */
+/* Checks the bucket. If `ended` is set, no marked or partial block may remain, and each sample must
+ * occur once. */
 static bool check(struct sim *s, bool ended)
 {
     struct bucket_blocks all = { 0 };
@@ -168,9 +173,9 @@ static bool check(struct sim *s, bool ended)
     for (size_t i = 0; ok && i < all.n; i++) {
         const struct bucket_block *b = all.v[i];
         if (b->state == BLOCK_BROKEN ||
-            (ended && (b->state != BLOCK_WHOLE || b->marked[MARK_DELETION])))
+            (ended && (b->state != BLOCK_COMPLETE || b->marked[MARK_DELETION])))
             ok = fail(s, "once", "something is left that should have gone");
-        else if (b->state == BLOCK_WHOLE)
+        else if (b->state == BLOCK_COMPLETE)
             ok = see_block(s, b, &err) || fail(s, "whole", err.text);
         s->stood_for += samples_behind(&all, b);
     }
@@ -182,7 +187,7 @@ static bool check(struct sim *s, bool ended)
     return ok;
 }
 
-/* ---- lives ---- */
+/* ---- Compactor runs ---- */
 
 static bool round_of(struct sim *s, int64_t delay_ms, struct err *err)
 {
@@ -211,13 +216,13 @@ static bool round_of(struct sim *s, int64_t delay_ms, struct err *err)
     struct compactor *c = compactor_new(&o);
     bool ok = compactor_round(c, err);
     matcher_deinit(&second);
-    if (ok && compactor_aside(c))
+    if (ok && compactor_quarantined_count(c))
         ok = err_set(err, ERR_CORRUPT, "a group was set aside");
     compactor_free(c);
     return ok;
 }
 
-/* One process: it may end at any change that it makes, or have its disk full. */
+/* Runs one compactor process, which may stop at any file operation or run out of disk space. */
 static bool live(struct sim *s)
 {
     struct memfs_faults f = { 0 };
@@ -240,13 +245,13 @@ static bool live(struct sim *s)
     if (!ok && err.code == ERR_CORRUPT)
         return fail(s, "whole", err.text);
     if (rng_below(&s->rng, 3) == 0)
-        memfs_write_back(s->disk); /* killed, and the machine lives on */
+        memfs_write_back(s->disk); /* Only the process dies, so its writes survive. */
     memfs_crash(s->disk, rng_below(&s->rng, 2) ? &s->rng : NULL);
     now_ms += (int64_t)rng_below(&s->rng, 30) * HOUR_MS;
     return check(s, false);
 }
 
-/* Undisturbed, with days between: until nothing changes any more. */
+/* Runs the compactor without faults, days apart, until the bucket stops changing. */
 static bool finish(struct sim *s)
 {
     struct err err = { 0 };
@@ -272,7 +277,7 @@ static bool simulate(uint64_t seed, bool verbose)
     s->replicas = rng_below(&s->rng, 2);
     s->forgets = rng_below(&s->rng, 3) == 0;
     s->disk = memfs_new();
-    s->bucket = bucket_in_folder(memfs_fs(s->disk), STR("bucket"));
+    s->bucket = bucket_in_dir(memfs_fs(s->disk), STR("bucket"));
     now_ms = START_MS + BLOCKS_MAX * BLOCK_MS + HOUR_MS;
     bool ok = fill(s);
     for (uint64_t i = 0, lives = 1 + rng_below(&s->rng, LIVES_MAX); ok && i < lives; i++)

@@ -1,17 +1,22 @@
-/* Several replicas of the alert half under one virtual clock: the same alerts reach all of them, log records and claims
- * travel between them late, or not at all, and each has its own way to the receivers.
+/* Simulates several Alertmanager components on one virtual clock. All replicas receive the same
+ * alerts. Notification log records and lease messages are delayed or lost, and each replica has its
+ * own connection to the receivers.
  *
- *     dispatch_peers [--seeds N] [--seed S]
+ *      dispatch_peers [--seeds N] [--seed S]
  *
- * Checked in every schedule:
- *   unsaid   what fires is said within the intervals and the time of the positions, as long as one replica lives whose
- *            way out works, whatever the network loses
- * and in calm ones (nothing is lost, nobody dies, no partition):
- *   twice    no state is said by two replicas
- *   together no two attempts for one log entry are in flight at once for longer than a message travels
- *   idle     after a failure somebody tries again by the first back-offs, however the replicas' timers lie to each other
+ * This check applies to every run:
  *
- * A schedule is its seed. Prints seed=0x… first; on failure how to replay it. */
+ * - unsaid: A firing alert is notified within the route's intervals plus the peer waits, regardless
+ *   of packet loss, as long as one running replica can reach the receiver.
+ *
+ * These checks apply to runs without loss, crashes or partitions:
+ *
+ * - twice: No two replicas notify the same state.
+ * - together: Two attempts for one log entry overlap by at most one message delay.
+ * - idle: After a failure, some replica retries within the first backoffs, however the replicas'
+ *   timers are aligned.
+ *
+ * The seed determines the whole run. The program prints it and, on failure, how to replay it. */
 #include "base/mem.h"
 #include "base/num.h"
 #include "lib/alert_fixture.h"
@@ -31,9 +36,9 @@ struct node {
     struct sim *sim;
     size_t index;
     struct alert_world w;
-    bool up, broken; /* broken: its way to the receivers */
-    size_t seen;     /* of w.sent */
-    size_t answered; /* all before are */
+    bool up, broken; /* A broken replica cannot reach the receivers. */
+    size_t seen;     /* Index into w.sent. */
+    size_t answered; /* All attempts before this index have a response. */
 };
 struct flight { /* attempts in flight for one key */
     struct str key;
@@ -43,7 +48,7 @@ struct flight { /* attempts in flight for one key */
         said_firing; /* the last state that was accepted: alerts that fired in it, as bits of the world */
     bool said;
     int64_t said_ms, failed_ms;
-    size_t fails; /* in a row */
+    size_t fails; /* Consecutive failures. */
 };
 struct sim {
     struct rng rng;
@@ -55,9 +60,9 @@ struct sim {
     size_t messages_count, messages_capacity;
     struct arena arena;
     int loss_percent;
-    bool parted; /* node 0 from the rest */
+    bool parted; /* Node 0 is partitioned from the others. */
     bool receiver_down;
-    int64_t since_ms; /* of the last change that may delay */
+    int64_t since_ms; /* The time of the last change that can delay a notification. */
     struct flight keys[KEYS_MAX];
     size_t keys_count;
     bool firing[ALERTS_MAX];
@@ -126,25 +131,25 @@ static void deliver(struct sim *s, const struct message *m)
     if (!n->up)
         return;
     if (m->is_claim) {
-        struct claim_message claim;
-        struct claim_reader r;
-        for (claim_reader_init(&r, m->bytes); claim_reader_next(&r, &claim);)
-            alert_world_step(&n->w, &(struct dispatch_event){ .kind = DISPATCH_CLAIMS,
-                                                              .claims = &claim,
-                                                              .claims_count = 1 });
+        struct lease_message claim;
+        struct lease_reader r;
+        for (lease_reader_init(&r, m->bytes); lease_reader_next(&r, &claim);)
+            alert_world_step(&n->w, &(struct dispatch_event){ .kind = DISPATCH_LEASES,
+                                                              .leases = &claim,
+                                                              .leases_count = 1 });
         return;
     }
-    struct replica r = nflog_replica(n->w.log);
+    struct replicated_state r = nflog_replica(n->w.log);
     (void)r.merge(n->w.log, alert_world_wall(&n->w), m->bytes, SIZE_MAX, NULL, NULL);
     alert_world_step(&n->w, NULL);
 }
 
-/* What push/pull does: everybody's log to everybody, if the network lets it. */
+/* Simulates push/pull by sending each replica's log to every reachable replica. */
 static void repair(struct sim *s)
 {
     for (size_t from = 0; from < s->nodes_count; from++) {
         struct buf all = { 0 };
-        struct replica r = nflog_replica(s->nodes[from].w.log);
+        struct replicated_state r = nflog_replica(s->nodes[from].w.log);
         replica_encode_all(&r, &all);
         for (size_t to = 0; to < s->nodes_count; to++)
             if (to != from && s->nodes[from].up && s->nodes[to].up &&
@@ -157,15 +162,15 @@ static void repair(struct sim *s)
 static void tell_members(struct sim *s)
 {
     for (size_t i = 0; i < s->nodes_count; i++) {
-        struct claim_member v[NODES_MAX];
-        struct claim_members m = { v, 0, 0 };
+        struct lease_member v[NODES_MAX];
+        struct lease_members m = { v, 0, 0 };
         for (size_t k = 0; k < s->nodes_count; k++) {
             bool seen = s->nodes[k].up && !(s->parted && (i == 0) != (k == 0));
             if (!seen && k != i)
                 continue;
             if (k == i)
                 m.self = m.n;
-            v[m.n++] = (struct claim_member){ names[k], true, false };
+            v[m.n++] = (struct lease_member){ names[k], true, false };
         }
         if (s->nodes[i].up)
             alert_world_peers(&s->nodes[i].w, &m, true);
@@ -175,7 +180,7 @@ static void tell_members(struct sim *s)
 
 /* ---- Receivers ---- */
 
-static enum send_verdict answer(void *arg, struct alert_world_sent *sent, int64_t *delay_ms)
+static enum send_outcome answer(void *arg, struct alert_world_sent *sent, int64_t *delay_ms)
 {
     struct node *n = arg;
     (void)sent;
@@ -202,8 +207,9 @@ static void begin_flight(struct sim *s, const struct alert_world_sent *a)
         return;
     if (++f->count == 2)
         f->together_since_ms = now_ms(s);
-    /* The first six back-offs of one node end 5.7 s after the attempt at the latest. A flush that began before the last
-     * success may be further on. */
+
+    /* A node's first six backoffs end at most 5.7 s after the attempt. A flush that started before
+     * the last success may already use longer ones. */
     bool fresh = now_ms(s) - f->said_ms > 120000;
     if (s->calm && fresh && f->fails && f->fails <= 3 && f->count == 1 &&
         now_ms(s) - f->failed_ms > 6500 &&
@@ -308,7 +314,7 @@ static void run(struct sim *s, int64_t ms)
     }
 }
 
-/* ---- What happens ---- */
+/* ---- Events and faults ---- */
 
 static void configure(struct node *n)
 {
@@ -337,7 +343,7 @@ static void toggle(struct sim *s, size_t i)
     s->since_ms = now_ms(s);
 }
 
-/* A node dies with all that it has in flight, or comes back with an empty memory but for its log. */
+/* Kills a node and its in-flight attempts, or restarts it with only its notification log. */
 static void flip_node(struct sim *s, size_t i)
 {
     struct node *n = &s->nodes[i];
@@ -393,7 +399,7 @@ static void act(struct sim *s)
         disturb(s);
 }
 
-/* All that fires must have been said when nothing has changed for long. */
+/* Checks that every firing alert was notified once nothing has changed for long enough. */
 static void check_said(struct sim *s)
 {
     int64_t bound_ms = 5000 + 2 * (60000 + 4 * 15000) + 130000;
@@ -416,7 +422,7 @@ static void check_said(struct sim *s)
 
 static bool simulate(uint64_t seed, bool verbose)
 {
-    static struct sim sim; /* large */
+    static struct sim sim; /* Too large for the stack. */
     struct sim *s = &sim;
     memset(s, 0, sizeof *s);
     s->seed = seed;

@@ -1,16 +1,20 @@
-/* Dispatch under a virtual clock and random schedules: alerts that fire, are re-sent, resolve and return; silences; an
- * inhibition rule; receivers that break for a while or refuse; reloads of the configuration; restarts of the process.
+/* Simulates the dispatcher on a virtual clock. Alerts fire, are resent, resolve and fire again. A
+ * run also includes silences, an inhibition rule, receivers that fail temporarily or reject
+ * requests, configuration reloads and process restarts.
  *
- *     dispatch_sim [--seeds N] [--seed S]
+ *      dispatch_sim [--seeds N] [--seed S]
  *
- * Checked all along:
- *   twice      an attempt says something that the receiver has not been told: by the table of the log, held against what
- *              the receiver has accepted so far; and no two attempts for one log entry are in flight at once
- *   false      nothing is said to be resolved that its sender still fires
- *   unsaid     what fires, is not muted and has a healthy receiver has been said within the route's intervals
- *   unresolved what has been resolved for long, and was never muted meanwhile, has been said to be
+ * These checks run continuously:
  *
- * A schedule is its seed. Prints seed=0x… first; on failure how to replay it. */
+ * - twice: Every attempt is justified by the deduplication rules, applied to what the receiver has
+ *   accepted so far. No two attempts for one log entry are in flight at once.
+ * - false: An alert is not notified as resolved while its sender still fires it.
+ * - unsaid: A firing alert that is not muted and has a healthy receiver is notified within the
+ *   route's intervals.
+ * - unresolved: An alert that resolved long ago, and has not been muted since, was notified as
+ *   resolved.
+ *
+ * The seed determines the whole run. The program prints it and, on failure, how to replay it. */
 #include "base/num.h"
 #include "lib/alert_fixture.h"
 #include "lib/silence_match.h"
@@ -25,26 +29,26 @@ enum {
     KEYS_MAX = 4096,
     STEP_MS = 1000,
     RESEND_MS = 60000,
-    LIFE_MS = 240000, /* what a sender adds to each re-send */
+    LIFE_MS = 240000, /* Each resend sets the end time this far ahead. */
 };
 
-struct sender { /* one alert, as its sender sees it */
+struct sender { /* One alert, as its sender sees it. */
     char labels[96];
     struct labels set;
     uint64_t hash;
     bool firing, ever;
-    int64_t since_ms;  /* of the present state */
-    int64_t sent_ms;   /* the last re-send */
-    int64_t end_ms;    /* what the last re-send said */
-    int64_t lapsed_ms; /* the last re-send that came too late (after a restart) */
-    int64_t muted_ms;  /* last seen muted, or not seen at all (the process was down) */
+    int64_t since_ms;  /* The start of the current state. */
+    int64_t sent_ms;   /* The time of the last resend. */
+    int64_t end_ms;    /* The end time in the last resend. */
+    int64_t lapsed_ms; /* The last resend that arrived too late because of a restart. */
+    int64_t muted_ms;  /* The last time when the alert was muted or the process was down. */
 };
-struct told { /* what a receiver has accepted under one log key */
+struct told { /* What a receiver has accepted for one notification log key. */
     struct str key;
     const struct alert_world_sent *last;
     size_t last_index;
     bool any;
-    bool unknown; /* whether the last attempt was accepted: the process died over it */
+    bool unknown; /* The process died during the last attempt, so its outcome is unknown. */
     size_t in_flight;
 };
 struct sim {
@@ -60,8 +64,8 @@ struct sim {
     bool send_resolved[RECEIVERS];
     struct told told[KEYS_MAX];
     size_t told_count;
-    size_t checked; /* of w.sent */
-    size_t oldest;  /* of w.sent, not answered yet */
+    size_t checked; /* Index into w.sent. */
+    size_t oldest;  /* The first entry of w.sent without a response. */
     int64_t configured_ms, stopped_ms, restarted_ms;
     bool inhibits;
     int64_t repeat_ms;
@@ -131,14 +135,14 @@ static void configure(struct sim *s)
     buf_deinit(&b);
 }
 
-/* ---- What receivers hear ---- */
+/* ---- Receivers ---- */
 
 static size_t receiver_number(struct str name)
 {
     return (size_t)(name.p[1] - '0');
 }
 
-static enum send_verdict answer(void *arg, struct alert_world_sent *sent, int64_t *delay_ms)
+static enum send_outcome answer(void *arg, struct alert_world_sent *sent, int64_t *delay_ms)
 {
     struct sim *s = arg;
     size_t r = receiver_number(sent->receiver);
@@ -176,7 +180,8 @@ static bool is_subset(const uint64_t *a, size_t a_count, const uint64_t *b, size
     return true;
 }
 
-/* A receiver that is not told of resolutions may be told again of what fires, if anything in the group changed. */
+/* Returns true if any alert changed since at_ms. A receiver without send_resolved may then be
+ * notified of the firing alerts again. */
 static bool anything_changed_since(const struct sim *s, int64_t at_ms)
 {
     for (size_t i = 0; i < s->senders_count; i++)
@@ -186,7 +191,8 @@ static bool anything_changed_since(const struct sim *s, int64_t at_ms)
     return false;
 }
 
-/* By what its sender said lately (a retry repeats an older view), the alert fires: its end is ahead, or fell into the time when the process was down. */
+/* Returns true if the sender's recent updates imply that the alert fires: its end time is in the
+ * future or passed while the process was down. A retry repeats an older state. */
 static bool must_fire(const struct sim *s, const struct sender *x, int64_t at_ms)
 {
     bool ahead = x->end_ms > at_ms;
@@ -225,14 +231,14 @@ static void check_attempt(struct sim *s, const struct alert_world_sent *a)
     }
 }
 
-/* Takes notice of what was attempted and answered since the last look. */
+/* Processes the attempts and responses since the last call. */
 static void observe(struct sim *s)
 {
     for (; s->checked < s->w.sent_count; s->checked++)
         check_attempt(s, &s->w.sent[s->checked]);
 }
 
-static const size_t SEEN = SIZE_MAX; /* in data_count, which is not used here */
+static const size_t SEEN = SIZE_MAX; /* Stored in data_count, which is otherwise unused here. */
 
 static void observe_answers(struct sim *s)
 {
@@ -255,7 +261,7 @@ static void observe_answers(struct sim *s)
     }
 }
 
-/* One millisecond of the clock at a time would be slow: run to the next answer or attempt instead. */
+/* Advances the clock by ms. For speed, it jumps to the next response or attempt. */
 static void run(struct sim *s, int64_t ms)
 {
     mono_ms end = mono_add(s->w.now, ms);
@@ -275,7 +281,7 @@ static void run(struct sim *s, int64_t ms)
     }
 }
 
-/* ---- What is expected ---- */
+/* ---- Checks ---- */
 
 static bool is_muted_now(struct sim *s, const struct sender *x)
 {
@@ -320,7 +326,8 @@ static void check_said(struct sim *s, const struct sender *x, const struct route
                                  s->w.sent[t->last_index].firing_count);
     if (x->firing && !said_firing)
         fail(s, "unsaid", buf_view(&key));
-    /* A flush that finds it resolved and muted takes it out of the group without a word: upstream's way. */
+
+    /* As in Alertmanager, a flush removes a resolved and muted alert without a notification. */
     bool muted_since = said_firing && x->muted_ms >= s->w.sent[t->last_index].at_ms;
     if (!x->firing && said_firing && !muted_since && s->send_resolved[number])
         fail(s, "unresolved", buf_view(&key));
@@ -343,7 +350,7 @@ static void check_all_said(struct sim *s)
     }
 }
 
-/* ---- What happens ---- */
+/* ---- Events and faults ---- */
 
 static void send(struct sim *s, struct sender *x)
 {
@@ -384,7 +391,9 @@ static void restart(struct sim *s)
     struct buf timers = { 0 };
     size_t cursor = 0;
     dispatch_snapshot_timers(s->w.d, s->w.now, alert_world_wall(&s->w), &cursor, SIZE_MAX, &timers);
-    /* What is in flight when a process dies may or may not have been accepted: the receiver's word counts. */
+
+    /* An attempt in flight during a crash may or may not have been accepted. The receiver's record
+     * decides. */
     for (size_t i = 0; i < s->w.pending_count; i++) {
         struct alert_world_sent *a = &s->w.sent[s->w.pending[i].sent];
         struct told *t = told_of(s, a);
@@ -414,7 +423,7 @@ static void restart(struct sim *s)
     buf_deinit(&timers);
     alert_world_peers(&s->w, NULL, true);
     configure(s);
-    for (size_t i = 0; i < s->senders_count; i++) /* senders come back within a minute */
+    for (size_t i = 0; i < s->senders_count; i++) /* Senders resend within a minute. */
         s->senders[i].sent_ms = now_ms(s) - (int64_t)rng_below(&s->rng, RESEND_MS);
 }
 
@@ -499,7 +508,7 @@ static void tick(struct sim *s, bool calm)
 
 static bool simulate(uint64_t seed, bool verbose)
 {
-    static struct sim sim; /* large */
+    static struct sim sim; /* Too large for the stack. */
     struct sim *s = &sim;
     memset(s, 0, sizeof *s);
     s->seed = seed;

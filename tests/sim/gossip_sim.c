@@ -1,13 +1,19 @@
-/* Meshes under a seed: nodes join, networks lose, delay, double, reorder and split, clocks disagree, nodes stall, die,
- * come back, leave. At the end the network heals, and then
- *   - every node that is up lists exactly the nodes that are up, and
- *   - every record that any of them holds, each of them holds: in particular every record that a node of them broadcast;
- * and from then on, while it stays calm,
- *   - nobody is taken for dead, and what one says is heard by all within a second;
- *   - a node that dies is found out by all.
+/* Simulates gossip clusters. Nodes join, stall, crash, restart and leave. The network loses,
+ * delays, duplicates and reorders packets and partitions, and clocks are skewed. After the faults
+ * end, the simulation checks these properties:
  *
- * gossip_sim --nodes N --seeds K [--seed S]    K seeds from S on (or from a random place); prints the first seed at once
- * gossip_sim --table                           rounds and bytes until one record is everywhere, by size of the mesh */
+ * - Every running node lists exactly the running nodes.
+ * - All running nodes hold the same records, including every record that one of them broadcast.
+ * - While there are no faults, no node is declared dead, and a broadcast reaches all nodes within
+ *   one second.
+ * - All nodes detect a node that crashes.
+ *
+ *      gossip_sim --nodes N --seeds K [--seed S]
+ *      gossip_sim --table
+ *
+ * The first form runs K seeds, starting at S or at a random seed, and prints the first seed
+ * immediately. The second form prints, for each cluster size, the rounds and bytes needed to
+ * deliver one record to all nodes. */
 #include "lib/gossip_fixture.h"
 
 #include "base/crypto/aead.h"
@@ -23,7 +29,7 @@ struct run {
     size_t nodes;
     unsigned records;
     unsigned generations[64];
-    bool upstream; /* some nodes speak as upstream does */
+    bool upstream; /* Some nodes behave like Alertmanager. */
 };
 
 static void random_record(struct run *r, size_t node)
@@ -49,11 +55,11 @@ static void split(struct run *r)
     for (size_t a = 0; a < r->nodes; a++)
         for (size_t b = 0; b < r->nodes; b++) {
             bool apart = ((side >> a) & 1) != ((side >> b) & 1);
-            if (kind == 0 && apart) /* two halves */
+            if (kind == 0 && apart) /* Split into two halves. */
                 world_cut(r->world, a, b, true);
-            else if (kind == 1 && apart && a < b) /* deaf in one direction */
+            else if (kind == 1 && apart && a < b) /* Block one direction only. */
                 world_cut(r->world, a, b, true);
-            else if (kind == 2 && a != b && rng_below(rng, 4) == 0) /* holes anywhere */
+            else if (kind == 2 && a != b && rng_below(rng, 4) == 0) /* Block random links. */
                 world_cut(r->world, a, b, true);
         }
 }
@@ -95,7 +101,7 @@ static void trouble(struct run *r)
     }
 }
 
-static unsigned departures; /* of members that are up, since it was last set to 0 */
+static unsigned departures; /* Counts running members reported as gone since the last reset. */
 
 static void on_member(void *arg, struct world *w, size_t node, const struct gossip_effect *e)
 {
@@ -128,7 +134,7 @@ static struct {
 #define DEATH_MS                                                                                   \
     60000 /* a round of probes, the longest suspicion of a small mesh (24 s), and what health adds */
 
-/* What must hold once all agree. NULL, or what does not. */
+/* Checks the properties of a converged cluster. Returns NULL, or a description of the violation. */
 static const char *check_calm(struct run *r)
 {
     struct world *w = r->world;
@@ -142,7 +148,7 @@ static const char *check_calm(struct run *r)
     world_run(w, r->upstream ? BEHIND_MS : HEARD_MS);
     if (!world_sets_agree(r->sets, w))
         return "a record is not heard in time";
-    world_run(w, 30000); /* those who doubt their own health come to rest */
+    world_run(w, 30000); /* Let the nodes' local health scores recover. */
     departures = 0;
     world_run(w, CALM_MS);
     if (departures > 0)
@@ -155,7 +161,7 @@ static const char *check_calm(struct run *r)
     return NULL;
 }
 
-/* Prints why on failure. */
+/* Runs one seed. On failure, prints the reason and returns false. */
 static bool run_seed(uint64_t seed, size_t nodes)
 {
     struct rng pick;
@@ -191,7 +197,9 @@ static bool run_seed(uint64_t seed, size_t nodes)
     for (size_t i = 0; i < nodes; i++)
         if (world_is_up(r.world, i))
             random_record(&r, i);
-    /* Detection of the last deaths (24 s at most), reaping (30 s and a round of probes), reconnects (10 s), push/pull. */
+
+    /* Allow time for failure detection (at most 24 s), reaping (30 s plus a round of probes),
+     * reconnects (10 s) and push/pull. */
     int64_t calm = world_now(r.world);
     bool ok = world_run_until(r.world, 400000, 500, settled, &r);
     calm = world_now(r.world) - calm;
@@ -218,7 +226,7 @@ static bool run_seed(uint64_t seed, size_t nodes)
     return ok;
 }
 
-/* ---- the table ------------------------------------------------------------------------------------------------------------- */
+/* ---- Propagation table ---- */
 
 struct spread {
     struct world_sets *sets;
@@ -245,7 +253,7 @@ static void table_row(size_t nodes, unsigned loss_permille)
         .loss_permille = loss_permille,
         .delay_min_ms = 1,
         .delay_max_ms = 5,
-        .probe_interval_ms = 3600 * 1000, /* nothing but the record is on the wire */
+        .probe_interval_ms = 3600 * 1000, /* Keeps probes out of the measured traffic. */
         .pushpull_interval_ms = 3600 * 1000,
         .app = world_sets_app(s.sets),
     };

@@ -1,14 +1,16 @@
-/* Rules over the TSDB against the same queries asked the plain way. Between a rule and its samples much is spared: reads that rules
- * share, parts that a query says twice, hints, selections and samples that the head keeps from turn to turn. None of it may show.
+/* Compares rule evaluation on the TSDB with the same queries run without optimizations. Rules share
+ * reads, reuse repeated subexpressions, pass hints, and use the selections and samples that the
+ * head caches between evaluations. None of this may change a result.
  *
- *     rules_sim [--seeds N] [--seed S] [--jobs J]
+ *      rules_sim [--seeds N] [--seed S] [--jobs J]
  *
- * A seed makes a group of random rules over a few selectors, and runs it while series come and go, pause, change their type, get
- * samples late, are deleted and move into blocks. As each rule's query ends it is asked again of a storage that knows no short cut.
+ * A seed generates a group of random rules over a few selectors. The group runs while series
+ * appear, disappear, pause, change type, get late samples, are deleted and move into blocks. After
+ * each rule's query, the query is repeated on a storage without optimizations. The checks are:
  *
- * Checked:
- *   fails    both fail, or neither
- *   same     after the turn the rule's series are what the plain query found, bit by bit, and all others are stale */
+ * - fails: Either both queries fail or neither does.
+ * - same: After the evaluation, the rule's series equal the reference result bit for bit, and all
+ *   its other series are stale. */
 #include "base/log.h"
 #include "base/mem.h"
 #include "lib/memfs.h"
@@ -79,7 +81,7 @@ static void must(bool ok, const struct err *err)
     exit(1);
 }
 
-/* ---- the plain way: all times, no hints, matchers that were never seen, no series' memory used again ---- */
+/* ---- Reference storage: full time range, no hints, no cached matchers, no buffer reuse ---- */
 
 struct plain_querier {
     struct querier base, *inner;
@@ -130,7 +132,7 @@ static bool plain_querier(struct storage *st, struct arena *a, int64_t mint, int
     return storage_querier(tsdb_storage(q->sim->db), a, INT64_MIN, INT64_MAX, &q->inner, err);
 }
 
-/* A line for each series, without its name; sorted. */
+/* Writes one line for each series, sorted and without the metric name. */
 static void write_result(struct buf *out, struct promql_result *r)
 {
     struct str *lines = arena_alloc_array(&r->arena, r->n + 1, sizeof *lines);
@@ -177,7 +179,7 @@ static void ask_plainly(struct sim *s, const struct promql_expr *e, int64_t t, s
     promql_result_free(r);
 }
 
-/* ---- rules: few selectors and places, so that they meet in many guises ---- */
+/* ---- Rules, built from few selectors and offsets so that they often share reads ---- */
 
 static void choose_selectors(struct sim *s)
 {
@@ -279,7 +281,7 @@ static void on_report(void *arg, const struct rule_report *r)
 {
     struct sim *s = arg;
     struct answer *expected = &s->expected[r->index];
-    if (r->what) { /* as when two series differ by their names only */
+    if (r->what) { /* For example, two series differ only in their names. */
         expected->ok = false;
         return;
     }
@@ -319,7 +321,8 @@ static void make_sources(struct sim *s)
     }
 }
 
-/* What a series has at a time depends on nothing else: which of two samples of one time is given is left open. */
+/* Appends a sample whose value depends only on the series and time, because it is unspecified which
+ * of two samples with one timestamp is returned. */
 static void put(struct sim *s, struct appender *a, size_t i, int64_t t, bool stale)
 {
     static const struct histogram_span span = { 0, 2 };
@@ -336,7 +339,8 @@ static void put(struct sim *s, struct appender *a, size_t i, int64_t t, bool sta
         (void)append_sample(a, &x->ref, &ls, t, stale ? stale_nan() : v);
 }
 
-/* Late samples have odd times, so that none meets a stale marker. */
+/* Appends one scrape. Late samples have odd timestamps, so they never collide with a staleness
+ * marker. */
 static void scrape(struct sim *s, int64_t t, bool with_late)
 {
     struct appender *a;
@@ -354,7 +358,8 @@ static void scrape(struct sim *s, int64_t t, bool with_late)
     must(append_commit(a, &err), &err);
 }
 
-/* Never of what rules wrote: without its stale marker a result would be back. */
+/* Deletes random samples, but never rule output: deleting a staleness marker would make an old
+ * result visible again. */
 static void delete_some(struct sim *s)
 {
     struct matcher m = { .op = MATCH_EQ,
@@ -370,10 +375,10 @@ static void run_turns(struct sim *s, bool verbose)
     const int64_t query_offset_ms = one_in(s, 3) ? 15 * SECOND : 0,
                   phase = one_in(s, 2) ? 0 : 2 * below(s, 2000);
     const bool with_late = one_in(s, 2), with_deletions = one_in(s, 4);
-    const struct rule_world w = { .storage = tsdb_storage(s->db),
-                                  .query = { .lookback_ms = LOOKBACK, .features = FEATURES },
-                                  .arg = s,
-                                  .report = on_report };
+    const struct rule_env w = { .storage = tsdb_storage(s->db),
+                                .query = { .lookback_ms = LOOKBACK, .features = FEATURES },
+                                .arg = s,
+                                .report = on_report };
     struct rule_group *g = make_group(s, query_offset_ms, verbose);
     for (s->now = BEGIN + phase; s->now < BEGIN + TURNS * INTERVAL && !s->failed;
          s->now += INTERVAL) {
@@ -382,7 +387,7 @@ static void run_turns(struct sim *s, bool verbose)
         scrape(s, s->now - (one_in(s, 3) ? 2 * below(s, 1000) : 0), with_late);
         rule_group_evaluate(
             g, &w,
-            &(struct rule_turn){ .at = s->now * RULE_NS_PER_MS, .now = s->now * RULE_NS_PER_MS });
+            &(struct rule_tick){ .at = s->now * RULE_NS_PER_MS, .now = s->now * RULE_NS_PER_MS });
         compare(s, s->now - query_offset_ms);
         if (with_deletions && one_in(s, 15))
             delete_some(s);

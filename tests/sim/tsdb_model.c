@@ -1,22 +1,25 @@
-/* The TSDB against a model that is too simple to be wrong: random batches in order and out of order, floats and
- * histograms, queries, deletions, maintenance, damage, full disks, clean stops, kills and power cuts, on files in memory.
+/* Compares the TSDB with a simple reference model, on an in-memory file system. A run mixes random
+ * in-order and out-of-order batches of floats and histograms, queries, deletions, maintenance, file
+ * corruption, full disks, clean shutdowns, kills and power failures.
  *
- *     tsdb_model [--seeds N] [--seed S] [--ops N] [--cuts] [--trace]
+ *      tsdb_model [--seeds N] [--seed S] [--ops N] [--cuts] [--trace]
  *
- * With --cuts a seed is a short scenario that is run once for every write, sync, rename and the like that it makes, and
- * stops dead at that one: by turns the process was killed, or the power went.
+ * With --cuts, a seed is a short scenario that is repeated once for each modifying file operation
+ * and stops at that operation. The stop alternates between a kill and a power failure. The checks
+ * are:
  *
- * Checked:
- *   kept     after a kill every sample of a commit that returned is there; after a power cut what is there was written
- *   bits     every value is one that was given for that series and time
- *   cut      an open querier sees what was committed when it was opened, whatever happened since
- *   starts   the store opens after whatever was done to it, and its data is the same after a clean stop
- *   memory   it opens, runs and stops without a leak or a bad access (built with ASan)
+ * - kept: After a kill, every committed sample is present. After a power failure, every sample that
+ *   is present was written.
+ * - bits: Every value was appended for that series and timestamp.
+ * - cut: An open querier sees what was committed when it was opened, regardless of later changes.
+ * - starts: The TSDB opens after any fault, and a clean shutdown does not change its data.
+ * - memory: There are no leaks or invalid accesses in a build with AddressSanitizer.
  *
- * Where upstream leaves room the model does, too: of samples with the same time in order and out of order one is given;
- * a sample at or before the newest of a series without an open chunk may be dropped.
+ * The model allows what Prometheus leaves unspecified. If an in-order and an out-of-order sample
+ * have the same timestamp, either may be returned. If a series has no open chunk, a sample at or
+ * before its newest timestamp may be dropped.
  *
- * A schedule is its seed. Prints seed=0x… first; on failure how to replay it. */
+ * The seed determines the whole run. The program prints it and, on failure, how to replay it. */
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/num.h"
@@ -46,24 +49,24 @@ enum {
 
 struct point {
     int64_t t;
-    double values[VALUES_MAX]; /* any of them may be given */
+    double values[VALUES_MAX]; /* A query may return any of these. */
     size_t values_n;
-    bool more; /* than are kept here: anything may be given */
-    bool must; /* it has to be there */
-    bool gone; /* deleted: it must not be there, unless `may` */
+    bool more; /* There were more values than fit, so any value is allowed. */
+    bool must; /* The sample must be present. */
+    bool gone; /* The sample was deleted and must be absent, unless `may` is set. */
     bool may;
-    bool late; /* came out of order: no part of a querier's cut */
+    bool late; /* The sample was out of order, so query isolation does not apply. */
 };
 struct model_series {
-    struct point *v; /* by time */
+    struct point *v; /* Sorted by time. */
     size_t n, capacity;
     bool has_last;
-    int64_t last; /* newest in order */
+    int64_t last; /* The newest in-order timestamp. */
     bool
         surely_open; /* it has an open chunk: nothing that could take it away happened since the last append */
     int64_t deleted_to; /* out-of-order samples at or before it may vanish under a tombstone */
 };
-struct view { /* an open querier and the model of its moment */
+struct view { /* An open querier and a copy of the model from when it was opened. */
     struct querier *q;
     struct arena arena;
     struct model_series then[SERIES];
@@ -83,7 +86,7 @@ struct sim {
     bool ooo;
     struct view views[VIEWS_MAX];
     uint64_t power_cuts, kills, checks;
-    uint64_t stop_at; /* the machine stops at this change of files; 0: it does not */
+    uint64_t stop_at; /* The file system stops at this operation; 0 means never. */
 };
 
 static bool trace;
@@ -109,7 +112,8 @@ static bool stopped(const struct sim *s)
     return s->stop_at && memfs_ops(s->m) >= s->stop_at;
 }
 
-/* Retention is reckoned from the end of the newest block, which with late samples may end a block from now. */
+/* Returns the oldest time that is checked. Retention counts from the end of the newest block, which
+ * late samples can move one block past the current time. */
 static int64_t horizon(const struct sim *s)
 {
     return s->now - RETENTION + 2 * BLOCK;
@@ -230,7 +234,8 @@ static void compare_point(struct sim *s, size_t k, const struct model_series *m,
         fail(s, "series %zu has a sample at %lld that was deleted", k, (long long)t);
 }
 
-/* All of c, which was read from [mint, maxt], against the model. After a power cut less may be there, and what was deleted. */
+/* Compares c, read from [mint, maxt], with the model. After a power failure, samples may be missing
+ * and deleted samples may reappear. */
 static void compare_series(struct sim *s, size_t k, const struct model_series *m,
                            const struct columns *c, int64_t mint, int64_t maxt, bool after_cut)
 {
@@ -324,7 +329,7 @@ static void check_range(struct sim *s, int64_t mint, int64_t maxt, bool after_cu
     arena_deinit(&a);
 }
 
-/* Takes over what is there: after a power cut the model knows no better. */
+/* Resets the model to the TSDB's contents, which it cannot predict after a power failure. */
 static void rebase(struct sim *s)
 {
     struct arena a;
@@ -338,7 +343,7 @@ static void rebase(struct sim *s)
         struct model_series *m = &s->series[k];
         for (size_t i = 0; i < m->n; i++) {
             m->v[i].must = false;
-            m->v[i].may = true; /* chunks and logs that come back later may show it */
+            m->v[i].may = true; /* Chunks and logs that are recovered later may contain it. */
         }
         m->has_last = m->n > 0;
     }
@@ -375,7 +380,7 @@ static enum append_status give(struct sim *s, struct appender *a, const struct g
     struct labels ls = { s->labels[g->k], 3 };
     if (g->k < HISTOGRAMS_FROM)
         return append_sample(a, &s->refs[g->k], &ls, g->t, g->v);
-    if (is_stale_nan(g->v)) /* as scrapes mark the end of any series */
+    if (is_stale_nan(g->v)) /* Scrapes use a float staleness marker for every type of series. */
         return append_sample(a, &s->refs[g->k], &ls, g->t, g->v);
     int64_t delta = (int64_t)g->v;
     double count = g->v;
@@ -396,7 +401,7 @@ static enum append_status give(struct sim *s, struct appender *a, const struct g
     return append_histogram(a, &s->refs[g->k], &ls, g->t, &h, NULL);
 }
 
-/* What a commit does with a sample whose status was OK. */
+/* Updates the model for a committed sample whose append succeeded. */
 static void expect(struct sim *s, const struct given *g)
 {
     struct model_series *m = &s->series[g->k];
@@ -409,7 +414,8 @@ static void expect(struct sim *s, const struct given *g)
         }
         give_value(p, g->v);
         p->must = true;
-        /* Below the head's lowest time it goes out of order. */
+
+        /* A sample below the head's minimum time is stored out of order. */
         p->late = g->t < s->now + MINUTE_MS - BLOCK / 2 || g->t < s->settled;
         m->has_last = true;
         m->last = g->t;
@@ -417,7 +423,7 @@ static void expect(struct sim *s, const struct given *g)
         return;
     }
     if (g->t == m->last) {
-        if (!p->must) { /* its time came out of order, or is unsure */
+        if (!p->must) { /* The existing sample is out of order or uncertain. */
             give_value(p, g->v);
             p->may = true;
         }
@@ -426,7 +432,8 @@ static void expect(struct sim *s, const struct given *g)
     bool fresh = !p->must && !p->may;
     p->late = true;
     give_value(p, g->v);
-    /* The window is reckoned from the head's newest time, which may be a little ahead of now. */
+
+    /* The window counts from the head's newest time, which may be slightly ahead of now. */
     bool taken = s->ooo && g->t >= s->now + MINUTE_MS - WINDOW;
     if (fresh && taken && m->surely_open && g->t > m->deleted_to && !p->gone)
         p->must = true;
@@ -484,7 +491,7 @@ static void op_append(struct sim *s, bool may_fail)
         const struct point *p = point_at(&s->series[given[i].k], given[i].t, false);
         bool had = p && p->must;
         expect(s, &given[i]);
-        if (stopped(s) && !had) /* it was taken, or written, or neither */
+        if (stopped(s) && !had) /* The sample may have been accepted, written, or neither. */
             unsure(point_at(&s->series[given[i].k], given[i].t, true));
     }
 }
@@ -540,8 +547,9 @@ static void op_open_view(struct sim *s)
     v->open = true;
 }
 
-/* Out-of-order samples are not part of the cut: what came later may show. Times that were not known then, below the newest
- * of then, are therefore unsure. */
+/* Checks an open querier. Isolation does not cover out-of-order samples, so later ones may be
+ * visible. Timestamps that were unknown at open and lie below the newest one at that time are
+ * therefore uncertain. */
 static void op_check_view(struct sim *s)
 {
     struct view *v = &s->views[rng_below(&s->rng, VIEWS_MAX)];
@@ -553,13 +561,15 @@ static void op_check_view(struct sim *s)
             struct point *p = point_at(then, now->v[i].t, false);
             if (!p && (!then->has_last || now->v[i].t > then->last) && !now->v[i].may &&
                 !now->v[i].late)
-                continue; /* in order and later: it must not show */
+                continue; /* A later in-order sample must not be visible. */
             if (!p)
                 p = point_at(then, now->v[i].t, true);
             for (size_t x = 0; x < now->v[i].values_n; x++)
                 give_value(p, now->v[i].values[x]);
             p->may |= now->v[i].may || !p->must;
-            if (now->v[i].gone || !now->v[i].must) { /* deletion is not part of the cut either */
+
+            /* Isolation does not cover deletions either. */
+            if (now->v[i].gone || !now->v[i].must) {
                 p->must = false;
                 p->may = true;
             }
@@ -593,7 +603,9 @@ static void op_delete(struct sim *s)
             struct point *p = &m->v[x];
             p->gone = true;
             p->must = false;
-            /* Out-of-order data of the head is not deleted; what is not the series' in-order past may be such. */
+
+            /* Deletion does not affect out-of-order data in the head. Any sample outside the
+             * series' in-order history may be such data. */
             p->may = s->ooo;
             if (stopped(s))
                 unsure(p);
@@ -640,7 +652,7 @@ static void op_restart(struct sim *s)
         check_range(s, INT64_MIN, INT64_MAX, false);
 }
 
-/* Nothing is written any more; what was written is still there. */
+/* Kills the process. Further writes fail, and completed writes survive. */
 static void op_kill(struct sim *s)
 {
     struct memfs_faults dead = { .stop_after_ops = UINT64_MAX };
@@ -653,7 +665,7 @@ static void op_kill(struct sim *s)
     s->kills++;
 }
 
-/* Stops somewhere in the middle of work, then the power goes. */
+/* Stops at a random point during an operation and then simulates a power failure. */
 static void op_power_cut(struct sim *s)
 {
     struct memfs_faults f = { .stop_after_ops = 1 + rng_below(&s->rng, 60) };
@@ -675,7 +687,8 @@ static void op_power_cut(struct sim *s)
     s->power_cuts++;
 }
 
-/* The disk is full for a while: samples stay readable, and are on disk when there is room again. */
+/* Fills the disk temporarily. Samples must stay readable and must be persisted once there is space.
+ */
 static void op_full_disk(struct sim *s)
 {
     struct memfs_faults full = { .capacity_bytes =
@@ -694,8 +707,8 @@ static void op_full_disk(struct sim *s)
         op_kill(s);
 }
 
-/* Somebody removes or cuts a file of the head, and a maintenance comes before anything worse. Chunks are only removed: what is cut of
- * them is not in memory. */
+/* Removes or truncates a file of the head, and runs maintenance before the next fault. Chunk files
+ * are only removed, because truncated chunks have no copy in memory. */
 static void op_damage(struct sim *s)
 {
     static const char *const folders[] = { "data/wal", "data/wal", "data/wbl", "data/chunks_head" };
@@ -704,7 +717,7 @@ static void op_damage(struct sim *s)
     struct buf path = { 0 }, bytes = { 0 };
     struct err err = { 0 };
     buf_c(&path, folders[folder]);
-    do { /* down to a file, or a folder as a whole */
+    do { /* Descend to a file or pick a whole directory. */
         struct str rest, name, picked = STR_EMPTY;
         buf_reset(&bytes);
         if (!fs->list(fs, buf_view(&path), &bytes, &err) || bytes.n == 0)
@@ -826,7 +839,8 @@ static void run(uint64_t seed, uint64_t ops)
     end(&s);
 }
 
-/* A scenario that stops at its stop_at-th change of files and goes on after that; how many changes there were. */
+/* Runs a scenario that crashes at file operation stop_at and then continues. Returns the number of
+ * modifying operations. */
 static uint64_t run_cut(uint64_t seed, uint64_t stop_at)
 {
     struct sim s;

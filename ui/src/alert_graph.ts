@@ -1,5 +1,6 @@
-/* The expression of an alert over time, with the moment when it fired and, if it compares with a number, that number as a line: a
- * comparison alone has no values before it holds. The times when it held are shaded. */
+/* Graphs an alert's expression and marks the time at which the alert fired. A comparison returns
+ * no samples while it is false, so a numeric threshold is removed from the query and drawn as a
+ * line. The periods in which the comparison was true are shaded. */
 import { post1 } from "./api";
 import { draw } from "./chart";
 import { now } from "./time";
@@ -8,7 +9,8 @@ import type { QueryResult, Series } from "./types";
 const MINUTE = 60_000,
   SERIES_MAX = 20;
 
-/* `disk_used > 0.9` is `disk_used` and 0.9. What joins comparisons is left as it is. */
+/* Splits `disk_used > 0.9` into `disk_used` and 0.9. An expression with a set operator or `bool`
+ * is returned unchanged. */
 export function withoutThreshold(expr: string): { expr: string; limit: number | null } {
   const found = /^([\s\S]*[^=!<>\s])\s*(?:==|!=|<=|>=|<|>)\s*(-?[\d.]+(?:e[+-]?\d+)?)\s*$/i.exec(
     expr,
@@ -59,7 +61,7 @@ export async function drawExpression(
         height: 180,
       });
   } catch {
-    /* the sender's store is not this one: there is nothing to draw */
+    /* The query failed or was cancelled, so there is nothing to draw. */
   }
   return undefined;
 }

@@ -1,4 +1,6 @@
-/* The only one that talks to the server. Addresses are relative to the page's, so that any prefix works unconfigured. */
+/* The HTTP client, and the hooks that load and refresh data. All requests to the server go
+ * through this file. URLs are relative to the page, so any route prefix works without
+ * configuration. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { now, setClock } from "./time";
 
@@ -11,7 +13,8 @@ export class ApiError extends Error {
   }
 }
 
-/* A machine that has died does not refuse, it says nothing. Queries may take as long as the server lets them. */
+/* The request timeout, which detects a server that no longer responds. Queries are exempt,
+ * because the server limits their duration. */
 const PATIENCE_MS = 15_000;
 
 async function ask(path: string, options: RequestInit, patient = false): Promise<Response> {
@@ -24,7 +27,7 @@ async function ask(path: string, options: RequestInit, patient = false): Promise
     setClock(Date.parse(answer.headers.get("Date") ?? ""));
     return answer;
   } catch (e) {
-    throw options.signal?.aborted ? e : new ApiError(0, "the server does not answer");
+    throw options.signal?.aborted ? e : new ApiError(0, "the server is not responding");
   } finally {
     clearTimeout(timer);
     options.signal?.removeEventListener("abort", stop);
@@ -40,7 +43,7 @@ async function read(answer: Response): Promise<unknown> {
     if (answer.ok && text)
       throw new ApiError(
         401,
-        "something else answered in place of the server: reload the page to log in again",
+        "unexpected response: reload the page to log in again",
       );
   }
   if (answer.ok) return body;
@@ -55,7 +58,8 @@ async function read(answer: Response): Promise<unknown> {
   );
 }
 
-/* The last answers that had an ETag, oldest first. The API forbids the browser to keep them. */
+/* The most recent responses that had an ETag, oldest first. They are cached here because the API
+ * forbids the browser to cache them. */
 const tagged = new Map<string, { tag: string; body: unknown }>();
 const TAGGED_MAX = 12;
 
@@ -76,7 +80,7 @@ export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
 export const isStarting = async (signal: AbortSignal) =>
   (await ask("-/ready", { signal })).status === 503;
 
-/* Prometheus's envelope: data, and what it warns about. */
+/* The response envelope of the Prometheus API. */
 export interface Answer<T> {
   data: T;
   warnings?: string[];
@@ -118,15 +122,16 @@ export async function send<T>(
 
 export interface Live<T> {
   data: T | undefined;
-  error: Error | undefined; // of the last try; data is then of an earlier one
-  at: number; // when data came
+  error: Error | undefined; // set if the last request failed; data is then stale
+  at: number; // when data was received, in Unix milliseconds
   again: () => void;
 }
 
 const REFRESH_MS = 10_000;
 
-/* Loads, and loads again every ten seconds while somebody can see it, and at once when `mark` changes or the tab is back. What was
- * shown stays until the answer is there, and when a refresh fails. */
+/* Loads data and refreshes it every `every` milliseconds while the tab is visible. It also
+ * reloads when `mark` changes or the tab becomes visible again. The previous data is kept during
+ * a refresh and after a failed one. */
 export function useLive<T>(
   load: ((signal: AbortSignal) => Promise<T>) | null,
   key: string,
@@ -185,7 +190,7 @@ export function useLive<T>(
   };
 }
 
-/* The same of one address below api/v2/tocsin/. */
+/* Calls useLive() for a path below api/v2/tocsin/. */
 export const useOwn = <T>(path: string | null, every?: number, mark?: string) =>
   useLive(
     path ? (signal) => get<T>("api/v2/tocsin/" + path, signal) : null,
@@ -194,7 +199,8 @@ export const useOwn = <T>(path: string | null, every?: number, mark?: string) =>
     mark,
   );
 
-/* A change: one at a time, however often the button is hit, and its error kept for showing. */
+/* Returns a function that runs a modifying request, and the last error message. Calls are
+ * ignored while a request is in flight, so a double click has no effect. */
 export function useChange(
   done: () => void = () => undefined,
 ): [(work: () => Promise<unknown>) => void, string] {

@@ -1,4 +1,5 @@
-/* Who one is, where no proxy says it: asked once, and kept where Alertmanager's own page kept it on the same origin. */
+/* Stores the user's name for use when no authentication provides one. The localStorage key is
+ * the one that Alertmanager's UI uses, so an existing name is preserved. */
 const KEY = "defaultCreator";
 
 export function remembered(): string {

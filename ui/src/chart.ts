@@ -1,4 +1,5 @@
-/* uPlot with our colours, 24-hour axes and gaps where samples lack. */
+/* Draws time series with uPlot, using the theme's colors, a 24-hour time axis, and gaps for
+ * missing samples. */
 import uPlot from "uplot";
 import { drawHeat, heatOf } from "./heat";
 import { clock, shifted } from "./time";
@@ -29,12 +30,12 @@ const nameOf = (m: Record<string, string>) => {
 export interface Drawing {
   series: Series[];
   mode: string; // lines, stacked, heatmap
-  least?: number | null; // where the axis of values begins, unless a value is below
+  least?: number | null; // the y-axis minimum, unless a value is lower
   from: number;
   to: number;
   step: number;
   zoom?: (a: number, b: number) => void;
-  marks?: { at: number; limit: number | null; held: Set<number> }; // a moment, a value, and steps to shade
+  marks?: { at: number; limit: number | null; held: Set<number> }; // firing time, threshold, steps to shade
   exemplars?: Exemplar[];
   height?: number;
 }
@@ -97,11 +98,11 @@ function rangeOf(d: Drawing, min: number, max: number): uPlot.Range.MinMax {
   return [d.least != null && d.least <= min ? d.least : low, high];
 }
 
-/* They make no line. */
+/* Returns the indexes of samples without neighbors. They form no line and are drawn as points. */
 const loneSamples = (row: (number | null)[]) =>
   row.flatMap((v, k) => (v !== null && row[k - 1] == null && row[k + 1] == null ? k : []));
 
-/* 1.5G: bytes would not fit beside the axis otherwise. */
+/* Formats a number with an SI prefix, such as 1.5G, so that it fits beside the axis. */
 function short(n: number | null, digits: number): string {
   if (n === null) return "";
   const thousands = Math.abs(n) < 1e4 ? 0 : Math.min(6, Math.floor(Math.log10(Math.abs(n)) / 3));

@@ -1,5 +1,5 @@
-/* The editor of expressions: CodeMirror with Prometheus's PromQL mode. It lives in a shadow root, where its own style sheets are
- * allowed by our Content-Security-Policy. */
+/* The expression editor: CodeMirror with the PromQL extension. It is mounted in a shadow root,
+ * where the Content-Security-Policy permits its style sheets. */
 import {
   type CompletionContext,
   autocompletion,
@@ -24,13 +24,14 @@ const ask = async (path: string, match = ""): Promise<string[]> => {
   try {
     return (await get1<string[]>(`${path}?${params}`)).data;
   } catch {
-    return []; /* completion never blocks typing */
+    return []; /* If the request fails, offer no completions. */
   }
 };
 
 let metadata: ReturnType<PrometheusClient["metricMetadata"]> | undefined;
 
-/* Metric names are asked with what was typed and a limit: a server may have 150,000 of them. */
+/* Provides completion data. Metric names are requested with the typed text and a limit, because
+ * a server may have 150,000 of them. */
 const client: PrometheusClient = {
   labelNames: (metric) => ask("labels", metric),
   labelValues: (name, metric, matchers) =>
@@ -75,7 +76,7 @@ export function edit(host: HTMLElement, text: string, run: (text: string) => voi
     .activateCompletion(true)
     .activateLinter(true)
     .setComplete({ remote: client });
-  /* A list that the limit has cut does not hold for what is typed next. */
+  /* A truncated list may lack matches for further input, so it must not be reused. */
   const complete = async (context: CompletionContext) => {
     const found = await promql.getComplete().promQL(context);
     return found && found.options.length >= Number(NAMES_MAX)
@@ -94,7 +95,7 @@ export function edit(host: HTMLElement, text: string, run: (text: string) => voi
         syntaxHighlighting(colours),
         promql.asExtension(),
         EditorView.lineWrapping,
-        autocompletion({ override: [complete], selectOnOpen: false }), // Enter runs, unless a name was chosen
+        autocompletion({ override: [complete], selectOnOpen: false }), // Enter runs the query unless a name is selected
         placeholder("up, rate(http_requests_total[5m]), …"),
         EditorView.contentAttributes.of({ "aria-label": "Expression" }),
         keymap.of([...closeBracketsKeymap, ...defaultKeymap, ...historyKeymap, ...lintKeymap]),

@@ -1,4 +1,5 @@
-/* Histograms over time: a cell for each bucket and step, the stronger the more observations fell into it. */
+/* Draws histograms as a heatmap with one cell per bucket and step. A cell's opacity increases
+ * with its number of observations. */
 import type uPlot from "uplot";
 import type { Series } from "./types";
 
@@ -12,7 +13,8 @@ export interface Heat {
 export const areBuckets = (series: Series[]) =>
   series.length > 1 && series.every((s) => s.metric.le);
 
-/* Series by `le` count all up to their bound. The two buckets without an end are drawn as one doubling. */
+/* Converts cumulative `le` series into cells. The lowest and highest buckets are unbounded, so
+ * each is drawn as spanning a factor of two. */
 function classicCells(series: Series[]): Heat["cells"] {
   const sums = new Map<number, Map<number, number>>();
   for (const s of series) {
@@ -34,7 +36,8 @@ function classicCells(series: Series[]): Heat["cells"] {
     .filter((c) => c[2] && c[3] > 0);
 }
 
-/* Buckets below or around zero have no place on a logarithmic axis; the table has them. */
+/* Builds the heatmap, or returns null if it has no cells. Buckets that reach zero or below
+ * cannot be drawn on a logarithmic axis and appear only in the table. */
 export function heatOf(series: Series[], classic: boolean): Heat | null {
   const cells = classic ? classicCells(series) : [];
   for (const s of series)

@@ -1,4 +1,5 @@
-/* The frame: who runs, where one is, how to go elsewhere. Large pages are loaded when they are opened. */
+/* The entry point of the web UI: the header, navigation, keyboard shortcuts and table of pages.
+ * Large pages are loaded on demand. */
 import { type ComponentType, render } from "preact";
 import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
 import { get, get1, isStarting, useLive } from "./api";
@@ -78,12 +79,12 @@ const PAGES: Record<string, Page> = {
   status: { title: "Status", show: (p) => <StatusPage {...p} /> },
   config: { title: "Configuration", under: "Status", show: (p) => <ConfigPage {...p} /> },
   flags: { title: "Flags", under: "Status", show: (p) => <FlagsPage {...p} /> },
-  help: { title: "Keys", show: () => <HelpPage /> },
+  help: { title: "Shortcuts", show: () => <HelpPage /> },
 };
 const SECTION = {
-  alerts: "The alert half does not run: the configuration file has no route.",
+  alerts: "The Alertmanager component is disabled: the configuration has no route.",
   metrics:
-    "The Prometheus half does not run: the configuration file has no scrape_configs, rule_files or storage.",
+    "The Prometheus component is disabled: the configuration has no scrape_configs, rule_files or storage.",
 };
 const MENU: [string, string, "alerts" | "metrics" | null, string][] = [
   ["#/alerts", "Alerts", "alerts", "a"],
@@ -97,13 +98,13 @@ const MENU: [string, string, "alerts" | "metrics" | null, string][] = [
 ];
 
 const KEYS: [string, string][] = [
-  ["/", "to the filter"],
+  ["/", "focus the filter"],
   ["j k", "next and previous row"],
   ["Enter", "open the row"],
   ["a", "acknowledge"],
   ["s", "silence"],
   ["w", "why"],
-  ["x", "mark a silence"],
+  ["x", "select a silence"],
   ["u", "UTC or local time"],
   ...MENU.map(([, title, , key]): [string, string] => [`g ${key}`, title]),
   ["Esc", "back"],
@@ -117,7 +118,7 @@ function HelpPage() {
   };
   return (
     <section class="card">
-      <h1>Keys</h1>
+      <h1>Shortcuts</h1>
       <table class="pairs">
         <tbody>
           {KEYS.map(([key, what]) => (
@@ -132,7 +133,7 @@ function HelpPage() {
       </table>
       <p>
         <label>
-          <input type="checkbox" checked={!off} onChange={flip} /> Keys do something
+          <input type="checkbox" checked={!off} onChange={flip} /> Enable keyboard shortcuts
         </label>
       </p>
     </section>
@@ -200,8 +201,8 @@ function Theme() {
   return (
     <button
       class="quiet"
-      title={`Colours: ${theme || "as the system"}`}
-      aria-label="Change colours"
+      title={`Theme: ${theme || "system"}`}
+      aria-label="Change theme"
       onClick={() => set(next)}
     >
       {theme === "dark" ? "☾" : theme === "light" ? "☀" : "◐"}
@@ -209,14 +210,16 @@ function Theme() {
   );
 }
 
-/* Do all replicas agree? Named here on every page: who does not answer, or differs. */
+/* Shows the cluster's health in the header, and names a replica that is unreachable or
+ * inconsistent. */
 function Replicas() {
   const { data, error } = useLive(
     (signal) => get<Cluster>("api/v2/tocsin/cluster", signal),
     "cluster",
     5_000,
   );
-  /* A new silence takes a moment to reach all: they differ when they do so twice in a row. */
+  /* A new silence takes a moment to replicate, so a difference in silences is reported only if
+   * two consecutive responses show it. */
   const looks = useRef<(Cluster | undefined)[]>([]);
   if (looks.current[0] !== data) looks.current = [data, looks.current[0]];
   if (error)
@@ -225,12 +228,12 @@ function Replicas() {
         <span aria-hidden="true">✖</span> Server unreachable
       </span>
     );
-  if (!data || (data.agree && data.replicas.length < 2)) return null;
-  const odd = data.replicas.filter((r) => r.troubles.length);
+  if (!data || (data.consistent && data.replicas.length < 2)) return null;
+  const odd = data.replicas.filter((r) => r.problems.length);
   if (
     odd.length &&
-    looks.current[1]?.agree &&
-    odd.every((r) => r.troubles.join() === "has other silences")
+    looks.current[1]?.consistent &&
+    odd.every((r) => r.problems.join() === "has different silences")
   )
     return (
       <a class="pill" href="#/status">
@@ -239,7 +242,7 @@ function Replicas() {
     );
   return odd.length ? (
     <a class="pill trouble" href="#/status">
-      <span aria-hidden="true">✖</span> {replicaName(odd[0])} {odd[0].troubles[0]}
+      <span aria-hidden="true">✖</span> {replicaName(odd[0])} {odd[0].problems[0]}
       {odd.length > 1 && `, ${odd.length - 1} more`}
     </a>
   ) : (
@@ -249,7 +252,8 @@ function Replicas() {
   );
 }
 
-/* A page that fails says so: one that stays empty would read as "nothing fires". */
+/* An error boundary. Without it, a page that failed to render would be blank, which could be
+ * mistaken for "no alerts are firing". */
 function Guard({ children }: { children: preact.ComponentChildren }) {
   const [error, retry] = useErrorBoundary((e) => console.error(e));
   return error ? (
@@ -261,7 +265,8 @@ function Guard({ children }: { children: preact.ComponentChildren }) {
   );
 }
 
-/* While the store is being opened, which may take minutes, the question for the session waits. */
+/* Shows the progress of WAL replay. The session request blocks until storage is open, which may
+ * take minutes. */
 function Starting({ done, children }: { done: () => void; children: preact.ComponentChildren }) {
   const { data } = useLive(
     async (signal) =>
@@ -277,15 +282,15 @@ function Starting({ done, children }: { done: () => void; children: preact.Compo
   return (
     <section class="card starting" role="status">
       <h1>Starting</h1>
-      <progress aria-label="Read of the log" max={all} value={read} />
+      <progress aria-label="WAL replay" max={all} value={read} />
       <p>
-        The write-ahead log is being read: segment {read + 1} of {all}. This page opens by itself.
+        Replaying WAL segment {read + 1} of {all}. The page will load automatically.
       </p>
     </section>
   );
 }
 
-/* A phone has room for three; the others are behind "More". */
+/* The navigation menu. On a phone, only three links fit and the rest are under "More". */
 function Menu({ session, current }: { session: Session | undefined; current: string }) {
   const [open, set] = useState(false);
   const links = MENU.filter((m) => !m[2] || !session || session[m[2]]).map(([href, title]) => (
@@ -351,7 +356,7 @@ function App() {
           document.getElementById("main")?.focus();
         }}
       >
-        Skip to the content
+        Skip to content
       </a>
       <header>
         <a class="brand" href={session?.alerts === false ? "query" : "#/alerts"}>

@@ -1,11 +1,12 @@
-/* Filters as people and other programs write them. What does not parse is told, never dropped: a matcher that was lost would
- * mute everything. */
+/* Parses and formats label matchers, as typed by users or found in links. Text that cannot be
+ * parsed is returned to the caller and never dropped, because a silence that lacks a matcher
+ * would mute too many alerts. */
 import type { Labels, Matcher } from "./types";
 
 export interface Filter {
   matchers: Matcher[];
   rest: string;
-} // rest: what could not be read
+} // rest is the text that could not be parsed
 
 const NAME = /^\s*,?\s*(?:"((?:[^"\\]|\\.)*)"|([^\s{}!=~,\\"'`]+))\s*(=~|!~|!=|=)\s*/;
 
@@ -13,7 +14,7 @@ function unquote(text: string): string {
   try {
     return JSON.parse(`"${text}"`) as string;
   } catch {
-    return text.replace(/\\(["\\n])/g, (_, c: string) => (c === "n" ? "\n" : c)); // \d and \. belong to a regex
+    return text.replace(/\\(["\\n])/g, (_, c: string) => (c === "n" ? "\n" : c)); // keeps regex escapes such as \d
   }
 }
 
@@ -45,8 +46,8 @@ export function parseFilter(text: string): Filter {
   return { matchers, rest: rest.replace(/^[\s,]+|[\s,]+$/g, "") };
 }
 
-/* All `filter` parameters of an address. A plus is a blank, but not where it ends a repetition in a regex: such a value has a
- * quote or bracket before it. */
+/* Parses all `filter` parameters of a query string. A plus sign is decoded as a space, except
+ * after ".", "]" or ")", where it is taken to be a regex quantifier. */
 export function filterOf(query: string): Filter {
   const all: Filter = { matchers: [], rest: "" };
   const plain = query
@@ -62,7 +63,7 @@ export function filterOf(query: string): Filter {
     try {
       text = decodeURIComponent(raw);
     } catch {
-      /* a lone % sign */
+      /* The text has an unescaped % sign, so it is used without decoding. */
     }
     const one = parseFilter(text);
     all.matchers.push(...one.matchers);
@@ -89,7 +90,8 @@ export const fromLabels = (ls: Labels): Matcher[] =>
   Object.entries(ls).map(([n, v]) => equals(n, v));
 export const same = (a: Matcher, b: Matcher) => showMatcher(a) === showMatcher(b);
 
-/* A second value of a label means either: both at once would match nothing. */
+/* Merges equality matchers for the same label into one regex that matches any of the values.
+ * Separate matchers would match nothing. */
 export function eitherValue(ms: Matcher[]): Matcher[] {
   const isExact = (m: Matcher) => m.isEqual && !m.isRegex;
   return ms.flatMap((m) => {
@@ -102,7 +104,8 @@ export function eitherValue(ms: Matcher[]): Matcher[] {
   });
 }
 
-/* Only these three escapes mean the same to both of the server's parsers. */
+/* Quotes a value using only the three escapes that both of the server's matcher parsers
+ * interpret identically. */
 const forServer = (text: string) => `"${text.replace(/["\\]/g, "\\$&").replace(/\n/g, "\\n")}"`;
 export const filterParams = (ms: Matcher[]) =>
   new URLSearchParams(ms.map((m) => ["filter", spell(m, forServer)]));

@@ -1,4 +1,4 @@
-/* What pages are made of. */
+/* Components and hooks that several pages share. */
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Live, useOwn } from "./api";
@@ -6,7 +6,8 @@ import { type Place, go, withParams } from "./router";
 import type { Labels } from "./types";
 import { clock, full, relative } from "./time";
 
-/* Data that comes, is here, is old, or did not come. */
+/* Renders the result of useLive(): a loading indicator, the data, or an error above any stale
+ * data. */
 export function Loaded<T>({
   live,
   children,
@@ -43,7 +44,7 @@ export const Empty = ({ children }: { children: ComponentChildren }) => (
   <p class="empty">{children}</p>
 );
 
-/* Words to look for, which are a parameter of the address. */
+/* A search field whose text is stored in a URL parameter. */
 export const Search = ({
   place,
   hint,
@@ -76,7 +77,8 @@ export const Time = ({
   </time>
 );
 
-/* Only http and https become links: labels and annotations are strangers' text. */
+/* An external link. Only http and https URLs are linked, because labels and annotations are
+ * untrusted. */
 export function Outside({ href, children }: { href: string; children: ComponentChildren }) {
   return /^https?:\/\//i.test(href) ? (
     <a href={href} rel="noopener noreferrer" target="_blank">
@@ -92,7 +94,7 @@ export function Text({ text }: { text: string }) {
   return <>{parts.map((p, i) => (i % 2 ? <Outside href={p}>{p}</Outside> : p))}</>;
 }
 
-/* The server's words; times in them are shown as all others are, and silences are links. */
+/* Renders text from the server, formatting its timestamps and linking its silence IDs. */
 export function Words({ text }: { text: string }) {
   const parts = text.split(/(\d{4}-\d\d-\d\dT[\d:.]+Z|\b[\da-f]{8}-[\da-f]{4}-[\da-f-]{22}\b)/);
   return (
@@ -150,7 +152,7 @@ const LINKS: [RegExp, string][] = [
   [/dashboard/i, "dashboard"],
   [/graph|link|url/i, "link"],
 ];
-/* Annotations that are addresses, by what they lead to. */
+/* Renders annotations whose values are URLs as links, labelled by their kind. */
 export function AnnotationLinks({ annotations }: { annotations: Labels }) {
   const links = Object.entries(annotations).filter(([, v]) => /^https?:\/\/\S+$/i.test(v));
   return (
@@ -163,7 +165,7 @@ export function AnnotationLinks({ annotations }: { annotations: Labels }) {
 }
 export const summaryOf = (a: Labels) => a.summary ?? a.message ?? a.description ?? a.title ?? "";
 
-/* critical, warning, ...: a word and a shape, and a colour beside them. */
+/* Shows the severity as text, a shape and a color, so that it does not depend on color alone. */
 export function Severity({ labels }: { labels: Labels }) {
   const s = labels.severity ?? "";
   const kind = /crit|page|error|emerg|high/i.test(s)
@@ -185,7 +187,7 @@ export function Copy({ text, children }: { text: string; children: ComponentChil
     try {
       await navigator.clipboard.writeText(text);
     } catch {
-      return void prompt("Copy this:", text); // there is no clipboard without https
+      return void prompt("Copy this:", text); // the clipboard API requires HTTPS
     }
     set(true);
     setTimeout(() => set(false), 2000);
@@ -197,7 +199,7 @@ export function Copy({ text, children }: { text: string; children: ComponentChil
   );
 }
 
-/* A long list a page at a time: what nobody has asked for costs no nodes. */
+/* Renders a long list in increments of `size` items to keep the DOM small. */
 export function Paged<T>({
   items,
   size = 100,
@@ -220,7 +222,9 @@ export function Paged<T>({
   );
 }
 
-/* Rows do not jump under a finger: away from the top, a list (named by `key`) keeps its order, and what is new waits behind a button. */
+/* Prevents rows from moving during a refresh. While the page is scrolled down, the list
+ * identified by `key` keeps its order and new items are withheld. Returns the rows, and a button
+ * that reveals the new ones. */
 export function useSteady<T extends { id: string }>(
   items: T[],
   key: string,
@@ -258,10 +262,11 @@ export const Trouble = ({ text }: { text: string }) =>
   ) : null;
 export const alertsCount = (n: number) => `${n} alert${n === 1 ? "" : "s"}`;
 
-/* Of groups and alerts, by their ids: how many alerts fired in each of the last 24 hours. */
+/* Returns, for each group ID or fingerprint, the number of alerts that fired in each of the last
+ * 24 hours. */
 export const useDay = (ids: string[]) =>
   useOwn<Record<string, number[] | undefined>>(
-    ids.length ? "day?ids=" + ids.slice(0, 200).sort().join(",") : null,
+    ids.length ? "activity?ids=" + ids.slice(0, 200).sort().join(",") : null,
     60_000,
   ).data ?? {};
 
@@ -281,14 +286,14 @@ export function DayBars({ hours }: { hours: number[] | undefined }) {
   );
 }
 
-/* An expression over time; `fired`: the moment to mark, if there is one. */
+/* Graphs an expression. `fired` is the time to mark, in Unix milliseconds, or Infinity for none. */
 export function Graph({ expression, fired }: { expression: string; fired: number }) {
   const host = useRef<HTMLDivElement>(null);
   useEffect(() => {
     let chart: { destroy: () => void } | undefined,
       timer = 0;
     const abort = new AbortController();
-    /* Right after a start there is nothing to draw yet. */
+    /* There may be no samples shortly after startup, so retry with backoff. */
     const attempt = async (again: number) => {
       const { drawExpression } = await import("./alert_graph");
       if (host.current && !abort.signal.aborted)

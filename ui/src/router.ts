@@ -1,12 +1,13 @@
-/* The address is the state: every page reads it, and changes it by going somewhere. Alertmanager's pages are in the fragment, as
- * its links have been for ten years; Prometheus's are paths, all one level deep. */
+/* Client-side routing. The URL holds the navigation state: pages read it and change it by
+ * navigating. For compatibility with existing links, Alertmanager pages are addressed by
+ * fragment and Prometheus pages by a single path segment. */
 import { useEffect, useState } from "preact/hooks";
 import { fromLabels, quoteRegex, showFilter } from "./matchers";
 import type { Labels } from "./types";
 
 export interface Place {
   page: string;
-  arg: string; // of silences/<id>
+  arg: string; // the ID in silences/<id>
   query: string; // without "?"
   params: URLSearchParams;
 }
@@ -53,7 +54,7 @@ export function placeOf(path: string, search: string, hash: string): Place {
   return { page, arg: second ?? "", query, params };
 }
 
-/* karma's /?q=alertname=X&q=@receiver=Y */
+/* Converts a karma link, such as /?q=alertname=X&q=@receiver=Y. */
 function karmaPlace(parts: string[]): Place {
   const filter = parts
     .filter((p) => !p.startsWith("@"))
@@ -75,7 +76,7 @@ function karmaPlace(parts: string[]): Place {
 
 const here = () => placeOf(location.pathname, location.search, location.hash);
 
-/* href: relative to the page ("query?g0.expr=up") or a fragment ("#/alerts"). */
+/* Navigates to `href`, which is a relative URL ("query?g0.expr=up") or a fragment ("#/alerts"). */
 export function go(href: string, replace = false): void {
   const url = new URL(href, location.href);
   if (href.startsWith("#")) url.search = "";
@@ -116,7 +117,8 @@ export function usePlace(): Place {
   return place;
 }
 
-/* The same page with other parameters; an empty value takes one away. */
+/* Returns the URL of the current page with changed parameters. An empty value removes a
+ * parameter. */
 export function withParams(place: Place, change: Record<string, string | string[] | null>): string {
   const params = new URLSearchParams(place.params);
   for (const [name, value] of Object.entries(change)) {

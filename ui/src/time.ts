@@ -1,7 +1,9 @@
-/* Times are local or UTC, 24 hours, with the zone said once a page; durations as Prometheus writes them. */
+/* Formats and parses times and durations. Times use the 24-hour clock in the local zone or UTC,
+ * and durations use the Prometheus syntax. */
 const two = (n: number) => String(n).padStart(2, "0");
 
-/* The server's clock decides when a silence holds; that of a phone may be off by hours. */
+/* The server's clock determines when a silence is active, and the browser's may be hours off.
+ * now() corrects for a difference larger than this. */
 const SKEW_MS = 30_000;
 let skew = 0;
 export const now = () => Date.now() + skew;
@@ -15,7 +17,7 @@ export function switchZone(): void {
   location.reload();
 }
 export const zone = () => (inUtc ? "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone);
-/* A date whose UTC fields are those of the chosen zone. */
+/* Returns a date whose UTC fields show the time in the selected zone. */
 export const shifted = (d: Date) =>
   new Date(d.getTime() - (inUtc ? 0 : d.getTimezoneOffset() * 60_000));
 
@@ -32,7 +34,7 @@ export function clock(at: Date | string | number, seconds = false): string {
   return `${day}${two(d.getUTCHours())}:${two(d.getUTCMinutes())}${seconds ? ":" + two(d.getUTCSeconds()) : ""}`;
 }
 export const full = (at: Date | string | number) => new Date(at).toISOString();
-/* As <input type="datetime-local"> has it, and back. */
+/* These convert to and from the value of <input type="datetime-local">. */
 export const toField = (at: number) => full(shifted(new Date(at))).slice(0, 16);
 export const fromField = (text: string) => Date.parse(text + (inUtc ? "Z" : ""));
 
@@ -45,7 +47,7 @@ const UNITS: [string, number][] = [
   ["ms", 1],
 ];
 
-/* Two units at most: 3h12m. */
+/* Formats a duration with at most two units, such as 3h12m. */
 export function span(ms: number): string {
   let left = Math.max(0, Math.round(ms));
   const out: string[] = [];
@@ -58,7 +60,7 @@ export function span(ms: number): string {
   }
   return out.join("") || "0s";
 }
-/* All units, for an address: 1m30s. */
+/* Formats a duration without rounding, such as 1m30s, for use in URLs and queries. */
 export const exactSpan = (ms: number) =>
   UNITS.map(([unit, size], i) => Math.floor((ms % (UNITS[i - 1]?.[1] ?? Infinity)) / size) + unit)
     .filter((part) => part[0] !== "0")

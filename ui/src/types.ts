@@ -1,11 +1,12 @@
-/* What the servers answer, as far as pages use it: Alertmanager's API v2, Prometheus's v1, and tocsin's own below api/v2/tocsin. */
+/* The response types of the Alertmanager API v2, the Prometheus API v1 and api/v2/tocsin. Only
+ * the fields that the UI uses are declared. */
 export type Labels = Record<string, string>;
 
 export interface Session {
-  alerts: boolean; // the alert half runs
-  metrics: boolean; // the Prometheus half runs
+  alerts: boolean; // the Alertmanager component is enabled
+  metrics: boolean; // the Prometheus component is enabled
   version: string;
-  user: string | null; // who a login proxy or basic auth says it is
+  user: string | null; // from an authenticating proxy or basic auth
 }
 
 export interface Alert {
@@ -36,9 +37,9 @@ export interface States {
 export interface Group {
   id: string;
   receiver: string;
-  labels: Labels; // what the route groups by
+  labels: Labels; // the route's group_by labels
   common: Labels; // the other labels that all its alerts share
-  annotations: Labels; // the same of annotations
+  annotations: Labels; // the annotations that all its alerts share
   varying: Record<string, number>; // other labels, and how many values each has
   count: number;
   states: States;
@@ -74,11 +75,11 @@ export interface GroupAlerts {
 
 export interface Match {
   count: number;
-  already: number;
+  alreadySilenced: number;
   states: States;
   groups: { name: string; count: number }[];
 }
-export type Mutes = Record<string, number | undefined>; // by the id of a silence, or the fingerprint of an alert that inhibits
+export type Mutes = Record<string, number | undefined>; // muted alert counts by silence ID or inhibiting fingerprint
 
 export interface Matcher {
   name: string;
@@ -102,18 +103,18 @@ export interface Replica {
   name: string;
   address: string;
   self: boolean;
-  here: boolean;
-  troubles: string[]; // in words; empty: none
-  version?: string; // this and what follows: of a tocsin
+  up: boolean;
+  problems: string[]; // descriptions; empty if the replica is healthy
+  version?: string; // this and the following fields are absent for an Alertmanager peer
   configuration?: string;
   silences?: number;
   alerts?: number;
-  clockMilliseconds?: number;
-  heardMilliseconds?: number;
+  clockOffsetSeconds?: number;
+  lastSeenAgeSeconds?: number;
 }
 export interface Cluster {
   status: string;
-  agree: boolean;
+  consistent: boolean;
   replicas: Replica[];
 }
 

@@ -1,4 +1,5 @@
-# Both halves in one: each replica scrapes, stores and evaluates, and together they notify once.
+# Runs both components. Each replica scrapes, stores samples and evaluates rules, and the cluster
+# deduplicates notifications.
 replicas: 2
 server: { enabled: true, retention: 15d }
 storage: { size: 50Gi }
@@ -18,7 +19,7 @@ config:
         - { source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep }
         - { source_labels: [__address__, __meta_kubernetes_pod_annotation_prometheus_io_port], regex: '(.+?)(?::\d+)?;(\d+)', replacement: "$1:$2", target_label: __address__ }
         - { source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_path], regex: (.+), target_label: __metrics_path__ }
-        - { source_labels: [__meta_kubernetes_pod_phase], regex: Succeeded|Failed, action: drop } # a job that is done is not down
+        - { source_labels: [__meta_kubernetes_pod_phase], regex: Succeeded|Failed, action: drop } # Finished pods are not targets.
         - { source_labels: [__meta_kubernetes_namespace], target_label: namespace }
         - { source_labels: [__meta_kubernetes_pod_name], target_label: pod }
   route: { receiver: default, group_by: [alertname, cluster] }

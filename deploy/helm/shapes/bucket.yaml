@@ -1,4 +1,4 @@
-# With a bucket: as both.yaml, and what is older than the disks hold is in object storage, behind one querier.
+# Extends both.yaml with object storage for data beyond the local retention, and one querier.
 replicas: 2
 server: { enabled: true, retention: 3d }
 storage: { size: 50Gi }
@@ -22,7 +22,7 @@ config:
         - { source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep }
         - { source_labels: [__address__, __meta_kubernetes_pod_annotation_prometheus_io_port], regex: '(.+?)(?::\d+)?;(\d+)', replacement: "$1:$2", target_label: __address__ }
         - { source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_path], regex: (.+), target_label: __metrics_path__ }
-        - { source_labels: [__meta_kubernetes_pod_phase], regex: Succeeded|Failed, action: drop } # a job that is done is not down
+        - { source_labels: [__meta_kubernetes_pod_phase], regex: Succeeded|Failed, action: drop } # Finished pods are not targets.
         - { source_labels: [__meta_kubernetes_namespace], target_label: namespace }
         - { source_labels: [__meta_kubernetes_pod_name], target_label: pod }
   route: { receiver: default, group_by: [alertname, cluster] }

@@ -1,28 +1,32 @@
 image:
   repository: tocsin
-  tag: "" # that of the chart's appVersion
+  tag: "" # Defaults to the chart's appVersion.
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# With 1 there is no cluster.
+# A value of 1 disables clustering.
 replicas: 3
 
-# The configuration, alertmanager.yml as it is; with sections of prometheus.yml both halves run, and `server.enabled` gives them what they need.
-# Empty: nobody is notified. No default stands here, because Helm would merge it into yours.
+# The contents of alertmanager.yml. Add sections of prometheus.yml and set `server.enabled` to run
+# both components. If it is empty, no notifications are sent. There is no default, because Helm
+# would merge it into your configuration.
 config: {}
-# Other files beside it, by name: templates, rules. The configuration names them relative to itself.
+# Additional files by name, such as templates and rules. Refer to them by relative path.
 files: {}
 # Secrets to mount below /run/secrets/NAME, for *_file settings.
 secrets: []
 extraArgs: []
 
-# Where people reach the pages; notifications link to it. Empty: to the pod's name, which no browser knows. An ingress takes its path away.
+# The URL of the web UI, used for links in notifications. The default is the pod's name, which
+# browsers cannot resolve. An ingress must strip the URL's path.
 externalURL: ""
 
-# A secret with gossip.keys, for installations that are rendered without a cluster (GitOps). Empty: the chart makes one, once.
+# An existing secret with gossip.keys, for rendering without cluster access (GitOps). If it is
+# empty, the chart generates one at the first installation.
 keysSecret: ""
 
-# No limit, for the same reason: what suits alerts alone would end a replica that stores samples.
+# There is no default limit, because Helm would merge it into your values, and a limit suitable for
+# alerting alone would kill a replica that stores samples.
 resources:
   requests: { cpu: 10m, memory: 32Mi }
 storage:
@@ -35,13 +39,14 @@ podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 
-# The half that scrapes, stores and queries.
+# The Prometheus component, which scrapes, stores and queries samples.
 server:
   enabled: false
   retention: 15d
-  discovery: true # may list pods, services, endpoints, ingresses and nodes, for kubernetes_sd_configs
+  discovery: true # Permits listing pods, services, endpoints, ingresses and nodes, for kubernetes_sd_configs
 
-# objstore.yml: blocks go into a bucket, and a store gateway, a querier and the compactor are run beside the servers.
+# Object storage (objstore.yml). Servers upload their blocks, and the chart also deploys a store
+# gateway, a querier and a compactor.
 bucket:
   config: {}
   retention: { raw: 30d, fiveMinutes: 60d, hour: 365d }

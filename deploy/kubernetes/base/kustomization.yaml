@@ -1,5 +1,5 @@
-# Labels and selectors are written out in each file, so that a plain `kubectl apply -f` of one gives what kustomize gives, and
-# every version of kustomize renders them alike (Debian's kubectl has 2.0).
+# Each file contains its own labels and selectors, so that `kubectl apply -f` and every version of
+# kustomize give the same result. (Debian's kubectl includes kustomize 2.0.)
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -10,12 +10,12 @@ resources:
 - poddisruptionbudget.yaml
 - networkpolicy.yaml
 configMapGenerator:
-# The name carries a hash of the content: a changed file rolls the pods, one at a time, each handing over to the others.
+# The name includes a hash of the content, so a change causes a rolling restart.
 - name: tocsin-config
   files:
   - tocsin.yml
 secretGenerator:
-# Made by ../generate-keys, and in no repository.
+# ../generate-keys creates this file. Do not commit it.
 - name: tocsin-keys
   files:
   - gossip.keys

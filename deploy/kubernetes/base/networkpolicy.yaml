@@ -1,4 +1,4 @@
-# The mesh only among the replicas; the web port from anywhere in the cluster.
+# Only replicas may reach the gossip port. The web port is open to the whole cluster.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,4 +1,5 @@
-# Gives each replica its DNS name; also lists replicas that are not ready yet, so that they find each other.
+# Gives each replica a DNS name. Replicas that are not ready are included, so that peers can
+# discover each other.
 apiVersion: v1
 kind: Service
 metadata:

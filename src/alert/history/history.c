@@ -1,10 +1,14 @@
-/* An event is its fields as varints and texts, and behind them its length, so that blocks are read backwards.
+/* The alert history. An event is encoded as varints and strings followed by its length, so that a
+ * block can be read backwards. The code maintains these invariants:
  *
- * B1  A block that is not the newest never changes; of the newest only bytes behind `used` do, and a view remembers how many there
- *     were when it was taken.
- * B2  The sum of the blocks stays within the limit: the oldest goes when a new one is begun.
- * B3  Events stand in the order of their times, but for LATE_MS: what is heard later than that is put where it belongs.
- * B4  Changes and due groups live on a credit that the other events earn, so that they cannot push those out. */
+ * - B1: Only the newest block changes, and only after `used`. A view remembers the value of `used`
+ *   at its creation.
+ * - B2: The total size stays within the limit, because starting a new block drops the oldest if
+ *   necessary.
+ * - B3: Events are ordered by time, with a tolerance of LATE_MS. An event that arrives later than
+ *   that is sorted into position.
+ * - B4: HISTORY_CHANGED and HISTORY_DUE events spend a credit that the other events earn, so they
+ *   cannot displace them. */
 #include "alert/history/history.h"
 
 #include "base/bytes.h"
@@ -16,48 +20,55 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#define BLOCK_BYTES  ((size_t)128 << 10)
-#define EVENT_MAX    ((size_t)64 << 10)
-#define LATE_MS      30000
-#define LOOKED_MAX   20000 /* events at once: some milliseconds */
-#define TOLD_MAX     ((size_t)256 << 10)
-#define HEARD_MAX    4096 /* as many as one answer has */
-#define ITEM_BYTES   9    /* of a list: a fingerprint, and whether it is resolved */
-#define CREDIT_MAX   BLOCK_BYTES
-#define VERSIONS_MAX 5 /* of an alert's annotations, the first included */
+#define BLOCK_BYTES ((size_t)128 << 10)
+#define EVENT_MAX   ((size_t)64 << 10)
+#define LATE_MS     30000
 
-/* What is known of an alert that is not resolved. Never all zero. */
-union life {
+/* The most events that one call scans, which takes a few milliseconds. */
+#define SCAN_EVENTS_MAX    20000
+#define RESPONSE_BYTES_MAX ((size_t)256 << 10)
+/* The size of the deduplication ring, which covers one response. */
+#define RECEIVED_HASHES_MAX 4096
+#define ITEM_BYTES          9 /* A list item is a fingerprint and a byte for the resolved flag. */
+#define CREDIT_MAX          BLOCK_BYTES
+
+/* The most versions of an alert's annotations that are recorded, including the first. */
+#define VERSIONS_MAX 5
+
+/* The state of an unresolved alert, packed into a map value. It is never all zero. */
+union alert_status {
     struct {
-        uint8_t last; /* the kind of its last event + 1 */
+        uint8_t last; /* The kind of its last event plus 1. */
         uint8_t versions;
-        uint32_t annotations; /* their hash */
+        uint32_t annotations; /* The hash of the annotations. */
     };
     void *word;
 };
-_Static_assert(sizeof(union life) == sizeof(void *), "it is the value of a map");
+_Static_assert(sizeof(union alert_status) == sizeof(void *), "it is the value of a map");
 
 struct block {
     atomic_uint refs;
     size_t used;
-    wall_ms newest; /* this and the next are the owner's */
+    wall_ms newest; /* Only the owner uses newest and events. */
     size_t events;
     uint8_t bytes[BLOCK_BYTES];
 };
 struct history {
-    struct block **blocks; /* oldest first */
+    struct block **blocks; /* Ordered oldest first. */
     size_t count, capacity, blocks_max;
-    struct buf news, scratch;
+    struct buf unsaved, scratch;
     wall_ms newest;
-    size_t credit;             /* bytes (B4) */
-    struct map64 firing;       /* union life, by fingerprint */
-    uint64_t heard[HEARD_MAX]; /* hashes of what other replicas said last, a ring */
-    size_t heard_next;
+    size_t credit;       /* The remaining credit in bytes (B4). */
+    struct map64 firing; /* Maps fingerprints to union alert_status. */
+
+    /* A ring of hashes of the events that were last received from peers. */
+    uint64_t received[RECEIVED_HASHES_MAX];
+    size_t received_next;
 };
 struct history_view {
     struct block **blocks;
     size_t count;
-    size_t at; /* bytes left of blocks[count - 1] */
+    size_t at; /* The number of unread bytes in blocks[count - 1]. */
 };
 
 static void block_release(struct block *b)
@@ -84,7 +95,7 @@ void history_free(struct history *h)
         block_release(h->blocks[i]);
     mem_free(h->blocks);
     map64_deinit(&h->firing);
-    buf_deinit(&h->news);
+    buf_deinit(&h->unsaved);
     buf_deinit(&h->scratch);
     mem_free(h);
 }
@@ -108,14 +119,14 @@ enum history_part history_list_at(const struct history_event *e, size_t i, finge
     const char *item = e->list.p + i * ITEM_BYTES;
     bool resolved = item[ITEM_BYTES - 1] != 0;
     *fp = get_be64(item);
-    if (i >= e->count - e->cut)
-        return resolved ? HISTORY_PART_NONE : HISTORY_PART_CUT;
+    if (i >= e->count - e->truncated)
+        return resolved ? HISTORY_PART_NONE : HISTORY_PART_TRUNCATED;
     return resolved ? HISTORY_PART_RESOLVED : HISTORY_PART_FIRING;
 }
 
 bool history_list_is_complete(const struct history_event *e)
 {
-    return history_list_count(e) >= e->count - e->cut;
+    return history_list_count(e) >= e->count - e->truncated;
 }
 
 enum history_part history_part_of(const struct history_event *e, fingerprint fp)
@@ -131,7 +142,7 @@ enum history_part history_part_of(const struct history_event *e, fingerprint fp)
 
 /* ---- writing ---- */
 
-static void put_text(struct buf *b, struct str s)
+static void encode_text(struct buf *b, struct str s)
 {
     s = str_sub(s, 0, b->n < EVENT_MAX ? EVENT_MAX - b->n : 0);
     uvarint_write(b, s.n);
@@ -140,25 +151,27 @@ static void put_text(struct buf *b, struct str s)
 
 static void encode(struct buf *b, const struct history_event *e)
 {
-    ASSERT(e->kind < HISTORY_KINDS); /* or decode() would refuse it */
+    ASSERT(e->kind < HISTORY_KINDS); /* decode() would reject any other kind. */
     uvarint_write(b, (uint64_t)e->kind);
     varint_write(b, e->at);
     uvarint_write(b, e->count);
     uvarint_write(b, (uint64_t)(e->seconds > 0 ? e->seconds * 1000 : 0));
-    put_text(b, e->group);
-    put_text(b, e->receiver);
-    put_text(b, e->text);
+    encode_text(b, e->group);
+    encode_text(b, e->receiver);
+    encode_text(b, e->text);
+
     uvarint_write(b, e->labels.n);
     for (size_t i = 0; i < e->labels.n; i++) {
-        put_text(b, e->labels.v[i].name);
-        put_text(b, e->labels.v[i].value);
+        encode_text(b, e->labels.v[i].name);
+        encode_text(b, e->labels.v[i].value);
     }
+
     if (e->node.n || e->list.n)
-        put_text(b, e->node);
+        encode_text(b, e->node);
     if (e->list.n) {
         uvarint_write(b, e->resolved);
-        uvarint_write(b, e->cut);
-        put_text(b, e->list);
+        uvarint_write(b, e->truncated);
+        encode_text(b, e->list);
     }
 }
 
@@ -169,17 +182,18 @@ static void drop_oldest(struct history *h)
     memmove(h->blocks, h->blocks + 1, --h->count * sizeof *h->blocks);
 }
 
-void history_forget(struct history *h, wall_ms before)
+void history_drop_before(struct history *h, wall_ms before)
 {
     while (h->count && h->blocks[0]->newest < before)
         drop_oldest(h);
 }
 
-static struct block *room_for(struct history *h, size_t n)
+static struct block *block_with_room(struct history *h, size_t n)
 {
     struct block *last = h->count ? h->blocks[h->count - 1] : NULL;
     if (last && last->used + n <= BLOCK_BYTES)
         return last;
+
     if (h->count == h->blocks_max)
         drop_oldest(h);
     ASSERT(h->count < h->blocks_max); /* B2 */
@@ -191,7 +205,7 @@ static struct block *room_for(struct history *h, size_t n)
 
 static void append(struct history *h, wall_ms at, struct str event)
 {
-    struct block *b = room_for(h, event.n + 4);
+    struct block *b = block_with_room(h, event.n + 4);
     ASSERT(b == h->blocks[h->count - 1] && b->used + event.n + 4 <= BLOCK_BYTES); /* B1 */
     memcpy(b->bytes + b->used, event.p, event.n);
     put_be32(b->bytes + b->used + event.n, u32_from_size(event.n));
@@ -201,8 +215,9 @@ static void append(struct history *h, wall_ms at, struct str event)
     h->newest = at > h->newest ? at : h->newest;
 }
 
-/* B4. Changes leave half of the credit to the groups. */
-static bool may_afford(struct history *h, enum history_kind kind, size_t bytes)
+/* Earns or spends credit for an event, and returns false if it must be dropped (B4). Annotation
+ * changes leave half of the credit for HISTORY_DUE. */
+static bool charge_credit(struct history *h, enum history_kind kind, size_t bytes)
 {
     ASSERT(h->credit <= CREDIT_MAX); /* B4 */
     if (kind != HISTORY_CHANGED && kind != HISTORY_DUE)
@@ -218,29 +233,31 @@ void history_add(struct history *h, const struct history_event *e)
 {
     buf_reset(&h->scratch);
     encode(&h->scratch, e);
-    if (h->scratch.n + 4 > BLOCK_BYTES ||
-        !may_afford(h, e->kind, h->scratch.n + 4)) /* too long: labels that are mostly names */
+
+    /* An event can exceed a block if it has very many labels. */
+    if (h->scratch.n + 4 > BLOCK_BYTES || !charge_credit(h, e->kind, h->scratch.n + 4))
         return;
+
     append(h, e->at, buf_view(&h->scratch));
-    uvarint_write(&h->news, h->scratch.n);
-    buf_str(&h->news, buf_view(&h->scratch));
+    uvarint_write(&h->unsaved, h->scratch.n);
+    buf_str(&h->unsaved, buf_view(&h->scratch));
 }
 
 enum history_kind history_last_of(const struct history *h, fingerprint fp)
 {
-    union life life = { .word = map64_get(&h->firing, fp) };
-    return life.last ? (enum history_kind)(life.last - 1) : HISTORY_RESOLVED;
+    union alert_status status = { .word = map64_get(&h->firing, fp) };
+    return status.last ? (enum history_kind)(status.last - 1) : HISTORY_RESOLVED;
 }
 
 static void set_last(struct history *h, fingerprint fp, enum history_kind kind)
 {
     ASSERT(kind == HISTORY_FIRING || kind == HISTORY_MUTED || kind == HISTORY_RESOLVED);
-    union life life = { .word = map64_get(&h->firing, fp) };
-    life.last = (uint8_t)(kind + 1);
+    union alert_status status = { .word = map64_get(&h->firing, fp) };
+    status.last = (uint8_t)(kind + 1);
     if (kind == HISTORY_RESOLVED)
         map64_remove(&h->firing, fp);
     else
-        map64_put(&h->firing, fp, life.word);
+        map64_put(&h->firing, fp, status.word);
 }
 
 void history_add_alert(struct history *h, fingerprint fp, const struct history_event *e)
@@ -254,26 +271,26 @@ void history_add_alert(struct history *h, fingerprint fp, const struct history_e
 
 bool history_note_annotations(struct history *h, fingerprint fp, uint64_t hash)
 {
-    union life life = { .word = map64_get(&h->firing, fp) };
-    ASSERT(life.versions <= VERSIONS_MAX);
-    if (!life.last || life.versions == VERSIONS_MAX ||
-        (life.versions && life.annotations == (uint32_t)hash))
+    union alert_status status = { .word = map64_get(&h->firing, fp) };
+    ASSERT(status.versions <= VERSIONS_MAX);
+    if (!status.last || status.versions == VERSIONS_MAX ||
+        (status.versions && status.annotations == (uint32_t)hash))
         return false;
-    life.versions++;
-    life.annotations = (uint32_t)hash;
-    map64_put(&h->firing, fp, life.word);
-    return life.versions > 1;
+    status.versions++;
+    status.annotations = (uint32_t)hash;
+    map64_put(&h->firing, fp, status.word);
+    return status.versions > 1;
 }
 
-bool history_has_news(const struct history *h)
+bool history_has_unsaved(const struct history *h)
 {
-    return h->news.n > 0;
+    return h->unsaved.n > 0;
 }
 
-void history_take(struct history *h, struct buf *out)
+void history_drain(struct history *h, struct buf *out)
 {
-    buf_str(out, buf_view(&h->news));
-    buf_reset(&h->news);
+    buf_str(out, buf_view(&h->unsaved));
+    buf_reset(&h->unsaved);
 }
 
 /* ---- reading ---- */
@@ -287,19 +304,22 @@ static bool decode(struct str s, struct arena *a, struct history_event *e)
         !uvarint_take_str(&s, &e->group) || !uvarint_take_str(&s, &e->receiver) ||
         !uvarint_take_str(&s, &e->text) || !uvarint_take(&s, &labels) || labels > s.n)
         return false;
+
     struct label *v = arena_alloc_array(a, (size_t)labels, sizeof *v);
     for (uint64_t i = 0; i < labels; i++)
         if (!uvarint_take_str(&s, &v[i].name) || !uvarint_take_str(&s, &v[i].value))
             return false;
+
     e->kind = (enum history_kind)kind;
     e->seconds = (double)ms / 1000;
     e->labels = (struct labels){ v, (size_t)labels };
+
     if (s.n && !uvarint_take_str(&s, &e->node))
         return false;
-    if (s.n && !(uvarint_take(&s, &e->resolved) && uvarint_take(&s, &e->cut) &&
+    if (s.n && !(uvarint_take(&s, &e->resolved) && uvarint_take(&s, &e->truncated) &&
                  uvarint_take_str(&s, &e->list)))
         return false;
-    return s.n == 0 && e->cut <= e->count;
+    return s.n == 0 && e->truncated <= e->count;
 }
 
 struct entry {
@@ -314,7 +334,7 @@ static int by_time(const void *a, const void *b)
     return x->at != y->at ? (x->at < y->at ? -1 : 1) : x->order < y->order ? -1 : 1;
 }
 
-/* Those of a block, the last first; returns how many. */
+/* Lists the events of a block, last first, and returns their number. */
 static size_t list_entries(const struct block *b, struct entry *out, uint32_t order)
 {
     size_t n = 0;
@@ -331,12 +351,14 @@ static size_t list_entries(const struct block *b, struct entry *out, uint32_t or
     return n;
 }
 
-/* B3, from a time on: blocks are made anew, since views may have the old ones (B1). */
-static void put_in_order(struct history *h, wall_ms from)
+/* Sorts the events from the given time onwards (B3). It builds new blocks, because views may hold
+ * the old ones (B1). */
+static void sort_from(struct history *h, wall_ms from)
 {
     size_t first = h->count, events = 0, n = 0;
     while (first && h->blocks[first - 1]->newest >= from)
         events += h->blocks[--first]->events;
+
     size_t old_count = h->count - first;
     struct block **old = mem_alloc_array(old_count, sizeof(struct block *));
     struct entry *v = mem_alloc_array(events, sizeof *v);
@@ -345,10 +367,12 @@ static void put_in_order(struct history *h, wall_ms from)
         n += list_entries(old[i], v + n, UINT32_MAX - (uint32_t)n);
     }
     ASSERT(n == events);
+
     qsort(v, n, sizeof *v, by_time);
     h->count = first;
     for (size_t i = 0; i < n; i++)
         append(h, v[i].at, str_of((const char *)v[i].bytes, v[i].n));
+
     for (size_t i = 0; i < old_count; i++)
         block_release(old[i]);
     mem_free(old);
@@ -362,6 +386,7 @@ size_t history_restore(struct history *h, struct str bytes)
     struct arena a;
     struct history_event e;
     struct str one;
+
     arena_init(&a, ARENA_NO_LIMIT);
     while (uvarint_take_str(&bytes, &one) && one.n + 4 <= BLOCK_BYTES && decode(one, &a, &e)) {
         late = e.at < h->newest - LATE_MS && e.at < late ? e.at : late;
@@ -369,14 +394,16 @@ size_t history_restore(struct history *h, struct str bytes)
         if (e.kind == HISTORY_FIRING || e.kind == HISTORY_MUTED || e.kind == HISTORY_RESOLVED) {
             fingerprint fp = labels_fingerprint(e.labels);
             set_last(h, fp, e.kind);
-            history_note_annotations(h, fp,
-                                     0); /* they are not known: whichever come next are a change */
+
+            /* The annotations are not persisted, so the next ones count as a change. */
+            history_note_annotations(h, fp, 0);
         }
         good = all - bytes.n;
         arena_reset(&a);
     }
+
     if (late != INT64_MAX)
-        put_in_order(h, late);
+        sort_from(h, late);
     arena_deinit(&a);
     return good;
 }
@@ -390,28 +417,30 @@ void history_write(struct buf *out, const struct history_event *e)
     buf_deinit(&one);
 }
 
-/* What a replica did comes when it happens, and with the answer to each question that was asked meanwhile. */
-static bool is_news(struct history *h, struct str event)
+/* Returns true if a peer's event has not been received recently. An event can arrive both in a
+ * broadcast and in responses to requests. */
+static bool is_first_receipt(struct history *h, struct str event)
 {
     uint64_t hash = hash_xxh64(event);
-    for (size_t i = 0; i < HEARD_MAX; i++)
-        if (h->heard[i] == hash)
+    for (size_t i = 0; i < RECEIVED_HASHES_MAX; i++)
+        if (h->received[i] == hash)
             return false;
-    h->heard[h->heard_next++ % HEARD_MAX] = hash;
+    h->received[h->received_next++ % RECEIVED_HASHES_MAX] = hash;
     return true;
 }
 
-void history_hear(struct history *h, wall_ms now, struct str bytes)
+void history_merge(struct history *h, wall_ms now, struct str bytes)
 {
     struct arena a;
     struct history_event e;
     struct str one;
     wall_ms late = INT64_MAX, last = 0;
+
     arena_init(&a, ARENA_NO_LIMIT);
     while (uvarint_take_str(&bytes, &one) && one.n <= EVENT_MAX && decode(one, &a, &e)) {
         e.at = e.at < now ? e.at : now;
-        if (e.kind >= HISTORY_SENT && e.kind <= HISTORY_SILENCE_OVER && e.node.n && e.at > 0 &&
-            is_news(h, one)) {
+        if (e.kind >= HISTORY_SENT && e.kind <= HISTORY_SILENCE_EXPIRED && e.node.n && e.at > 0 &&
+            is_first_receipt(h, one)) {
             bool disorder = e.at < last || e.at < h->newest - LATE_MS;
             late = disorder && e.at < late ? e.at : late;
             last = e.at;
@@ -419,41 +448,46 @@ void history_hear(struct history *h, wall_ms now, struct str bytes)
         }
         arena_reset(&a);
     }
+
     if (late != INT64_MAX)
-        put_in_order(h, late);
+        sort_from(h, late);
     arena_deinit(&a);
 }
 
-void history_known(struct history *h, const struct str *names, size_t n, wall_ms *since)
+void history_latest_by_peer(struct history *h, const struct str *names, size_t n, wall_ms *since)
 {
     struct history_view *v = history_view(h);
     struct history_event e = { 0 };
     struct arena a;
-    size_t open = n, looked = 0;
+    size_t open = n, scanned = 0;
     bool more = true;
+
     arena_init(&a, ARENA_NO_LIMIT);
     memset(since, 0, n * sizeof *since);
-    for (; open && looked < LOOKED_MAX && (more = history_view_next(v, &a, &e));
-         looked++, arena_reset(&a))
+    for (; open && scanned < SCAN_EVENTS_MAX && (more = history_view_next(v, &a, &e));
+         scanned++, arena_reset(&a))
         for (size_t i = 0; i < n && e.node.n; i++)
             if (!since[i] && str_eq(names[i], e.node)) {
                 since[i] = e.at;
                 open--;
             }
-    for (size_t i = 0; i < n && more; i++) /* what came before this one is known, whoever did it */
+
+    /* If the scan stopped at its limit, events before that point are assumed to be known. */
+    for (size_t i = 0; i < n && more; i++)
         since[i] = since[i] ? since[i] : e.at;
+
     history_view_free(v);
     arena_deinit(&a);
 }
 
-void history_tell(struct history *h, struct str self, wall_ms since, struct buf *out)
+void history_encode_since(struct history *h, struct str self, wall_ms since, struct buf *out)
 {
     struct history_view *v = history_view(h);
     struct history_event e;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    for (size_t i = 0; i < LOOKED_MAX && out->n < TOLD_MAX && history_view_next(v, &a, &e) &&
-                       e.at + LATE_MS >= since;
+    for (size_t i = 0; i < SCAN_EVENTS_MAX && out->n < RESPONSE_BYTES_MAX &&
+                       history_view_next(v, &a, &e) && e.at + LATE_MS >= since;
          i++) {
         if (e.at > since && str_eq(e.node, self))
             history_write(out, &e);
@@ -473,7 +507,7 @@ struct history_view *history_view(struct history *h)
         atomic_fetch_add_explicit(&v->blocks[i]->refs, 1, memory_order_relaxed);
     }
     v->at = h->count ? h->blocks[h->count - 1]->used : 0;
-    ASSERT((v->at > 0) == (v->count > 0)); /* no block is empty */
+    ASSERT((v->at > 0) == (v->count > 0)); /* Blocks are never empty. */
     return v;
 }
 
@@ -495,11 +529,12 @@ bool history_view_next(struct history_view *v, struct arena *a, struct history_e
     }
     if (v->count == 0)
         return false;
+
     const uint8_t *bytes = v->blocks[v->count - 1]->bytes;
     size_t n = get_be32(bytes + v->at - 4);
     ASSERT(n + 4 <= v->at);
     v->at -= n + 4;
     bool ok = decode(str_of((const char *)bytes + v->at, n), a, e);
-    ASSERT(ok); /* only what decode() has read, or encode() written, is in a block */
+    ASSERT(ok); /* A block contains only events that were encoded or validated here. */
     return true;
 }

@@ -1,11 +1,12 @@
-/* What happened to every alert: when it fired and ended, who was told and with what answer, who silenced what, who joined. The
- * alert half's cores say it as effects; this is where it is kept, bounded by size and age, and read by anybody.
+/* The alert history records when alerts fired and resolved, the outcome of each notification,
+ * changes to silences, and membership changes. It is limited by size and age, and the oldest events
+ * are dropped first.
  *
- * Events are encoded into blocks that never change once they are full, so that a reader on another thread takes a view (the list of
- * blocks) and walks it, newest first, while the owner goes on. What is new since the last history_take() goes to a file; at start it
- * is given back by history_restore().
+ * Events are encoded into blocks that are immutable once full. A reader takes a view, which is a
+ * list of blocks, and iterates from newest to oldest while the owner continues to add events.
+ * history_drain() returns new events for the file, and history_restore() loads them at startup.
  *
- * Thread: one owner; views on any. Bounds: HISTORY_BYTES_MAX of events, the oldest go first. */
+ * One thread owns the history. A view may be used on any thread. */
 #ifndef TOCSIN_ALERT_HISTORY_HISTORY_H
 #define TOCSIN_ALERT_HISTORY_HISTORY_H
 
@@ -20,18 +21,29 @@
 
 #define HISTORY_BYTES_MAX ((size_t)16 << 20)
 
+/* The kinds of events, and the fields of struct history_event that each uses. */
 enum history_kind {
-    HISTORY_FIRING, /* labels; seconds: how long before this event it began, as its sender says */
-    HISTORY_RESOLVED, /* labels; seconds: how long before this event it ran out, or was resolved at another replica */
-    HISTORY_SENT, /* group (its key), receiver ("pager/webhook[0]"), count of alerts and their list, seconds; text: a template error */
-    HISTORY_REFUSED,  /* the same; text: the error of an attempt that did not go well */
-    HISTORY_SILENCED, /* group (the silence's id), text: "by ann: being replaced", labels empty */
-    HISTORY_SILENCE_OVER,
-    HISTORY_JOINED, /* text: a member's name */
+    /* labels is set. seconds is the time since the alert started, according to its sender. */
+    HISTORY_FIRING,
+    /* labels is set. seconds is the time since the alert expired or was resolved on another
+     * replica. */
+    HISTORY_RESOLVED,
+    /* group is the group key, and receiver has the form "pager/webhook[0]". count, list and seconds
+     * are set. text is a template error, if any. */
+    HISTORY_SENT,
+    HISTORY_FAILED, /* Like HISTORY_SENT, with the error of the failed attempt in text. */
+    /* group is the silence ID, and text describes it, as in "by ann: being replaced". */
+    HISTORY_SILENCED,
+    HISTORY_SILENCE_EXPIRED,
+    HISTORY_JOINED, /* text is the member's name. */
     HISTORY_LEFT,
-    HISTORY_MUTED, /* labels; text: by what; seconds: for how long at most. When a flush first leaves the alert out */
-    HISTORY_CHANGED, /* labels; text: its annotations now */
-    HISTORY_DUE, /* group, receiver ("pager"), count of alerts. When the flush of a group begins that has gained some */
+    /* A flush omitted the alert for the first time. labels is set, text is the cause, and seconds
+     * is the longest that it can have been muted. */
+    HISTORY_MUTED,
+    HISTORY_CHANGED, /* labels is set, and text holds the new annotations. */
+    /* A group that gained alerts started a flush. group, receiver (as in "pager") and count are
+     * set. */
+    HISTORY_DUE,
     HISTORY_KINDS,
 };
 struct history_event {
@@ -39,67 +51,96 @@ struct history_event {
     wall_ms at;
     struct labels labels;
     struct str group, receiver, text;
-    struct str node; /* the replica whose doing it was; empty: this one */
+    struct str node; /* The replica on which the event originated. An empty name means this one. */
     uint64_t count;
     double seconds;
-    uint64_t resolved,
-        cut; /* of `count`: how many were sent as resolved; how many at the end max_alerts left out */
-    struct str list; /* the first of them, by history_list_add() */
+
+    /* Of the `count` alerts, the number sent as resolved and the number that max_alerts removed
+     * from the end. */
+    uint64_t resolved, truncated;
+    struct str list; /* The first alerts of the notification, encoded by history_list_add(). */
 };
 
-/* What a notification said of an alert. */
+/* How a notification reported an alert. */
 enum history_part {
     HISTORY_PART_NONE,
     HISTORY_PART_FIRING,
     HISTORY_PART_RESOLVED,
-    HISTORY_PART_CUT,     /* nothing, though it fired: max_alerts */
-    HISTORY_PART_UNKNOWN, /* it is not in a list that is incomplete */
+    HISTORY_PART_TRUNCATED, /* The alert was firing, but max_alerts removed it. */
+    HISTORY_PART_UNKNOWN,   /* The alert is not in the list, but the list is incomplete. */
 };
 void history_list_add(struct buf *list, fingerprint fp, bool resolved);
 size_t history_list_count(const struct history_event *e);
 enum history_part history_list_at(const struct history_event *e, size_t i, fingerprint *fp);
-bool history_list_is_complete(const struct history_event *e); /* it has all that were sent */
+
+/* Returns true if the list contains every alert that was sent. */
+bool history_list_is_complete(const struct history_event *e);
 enum history_part history_part_of(const struct history_event *e, fingerprint fp);
 
-/* Of an event about an alert: when it began, ended, or may first have been muted. */
+/* Returns the time at which the event's alert started, ended, or may first have been muted. */
 static inline wall_ms history_happened_at(const struct history_event *e)
 {
     return e->seconds * 1000 < (double)e->at ? e->at - (wall_ms)(e->seconds * 1000) : e->at;
 }
 
 struct history;
-struct history *history_new(size_t bytes_max); /* 0: HISTORY_BYTES_MAX */
-void history_free(struct history *h);          /* views may outlive it */
-/* Copies what it needs. Texts of more than 64 KiB together are cut. HISTORY_CHANGED and HISTORY_DUE are left out where they
- * would take more than a quarter of the log. */
+
+/* Creates a history of about bytes_max bytes, or HISTORY_BYTES_MAX if that is 0. */
+struct history *history_new(size_t bytes_max);
+
+/* Frees the history. Existing views remain valid. */
+void history_free(struct history *h);
+
+/* Adds a copy of the event. Its strings are truncated to 64 KiB in total. HISTORY_CHANGED and
+ * HISTORY_DUE events are dropped if they would take more than a quarter of the history. */
 void history_add(struct history *h, const struct history_event *e);
-/* The last that was said of an alert: HISTORY_FIRING, HISTORY_MUTED, or, also of one that is not known, HISTORY_RESOLVED. */
+
+/* Returns the last recorded state of an alert: HISTORY_FIRING, HISTORY_MUTED or HISTORY_RESOLVED.
+ * An unknown alert counts as resolved. */
 enum history_kind history_last_of(const struct history *h, fingerprint fp);
-/* history_add() of one of these three, unless it is no news. */
+
+/* Adds an event of one of those three kinds if it changes the alert's recorded state. */
 void history_add_alert(struct history *h, fingerprint fp, const struct history_event *e);
-/* Notes the hash of the annotations of an alert that fires. True: they differ from those noted last, and not yet too often since it began;
- * an annotation that holds a measured value changes with every evaluation. */
+
+/* Records the hash of a firing alert's annotations, and returns true if they changed. Only the
+ * first few changes of a firing are reported, because an annotation with a measured value changes
+ * on every evaluation. */
 bool history_note_annotations(struct history *h, fingerprint fp, uint64_t hash);
-/* An event for the other replicas, appended; and what they sent, which is added as far as it can be read: notifications and
- * silences, the rest each sees for itself. None is later than now, whatever their clocks say, and what was heard before is no news. */
+
+/* Appends an encoded event for the other replicas. */
 void history_write(struct buf *out, const struct history_event *e);
-void history_hear(struct history *h, wall_ms now, struct str bytes);
-/* What a replica missed while it was away. since[i]: the last that is known here of what names[i] did, 0: nothing is; to ask it for more.
- * And the answer of that one: its own events after `since`, the newest if they are many. Both look at a bounded number of events. */
-void history_known(struct history *h, const struct str *names, size_t n, wall_ms *since);
-void history_tell(struct history *h, struct str self, wall_ms since, struct buf *out);
-/* Encoded events since the last call, appended; for the file. */
-void history_take(struct history *h, struct buf *out);
-bool history_has_news(const struct history *h);
-/* Drops what is older, as far as whole blocks are. */
-void history_forget(struct history *h, wall_ms before);
-/* What history_take() gave, in order; what is cut or damaged ends it. Returns how many bytes were good. */
+
+/* Adds the notification and silence events in a peer's message, up to the first malformed one. Each
+ * replica observes the other kinds itself. Times are capped at now, and duplicates are ignored. */
+void history_merge(struct history *h, wall_ms now, struct str bytes);
+
+/* Sets since[i] to the time of the latest known event from the replica names[i], or to 0 if there
+ * is none. It scans a limited number of events. */
+void history_latest_by_peer(struct history *h, const struct str *names, size_t n, wall_ms *since);
+
+/* Appends the events of the replica `self` after `since`. If they exceed the limits, it appends the
+ * newest. */
+void history_encode_since(struct history *h, struct str self, wall_ms since, struct buf *out);
+
+/* Appends the encoded events that were added since the last call, for writing to the file. */
+void history_drain(struct history *h, struct buf *out);
+bool history_has_unsaved(const struct history *h);
+
+/* Drops the blocks that contain only events older than `before`. */
+void history_drop_before(struct history *h, wall_ms before);
+
+/* Loads the output of history_drain() up to the first truncated or corrupt event. Returns the
+ * number of valid bytes. */
 size_t history_restore(struct history *h, struct str bytes);
 
 struct history_view;
 struct history_view *history_view(struct history *h);
-void history_view_free(struct history_view *v); /* any thread; NULL is fine */
-/* The next older event, its texts in the view, labels in the arena; false at the end. */
+
+/* Frees a view, which may be NULL, on any thread. */
+void history_view_free(struct history_view *v);
+
+/* Decodes the next older event, or returns false at the end. Its strings point into the view, and
+ * its label array is allocated in the arena. */
 bool history_view_next(struct history_view *v, struct arena *a, struct history_event *e);
 
 #endif

@@ -1,57 +1,62 @@
-/* The inhibitor. What upstream keeps per rule as a cache of source alerts and an index from equal-label values to one of
- * them is kept here from both ends: a *spot* per (rule, values of its equal labels), which names the source that counts;
- * and per alert a *memo* of its places: the rules that concern it, each with its spot. Labels never change under a slot,
- * so a memo is made once and holds until the rules change.
+/* The inhibitor. Each rule has an index entry for each combination of values of its `equal` labels,
+ * which points to the current source alert. Each alert has a cache entry that lists the rules that
+ * match it, each with its index entry. The labels of a slot never change, so the cache entry is
+ * valid until the rules change.
  *
- *     slot --memo--> place[rule 2: source] --> spot --source--> slot
- *                    place[rule 7: target] --> spot --source--> slot
+ *      slot --> cache entry --> match[rule 2: source] --> index entry --> source slot
+ *                               match[rule 7: target] --> index entry --> source slot
  *
- * I1  A place that is `cached` holds one reference of its slot; it is then one of upstream's cached sources of the rule.
- * I2  spot->source is a slot whose place for this rule is cached, or NULL.
- * I3  A spot lives while places point at it.
- * I4  A memo word is NULL (not looked at), odd (stamp << 1 | 1: no rule of the inhibitor with this stamp concerns the
- *     alert), or a memo that is linked in its inhibitor's list. inhibitor_free() takes all of its memos away; odd words
- *     of a past inhibitor are told by their stamp.
+ * The code maintains these invariants:
  *
- * Garbage collection follows upstream to the letter: when a cached source has ended, the spot of its values is emptied
- * even if it named another source, which is named again only when it is next received. */
+ * - I1: A match that is `cached` holds one reference to its slot. It corresponds to a cached source
+ *   alert in Alertmanager.
+ * - I2: The source of an index entry is NULL, or a slot whose match for that rule is cached.
+ * - I3: An index entry lives as long as a match points to it.
+ * - I4: A slot's cache pointer is NULL if the alert has not been examined, the odd value stamp << 1
+ *   | 1 if no rule of the inhibitor with that stamp matches, or a cache entry in its inhibitor's
+ *   list. inhibitor_free() removes all of its cache entries, and the stamp identifies stale odd
+ *   values.
+ *
+ * Garbage collection behaves exactly as in Alertmanager. When a cached source has resolved, the
+ * index entry for its values is cleared even if it points to another source. That source is indexed
+ * again when it is next received. */
 #include "alert/inhibit/inhibit.h"
 
 #include "alert/inhibit/rule_config.h"
 #include "base/map.h"
 #include "base/mem.h"
 
-struct spot {
+struct index_entry {
     uint64_t key;
-    struct map64 *home; /* the rule's table */
+    struct map64 *home; /* The rule's table, which contains this entry. */
     struct alert_slot *source;
-    bool source_is_target; /* the source matches the rule's target side too */
+    bool source_is_target; /* The source also matches the rule's target matchers. */
     uint32_t refs;
 };
-struct place {
+struct rule_match {
     uint32_t rule;
     bool source, target, cached;
-    struct spot *spot;
+    struct index_entry *entry;
 };
-struct memo {
-    struct memo *next, *prev;
+struct cache_entry {
+    struct cache_entry *next, *prev;
     struct inhibitor *owner;
     struct alert_slot *slot;
     size_t n;
-    struct place v[];
+    struct rule_match v[];
 };
-struct compiled {
+struct compiled_rule {
     const struct inhibit_rule *rule;
-    struct map64 spots;
+    struct map64 index;
 };
 struct inhibitor {
-    struct compiled *rules;
+    struct compiled_rule *rules;
     size_t rules_count;
     struct alert_store *alerts;
     uint64_t stamp;
-    struct memo *memos;
-    struct place *scratch; /* rules_count of them */
-    struct arena labels;   /* of the alert that is looked at */
+    struct cache_entry *cache_entries;
+    struct rule_match *scratch; /* Has room for rules_count matches. */
+    struct arena labels;        /* Holds the labels of the alert that is being examined. */
 };
 
 const struct metric_desc inhibit_metrics[] = {
@@ -60,45 +65,46 @@ const struct metric_desc inhibit_metrics[] = {
 };
 const size_t inhibit_metrics_count = ARRAY_LEN(inhibit_metrics);
 
-/* ---- Memos ---- */
+/* ---- Cache entries ---- */
 
-static bool memo_is_word(const void *word)
+static bool is_no_match_marker(const void *word)
 {
     return ((uintptr_t)word & 1) != 0;
 }
 
-static void *none_word(const struct inhibitor *in)
+static void *no_match_marker(const struct inhibitor *in)
 {
     return (void *)(uintptr_t)(in->stamp << 1 | 1);
 }
 
-static struct spot *spot_get(struct compiled *c, struct labels ls)
+static struct index_entry *index_entry_get(struct compiled_rule *c, struct labels ls)
 {
     uint64_t key = c->rule->equal_count;
     for (size_t i = 0; i < c->rule->equal_count; i++)
         key = str_hash(labels_get(ls, c->rule->equal[i]), key);
-    struct spot *spot = map64_get(&c->spots, key);
-    if (!spot) {
-        spot = MEM_NEW(struct spot);
-        spot->key = key;
-        spot->home = &c->spots;
-        map64_put(&c->spots, key, spot);
+    struct index_entry *entry = map64_get(&c->index, key);
+    if (!entry) {
+        entry = MEM_NEW(struct index_entry);
+        entry->key = key;
+        entry->home = &c->index;
+        map64_put(&c->index, key, entry);
     }
-    spot->refs++;
-    return spot;
+    entry->refs++;
+    return entry;
 }
 
-static void spot_release(struct spot *spot)
+static void index_entry_release(struct index_entry *entry)
 {
-    ASSERT(spot->refs > 0); /* I3 */
-    if (--spot->refs)
+    ASSERT(entry->refs > 0); /* I3 */
+    if (--entry->refs)
         return;
-    ASSERT(!spot->source); /* I2 */
-    map64_remove(spot->home, spot->key);
-    mem_free(spot);
+    ASSERT(!entry->source); /* I2 */
+    map64_remove(entry->home, entry->key);
+    mem_free(entry);
 }
 
-static struct memo *memo_new(struct inhibitor *in, struct alert_slot *s)
+/* Matches the alert against all rules. Returns its new cache entry, or NULL if no rule matches. */
+static struct cache_entry *cache_entry_new(struct inhibitor *in, struct alert_slot *s)
 {
     arena_reset(&in->labels);
     struct labels ls = alert_labels(s->value, &in->labels);
@@ -108,91 +114,95 @@ static struct memo *memo_new(struct inhibitor *in, struct alert_slot *s)
         bool source = matchers_match(&r->source, ls), target = matchers_match(&r->target, ls);
         if (source || target)
             in->scratch[n++] =
-                (struct place){ .rule = u32_from_size(i), .source = source, .target = target };
+                (struct rule_match){ .rule = u32_from_size(i), .source = source, .target = target };
     }
     if (n == 0)
         return NULL;
-    struct memo *m = mem_alloc(sizeof *m + n * sizeof(struct place));
+
+    struct cache_entry *m = mem_alloc(sizeof *m + n * sizeof(struct rule_match));
     m->owner = in;
     m->slot = s;
     m->n = n;
     for (size_t i = 0; i < n; i++) {
         m->v[i] = in->scratch[i];
-        m->v[i].spot = spot_get(&in->rules[m->v[i].rule], ls);
+        m->v[i].entry = index_entry_get(&in->rules[m->v[i].rule], ls);
     }
-    m->next = in->memos;
-    if (in->memos)
-        in->memos->prev = m;
-    in->memos = m;
+
+    m->next = in->cache_entries;
+    if (in->cache_entries)
+        in->cache_entries->prev = m;
+    in->cache_entries = m;
     return m;
 }
 
-static void memo_free(struct memo *m)
+static void cache_entry_free(struct cache_entry *m)
 {
-    ASSERT(m->slot->memo[ALERT_MEMO_INHIBIT] == m); /* I4 */
+    ASSERT(m->slot->cache[ALERT_CACHE_INHIBIT] == m); /* I4 */
     for (size_t i = 0; i < m->n; i++) {
         ASSERT(!m->v[i].cached); /* I1 */
-        spot_release(m->v[i].spot);
+        index_entry_release(m->v[i].entry);
     }
-    *(m->prev ? &m->prev->next : &m->owner->memos) = m->next;
+    *(m->prev ? &m->prev->next : &m->owner->cache_entries) = m->next;
     if (m->next)
         m->next->prev = m->prev;
     mem_free(m);
 }
 
-/* The alert stops being a cached source of any rule. May end the slot, and the memo with it. */
-static void memo_uncache(struct memo *m)
+/* Removes the alert as a source from all rules. This may free the slot and, with it, the cache
+ * entry. */
+static void drop_as_source(struct cache_entry *m)
 {
     struct inhibitor *in = m->owner;
     struct alert_slot *s = m->slot;
     alert_slot_retain(s);
-    for (struct place *p = m->v; p < m->v + m->n; p++) {
+    for (struct rule_match *p = m->v; p < m->v + m->n; p++) {
         if (!p->cached)
             continue;
         ASSERT(s->refs > 1); /* I1 */
         p->cached = false;
-        p->spot->source = NULL;
+        p->entry->source = NULL;
         alert_slot_release(in->alerts, s);
     }
     alert_slot_release(in->alerts, s);
 }
 
-/* The alert has no memo any more; the slot may end. */
-static void memo_forget(struct memo *m)
+/* Removes the alert's cache entry. This may free the slot. */
+static void cache_entry_remove(struct cache_entry *m)
 {
     struct inhibitor *in = m->owner;
     struct alert_slot *s = m->slot;
     alert_slot_retain(s);
-    memo_uncache(m);
-    memo_free(m);
-    s->memo[ALERT_MEMO_INHIBIT] = NULL;
+    drop_as_source(m);
+    cache_entry_free(m);
+    s->cache[ALERT_CACHE_INHIBIT] = NULL;
     alert_slot_release(in->alerts, s);
 }
 
-/* The memo of an alert under these rules; NULL: none concerns it. */
-static struct memo *memo_of(struct inhibitor *in, struct alert_slot *s)
+/* Returns the alert's cache entry and creates it if necessary. Returns NULL if no rule matches. */
+static struct cache_entry *cache_entry_get(struct inhibitor *in, struct alert_slot *s)
 {
-    void *word = s->memo[ALERT_MEMO_INHIBIT];
-    if (word == none_word(in))
+    void *word = s->cache[ALERT_CACHE_INHIBIT];
+    if (word == no_match_marker(in))
         return NULL;
-    if (word && !memo_is_word(word)) {
-        struct memo *m = word;
+    if (word && !is_no_match_marker(word)) {
+        struct cache_entry *m = word;
         ASSERT(m->slot == s); /* I4 */
         if (LIKELY(m->owner == in))
             return m;
-        memo_forget(m); /* of an inhibitor that is being retired */
+        cache_entry_remove(m); /* The entry belongs to an inhibitor that is being retired. */
     }
-    struct memo *m = memo_new(in, s);
-    s->memo[ALERT_MEMO_INHIBIT] = m ? (void *)m : none_word(in);
+
+    struct cache_entry *m = cache_entry_new(in, s);
+    s->cache[ALERT_CACHE_INHIBIT] = m ? (void *)m : no_match_marker(in);
     return m;
 }
 
 static void slot_ended(void *arg, struct alert_slot *s)
 {
     (void)arg;
-    void *word = s->memo[ALERT_MEMO_INHIBIT];
-    if (!memo_is_word(word))
-        memo_free(word);
+    void *word = s->cache[ALERT_CACHE_INHIBIT];
+    if (!is_no_match_marker(word))
+        cache_entry_free(word);
 }
 
 /* ---- Life cycle ---- */
@@ -214,19 +224,20 @@ struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_c
     arena_init(&in->labels, ARENA_NO_LIMIT);
     for (size_t i = 0; i < rules_count; i++)
         in->rules[i].rule = &rules[i];
-    alert_store_on_end(alerts, ALERT_MEMO_INHIBIT, slot_ended, NULL);
+    alert_store_on_end(alerts, ALERT_CACHE_INHIBIT, slot_ended, NULL);
     return in;
 }
 
 bool inhibitor_retire(struct inhibitor *in, size_t alerts_max)
 {
-    for (size_t i = 0; in->memos && i < alerts_max; i++)
-        memo_forget(in->memos);
-    if (in->memos)
+    for (size_t i = 0; in->cache_entries && i < alerts_max; i++)
+        cache_entry_remove(in->cache_entries);
+    if (in->cache_entries)
         return true;
+
     for (size_t i = 0; i < in->rules_count; i++) {
-        ASSERT(in->rules[i].spots.count == 0); /* I3 */
-        map64_deinit(&in->rules[i].spots);
+        ASSERT(in->rules[i].index.count == 0); /* I3 */
+        map64_deinit(&in->rules[i].index);
     }
     mem_free(in->rules);
     mem_free(in->scratch);
@@ -243,47 +254,54 @@ void inhibitor_free(struct inhibitor *in)
 
 /* ---- Sources and targets ---- */
 
-static void spot_offer(struct spot *spot, const struct place *p, struct alert_slot *s)
+static void index_entry_offer(struct index_entry *entry, const struct rule_match *p,
+                              struct alert_slot *s)
 {
-    if (spot->source && wire_time_cmp(spot->source->ends_at, s->ends_at) > 0)
-        return;        /* the one that is named lasts longer */
+    /* Keep the current source if it lasts longer. */
+    if (entry->source && wire_time_cmp(entry->source->ends_at, s->ends_at) > 0)
+        return;
     ASSERT(p->cached); /* I2 */
-    spot->source = s;
-    spot->source_is_target = p->target;
+    entry->source = s;
+    entry->source_is_target = p->target;
 }
 
 void inhibitor_put(struct inhibitor *in, struct alert_slot *s)
 {
-    struct memo *m = memo_of(in, s);
+    struct cache_entry *m = cache_entry_get(in, s);
     for (size_t i = 0; m && i < m->n; i++) {
-        struct place *p = &m->v[i];
+        struct rule_match *p = &m->v[i];
         if (!p->source)
             continue;
         if (!p->cached) {
             p->cached = true;
             alert_slot_retain(s);
         }
-        spot_offer(p->spot, p, s);
+        index_entry_offer(p->entry, p, s);
     }
 }
 
-/* Where it is muted; NULL: nowhere. */
-static const struct place *muting_place(struct inhibitor *in, struct wire_time now,
-                                        struct alert_slot *s)
+/* Returns the first match through which the alert is inhibited, or NULL. */
+static const struct rule_match *find_inhibiting_match(struct inhibitor *in, struct wire_time now,
+                                                      struct alert_slot *s)
 {
-    const struct memo *m = memo_of(in, s);
+    const struct cache_entry *m = cache_entry_get(in, s);
     for (size_t i = 0; m && i < m->n; i++) {
-        const struct place *p = &m->v[i];
-        const struct spot *spot = p->spot;
-        if (!p->target || !spot->source || alert_slot_state(spot->source, now) == ALERT_RESOLVED)
+        const struct rule_match *p = &m->v[i];
+        const struct index_entry *entry = p->entry;
+        if (!p->target || !entry->source || alert_slot_state(entry->source, now) == ALERT_RESOLVED)
             continue;
-        if (alert_slot_state(spot->source, now) == ALERT_HELD &&
-            wire_time_cmp(s->value->starts_at, spot->source->ends_at) > 0)
-            continue; /* what may be over goes on muting what it did, but nothing new */
-        if (p->source && spot->source_is_target)
-            continue; /* both sides of both alerts match: neither inhibits the other */
-        ASSERT(spot->source != s);
-        ASSERT(spot->source->refs > 0); /* I1, I2 */
+
+        /* An unconfirmed source may have resolved, so it inhibits only alerts that started before
+         * it expired. */
+        if (alert_slot_state(entry->source, now) == ALERT_UNCONFIRMED &&
+            wire_time_cmp(s->value->starts_at, entry->source->ends_at) > 0)
+            continue;
+
+        /* If both alerts match both sides of the rule, neither inhibits the other. */
+        if (p->source && entry->source_is_target)
+            continue;
+        ASSERT(entry->source != s);
+        ASSERT(entry->source->refs > 0); /* I1, I2 */
         return p;
     }
     return NULL;
@@ -292,25 +310,25 @@ static const struct place *muting_place(struct inhibitor *in, struct wire_time n
 bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_slot *s,
                      fingerprint *by)
 {
-    const struct place *p = muting_place(in, now, s);
+    const struct rule_match *p = find_inhibiting_match(in, now, s);
     if (p)
-        *by = p->spot->source->fp;
+        *by = p->entry->source->fp;
     return p != NULL;
 }
 
 const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now,
                                           struct alert_slot *s)
 {
-    const struct place *p = muting_place(in, now, s);
+    const struct rule_match *p = find_inhibiting_match(in, now, s);
     return p ? in->rules[p->rule].rule : NULL;
 }
 
 void inhibitor_gc(struct inhibitor *in, struct wire_time now)
 {
-    for (struct memo *m = in->memos, *next; m; m = next) {
+    for (struct cache_entry *m = in->cache_entries, *next; m; m = next) {
         next = m->next;
         ASSERT(m->owner == in); /* I4 */
         if (alert_slot_state(m->slot, now) == ALERT_RESOLVED)
-            memo_uncache(m);
+            drop_as_source(m);
     }
 }

@@ -1,10 +1,13 @@
-/* Inhibition: an alert that fires mutes others. Rules are compiled once per configuration; each keeps the source alerts
- * it has seen and, by the values of its `equal` labels, one of them that counts (upstream: alertmanager
- * inhibit/inhibit.go). An alert's slot remembers the places where it is source or target (ALERT_MEMO_INHIBIT), so that asking
- * again costs a look per rule that concerns it, and an alert that no rule concerns costs nothing.
+/* Inhibition lets a firing alert mute other alerts. The behaviour follows Alertmanager's inhibit
+ * package.
  *
- * Ownership: rules borrow from the configuration, which outlives the inhibitor. Sources are referenced slots.
- * Thread: the alert thread only. Upstream: alertmanager inhibit/inhibit.go, inhibit/index.go. */
+ * Rules are compiled once per configuration. For each combination of values of its `equal` labels,
+ * a rule indexes one source alert. Each slot caches the rules for which the alert is a source or a
+ * target. A repeated query thus costs one check per relevant rule, and nothing for an alert that no
+ * rule matches.
+ *
+ * Rules borrow from the configuration, which must outlive the inhibitor. The inhibitor retains the
+ * slots of its source alerts. It must be used on the alert thread. */
 #ifndef TOCSIN_ALERT_INHIBIT_INHIBIT_H
 #define TOCSIN_ALERT_INHIBIT_INHIBIT_H
 
@@ -22,12 +25,16 @@
 
 struct inhibit_rule {
     struct str name;
-    struct matchers source, target; /* all given forms together; empty matches everything */
-    const struct str *equal;        /* label names */
+
+    /* The matchers of all configuration forms combined. An empty list matches everything. */
+    struct matchers source, target;
+    const struct str *equal; /* label names */
     size_t equal_count;
 };
 struct inhibit_rule_config;
-struct inhibit_rule inhibit_rule_of(const struct inhibit_rule_config *c); /* borrows */
+
+/* Returns a rule that borrows from c. */
+struct inhibit_rule inhibit_rule_of(const struct inhibit_rule_config *c);
 
 struct inhibit_stats {
     struct gauge rules; /* alertmanager_inhibition_rules */
@@ -39,19 +46,26 @@ struct inhibitor;
 struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_count,
                                 struct alert_store *alerts);
 void inhibitor_free(struct inhibitor *in);
-/* The same in slices, beside a new inhibitor over the same alerts, which may take over alerts meanwhile: forgets at most
- * alerts_max of them; true while there are more. With the last one it is freed. The rules may be gone by then. */
+
+/* Frees an inhibitor in slices while a new one runs on the same store. Each call releases at most
+ * alerts_max alerts and returns true if more remain. The last call frees the inhibitor. Its rules
+ * need not exist any more. */
 bool inhibitor_retire(struct inhibitor *in, size_t alerts_max);
 
-/* An alert was received (new, changed or re-sent). */
+/* Reports that an alert was received, whether it is new, changed or re-sent. */
 void inhibitor_put(struct inhibitor *in, struct alert_slot *s);
-/* Is it muted at `now`? *by is then the fingerprint of the source. */
+
+/* Returns true if the alert is inhibited at now, and then sets *by to the fingerprint of the source
+ * alert. */
 bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_slot *s,
                      fingerprint *by);
-/* The rule by which `by` mutes it; NULL: it does not. Borrowed from the configuration. */
+
+/* Returns the rule that inhibits the alert, or NULL. The rule belongs to the configuration. */
 const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now,
                                           struct alert_slot *s);
-/* Drops sources that ended (every 15 minutes). A few microseconds per source. */
+
+/* Drops resolved source alerts, which takes a few microseconds each. Call it every
+ * INHIBIT_GC_INTERVAL_MS. */
 void inhibitor_gc(struct inhibitor *in, struct wire_time now);
 
 #endif

@@ -1,29 +1,31 @@
-/* The table of inhibition rules. Upstream's order of objections inside a rule: match_re while reading, then the names of
- * source_match and target_match, then `equal`. */
+/* The configuration schema of inhibition rules. Errors in a rule are reported in the same order as
+ * in Alertmanager: match_re during parsing, then the names in source_match and target_match, then
+ * `equal`. */
 #include "alert/inhibit/rule_config.h"
 
 #include "model/labels.h"
 
 static const struct bind rule_fields[] = {
-    BIND_STR(struct inhibit_rule_config, name, "name", "For logs and metrics; should be unique."),
+    BIND_STR(struct inhibit_rule_config, name, "name",
+             "A name for logs and metrics. It should be unique."),
     BIND_SCALAR(struct inhibit_rule_config, source_match, "source_match",
-                "Old form of source_matchers: equality.", &match_scalar),
+                "Deprecated form of source_matchers for equality matchers.", &match_scalar),
     BIND_SCALAR(struct inhibit_rule_config, source_match_re, "source_match_re",
-                "Old form of source_matchers: regexes.", &match_re_scalar),
+                "Deprecated form of source_matchers for regular expressions.", &match_re_scalar),
     BIND_SCALAR(struct inhibit_rule_config, source_matchers, "source_matchers",
-                "What an alert must match to inhibit others.", &matchers_scalar),
+                "Matchers that an alert must satisfy to inhibit other alerts.", &matchers_scalar),
     BIND_SCALAR(struct inhibit_rule_config, target_match, "target_match",
-                "Old form of target_matchers: equality.", &match_scalar),
+                "Deprecated form of target_matchers for equality matchers.", &match_scalar),
     BIND_SCALAR(struct inhibit_rule_config, target_match_re, "target_match_re",
-                "Old form of target_matchers: regexes.", &match_re_scalar),
+                "Deprecated form of target_matchers for regular expressions.", &match_re_scalar),
     BIND_SCALAR(struct inhibit_rule_config, target_matchers, "target_matchers",
-                "What an alert must match to be inhibited.", &matchers_scalar),
+                "Matchers that an alert must satisfy to be inhibited.", &matchers_scalar),
     BIND_STRS(struct inhibit_rule_config, equal, "equal",
-              "Labels that must be equal on both sides."),
+              "Labels that must have the same value in the source and the target alert."),
 };
 
-static struct matchers all_of(struct arena *a, const struct match_map *m,
-                              const struct match_map *re, const struct matchers *ms)
+static struct matchers merge_forms(struct arena *a, const struct match_map *m,
+                                   const struct match_map *re, const struct matchers *ms)
 {
     const struct matchers *lists[] = { &m->matchers, &re->matchers, ms };
     return matchers_merge(a, lists, ARRAY_LEN(lists));
@@ -38,8 +40,9 @@ static bool rule_check(struct binding *b, void *object, struct err *err)
         if (!config_label_name_ok(b, r->equal.v[i]))
             return err_set(err, ERR_INVALID, "invalid label name %s in equal list",
                            bind_quote(r->equal.v[i]).text);
-    r->source = all_of(b->arena, &r->source_match, &r->source_match_re, &r->source_matchers);
-    r->target = all_of(b->arena, &r->target_match, &r->target_match_re, &r->target_matchers);
+
+    r->source = merge_forms(b->arena, &r->source_match, &r->source_match_re, &r->source_matchers);
+    r->target = merge_forms(b->arena, &r->target_match, &r->target_match_re, &r->target_matchers);
     return true;
 }
 

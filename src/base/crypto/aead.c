@@ -1,5 +1,6 @@
-/* AES-GCM by GnuTLS (libsodium has AES-256 only, and only with the CPU's help), random bytes and guarded memory by
- * libsodium. GnuTLS copies the key into its handle; our own copy stays in guarded memory for as long as the handle. */
+/* Implements AES-GCM with GnuTLS, because libsodium offers only AES-256 and requires hardware
+ * support for it. libsodium provides random bytes and guarded memory. GnuTLS copies the key into
+ * its handle; tocsin's own copy stays in guarded memory until the handle is freed. */
 #include "base/crypto/aead.h"
 
 #include "base/mem.h"
@@ -42,6 +43,7 @@ struct aead *aead_new(struct str key, struct err *err)
         err_set(err, ERR_INVALID, "key size must be 16, 24 or 32 bytes, not %zu", key.n);
         return NULL;
     }
+
     struct aead *a = MEM_NEW(struct aead);
     guarded_set(&a->key, key);
     gnutls_datum_t datum = { a->key.p, (unsigned)a->key.n };
@@ -52,6 +54,7 @@ struct aead *aead_new(struct str key, struct err *err)
         mem_free(a);
         return NULL;
     }
+
     return a;
 }
 
@@ -74,11 +77,13 @@ void aead_seal(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str
 {
     size_t n = plain.n + AEAD_TAG_BYTES;
     buf_reserve(out, n);
+
     int rc =
         gnutls_aead_cipher_encrypt(a->cipher, nonce, AEAD_NONCE_BYTES, bytes_of(aad), aad.n,
                                    AEAD_TAG_BYTES, bytes_of(plain), plain.n, out->p + out->n, &n);
     ASSERT(rc == 0);
     ASSERT(n == plain.n + AEAD_TAG_BYTES);
+
     out->n += n;
     out->p[out->n] = 0;
 }
@@ -88,10 +93,12 @@ bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str
 {
     if (sealed.n < AEAD_TAG_BYTES)
         return false;
+
     size_t n = sealed.n - AEAD_TAG_BYTES;
     buf_reserve(out, n + 1);
     int rc = gnutls_aead_cipher_decrypt(a->cipher, nonce, AEAD_NONCE_BYTES, bytes_of(aad), aad.n,
                                         AEAD_TAG_BYTES, sealed.p, sealed.n, out->p + out->n, &n);
+
     if (rc == 0)
         out->n += n;
     out->p[out->n] = 0;

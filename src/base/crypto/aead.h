@@ -1,8 +1,8 @@
-/* Secrets: AES-GCM for the mesh, comparison in constant time, random bytes, and keys in guarded memory (libsodium: not in
- * core files or swap, pages around it closed, wiped when freed).
+/* AES-GCM encryption for gossip messages, constant-time comparison, secure random bytes, and
+ * guarded memory for keys. Guarded memory comes from libsodium: it is excluded from core dumps and
+ * swap, surrounded by inaccessible pages, and wiped when it is freed.
  *
- * crypto_init() once, before anything else here, on the main thread. An aead is one key made ready; sealing and opening
- * with it is for one thread at a time. */
+ * A struct aead must be used by one thread at a time. */
 #ifndef TOCSIN_BASE_CRYPTO_AEAD_H
 #define TOCSIN_BASE_CRYPTO_AEAD_H
 
@@ -17,30 +17,50 @@
 #define AEAD_NONCE_BYTES 12
 #define AEAD_TAG_BYTES   16
 
-void crypto_init(void); /* aborts if the system has no entropy */
+/* Initializes the libraries. Call it once on the main thread before any other function here. Aborts
+ * if the system has no source of entropy. */
+void crypto_init(void);
 
+/* A cipher with its key. */
 struct aead;
-/* key: 16, 24 or 32 bytes choose AES-128, -192, -256; copied to guarded memory. ERR_INVALID for other lengths. */
+
+/* Creates a cipher and copies the key to guarded memory. A key of 16, 24 or 32 bytes selects
+ * AES-128, AES-192 or AES-256. Returns NULL with ERR_INVALID for another length, or with
+ * ERR_UNAVAILABLE if GnuTLS fails. */
 MUST_CHECK struct aead *aead_new(struct str key, struct err *err);
+
+/* Wipes the key and frees the cipher. a may be NULL. */
 void aead_free(struct aead *a);
-/* Appends ciphertext and tag. A nonce is used once per key: random, 12 bytes. */
+
+/* Encrypts `plain` and appends the ciphertext and the tag, which also authenticates aad. The nonce
+ * should be random and must never be reused with the same key. */
 void aead_seal(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
                struct str plain, struct buf *out);
-/* Appends the plaintext; false, with nothing appended, if the tag does not match. */
+
+/* Decrypts `sealed` and appends the plaintext. Returns false and appends nothing if authentication
+ * fails. */
 MUST_CHECK bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
                           struct str sealed, struct buf *out);
 
-/* True if equal; the time depends on the lengths only. */
+/* Returns true if a equals b. The running time depends only on the lengths. */
 bool crypto_equal(struct str a, struct str b);
-void crypto_random(void *p, size_t n); /* from the system, for keys and nonces */
 
-/* A secret in guarded memory. Readable and writable by its holder; the bytes after it fault. */
+/* Fills p with random bytes from the system, suitable for keys and nonces. */
+void crypto_random(void *p, size_t n);
+
+/* A secret in guarded memory. It is readable and writable, and an access past its end faults. */
 struct guarded {
     uint8_t *p;
     size_t n;
 };
-void guarded_set(struct guarded *g, struct str bytes); /* copies; frees what was there */
-void guarded_free(struct guarded *g);                  /* wipes; fine if empty */
-void crypto_wipe(void *p, size_t n);                   /* not optimised away */
+
+/* Replaces the secret with a copy of `bytes`. g must be zeroed before its first use. */
+void guarded_set(struct guarded *g, struct str bytes);
+
+/* Wipes and frees the secret. g may be empty. */
+void guarded_free(struct guarded *g);
+
+/* Zeroes memory in a way that the compiler cannot optimize away. */
+void crypto_wipe(void *p, size_t n);
 
 #endif

@@ -1,5 +1,7 @@
-/* bcrypt, for web.config's basic_auth_users. A check takes tens of milliseconds on purpose: never on a loop that others
- * wait for. Thread: any, several at once. */
+/* Verifies bcrypt password hashes for basic_auth_users in the web configuration.
+ *
+ * A check deliberately takes tens of milliseconds, so it must not run on an event loop. The
+ * functions may be called concurrently on any thread. */
 #ifndef TOCSIN_BASE_CRYPTO_BCRYPT_H
 #define TOCSIN_BASE_CRYPTO_BCRYPT_H
 
@@ -7,12 +9,14 @@
 
 #include <stdbool.h>
 
-/* Does the password match the hash ($2a$, $2b$, $2y$)? False for hashes of any other kind. As Go's
- * CompareHashAndPassword, passwords past 72 bytes count with their first 72. */
+/* Returns true if the password matches a $2a$, $2b$ or $2y$ hash. Returns false for any other hash,
+ * and for a password that contains a NUL. As in Go, only the first 72 bytes are significant. */
 bool bcrypt_check(struct str hash, struct str password);
-/* Is it a hash that bcrypt_check can check: form, version and cost (4..31)? */
+
+/* Returns true if the hash is well formed and has a supported version and a cost of 4 to 31. */
 bool bcrypt_is_hash(struct str hash);
-/* The hash's cost; 0 if it is none. */
+
+/* Returns the cost of the hash, or 0 if it is not a valid hash. */
 int bcrypt_cost(struct str hash);
 
 #endif

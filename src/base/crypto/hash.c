@@ -1,10 +1,13 @@
-/* Digests by GnuTLS's crypto half (which uses the CPU's instructions), XXH64 by libxxhash. A digest of bytes in memory
- * cannot fail but by running out of memory or by a policy that forbids the algorithm; both end the process. */
+/* Implements the digests with GnuTLS, which uses hardware acceleration, and XXH64 with libxxhash. A
+ * digest fails only if memory runs out or a system policy forbids the algorithm. Both abort the
+ * process. */
 #include "base/crypto/hash.h"
 
 #include <gnutls/crypto.h>
 #include <gnutls/gnutls.h>
-#define XXH_INLINE_ALL /* the layout of a stream's state is known only to who has libxxhash's code compiled in */
+
+/* libxxhash exposes the layout of its stream state when its code is inlined. */
+#define XXH_INLINE_ALL
 #include <xxhash.h>
 
 static const void *bytes_of(struct str s)
@@ -18,7 +21,8 @@ static void digest(gnutls_digest_algorithm_t algorithm, struct str in, uint8_t *
     ASSERT(rc == 0);
 }
 
-/* FIPS mode forbids MD5 and SHA-1 unless the thread says that it knows; here they are formats, not protection. */
+/* Temporarily relaxes FIPS mode for this thread, since it forbids MD5 and SHA-1. External formats
+ * require these digests; tocsin does not rely on them for security. */
 static void digest_lax(gnutls_digest_algorithm_t algorithm, struct str in, uint8_t *out)
 {
     GNUTLS_FIPS140_SET_LAX_MODE();

@@ -16,6 +16,7 @@ void uuid_v4_text(const uint8_t random[16], char out[UUID_TEXT_BYTES + 1])
         *p++ = hex[v >> 4];
         *p++ = hex[v & 15];
     }
+
     *p = 0;
     ASSERT(p == out + UUID_TEXT_BYTES);
 }
@@ -27,6 +28,7 @@ bool uuid_valid(struct str s)
         s = str_from(s, URN - DASHED);
     else if (s.n == BRACED)
         s = str_sub(s, 1, DASHED);
+
     if (s.n != PLAIN && s.n != DASHED)
         return false;
     for (size_t i = 0; i < s.n; i++) {
@@ -39,7 +41,7 @@ bool uuid_valid(struct str s)
 
 static const char crockford[] = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
-/* 130 bits of text for 128 of value: the first character carries three. */
+/* The 26 characters could hold 130 bits, so the first one carries only three bits of the value. */
 void ulid_text(wall_ms t, const uint8_t random[10], char out[ULID_TEXT_BYTES + 1])
 {
     ASSERT(t >= 0 && t >> 48 == 0);

@@ -1,5 +1,7 @@
-/* Identifiers as text: UUID version 4 (silences) and ULID (nodes, blocks). The random bits come from the caller: a seeded
- * struct rng in simulations, crypto_random() in the process. Thread: any. */
+/* Formats version 4 UUIDs, which identify silences, and ULIDs, which identify peers and blocks.
+ *
+ * The caller supplies the random bytes: from a seeded generator in simulations, and from
+ * crypto_random() otherwise. The functions may be called on any thread. */
 #ifndef TOCSIN_BASE_CRYPTO_IDS_H
 #define TOCSIN_BASE_CRYPTO_IDS_H
 
@@ -12,11 +14,14 @@
 #define UUID_TEXT_BYTES 36
 #define ULID_TEXT_BYTES 26
 
-void uuid_v4_text(const uint8_t random[16],
-                  char out[UUID_TEXT_BYTES + 1]); /* version and variant bits are set here */
-/* What Go's parser takes for one: also without dashes, in braces (whatever they are) and as a URN. */
+/* Writes a NUL-terminated UUID. Sets the version and variant bits itself. */
+void uuid_v4_text(const uint8_t random[16], char out[UUID_TEXT_BYTES + 1]);
+
+/* Returns true if Alertmanager would accept s as a UUID. That includes the forms without dashes,
+ * with the prefix "urn:uuid:", and between two arbitrary characters that stand for braces. */
 bool uuid_valid(struct str s);
 
+/* Writes a NUL-terminated ULID. t must not be negative and must fit into 48 bits. */
 void ulid_text(wall_ms t, const uint8_t random[10], char out[ULID_TEXT_BYTES + 1]);
 
 #endif

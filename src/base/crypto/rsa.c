@@ -1,4 +1,5 @@
-/* RSA signatures by GnuTLS. Keys are parsed per call: a grant signs one token every few minutes. */
+/* Implements RSA signatures with GnuTLS. The key is parsed on every call, which is acceptable
+ * because a token is signed only every few minutes. */
 #include "base/crypto/rsa.h"
 
 #include <gnutls/abstract.h>
@@ -11,7 +12,7 @@ static const gnutls_digest_algorithm_t digests[] = {
     [RSA_SHA512] = GNUTLS_DIG_SHA512,
 };
 
-/* GnuTLS's data is not const, though it only reads it. */
+/* Casts away const, which gnutls_datum_t lacks. GnuTLS only reads the data. */
 static gnutls_datum_t datum_of(struct str s)
 {
     return (gnutls_datum_t){ (unsigned char *)(uintptr_t)(s.n ? s.p : ""), (unsigned)s.n };
@@ -28,6 +29,7 @@ static bool load_private(struct str pem, gnutls_privkey_t *key, struct err *err)
     int rc = gnutls_privkey_init(key);
     ASSERT(rc == 0);
     rc = gnutls_privkey_import_x509_raw(*key, &data, GNUTLS_X509_FMT_PEM, NULL, GNUTLS_PKCS_PLAIN);
+
     if (rc != 0)
         return failed(err, "private key", rc);
     if (gnutls_privkey_get_pk_algorithm(*key, NULL) != GNUTLS_PK_RSA)
@@ -41,6 +43,7 @@ bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message, struct
     ASSERT((size_t)hash < ARRAY_LEN(digests));
     if (key_pem.n > UINT16_MAX || message.n > UINT32_MAX)
         return err_set(err, ERR_LIMIT, "key or message is too long");
+
     gnutls_privkey_t key = NULL;
     gnutls_datum_t data = datum_of(message), out = { 0 };
     bool ok = load_private(key_pem, &key, err);
@@ -50,6 +53,7 @@ bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message, struct
     }
     if (ok)
         buf_append(signature, out.data, out.size);
+
     gnutls_free(out.data);
     gnutls_privkey_deinit(key);
     return ok;

@@ -1,5 +1,5 @@
-/* RSASSA-PKCS1-v1_5 signatures with a PEM key (PKCS#1 or PKCS#8), for the JWT grant of OAuth 2.0 (RS256, RS384, RS512).
- * Thread: any, several at once. Errors: ERR_INVALID with the library's reason. */
+/* Creates RSASSA-PKCS1-v1_5 signatures for the OAuth 2.0 JWT bearer grant (RS256, RS384 and RS512).
+ * The function may be called concurrently on any thread. */
 #ifndef TOCSIN_BASE_CRYPTO_RSA_H
 #define TOCSIN_BASE_CRYPTO_RSA_H
 
@@ -11,7 +11,9 @@
 
 enum rsa_hash { RSA_SHA256, RSA_SHA384, RSA_SHA512 };
 
-/* Appends the signature of `message`. */
+/* Appends the signature of the message. key_pem is an unencrypted PKCS#1 or PKCS#8 private key.
+ * Fails with ERR_INVALID and GnuTLS's reason, or with ERR_LIMIT if the key or message is too long.
+ */
 MUST_CHECK bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message,
                          struct buf *signature, struct err *err);
 

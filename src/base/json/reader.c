@@ -1,12 +1,12 @@
-/* The pull reader.
+/* Implements the JSON pull parser.
  *
- * J1  `at` never passes text.n, and everything before it is well-formed JSON as far as it goes. So the path of an error
- *     need not be kept while reading: it is found by a second walk over the text before `at`, on failure only.
- * J2  frames[depth] says what the innermost open container is and whether an element has been read in it.
- * J3  After `failed` nothing moves.
+ * `at` never exceeds text.n, and the text before it is a valid prefix of a JSON document. The
+ * reader therefore does not track the current path. When an error needs one, write_path() scans
+ * that prefix again. frames[depth] records the kind of the innermost open container and whether it
+ * has an entry yet. Once `failed` is set, the position no longer changes.
  *
- * Strings are the bulk of what is read. They are scanned eight bytes at a time for the four things that need a look: the
- * closing quote, a backslash, a control character, a byte past ASCII. */
+ * Most input consists of strings. They are scanned eight bytes at a time for the bytes that need
+ * attention: quotes, backslashes, control characters and non-ASCII bytes. */
 #include "base/json/reader.h"
 
 #include <stdio.h>
@@ -30,7 +30,8 @@ void json_reader_init(struct json_reader *r, struct str text, struct arena *aren
 
 /* Errors */
 
-static void place_error(struct json_reader *r, size_t at)
+/* Records the line and column of offset `at`, and marks the reader as failed. */
+static void set_error_position(struct json_reader *r, size_t at)
 {
     uint32_t line = 1;
     size_t start = 0;
@@ -40,6 +41,7 @@ static void place_error(struct json_reader *r, size_t at)
             start = i + 1;
         }
     }
+
     r->err.line = line;
     r->err.column = at - start < UINT32_MAX ? (uint32_t)(at - start) + 1 : UINT32_MAX;
     r->failed = true;
@@ -51,36 +53,39 @@ static bool fail_end(struct json_reader *r)
         return false;
     err_set(&r->err, ERR_INVALID, "unexpected end of JSON input");
     r->syntax = true;
-    place_error(r, r->text.n);
+    set_error_position(r, r->text.n);
     return false;
 }
 
-/* The byte at `at`, inside a literal, a number or an escape, does not belong there. Where the text ends inside one of
- * these Go complains of a space, because it ends every text with one. */
+/* Reports an unexpected byte inside a literal, number or escape. If the text ends there, the
+ * message names a space, to match Go's. */
 static bool fail_token(struct json_reader *r, size_t at, const char *context)
 {
     if (r->failed)
         return false;
+
     struct buf one = { 0 }, quoted = { 0 };
-    utf8_append(&one, at < r->text.n ? (uint8_t)r->text.p[at]
-                                     : ' '); /* Go's quoteChar takes the byte for a rune */
+
+    /* Go's message treats the byte as a code point. */
+    utf8_append(&one, at < r->text.n ? (uint8_t)r->text.p[at] : ' ');
     go_quote_rune(&quoted, buf_view(&one));
     err_set(&r->err, ERR_INVALID, "invalid character %s %s", quoted.p, context);
     buf_deinit(&one);
     buf_deinit(&quoted);
+
     r->syntax = true;
-    place_error(r, at);
+    set_error_position(r, at);
     return false;
 }
 
-/* The byte at `at`, between tokens, does not belong there. */
+/* Reports an unexpected byte between tokens, or the end of the input. */
 static bool fail_byte(struct json_reader *r, size_t at, const char *context)
 {
     return at < r->text.n ? fail_token(r, at, context) : fail_end(r);
 }
 
-/* One step of the walk: past the string that starts at i. */
-static size_t past_string(struct str text, size_t i, size_t end)
+/* Returns the offset after the string that starts at i, at most `end`. */
+static size_t skip_string(struct str text, size_t i, size_t end)
 {
     for (i++; i < end && text.p[i] != '"'; i++)
         if (text.p[i] == '\\')
@@ -88,20 +93,21 @@ static size_t past_string(struct str text, size_t i, size_t end)
     return i < end ? i + 1 : end;
 }
 
-/* "a.b[2].c" for the value that ends at r->at, by walking what was read (J1). */
+/* Appends the path of the value at r->at, such as "a.b[2].c", by scanning the consumed text. */
 static void write_path(const struct json_reader *r, struct buf *out)
 {
     struct {
-        struct str key; /* of an object's current member */
-        size_t index;   /* of an array's current element */
+        struct str key; /* Key of an object's current member. */
+        size_t index;   /* Index of an array's current element. */
         bool object, has_key;
     } stack[JSON_DEPTH_MAX + 1];
     int depth = 0;
     struct str text = r->text;
+
     for (size_t i = 0; i < r->at;) {
         char c = text.p[i];
         if (c == '"') {
-            size_t end = past_string(text, i, r->at);
+            size_t end = skip_string(text, i, r->at);
             if (depth > 0 && stack[depth - 1].object && !stack[depth - 1].has_key) {
                 stack[depth - 1].key = str_sub(text, i + 1, end - i - 2);
                 stack[depth - 1].has_key = true;
@@ -122,6 +128,7 @@ static void write_path(const struct json_reader *r, struct buf *out)
         }
         i++;
     }
+
     for (int d = 0; d < depth; d++) {
         if (!stack[d].object) {
             buf_printf(out, "[%zu]", stack[d].index);
@@ -137,16 +144,19 @@ bool jr_fail(struct json_reader *r, const char *fmt, ...)
 {
     if (r->failed)
         return false;
+
     va_list ap;
     va_start(ap, fmt);
     err_vset(&r->err, ERR_INVALID, fmt, ap);
     va_end(ap);
+
     struct buf path = { 0 };
     write_path(r, &path);
     if (path.n)
         err_wrap(&r->err, "%.*s", STR_ARG(buf_view(&path)));
     buf_deinit(&path);
-    place_error(r, r->at);
+
+    set_error_position(r, r->at);
     return false;
 }
 
@@ -193,7 +203,7 @@ enum jr_type jr_peek(struct json_reader *r)
     return type;
 }
 
-/* True if the next value has this type; says what is there instead if not. */
+/* Returns true if the next value has the wanted type. Otherwise records an error. */
 static bool expect(struct json_reader *r, enum jr_type want)
 {
     static const char *const names[] = { "nothing",  "null",     "a boolean", "a number",
@@ -206,7 +216,7 @@ static bool expect(struct json_reader *r, enum jr_type want)
     return jr_fail(r, "expected %s, got %s", names[want], names[got]);
 }
 
-static bool enter(struct json_reader *r, enum jr_type type)
+static bool enter_container(struct json_reader *r, enum jr_type type)
 {
     if (!expect(r, type))
         return false;
@@ -219,29 +229,32 @@ static bool enter(struct json_reader *r, enum jr_type type)
 
 bool jr_object(struct json_reader *r)
 {
-    return enter(r, JR_OBJECT);
+    return enter_container(r, JR_OBJECT);
 }
 
 bool jr_array(struct json_reader *r)
 {
-    return enter(r, JR_ARRAY);
+    return enter_container(r, JR_ARRAY);
 }
 
-/* Past the separator to the next entry of the container; false at its end or on error. */
+/* Advances to the next entry of the open container. Returns false at its end or on error. */
 static bool next_entry(struct json_reader *r, char close, const char *after)
 {
     if (r->failed)
         return false;
     ASSERT(r->depth > 0);
+
     skip_space(r);
     if (r->at >= r->text.n)
         return fail_end(r);
+
     char c = r->text.p[r->at];
     if (c == close) {
         r->at++;
         r->depth--;
         return false;
     }
+
     if (r->frames[r->depth] & FRAME_COMMA) {
         if (c != ',')
             return fail_byte(r, r->at, after);
@@ -259,7 +272,8 @@ bool jr_element(struct json_reader *r)
 
 /* Strings */
 
-/* A word with the top bit of each byte set where the byte is a quote, a backslash, below 0x20 or past 0x7F. */
+/* Sets the top bit of each byte that is a quote, a backslash, a control character or not ASCII.
+ * Bytes above the lowest match may be false positives. */
 static inline uint64_t special_bytes(uint64_t v)
 {
     const uint64_t ones = 0x0101010101010101ull, tops = 0x8080808080808080ull;
@@ -270,6 +284,7 @@ static inline uint64_t special_bytes(uint64_t v)
     return (is_quote | is_slash | is_control | v) & tops;
 }
 
+/* Returns the offset of the first special byte at or after `at`, or n. */
 static inline size_t plain_run(const char *p, size_t at, size_t n)
 {
     while (n - at >= 8) {
@@ -277,8 +292,7 @@ static inline size_t plain_run(const char *p, size_t at, size_t n)
         memcpy(&v, p + at, sizeof v);
         uint64_t marks = special_bytes(v);
         if (marks)
-            return at +
-                   (size_t)__builtin_ctzll(marks) / 8; /* the lowest mark is never a false one */
+            return at + (size_t)__builtin_ctzll(marks) / 8;
         at += 8;
     }
     while (at < n && p[at] != '"' && p[at] != '\\' && (uint8_t)p[at] >= 0x20 &&
@@ -287,8 +301,8 @@ static inline size_t plain_run(const char *p, size_t at, size_t n)
     return at;
 }
 
-/* Checks the string that starts at r->at and moves past it. *body is what is between the quotes; *plain says that it
- * stands for itself. */
+/* Validates and consumes the string at r->at. Sets *body to the text between the quotes, and *plain
+ * to true if it needs no unescaping or UTF-8 repair. */
 static bool scan_string(struct json_reader *r, struct str *body, bool *plain)
 {
     const char *p = r->text.p;
@@ -298,11 +312,13 @@ static bool scan_string(struct json_reader *r, struct str *body, bool *plain)
         at = plain_run(p, at, n);
         if (at >= n)
             return fail_end(r);
+
         uint8_t c = (uint8_t)p[at];
         if (c == '"')
             break;
         if (c < 0x20)
             return fail_byte(r, at, "in string literal");
+
         if (c >= 0x80) {
             size_t size;
             utf8_decode(str_of(p + at, n - at), &size);
@@ -311,6 +327,7 @@ static bool scan_string(struct json_reader *r, struct str *body, bool *plain)
             at += size;
             continue;
         }
+
         *plain = false;
         if (++at >= n)
             return fail_token(r, at, "in string escape code");
@@ -325,6 +342,7 @@ static bool scan_string(struct json_reader *r, struct str *body, bool *plain)
             return fail_token(r, at, "in string escape code");
         }
     }
+
     *body = str_of(p + r->at + 1, at - r->at - 1);
     r->at = at + 1;
     return true;
@@ -338,13 +356,14 @@ static uint32_t hex4(const char *p)
     return v;
 }
 
-/* The rune of a \u escape whose four digits start at *at; a surrogate without its other half is U+FFFD. */
+/* Decodes the \u escape whose digits start at *at. An unpaired surrogate becomes U+FFFD. */
 static rune unescape_rune(struct str body, size_t *at)
 {
     uint32_t v = hex4(body.p + *at);
     *at += 4;
     if (v < 0xD800 || v > 0xDFFF)
         return v;
+
     struct str rest = str_from(body, *at);
     if (v < 0xDC00 && rest.n >= 6 && rest.p[0] == '\\' && rest.p[1] == 'u') {
         uint32_t low = hex4(rest.p + 2);
@@ -370,11 +389,12 @@ static char unescape_char(char c)
     case 't':
         return '\t';
     default:
-        return c; /* quote, backslash, slash */
+        return c; /* A quote, backslash or slash. */
     }
 }
 
-/* An escape never grows (\uXXXX gives at most 3 bytes, two of them 4); a bad byte becomes three. */
+/* Decodes a validated string body into the arena. Escapes only shrink, but an invalid byte grows to
+ * the three bytes of U+FFFD. */
 static bool unescape(struct json_reader *r, struct str body, struct str *s)
 {
     size_t bad = 0;
@@ -383,10 +403,11 @@ static bool unescape(struct json_reader *r, struct str body, struct str *s)
     size_t capacity = body.n + 2 * bad + 1;
     char *out = arena_try_alloc(r->arena, capacity);
     if (!out) {
-        err_set(&r->err, ERR_LIMIT, "text takes more memory than is allowed");
-        place_error(r, r->at);
+        err_set(&r->err, ERR_LIMIT, "decoded text exceeds the memory limit");
+        set_error_position(r, r->at);
         return false;
     }
+
     struct buf b = { .p = out, .capacity = capacity, .limit_bytes = capacity };
     for (size_t at = 0; at < body.n;) {
         size_t from = at;
@@ -407,6 +428,7 @@ static bool unescape(struct json_reader *r, struct str body, struct str *s)
             at += 2;
         }
     }
+
     ASSERT(b.p == out);
     *s = str_of(out, b.n);
     return true;
@@ -430,8 +452,8 @@ bool jr_str(struct json_reader *r, struct str *s)
     return expect(r, JR_STRING) && read_string(r, s);
 }
 
-/* Moves past the opening quote's place, or says what is there instead of a key. */
-static bool at_key(struct json_reader *r)
+/* Skips white space and checks that a quoted key follows. */
+static bool expect_key(struct json_reader *r)
 {
     skip_space(r);
     if (r->at >= r->text.n || r->text.p[r->at] != '"')
@@ -439,7 +461,7 @@ static bool at_key(struct json_reader *r)
     return true;
 }
 
-static bool take_colon(struct json_reader *r)
+static bool parse_colon(struct json_reader *r)
 {
     skip_space(r);
     if (r->at >= r->text.n || r->text.p[r->at] != ':')
@@ -451,13 +473,13 @@ static bool take_colon(struct json_reader *r)
 bool jr_member(struct json_reader *r, struct str *key)
 {
     ASSERT(r->failed || (r->frames[r->depth] & FRAME_OBJECT));
-    return next_entry(r, '}', "after object key:value pair") && at_key(r) && read_string(r, key) &&
-           take_colon(r);
+    return next_entry(r, '}', "after object key:value pair") && expect_key(r) &&
+           read_string(r, key) && parse_colon(r);
 }
 
 /* Literals and numbers */
 
-static bool take_literal(struct json_reader *r, struct str word)
+static bool parse_literal(struct json_reader *r, struct str word)
 {
     for (size_t i = 1; i < word.n; i++) {
         if (r->at + i < r->text.n && r->text.p[r->at + i] == word.p[i])
@@ -476,7 +498,7 @@ bool jr_bool(struct json_reader *r, bool *v)
     if (!expect(r, JR_BOOL))
         return false;
     bool value = r->text.p[r->at] == 't';
-    if (!take_literal(r, value ? STR("true") : STR("false")))
+    if (!parse_literal(r, value ? STR("true") : STR("false")))
         return false;
     *v = value;
     return true;
@@ -484,7 +506,7 @@ bool jr_bool(struct json_reader *r, bool *v)
 
 bool jr_null(struct json_reader *r)
 {
-    return expect(r, JR_NULL) && take_literal(r, STR("null"));
+    return expect(r, JR_NULL) && parse_literal(r, STR("null"));
 }
 
 bool jr_take_null(struct json_reader *r)
@@ -504,7 +526,7 @@ static bool is_at(const struct json_reader *r, size_t at, char c)
     return at < r->text.n && r->text.p[at] == c;
 }
 
-static bool take_number(struct json_reader *r, struct str *text)
+static bool parse_number(struct json_reader *r, struct str *text)
 {
     size_t at = r->at, end;
     if (is_at(r, at, '-'))
@@ -513,14 +535,16 @@ static bool take_number(struct json_reader *r, struct str *text)
     if (end == at)
         return fail_token(r, at, "in numeric literal");
     if (is_at(r, at, '0'))
-        end = at + 1; /* what follows a leading zero is not part of the number */
+        end = at + 1; /* Digits after a leading zero are not part of the number. */
     at = end;
+
     if (is_at(r, at, '.')) {
         end = digits_end(r, at + 1);
         if (end == at + 1)
             return fail_token(r, end, "after decimal point in numeric literal");
         at = end;
     }
+
     if (is_at(r, at, 'e') || is_at(r, at, 'E')) {
         at++;
         if (is_at(r, at, '+') || is_at(r, at, '-'))
@@ -530,6 +554,7 @@ static bool take_number(struct json_reader *r, struct str *text)
             return fail_token(r, end, "in exponent of numeric literal");
         at = end;
     }
+
     *text = str_of(r->text.p + r->at, at - r->at);
     r->at = at;
     return true;
@@ -537,7 +562,7 @@ static bool take_number(struct json_reader *r, struct str *text)
 
 bool jr_number(struct json_reader *r, struct str *text)
 {
-    return expect(r, JR_NUMBER) && take_number(r, text);
+    return expect(r, JR_NUMBER) && parse_number(r, text);
 }
 
 bool jr_f64(struct json_reader *r, double *v)
@@ -568,11 +593,11 @@ static bool skip_scalar(struct json_reader *r, enum jr_type type)
     case JR_STRING:
         return scan_string(r, &ignored, &plain);
     case JR_NUMBER:
-        return take_number(r, &ignored);
+        return parse_number(r, &ignored);
     case JR_BOOL:
-        return take_literal(r, r->text.p[r->at] == 't' ? STR("true") : STR("false"));
+        return parse_literal(r, r->text.p[r->at] == 't' ? STR("true") : STR("false"));
     case JR_NULL:
-        return take_literal(r, STR("null"));
+        return parse_literal(r, STR("null"));
     case JR_NONE:
     case JR_ARRAY:
     case JR_OBJECT:
@@ -581,15 +606,15 @@ static bool skip_scalar(struct json_reader *r, enum jr_type type)
     return fail_end(r);
 }
 
-/* To the next value inside the container that is open, if it has one; keys are checked and passed over. */
+/* Advances to the next value of the open container. Validates a key without unescaping it. */
 static bool skip_to_entry(struct json_reader *r)
 {
     if (!(r->frames[r->depth] & FRAME_OBJECT))
         return jr_element(r);
     struct str ignored;
     bool plain;
-    return next_entry(r, '}', "after object key:value pair") && at_key(r) &&
-           scan_string(r, &ignored, &plain) && take_colon(r);
+    return next_entry(r, '}', "after object key:value pair") && expect_key(r) &&
+           scan_string(r, &ignored, &plain) && parse_colon(r);
 }
 
 bool jr_skip(struct json_reader *r)
@@ -598,11 +623,13 @@ bool jr_skip(struct json_reader *r)
     do {
         enum jr_type type = jr_peek(r);
         if (type == JR_OBJECT || type == JR_ARRAY) {
-            if (!enter(r, type))
+            if (!enter_container(r, type))
                 return false;
         } else if (!skip_scalar(r, type)) {
             return false;
         }
+
+        /* Leave finished containers until one has another value. */
         while (r->depth > outside && !skip_to_entry(r))
             if (r->failed)
                 return false;
@@ -621,30 +648,34 @@ bool jr_raw(struct json_reader *r, struct str *text)
     return true;
 }
 
-static void check_end(struct json_reader *r, bool of_text)
+static void check_end(struct json_reader *r, bool whole_text)
 {
     if (r->failed)
         return;
-    if (r->depth >
-        0) { /* the caller gave up inside of a value and did not say why: no end of the text was reached */
+
+    /* The caller stopped inside a container without reporting an error. */
+    if (r->depth > 0) {
         jr_fail(r, "unexpected value");
         return;
     }
+
     skip_space(r);
-    if (of_text && r->at < r->text.n)
+    if (whole_text && r->at < r->text.n)
         fail_byte(r, r->at, "after top-level value");
 }
 
-static bool finish(struct json_reader *r, bool of_text, struct err *err)
+static bool finish(struct json_reader *r, bool whole_text, struct err *err)
 {
-    check_end(r, of_text);
+    check_end(r, whole_text);
     if (!r->failed)
         return true;
+
+    /* A syntax error later in the text takes precedence over a type error. */
     if (!r->syntax && r->err.code == ERR_INVALID) {
         struct json_reader whole;
         json_reader_init(&whole, r->text, r->arena);
         if (jr_skip(&whole))
-            check_end(&whole, of_text);
+            check_end(&whole, whole_text);
         if (whole.syntax)
             return err_copy(err, &whole.err);
     }

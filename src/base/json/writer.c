@@ -1,6 +1,8 @@
-/* The streaming writer. One flag is all the state there is: whether a comma is due before the next key or value. It is
- * clear after an opening bracket and after a key, set after every value. Runs of bytes that need no escape are found a word
- * at a time and copied whole: nearly every string is one run. */
+/* Implements the JSON writer. Its only state is whether a comma must precede the next key or value.
+ * That flag is cleared after an opening bracket or a key, and set after a value.
+ *
+ * Runs of bytes that need no escaping are found eight bytes at a time and copied at once. Most
+ * strings are a single run. */
 #include "base/json/writer.h"
 
 #include "base/num.h"
@@ -9,7 +11,7 @@
 #include <math.h>
 #include <string.h>
 
-/* What a byte is to the writer. */
+/* Classes of bytes for escaping. */
 enum { PLAIN = 0, ESCAPED = 1, HTML = 2, MULTIBYTE = 3 };
 
 static const uint8_t byte_class[256] = {
@@ -24,13 +26,14 @@ static const uint8_t byte_class[256] = {
 
 #define EVERY_BYTE(c) (UINT64_C(0x0101010101010101) * (uint64_t)(c))
 
-/* Not 0 if one of eight bytes is not PLAIN (with html), and only then; which one is not said. `x - EVERY_BYTE(1) & ~x`
- * has the top bit of a byte that is zero set. < and > differ in one bit, as do " and &. */
+/* Returns nonzero if any of the eight bytes is not PLAIN. `(x - EVERY_BYTE(1)) & ~x` detects a zero
+ * byte. '<' and '>' differ in one bit, as do '"' and '&', so each pair needs one test. */
 static uint64_t special_bytes(uint64_t x)
 {
     uint64_t angle = (x | EVERY_BYTE(0x02)) ^ EVERY_BYTE('>');
     uint64_t quote = (x | EVERY_BYTE(0x04)) ^ EVERY_BYTE('&');
     uint64_t slash = x ^ EVERY_BYTE('\\');
+
     uint64_t found = (x - EVERY_BYTE(0x20)) & ~x;
     found |= (angle - EVERY_BYTE(1)) & ~angle;
     found |= (quote - EVERY_BYTE(1)) & ~quote;
@@ -43,7 +46,7 @@ static bool is_plain(uint8_t c, bool html)
     return byte_class[c] == PLAIN || (byte_class[c] == HTML && !html);
 }
 
-/* How many bytes from the beginning need no escape. */
+/* Returns the length of the prefix of s that needs no escaping. */
 static size_t plain_run(struct str s, bool html)
 {
     size_t at = 0;
@@ -167,14 +170,14 @@ void jw_raw(struct json_writer *w, struct str json)
     buf_str(w->out, json);
 }
 
-static char *put(char *p, struct str s)
+static char *copy_str(char *p, struct str s)
 {
     if (s.n)
         memcpy(p, s.p, s.n);
     return p + s.n;
 }
 
-/* A pair that needs no escape, the usual one, is one reservation and its copies. */
+/* Most pairs need no escaping, and are written with one reservation and plain copies. */
 void jw_kv(struct json_writer *w, struct str key, struct str value)
 {
     struct buf *out = w->out;
@@ -184,13 +187,15 @@ void jw_kv(struct json_writer *w, struct str key, struct str value)
         jw_str(w, value);
         return;
     }
+
     buf_reserve(out, key.n + value.n + sizeof ",\"\":\"\"");
     char *p = out->p + out->n;
     if (w->need_comma)
         *p++ = ',';
     *p++ = '"';
-    p = put(put(put(p, key), STR("\":\"")), value);
+    p = copy_str(copy_str(copy_str(p, key), STR("\":\"")), value);
     *p++ = '"';
+
     *p = 0;
     out->n = (size_t)(p - out->p);
     w->need_comma = true;
@@ -278,11 +283,13 @@ static void escape_ascii(struct buf *out, char c)
         escape_hex(out, (uint8_t)c);
         return;
     }
+
     const char text[] = { '\\', letter };
     buf_append(out, text, sizeof text);
 }
 
-/* Bytes taken; U+2028 and U+2029 end a line in JavaScript, so Go escapes them too. */
+/* Appends the first rune of s and returns its input length. Like Go, escapes U+2028 and U+2029
+ * because they end a line in JavaScript. */
 static size_t escape_multibyte(struct buf *out, struct str s)
 {
     size_t size;
@@ -302,6 +309,7 @@ void json_escape(struct buf *out, struct str s, bool html)
         at += run;
         if (at == s.n)
             return;
+
         if (byte_class[(uint8_t)s.p[at]] == MULTIBYTE)
             at += escape_multibyte(out, str_from(s, at));
         else

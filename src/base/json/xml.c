@@ -1,22 +1,25 @@
+/* Builds an XML tree from expat's callbacks. A stack holds the open elements. Each collects its
+ * character data in a buffer, which is copied to the arena at the end tag. */
 #include "base/json/xml.h"
 
 #include "base/buf.h"
 
 #include <expat.h>
 
-struct open { /* an element whose end has not come */
+struct open_element { /* An element whose end tag has not been read yet. */
     struct xml_node *node;
-    const struct xml_node **next; /* where its next child goes */
-    size_t inner;                 /* where its content begins */
+    const struct xml_node **next; /* The link that will point to its next child. */
+    size_t inner;                 /* Offset at which its content starts. */
     struct buf text;
 };
+
 struct reader {
     XML_Parser parser;
     struct arena *arena;
     struct str source;
-    struct open open[XML_DEPTH_MAX];
+    struct open_element open[XML_DEPTH_MAX];
     size_t depth;
-    const struct xml_node *top;
+    const struct xml_node *root;
     bool too_deep;
 };
 
@@ -35,29 +38,33 @@ static void XMLCALL on_start(void *arg, const char *name, const char **attribute
         XML_StopParser(r->parser, XML_FALSE);
         return;
     }
+
     struct xml_node *n = ARENA_NEW(r->arena, struct xml_node);
     n->name = arena_str(r->arena, local_name(name));
     for (size_t i = 0; attributes[i]; i += 2)
         if (str_eq(str_c(attributes[i]), STR("enabled")))
             n->enabled = arena_str(r->arena, str_c(attributes[i + 1]));
+
     if (r->depth) {
-        struct open *parent = &r->open[r->depth - 1];
+        struct open_element *parent = &r->open[r->depth - 1];
         *parent->next = n;
         parent->next = &n->next;
     } else {
-        r->top = n;
+        r->root = n;
     }
+
     size_t end =
         (size_t)XML_GetCurrentByteIndex(r->parser) + (size_t)XML_GetCurrentByteCount(r->parser);
-    r->open[r->depth++] = (struct open){ .node = n, .next = &n->first, .inner = end };
+    r->open[r->depth++] = (struct open_element){ .node = n, .next = &n->first, .inner = end };
 }
 
 static void XMLCALL on_end(void *arg, const char *name)
 {
     struct reader *r = arg;
-    struct open *o = &r->open[--r->depth];
+    struct open_element *o = &r->open[--r->depth];
     size_t end = (size_t)XML_GetCurrentByteIndex(r->parser);
     (void)name;
+
     o->node->text = arena_str(r->arena, buf_view(&o->text));
     if (end > o->inner && end <= r->source.n)
         o->node->inner = str_sub(r->source, o->inner, end - o->inner);
@@ -78,16 +85,18 @@ const struct xml_node *xml_parse(struct arena *a, struct str text, struct err *e
     XML_SetUserData(r.parser, &r);
     XML_SetElementHandler(r.parser, on_start, on_end);
     XML_SetCharacterDataHandler(r.parser, on_text);
+
     bool ok =
         text.n <= INT32_MAX && XML_Parse(r.parser, text.p, (int)text.n, XML_TRUE) == XML_STATUS_OK;
     if (!ok)
         err_set(err, ERR_INVALID, "XML: line %lu: %s",
                 (unsigned long)XML_GetCurrentLineNumber(r.parser),
                 r.too_deep ? "too deep" : XML_ErrorString(XML_GetErrorCode(r.parser)));
+
     while (r.depth)
         buf_deinit(&r.open[--r.depth].text);
     XML_ParserFree(r.parser);
-    return ok ? r.top : NULL;
+    return ok ? r.root : NULL;
 }
 
 const struct xml_node *xml_child(const struct xml_node *n, const char *name)
@@ -108,20 +117,23 @@ json_t *xml_to_json(const struct xml_node *n)
 {
     if (!n->first)
         return json_stringn(n->text.p ? n->text.p : "", n->text.n);
+
     json_t *object = json_object();
     for (const struct xml_node *c = n->first; c; c = c->next) {
-        json_t *value = xml_to_json(c), *before = json_object_getn(object, c->name.p, c->name.n);
-        if (!before) {
+        json_t *value = xml_to_json(c), *existing = json_object_getn(object, c->name.p, c->name.n);
+        if (!existing) {
             json_object_setn_new(object, c->name.p, c->name.n, value);
             continue;
         }
-        if (!json_is_array(before)) {
+
+        /* The second child with the same name turns the member into an array. */
+        if (!json_is_array(existing)) {
             json_t *list = json_array();
-            json_array_append(list, before);
+            json_array_append(list, existing);
             json_object_setn_new(object, c->name.p, c->name.n, list);
-            before = list;
+            existing = list;
         }
-        json_array_append_new(before, value);
+        json_array_append_new(existing, value);
     }
     return object;
 }

@@ -1,6 +1,8 @@
-/* XML as a tree, read with expat: what AWS, Eureka and object stores answer. Names are without namespace. Texts of elements are trimmed of
- * nothing; `inner` is the element's content as it stands in the document. Bounded by the document's size and XML_DEPTH_MAX;
- * expat refuses entities that explode. Pure; the tree lives in the arena and borrows from the text. */
+/* Parses XML responses from AWS, Eureka and object stores into a tree, using expat.
+ *
+ * The tree is allocated in an arena and also points into the input, so both must outlive it. Memory
+ * use is bounded by the size of the document and XML_DEPTH_MAX; expat rejects excessive entity
+ * expansion. The functions may be called on any thread. */
 #ifndef TOCSIN_BASE_JSON_XML_H
 #define TOCSIN_BASE_JSON_XML_H
 
@@ -13,17 +15,24 @@
 #define XML_DEPTH_MAX 64
 
 struct xml_node {
+    /* The name without its namespace prefix, the untrimmed character data, and the content as it
+     * appears in the document. */
     struct str name, text, inner;
-    struct str enabled; /* the attribute of that name: the only one that anybody asks for */
-    const struct xml_node *first, *next; /* child, sibling */
+    struct str enabled; /* The "enabled" attribute. No caller needs other attributes. */
+    const struct xml_node *first, *next; /* The first child and the next sibling. */
 };
-/* The element at the top; NULL with err. */
+
+/* Returns the root element, or NULL with ERR_INVALID. */
 const struct xml_node *xml_parse(struct arena *a, struct str text, struct err *err);
-const struct xml_node *xml_child(const struct xml_node *n,
-                                 const char *name); /* the first; NULL is fine for n, too */
-struct str xml_text(const struct xml_node *n, const char *name); /* of the child; empty if absent */
-/* The same as JSON: an element without children is its text, any other an object of its children, in which those of one name
- * are an array. One reference. */
+
+/* Returns the first child with this name, or NULL. n may be NULL. */
+const struct xml_node *xml_child(const struct xml_node *n, const char *name);
+
+/* Returns the text of the first child with this name, or an empty string. */
+struct str xml_text(const struct xml_node *n, const char *name);
+
+/* Converts an element to JSON. An element without children becomes its text, and any other becomes
+ * an object in which children of the same name form an array. The caller owns the reference. */
 json_t *xml_to_json(const struct xml_node *n);
 
 #endif

@@ -1,9 +1,15 @@
-/* What regular expressions cost beyond their length. Eight bytes, `\pL{100}`, take a tenth of a second to compile and a megabyte to
- * keep: whoever compiles those that a stranger names bounds their sum, as regex_compile() bounds each. The unit is about a microsecond;
- * lists of names, however long, cost nothing.
+/* Estimates the cost of compiling and matching regular expressions from untrusted clients.
  *
- * Matching is linear in the subject, but at worst each byte meets each instruction of the program: whoever matches what a stranger
- * names against what a stranger wrote asks regex_steps() first. Pure; any thread. */
+ * The length of a pattern does not bound its cost: `\pL{100}` takes about 0.1 s to compile and 1 MB
+ * to store. regex_compile() limits the effort of each pattern, and code that compiles several
+ * untrusted patterns must also limit the sum. One unit of effort is about a microsecond. Lists of
+ * literal names cost nothing, regardless of their length.
+ *
+ * Matching is linear in the input, but in the worst case each byte is tested against each
+ * instruction. Code that matches an untrusted pattern against untrusted input must check
+ * regex_steps() first.
+ *
+ * The functions may be called on any thread. */
 #ifndef TOCSIN_BASE_REGEX_EFFORT_H
 #define TOCSIN_BASE_REGEX_EFFORT_H
 
@@ -12,15 +18,21 @@
 #include <stdint.h>
 
 #define REGEX_EFFORT_MAX 500000
-#define REGEX_STEPS_MAX                                                                            \
-    50000000 /* an everyday expression over megabytes, or the longest one over most of a kilobyte */
 
-size_t regex_effort(const struct regex *re); /* of NULL: 0 */
-/* Adds its effort to *spent. ERR_LIMIT once that is above REGEX_EFFORT_MAX. */
+/* Allows a typical pattern on megabytes of input, or the largest pattern on almost a kilobyte. */
+#define REGEX_STEPS_MAX 50000000
+
+/* Returns the compile effort of re, or 0 if re is NULL. */
+size_t regex_effort(const struct regex *re);
+
+/* Adds the effort of re to *spent. Fails with ERR_LIMIT if the sum exceeds REGEX_EFFORT_MAX. */
 MUST_CHECK bool regex_spend(size_t *spent, const struct regex *re, struct err *err);
-/* The same for who goes on after failures: NULL is one that did not compile, which may have been much work. */
+
+/* Like regex_spend(), for callers that continue after compile errors. NULL stands for a failed
+ * compilation and is charged a fixed amount, because it may have been expensive. */
 MUST_CHECK bool regex_spend_attempt(size_t *spent, const struct regex *re, struct err *err);
-/* Of one search through so many bytes, at most. Of NULL: 0. */
+
+/* Returns an upper bound on the steps of one search through `bytes` bytes, or 0 if re is NULL. */
 uint64_t regex_steps(const struct regex *re, size_t bytes);
 
 #endif

@@ -1,16 +1,20 @@
-/* The face of RE2.
+/* Implements the C interface to RE2.
  *
- * syntax.c translates a pattern into RE2's dialect and rejects it if it would take too long to compile. simple.c looks for
- * a fast path. Without one, RE2 compiles the pattern at once and reports its syntax errors. With one, RE2 compiles it only when a
- * caller needs submatches.
+ * syntax.c translates a pattern into RE2's syntax and rejects it if it would take too long to
+ * compile. simple.c looks for a fast path. Without one, RE2 compiles the pattern immediately and
+ * reports its syntax errors. With one, RE2 compiles it only when a caller needs submatches.
  *
- *   R1  `automaton` is set once, before the program is shared or under `once`; it never changes after.
- *   R2  What simple.c accepted, Go and RE2 accept: building it late cannot fail for its syntax.
- *   R3  Subjects are bytes. RE2 knows only UTF-8, Go reads each invalid byte as U+FFFD: such subjects are repaired into
- *       a copy first, and matches are mapped back.
+ * Invariants:
  *
- * Bounds: REGEX_TEXT_MAX of text, REGEX_MEMORY_MAX of program and DFA cache. RE2's DFA falls back to its NFA when the
- * cache is full; matching stays linear in the subject. */
+ * - `automaton` is set either before the expression is shared or under `once`, and never changes
+ *   afterwards.
+ * - Go and RE2 accept every pattern that simple.c accepts, so deferred compilation cannot fail with
+ *   a syntax error.
+ * - The input may be any bytes. RE2 requires UTF-8, while Go reads each invalid byte as U+FFFD.
+ *   Invalid input is therefore repaired in a copy, and match offsets are mapped back.
+ *
+ * REGEX_MEMORY_MAX limits the program and the DFA cache. If the cache is full, RE2 falls back to
+ * its NFA, and matching remains linear in the input. */
 extern "C" {
 #include "base/regex/regex.h"
 #include "base/arena.h"
@@ -36,14 +40,16 @@ struct regex {
     std::atomic<unsigned> refs{ 1 };
     unsigned flags = 0;
     std::string text;
-    std::string program; /* what RE2 is given */
-    struct arena arena;  /* texts of `simple` */
+    std::string program; /* The translated pattern that RE2 compiles. */
+    struct arena arena;  /* Holds the strings of `simple`. */
     struct simple_regex simple;
     bool matches_empty = false;
     size_t effort = 0;
     std::once_flag once;
     std::unique_ptr<RE2> automaton;
-    std::vector<std::string> names; /* by group, with the automaton */
+
+    /* Group names by index. They are set together with the automaton. */
+    std::vector<std::string> names;
 };
 
 namespace {
@@ -83,7 +89,7 @@ void build(struct regex *re)
         re->names[static_cast<size_t>(name.first)] = name.second;
 }
 
-/* The automaton, built now if nobody needed it yet. */
+/* Compiles the automaton if that has not happened yet, and returns re. */
 const struct regex *built(const struct regex *re)
 {
     auto *writable = const_cast<struct regex *>(re);
@@ -124,7 +130,7 @@ bool report_failure(const RE2 &failed, struct str source, struct err *err)
     return regex_syntax_error(err, "invalid syntax", source);
 }
 
-/* The wrapped text is what Go compiles, and, but for REGEX_ALONE, what its errors quote. */
+/* Adds the anchors. Unless REGEX_ALONE is set, error messages quote this form, as in Go. */
 std::string wrap(struct str text, unsigned flags)
 {
     std::string body(text.p == nullptr ? "" : text.p, text.n);
@@ -133,11 +139,13 @@ std::string wrap(struct str text, unsigned flags)
     return ((flags & REGEX_DOTALL) != 0 ? "^(?s:" : "^(?:") + body + ")$";
 }
 
+/* Translates the pattern, and either finds a fast path or compiles it with RE2. */
 bool prepare(struct regex *re, struct str text, struct err *err)
 {
     re->text.assign(text.p == nullptr ? "" : text.p, text.n);
     const bool alone = (re->flags & REGEX_ALONE) != 0;
     const std::string source = alone ? re->text : wrap(text, re->flags);
+
     struct buf out = {};
     bool ok = regex_translate(view(source), &out, &re->effort, err);
     const std::string translated(buf_view(&out).p, out.n);
@@ -159,12 +167,14 @@ bool prepare(struct regex *re, struct str text, struct err *err)
         const auto size = static_cast<size_t>(re->automaton->ProgramSize());
         re->effort += size - std::min(size, 4 * text.n);
     }
-    re->effort =
-        std::min<size_t>(re->effort, REGEX_EFFORT_MAX); /* one that is compiled may be used */
+
+    /* Cap the effort, so that any single pattern that compiled fits into a budget. */
+    re->effort = std::min<size_t>(re->effort, REGEX_EFFORT_MAX);
     re->matches_empty = regex_match(re, STR_EMPTY);
     return true;
 }
 
+/* Returns true if s matches the gap: nothing, .* or .+. */
 bool gap_fits(const struct regex *re, enum simple_gap gap, struct str s)
 {
     if (gap == GAP_NONE || (gap == GAP_SOME && s.n == 0))
@@ -182,7 +192,7 @@ bool match_set(const struct simple_regex *simple, struct str s)
     return found != end && str_eq(*found, s);
 }
 
-/* [gap] middle [gap] */
+/* Matches a literal with an optional gap on each side. */
 bool match_affix(const struct regex *re, struct str s)
 {
     const struct simple_regex *simple = &re->simple;
@@ -193,23 +203,26 @@ bool match_affix(const struct regex *re, struct str s)
         return str_ends(s, middle) && gap_fits(re, simple->lead, str_sub(s, 0, s.n - middle.n));
     if (simple->lead == GAP_NONE)
         return str_starts(s, middle) && gap_fits(re, simple->tail, str_from(s, middle.n));
-    /* Gaps on both sides. The first place that leaves room for the lead decides: a later one has less room behind it, and where
-     * lines matter it could only help by taking a newline of this one's middle into the lead. */
+
+    /* With gaps on both sides, only the first occurrence after the leading gap must be tried. A
+     * later one leaves less room for the trailing gap. If newlines matter, it could help only by
+     * moving a newline of the first occurrence into the leading gap, which is not allowed. */
     size_t from = simple->lead == GAP_SOME ? 1 : 0, found = str_find(str_from(s, from), middle);
     return found != STR_NPOS && gap_fits(re, simple->lead, str_sub(s, 0, from + found)) &&
            gap_fits(re, simple->tail, str_from(s, from + found + middle.n));
 }
 
-/* A subject with each invalid byte replaced, and where each byte came from; empty if it has none. */
+/* A copy of the input with invalid bytes replaced by U+FFFD. It is empty if the input is valid. */
 struct repaired {
     std::string text;
-    std::vector<size_t> origin; /* one more than bytes */
+    std::vector<size_t> origin; /* The input offset of each byte of text, and of its end. */
 };
 
 void repair(struct str s, struct repaired *out)
 {
     if (utf8_valid(s))
         return;
+
     size_t at = 0;
     while (at < s.n) {
         size_t size;
@@ -234,6 +247,7 @@ bool find_valid(const struct regex *re, struct str s, size_t at, struct str *gro
         many.resize(count);
         found = many.data();
     }
+
     const RE2 &automaton = *re->automaton;
     if (!automaton.Match(piece(s), at, s.n, RE2::UNANCHORED, found, static_cast<int>(count)))
         return false;
@@ -242,16 +256,18 @@ bool find_valid(const struct regex *re, struct str s, size_t at, struct str *gro
     return true;
 }
 
-/* `fixed` is what repair() made of s. */
+/* Searches s, or its repaired copy `fixed` if there is one. The groups always point into s. */
 bool find(const struct regex *re, struct str s, const struct repaired &fixed, size_t at,
           struct str *groups, size_t count)
 {
     if (fixed.origin.empty())
         return find_valid(re, s, at, groups, count);
+
     auto from =
         std::lower_bound(fixed.origin.begin(), fixed.origin.end(), at) - fixed.origin.begin();
     if (!find_valid(re, view(fixed.text), static_cast<size_t>(from), groups, count))
         return false;
+
     for (size_t i = 0; i < count; i++) {
         if (groups[i].p == nullptr)
             continue;
@@ -262,7 +278,8 @@ bool find(const struct regex *re, struct str s, const struct repaired &fixed, si
     return true;
 }
 
-/* A reference that is a number, as Go reads one: no leading zero, below 1e9. SIZE_MAX: it is a name. */
+/* Parses a group number, which must be below 1e9 and have no leading zero, as in Go. Returns
+ * SIZE_MAX if the reference is a name. */
 size_t number_of(struct str name)
 {
     size_t number = 0;
@@ -276,13 +293,14 @@ size_t number_of(struct str name)
     return number;
 }
 
-/* The text a reference stands for: of that number, or of the first group of that name that took part. */
+/* Returns the text of the numbered group, or of the first participating group with that name. */
 struct str group_text(const struct regex *re, struct str name, const struct str *groups,
                       size_t count)
 {
     size_t number = number_of(name);
     if (number != SIZE_MAX)
         return number < count && groups[number].p != nullptr ? groups[number] : STR_EMPTY;
+
     size_t known = std::min(count, re->names.size());
     for (size_t i = 1; i < known; i++)
         if (!re->names[i].empty() && str_eq(view(re->names[i]), name) && groups[i].p != nullptr)
@@ -290,7 +308,8 @@ struct str group_text(const struct regex *re, struct str name, const struct str 
     return STR_EMPTY;
 }
 
-/* Letters and digits of any script belong to a name in Go. RE2 keeps the tables that tell. */
+/* In Go, group references may contain letters and digits of any script. RE2 has the Unicode tables
+ * to classify them. */
 bool is_name_rune(struct str s, size_t *size)
 {
     static const RE2 letters("[\\p{L}\\p{Nd}]");
@@ -300,13 +319,15 @@ bool is_name_rune(struct str s, size_t *size)
     return *size > 1 && RE2::FullMatch(StringPiece(s.p, *size), letters);
 }
 
-/* Reads a reference behind a '$'. False if it is none; then the '$' stands for itself. */
+/* Consumes the group reference after a '$'. Returns false if there is none; the '$' is then
+ * literal. */
 bool read_reference(struct str *rest, struct str *name)
 {
     struct str s = *rest;
     bool brace = s.n > 0 && s.p[0] == '{';
     if (brace)
         s = str_from(s, 1);
+
     size_t n = 0;
     while (n < s.n) {
         size_t size;
@@ -314,6 +335,7 @@ bool read_reference(struct str *rest, struct str *name)
             break;
         n += size;
     }
+
     if (n == 0 || (brace && (n >= s.n || s.p[n] != '}')))
         return false;
     *name = str_sub(s, 0, n);
@@ -322,7 +344,6 @@ bool read_reference(struct str *rest, struct str *name)
 }
 
 } // namespace
-
 extern "C" {
 
 struct regex *regex_compile(struct str text, unsigned flags, struct err *err)
@@ -332,11 +353,13 @@ struct regex *regex_compile(struct str text, unsigned flags, struct err *err)
         err_set(err, ERR_LIMIT, "regular expression of %zu bytes is longer than %d", text.n, most);
         return nullptr;
     }
+
     auto *re = new struct regex;
     re->flags = flags;
     arena_init(&re->arena, ARENA_NO_LIMIT);
     re->simple = {};
     re->simple.prefix = STR_EMPTY;
+
     if (!prepare(re, text, err)) {
         regex_release(re);
         return nullptr;
@@ -389,9 +412,11 @@ bool regex_find(const struct regex *re, struct str s, size_t at, struct str *gro
     built(re);
     if (!re->automaton->ok() || at > s.n)
         return false;
+
     size_t known = std::min(groups_count, re->names.size());
     for (size_t i = known; i < groups_count; i++)
         groups[i] = str_of(nullptr, 0);
+
     if (s.p == nullptr)
         s = STR_EMPTY;
     struct repaired fixed;
@@ -410,6 +435,7 @@ void regex_expand(const struct regex *re, struct str replacement, const struct s
             buf_str(out, rest);
             return;
         }
+
         buf_str(out, str_sub(rest, 0, dollar));
         rest = str_from(rest, dollar + 1);
         struct str name;
@@ -424,7 +450,7 @@ void regex_expand(const struct regex *re, struct str replacement, const struct s
     }
 }
 
-/* As Go does it: an empty match right behind another match is not replaced, and the search always moves on. */
+/* As in Go, an empty match directly after another match is not replaced. */
 void regex_replace_all(const struct regex *re, struct str s, struct str replacement,
                        struct buf *out)
 {
@@ -436,10 +462,12 @@ void regex_replace_all(const struct regex *re, struct str s, struct str replacem
         many.resize(count);
         groups = many.data();
     }
+
     if (s.p == nullptr)
         s = STR_EMPTY;
     struct repaired fixed;
     repair(s, &fixed);
+
     size_t copied = 0, at = 0;
     while (at <= s.n && re->automaton->ok() && !out->overflow &&
            find(re, s, fixed, at, groups, count)) {
@@ -448,11 +476,14 @@ void regex_replace_all(const struct regex *re, struct str s, struct str replacem
         if (end > copied || begin == 0)
             regex_expand(re, replacement, groups, count, out);
         copied = end;
+
+        /* Advance by at least one rune, so that an empty match cannot repeat. */
         size_t size = 1;
         if (at < s.n)
             (void)utf8_decode(str_from(s, at), &size);
         at = at + size > end ? at + size : end;
     }
+
     buf_str(out, str_from(s, copied));
 }
 
@@ -471,7 +502,7 @@ bool regex_spend(size_t *spent, const struct regex *re, struct err *err)
 {
     *spent += regex_effort(re);
     return *spent <= REGEX_EFFORT_MAX ||
-           err_set(err, ERR_LIMIT, "the regular expressions are too large together");
+           err_set(err, ERR_LIMIT, "the regular expressions are too large in total");
 }
 
 bool regex_spend_attempt(size_t *spent, const struct regex *re, struct err *err)
@@ -486,7 +517,9 @@ uint64_t regex_steps(const struct regex *re, size_t bytes)
         return 0;
     if (re->simple.kind == SIMPLE_NONE)
         return bytes * static_cast<uint64_t>(re->automaton->ProgramSize());
-    return bytes * (uint64_t{ 1 } + re->simple.middle.n); /* regex_find() gives these to RE2, too */
+
+    /* regex_find() uses RE2 even for patterns with a fast path. */
+    return bytes * (uint64_t{ 1 } + re->simple.middle.n);
 }
 
 struct str regex_prefix(const struct regex *re)

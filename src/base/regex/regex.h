@@ -1,11 +1,13 @@
-/* Regular expressions with Go's syntax in linear time: RE2 behind a C face.
+/* Regular expressions with Go's syntax and linear-time matching, implemented with RE2.
  *
- * What RE2 2022 and Go's regexp differ in is rewritten or refused here: (?<name>...) is accepted, \C refused, errors are
- * worded as Go words them ("error parsing regexp: missing closing ): `a(`"). Compiled programs are bounded
- * (REGEX_MEMORY_MAX); immutable and shared between threads once compiled.
+ * Differences between RE2 (2022) and Go's regexp package are resolved here: (?<name>...) is
+ * accepted, \C is rejected, and errors use Go's wording, such as "error parsing regexp: missing
+ * closing ): `a(`".
  *
- * Fast paths decided at compile time: a literal, a set of literals, a literal prefix (with or without .* / .+ behind),
- * ".*" and ".+", so that matching them never enters RE2. regex_literals() shows them to the postings code. */
+ * Anchored patterns that are a set of literals, or a literal with optional .* or .+ around it, are
+ * recognized at compile time and matched without RE2.
+ *
+ * A compiled expression is reference counted and may be used by several threads at once. */
 #ifndef TOCSIN_BASE_REGEX_REGEX_H
 #define TOCSIN_BASE_REGEX_REGEX_H
 
@@ -19,41 +21,64 @@
 struct regex;
 
 enum regex_flags {
-    REGEX_ANCHORED = 1, /* compiled as ^(?:text)$; otherwise searches anywhere */
-    REGEX_DOTALL = 2,   /* . matches newline: (?s), as Prometheus 3 compiles label matchers */
-    REGEX_FOLD = 4,     /* (?i) */
-    REGEX_ALONE =
-        8, /* with REGEX_ANCHORED: the text must be one by itself, as in Prometheus's label matchers; "a)(b" is none */
-    REGEX_LARGE =
-        16, /* the bounds below, REGEX_LARGE_FACTOR times: for the operator's own, such as lists of names to keep */
+    REGEX_ANCHORED = 1, /* Match the whole input, as ^(?:text)$ does. The default is to search. */
+    REGEX_DOTALL = 2,   /* Let . match a newline, as in the label matchers of Prometheus 3. */
+    REGEX_FOLD = 4,     /* Ignore case. */
+    /* With REGEX_ANCHORED, require the pattern to be valid without the anchors, as Prometheus does
+     * for label matchers. This rejects "a)(b". */
+    REGEX_ALONE = 8,
+    /* Multiply the limits below by REGEX_LARGE_FACTOR. Use it for trusted patterns from the
+     * configuration, such as long lists of metric names. */
+    REGEX_LARGE = 16,
 };
 
+/* The maximum length of a pattern, and the memory for its program and DFA cache, in bytes. */
 #define REGEX_TEXT_MAX     (64 * 1024)
 #define REGEX_MEMORY_MAX   (4 * 1024 * 1024)
 #define REGEX_LARGE_FACTOR 16
 
-/* A compiled program; NULL and ERR_INVALID ("error parsing regexp: ...") on bad syntax, ERR_LIMIT if too large. */
+/* Compiles a copy of text with a combination of enum regex_flags. The caller owns one reference.
+ * Returns NULL with ERR_INVALID for a syntax error, or with ERR_LIMIT if the pattern is too large.
+ */
 MUST_CHECK struct regex *regex_compile(struct str text, unsigned flags, struct err *err);
-struct regex *regex_retain(struct regex *re); /* counted, any thread */
+
+/* Adds a reference and returns re. */
+struct regex *regex_retain(struct regex *re);
+
+/* Drops a reference, and frees re if it was the last. re may be NULL. */
 void regex_release(struct regex *re);
-struct str regex_text(const struct regex *re); /* as given, without the anchors */
+
+/* Returns the pattern as it was passed to regex_compile(). It is valid as long as re. */
+struct str regex_text(const struct regex *re);
 
 bool regex_match(const struct regex *re, struct str s);
-/* Leftmost match from byte `at` on. groups[0] is the whole match; a group that took no part has p == NULL. */
-size_t regex_groups_count(const struct regex *re); /* with group 0 */
+
+/* Returns the number of capture groups, including group 0. */
+size_t regex_groups_count(const struct regex *re);
+
+/* Finds the leftmost match at or after byte offset `at`. groups[0] is the whole match, and a group
+ * that did not participate has a NULL pointer. The groups point into s. */
 bool regex_find(const struct regex *re, struct str s, size_t at, struct str *groups,
                 size_t groups_count);
-/* Go's ReplaceAllString: $1, ${1}, $name, ${name}, $$; unknown groups are empty. */
+
+/* Appends s with every match replaced. The replacement is expanded as by regex_expand(). */
 void regex_replace_all(const struct regex *re, struct str s, struct str replacement,
                        struct buf *out);
-/* Go's Expand of a template for one match. */
+
+/* Appends the replacement for one match. As in Go, $1, ${1}, $name and ${name} refer to groups, $$
+ * is a dollar sign, and unknown groups are empty. */
 void regex_expand(const struct regex *re, struct str replacement, const struct str *groups,
                   size_t groups_count, struct buf *out);
 
-/* An anchored expression that is a finite set of literal strings (case-sensitive): how many and which. 0 if not. */
+/* If re is anchored and matches a finite set of case-sensitive literals, sets *literals to the
+ * sorted set and returns its size. Otherwise returns 0. Index lookups use this to avoid scanning
+ * all label values. re owns the array. */
 size_t regex_literals(const struct regex *re, const struct str **literals);
-/* The literal text every match starts with (empty if none). */
+
+/* Returns a literal prefix of every match. It is empty if none is known. */
 struct str regex_prefix(const struct regex *re);
+
+/* Returns true if re matches the empty string. */
 bool regex_matches_empty(const struct regex *re);
 
 #endif

@@ -1,12 +1,15 @@
-/* Expressions that need no automaton. Most matchers that people write are names, lists of names and prefixes; they are
- * recognised here at compile time, and matching them is a comparison or a search in a sorted list.
+/* Recognizes patterns that can be matched without an automaton. Most label matchers are names,
+ * lists of names or prefixes, for which a comparison or a binary search is enough.
  *
- * The grammar is a small corner of the syntax, and every text in it is valid Go:
- *     set      alternatives of sequences of: characters, escaped punctuation, [classes] of letters and digits, (groups)
- *     affix    [.* or .+] characters [.* or .+]
- * Sets are multiplied out: sequences combine every left with every right. SIMPLE_LITERALS_MAX and SIMPLE_BYTES_MAX
- * bound the product before it is made. Nothing here looks at matching flags: the caller does not ask for case-folding
- * expressions, and handles newlines in gaps itself. */
+ * The grammar is a small subset of Go's syntax:
+ *
+ *      set     alternatives of sequences of characters, escaped punctuation, groups, and
+ *              classes of letters and digits
+ *      affix   [.* or .+] characters [.* or .+]
+ *
+ * A set is expanded into all its literals. SIMPLE_LITERALS_MAX and SIMPLE_BYTES_MAX are checked
+ * before each product is built. Flags are ignored here: the caller does not use this file for
+ * case-insensitive patterns, and handles newlines in gaps itself. */
 #include "base/regex/syntax_int.h"
 
 #include "base/mem.h"
@@ -14,7 +17,7 @@
 
 enum {
     GROUP_DEPTH_MAX = 16,
-    WORK_BYTES_MAX = 2 * 1024 * 1024, /* written by all products of one expression */
+    WORK_BYTES_MAX = 2 * 1024 * 1024, /* Limits the bytes written while expanding one pattern. */
 };
 
 struct set {
@@ -22,10 +25,11 @@ struct set {
     size_t n, capacity;
     size_t bytes;
 };
+
 struct parser {
     struct arena *arena;
     struct str text;
-    char *runs; /* unescaped runs, each at the place where its source stands */
+    char *runs; /* Holds unescaped literals, each at the offset of its source text. */
     size_t pos;
     size_t work_bytes;
     int depth;
@@ -48,18 +52,21 @@ static bool set_is_bounded(size_t literals, size_t bytes)
     return literals <= SIMPLE_LITERALS_MAX && bytes <= SIMPLE_BYTES_MAX;
 }
 
-/* left := every left followed by every right */
+/* Replaces left with the concatenations of each left and each right literal. Returns false if the
+ * result would exceed a limit. */
 static bool set_multiply(struct parser *p, struct set *left, const struct set *right)
 {
     if (left->n == 1 && left->bytes == 0) {
         *left = *right;
         return true;
     }
+
     size_t literals = left->n * right->n;
     size_t bytes = left->bytes * right->n + right->bytes * left->n;
     p->work_bytes += bytes + literals * sizeof(struct str);
     if (!set_is_bounded(literals, bytes) || p->work_bytes > WORK_BYTES_MAX)
         return false;
+
     struct set product = { 0 };
     for (size_t i = 0; i < left->n; i++)
         for (size_t j = 0; j < right->n; j++)
@@ -69,7 +76,8 @@ static bool set_multiply(struct parser *p, struct set *left, const struct set *r
     return true;
 }
 
-/* [a-z_]: letters, digits and a few signs; anything fancier is left to RE2. */
+/* Parses a class of letters, digits and some punctuation, such as [a-z_]. Returns false for other
+ * classes, which are left to RE2. */
 static bool parse_class(struct parser *p, struct set *out)
 {
     bool any = false;
@@ -78,6 +86,7 @@ static bool parse_class(struct parser *p, struct set *out)
         bool plain = ascii_is_alnum(low) || strchr("_:/,;=@#% ", low) != NULL;
         if (!plain || low == '\0')
             return false;
+
         p->pos++;
         if (p->pos + 1 < p->text.n && p->text.p[p->pos] == '-') {
             high = p->text.p[p->pos + 1];
@@ -88,16 +97,18 @@ static bool parse_class(struct parser *p, struct set *out)
                 return false;
             p->pos += 2;
         }
+
         for (char c = low; c <= high; c++)
             set_add(p, out, arena_str(p->arena, str_of(&c, 1)));
     }
+
     if (p->pos >= p->text.n || !any)
         return false;
     p->pos++;
     return true;
 }
 
-/* The longest run of plain characters at pos, unescaped. False if it starts with something else. */
+/* Parses and unescapes the longest literal at pos. Returns false if there is none. */
 static bool parse_run(struct parser *p, struct str *run)
 {
     char *bytes = p->runs + p->pos;
@@ -140,6 +151,7 @@ static bool parse_group(struct parser *p, struct set *out)
             return false;
         p->pos += 2;
     }
+
     if (!parse_alternatives(p, out) || p->pos >= p->text.n || p->text.p[p->pos] != ')')
         return false;
     p->pos++;
@@ -166,6 +178,7 @@ static bool parse_sequence(struct parser *p, struct set *out)
             if (ok)
                 set_add(p, &part, run);
         }
+
         if (!ok || at_quantifier(p) || !set_multiply(p, out, &part))
             return false;
     }
@@ -192,11 +205,13 @@ static bool parse_set(struct parser *p, struct simple_regex *out)
     struct set set;
     if (!parse_alternatives(p, &set) || p->pos != p->text.n)
         return false;
+
     const size_t unique = str_sort_unique(set.v, set.n, 0);
     out->kind = SIMPLE_SET;
     out->literals = set.v;
     out->literals_count = unique;
-    /* Sorted, so what the first and the last share is shared by all. */
+
+    /* The set is sorted, so the common prefix of the first and last literal is common to all. */
     struct str first = set.v[0], last = set.v[unique - 1];
     size_t n = 0;
     while (n < first.n && n < last.n && first.p[n] == last.p[n])
@@ -220,6 +235,7 @@ static bool parse_affix(struct parser *p, struct simple_regex *out)
     out->lead = parse_gap(p);
     out->tail = GAP_NONE;
     out->middle = STR_EMPTY;
+
     if (at_quantifier(p))
         return false;
     if (parse_run(p, &out->middle)) {
@@ -227,6 +243,7 @@ static bool parse_affix(struct parser *p, struct simple_regex *out)
             return false;
         out->tail = parse_gap(p);
     }
+
     if (p->pos != p->text.n)
         return false;
     out->kind = SIMPLE_AFFIX;
@@ -234,7 +251,8 @@ static bool parse_affix(struct parser *p, struct simple_regex *out)
     return true;
 }
 
-/* Is there an alternative outside all groups? Errs on the side of yes. */
+/* Returns true if the pattern may have an alternation outside all groups. False positives are safe.
+ */
 static bool has_alternatives(struct str text)
 {
     size_t depth = 0;
@@ -245,7 +263,10 @@ static bool has_alternatives(struct str text)
                 return true;
             i++;
             break;
-        case '[': /* its end is not worth finding: every '|' behind counts, and every ')' that could end the anchors' group */
+
+        /* Instead of finding the end of the class, count any later '|', and any ')' that could
+         * close the group added by the anchors. */
+        case '[':
             return str_find_byte(str_from(text, i), '|') != STR_NPOS ||
                    str_find_byte(str_from(text, i), ')') != STR_NPOS;
         case '(':
@@ -267,19 +288,21 @@ static bool has_alternatives(struct str text)
     return false;
 }
 
-/* Flags, as in a(?i)*, are no operand: a quantifier behind them belongs to what stands before. */
+/* Returns true if a quantifier may apply to the preceding character. In a(?i)*, the quantifier
+ * skips the flags and applies to "a". */
 static bool may_reach_quantifier(const struct parser *p)
 {
     struct str rest = str_from(p->text, p->pos);
     return at_quantifier(p) || (str_starts(rest, STR("(?")) && !str_starts(rest, STR("(?:")));
 }
 
+/* Returns the literal that every match must start with, which may be empty. */
 static struct str parse_prefix(struct parser *p)
 {
     struct str run;
     if (has_alternatives(p->text) || !parse_run(p, &run))
         return STR_EMPTY;
-    if (may_reach_quantifier(p)) { /* the last character may be repeated or absent */
+    if (may_reach_quantifier(p)) { /* The last character may be repeated or absent. */
         size_t size;
         (void)utf8_decode_last(run, &size);
         run.n -= size;
@@ -290,16 +313,20 @@ static struct str parse_prefix(struct parser *p)
 void regex_simple_parse(struct arena *a, struct str text, struct simple_regex *out)
 {
     *out = (struct simple_regex){ .kind = SIMPLE_NONE, .prefix = STR_EMPTY };
-    /* Go reads an invalid byte of the subject as U+FFFD: a literal that holds it would not see that. */
+
+    /* Go reads an invalid input byte as U+FFFD, which a bytewise comparison would not match. */
     if (!utf8_valid(text) || str_contains(text, STR("\xEF\xBF\xBD")))
         return;
+
     char *runs = arena_alloc(a, text.n + 1);
     struct parser set = { .arena = a, .text = text, .runs = runs };
     if (parse_set(&set, out))
         return;
+
     struct parser affix = { .arena = a, .text = text, .runs = runs };
     if (parse_affix(&affix, out))
         return;
+
     struct parser prefix = { .arena = a, .text = text, .runs = runs };
     *out = (struct simple_regex){ .kind = SIMPLE_NONE };
     out->prefix = parse_prefix(&prefix);

@@ -27,26 +27,29 @@ bool regex_syntax_error(struct err *err, const char *reason, struct str fragment
 /* Sets err to ERR_LIMIT, "error parsing regexp: expression too large". Returns false. */
 bool regex_size_error(struct err *err);
 
-/* What can be said about an expression without running it. */
+/* The fast path that applies to a pattern. */
 enum simple_kind {
-    SIMPLE_NONE,  /* nothing but the prefix */
-    SIMPLE_SET,   /* exactly these literals */
-    SIMPLE_AFFIX, /* gap, literal, gap */
+    SIMPLE_NONE,  /* None; only the prefix is known. */
+    SIMPLE_SET,   /* The pattern matches exactly the listed literals. */
+    SIMPLE_AFFIX, /* The pattern is a literal between two optional gaps. */
 };
+
 enum simple_gap { GAP_NONE, GAP_ANY /* .* */, GAP_SOME /* .+ */ };
 struct simple_regex {
     enum simple_kind kind;
-    const struct str *literals; /* SIMPLE_SET: sorted, unique */
+    const struct str *literals; /* For SIMPLE_SET: sorted and unique. */
     size_t literals_count;
-    enum simple_gap lead, tail; /* SIMPLE_AFFIX */
+    enum simple_gap lead, tail; /* For SIMPLE_AFFIX: the gaps before and after `middle`. */
     struct str middle;
-    struct str prefix; /* every match of the anchored expression starts with it */
+    struct str prefix; /* Every match of the anchored pattern starts with this. */
 };
 
-#define SIMPLE_LITERALS_MAX 4096         /* of a set; a larger one is RE2's */
-#define SIMPLE_BYTES_MAX    (256 * 1024) /* of all literals together */
+/* Limits on the number and total size of the literals in a set. RE2 handles larger sets. */
+#define SIMPLE_LITERALS_MAX 4096
+#define SIMPLE_BYTES_MAX    (256 * 1024)
 
-/* Texts live in the arena. Never fails: what it does not understand is SIMPLE_NONE. */
+/* Analyzes a pattern and allocates the resulting strings in the arena. Never fails; an unsupported
+ * pattern yields SIMPLE_NONE. */
 void regex_simple_parse(struct arena *a, struct str text, struct simple_regex *out);
 
 #endif

@@ -1,7 +1,8 @@
-/* Checksums. CRC-32C runs on the SSE4.2 instruction where the CPU has it (asked once a process, by the loader's cpu
- * model), else on slicing by eight with tables that are computed at first use.
+/* Implements the checksums. CRC-32 comes from zlib. CRC-32C uses the SSE4.2 instruction if the CPU
+ * supports it, and otherwise slicing-by-8 with tables that are computed on first use.
  *
- * The polynomial is from Castagnoli, Braeuer and Herrmann (1993), and slicing by eight from Kounavis and Berry (2005). */
+ * The polynomial is from Castagnoli, Braeuer and Herrmann (1993), and slicing-by-8 is from Kounavis
+ * and Berry (2005). */
 #include "base/wire/crc.h"
 
 #include "base/bytes.h"
@@ -14,7 +15,7 @@ uint32_t crc32_ieee(uint32_t crc, const void *p, size_t n)
     return n ? (uint32_t)crc32_z(crc, p, n) : crc;
 }
 
-static const uint32_t CASTAGNOLI = 0x82F63B78; /* reflected */
+static const uint32_t CASTAGNOLI = 0x82F63B78; /* The polynomial in reflected bit order. */
 static uint32_t tables[8][256];
 static pthread_once_t tables_once = PTHREAD_ONCE_INIT;
 
@@ -26,6 +27,7 @@ static void fill_tables(void)
             v = v & 1 ? v >> 1 ^ CASTAGNOLI : v >> 1;
         tables[0][i] = v;
     }
+
     for (size_t t = 1; t < 8; t++)
         for (uint32_t i = 0; i < 256; i++)
             tables[t][i] = tables[t - 1][i] >> 8 ^ tables[0][tables[t - 1][i] & 0xFF];
@@ -36,12 +38,14 @@ uint32_t crc32c_portable(uint32_t crc, const void *p, size_t n)
     pthread_once(&tables_once, fill_tables);
     const uint8_t *at = p;
     crc = ~crc;
+
     for (; n >= 8; n -= 8, at += 8) {
         uint32_t low = get_le32(at) ^ crc, high = get_le32(at + 4);
         crc = tables[7][low & 0xFF] ^ tables[6][low >> 8 & 0xFF] ^ tables[5][low >> 16 & 0xFF] ^
               tables[4][low >> 24] ^ tables[3][high & 0xFF] ^ tables[2][high >> 8 & 0xFF] ^
               tables[1][high >> 16 & 0xFF] ^ tables[0][high >> 24];
     }
+
     for (; n > 0; n--, at++)
         crc = crc >> 8 ^ tables[0][(crc ^ *at) & 0xFF];
     return ~crc;

@@ -1,4 +1,4 @@
-/* zlib behind our buffers. */
+/* Adapts zlib's compressor to struct buf. Decompression is implemented in unpack.c. */
 #include "base/wire/gzip.h"
 
 #include "base/mem.h"
@@ -6,7 +6,7 @@
 
 #include <zlib.h>
 
-enum { WINDOW_GZIP = 15 + 16, WINDOW_ZLIB = 15, PIECE_BYTES = 8 * 1024 };
+enum { WINDOW_GZIP = 15 + 16, WINDOW_ZLIB = 15, OUTPUT_STEP_BYTES = 8 * 1024 };
 
 void gzip_encode(struct str in, int level, struct buf *out)
 {
@@ -19,7 +19,7 @@ bool gzip_decode(struct str in, size_t limit_bytes, struct buf *out, struct err 
 {
     struct unpacker *u = unpacker_new();
     unpacker_begin(u, PACKING_GZIP, in, limit_bytes);
-    bool ok = unpacker_go_on(u, SIZE_MAX, out, err) == UNPACK_DONE;
+    bool ok = unpacker_step(u, SIZE_MAX, out, err) == UNPACK_DONE;
     unpacker_free(u);
     return ok;
 }
@@ -43,13 +43,14 @@ void deflater_write(struct deflater *d, struct str in, bool last, struct buf *ou
     ASSERT(in.n <= UINT32_MAX);
     d->z.next_in = (z_const Bytef *)(uintptr_t)in.p;
     d->z.avail_in = (uInt)in.n;
+
     do {
-        buf_reserve(out, PIECE_BYTES);
+        buf_reserve(out, OUTPUT_STEP_BYTES);
         d->z.next_out = (Bytef *)out->p + out->n;
-        d->z.avail_out = PIECE_BYTES;
+        d->z.avail_out = OUTPUT_STEP_BYTES;
         int rc = deflate(&d->z, last ? Z_FINISH : Z_SYNC_FLUSH);
         ASSERT(rc == Z_OK || rc == Z_STREAM_END || rc == Z_BUF_ERROR);
-        out->n += PIECE_BYTES - d->z.avail_out;
+        out->n += OUTPUT_STEP_BYTES - d->z.avail_out;
         out->p[out->n] = 0;
     } while (d->z.avail_out == 0);
 }

@@ -1,5 +1,6 @@
-/* The msgpack cursor. Each read takes at least the type byte; lengths are checked against what is left before they are
- * believed, so a map or array cannot claim more pairs or items than there are bytes for. */
+/* Implements the MessagePack reader and writer. Every read consumes at least the type byte. Lengths
+ * and element counts are checked against the remaining input, so a header cannot announce more data
+ * than the message contains. */
 #include "base/wire/msgpack.h"
 
 #include "base/mem.h"
@@ -46,7 +47,7 @@ static bool fail(struct msgpack_reader *r)
     return false;
 }
 
-static bool take_type(struct msgpack_reader *r, uint8_t *type)
+static bool read_type(struct msgpack_reader *r, uint8_t *type)
 {
     if (r->failed || r->rest.n == 0)
         return fail(r);
@@ -55,8 +56,8 @@ static bool take_type(struct msgpack_reader *r, uint8_t *type)
     return true;
 }
 
-/* A big-endian number of 1, 2, 4 or 8 bytes. */
-static bool take_be(struct msgpack_reader *r, size_t bytes, uint64_t *v)
+/* Reads a big-endian integer of 1, 2, 4 or 8 bytes. */
+static bool read_be(struct msgpack_reader *r, size_t bytes, uint64_t *v)
 {
     if (r->rest.n < bytes)
         return fail(r);
@@ -68,7 +69,7 @@ static bool take_be(struct msgpack_reader *r, size_t bytes, uint64_t *v)
     return true;
 }
 
-static bool take_bytes(struct msgpack_reader *r, uint64_t n, struct str *s)
+static bool read_bytes(struct msgpack_reader *r, uint64_t n, struct str *s)
 {
     if (n > r->rest.n)
         return fail(r);
@@ -77,16 +78,18 @@ static bool take_bytes(struct msgpack_reader *r, uint64_t n, struct str *s)
     return true;
 }
 
-/* Enters a container of the family whose short form is `fix` and whose long ones are `wide` and the next. Gives the number of pairs
- * or items that follow; each takes at least `bytes_each`. */
-static size_t enter(struct msgpack_reader *r, uint8_t fix, uint8_t wide, size_t bytes_each)
+/* Reads a map or array header and returns its count. `fix` is the type of the short format, and
+ * `wide` and wide + 1 are the 16-bit and 32-bit formats. Each entry needs at least bytes_each. */
+static size_t read_container_header(struct msgpack_reader *r, uint8_t fix, uint8_t wide,
+                                    size_t bytes_each)
 {
     uint8_t type;
-    if (!take_type(r, &type) || type == NIL)
+    if (!read_type(r, &type) || type == NIL)
         return 0;
+
     uint64_t count = type & 0x0F;
     bool ok = (type & 0xF0) == fix ||
-              ((type == wide || type == wide + 1) && take_be(r, type == wide ? 2 : 4, &count));
+              ((type == wide || type == wide + 1) && read_be(r, type == wide ? 2 : 4, &count));
     if (ok && count <= r->rest.n / bytes_each)
         return (size_t)count;
     fail(r);
@@ -95,15 +98,15 @@ static size_t enter(struct msgpack_reader *r, uint8_t fix, uint8_t wide, size_t 
 
 size_t msgpack_map(struct msgpack_reader *r)
 {
-    return enter(r, 0x80, MAP16, 2);
+    return read_container_header(r, 0x80, MAP16, 2);
 }
 
 size_t msgpack_array(struct msgpack_reader *r)
 {
-    return enter(r, 0x90, ARRAY16, 1);
+    return read_container_header(r, 0x90, ARRAY16, 1);
 }
 
-/* Is it a type of the string and bytes families, and how many bytes is its length field? */
+/* Returns true if type is a string or binary format with a length field, and sets its size. */
 static bool length_field(uint8_t type, size_t *bytes)
 {
     switch (type) {
@@ -127,17 +130,18 @@ static bool length_field(uint8_t type, size_t *bytes)
 bool msgpack_str(struct msgpack_reader *r, struct str *s)
 {
     uint8_t type;
-    if (!take_type(r, &type))
+    if (!read_type(r, &type))
         return false;
     if (type >= 0xA0 && type <= 0xBF)
-        return take_bytes(r, type & 0x1F, s);
+        return read_bytes(r, type & 0x1F, s);
     if (type == NIL) {
         *s = str_of(NULL, 0);
         return true;
     }
+
     size_t field;
     uint64_t n;
-    return length_field(type, &field) ? take_be(r, field, &n) && take_bytes(r, n, s) : fail(r);
+    return length_field(type, &field) ? read_be(r, field, &n) && read_bytes(r, n, s) : fail(r);
 }
 
 static int64_t sign_extend(uint64_t v, size_t bytes)
@@ -146,24 +150,28 @@ static int64_t sign_extend(uint64_t v, size_t bytes)
     return (int64_t)(v << shift) >> shift;
 }
 
-/* Any integer: its bits, and whether they are those of a negative number. */
-static bool take_integer(struct msgpack_reader *r, uint64_t *v, bool *negative)
+/* Reads an integer in any format. Sets *v to its two's complement bits and *negative to its sign.
+ */
+static bool read_integer(struct msgpack_reader *r, uint64_t *v, bool *negative)
 {
     uint8_t type;
     *negative = false;
-    if (!take_type(r, &type))
+    if (!read_type(r, &type))
         return false;
+
     if (type <= 0x7F || type >= 0xE0) {
         *v = (uint64_t)(int64_t)(int8_t)type;
         *negative = type >= 0xE0;
         return true;
     }
+
     if (type >= UINT8 && type <= UINT64)
-        return take_be(r, (size_t)1 << (type - UINT8), v);
+        return read_be(r, (size_t)1 << (type - UINT8), v);
     if (type < INT8 || type > INT64)
         return fail(r);
+
     size_t bytes = (size_t)1 << (type - INT8);
-    if (!take_be(r, bytes, v))
+    if (!read_be(r, bytes, v))
         return false;
     int64_t extended = sign_extend(*v, bytes);
     *v = (uint64_t)extended;
@@ -175,7 +183,7 @@ bool msgpack_u64(struct msgpack_reader *r, uint64_t max, uint64_t *v)
 {
     uint64_t got;
     bool negative;
-    if (!take_integer(r, &got, &negative))
+    if (!read_integer(r, &got, &negative))
         return false;
     if (negative || got > max)
         return fail(r);
@@ -187,7 +195,7 @@ bool msgpack_i64(struct msgpack_reader *r, int64_t *v)
 {
     uint64_t got;
     bool negative;
-    if (!take_integer(r, &got, &negative))
+    if (!read_integer(r, &got, &negative))
         return false;
     if (!negative && got > INT64_MAX)
         return fail(r);
@@ -198,7 +206,7 @@ bool msgpack_i64(struct msgpack_reader *r, int64_t *v)
 bool msgpack_bool(struct msgpack_reader *r, bool *v)
 {
     uint8_t type;
-    if (!take_type(r, &type))
+    if (!read_type(r, &type))
         return false;
     if (type != TRUE_ && type != FALSE_ && type > 1)
         return fail(r);
@@ -206,19 +214,21 @@ bool msgpack_bool(struct msgpack_reader *r, bool *v)
     return true;
 }
 
-/* Bytes of content of a type that holds no other values; false if it does, or is none. */
+/* Sets *n to the payload size of a scalar type, consuming its length field if it has one. Fails for
+ * containers and invalid types. */
 static bool scalar_bytes(struct msgpack_reader *r, uint8_t type, uint64_t *n)
 {
     size_t field;
     *n = 0;
     if (type <= 0x7F || type >= 0xE0 || type == NIL || type == FALSE_ || type == TRUE_)
         return true;
+
     if (type >= 0xA0 && type <= 0xBF)
         *n = type & 0x1F;
     else if (length_field(type, &field))
-        return take_be(r, field, n);
+        return read_be(r, field, n);
     else if (type >= EXT8 && type <= EXT32) {
-        if (!take_be(r, (size_t)1 << (type - EXT8), n))
+        if (!read_be(r, (size_t)1 << (type - EXT8), n))
             return false;
         *n += 1;
     } else if (type == FLOAT32 || type == FLOAT64)
@@ -246,13 +256,15 @@ static bool is_map(uint8_t type)
 
 bool msgpack_skip(struct msgpack_reader *r)
 {
-    size_t left[MSGPACK_DEPTH_MAX] = { 1 }; /* values still to come, per open container */
+    /* The number of values that remain in each open container. */
+    size_t left[MSGPACK_DEPTH_MAX] = { 1 };
     int depth = 0;
     while (depth >= 0) {
         if (left[depth] == 0) {
             depth--;
             continue;
         }
+
         left[depth]--;
         if (r->failed || r->rest.n == 0)
             return fail(r);
@@ -265,10 +277,11 @@ bool msgpack_skip(struct msgpack_reader *r)
                 return false;
             continue;
         }
+
         uint64_t n;
         struct str ignored;
         r->rest = str_from(r->rest, 1);
-        if (!scalar_bytes(r, type, &n) || !take_bytes(r, n, &ignored))
+        if (!scalar_bytes(r, type, &n) || !read_bytes(r, n, &ignored))
             return false;
     }
     return true;
@@ -281,7 +294,7 @@ static void write_type(struct buf *b, unsigned type)
     buf_byte(b, (char)type);
 }
 
-/* A size that the short form cannot hold: the type `wide` and 16 bits, or the next one and 32. */
+/* Writes n with the 16-bit format `wide`, or with the 32-bit format that follows it. */
 static void write_wide(struct buf *b, unsigned wide, uint32_t n)
 {
     if (n <= UINT16_MAX) {

@@ -1,5 +1,6 @@
-/* The protobuf cursor. Every step consumes at least one byte and stays within the message, so a walk ends. Groups (which
- * none of our formats use, but a newer peer might) are passed over with an explicit depth instead of recursion. */
+/* Implements the protobuf reader and writer. Each read consumes at least one byte and stays within
+ * the message, so iteration always ends. No current format uses groups, but a newer peer might send
+ * them, so they are skipped with a bounded stack. */
 #include "base/wire/pb.h"
 
 #include "base/bytes.h"
@@ -21,8 +22,8 @@ static bool fail(struct pb_reader *r)
     return false;
 }
 
-/* Numbers of up to 63 bits without a call. */
-static inline bool take_number(struct str *s, uint64_t *v)
+/* Reads a varint. Values of up to 63 bits are decoded inline. */
+static inline bool read_varint(struct str *s, uint64_t *v)
 {
     const uint8_t *p = (const uint8_t *)s->p;
     uint64_t sum = 0;
@@ -37,19 +38,21 @@ static inline bool take_number(struct str *s, uint64_t *v)
     return uvarint_take(s, v);
 }
 
-/* Tag and value; for a group only its tag. */
+/* Reads a tag and its value. For a group, reads only the tag. */
 static bool read_field(struct pb_reader *r, struct pb_field *f)
 {
     uint64_t tag, length;
-    if (!take_number(&r->rest, &tag) || tag >> 3 == 0 || tag >> 3 > FIELD_MAX)
+    if (!read_varint(&r->rest, &tag) || tag >> 3 == 0 || tag >> 3 > FIELD_MAX)
         return fail(r);
+
     f->number = (uint32_t)(tag >> 3);
     f->type = (enum pb_type)(tag & 7);
     f->value = 0;
     f->bytes = STR_EMPTY;
+
     switch ((unsigned)(tag & 7)) {
     case PB_VARINT:
-        return take_number(&r->rest, &f->value) || fail(r);
+        return read_varint(&r->rest, &f->value) || fail(r);
     case PB_I64:
         if (r->rest.n < 8)
             return fail(r);
@@ -63,7 +66,7 @@ static bool read_field(struct pb_reader *r, struct pb_field *f)
         r->rest = str_from(r->rest, 4);
         return true;
     case PB_LEN:
-        if (!take_number(&r->rest, &length) || length > r->rest.n)
+        if (!read_varint(&r->rest, &length) || length > r->rest.n)
             return fail(r);
         f->bytes = str_of(r->rest.p, (size_t)length);
         r->rest = str_from(r->rest, (size_t)length);
@@ -76,6 +79,7 @@ static bool read_field(struct pb_reader *r, struct pb_field *f)
     }
 }
 
+/* Skips to the end tag of the group with this number, including nested groups. */
 static bool skip_group(struct pb_reader *r, uint32_t number)
 {
     uint32_t open[GROUP_DEPTH_MAX] = { number };
@@ -215,7 +219,8 @@ void pb_write_str(struct buf *b, uint32_t number, struct str s)
     buf_str(b, s);
 }
 
-/* One byte is kept free for the length, which suffices for most; a longer one moves the content. */
+/* Reserves one byte for the length, which is usually enough. Otherwise pb_end() moves the content.
+ */
 size_t pb_begin_delimited(struct buf *b)
 {
     buf_byte(b, 0);
@@ -233,6 +238,7 @@ void pb_end(struct buf *b, size_t mark)
     if (b->overflow)
         return;
     ASSERT(mark > 0 && mark <= b->n);
+
     uint8_t length[VARINT_BYTES_MAX];
     size_t content = b->n - mark;
     size_t n = uvarint_put(length, content);
@@ -242,6 +248,7 @@ void pb_end(struct buf *b, size_t mark)
             return;
         memmove(b->p + mark + n - 1, b->p + mark, content);
     }
+
     memcpy(b->p + mark - 1, length, n);
 }
 

@@ -1,17 +1,22 @@
-/* Protobuf by cursor, for formats that are too hot or too simple for generated code: iterate the fields of one message
- * within its bounds; nothing is allocated, bytes and sub-messages are slices of the input.
+/* Reads and writes the protobuf wire format without generated code, for messages that are simple or
+ * performance critical.
  *
- *     struct pb_reader r; struct pb_field f;
- *     pb_reader_init(&r, bytes);
- *     while (pb_next(&r, &f)) switch (f.number) {
- *         case 1: x = pb_u64(&f); break;
- *         case 2: pb_reader_init(&sub, f.bytes); ...
- *     }
- *     if (r.failed) return err_set(err, ERR_INVALID, "...");
+ * The reader iterates over the fields of one message. It does not allocate; bytes and nested
+ * messages are slices of the input.
  *
- * A field whose wire type is not the expected one is the caller's to notice (f.type). Groups are skipped whole (depth
- * bounded). Field numbers 0 and beyond 2^29-1 are errors. Writer: into a buf, proto3 style (the caller leaves out
- * zeros), nesting by pb_begin/pb_end. Thread: any. */
+ *      pb_reader_init(&r, bytes);
+ *      while (pb_next(&r, &f)) {
+ *          if (f.number == 1 && f.type == PB_VARINT)
+ *              x = pb_u64(&f);
+ *      }
+ *      if (r.failed)
+ *          return err_set(err, ERR_INVALID, "...");
+ *
+ * The caller must check the wire type of each field. Groups are skipped, up to a maximum depth.
+ * Field number 0 and numbers above 2^29 - 1 are errors.
+ *
+ * The writer appends to a buffer. To produce proto3 output, the caller omits zero values. The
+ * functions may be called on any thread. */
 #ifndef TOCSIN_BASE_WIRE_PB_H
 #define TOCSIN_BASE_WIRE_PB_H
 
@@ -28,16 +33,21 @@ struct pb_reader {
     struct str rest;
     bool failed;
 };
+
 struct pb_field {
     uint32_t number;
     enum pb_type type;
-    uint64_t value;   /* PB_VARINT, PB_I64, PB_I32 as raw bits */
-    struct str bytes; /* PB_LEN */
+    uint64_t value;   /* The raw bits of a PB_VARINT, PB_I64 or PB_I32 field. */
+    struct str bytes; /* The contents of a PB_LEN field. */
 };
 
 void pb_reader_init(struct pb_reader *r, struct str message);
+
+/* The general case of pb_next(), which is not inlined. */
 bool pb_next_any(struct pb_reader *r, struct pb_field *f);
-/* False at the end or on damage (r->failed). What most fields are is read in place: numbers below 16, short texts. */
+
+/* Reads the next field. Returns false at the end, or with r->failed set if the message is
+ * malformed. Short strings and 64-bit values with field numbers below 16 are decoded inline. */
 static inline bool pb_next(struct pb_reader *r, struct pb_field *f)
 {
     const uint8_t *p = (const uint8_t *)r->rest.p;
@@ -61,7 +71,7 @@ static inline bool pb_next(struct pb_reader *r, struct pb_field *f)
     return pb_next_any(r, f);
 }
 
-/* The next length-delimited field with this number; others are passed over. */
+/* Skips to the next length-delimited field with this number. Returns false if there is none. */
 static inline bool pb_next_bytes(struct pb_reader *r, uint32_t number, struct str *bytes)
 {
     struct pb_field f;
@@ -73,53 +83,67 @@ static inline bool pb_next_bytes(struct pb_reader *r, uint32_t number, struct st
     return false;
 }
 
-/* For messages without lists: v[k] is the last field with number k, or zero and empty. False: damage; v has what came before. */
+/* Decodes a message without repeated fields. Sets v[k], for k < n, to the last field with number k,
+ * or to zero and empty. Returns false if the message is malformed; v then holds the earlier fields.
+ */
 bool pb_last_fields(struct str message, struct pb_field *v, size_t n);
-size_t pb_count(
-    struct str message,
-    uint32_t
-        number); /* how many fields with this number it has, before the first that is damaged */
 
-/* The value in the field's declared type. */
+/* Returns the number of fields with this number. Stops counting at a malformed field. */
+size_t pb_count(struct str message, uint32_t number);
+
+/* These accessors interpret a field according to its declared type. */
 static inline uint64_t pb_u64(const struct pb_field *f)
 {
     return f->value;
 }
-static inline int64_t pb_i64(const struct pb_field *f) /* int64, int32, enum: two's complement */
+
+/* For int64, int32 and enum fields, which use two's complement. */
+static inline int64_t pb_i64(const struct pb_field *f)
 {
     return (int64_t)f->value;
 }
-static inline int64_t pb_s64(const struct pb_field *f) /* sint64, sint32: zigzag */
+
+/* For sint64 and sint32 fields, which use zigzag encoding. */
+static inline int64_t pb_s64(const struct pb_field *f)
 {
     return (int64_t)(f->value >> 1) ^ -(int64_t)(f->value & 1);
 }
+
 static inline bool pb_bool(const struct pb_field *f)
 {
     return f->value != 0;
 }
+
 double pb_f64(const struct pb_field *f);
 
-/* Packed repeated fields: one element off *packed; false at the end. A cut element ends the walk and sets *failed. */
+/* Consume one element of a packed repeated field. Return false at the end, and also set *failed if
+ * the element is truncated. */
 bool pb_packed_varint(struct str *packed, uint64_t *v, bool *failed);
 bool pb_packed_f64(struct str *packed, double *v, bool *failed);
 
-/* Writer */
+/* Append a field with the given number. pb_write_tag() appends only the tag. */
 void pb_write_tag(struct buf *b, uint32_t number, enum pb_type type);
 void pb_write_u64(struct buf *b, uint32_t number, uint64_t v);
-void pb_write_i64(struct buf *b, uint32_t number, int64_t v); /* int64, int32, enum */
-void pb_write_s64(struct buf *b, uint32_t number, int64_t v); /* zigzag */
+void pb_write_i64(struct buf *b, uint32_t number, int64_t v);
+void pb_write_s64(struct buf *b, uint32_t number, int64_t v);
 void pb_write_bool(struct buf *b, uint32_t number, bool v);
 void pb_write_f64(struct buf *b, uint32_t number, double v);
 void pb_write_fixed64(struct buf *b, uint32_t number, uint64_t v);
 void pb_write_fixed32(struct buf *b, uint32_t number, uint32_t v);
 void pb_write_str(struct buf *b, uint32_t number, struct str s);
-/* A length-delimited field whose size is not known yet. pb_end() closes the one that pb_begin() opened at `mark`;
- * nesting closes inside out. */
+
+/* Starts a length-delimited field whose size is not known yet, and returns a mark for pb_end(). */
 size_t pb_begin(struct buf *b, uint32_t number);
+
+/* Ends the field that was started at `mark`. Nested fields must be ended innermost first. */
 void pb_end(struct buf *b, size_t mark);
-/* The same without a tag: a record of a stream of length-delimited messages (snapshots, FullState parts). */
+
+/* Like pb_begin() without a tag, for streams of length-prefixed messages such as snapshots and the
+ * parts of a FullState. */
 size_t pb_begin_delimited(struct buf *b);
-/* The next message of such a stream off *s; false at its end, and with *failed set if it is cut. */
+
+/* Consumes the next length-prefixed message from *s. Returns false at the end, and also sets
+ * *failed if the message is truncated. */
 bool pb_delimited(struct str *s, struct str *message, bool *failed);
 
 #endif

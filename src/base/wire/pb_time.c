@@ -1,4 +1,4 @@
-/* Timestamps: see pb_time.h. */
+/* Converts between google.protobuf.Timestamp and struct wire_time. */
 #include "base/wire/pb_time.h"
 
 static const int64_t SECONDS_MIN = -62135596800; /* 0001-01-01 */
@@ -9,6 +9,7 @@ bool pb_read_time(struct str message, struct wire_time *t)
     struct pb_reader r;
     struct pb_field f;
     int64_t s = 0, ns = 0;
+
     pb_reader_init(&r, message);
     while (pb_next(&r, &f)) {
         if (f.type != PB_VARINT)
@@ -20,8 +21,11 @@ bool pb_read_time(struct str message, struct wire_time *t)
     }
     if (r.failed)
         return false;
+
     struct wire_time part = wire_time_add_ns((struct wire_time){ 0, 0 }, ns);
-    /* Cut first: the carry, of at most three seconds, cannot overflow then; and again, as it may lead out. */
+
+    /* Clamp before adding the carry of at most three seconds, so that the sum cannot overflow. Then
+     * clamp again, since the carry may leave the range. */
     s = (s < SECONDS_MIN ? SECONDS_MIN : s > SECONDS_MAX ? SECONDS_MAX : s) + part.s;
     *t = s < SECONDS_MIN   ? (struct wire_time){ SECONDS_MIN, 0 }
          : s > SECONDS_MAX ? (struct wire_time){ SECONDS_MAX, 999999999 }

@@ -1,5 +1,7 @@
-/* One loop over zlib and zstd. It bounds each step on both sides, since input can be long and say nothing, and stops one byte past the
- * limit, whatever size a frame claims. Tested by tests/unit/base/wire/compress_test.c. */
+/* Implements one decompression loop for zlib and zstd. Each step limits both input and output,
+ * because a long input may produce no output. Decompression stops one byte past the limit,
+ * regardless of the size that a frame declares. The tests are in
+ * tests/unit/base/wire/compress_test.c. */
 #include "base/wire/unpack.h"
 
 #include "base/mem.h"
@@ -7,11 +9,14 @@
 #include <zlib.h>
 #include <zstd.h>
 
-#define STEP_BYTES ((size_t)128 << 10) /* a block of zstd */
+/* The maximum size of a zstd block. */
+#define STEP_BYTES ((size_t)128 << 10)
 
 static const struct {
     const char *name;
-    int window_bits; /* zlib's way to name a format */
+    int window_bits; /* zlib selects the format through this parameter. */
+
+    /* The input may contain several members or frames. */
     bool repeats;
 } packings[] = {
     [PACKING_GZIP] = { "gzip", 15 + 16, true },
@@ -20,18 +25,18 @@ static const struct {
 };
 
 struct unpacker {
-    z_stream z; /* both are made when they are first needed */
+    z_stream z; /* Both contexts are created on first use. */
     ZSTD_DCtx *zstd;
     enum packing packing;
     struct str rest;
     size_t written, limit_bytes;
 };
 
-/* What a library made of some input and some room. */
+/* The result of one call to a decompression library. */
 struct step {
     size_t read, written;
-    bool ended;        /* a member or frame */
-    const char *fault; /* NULL: none */
+    bool ended;        /* A member or frame is complete. */
+    const char *fault; /* The library's error message, or NULL. */
 };
 
 struct unpacker *unpacker_new(void)
@@ -55,6 +60,7 @@ void unpacker_begin(struct unpacker *u, enum packing packing, struct str in, siz
     u->rest = in;
     u->written = 0;
     u->limit_bytes = limit_bytes;
+
     if (packing == PACKING_ZSTD) {
         u->zstd = u->zstd ? u->zstd : ZSTD_createDCtx();
         ASSERT(u->zstd);
@@ -73,6 +79,7 @@ static struct step zlib_step(z_stream *z, struct str in, char *out, size_t room)
     z->next_out = (Bytef *)out;
     z->avail_out = (uInt)room;
     int rc = inflate(z, Z_NO_FLUSH);
+
     struct step s = { in.n - z->avail_in, room - z->avail_out, rc == Z_STREAM_END, NULL };
     if (s.ended)
         inflateReset(z);
@@ -90,7 +97,8 @@ static struct step zstd_step(ZSTD_DCtx *d, struct str in, char *out, size_t room
                           ZSTD_isError(rc) ? ZSTD_getErrorName(rc) : NULL };
 }
 
-static bool check(const struct unpacker *u, const struct step *s, struct err *err)
+/* Fails if the limit is exceeded, the input is corrupt, or the step made no progress. */
+static bool check_step(const struct unpacker *u, const struct step *s, struct err *err)
 {
     const char *name = packings[u->packing].name;
     if (u->written > u->limit_bytes)
@@ -102,8 +110,8 @@ static bool check(const struct unpacker *u, const struct step *s, struct err *er
            err_set(err, ERR_INVALID, "%s: unexpected EOF", name);
 }
 
-enum unpack_state unpacker_go_on(struct unpacker *u, size_t slice_bytes, struct buf *out,
-                                 struct err *err)
+enum unpack_state unpacker_step(struct unpacker *u, size_t slice_bytes, struct buf *out,
+                                struct err *err)
 {
     for (size_t moved = 0; moved < slice_bytes;) {
         size_t left = u->limit_bytes - u->written, room = left < STEP_BYTES ? left + 1 : STEP_BYTES;
@@ -112,12 +120,14 @@ enum unpack_state unpacker_go_on(struct unpacker *u, size_t slice_bytes, struct 
         char *to = out->p + out->n;
         struct step s = u->packing == PACKING_ZSTD ? zstd_step(u->zstd, in, to, room)
                                                    : zlib_step(&u->z, in, to, room);
+
         to[s.written] = 0;
         out->n += s.written;
         u->written += s.written;
         u->rest = str_from(u->rest, s.read);
         moved += s.read + s.written;
-        if (!check(u, &s, err)) {
+
+        if (!check_step(u, &s, err)) {
             buf_truncate(out, out->n - u->written);
             return UNPACK_FAILED;
         }

@@ -1,7 +1,9 @@
-/* Compressed bytes that are whole in memory, decoded a slice at a time: a thread that has other duties does not stand still for a bomb.
- * Several gzip members or zstd frames in a row are one text, as Go's readers have it.
+/* Incremental decompression of gzip, zlib and zstd input that is completely in memory. The work is
+ * divided into slices, so that a decompression bomb does not block a thread with other duties. As
+ * in Go, consecutive gzip members or zstd frames are concatenated.
  *
- * An unpacker keeps the libraries' contexts from text to text, so that it allocates nothing once warm. Thread: one owner. */
+ * An unpacker reuses its library contexts, so it does not allocate in steady state. It must be used
+ * by one thread at a time. */
 #ifndef TOCSIN_BASE_WIRE_UNPACK_H
 #define TOCSIN_BASE_WIRE_UNPACK_H
 
@@ -13,13 +15,20 @@ enum unpack_state { UNPACK_MORE, UNPACK_DONE, UNPACK_FAILED };
 
 struct unpacker;
 struct unpacker *unpacker_new(void);
-void unpacker_free(struct unpacker *u); /* NULL is fine */
 
-/* `in` is borrowed until the end. What was under way is forgotten. */
+/* Frees an unpacker. u may be NULL. */
+void unpacker_free(struct unpacker *u);
+
+/* Starts decompressing `in`, and abandons any unfinished input. `in` must remain valid until
+ * decompression ends. */
 void unpacker_begin(struct unpacker *u, enum packing packing, struct str in, size_t limit_bytes);
-/* Appends to `out` until about slice_bytes were read or written; SIZE_MAX: to the end. UNPACK_FAILED: ERR_LIMIT if the text is longer than
- * limit_bytes, else ERR_INVALID; all that was appended since the beginning is taken back. */
-enum unpack_state unpacker_go_on(struct unpacker *u, size_t slice_bytes, struct buf *out,
-                                 struct err *err);
+
+/* Appends to out until about slice_bytes have been read or written (UNPACK_MORE) or the input ends
+ * (UNPACK_DONE). Pass SIZE_MAX to decompress everything, and the same buffer on each call.
+ *
+ * On UNPACK_FAILED, all output since unpacker_begin() is removed. The error is ERR_LIMIT if the
+ * result exceeds limit_bytes, and ERR_INVALID otherwise. */
+enum unpack_state unpacker_step(struct unpacker *u, size_t slice_bytes, struct buf *out,
+                                struct err *err);
 
 #endif

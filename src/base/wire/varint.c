@@ -1,4 +1,5 @@
-/* Base-128 integers, least significant group first. A tenth byte may only hold the 64th bit. */
+/* Implements varints. Each byte holds seven bits, least significant group first. A tenth byte may
+ * contain only the 64th bit. */
 #include "base/wire/varint.h"
 
 size_t uvarint_read(struct str s, uint64_t *v)

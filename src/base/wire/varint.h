@@ -1,5 +1,6 @@
-/* Variable-length integers: protobuf's base-128 (also Go's encoding/binary Uvarint and Varint). Readers are bounded by
- * the bytes they are given and refuse more than 64 bits. Thread: any. */
+/* Base-128 variable-length integers, as used by protobuf and Go's encoding/binary. The signed
+ * functions use zigzag encoding. Readers never read past their input and reject values of more than
+ * 64 bits. The functions may be called on any thread. */
 #ifndef TOCSIN_BASE_WIRE_VARINT_H
 #define TOCSIN_BASE_WIRE_VARINT_H
 
@@ -12,23 +13,32 @@
 
 #define VARINT_BYTES_MAX 10
 
-/* Bytes read, 0 if the text ends too early or the number has more than 64 bits. */
+/* Decodes the integer at the start of s. Returns its length, or 0 if it is truncated or too large.
+ */
 size_t uvarint_read(struct str s, uint64_t *v);
-/* Moves *s past the number; false (and *s unchanged) if there is none. */
+
+/* Decode an integer and advance *s past it. Return false and leave *s unchanged on error. */
 MUST_CHECK bool uvarint_take(struct str *s, uint64_t *v);
-MUST_CHECK bool varint_take(struct str *s, int64_t *v); /* zigzag */
-/* The same for a length and so many bytes, which *text borrows. */
+MUST_CHECK bool varint_take(struct str *s, int64_t *v);
+
+/* Consumes a length and that many bytes. *text points into the input. */
 MUST_CHECK bool uvarint_take_str(struct str *s, struct str *text);
 
+/* Returns the encoded length of v in bytes. */
 size_t uvarint_size(uint64_t v);
-size_t uvarint_put(uint8_t out[VARINT_BYTES_MAX], uint64_t v); /* bytes written */
+
+/* Encodes v into out and returns the length. */
+size_t uvarint_put(uint8_t out[VARINT_BYTES_MAX], uint64_t v);
+
+/* Append the encoding of v. */
 void uvarint_write(struct buf *b, uint64_t v);
-void varint_write(struct buf *b, int64_t v); /* zigzag */
+void varint_write(struct buf *b, int64_t v);
 
 static inline uint64_t zigzag_encode(int64_t v)
 {
     return ((uint64_t)v << 1) ^ (uint64_t)(v >> 63);
 }
+
 static inline int64_t zigzag_decode(uint64_t v)
 {
     return (int64_t)(v >> 1) ^ -(int64_t)(v & 1);

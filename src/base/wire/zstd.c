@@ -1,4 +1,5 @@
-/* zstd, with one compression and one decompression context per thread, freed when the thread ends. */
+/* Adapts libzstd to struct buf. Each thread has one compression and one decompression context,
+ * which a thread-specific destructor frees. */
 #include "base/wire/zstd.h"
 
 #include "base/mem.h"
@@ -7,7 +8,7 @@
 #include <pthread.h>
 #include <zstd.h>
 
-enum { PIECE_BYTES = 8 * 1024 };
+enum { OUTPUT_STEP_BYTES = 8 * 1024 };
 
 struct contexts {
     ZSTD_CCtx *c;
@@ -19,10 +20,10 @@ static pthread_once_t contexts_once = PTHREAD_ONCE_INIT;
 
 static void contexts_free(void *p)
 {
-    struct contexts *all = p;
-    ZSTD_freeCCtx(all->c);
-    unpacker_free(all->d);
-    mem_free(all);
+    struct contexts *contexts = p;
+    ZSTD_freeCCtx(contexts->c);
+    unpacker_free(contexts->d);
+    mem_free(contexts);
 }
 
 static void contexts_make_key(void)
@@ -34,16 +35,16 @@ static void contexts_make_key(void)
 static struct contexts *contexts_of_thread(void)
 {
     pthread_once(&contexts_once, contexts_make_key);
-    struct contexts *all = pthread_getspecific(contexts_key);
-    if (!all) {
-        all = MEM_NEW(struct contexts);
-        all->c = ZSTD_createCCtx();
-        all->d = unpacker_new();
-        ASSERT(all->c);
-        int rc = pthread_setspecific(contexts_key, all);
+    struct contexts *contexts = pthread_getspecific(contexts_key);
+    if (!contexts) {
+        contexts = MEM_NEW(struct contexts);
+        contexts->c = ZSTD_createCCtx();
+        contexts->d = unpacker_new();
+        ASSERT(contexts->c);
+        int rc = pthread_setspecific(contexts_key, contexts);
         ASSERT(rc == 0);
     }
-    return all;
+    return contexts;
 }
 
 void zstd_encode(struct str in, int level, struct buf *out)
@@ -61,7 +62,7 @@ bool zstd_decode(struct str in, size_t limit_bytes, struct buf *out, struct err 
 {
     struct unpacker *u = contexts_of_thread()->d;
     unpacker_begin(u, PACKING_ZSTD, in, limit_bytes);
-    return unpacker_go_on(u, SIZE_MAX, out, err) == UNPACK_DONE;
+    return unpacker_step(u, SIZE_MAX, out, err) == UNPACK_DONE;
 }
 
 struct zstd_packer {
@@ -82,8 +83,8 @@ void zstd_packer_write(struct zstd_packer *z, struct str in, bool last, struct b
     ZSTD_inBuffer from = { in.p, in.n, 0 };
     size_t left;
     do {
-        buf_reserve(out, PIECE_BYTES);
-        ZSTD_outBuffer to = { out->p + out->n, PIECE_BYTES, 0 };
+        buf_reserve(out, OUTPUT_STEP_BYTES);
+        ZSTD_outBuffer to = { out->p + out->n, OUTPUT_STEP_BYTES, 0 };
         left = ZSTD_compressStream2(z->c, &to, &from, last ? ZSTD_e_end : ZSTD_e_flush);
         ASSERT(!ZSTD_isError(left));
         out->n += to.pos;

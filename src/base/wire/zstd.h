@@ -1,20 +1,26 @@
-/* Zstandard frames, whole in memory or written piece by piece. Output is appended; never more than limit_bytes of it, whatever the frame claims.
- * Contexts are kept per thread, so that a hot path allocates nothing once warm; they go with their thread.
- * Errors: ERR_LIMIT, ERR_INVALID. */
+/* Zstandard compression. All functions append to `out`. The one-shot functions may be called on any
+ * thread. They reuse per-thread contexts, which are freed when the thread exits, so they do not
+ * allocate in steady state. */
 #ifndef TOCSIN_BASE_WIRE_ZSTD_H
 #define TOCSIN_BASE_WIRE_ZSTD_H
 
 #include "base/buf.h"
 #include "base/err.h"
 
+/* Compresses `in` into one frame. */
 void zstd_encode(struct str in, int level, struct buf *out);
+
+/* Decompresses `in`. Fails with ERR_LIMIT if the result exceeds limit_bytes, regardless of the size
+ * that the frame declares, and with ERR_INVALID if the input is corrupt. */
 MUST_CHECK bool zstd_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err);
 
-/* A frame that is written in pieces. One owner. */
+/* A streaming compressor for one frame. It must be used by one thread at a time. */
 struct zstd_packer;
 struct zstd_packer *zstd_packer_new(int level);
-void zstd_packer_write(struct zstd_packer *z, struct str in, bool last,
-                       struct buf *out); /* all of `in` comes out */
+
+/* Compresses `in` and flushes all of it to out. `last` ends the frame. */
+void zstd_packer_write(struct zstd_packer *z, struct str in, bool last, struct buf *out);
+
 void zstd_packer_free(struct zstd_packer *z);
 
 #endif

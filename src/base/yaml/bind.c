@@ -1,14 +1,16 @@
-/* The binder: one walk over the tree, directed by the tables.
+/* Decodes a YAML tree into structs in one pass, driven by the descriptor tables.
  *
- * B1  An object is zeroed, then given its defaults, then its keys in document order, then its checks; a nested object
- *     goes through all of that while its key is read. So checks run inner before outer, in document order. Where a
- *     merge brings its key once more, it gets further keys, and its checks again.
- * B2  A type error is recorded and the walk goes on; an object that recorded one (itself or inside) is not checked.
- *     BIND_FAIL unwinds at once, and bind_document() then reports b->err alone.
- * B3  Nothing is freed: all memory is the arena's, whose owner drops it when the load fails.
+ * An object is zeroed, receives its defaults, receives its keys in document order, and is then
+ * validated. A nested object goes through all these steps while its key is read, so inner objects
+ * are validated first. If a merge repeats the key, the object receives the further keys and is
+ * validated again.
  *
- * Recursion follows the tree, whose depth the parser has bounded. Time is linear in the decode steps that the parser has
- * counted (aliases included), times the rows of a table for finding a key. */
+ * A type error is recorded and decoding continues, but the objects that contain it are not
+ * validated. BIND_FAIL unwinds immediately, and bind_document() then reports only b->err. Nothing
+ * is freed on failure, because the caller discards the arena.
+ *
+ * The parser has already limited the depth of the tree and its size with aliases expanded. Decoding
+ * time is proportional to that size times the number of descriptors in a table. */
 #include "base/yaml/bind.h"
 
 #include "base/go_duration.h"
@@ -22,19 +24,23 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define FIELDS_MAX        160 /* of one object, inlined ones included */
-#define REPEATS_MAX       100 /* of one key in one object, by merges: each time copies what is there */
+/* The maximum number of fields in an object, including inlined ones. */
+#define FIELDS_MAX 160
+
+/* How often merges may repeat a key in one object. Each repetition copies the existing value. */
+#define REPEATS_MAX       100
 #define HINT_DISTANCE_MAX 2
 #define HINT_KEY_MAX      48
 
 /* ---- Errors ---- */
 
-static void PRINTF_LIKE(2, 3) record(struct binding *b, const char *fmt, ...)
+static void PRINTF_LIKE(2, 3) record_type_error(struct binding *b, const char *fmt, ...)
 {
     if (b->type_errors_count == BIND_TYPE_ERRORS_MAX) {
         b->type_errors_dropped++;
         return;
     }
+
     if (!b->type_errors)
         b->type_errors = arena_alloc_array(b->arena, BIND_TYPE_ERRORS_MAX, sizeof *b->type_errors);
     va_list ap;
@@ -43,7 +49,7 @@ static void PRINTF_LIKE(2, 3) record(struct binding *b, const char *fmt, ...)
     va_end(ap);
 }
 
-static size_t recorded(const struct binding *b)
+static size_t type_error_count(const struct binding *b)
 {
     return b->type_errors_count + b->type_errors_dropped;
 }
@@ -53,13 +59,14 @@ enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node
 {
     struct str tag = node->tag.n ? node->tag : str_c(yaml_kind_name(node->kind));
     if (node->kind == YAML_SEQUENCE || node->kind == YAML_MAPPING)
-        record(b, "line %u: cannot unmarshal %.*s into %s", node->line, STR_ARG(tag), go_type);
+        record_type_error(b, "line %u: cannot unmarshal %.*s into %s", node->line, STR_ARG(tag),
+                          go_type);
     else if (node->text.n > 10)
-        record(b, "line %u: cannot unmarshal %.*s `%.*s...` into %s", node->line, STR_ARG(tag), 7,
-               node->text.p, go_type);
+        record_type_error(b, "line %u: cannot unmarshal %.*s `%.*s...` into %s", node->line,
+                          STR_ARG(tag), 7, node->text.p, go_type);
     else
-        record(b, "line %u: cannot unmarshal %.*s `%.*s` into %s", node->line, STR_ARG(tag),
-               STR_ARG(node->text), go_type);
+        record_type_error(b, "line %u: cannot unmarshal %.*s `%.*s` into %s", node->line,
+                          STR_ARG(tag), STR_ARG(node->text), go_type);
     return BIND_TYPE_ERROR;
 }
 
@@ -74,7 +81,7 @@ enum bind_result bind_fail(struct binding *b, const struct yaml_node *node, cons
     return BIND_FAIL;
 }
 
-/* A hook said no: its err is already b->err. */
+/* Completes the error that a hook stored in b->err with the position of the node. */
 static enum bind_result fail_at(struct binding *b, const struct yaml_node *node)
 {
     if (b->err.line == 0) {
@@ -92,17 +99,17 @@ struct bind_quoted bind_quote(struct str s)
     return q;
 }
 
-void bind_cleanup_add(struct binding *b, void (*release)(void *what), void *what)
+void bind_cleanup_add(struct binding *b, void (*release)(void *resource), void *resource)
 {
     struct bind_cleanup *c = ARENA_NEW(b->arena, struct bind_cleanup);
-    *c = (struct bind_cleanup){ release, what, b->cleanups };
+    *c = (struct bind_cleanup){ release, resource, b->cleanups };
     b->cleanups = c;
 }
 
 void bind_cleanups_run(struct bind_cleanup *first)
 {
     for (struct bind_cleanup *c = first; c; c = c->next)
-        c->release(c->what);
+        c->release(c->resource);
 }
 
 /* ---- Small values ---- */
@@ -156,6 +163,7 @@ static enum bind_result read_strs(struct binding *b, const struct yaml_node *nod
     }
     if (node->kind != YAML_SEQUENCE)
         return bind_type_error(b, node, go_type);
+
     struct str *v = arena_alloc_array(b->arena, node->n, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < node->n; i++)
@@ -231,6 +239,7 @@ static enum bind_result read_enum(struct binding *b, const struct bind *f,
     enum bind_result r = read_text(b, node, f->go_type ? f->go_type : "string", &text);
     if (r != BIND_OK)
         return r;
+
     for (int i = f->names[0][0] ? 0 : 1; f->names[i]; i++)
         if (str_eq(str_c(f->names[i]), text)) {
             *out = i;
@@ -241,7 +250,7 @@ static enum bind_result read_enum(struct binding *b, const struct bind *f,
 
 /* ---- Maps ---- */
 
-/* Entries of all maps begin with their key. */
+/* Compares map entries of any type. Each starts with its key. */
 static int entry_cmp(const void *a, const void *b)
 {
     return str_cmp(*(const struct str *)a, *(const struct str *)b);
@@ -257,7 +266,7 @@ void str_map_sort(struct str_pair *v, size_t n)
     sort_entries(v, n, sizeof *v);
 }
 
-/* Every pair of a mapping whose keys are texts; strict about keys that are there already. */
+/* Iterates over a mapping with scalar keys and detects duplicate keys. */
 struct map_walk {
     const struct yaml_node *node;
     struct map seen;
@@ -266,7 +275,8 @@ struct map_walk {
     const struct yaml_node *value;
 };
 
-/* Room for the mapping's entries behind a copy of the n that the map has already. */
+/* Returns a copy of the n existing entries with room for those of the mapping, and marks their keys
+ * as seen. */
 static void *map_walk_begin(struct binding *b, struct map_walk *w, const void *entries, size_t n,
                             size_t size)
 {
@@ -290,21 +300,24 @@ static bool map_walk_next(struct binding *b, struct map_walk *w)
     return false;
 }
 
-/* True if the entry is the first of its key. Called once its value was read, as go-yaml does. */
+/* Returns true if the current key is new, and otherwise records an error. Call it after reading the
+ * value, so that errors appear in the same order as upstream. */
 static bool map_walk_accept(struct binding *b, struct map_walk *w)
 {
     if (!map_put(&w->seen, w->key, w))
         return true;
-    record(b, "line %u: key %s already set in map", w->value->line, go_quoted(w->key).text);
+    record_type_error(b, "line %u: key %s already set in map", w->value->line,
+                      go_quoted(w->key).text);
     return false;
 }
 
 enum bind_result bind_read_str_map(struct binding *b, const struct yaml_node *node,
                                    const char *go_type, struct str_map *out)
 {
-    size_t before = recorded(b);
+    size_t previous = type_error_count(b);
     if (node->kind != YAML_MAPPING)
         return bind_type_error(b, node, go_type);
+
     size_t n = out->n;
     struct map_walk w = { .node = node };
     struct str_pair *v = map_walk_begin(b, &w, out->v, n, sizeof *v);
@@ -313,10 +326,11 @@ enum bind_result bind_read_str_map(struct binding *b, const struct yaml_node *no
         if (bind_read_str(b, w.value, &value) == BIND_OK && map_walk_accept(b, &w))
             v[n++] = (struct str_pair){ w.key, value };
     }
+
     map_deinit(&w.seen);
     str_map_sort(v, n);
     *out = (struct str_map){ v, n };
-    return recorded(b) == before ? BIND_OK : BIND_TYPE_ERROR;
+    return type_error_count(b) == previous ? BIND_OK : BIND_TYPE_ERROR;
 }
 
 static enum bind_result read_str_lists(struct binding *b, const struct yaml_node *node,
@@ -324,6 +338,7 @@ static enum bind_result read_str_lists(struct binding *b, const struct yaml_node
 {
     if (node->kind != YAML_MAPPING)
         return bind_type_error(b, node, f->go_type ? f->go_type : "map[string][]string");
+
     size_t n = out->n;
     struct map_walk w = { .node = node };
     struct str_lists_entry *v = map_walk_begin(b, &w, out->v, n, sizeof *v);
@@ -333,6 +348,7 @@ static enum bind_result read_str_lists(struct binding *b, const struct yaml_node
             map_walk_accept(b, &w))
             v[n++] = (struct str_lists_entry){ w.key, values };
     }
+
     map_deinit(&w.seen);
     sort_entries(v, n, sizeof *v);
     *out = (struct str_lists){ v, n };
@@ -343,7 +359,7 @@ static enum bind_result read_str_lists(struct binding *b, const struct yaml_node
 
 static enum bind_result check_tree_map(struct binding *b, const struct yaml_node *node);
 
-/* What decoding into interface{} would object to. */
+/* Checks an untyped value for duplicate keys and for keys that are not scalars. */
 static enum bind_result check_tree(struct binding *b, const struct yaml_node *node)
 {
     if (node->kind == YAML_MAPPING)
@@ -354,7 +370,8 @@ static enum bind_result check_tree(struct binding *b, const struct yaml_node *no
     return BIND_OK;
 }
 
-/* As Go's %#v, bounded: for error texts and as the identity of a key. */
+/* Appends a value in the syntax of Go's %#v, up to a limited length. The text is used in error
+ * messages and to compare keys. */
 static void write_go_value(struct buf *out, const struct yaml_node *v)
 {
     if (out->n > ERR_TEXT_MAX)
@@ -383,6 +400,7 @@ static void write_go_value(struct buf *out, const struct yaml_node *v)
     case YAML_MAPPING:
         break;
     }
+
     bool map = v->kind == YAML_MAPPING;
     buf_c(out, map ? "map[interface {}]interface {}{" : "[]interface {}{");
     for (size_t i = 0; i < v->n; i++) {
@@ -410,12 +428,14 @@ static enum bind_result check_tree_map(struct binding *b, const struct yaml_node
         else
             write_go_value(&key, pair->key);
         struct str text = arena_str_take(b->arena, &key);
+
         if (r != BIND_FAIL && is_collection(pair->key))
             r = bind_fail(b, pair->key, "yaml: invalid map key: %.*s", STR_ARG(text));
         if (r != BIND_FAIL)
             r = check_tree(b, pair->value);
         if (r != BIND_FAIL && map_put(&seen, text, &seen))
-            record(b, "line %u: key %.*s already set in map", pair->value->line, STR_ARG(text));
+            record_type_error(b, "line %u: key %.*s already set in map", pair->value->line,
+                              STR_ARG(text));
     }
     map_deinit(&seen);
     return r;
@@ -430,18 +450,22 @@ enum bind_result bind_read_tree(struct binding *b, const struct yaml_node *node,
     }
     if (node->kind != YAML_MAPPING)
         return bind_type_error(b, node, go_type);
+
+    /* Append the new pairs to those from an earlier merge, with all keys converted to strings. */
     struct yaml_node *all = ARENA_NEW(b->arena, struct yaml_node);
     *all = *node;
     all->n = *out ? (*out)->n : 0;
     struct yaml_pair *pairs = arena_alloc_array(b->arena, all->n + node->n, sizeof *pairs);
     if (all->n)
         memcpy(pairs, (*out)->pairs, all->n * sizeof *pairs);
+
     for (size_t i = 0; i < node->n; i++) {
         struct yaml_node *key = ARENA_NEW(b->arena, struct yaml_node);
         *key = (struct yaml_node){ .kind = YAML_STRING, .line = node->pairs[i].key->line };
         if (bind_read_str(b, node->pairs[i].key, &key->text) == BIND_OK)
             pairs[all->n++] = (struct yaml_pair){ key, node->pairs[i].value, node->pairs[i].group };
     }
+
     all->pairs = pairs;
     *out = all;
     return check_tree(b, all);
@@ -459,6 +483,7 @@ static enum bind_result read_scalar(struct binding *b, const struct bind *f,
     }
     if (s->parse_node)
         return s->parse_node(b, node, out);
+
     struct str text;
     enum bind_result r = read_text(b, node,
                                    f->go_type   ? f->go_type
@@ -475,6 +500,7 @@ static enum bind_result read_scalars(struct binding *b, const struct bind *f,
 {
     if (node->kind != YAML_SEQUENCE)
         return bind_type_error(b, node, f->go_type ? f->go_type : "[]string");
+
     char *v = arena_alloc_array(b->arena, node->n, f->scalar->size);
     bind_pointer_set(f, object, v);
     for (size_t i = 0; i < node->n; i++) {
@@ -512,6 +538,7 @@ static void set_zero(const struct bind *f, void *object)
         [BIND_KIND_LIST] = sizeof(void *),
         [BIND_KIND_MAP] = sizeof(void *),
     };
+
     size_t size = f->kind == BIND_KIND_SCALAR ? f->scalar->size : sizes[f->kind];
     ASSERT(size != 0);
     memset(bind_at(f, object), 0, size);
@@ -538,6 +565,7 @@ static enum bind_result read_list(struct binding *b, const struct bind *f,
 {
     if (node->kind != YAML_SEQUENCE)
         return bind_type_error(b, node, f->go_type ? f->go_type : "[]config.plain");
+
     char *v = arena_alloc_array(b->arena, node->n, f->type->size);
     bind_pointer_set(f, object, v);
     *bind_count_at(f, object) = node->n;
@@ -555,6 +583,7 @@ static enum bind_result read_map(struct binding *b, const struct bind *f,
 {
     if (node->kind != YAML_MAPPING)
         return bind_type_error(b, node, f->go_type ? f->go_type : "map[string]config.plain");
+
     char *v = arena_alloc_array(b->arena, node->n, f->type->size);
     size_t n = 0;
     struct map_walk w = { .node = node };
@@ -567,6 +596,7 @@ static enum bind_result read_map(struct binding *b, const struct bind *f,
             n++;
         }
     }
+
     map_deinit(&w.seen);
     sort_entries(v, n, f->type->size);
     bind_pointer_set(f, object, v);
@@ -579,6 +609,7 @@ static const char *go_type_of(const struct bind *f, const char *usual)
     return f->go_type ? f->go_type : f->secret ? "config.plain" : usual;
 }
 
+/* Decodes a node into one field of the object. */
 static enum bind_result read_field(struct binding *b, const struct bind *f,
                                    const struct yaml_node *node, void *object)
 {
@@ -586,11 +617,13 @@ static enum bind_result read_field(struct binding *b, const struct bind *f,
     if (f->kind == BIND_KIND_OBJECT)
         return (f->afresh || bind_is_null(node) ? bind_read_object : read_into)(b, f->type, node,
                                                                                 at);
-    if (f->afresh || f->count_offset ||
-        bind_is_null(node)) /* a list replaces what a merge has brought */
+
+    /* Lists replace a merged value instead of extending it. */
+    if (f->afresh || f->count_offset || bind_is_null(node))
         set_zero(f, object);
     if (bind_is_null(node))
         return BIND_OK;
+
     switch (f->kind) {
     case BIND_KIND_BOOL:
         return read_bool(b, node, at);
@@ -650,7 +683,7 @@ static enum bind_result read_field(struct binding *b, const struct bind *f,
 
 /* ---- Objects ---- */
 
-static void set_fallback(struct binding *b, const struct bind *f, void *object)
+static void apply_default(struct binding *b, const struct bind *f, void *object)
 {
     struct yaml_node node = { .text = str_c(f->fallback), .line = 0 };
     if (f->kind == BIND_KIND_STR || f->kind == BIND_KIND_SCALAR)
@@ -658,7 +691,7 @@ static void set_fallback(struct binding *b, const struct bind *f, void *object)
     else
         yaml_resolve(node.text, &node);
     enum bind_result r = read_field(b, f, &node, object);
-    ASSERT(r == BIND_OK); /* a fallback is a constant of a table */
+    ASSERT(r == BIND_OK); /* Defaults are constants in the tables, so a failure is a bug. */
 }
 
 void bind_defaults(struct binding *b, const struct bind_type *type, void *object)
@@ -670,11 +703,12 @@ void bind_defaults(struct binding *b, const struct bind_type *type, void *object
         if (f->kind == BIND_KIND_OBJECT || f->kind == BIND_KIND_INLINE)
             bind_defaults(b, f->type, bind_at(f, object));
         else if (f->fallback)
-            set_fallback(b, f, object);
+            apply_default(b, f, object);
     }
 }
 
-/* The row of a key, the object it belongs to (an inlined one perhaps), and its number among all rows. */
+/* Returns the descriptor for key, or NULL. Sets *object to the possibly inlined struct that
+ * contains the field, and advances *ordinal to the field's index among all descriptors. */
 static const struct bind *find_field(const struct bind_type *type, struct str key, void **object,
                                      size_t *ordinal)
 {
@@ -696,13 +730,15 @@ static const struct bind *find_field(const struct bind_type *type, struct str ke
     return NULL;
 }
 
-/* Optimal string alignment distance, cut at HINT_DISTANCE_MAX + 1. */
-static size_t distance(struct str a, struct str b)
+/* Returns the optimal string alignment distance, or HINT_DISTANCE_MAX + 1 if the lengths rule out a
+ * close match. */
+static size_t edit_distance(struct str a, struct str b)
 {
     size_t rows[3][HINT_KEY_MAX + 1];
     size_t longer = a.n > b.n ? a.n - b.n : b.n - a.n;
     if (a.n > HINT_KEY_MAX || b.n > HINT_KEY_MAX || longer > HINT_DISTANCE_MAX)
         return HINT_DISTANCE_MAX + 1;
+
     for (size_t j = 0; j <= b.n; j++)
         rows[0][j] = j;
     for (size_t i = 1; i <= a.n; i++) {
@@ -730,7 +766,7 @@ static void closest_field(const struct bind_type *type, struct str key, const ch
             closest_field(f->type, key, best, best_distance);
             continue;
         }
-        size_t d = distance(key, str_c(f->key));
+        size_t d = edit_distance(key, str_c(f->key));
         if (d < *best_distance) {
             *best_distance = d;
             *best = f->key;
@@ -738,13 +774,15 @@ static void closest_field(const struct bind_type *type, struct str key, const ch
     }
 }
 
+/* Records an unknown key, and suggests a similar known key if there is one. */
 static void unknown_key(struct binding *b, const struct bind_type *type,
                         const struct yaml_node *key)
 {
     if (b->ignores_unknown)
         return;
-    record(b, "line %u: field %.*s not found in type %s", key->line, STR_ARG(key->text),
-           type->name);
+    record_type_error(b, "line %u: field %.*s not found in type %s", key->line, STR_ARG(key->text),
+                      type->name);
+
     const char *best = NULL;
     size_t best_distance = HINT_DISTANCE_MAX + 1;
     closest_field(type, key->text, &best, &best_distance);
@@ -753,7 +791,7 @@ static void unknown_key(struct binding *b, const struct bind_type *type,
                    STR_ARG(key->text), best);
 }
 
-/* Which (row, merge group) came already. */
+/* Tracks which fields were set, by the mapping itself and by each merge group. */
 struct seen {
     bool here[FIELDS_MAX];
     uint8_t times[FIELDS_MAX];
@@ -764,20 +802,21 @@ static bool seen_before(struct seen *s, size_t ordinal, uint32_t group)
 {
     ASSERT(ordinal < FIELDS_MAX);
     if (group == 0) {
-        bool before = s->here[ordinal];
+        bool previous = s->here[ordinal];
         s->here[ordinal] = true;
-        return before;
+        return previous;
     }
     return map64_put(&s->merged, (uint64_t)group * FIELDS_MAX + ordinal, s) != NULL;
 }
 
-/* The way to what failed, told from its end. */
-static void came_through(struct binding *b, const char *key)
+/* Prepends a key to the path of the failed field. The path is built while the failure unwinds. */
+static void prepend_field_path(struct binding *b, const char *key)
 {
     const char *between = b->field.n && b->field.p[0] != '[' ? "." : "";
     b->field = arena_printf(b->arena, "%s%s%.*s", key, between, STR_ARG(b->field));
 }
 
+/* Decodes each pair of a mapping into the field with that key. */
 static enum bind_result read_pairs(struct binding *b, const struct bind_type *type,
                                    const struct yaml_node *node, void *object)
 {
@@ -788,14 +827,15 @@ static enum bind_result read_pairs(struct binding *b, const struct bind_type *ty
         struct str key;
         if (bind_read_str(b, pair->key, &key) != BIND_OK)
             continue;
+
         void *owner = object;
         size_t ordinal = 0;
         const struct bind *f = find_field(type, key, &owner, &ordinal);
         if (!f) {
             unknown_key(b, type, pair->key);
         } else if (seen_before(&seen, ordinal, pair->group)) {
-            record(b, "line %u: field %s already set in type %s", pair->key->line, f->key,
-                   type->name);
+            record_type_error(b, "line %u: field %s already set in type %s", pair->key->line,
+                              f->key, type->name);
         } else if (++seen.times[ordinal] > REPEATS_MAX) {
             r = bind_fail(b, pair->key, "field %s is merged more than %d times", f->key,
                           REPEATS_MAX);
@@ -805,7 +845,7 @@ static enum bind_result read_pairs(struct binding *b, const struct bind_type *ty
                            f->inactive);
             r = read_field(b, f, pair->value, owner);
             if (r == BIND_FAIL)
-                came_through(b, f->key);
+                prepend_field_path(b, f->key);
         }
     }
     map64_deinit(&seen.merged);
@@ -833,6 +873,7 @@ enum bind_result bind_read_object(struct binding *b, const struct bind_type *typ
     return read_into(b, type, node, object);
 }
 
+/* Reads a node into an object that already holds defaults or merged values, and validates it. */
 static enum bind_result read_into(struct binding *b, const struct bind_type *type,
                                   const struct yaml_node *node, void *object)
 {
@@ -842,16 +883,19 @@ static enum bind_result read_into(struct binding *b, const struct bind_type *typ
         *((bool *)object + type->null_offset) = bind_is_null(node);
     if (bind_is_null(node))
         return BIND_OK;
-    size_t before = recorded(b);
-    bool taken = false;
-    enum bind_result r = type->parse_short ? type->parse_short(b, node, object, &taken) : BIND_OK;
+
+    size_t previous = type_error_count(b);
+    bool handled = false;
+    enum bind_result r = type->parse_short ? type->parse_short(b, node, object, &handled) : BIND_OK;
     if (r != BIND_OK)
         return r;
-    if (!taken && node->kind != YAML_MAPPING)
+
+    if (!handled && node->kind != YAML_MAPPING)
         return bind_type_error(b, node, type->name);
-    if (!taken && read_pairs(b, type, node, object) == BIND_FAIL)
+    if (!handled && read_pairs(b, type, node, object) == BIND_FAIL)
         return BIND_FAIL;
-    if (recorded(b) != before)
+
+    if (type_error_count(b) != previous)
         return BIND_TYPE_ERROR;
     if (!check_required(b, type, object) || (type->check && !type->check(b, object, &b->err)))
         return fail_at(b, node);
@@ -864,15 +908,17 @@ bool bind_document(struct binding *b, const struct bind_type *type, const struct
     b->err = (struct err){ 0 };
     b->field = STR_EMPTY;
     b->type_errors_count = b->type_errors_dropped = 0;
+
     if (!root || bind_is_null(root)) {
         bind_defaults(b, type, object);
         return true;
     }
+
     if (bind_read_object(b, type, root, object) == BIND_FAIL) {
         ASSERT(b->err.code != ERR_NONE);
         return err_copy(err, &b->err);
     }
-    if (recorded(b) == 0)
+    if (type_error_count(b) == 0)
         return true;
 
     err_set(err, ERR_INVALID, "yaml: unmarshal errors:");

@@ -1,24 +1,32 @@
-/* Binding: from a YAML tree to structs, and back, by tables. A folder describes each of its configuration objects by one
- * row per key; parsing, defaults, required keys, unknown and duplicate keys, secrets, the dump of the effective
- * configuration and the reference page all come from those rows.
+/* Converts between YAML trees and configuration structs, driven by tables.
  *
- *     static const struct bind route_fields[] = {
- *         BIND_STR(struct route_config, receiver, "receiver", "Who is notified."),
- *         BIND_LIST(struct route_config, routes, "routes", "Child routes.", &route_bind),
- *     };
- *     const struct bind_type route_bind = BIND_TYPE("config.plain", struct route_config, route_fields, .check = route_check);
+ * A module describes each configuration object with one descriptor per key. Parsing, defaults,
+ * required keys, the detection of unknown and duplicate keys, secret redaction, the dump of the
+ * effective configuration and the reference documentation all derive from these descriptors.
  *
- * Semantics are those of go-yaml v2 in strict mode with an UnmarshalYAML method per object:
- *  - Defaults (`fallback`) are in place before an object is read; an explicit null sets the zero value.
- *  - Type errors, unknown and duplicate keys are collected and reported together: "yaml: unmarshal errors:\n  line N: ...".
- *  - An object that collected any skips its own checks. A failed check or parse hook ends everything and is reported
- *    alone, even if type errors were found before.
- *  - A key that a merge (<<) has brought already is read into what is there: objects and maps gain keys, and a map
- *    refuses one that it has; lists and scalars are replaced, and so is a row that is `afresh`.
- *  - Objects are checked in document order, inner before outer.
+ *      static const struct bind route_fields[] = {
+ *          BIND_STR(struct route_config, receiver, "receiver", "The receiver to notify."),
+ *          BIND_LIST(struct route_config, routes, "routes", "Child routes.", &route_bind),
+ *      };
+ *      const struct bind_type route_bind =
+ *          BIND_TYPE("config.plain", struct route_config, route_fields, .check = route_check);
  *
- * Everything made lives in the arena of the binding. Objects may nest YAML_DEPTH_MAX deep (the parser's bound).
- * A null element of a list of objects becomes a zero object whose checks are skipped (see BIND_LIST). */
+ * The behavior matches upstream, which uses go-yaml v2 in strict mode:
+ *
+ * - Defaults (`fallback`) are applied before an object is read. An explicit null sets the zero
+ *   value.
+ * - Type errors, unknown keys and duplicate keys are collected and reported together under "yaml:
+ *   unmarshal errors:". An object with such an error is not validated.
+ * - A failed check or parse hook stops decoding and is reported alone, even if type errors were
+ *   found earlier.
+ * - If a merge (<<) has already supplied a key, the new value is read into the existing one.
+ *   Objects and maps gain keys, and a map rejects a key that it already has. Lists, scalars and
+ *   fields with `afresh` set are replaced.
+ * - Objects are validated in document order, inner ones first.
+ * - A null element in a list of objects becomes a zeroed object that is not validated.
+ *
+ * All results are allocated in the binding's arena. The parser limits nesting to YAML_DEPTH_MAX. A
+ * binding must be used by one thread at a time. */
 #ifndef TOCSIN_BASE_YAML_BIND_H
 #define TOCSIN_BASE_YAML_BIND_H
 
@@ -33,82 +41,98 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* ---- Field types that only configuration has ---- */
+/* ---- Value types for configuration fields ---- */
 
 struct str_pair {
     struct str key, value;
 };
-struct str_map {              /* sorted by key, keys unique */
-    const struct str_pair *v; /* NULL: absent or null */
+struct str_map {              /* A map of strings, sorted by key. Keys are unique. */
+    const struct str_pair *v; /* NULL if the map is absent or null. */
     size_t n;
 };
+
 struct str_lists_entry {
     struct str key;
     struct str_list values;
 };
-struct str_lists { /* key -> list of strings, sorted by key */
+struct str_lists { /* A map from strings to lists of strings, sorted by key. */
     const struct str_lists_entry *v;
     size_t n;
 };
+
 enum tristate { TRISTATE_ABSENT, TRISTATE_FALSE, TRISTATE_TRUE };
+
 struct opt_i64 {
     bool set;
     int64_t v;
 };
 
-struct str str_map_get(const struct str_map *m, struct str key); /* empty if absent */
-void str_map_sort(struct str_pair *v, size_t n);                 /* by key */
+/* Returns the value for key, or an empty string if there is none. */
+struct str str_map_get(const struct str_map *m, struct str key);
+
+/* Sorts pairs by key. */
+void str_map_sort(struct str_pair *v, size_t n);
+
 bool str_map_has(const struct str_map *m, struct str key);
 
-/* ---- One binding ---- */
+/* ---- Decoding state ---- */
 
-#define BIND_TYPE_ERRORS_MAX 64 /* kept; an err holds no more text than that */
+/* The number of type errors that are kept. More would not fit into a struct err. */
+#define BIND_TYPE_ERRORS_MAX 64
 
 enum bind_result {
     BIND_OK,
-    BIND_TYPE_ERROR, /* recorded; decoding goes on */
-    BIND_FAIL,       /* b->err is set; decoding ends */
+    BIND_TYPE_ERROR, /* A type error was recorded, and decoding continues. */
+    BIND_FAIL,       /* b->err is set, and decoding stops. */
 };
 
-/* Something that an arena cannot give back: a reference that a value holds. */
+/* A resource that freeing the arena does not release, such as a reference held by a value. */
 struct bind_cleanup {
-    void (*release)(void *what);
-    void *what;
+    void (*release)(void *resource);
+    void *resource;
     struct bind_cleanup *next;
 };
 
+/* The state of decoding one document. The caller zeroes it and sets arena and the options. */
 struct binding {
-    struct arena *arena; /* of what is made */
-    struct bind_cleanup *
-        cleanups; /* newest first; the owner of the arena runs them before it drops it, also when the
-                                      binding has failed */
-    struct notices *notices; /* may be NULL */
-    const void *env;         /* for hooks of upper folders: model/config_types.h says what */
-    bool ignores_unknown;    /* keys that no table has */
-    struct str
-        field; /* after a failure that is not of types: where, "route.routes[2].group_wait"; in the arena */
-    /* Below: the binder's own. */
+    struct arena *arena; /* Receives all decoded values. */
+
+    /* Newest first. The owner of the arena must run them before freeing it, even if decoding
+     * failed. */
+    struct bind_cleanup *cleanups;
+    struct notices *notices; /* Receives warnings and hints. May be NULL. */
+    const void *env;         /* Context for the hooks of higher layers; see model/config_types.h. */
+    bool ignores_unknown;    /* Accept keys that have no descriptor. */
+
+    /* After BIND_FAIL, the path of the failed field, such as "route.routes[2].group_wait". */
+    struct str field;
+
+    /* The remaining fields are private to the decoder. */
     struct err err;
-    struct str *type_errors; /* BIND_TYPE_ERRORS_MAX of them once the first came */
+    struct str *type_errors; /* BIND_TYPE_ERRORS_MAX entries, allocated on first use. */
     size_t type_errors_count;
     size_t type_errors_dropped;
 };
 
-/* Hooks of a scalar type: something that YAML holds in one node and C in one value. */
+/* The hooks of a custom type that is one node in YAML and one value in C. */
 struct bind_scalar {
-    const char
-        *go_type; /* upstream's name of the type the text is first read into; NULL: "string" */
-    size_t size;  /* of the value */
-    /* Text to value. The node is a scalar that was accepted as a string. False with err: the load ends. */
+    /* The Go type that upstream names in type errors. NULL means "string". */
+    const char *go_type;
+    size_t size; /* Size of the value in bytes. */
+
+    /* Converts the text of a scalar node. Returning false with err set stops decoding. */
     bool (*parse)(struct binding *b, struct str text, void *out, struct err *err);
-    /* Instead of parse, for values that are not just text; may use the bind_read_* functions. The node is not null;
-     * `out` is zero, or what a merge has brought. */
+
+    /* Replaces parse for values that are not plain text, and may call the bind_read_ functions. The
+     * node is not null. *out is zeroed or holds the value from a merge. */
     enum bind_result (*parse_node)(struct binding *b, const struct yaml_node *node, void *out);
-    void (*emit)(struct yaml_emitter *e,
-                 const void *value); /* NULL, as below: the value is a struct str */
+
+    /* If emit or is_zero is NULL, the value is treated as a struct str. */
+    void (*emit)(struct yaml_emitter *e, const void *value);
     bool (*is_zero)(const void *value);
 };
 
+/* The kind of a field. The comments give its C type. */
 enum bind_kind {
     BIND_KIND_BOOL,     /* bool */
     BIND_KIND_TRISTATE, /* enum tristate */
@@ -116,73 +140,95 @@ enum bind_kind {
     BIND_KIND_OPT_I64,  /* struct opt_i64 */
     BIND_KIND_U64,      /* uint64_t */
     BIND_KIND_F64,      /* double */
-    BIND_KIND_STR,      /* struct str; any non-null scalar */
-    BIND_KIND_GO_NS, /* int64_t nanoseconds; Go duration text or an integer (base/go_duration.h) */
-    BIND_KIND_ENUM, /* int, index into names; first name is the zero value and "" is never read or printed */
+    BIND_KIND_STR,      /* struct str; accepts any non-null scalar */
+    BIND_KIND_GO_NS,    /* int64_t nanoseconds; accepts a Go duration or an integer */
+    /* int, an index into names; an empty first name stands for "not set" and is never read or
+     * printed */
+    BIND_KIND_ENUM,
     BIND_KIND_STRS,      /* struct str_list */
     BIND_KIND_STR_MAP,   /* struct str_map */
     BIND_KIND_STR_LISTS, /* struct str_lists */
-    BIND_KIND_SCALAR,    /* by hooks */
-    BIND_KIND_SCALARS,   /* list of them: T *field; size_t field_count */
-    BIND_KIND_TREE, /* const struct yaml_node *: any value, borrowed from the document; a mapping if go_type is set */
-    BIND_KIND_OBJECT,  /* struct in place */
-    BIND_KIND_POINTER, /* pointer to struct; NULL: absent or null */
-    BIND_KIND_INLINE,  /* struct in place whose keys are the parent's */
-    BIND_KIND_LIST,    /* T *field; size_t field_count: list of objects */
-    BIND_KIND_MAP,     /* the same from a mapping; T begins with struct str, the key */
+    BIND_KIND_SCALAR,    /* a custom type with struct bind_scalar hooks */
+    BIND_KIND_SCALARS,   /* a list of a custom type: T *field; size_t field_count */
+    /* const struct yaml_node *, borrowed from the document; must be a mapping if go_type is set */
+    BIND_KIND_TREE,
+    BIND_KIND_OBJECT,  /* an embedded struct */
+    BIND_KIND_POINTER, /* a pointer to a struct, or NULL if absent or null */
+    BIND_KIND_INLINE,  /* an embedded struct whose keys appear in the parent's mapping */
+    BIND_KIND_LIST,    /* a list of structs: T *field; size_t field_count */
+    /* like a list, but read from a mapping; the first member of T is the key, a struct str */
+    BIND_KIND_MAP,
     BIND_KIND_KINDS
 };
 
 struct bind_type;
+
+/* Describes one key of an object. Create it with the BIND_ macros below. */
 struct bind {
     enum bind_kind kind;
     const char *key;
     size_t offset;
-    size_t count_offset;  /* lists */
-    const char *doc;      /* one sentence for the reference page */
-    const char *fallback; /* default as YAML text; NULL: the zero value */
+    size_t count_offset;  /* Offset of the element count of a list or map. */
+    const char *doc;      /* One sentence for the configuration reference. */
+    const char *fallback; /* The default as YAML text, or NULL for the zero value. */
     const struct bind_type *type;
+
+    /* The hooks of a custom type. */
     const struct bind_scalar *scalar;
-    const char *const *names; /* BIND_KIND_ENUM, NULL-terminated */
-    const char *refuse;       /* BIND_KIND_ENUM: error text before the value */
-    const char *go_type;      /* overrides the kind's name in type errors */
-    const char *
-        required; /* error text if it is empty after decoding; checked in row order before the object's check */
-    const char
-        *inactive; /* notice text if the key is present: accepted, but nothing is done with it */
-    bool
-        afresh; /* replaces what a merge has brought: upstream's type resets itself before it is read */
-    bool secret;  /* printed as <secret> */
-    bool always;  /* printed even if zero */
-    bool never;   /* never printed */
-    bool inherit; /* filled from the parent object or global when absent (for the reference page) */
-    bool templated; /* a template text (for the reference page) */
-    bool flow;      /* lists are printed as [a, b] */
+    const char *const *names; /* The NULL-terminated values of an enum. */
+    const char *refuse;       /* For an enum, the error text that precedes an unknown value. */
+    const char *go_type;      /* Overrides the Go type that type errors name. */
+
+    /* If set, the error to report when the field is empty after decoding. Required fields are
+     * checked in table order, before the object's check hook. */
+    const char *required;
+
+    /* If set, the key is accepted but has no effect, and using it produces this notice. */
+    const char *inactive;
+
+    /* Discard a merged value before reading, because upstream's type resets itself. */
+    bool afresh;
+    bool secret;    /* Print the value as <secret>. */
+    bool always;    /* Print the value even if it is zero. */
+    bool never;     /* Never print the value. */
+    bool inherit;   /* For the reference: the default comes from the parent or global section. */
+    bool templated; /* For the reference: the value is a template. */
+    bool flow;      /* Print a list as [a, b]. */
 };
 
+/* Describes a configuration object. All hooks are optional. */
 struct bind_type {
-    const char *name;  /* upstream's Go type, for "field X not found in type NAME" */
-    const char *title; /* of its section in the reference page; NULL: shown inside its parent */
+    const char *name; /* Upstream's Go type, for "field X not found in type NAME". */
+
+    /* Its section title in the reference, or NULL to document it inside its parent. */
+    const char *title;
     size_t size;
     const struct bind *fields;
     size_t fields_count;
-    /* Values that no text can say; runs before the fallbacks. */
+
+    /* Sets defaults that cannot be written as YAML text. Runs before the fallbacks are applied. */
     void (*init)(void *object);
-    /* After all keys were read without a type error. */
+
+    /* Validates the object after all keys were read without a type error. */
     bool (*check)(struct binding *b, void *object, struct err *err);
-    /* Reads the object from something that is not its mapping (a plain string, say). Returns BIND_OK with *taken set if
-     * it did; otherwise the binder goes on as usual. */
+
+    /* Reads a short form of the object, such as a plain string, and sets *handled if it did. If it
+     * returns BIND_OK without setting *handled, the node is read as a mapping. */
     enum bind_result (*parse_short)(struct binding *b, const struct yaml_node *node, void *object,
-                                    bool *taken);
-    /* Prints the object as something that is not its mapping; false: the binder goes on as usual. */
+                                    bool *handled);
+
+    /* Prints a short form of the object. If it returns false, the object is printed as a mapping.
+     */
     bool (*emit_short)(struct yaml_emitter *e, const void *object);
-    size_t
-        line_offset; /* uint32_t: line of the object; 0: none (so it cannot be the first member) */
-    size_t null_offset; /* bool: the object was null; 0: none */
-    bool null_defaults; /* null means the defaults, not the zero value */
+
+    /* Offset of a uint32_t that receives the object's line number. 0 means none, so it cannot be
+     * the first member. */
+    size_t line_offset;
+    size_t null_offset; /* Offset of a bool that is set if the object was null, or 0 for none. */
+    bool null_defaults; /* Null yields the defaults instead of the zero value. */
 };
 
-/* Fails to compile if the field has another type. */
+/* Returns the offset of a field. Fails to compile if the field does not have the given type. */
 #define BIND_AT(struct_, field_, type_)                                                            \
     (offsetof(struct_, field_) + 0 * sizeof(_Generic(((struct_ *)0)->field_, type_: 0)))
 #define BIND_ROW_(kind_, struct_, field_, type_, key_, doc_, ...)                                  \
@@ -192,6 +238,8 @@ struct bind_type {
       .doc = (doc_),                                                                               \
       __VA_ARGS__ }
 
+/* Each macro takes the struct, the member, the YAML key and the description. Further arguments are
+ * designated initializers of struct bind. */
 #define BIND_BOOL(s, f, key_, doc_, ...)                                                           \
     BIND_ROW_(BIND_KIND_BOOL, s, f, bool, key_, doc_, __VA_ARGS__)
 #define BIND_TRISTATE(s, f, key_, doc_, ...)                                                       \
@@ -210,13 +258,13 @@ struct bind_type {
     BIND_ROW_(BIND_KIND_STR, s, f, struct str, key_, doc_, .secret = true, ##__VA_ARGS__)
 #define BIND_GO_NS(s, f, key_, doc_, ...)                                                          \
     BIND_ROW_(BIND_KIND_GO_NS, s, f, int64_t, key_, doc_, __VA_ARGS__)
-#define BIND_ENUM(s, f, key_, doc_, names_, refuse_, ...)                                          \
+#define BIND_ENUM(s, f, key_, doc_, names_, invalid_message_, ...)                                 \
     { .kind = BIND_KIND_ENUM,                                                                      \
       .key = (key_),                                                                               \
       .offset = offsetof(s, f),                                                                    \
       .doc = (doc_),                                                                               \
       .names = (names_),                                                                           \
-      .refuse = (refuse_),                                                                         \
+      .refuse = (invalid_message_),                                                                \
       __VA_ARGS__ }
 #define BIND_STRS(s, f, key_, doc_, ...)                                                           \
     BIND_ROW_(BIND_KIND_STRS, s, f, struct str_list, key_, doc_, __VA_ARGS__)
@@ -283,57 +331,77 @@ struct bind_type {
 
 /* ---- Reading ---- */
 
-/* Defaults into *object, which is zeroed memory of type->size bytes. */
+/* Applies the defaults to *object, which must be type->size bytes of zeroed memory. */
 void bind_defaults(struct binding *b, const struct bind_type *type, void *object);
-/* The whole document into *object (zeroed). An empty document leaves the defaults. The tree must live as long as the
- * object: strings and trees are borrowed from it. */
+
+/* Decodes a document into *object, which must be zeroed. An empty document yields the defaults.
+ * Strings and subtrees are borrowed, so the tree must outlive the object. Fails with ERR_INVALID or
+ * with the error of a hook. */
 MUST_CHECK bool bind_document(struct binding *b, const struct bind_type *type,
                               const struct yaml_node *root, void *object, struct err *err);
 
-/* For hooks. Each records type errors itself; lists and maps return BIND_TYPE_ERROR if an element had one. Maps, and
- * trees with a go_type, add to what *out holds, and the node is not null. */
+/* The bind_read_ functions are for hooks and record type errors themselves. Lists and maps return
+ * BIND_TYPE_ERROR if an element had one. Maps, and trees with a go_type, add to the contents of
+ * *out and require a node that is not null. */
 enum bind_result bind_read_str(struct binding *b, const struct yaml_node *node, struct str *out);
 enum bind_result bind_read_strs(struct binding *b, const struct yaml_node *node,
                                 struct str_list *out);
 enum bind_result bind_read_str_map(struct binding *b, const struct yaml_node *node,
                                    const char *go_type, struct str_map *out);
-/* Any value; a mapping whose keys are texts if go_type is not NULL. */
+
+/* Borrows any value. If go_type is not NULL, the value must be a mapping with scalar keys. */
 enum bind_result bind_read_tree(struct binding *b, const struct yaml_node *node,
                                 const char *go_type, const struct yaml_node **out);
+
+/* Zeroes *object, applies the defaults, reads the node and validates the result. */
 enum bind_result bind_read_object(struct binding *b, const struct bind_type *type,
                                   const struct yaml_node *node, void *object);
-/* "line N: cannot unmarshal !!str `x` into GO_TYPE". */
+
+/* Records "line N: cannot unmarshal !!str `x` into GO_TYPE" and returns BIND_TYPE_ERROR. */
 enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node,
                                  const char *go_type);
-/* Ends the load with this text. */
+
+/* Sets b->err and returns BIND_FAIL. The node provides the position and may be NULL. */
 enum bind_result bind_fail(struct binding *b, const struct yaml_node *node, const char *fmt, ...)
     PRINTF_LIKE(3, 4);
-/* The text as Go's %q, cut, for messages: bind_quote(s).text. */
+
 #define BIND_QUOTE_MAX 320
 struct bind_quoted {
     char text[BIND_QUOTE_MAX];
 };
+
+/* Quotes s like Go's %q for an error message, truncated to fit. Use it as bind_quote(s).text. */
 struct bind_quoted bind_quote(struct str s);
-bool bind_is_null(const struct yaml_node *node); /* null as go-yaml sees it for any target */
-/* release(what) is called when the configuration goes. */
-void bind_cleanup_add(struct binding *b, void (*release)(void *what), void *what);
+
+/* Returns true if the node is a YAML null. */
+bool bind_is_null(const struct yaml_node *node);
+
+/* Registers release(resource) to be called when the configuration is freed. */
+void bind_cleanup_add(struct binding *b, void (*release)(void *resource), void *resource);
+
+/* Runs a list of cleanups, newest first. */
 void bind_cleanups_run(struct bind_cleanup *first);
 
 /* ---- Writing ---- */
 
-/* The object as a map, keys in row order, secrets as <secret>. */
+/* Writes the object as a mapping, with keys in table order and secrets redacted. */
 void bind_emit(struct yaml_emitter *e, const struct bind_type *type, const void *object);
-void bind_emit_str_map(struct yaml_emitter *e,
-                       const struct str_map *m); /* in go-yaml's key order */
+
+/* Writes a map of strings in the order of yaml_key_cmp(). */
+void bind_emit_str_map(struct yaml_emitter *e, const struct str_map *m);
+
+/* Returns true if all fields of the object have their zero value. */
 bool bind_is_zero(const struct bind_type *type, const void *object);
+
 #define BIND_SECRET_TEXT "<secret>"
 
-/* ---- For generators ---- */
+/* ---- Documentation generators ---- */
 
-/* Calls visit for each row, in order, objects before what they hold; `path` is "global.http_config.tls_config".
- * A type that holds itself is entered once. */
 typedef void bind_visit(void *arg, struct str path, const struct bind_type *owner,
                         const struct bind *field);
+
+/* Calls visit for each descriptor in table order, parents before children. `path` has the form
+ * "global.http_config.tls_config". A recursive type is entered only once. */
 void bind_walk(const struct bind_type *type, bind_visit *visit, void *arg);
 
 #endif

@@ -1,38 +1,44 @@
-/* Shared by the binder's files. */
+/* Field accessors that bind.c and bind_write.c share. */
 #ifndef TOCSIN_BASE_YAML_BIND_INT_H
 #define TOCSIN_BASE_YAML_BIND_INT_H
 
 #include "base/yaml/bind.h"
 
-/* The value of a field inside its object. */
+/* Returns the address of a field in its object. */
 static inline void *bind_at(const struct bind *f, void *object)
 {
     return (char *)object + f->offset;
 }
+
 static inline const void *bind_at_const(const struct bind *f, const void *object)
 {
     return (const char *)object + f->offset;
 }
+
 static inline size_t *bind_count_at(const struct bind *f, void *object)
 {
     return (size_t *)(void *)((char *)object + f->count_offset);
 }
+
 static inline size_t bind_count_of(const struct bind *f, const void *object)
 {
     return *(const size_t *)(const void *)((const char *)object + f->count_offset);
 }
-/* Lists of structs keep their elements behind one pointer, whatever its type. */
+
+/* Reads a pointer field of any type, such as the elements of a list. */
 static inline void *bind_pointer_of(const struct bind *f, const void *object)
 {
     void *p;
     memcpy(&p, bind_at_const(f, object), sizeof p);
     return p;
 }
+
 static inline void bind_pointer_set(const struct bind *f, void *object, void *p)
 {
     memcpy(bind_at(f, object), &p, sizeof p);
 }
 
+/* Returns true if the field has its zero value, in which case it is omitted from dumps. */
 bool bind_field_is_zero(const struct bind *f, const void *object);
 
 #endif

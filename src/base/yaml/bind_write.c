@@ -1,4 +1,5 @@
-/* The tables read backwards: what is zero, the dump of an object, the walk over all rows for generators. */
+/* The output side of the descriptor tables: tests for zero values, the YAML dump of an object, and
+ * the traversal that documentation generators use. */
 #include "base/yaml/bind.h"
 
 #include "base/go_duration.h"
@@ -95,13 +96,13 @@ static void emit_strs(struct yaml_emitter *e, const struct bind *f, const struct
     yaml_emit_list_end(e);
 }
 
-/* Entries of all maps begin with their key. */
+/* Compares map entries of any type. Each starts with its key. */
 static int entry_cmp(const void *a, const void *b)
 {
     return yaml_key_cmp(*(const struct str *)a, *(const struct str *)b);
 }
 
-/* A copy in the order of go-yaml, to be freed. */
+/* Returns a copy of the entries in natural key order. The caller frees it. */
 static void *in_key_order(const void *entries, size_t n, size_t size)
 {
     void *sorted = mem_dup(entries, n * size);
@@ -244,7 +245,8 @@ static void emit_value(struct yaml_emitter *e, const struct bind *f, const void 
     ASSERT(false);
 }
 
-/* What Go holds as a pointer or an interface: shown as null where it is shown in any case. */
+/* Returns true for an unset field that is a pointer or interface upstream. Such a field is printed
+ * as null if it is printed at all. */
 static bool is_nil(const struct bind *f, const void *object)
 {
     return (f->kind == BIND_KIND_TREE || f->kind == BIND_KIND_POINTER ||
@@ -260,6 +262,7 @@ static void emit_fields(struct yaml_emitter *e, const struct bind_type *type, co
             emit_fields(e, f->type, bind_at_const(f, object));
             continue;
         }
+
         if (f->never || (!f->always && bind_field_is_zero(f, object)))
             continue;
         yaml_emit_str(e, str_c(f->key));
@@ -279,7 +282,7 @@ void bind_emit(struct yaml_emitter *e, const struct bind_type *type, const void 
     yaml_emit_map_end(e);
 }
 
-/* ---- Generators ---- */
+/* ---- Traversal for documentation generators ---- */
 
 struct walk {
     bind_visit *visit;
@@ -297,10 +300,12 @@ static void walk_field(struct walk *w, const struct bind_type *type, const struc
         walk_type(w, f->type);
         return;
     }
+
     size_t mark = w->path.n;
     if (mark)
         buf_byte(&w->path, '.');
     buf_c(&w->path, f->key);
+
     w->visit(w->arg, buf_view(&w->path), type, f);
     if (f->type)
         walk_type(w, f->type);
@@ -312,6 +317,7 @@ static void walk_type(struct walk *w, const struct bind_type *type)
     for (size_t i = 0; i < w->depth; i++)
         if (w->stack[i] == type)
             return;
+
     ASSERT(w->depth < WALK_DEPTH_MAX);
     w->stack[w->depth++] = type;
     for (size_t i = 0; i < type->fields_count; i++)

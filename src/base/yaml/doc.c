@@ -1,12 +1,13 @@
-/* Composing: libyaml's events into a tree of shared, immutable nodes.
+/* Builds a tree of shared, immutable nodes from libyaml's events.
  *
  * Each node is built once, and an alias is another pointer to the same node. Code that walks the
  * tree still visits that node once per alias, so every node records the size of its subtree with
  * all aliases expanded. Each alias is charged that size against a budget for the document, and
  * parsing fails when the budget is spent. A merge copies pairs and is charged for them too.
  *
- * Bounds: YAML_BYTES_MAX of text, YAML_NODES_MAX nodes, YAML_DEPTH_MAX levels (recursion follows nesting), an arena
- * limit in proportion to the text. libyaml's own queue is bounded by the text. Only the first document is read. */
+ * The input is limited to YAML_BYTES_MAX bytes, YAML_NODES_MAX nodes and YAML_DEPTH_MAX levels,
+ * which also bounds the recursion. The arena limit is proportional to the input size, and so is
+ * libyaml's token queue. */
 #include "base/yaml/doc.h"
 
 #include "base/base64.h"
@@ -22,9 +23,10 @@
 #define ARENA_BYTES_PER_BYTE 160
 #define ARENA_BYTES_BASE     (1024 * 1024)
 
-/* In double quotes go-yaml takes \' and refuses \/, and libyaml the other way round. Only libyaml knows where double quotes are: so it
- * reads a copy in which this noncharacter stands for the backslash of the first and behind that of the second, and each scalar is
- * put right by its style. */
+/* In double-quoted scalars, go-yaml accepts \' and rejects \/, while libyaml does the opposite.
+ * Only libyaml knows which text is double-quoted. It therefore parses a copy in which this Unicode
+ * noncharacter replaces the backslash of \' and follows the backslash of \/. Each scalar is then
+ * restored according to its style. */
 #define ESCAPE_MARK STR("\xEF\xB7\x90")
 
 /* The number of nodes that aliases may add grows with the length of the text, up to a fixed limit.
@@ -34,12 +36,12 @@
 #define ALIAS_NODES_MAX      1250000
 
 struct composed {
-    struct yaml_node node; /* first: a node pointer is a composed pointer */
-    uint64_t size;         /* nodes in the subtree, with aliases expanded */
-    bool open;             /* still being composed: an alias to it would contain itself */
+    struct yaml_node node; /* Must be first, so that a node pointer can be cast to this struct. */
+    uint64_t size;         /* Nodes in the subtree, with aliases expanded. */
+    bool open;             /* The node is incomplete, so an alias to it would form a cycle. */
 };
 
-/* What a mapping or sequence has collected so far; one stack for all levels. */
+/* A pair or element of an open collection. All nesting levels share one stack of items. */
 struct item {
     const struct composed *key, *value;
     uint32_t group;
@@ -49,17 +51,18 @@ struct composer {
     struct arena *arena;
     yaml_parser_t parser;
     struct err *err;
-    struct err
-        later; /* the first objection to a document that is well-formed: syntax errors behind it come first */
-    struct map anchors; /* name -> struct composed */
+
+    /* The first semantic error. It is reported only if the document has no syntax error. */
+    struct err deferred_err;
+    struct map anchors; /* Maps anchor names to struct composed. */
     struct item *items;
     size_t items_count, items_capacity;
     uint64_t nodes;
-    uint64_t alias_budget; /* nodes that aliases and merges may still add */
+    uint64_t alias_budget; /* The number of nodes that aliases and merges may still add. */
     uint32_t next_group;
     unsigned depth;
-    bool merges_yield; /* to the keys that a mapping has itself */
-    bool marked;       /* the text has ESCAPE_MARKs of ours */
+    bool own_keys_win; /* A mapping's own keys take precedence over merged ones. */
+    bool marked;       /* ESCAPE_MARKs were inserted into the input. */
 };
 
 static bool compose(struct composer *c, yaml_event_t *ev, struct composed **out);
@@ -82,18 +85,19 @@ static bool fail_syntax(struct composer *c)
     return err_wrap(c->err, "yaml");
 }
 
-/* go-yaml parses a document completely before it looks at what it means. */
+/* Records a semantic error and returns true, so that parsing continues. Upstream reports a later
+ * syntax error in preference to it. */
 static bool PRINTF_LIKE(3, 4)
-    object_later(struct composer *c, const struct yaml_node *at, const char *fmt, ...)
+    defer_error(struct composer *c, const struct yaml_node *at, const char *fmt, ...)
 {
-    if (c->later.code != ERR_NONE)
+    if (c->deferred_err.code != ERR_NONE)
         return true;
     va_list ap;
     va_start(ap, fmt);
-    err_vset(&c->later, ERR_INVALID, fmt, ap);
+    err_vset(&c->deferred_err, ERR_INVALID, fmt, ap);
     va_end(ap);
-    c->later.line = at->line;
-    c->later.column = at->column;
+    c->deferred_err.line = at->line;
+    c->deferred_err.column = at->column;
     return true;
 }
 
@@ -116,7 +120,7 @@ static bool charge_alias(struct composer *c, uint64_t nodes)
     return true;
 }
 
-static const struct composed *whole_of(const struct yaml_node *node)
+static const struct composed *composed_of(const struct yaml_node *node)
 {
     return (const struct composed *)(const void *)node;
 }
@@ -127,18 +131,20 @@ static struct composed *new_node(struct composer *c, const yaml_event_t *ev)
         (void)fail_limit(c, "document has too many nodes");
         return NULL;
     }
+
     struct composed *n = arena_try_alloc(c->arena, sizeof *n);
     if (!n) {
         (void)fail_limit(c, "document is too large");
         return NULL;
     }
+
     n->node.line = (uint32_t)ev->start_mark.line + 1;
     n->node.column = (uint32_t)ev->start_mark.column + 1;
     n->size = 1;
     return n;
 }
 
-/* A copy in the arena, NUL-terminated. */
+/* Copies s into the arena and adds a NUL. */
 static bool copy_text(struct composer *c, struct str s, struct str *out)
 {
     char *p = arena_try_alloc(c->arena, s.n + 1);
@@ -150,7 +156,7 @@ static bool copy_text(struct composer *c, struct str s, struct str *out)
     return true;
 }
 
-/* "tag:yaml.org,2002:str" is shown as "!!str". */
+/* Copies a tag, abbreviating "tag:yaml.org,2002:str" to "!!str". */
 static bool copy_tag(struct composer *c, const yaml_char_t *tag, struct str *out)
 {
     struct str s = str_c((const char *)tag);
@@ -158,6 +164,7 @@ static bool copy_tag(struct composer *c, const yaml_char_t *tag, struct str *out
         return true;
     if (!str_starts(s, TAG_PREFIX))
         return copy_text(c, s, out);
+
     struct buf b = { 0 };
     buf_c(&b, "!!");
     buf_str(&b, str_from(s, TAG_PREFIX.n));
@@ -177,7 +184,7 @@ static bool remember_anchor(struct composer *c, const yaml_char_t *anchor, struc
     return true;
 }
 
-/* The node that begins with the next event; NULL if that is the end of a sequence instead. */
+/* Builds the node that starts at the next event. Sets *out to NULL at the end of a sequence. */
 static bool compose_next(struct composer *c, struct composed **out)
 {
     yaml_event_t ev;
@@ -197,10 +204,11 @@ static bool compose_alias(struct composer *c, const yaml_event_t *ev, struct com
     if (!n)
         return err_set_at(c->err, ERR_INVALID, line, 0, "yaml: unknown anchor '%.*s' referenced",
                           STR_ARG(name));
+
     if (n->open) {
-        *out = new_node(c, ev); /* in its place, until the end */
-        return *out && object_later(c, &(*out)->node, "yaml: anchor '%.*s' value contains itself",
-                                    STR_ARG(name));
+        *out = new_node(c, ev); /* Use a placeholder so that parsing can continue. */
+        return *out && defer_error(c, &(*out)->node, "yaml: anchor '%.*s' value contains itself",
+                                   STR_ARG(name));
     }
     *out = n;
     return charge_alias(c, n->size);
@@ -211,12 +219,12 @@ static bool decode_binary(struct composer *c, struct yaml_node *n)
     struct buf b = { 0 };
     bool ok = base64_decode(n->text, BASE64_STD, &b)
                   ? copy_text(c, buf_view(&b), &n->text)
-                  : object_later(c, n, "yaml: !!binary value contains invalid base64 data");
+                  : defer_error(c, n, "yaml: !!binary value contains invalid base64 data");
     buf_deinit(&b);
     return ok;
 }
 
-/* An explicit core tag must agree with what the text resolves to. */
+/* Applies an explicit tag. A core schema tag must agree with the type of the text. */
 static bool apply_tag(struct composer *c, struct yaml_node *n)
 {
     static const struct {
@@ -227,6 +235,7 @@ static bool apply_tag(struct composer *c, struct yaml_node *n)
         { STR_INIT("!!float"), YAML_FLOAT },         { STR_INIT("!!null"), YAML_NULL },
         { STR_INIT("!!timestamp"), YAML_TIMESTAMP },
     };
+
     n->kind = YAML_STRING;
     if (str_eq(n->tag, STR("!!binary")))
         return decode_binary(c, n);
@@ -240,30 +249,33 @@ static bool apply_tag(struct composer *c, struct yaml_node *n)
             n->kind = YAML_FLOAT;
             return true;
         }
-        return object_later(c, n, "yaml: cannot decode %s `%.*s` as a %.*s",
-                            yaml_kind_name(n->kind), STR_ARG(n->text), STR_ARG(n->tag));
+        return defer_error(c, n, "yaml: cannot decode %s `%.*s` as a %.*s", yaml_kind_name(n->kind),
+                           STR_ARG(n->text), STR_ARG(n->tag));
     }
-    return true; /* !!str and everything that is not ours: the text */
+    return true; /* !!str and unknown tags yield a string. */
 }
 
-/* False: nothing to mark, or the text has marks of its own. */
+/* Copies text to out with ESCAPE_MARKs inserted. Returns false if none are needed or the text
+ * already contains that character. */
 static bool mark_escapes(struct str text, struct buf *out)
 {
     if (!(str_contains(text, STR("\\'")) || str_contains(text, STR("\\/"))) ||
         str_contains(text, ESCAPE_MARK))
         return false;
+
     for (size_t i = 0; i < text.n; i++) {
         struct str two = str_sub(text, i, 2);
-        bool doubled = str_eq(two, STR("\\\\"));
-        buf_str(out, str_eq(two, STR("\\'")) ? ESCAPE_MARK : str_sub(two, 0, doubled ? 2 : 1));
+        bool escaped_backslash = str_eq(two, STR("\\\\"));
+        buf_str(out,
+                str_eq(two, STR("\\'")) ? ESCAPE_MARK : str_sub(two, 0, escaped_backslash ? 2 : 1));
         if (str_eq(two, STR("\\/")))
             buf_str(out, ESCAPE_MARK);
-        i += doubled;
+        i += escaped_backslash;
     }
     return true;
 }
 
-/* In place: it only gets shorter. */
+/* Removes the ESCAPE_MARKs from a scalar in place, which is possible because it only shrinks. */
 static struct str unmark_escapes(const yaml_event_t *ev)
 {
     char *p = (char *)ev->data.scalar.value;
@@ -286,6 +298,7 @@ static bool compose_scalar(struct composer *c, const yaml_event_t *ev, struct co
     struct composed *n = new_node(c, ev);
     if (!n)
         return false;
+
     struct str text = c->marked
                           ? unmark_escapes(ev)
                           : str_of((const char *)ev->data.scalar.value, ev->data.scalar.length);
@@ -293,6 +306,7 @@ static bool compose_scalar(struct composer *c, const yaml_event_t *ev, struct co
         return false;
     n->node.quoted = ev->data.scalar.style != YAML_PLAIN_SCALAR_STYLE;
     *out = n;
+
     if (ev->data.scalar.tag)
         return copy_tag(c, ev->data.scalar.tag, &n->node.tag) && apply_tag(c, &n->node);
     if (ev->data.scalar.plain_implicit)
@@ -318,6 +332,7 @@ static bool compose_sequence(struct composer *c, const yaml_event_t *start, stru
     n->node.kind = YAML_SEQUENCE;
     n->node.flow = start->data.sequence_start.style == YAML_FLOW_SEQUENCE_STYLE;
     n->open = true;
+
     size_t base = c->items_count;
     for (;;) {
         struct composed *child;
@@ -328,6 +343,7 @@ static bool compose_sequence(struct composer *c, const yaml_event_t *start, stru
         push_item(c, NULL, child, 0);
         n->size += child->size;
     }
+
     n->open = false;
     n->node.n = c->items_count - base;
     const struct yaml_node **items = arena_try_alloc_array(c->arena, n->node.n, sizeof *items);
@@ -347,17 +363,18 @@ static bool is_merge_key(const struct yaml_node *key, bool plain)
            ((plain && key->tag.n == 0) || str_eq(key->tag, STR("!!merge")));
 }
 
-/* The pairs of `from` take the place of the << ; nested merges keep their own groups. */
+/* Inserts the pairs of `from` in the position of the merge key. Nested merges keep separate groups.
+ */
 static bool merge_mapping(struct composer *c, struct composed *n, const struct yaml_node *from)
 {
     uint32_t base = c->next_group, highest = 0;
     for (size_t i = 0; i < from->n; i++) {
         const struct yaml_pair *pair = &from->pairs[i];
         highest = pair->group > highest ? pair->group : highest;
-        push_item(c, whole_of(pair->key), whole_of(pair->value), base + pair->group);
+        push_item(c, composed_of(pair->key), composed_of(pair->value), base + pair->group);
     }
     c->next_group = base + highest + 1;
-    n->size += whole_of(from)->size;
+    n->size += composed_of(from)->size;
     return charge_alias(c, from->n);
 }
 
@@ -365,18 +382,22 @@ static bool merge(struct composer *c, struct composed *n, const struct yaml_node
 {
     if (value->kind == YAML_MAPPING)
         return merge_mapping(c, n, value);
+
     bool ok = value->kind == YAML_SEQUENCE;
     for (size_t i = 0; ok && i < value->n; i++)
         ok = value->items[i]->kind == YAML_MAPPING;
     if (!ok)
-        return object_later(c, value,
-                            "yaml: map merge requires map or sequence of maps as the value");
-    for (size_t i = value->n; ok && i-- > 0;) /* backwards: earlier ones take precedence */
+        return defer_error(c, value,
+                           "yaml: map merge requires map or sequence of maps as the value");
+
+    /* Merge in reverse order, because earlier mappings take precedence. */
+    for (size_t i = value->n; ok && i-- > 0;)
         ok = merge_mapping(c, n, value->items[i]);
     return ok;
 }
 
-/* Of the items from `base` on, a merged one stays if neither the mapping itself nor a later item has its key. */
+/* Removes each merged item from `base` on whose key is also set by the mapping itself or by a later
+ * item. */
 static void drop_overridden(struct composer *c, size_t base)
 {
     struct map winners = { 0 };
@@ -386,6 +407,7 @@ static void drop_overridden(struct composer *c, size_t base)
         if (!before || before->group != 0)
             map_put(&winners, c->items[i].key->node.text, &c->items[i]);
     }
+
     for (size_t i = base; i < c->items_count; i++)
         if (c->items[i].group == 0 || map_get(&winners, c->items[i].key->node.text) == &c->items[i])
             c->items[kept++] = c->items[i];
@@ -393,19 +415,21 @@ static void drop_overridden(struct composer *c, size_t base)
     map_deinit(&winners);
 }
 
-/* One key and its value onto the stack; *end at the end of the mapping. */
+/* Pushes the next pair onto the item stack, or sets *end at the end of the mapping. */
 static bool compose_pair(struct composer *c, struct composed *n, bool *end)
 {
     yaml_event_t ev;
     struct composed *key = NULL, *value = NULL;
     if (!next_event(c, &ev))
         return false;
+
     *end = ev.type == YAML_MAPPING_END_EVENT;
     bool plain = ev.type == YAML_SCALAR_EVENT && ev.data.scalar.plain_implicit;
     bool ok = *end || compose(c, &ev, &key);
     yaml_event_delete(&ev);
     if (!ok || *end)
         return ok;
+
     if (!compose_next(c, &value))
         return false;
     if (is_merge_key(&key->node, plain))
@@ -424,15 +448,17 @@ static bool compose_mapping(struct composer *c, const yaml_event_t *start, struc
     n->node.kind = YAML_MAPPING;
     n->node.flow = start->data.mapping_start.style == YAML_FLOW_MAPPING_STYLE;
     n->open = true;
+
     size_t base = c->items_count;
     uint32_t outer_group = c->next_group;
     c->next_group = 1;
     for (bool end = false; !end;)
         if (!compose_pair(c, n, &end))
             return false;
-    if (c->merges_yield && c->next_group > 1)
+    if (c->own_keys_win && c->next_group > 1)
         drop_overridden(c, base);
     c->next_group = outer_group;
+
     n->open = false;
     n->node.n = c->items_count - base;
     struct yaml_pair *pairs = arena_try_alloc_array(c->arena, n->node.n, sizeof *pairs);
@@ -448,18 +474,20 @@ static bool compose_mapping(struct composer *c, const yaml_event_t *start, struc
     return true;
 }
 
-/* One node from its first event, which the caller deletes. */
+/* Builds the node that starts with the event ev. The caller deletes the event. */
 static bool compose(struct composer *c, yaml_event_t *ev, struct composed **out)
 {
     if (ev->type == YAML_ALIAS_EVENT)
         return compose_alias(c, ev, out);
     if (ev->type == YAML_SCALAR_EVENT)
         return compose_scalar(c, ev, out);
+
     ASSERT(ev->type == YAML_SEQUENCE_START_EVENT || ev->type == YAML_MAPPING_START_EVENT);
     if (c->depth >= YAML_DEPTH_MAX)
         return err_set_at(c->err, ERR_LIMIT, (uint32_t)ev->start_mark.line + 1, 0,
                           "yaml: line %zu: exceeded max depth of %d", ev->start_mark.line + 1,
                           YAML_DEPTH_MAX);
+
     c->depth++;
     bool ok = ev->type == YAML_SEQUENCE_START_EVENT ? compose_sequence(c, ev, out)
                                                     : compose_mapping(c, ev, out);
@@ -467,7 +495,7 @@ static bool compose(struct composer *c, yaml_event_t *ev, struct composed **out)
     return ok;
 }
 
-/* libyaml takes %YAML 1.2 as well; go-yaml, and so everybody's files, has 1.1 only. */
+/* Rejects a %YAML directive other than 1.1, as go-yaml does. libyaml would accept 1.2. */
 static bool check_version(struct composer *c, const yaml_event_t *start)
 {
     const yaml_version_directive_t *v = start->data.document_start.version_directive;
@@ -480,7 +508,7 @@ static bool check_version(struct composer *c, const yaml_event_t *start)
                       "yaml: line %zu: found incompatible YAML document", line);
 }
 
-/* stream start, document start, the node, document end; what follows is not looked at. */
+/* Reads the stream start, the document start, the root node and the document end. */
 static bool compose_document(struct composer *c, const struct yaml_node **root)
 {
     yaml_event_t ev;
@@ -504,8 +532,8 @@ static bool compose_document(struct composer *c, const struct yaml_node **root)
     return true;
 }
 
-/* Something follows the document, well-formed or not. */
-static bool goes_on(yaml_parser_t *p)
+/* Returns true if any input follows the document, whether or not it is well formed. */
+static bool has_more_input(yaml_parser_t *p)
 {
     yaml_event_t ev;
     if (!yaml_parser_parse(p, &ev))
@@ -515,20 +543,22 @@ static bool goes_on(yaml_parser_t *p)
     return !ended;
 }
 
-static bool parse(struct yaml_doc *doc, struct str text, bool merges_yield, struct err *err)
+static bool parse(struct yaml_doc *doc, struct str text, bool own_keys_win, struct err *err)
 {
     doc->root = NULL;
-    doc->goes_on = false;
+    doc->has_more_documents = false;
     arena_init(&doc->arena,
                ARENA_BYTES_BASE + ARENA_BYTES_PER_BYTE * (text.n < YAML_BYTES_MAX ? text.n : 0));
     if (text.n > YAML_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "yaml: document is larger than %d bytes", YAML_BYTES_MAX);
+
     struct composer c = {
-        .arena = &doc->arena, .err = err, .next_group = 1, .merges_yield = merges_yield
+        .arena = &doc->arena, .err = err, .next_group = 1, .own_keys_win = own_keys_win
     };
     c.alias_budget = ALIAS_NODES_BASE + (uint64_t)text.n * ALIAS_NODES_PER_BYTE;
     if (c.alias_budget > ALIAS_NODES_MAX)
         c.alias_budget = ALIAS_NODES_MAX;
+
     if (!yaml_parser_initialize(&c.parser))
         return err_set(err, ERR_LIMIT, "yaml: out of memory");
     struct buf marked = { 0 };
@@ -536,15 +566,18 @@ static bool parse(struct yaml_doc *doc, struct str text, bool merges_yield, stru
     if (c.marked)
         text = buf_view(&marked);
     yaml_parser_set_input_string(&c.parser, (const unsigned char *)(text.p ? text.p : ""), text.n);
+
     const struct yaml_node *root = NULL;
     bool ok = compose_document(&c, &root);
-    doc->goes_on = ok && goes_on(&c.parser);
+    doc->has_more_documents = ok && has_more_input(&c.parser);
+
     yaml_parser_delete(&c.parser);
     buf_deinit(&marked);
     map_deinit(&c.anchors);
     mem_free(c.items);
-    if (ok && c.later.code != ERR_NONE)
-        return err_copy(err, &c.later);
+
+    if (ok && c.deferred_err.code != ERR_NONE)
+        return err_copy(err, &c.deferred_err);
     if (ok)
         doc->root = root;
     return ok;

@@ -1,8 +1,12 @@
-/* YAML documents as trees with places, read with libyaml's events and resolved as go-yaml v2 resolves YAML 1.1: yes/no/
- * on/off booleans, 0x and 0o and 1_000 integers, merges (<<), anchors. Only the first document of a text is read.
- * Bounded: bytes, depth, nodes, and aliases expanded (the billion laughs end in ERR_LIMIT).
+/* Parses a YAML document into a tree whose nodes carry their source positions.
  *
- * The tree lives in the doc's arena, immutable after yaml_parse(). */
+ * The parser is built on libyaml and interprets YAML 1.1 as go-yaml v2 does, including
+ * yes/no/on/off booleans, integers such as 0x1f, 0o17 and 1_000, anchors and merge keys (<<). Only
+ * the first document of the input is read. The input size, the depth, the number of nodes and the
+ * expansion of aliases are limited, so a "billion laughs" document fails with ERR_LIMIT.
+ *
+ * The tree is stored in the document's arena. It is immutable after parsing, so any thread may read
+ * it. */
 #ifndef TOCSIN_BASE_YAML_DOC_H
 #define TOCSIN_BASE_YAML_DOC_H
 
@@ -28,25 +32,31 @@ enum yaml_kind {
 struct yaml_node;
 struct yaml_pair {
     const struct yaml_node *key, *value;
-    uint32_t group; /* 0: written here; else one number per mapping that a << brought in */
+
+    /* 0 if the pair is written in this mapping. Otherwise identifies the merged mapping that it
+     * came from. */
+    uint32_t group;
 };
+
 struct yaml_node {
-    enum yaml_kind kind;   /* resolved */
-    uint32_t line, column; /* from 1 */
-    struct str text;       /* scalars: source text after unquoting and folding */
-    bool quoted;           /* any style but plain */
-    bool flow;             /* collections: [..] or {..} */
+    enum yaml_kind kind;   /* The resolved type. */
+    uint32_t line, column; /* Both start at 1. */
+    struct str text;       /* The text of a scalar after unquoting and folding. */
+    bool quoted;           /* The scalar has a style other than plain. */
+    bool flow;             /* The collection is written with [] or {}. */
     bool b;                /* YAML_BOOL */
-    int64_t i;             /* YAML_INT that fits; else u */
+    int64_t i;             /* A YAML_INT, unless is_u64 is set. */
     uint64_t u;
-    bool is_u64;                    /* integer above INT64_MAX, in u */
-    double f;                       /* YAML_FLOAT, and YAML_INT as a float */
-    size_t n;                       /* children or pairs */
+    bool is_u64;                    /* The integer exceeds INT64_MAX and is stored in u. */
+    double f;                       /* A YAML_FLOAT, or a YAML_INT converted to double. */
+    size_t n;                       /* The number of items or pairs. */
     const struct yaml_node **items; /* YAML_SEQUENCE */
-    /* YAML_MAPPING: document order, a merged mapping's pairs in the place of its <<. Of equal keys the last one counts, as
-     * in go-yaml v2; equal keys of one group are the duplicates that strict readers refuse. */
+
+    /* The pairs of a YAML_MAPPING in document order, with merged pairs in the position of their <<.
+     * As in go-yaml v2, the last of several equal keys takes effect. Equal keys within one group
+     * are duplicates, which strict decoding rejects. */
     const struct yaml_pair *pairs;
-    struct str tag; /* explicit tag, empty if none */
+    struct str tag; /* The explicit tag, or an empty string. */
 };
 
 #define YAML_BYTES_MAX (16 * 1024 * 1024)
@@ -55,20 +65,30 @@ struct yaml_node {
 
 struct yaml_doc {
     struct arena arena;
-    const struct yaml_node *root; /* NULL: empty document */
-    bool goes_on;                 /* there is more than one: the others are not read */
+    const struct yaml_node *root; /* NULL if the document is empty. */
+    bool has_more_documents;      /* The input contains further documents, which were ignored. */
 };
-/* Errors: ERR_INVALID "yaml: line N: ..." in go-yaml's words where known, ERR_LIMIT. */
+
+/* Parses text into *doc and copies all strings. Call yaml_doc_deinit() afterwards, even on failure.
+ * Fails with ERR_LIMIT, or with ERR_INVALID and a message such as "yaml: line N: ...", worded as in
+ * go-yaml where known. */
 MUST_CHECK bool yaml_parse(struct yaml_doc *doc, struct str text, struct err *err);
-/* The same with merges as go-yaml v3 has them, which reads rule files: a << brings only the keys that are missing. */
+
+/* Like yaml_parse(), but a merge adds only keys that the mapping lacks. This matches go-yaml v3,
+ * which Prometheus uses for rule files. */
 MUST_CHECK bool yaml_parse_v3(struct yaml_doc *doc, struct str text, struct err *err);
+
 void yaml_doc_deinit(struct yaml_doc *doc);
 
-const struct yaml_node *yaml_get(const struct yaml_node *map,
-                                 struct str key); /* the last one; NULL if absent */
-const char *yaml_kind_name(enum yaml_kind kind);  /* "!!str" ... */
+/* Returns the value of the last pair with this key. Returns NULL if there is none, or if `map` is
+ * NULL or not a mapping. */
+const struct yaml_node *yaml_get(const struct yaml_node *map, struct str key);
 
-/* What go-yaml v2 takes an unquoted, untagged text for. Fills kind, b, i, u, is_u64 and f of *out. */
+/* Returns the tag of a kind, such as "!!str". */
+const char *yaml_kind_name(enum yaml_kind kind);
+
+/* Determines the type and value of an unquoted, untagged scalar as go-yaml v2 does. Sets kind, b,
+ * i, u, is_u64 and f in *out. */
 void yaml_resolve(struct str text, struct yaml_node *out);
 
 #endif

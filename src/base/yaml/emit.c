@@ -1,8 +1,8 @@
-/* Writing YAML: go-yaml's choice of styles, libyaml's emitter for the layout. go-yaml's emitter is a port of libyaml's, so
- * that the layout (folding, indentation, which plain texts need quotes) agrees by construction; what go-yaml decides
- * before the emitter is here: which strings may be plain, literal blocks, base64 of what is no UTF-8.
+/* Writes YAML with libyaml's emitter. go-yaml's emitter derives from libyaml's, so both fold,
+ * indent and quote in the same way. This file chooses the style of each scalar: plain, quoted, a
+ * literal block, or base64 for invalid UTF-8.
  *
- * libyaml only fails on a wrong order of events or without memory; both are asserts. */
+ * libyaml fails only if events are out of order or memory runs out. Both abort the process. */
 #include "base/yaml/emit.h"
 
 #include "base/base64.h"
@@ -30,9 +30,9 @@ static int write_out(void *arg, unsigned char *p, size_t n)
     return 1;
 }
 
-static void emit(struct yaml_emitter *e, yaml_event_t *ev, int made)
+static void emit(struct yaml_emitter *e, yaml_event_t *ev, int initialized)
 {
-    ASSERT(made);
+    ASSERT(initialized);
     int ok = yaml_emitter_emit(&e->lib, ev);
     ASSERT(ok);
 }
@@ -42,10 +42,12 @@ struct yaml_emitter *yaml_emitter_new(struct buf *out)
     struct yaml_emitter *e = MEM_NEW(struct yaml_emitter);
     yaml_event_t ev;
     e->out = out;
+
     int ok = yaml_emitter_initialize(&e->lib);
     ASSERT(ok);
     yaml_emitter_set_output(&e->lib, write_out, e);
     yaml_emitter_set_unicode(&e->lib, 1);
+
     emit(e, &ev, yaml_stream_start_event_initialize(&ev, YAML_UTF8_ENCODING));
     emit(e, &ev, yaml_document_start_event_initialize(&ev, NULL, NULL, NULL, 1));
     return e;
@@ -64,7 +66,7 @@ void yaml_emit_finish(struct yaml_emitter *e)
     yaml_event_t ev;
     ASSERT(e->depth == 0);
     emit(e, &ev, yaml_document_end_event_initialize(&ev, 1));
-    e->lib.open_ended = 0; /* no "..." after a text that ends in blank lines */
+    e->lib.open_ended = 0; /* Suppress the "..." marker after a scalar that ends in blank lines. */
     emit(e, &ev, yaml_stream_end_event_initialize(&ev));
 }
 
@@ -112,7 +114,8 @@ static void emit_scalar(struct yaml_emitter *e, struct str s, const char *tag,
                                       implicit, style));
 }
 
-/* ^[-+]?[0-9][0-9_]*(?::[0-5]?[0-9])+(?:\.[0-9_]*)?$ : other readers take it for a number. */
+/* Returns true for a YAML 1.1 sexagesimal number such as 12:30, which other parsers would read as a
+ * number unless it is quoted. */
 static bool is_base60(struct str s)
 {
     size_t i = 0;
@@ -122,6 +125,7 @@ static bool is_base60(struct str s)
         return false;
     while (i < s.n && (ascii_is_digit(s.p[i]) || s.p[i] == '_'))
         i++;
+
     size_t groups = 0;
     while (i < s.n && s.p[i] == ':') {
         size_t digits = 0;
@@ -133,12 +137,14 @@ static bool is_base60(struct str s)
     }
     if (groups == 0)
         return false;
+
     if (i < s.n && s.p[i] == '.')
         for (i++; i < s.n && (ascii_is_digit(s.p[i]) || s.p[i] == '_');)
             i++;
     return i == s.n;
 }
 
+/* Writes s as a !!binary scalar, in lines of 70 characters. */
 static void emit_binary(struct yaml_emitter *e, struct str s)
 {
     const size_t line = 70;
@@ -147,6 +153,7 @@ static void emit_binary(struct yaml_emitter *e, struct str s)
     for (size_t at = 0; at < text.n; at += line)
         buf_printf(&b, text.n < line ? "%.*s" : "%.*s\n",
                    STR_ARG(str_sub(buf_view(&text), at, line)));
+
     emit_scalar(e, buf_view(&b), "tag:yaml.org,2002:binary",
                 text.n < line ? YAML_PLAIN_SCALAR_STYLE : YAML_LITERAL_SCALAR_STYLE);
     buf_deinit(&text);
@@ -159,12 +166,13 @@ void yaml_emit_str(struct yaml_emitter *e, struct str s)
         emit_binary(e, s);
         return;
     }
-    struct yaml_node as = { 0 };
-    yaml_resolve(s, &as);
+
+    struct yaml_node resolved = { 0 };
+    yaml_resolve(s, &resolved);
     yaml_scalar_style_t style = YAML_DOUBLE_QUOTED_SCALAR_STYLE;
     if (str_find_byte(s, '\n') != STR_NPOS)
         style = YAML_LITERAL_SCALAR_STYLE;
-    else if (as.kind == YAML_STRING && !is_base60(s))
+    else if (resolved.kind == YAML_STRING && !is_base60(s))
         style = YAML_PLAIN_SCALAR_STYLE;
     emit_scalar(e, s, NULL, style);
 }

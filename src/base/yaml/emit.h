@@ -1,10 +1,13 @@
-/* A writer of YAML in the style of go-yaml v2: what upstream's programs print when they show a configuration. Block
- * style, two spaces, lists not indented under their key, strings plain where they read back as the same string,
- * single-quoted where plain is not possible, double-quoted where plain would be another type, literal blocks for texts
- * with newlines, lines folded at 80 columns.
+/* Writes YAML in the style of go-yaml v2, which upstream uses to display its configuration.
  *
- * Use: init, one value (a map holds key/value pairs, each key followed by one value), finish. Appends to `out`.
- * Nesting is bounded by YAML_DEPTH_MAX. Thread: one owner. */
+ * The output uses block style with two spaces of indentation, does not indent lists under their
+ * key, and folds lines at 80 columns. A string is plain if it parses back unchanged, single-quoted
+ * if the syntax requires quotes, double-quoted if it would parse as another type, and a literal
+ * block if it contains a newline.
+ *
+ * Create an emitter, write exactly one value, and call yaml_emit_finish(). Inside a mapping, write
+ * keys and values alternately. Nesting must not exceed YAML_DEPTH_MAX. An emitter must be used by
+ * one thread at a time. */
 #ifndef TOCSIN_BASE_YAML_EMIT_H
 #define TOCSIN_BASE_YAML_EMIT_H
 
@@ -17,21 +20,33 @@
 
 struct yaml_emitter;
 
+/* Creates an emitter that appends to out. The buffer must outlive it. */
 struct yaml_emitter *yaml_emitter_new(struct buf *out);
-void yaml_emitter_free(struct yaml_emitter *e); /* without finish: what was not flushed is lost */
-void yaml_emit_finish(struct yaml_emitter *e);  /* ends the document and flushes */
+
+/* Frees the emitter. Unflushed output is lost unless yaml_emit_finish() was called. e may be NULL.
+ */
+void yaml_emitter_free(struct yaml_emitter *e);
+
+/* Ends the document and flushes it to the buffer. */
+void yaml_emit_finish(struct yaml_emitter *e);
 
 void yaml_emit_map(struct yaml_emitter *e);
 void yaml_emit_map_end(struct yaml_emitter *e);
-void yaml_emit_list(struct yaml_emitter *e, bool flow); /* flow: [a, b] */
+
+/* Starts a list, in the form [a, b] if flow is true. */
+void yaml_emit_list(struct yaml_emitter *e, bool flow);
 void yaml_emit_list_end(struct yaml_emitter *e);
-void yaml_emit_str(struct yaml_emitter *e, struct str s); /* values and keys */
+
+/* Writes a key or a string value. Invalid UTF-8 is written as !!binary. */
+void yaml_emit_str(struct yaml_emitter *e, struct str s);
+
 void yaml_emit_i64(struct yaml_emitter *e, int64_t v);
 void yaml_emit_u64(struct yaml_emitter *e, uint64_t v);
 void yaml_emit_f64(struct yaml_emitter *e, double v);
 void yaml_emit_bool(struct yaml_emitter *e, bool v);
 void yaml_emit_null(struct yaml_emitter *e);
-/* A tree as go-yaml prints it after reading it into interface{}: keys in its natural order, values resolved. */
+
+/* Writes a parsed tree with resolved scalar values and with keys in natural order. */
 void yaml_emit_tree(struct yaml_emitter *e, const struct yaml_node *node);
 
 /* Compares mapping keys in natural order and returns -1, 0 or 1. Symbols sort before numbers and

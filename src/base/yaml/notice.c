@@ -1,4 +1,4 @@
-/* Notices: a bounded list whose texts live in its own arena. */
+/* Implements the list of configuration notices. Its own size-limited arena holds all strings. */
 #include "base/yaml/notice.h"
 
 #include <stdarg.h>
@@ -34,21 +34,25 @@ void notice_add(struct notices *ns, enum notice_kind kind, uint32_t line,
 {
     if (!ns)
         return;
+
     ASSERT(fields_count <= NOTICE_FIELDS_MAX);
     if (!ns->v)
         ns->v = arena_alloc_array(&ns->arena, NOTICES_MAX, sizeof *ns->v);
     struct notice n = { .kind = kind, .line = line, .fields_count = fields_count };
+
     struct buf text = { 0 };
     va_list ap;
     va_start(ap, fmt);
     buf_vprintf(&text, fmt, ap);
     va_end(ap);
+
     bool ok = ns->n < NOTICES_MAX && copy(ns, buf_view(&text), &n.text);
     for (size_t i = 0; ok && i < fields_count; i++) {
         n.fields[i].key = fields[i].key;
         ok = copy(ns, fields[i].value, &n.fields[i].value);
     }
     buf_deinit(&text);
+
     if (ok)
         ns->v[ns->n++] = n;
     else

@@ -1,9 +1,9 @@
-/* What a configuration has to say although it is valid: keys that are accepted but not active, matchers that the two
- * parsers read differently, names that appear twice, keys that look like a misspelt one. The server logs notices after
- * a load and `check-config` prints them, both from the same list.
+/* Collects non-fatal diagnostics while a configuration is loaded: keys that are accepted but have
+ * no effect, matchers that the two parsers interpret differently, duplicate names, and suggestions
+ * for misspelled keys. The server logs them after a load, and `check-config` prints them.
  *
- * Owned by the caller, apart from the configuration, so that a failed load still has its hints. Bounded: past
- * NOTICES_MAX only the count grows. Thread: one owner. */
+ * The caller owns the list separately from the configuration, so that hints survive a failed load.
+ * Beyond NOTICES_MAX, notices are only counted. A list must be used by one thread at a time. */
 #ifndef TOCSIN_BASE_YAML_NOTICE_H
 #define TOCSIN_BASE_YAML_NOTICE_H
 
@@ -18,37 +18,45 @@
 #define NOTICE_FIELDS_MAX 4
 
 enum notice_kind {
-    NOTICE_INACTIVE, /* accepted, but this program does nothing with it */
-    NOTICE_HINT,     /* "did you mean", beside an error */
-    NOTICE_PLACE, /* where the error is that ended the load: upstream's words for it name no line */
-    NOTICE_WARNING, /* valid, but probably not what is meant */
+    NOTICE_INACTIVE, /* A key is accepted but has no effect in tocsin. */
+    NOTICE_HINT,     /* A "did you mean" suggestion that accompanies an error. */
+    /* The location of the error that ended the load, since upstream's message has no line number.
+     */
+    NOTICE_LOCATION,
+    NOTICE_WARNING, /* The configuration is valid but probably not as intended. */
 };
 
 struct notice_field {
-    const char *key; /* static */
+    const char *key; /* Must be a static string. */
     struct str value;
 };
+
 struct notice {
     enum notice_kind kind;
-    uint32_t line; /* in the file, from 1; 0: unknown */
+    uint32_t line; /* The line in the file, starting at 1, or 0 if unknown. */
     struct str text;
     struct notice_field fields[NOTICE_FIELDS_MAX];
     size_t fields_count;
 };
+
 struct notices {
     struct arena arena;
-    struct notice *v; /* NOTICES_MAX of them once the first came */
+    struct notice *v; /* NOTICES_MAX entries, allocated on first use. */
     size_t n;
+
+    /* The number of notices that did not fit. */
     size_t dropped;
 };
 
 void notices_init(struct notices *ns);
 void notices_deinit(struct notices *ns);
-/* Texts are copied. ns may be NULL: nothing happens. */
+
+/* Adds a notice, copying its text and field values. Does nothing if ns is NULL. */
 void notice_add(struct notices *ns, enum notice_kind kind, uint32_t line,
                 const struct notice_field *fields, size_t fields_count, const char *fmt, ...)
     PRINTF_LIKE(6, 7);
-/* "line 3: text key=value": one line, without the newline. */
+
+/* Appends a notice in the form "line 3: text key=value", without a newline. */
 void notice_write(struct buf *out, const struct notice *n);
 
 #endif

@@ -11,7 +11,8 @@
 
 #include <math.h>
 
-#define PLAIN_NUMBER_MAX 512 /* longer digit strings are texts: no int64 or float64 needs them */
+/* Longer scalars are treated as strings. No int64 or double needs that many digits. */
+#define PLAIN_NUMBER_MAX 512
 
 static const struct word {
     const char *spellings[3];
@@ -44,8 +45,8 @@ static const struct word *find_word(struct str text)
     return NULL;
 }
 
-/* Cuts 1 to `max` digits off *s; false if there is none. */
-static bool cut_digits(struct str *s, size_t min, size_t max, int *value)
+/* Consumes up to `max` digits from *s. Returns false if there are fewer than `min`. */
+static bool parse_digits(struct str *s, size_t min, size_t max, int *value)
 {
     size_t n = 0;
     *value = 0;
@@ -55,7 +56,7 @@ static bool cut_digits(struct str *s, size_t min, size_t max, int *value)
     return n >= min;
 }
 
-static bool cut_byte(struct str *s, char c)
+static bool accept_char(struct str *s, char c)
 {
     if (s->n == 0 || s->p[0] != c)
         return false;
@@ -65,41 +66,46 @@ static bool cut_byte(struct str *s, char c)
 
 static bool parse_zone(struct str *s)
 {
-    if (cut_byte(s, 'Z'))
+    if (accept_char(s, 'Z'))
         return true;
     int hours, minutes;
-    if (!cut_byte(s, '+') && !cut_byte(s, '-'))
+    if (!accept_char(s, '+') && !accept_char(s, '-'))
         return false;
-    return cut_digits(s, 2, 2, &hours) && cut_byte(s, ':') && cut_digits(s, 2, 2, &minutes) &&
-           hours <= 24 && minutes <= 60;
+    return parse_digits(s, 2, 2, &hours) && accept_char(s, ':') &&
+           parse_digits(s, 2, 2, &minutes) && hours <= 24 && minutes <= 60;
 }
 
-/* The four layouts that go-yaml tries: date, date and time with T, t (zone required) or a space (no zone). */
+/* Returns true for a date, optionally followed by a time. After "T" or "t" the time requires a
+ * zone, and after a space it must not have one. These are the forms that go-yaml recognizes. */
 static bool is_timestamp(struct str s)
 {
     int year, month, day, hour, minute, second;
-    if (!cut_digits(&s, 4, 4, &year) || !cut_byte(&s, '-') || !cut_digits(&s, 1, 2, &month) ||
-        !cut_byte(&s, '-') || !cut_digits(&s, 1, 2, &day))
+    if (!parse_digits(&s, 4, 4, &year) || !accept_char(&s, '-') ||
+        !parse_digits(&s, 1, 2, &month) || !accept_char(&s, '-') || !parse_digits(&s, 1, 2, &day))
         return false;
     if (month < 1 || month > 12 || day < 1 || day > days_in_month(year, month))
         return false;
     if (s.n == 0)
         return true;
+
     bool zoned = s.p[0] == 'T' || s.p[0] == 't';
     if (!zoned && s.p[0] != ' ')
         return false;
     s = str_from(s, 1);
-    if (!cut_digits(&s, 1, 2, &hour) || !cut_byte(&s, ':') || !cut_digits(&s, 1, 2, &minute) ||
-        !cut_byte(&s, ':') || !cut_digits(&s, 1, 2, &second))
+    if (!parse_digits(&s, 1, 2, &hour) || !accept_char(&s, ':') ||
+        !parse_digits(&s, 1, 2, &minute) || !accept_char(&s, ':') ||
+        !parse_digits(&s, 1, 2, &second))
         return false;
     if (hour > 23 || minute > 59 || second > 59)
         return false;
+
     if (s.n >= 2 && (s.p[0] == '.' || s.p[0] == ',') && ascii_is_digit(s.p[1])) {
         size_t n = 1;
         while (n < s.n && ascii_is_digit(s.p[n]))
             n++;
         s = str_from(s, n);
     }
+
     return (!zoned || parse_zone(&s)) && s.n == 0;
 }
 

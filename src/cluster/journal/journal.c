@@ -1,21 +1,28 @@
-/* The journal.
+/* The journal. See journal.h for the file format and the threading model.
  *
- *     owner:  append -> pending[] -> take ---- batch ----> disk: write, sync
- *                          ^                                        |
- *                          +---- unwritten ---- done <--------------+
+ *      owner:  append -> pending[] -> next_batch -- batch --> disk: write, sync
+ *                           ^                                        |
+ *                           +---- unwritten ---- done <--------------+
  *
- * J1  Fields are the owner's, the disk thread's, or constant after open; none is shared. A batch is the only thing that
- *     goes back and forth, and there is one.
- * J2  What was noted reaches the segments in ticket order: pending is a queue, an unwritten batch returns to its front. What
- *     was proposed follows what was noted, and only ever leaves once.
- * J3  A segment file is good up to good_bytes. While `torn` it may hold more, which is cut off before anything is written,
- *     so that a frame never follows garbage.
- * J4  A batch counts as synced only after its segment, every earlier one, and the directory entry of each were synced.
- * J5  Once warm, appending and taking allocate nothing: the buffers of a written batch become the next pending ones.
- * J6  After a failure nobody knows how much of the segment a crash would leave: all that waits goes to a new one, as one batch,
- *     if anything was written to this one before. So nothing ever stands behind a hole.
+ * The code maintains these invariants:
  *
- * Bounds: buffer_bytes_max unwritten bytes, JOURNAL_RECORD_BYTES_MAX a record, SEGMENTS_MAX files at start. */
+ * - J1: Each field belongs to the owner thread or the disk thread, or is constant after opening.
+ *   Only the single batch passes between the threads.
+ * - J2: Appended records reach the segments in ticket order. `pending` is a queue, and an unwritten
+ *   batch returns to its front. Proposed records follow the appended ones and are attempted only
+ *   once.
+ * - J3: A segment file is valid up to good_bytes. While `torn` is set it may be longer, and it is
+ *   truncated before the next write, so a frame never follows garbage.
+ * - J4: A batch counts as synced only after its segment, all earlier segments and their directory
+ *   entries have been synced.
+ * - J5: In steady state, appending and batching do not allocate, because the buffers of a written
+ *   batch are reused.
+ * - J6: After a failure, it is unknown how much of the segment would survive a crash. If the
+ *   segment already has data, all waiting records go to a new segment as one batch, so no record
+ *   follows a hole.
+ *
+ * The limits are buffer_bytes_max unwritten bytes, JOURNAL_RECORD_BYTES_MAX per record, and
+ * SEGMENTS_MAX files at startup. */
 #include "cluster/journal/journal.h"
 
 #include "base/bytes.h"
@@ -24,48 +31,52 @@
 #include "base/num.h"
 #include "base/wire/crc.h"
 
-enum { HEAD_BYTES = 9, SEGMENTS_MAX = 100000 };
+enum { FRAME_HEADER_BYTES = 9, SEGMENTS_MAX = 100000 };
 
 static const struct str name_prefix = STR_INIT("journal.");
 
-enum fate { FATE_OPEN, FATE_WRITTEN, FATE_RECALLED };
+enum batch_outcome { BATCH_PENDING, BATCH_WRITTEN, BATCH_CANCELLED };
 
-/* Records of one segment that wait to be taken. */
+/* The buffered records of one segment. */
 struct pending {
-    struct buf noted, proposed;
+    struct buf appended, proposed;
     uint64_t segment, last;
 };
 
 struct journal {
-    /* constant */
+    /* Constant after opening. */
     struct fs *fs;
     struct buf dir;
     struct journal_options options;
 
     /* owner */
-    struct pending *pending; /* oldest first */
+
+    /* Used by the owner thread. The pending entries are ordered oldest first. */
+    struct pending *pending;
     size_t pending_count, pending_capacity;
     struct buf spare, spare_proposed; /* J5 */
-    uint64_t ticket;                  /* of the last record */
-    uint64_t segment;                 /* that new records go to */
-    uint64_t segment_bytes;           /* given to it so far */
-    bool segment_used;                /* some of it was written */
+    uint64_t ticket;                  /* The ticket of the last record. */
+    uint64_t segment;                 /* The segment that new records go to. */
+    uint64_t segment_bytes;           /* The bytes assigned to that segment so far. */
+    bool segment_used;                /* Part of that segment has been written. */
     size_t buffered_bytes;
-    bool under_way;
+    bool batch_outstanding;
 
     /* disk */
-    struct fs_file *file; /* of file_segment; NULL: none is open */
+
+    /* Used by the disk thread. file is the open file of file_segment, or NULL. */
+    struct fs_file *file;
     uint64_t file_segment;
     struct buf file_path;
     uint64_t good_bytes;
     bool torn;         /* J3 */
-    bool unsynced;     /* file has bytes that were not synced */
-    bool doubtful;     /* a sync of file failed: what was written before may be gone (J6) */
-    bool dir_unsynced; /* a segment was created since the directory was synced */
-    uint64_t dropped;  /* segments below this are gone */
+    bool unsynced;     /* The file has bytes that are not synced. */
+    bool sync_failed;  /* A sync of the file failed, so earlier data may be lost (J6). */
+    bool dir_unsynced; /* A segment was created since the directory was last synced. */
+    uint64_t dropped;  /* Segments below this number have been dropped. */
 };
 
-/* Names */
+/* Segment names */
 
 static void segment_path(const struct journal *j, uint64_t segment, struct buf *path)
 {
@@ -117,33 +128,35 @@ static bool list_segments(struct journal *j, struct segments *found, struct err 
 
 /* Replay */
 
-/* The first frame of `rest`; false if there is no whole and sound one. */
+/* Decodes the first frame of rest. Returns false if it is incomplete or corrupt. */
 static bool read_frame(struct str rest, uint8_t *type, struct str *payload)
 {
-    if (rest.n < HEAD_BYTES)
+    if (rest.n < FRAME_HEADER_BYTES)
         return false;
     uint32_t length = get_le32(rest.p), crc = get_le32(rest.p + 4);
-    if (length > JOURNAL_RECORD_BYTES_MAX || length > rest.n - HEAD_BYTES)
+    if (length > JOURNAL_RECORD_BYTES_MAX || length > rest.n - FRAME_HEADER_BYTES)
         return false;
     if (crc32c(0, rest.p + 8, 1 + (size_t)length) != crc)
         return false;
     *type = (uint8_t)rest.p[8];
-    *payload = str_of(rest.p + HEAD_BYTES, length);
+    *payload = str_of(rest.p + FRAME_HEADER_BYTES, length);
     return true;
 }
 
-/* Steps over a damaged frame whose length still leads to a sound one. No frame is searched for: payloads hold what clients sent. */
+/* Skips a corrupt frame if its length leads to a valid one. The code never scans for a frame,
+ * because payloads contain client data that could imitate one. */
 static bool skip_frame(struct str *rest, uint8_t *type, struct str *payload)
 {
-    struct str behind =
-        rest->n < HEAD_BYTES ? STR_EMPTY : str_from(*rest, HEAD_BYTES + (size_t)get_le32(rest->p));
-    if (!read_frame(behind, type, payload))
+    struct str next = rest->n < FRAME_HEADER_BYTES
+                          ? STR_EMPTY
+                          : str_from(*rest, FRAME_HEADER_BYTES + (size_t)get_le32(rest->p));
+    if (!read_frame(next, type, payload))
         return false;
-    *rest = behind;
+    *rest = next;
     return true;
 }
 
-/* Hands the sound frames before a tear to `replay`; *good is where they end. */
+/* Passes the valid frames to replay and sets *good to the offset at which the last one ends. */
 static bool replay_bytes(struct str bytes, journal_replay *replay, void *arg,
                          struct journal_stats *stats, uint64_t *good, struct err *err)
 {
@@ -153,8 +166,8 @@ static bool replay_bytes(struct str bytes, journal_replay *replay, void *arg,
     while (ok && (read_frame(rest, &type, &payload) || skip_frame(&rest, &type, &payload))) {
         ok = replay(arg, type, payload, err);
         stats->records += ok;
-        stats->bytes += HEAD_BYTES + payload.n;
-        rest = str_from(rest, HEAD_BYTES + payload.n);
+        stats->bytes += FRAME_HEADER_BYTES + payload.n;
+        rest = str_from(rest, FRAME_HEADER_BYTES + payload.n);
     }
     *good = bytes.n - rest.n;
     return ok;
@@ -169,20 +182,26 @@ static bool replay_segment(struct journal *j, uint64_t segment, journal_replay *
     struct fs_file *f = NULL;
     struct fs_map map = { 0 };
     uint64_t good = 0, bytes_before = stats->bytes;
-    /* Another user's is read, and left as it is until it is dropped: nothing is ever added to an old segment. */
+
+    /* A segment that belongs to another user is opened read-only. That suffices because old
+     * segments are never appended to. */
     bool own = fs->open(fs, buf_view(&path), FS_READ | FS_WRITE, &f, &(struct err){ 0 });
     bool ok = own || fs->open(fs, buf_view(&path), FS_READ, &f, err);
     bool mapped = ok && fs->map(fs, f, &map, err);
     ok = mapped && replay_bytes(str_of((const char *)map.p, map.n), replay, arg, stats, &good, err);
+
     ASSERT(stats->bytes - bytes_before <= good && good <= map.n);
     stats->lost_bytes += map.n - (stats->bytes - bytes_before);
     if (ok && own && good < map.n)
         ok = fs->truncate(fs, f, good, err);
-    /* What the process before had written and not synced was read all the same: from now on it counts, and must last. */
+
+    /* The previous process may not have synced the records that were just replayed. They now take
+     * effect, so they must be durable. */
     struct err unsynced;
     if (ok && !fs->sync(fs, f, &unsynced))
-        log_warn("A segment of the journal cannot be synced", LOG_STR("file", buf_view(&path)),
+        log_warn("Failed to sync journal segment", LOG_STR("file", buf_view(&path)),
                  LOG_ERR(&unsynced));
+
     if (mapped)
         fs->unmap(fs, &map);
     if (f)
@@ -207,14 +226,16 @@ bool journal_open(struct journal **out, struct fs *fs, struct str dir,
         j->options.buffer_bytes_max = 256u << 20;
     if (j->options.segment_bytes_max == 0)
         j->options.segment_bytes_max = 64u << 20;
+
     *stats = (struct journal_stats){ 0 };
     struct segments found;
     bool ok = list_segments(j, &found, err);
     for (size_t i = 0; ok && i < found.count; i++)
         ok = replay_segment(j, found.numbers[i], replay, arg, stats, err);
+
     j->segment = found.count ? found.numbers[found.count - 1] + 1 : 0;
     mem_free(found.numbers);
-    j->dir_unsynced = true; /* the names, too: with the first batch */
+    j->dir_unsynced = true; /* The first synced batch also syncs the directory entries. */
     if (!ok) {
         journal_close(j);
         j = NULL;
@@ -225,7 +246,7 @@ bool journal_open(struct journal **out, struct fs *fs, struct str dir,
 
 static void pending_deinit(struct pending *p)
 {
-    buf_deinit(&p->noted);
+    buf_deinit(&p->appended);
     buf_deinit(&p->proposed);
 }
 
@@ -233,7 +254,7 @@ void journal_close(struct journal *j)
 {
     if (!j)
         return;
-    ASSERT(!j->under_way);
+    ASSERT(!j->batch_outstanding);
     if (j->file)
         j->fs->close(j->fs, j->file);
     for (size_t i = 0; i < j->pending_count; i++)
@@ -248,42 +269,47 @@ void journal_close(struct journal *j)
 
 /* Owner */
 
-/* Where a new record goes: the last pending entry, if it is of the current segment. */
+/* Returns the pending entry of the current segment, and creates it if necessary. */
 static struct pending *pending_tail(struct journal *j)
 {
     if (j->pending_count && j->pending[j->pending_count - 1].segment == j->segment)
         return &j->pending[j->pending_count - 1];
     MEM_RESERVE(j->pending, j->pending_capacity, j->pending_count + 1);
     struct pending *p = &j->pending[j->pending_count++];
-    *p =
-        (struct pending){ .noted = j->spare, .proposed = j->spare_proposed, .segment = j->segment };
+    *p = (struct pending){ .appended = j->spare,
+                           .proposed = j->spare_proposed,
+                           .segment = j->segment };
     j->spare = j->spare_proposed = (struct buf){ 0 };
     return p;
 }
 
-static bool add(struct journal *j, bool proposed, uint8_t type, struct str payload,
-                uint64_t *ticket, struct err *err)
+static bool buffer_record(struct journal *j, bool proposed, uint8_t type, struct str payload,
+                          uint64_t *ticket, struct err *err)
 {
     if (payload.n > JOURNAL_RECORD_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "journal: record of %zu bytes is larger than %u", payload.n,
                        JOURNAL_RECORD_BYTES_MAX);
-    size_t frame_bytes = HEAD_BYTES + payload.n;
+    size_t frame_bytes = FRAME_HEADER_BYTES + payload.n;
     if (j->buffered_bytes + frame_bytes > j->options.buffer_bytes_max)
-        return err_set(err, ERR_LIMIT, "journal: %zu bytes wait for the disk, no more are taken",
+        return err_set(err, ERR_LIMIT,
+                       "journal: buffer is full, %zu bytes are waiting to be written",
                        j->buffered_bytes);
+
     if (j->segment_bytes + frame_bytes > j->options.segment_bytes_max)
         journal_rotate(j);
+
     struct pending *p = pending_tail(j);
-    struct buf *out = proposed ? &p->proposed : &p->noted;
+    struct buf *out = proposed ? &p->proposed : &p->appended;
     uint32_t crc = crc32c(crc32c(0, &type, 1), payload.p, payload.n);
     buf_le32(out, u32_from_size(payload.n));
     buf_le32(out, crc);
     buf_byte(out, (char)type);
     buf_str(out, payload);
+
     p->last = ++j->ticket;
     j->segment_bytes += frame_bytes;
     j->buffered_bytes += frame_bytes;
-    ASSERT(j->buffered_bytes >= p->noted.n + p->proposed.n);
+    ASSERT(j->buffered_bytes >= p->appended.n + p->proposed.n);
     if (ticket)
         *ticket = j->ticket;
     return true;
@@ -292,13 +318,13 @@ static bool add(struct journal *j, bool proposed, uint8_t type, struct str paylo
 bool journal_append(struct journal *j, uint8_t type, struct str payload, uint64_t *ticket,
                     struct err *err)
 {
-    return add(j, false, type, payload, ticket, err);
+    return buffer_record(j, false, type, payload, ticket, err);
 }
 
 bool journal_propose(struct journal *j, uint8_t type, struct str payload, uint64_t *ticket,
                      struct err *err)
 {
-    return add(j, true, type, payload, ticket, err);
+    return buffer_record(j, true, type, payload, ticket, err);
 }
 
 void journal_withdraw(struct journal *j)
@@ -330,56 +356,61 @@ uint64_t journal_last_ticket(const struct journal *j)
     return j->ticket;
 }
 
-bool journal_take(struct journal *j, struct journal_batch *batch)
+bool journal_next_batch(struct journal *j, struct journal_batch *batch)
 {
-    if (j->under_way || j->pending_count == 0)
+    if (j->batch_outstanding || j->pending_count == 0)
         return false;
     struct pending p = j->pending[0];
     ASSERT(j->pending_count == 1 || p.segment < j->pending[1].segment); /* J2 */
     memmove(j->pending, j->pending + 1, --j->pending_count * sizeof *j->pending);
+
     *batch = (struct journal_batch){
-        .j = j, .segment = p.segment, .last = p.last, .noted_bytes = p.noted.n
+        .j = j, .segment = p.segment, .last = p.last, .appended_bytes = p.appended.n
     };
-    atomic_init(&batch->fate, FATE_OPEN);
-    buf_str(&p.noted, buf_view(&p.proposed));
-    batch->bytes = p.noted;
+    atomic_init(&batch->outcome, BATCH_PENDING);
+    buf_str(&p.appended, buf_view(&p.proposed));
+    batch->bytes = p.appended;
     buf_deinit(&j->spare_proposed);
     j->spare_proposed = p.proposed;
     buf_reset(&j->spare_proposed);
-    if (batch->bytes.n == 0) { /* it was withdrawn, or refused */
+
+    if (batch->bytes.n == 0) { /* All of its records were withdrawn or rejected. */
         buf_deinit(&batch->bytes);
-        return journal_take(j, batch);
+        return journal_next_batch(j, batch);
     }
     ASSERT(batch->bytes.n <= j->buffered_bytes);
-    j->under_way = true;
+    j->batch_outstanding = true;
     return true;
 }
 
-bool journal_recall(struct journal_batch *batch)
+bool journal_cancel(struct journal_batch *batch)
 {
-    int open = FATE_OPEN;
-    return atomic_compare_exchange_strong(&batch->fate, &open, FATE_RECALLED) ||
-           open == FATE_RECALLED;
+    int open = BATCH_PENDING;
+    return atomic_compare_exchange_strong(&batch->outcome, &open, BATCH_CANCELLED) ||
+           open == BATCH_CANCELLED;
 }
 
-/* J2, J6: the batch first, then what came in meanwhile, all in one. */
-static void take_back(struct journal *j, struct journal_batch *batch)
+/* Merges the appended records of a failed batch and all newer records into one pending entry (J2,
+ * J6). */
+static void requeue_batch(struct journal *j, struct journal_batch *batch)
 {
-    struct pending all = { .noted = batch->bytes, .last = batch->last };
-    ASSERT(j->buffered_bytes >= batch->bytes.n - batch->noted_bytes);
-    j->buffered_bytes -= batch->bytes.n - batch->noted_bytes;
-    buf_truncate(&all.noted, batch->noted_bytes);
+    struct pending all = { .appended = batch->bytes, .last = batch->last };
+    ASSERT(j->buffered_bytes >= batch->bytes.n - batch->appended_bytes);
+    j->buffered_bytes -= batch->bytes.n - batch->appended_bytes;
+    buf_truncate(&all.appended, batch->appended_bytes);
+
     for (size_t i = 0; i < j->pending_count; i++) {
-        buf_str(&all.noted, buf_view(&j->pending[i].noted));
+        buf_str(&all.appended, buf_view(&j->pending[i].appended));
         buf_str(&all.proposed, buf_view(&j->pending[i].proposed));
         all.last = j->pending[i].last;
         pending_deinit(&j->pending[i]);
     }
+
     j->pending_count = 0;
     if (j->segment_used)
         j->segment++;
     j->segment_used = false;
-    j->segment_bytes = all.noted.n + all.proposed.n;
+    j->segment_bytes = all.appended.n + all.proposed.n;
     struct pending *p = pending_tail(j);
     pending_deinit(p);
     all.segment = j->segment;
@@ -388,10 +419,10 @@ static void take_back(struct journal *j, struct journal_batch *batch)
 
 void journal_done(struct journal *j, struct journal_batch *batch)
 {
-    ASSERT(j->under_way);
+    ASSERT(j->batch_outstanding);
     ASSERT(batch->j == j);
-    ASSERT(batch->written == (atomic_load(&batch->fate) == FATE_WRITTEN));
-    j->under_way = false;
+    ASSERT(batch->written == (atomic_load(&batch->outcome) == BATCH_WRITTEN));
+    j->batch_outstanding = false;
     if (batch->written) {
         ASSERT(j->buffered_bytes >= batch->bytes.n);
         j->buffered_bytes -= batch->bytes.n;
@@ -400,20 +431,21 @@ void journal_done(struct journal *j, struct journal_batch *batch)
         j->spare = batch->bytes;
         buf_reset(&j->spare);
     } else {
-        take_back(j, batch);
+        requeue_batch(j, batch);
     }
     batch->bytes = (struct buf){ 0 };
 }
 
 /* Disk */
 
+/* Syncs the open file and the directory, if they need it. */
 static bool sync_all(struct journal *j, struct err *err)
 {
     struct fs *fs = j->fs;
     ASSERT(j->file || !j->unsynced); /* J4 */
     if (j->unsynced) {
         if (!fs->sync(fs, j->file, err)) {
-            j->doubtful = j->good_bytes > 0;
+            j->sync_failed = j->good_bytes > 0;
             return false;
         }
         j->unsynced = false;
@@ -431,11 +463,12 @@ static void close_file(struct journal *j)
     if (j->file)
         j->fs->close(j->fs, j->file);
     j->file = NULL;
-    j->unsynced = j->torn = j->doubtful = false;
+    j->unsynced = j->torn = j->sync_failed = false;
 }
 
-/* What is written to a file without a name is gone with the process, and so is what comes behind a gap. */
-static bool still_there(struct journal *j, struct err *err)
+/* Checks that the open segment has not been removed or truncated by another program. Records in an
+ * unlinked file, or after a gap, would be lost on restart. */
+static bool check_segment_file(struct journal *j, struct err *err)
 {
     struct fs_stat st;
     struct err gone = { 0 };
@@ -453,27 +486,29 @@ static bool create_segment(struct journal *j, struct fs_file **f, struct err *er
     struct err first = { 0 };
     if (j->fs->open(j->fs, buf_view(&j->file_path), flags, f, &first))
         return true;
-    if (first.code == ERR_NOT_FOUND) /* somebody removed the folder */
+    if (first.code == ERR_NOT_FOUND) /* The directory has been removed, so create it again. */
         return fs_mkdir_all(j->fs, buf_view(&j->dir), err) &&
                j->fs->open(j->fs, buf_view(&j->file_path), flags, f, err);
     return err_copy(err, &first);
 }
 
-static bool cut_torn_end(struct journal *j, struct err *err)
+static bool truncate_torn_tail(struct journal *j, struct err *err)
 {
     ASSERT(j->file || !j->torn); /* J3 */
     j->torn = j->torn && !j->fs->truncate(j->fs, j->file, j->good_bytes, err);
     return !j->torn;
 }
 
-/* Makes the segment the open one. The one before is synced first (J4) and left without a torn end (J3). */
+/* Opens the segment for writing. The previous segment is first truncated to its valid length (J3)
+ * and synced (J4). */
 static bool open_segment(struct journal *j, uint64_t segment, struct err *err)
 {
     if (j->file && j->file_segment == segment)
-        return still_there(j, err);
-    if (!cut_torn_end(j, err) || (!sync_all(j, err) && !j->doubtful))
+        return check_segment_file(j, err);
+    if (!truncate_torn_tail(j, err) || (!sync_all(j, err) && !j->sync_failed))
         return false;
     close_file(j);
+
     buf_reset(&j->file_path);
     segment_path(j, segment, &j->file_path);
     struct fs_file *f;
@@ -486,32 +521,34 @@ static bool open_segment(struct journal *j, uint64_t segment, struct err *err)
     return true;
 }
 
-/* False if the owner recalled the batch meanwhile. */
-static bool decide_written(struct journal_batch *batch, struct err *err)
+/* Marks the batch as written. Fails with ERR_CANCELLED if the owner has cancelled it. */
+static bool mark_written(struct journal_batch *batch, struct err *err)
 {
-    int open = FATE_OPEN;
-    return atomic_compare_exchange_strong(&batch->fate, &open, FATE_WRITTEN) ||
-           err_set(err, ERR_CANCELLED, "the disk took too long, the records were recalled");
+    int open = BATCH_PENDING;
+    return atomic_compare_exchange_strong(&batch->outcome, &open, BATCH_WRITTEN) ||
+           err_set(err, ERR_CANCELLED, "the write timed out and was cancelled");
 }
 
 static bool write_bytes(struct journal *j, struct journal_batch *batch, bool sync, struct err *err)
 {
     struct fs *fs = j->fs;
-    if (!open_segment(j, batch->segment, err) || !cut_torn_end(j, err))
+    if (!open_segment(j, batch->segment, err) || !truncate_torn_tail(j, err))
         return false;
-    if (j->doubtful)
+    if (j->sync_failed)
         return err_set(err, ERR_IO, "an earlier sync of this segment failed");
+
     ASSERT(j->file_segment == batch->segment && !j->torn); /* J3 */
-    j->torn = j->unsynced = true;                          /* until all of it is there */
+    j->torn = j->unsynced = true; /* The tail counts as torn until the write has succeeded. */
     bool ok = fs->write(fs, j->file, j->good_bytes, batch->bytes.p, batch->bytes.n, err) &&
-              (!sync || sync_all(j, err)) && decide_written(batch, err);
+              (!sync || sync_all(j, err)) && mark_written(batch, err);
     if (!ok) {
-        struct err ignored; /* cut now if it can be, else before the next write */
-        j->unsynced = true; /* the cut, too, must last */
-        if (!cut_torn_end(j, &ignored) || !sync_all(j, &ignored))
+        struct err ignored; /* Truncate now if possible, and otherwise before the next write. */
+        j->unsynced = true; /* The truncation must be durable too. */
+        if (!truncate_torn_tail(j, &ignored) || !sync_all(j, &ignored))
             ASSERT(j->torn || j->unsynced || j->dir_unsynced);
         return false;
     }
+
     ASSERT(!sync || (!j->unsynced && !j->dir_unsynced)); /* J4 */
     j->torn = false;
     j->good_bytes += batch->bytes.n;
@@ -522,14 +559,16 @@ bool journal_write(struct journal *j, struct journal_batch *batch, bool sync, st
 {
     ASSERT(batch->j == j);
     ASSERT(!batch->written);
-    ASSERT(batch->bytes.n >= HEAD_BYTES && batch->noted_bytes <= batch->bytes.n);
-    if (batch->segment < j->dropped && batch->noted_bytes == batch->bytes.n &&
-        decide_written(batch, err)) {
-        batch->written = true; /* a durable snapshot has it */
+    ASSERT(batch->bytes.n >= FRAME_HEADER_BYTES && batch->appended_bytes <= batch->bytes.n);
+
+    if (batch->segment < j->dropped && batch->appended_bytes == batch->bytes.n &&
+        mark_written(batch, err)) {
+        batch->written = true; /* A durable snapshot already covers these records. */
         return true;
     }
-    if (atomic_load(&batch->fate) == FATE_RECALLED)
-        return decide_written(batch, err);
+
+    if (atomic_load(&batch->outcome) == BATCH_CANCELLED)
+        return mark_written(batch, err);
     if (!write_bytes(j, batch, sync, err))
         return err_wrap(err, "journal");
     batch->written = true;
@@ -547,6 +586,7 @@ bool journal_drop(struct journal *j, uint64_t segment, struct err *err)
         j->dropped = segment;
     if (j->file && j->file_segment < segment)
         close_file(j);
+
     struct segments found;
     bool ok = list_segments(j, &found, err);
     for (size_t i = 0; ok && i < found.count && found.numbers[i] < segment; i++) {

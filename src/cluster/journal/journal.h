@@ -1,32 +1,34 @@
-/* An append-only log of typed records, so that what was acknowledged survives the process. Records are framed and
- * checksummed; segments are files `journal.<n>` in one directory, n counting up:
+/* An append-only log of typed records, which makes acknowledged changes survive a crash. The
+ * records are stored in segment files named `journal.<n>` in one directory, with increasing n.
  *
- *     frame = u32 length | u32 crc32c | u8 type | payload      little-endian; length counts the payload,
- *                                                              the checksum covers type and payload
+ *      frame = u32 length | u32 crc32c | u8 type | payload
  *
- * Two threads share a journal. The *owner* appends records to a buffer; the *disk* thread takes what is buffered and
- * writes it, so that a slow disk never holds the owner:
+ * Integers are little-endian. The length counts the payload, and the checksum covers the type and
+ * the payload.
  *
- *     owner                                   disk
- *     journal_append(...)  -> ticket
- *     journal_take(...)    -> batch  ------>  journal_write(batch, sync?)
- *                          <------  batch     (ok, or err)
- *     journal_done(batch)  : tickets up to batch->last are on disk; or, after a failure, the bytes are kept and go
- *                            out again, in order, before anything newer
+ * Two threads share a journal. The owner thread appends records to a buffer and the disk thread
+ * writes them, so a slow disk never blocks the owner:
  *
- * One batch is under way at a time: group commit. A failed write (a full disk, say) leaves nothing damaged behind: the
- * next try first cuts the segment back to its last good frame. While the disk fails the buffer grows up to buffer_bytes_max;
- * past that journal_append() refuses with ERR_LIMIT. Recovery needs no restart.
+ *      owner                                     disk
+ *      journal_append()      -> ticket
+ *      journal_next_batch()  -> batch  ------>   journal_write(batch, sync)
+ *      journal_done(batch)             <------   batch (written or failed)
  *
- * A record is *noted* (journal_append: it happened, and stays until it is written) or *proposed* (journal_propose: it is to
- * happen if it can be written; with a batch that fails, or is recalled, it is forgotten).
+ * One batch is outstanding at a time, which gives group commit. A failed write, for example on a
+ * full disk, does not corrupt the segment, because it is truncated to its last good frame before
+ * the next write. While writes fail, the buffer grows up to buffer_bytes_max, and then
+ * journal_append() returns ERR_LIMIT. Recovery needs no restart.
  *
- * Folding: when a snapshot is about to be made, the owner calls journal_rotate(): later records go to a new segment, whose
- * number it returns. Once the snapshot is durable, journal_drop() removes the segments before that number (disk thread).
+ * There are two kinds of records. An appended record describes a change that has already happened;
+ * it is retried, in order and before newer records, until it is written. A proposed record
+ * describes a change that depends on the write; it is discarded if its batch fails or is cancelled.
  *
- * Start: journal_open() replays every frame before a tear in segment order and cuts a torn segment off there. What is behind
- * a tear is lost and counted, as is a single damaged frame, which is no tear; replay goes on with the next segment. New records always
- * start a new segment. */
+ * Before a snapshot, the owner calls journal_rotate() to start a new segment. Once the snapshot is
+ * durable, journal_drop() removes the earlier segments.
+ *
+ * journal_open() replays the segments in order. It skips a single corrupt frame if a valid one
+ * follows. Otherwise it truncates the segment there and continues with the next segment. Lost bytes
+ * are counted. New records always go to a new segment. */
 #ifndef TOCSIN_CLUSTER_JOURNAL_JOURNAL_H
 #define TOCSIN_CLUSTER_JOURNAL_JOURNAL_H
 
@@ -44,72 +46,91 @@
 struct journal;
 
 struct journal_options {
-    size_t buffer_bytes_max;    /* unwritten bytes; 0: 256 MiB */
-    uint64_t segment_bytes_max; /* a new segment past this; 0: 64 MiB */
+    size_t buffer_bytes_max;    /* The limit for unwritten bytes, or 0 for 256 MiB. */
+    uint64_t segment_bytes_max; /* The size at which a new segment starts, or 0 for 64 MiB. */
 };
 
-struct journal_stats { /* of the replay */
+struct journal_stats { /* Statistics of the replay. */
     uint64_t segments, records, bytes;
-    uint64_t lost_bytes; /* behind tears */
+    uint64_t lost_bytes; /* Bytes in corrupt frames and in truncated tails. */
 };
 
-/* A record of the replay; the payload is valid during the call only. False with err set stops the replay and fails the
- * open. */
+/* Receives one replayed record. The payload is valid only during the call. Returning false with err
+ * set stops the replay and fails journal_open(). */
 typedef bool journal_replay(void *arg, uint8_t type, struct str payload, struct err *err);
 
-/* Opens or creates the journal in `dir`, which must exist, and replays it. fs and dir's bytes: dir is copied. Before the
- * threads start. Errors: ERR_IO, and what replay returns. *stats is filled in any case. */
+/* Opens or creates the journal in dir, which must exist, and replays it. dir is copied, fs is
+ * borrowed, and options may be NULL. Call it before the threads start. It fails with a file system
+ * error or the error from replay. *stats is filled in either case. */
 MUST_CHECK bool journal_open(struct journal **j, struct fs *fs, struct str dir,
                              const struct journal_options *options, journal_replay *replay,
                              void *arg, struct journal_stats *stats, struct err *err);
-/* Closes the file; what is buffered is not written. No batch may be under way. NULL is fine. */
+
+/* Closes and frees the journal, which may be NULL. Buffered records are discarded. No batch may be
+ * outstanding. */
 void journal_close(struct journal *j);
 
 /* Owner thread */
 
-/* Buffers a record; *ticket (may be NULL) rises with every record. ERR_LIMIT: buffer full or record too long. */
+/* Buffers a record. If ticket is not NULL, it receives the record's sequence number. Fails with
+ * ERR_LIMIT if the buffer is full or the record is too large. */
 MUST_CHECK bool journal_append(struct journal *j, uint8_t type, struct str payload,
                                uint64_t *ticket, struct err *err);
-/* The same for a record that is refused if it cannot be written with the next batch. */
+
+/* Like journal_append(), but the record is discarded if its batch is not written. */
 MUST_CHECK bool journal_propose(struct journal *j, uint8_t type, struct str payload,
                                 uint64_t *ticket, struct err *err);
-/* Forgets what was proposed and not taken yet. */
+
+/* Discards the proposed records that are not yet part of a batch. */
 void journal_withdraw(struct journal *j);
-/* New records go to a new segment from here on; returns its number. What is buffered before still goes to the old one. If
- * the current segment has no record yet it stays. */
+
+/* Directs later records to a new segment and returns its number. Records that are already buffered
+ * still go to the old one. An empty current segment is reused. */
 uint64_t journal_rotate(struct journal *j);
-size_t journal_buffered_bytes(
-    const struct journal *j); /* not yet taken, or taken and not yet done */
+
+/* Returns the number of unwritten bytes, including those of the outstanding batch. */
+size_t journal_buffered_bytes(const struct journal *j);
 uint64_t journal_last_ticket(const struct journal *j);
 
 struct journal_batch {
     struct journal *j;
-    struct buf bytes; /* frames: what was noted, then what was proposed */
-    size_t noted_bytes;
-    atomic_int fate;  /* whoever is first, journal_write() or journal_recall(), decides */
-    uint64_t segment; /* they go to */
-    uint64_t last;    /* ticket of the last record in it */
-    bool written;     /* by journal_write */
+
+    /* The frames of the appended records, followed by those of the proposed records. */
+    struct buf bytes;
+    size_t appended_bytes;
+    atomic_int outcome; /* Decided by journal_write() or journal_cancel(), whichever comes first. */
+    uint64_t segment;   /* The segment to write to. */
+    uint64_t last;      /* The ticket of the last record. */
+    bool written;       /* Set by journal_write() on success. */
 };
-/* Everything that is buffered for one segment; false if there is nothing or a batch is under way. */
-bool journal_take(struct journal *j, struct journal_batch *batch);
-/* While the batch is under way: it shall not be written any more. True: journal_write() fails, and nothing of it will be
- * replayed. False: it is written already. */
-MUST_CHECK bool journal_recall(struct journal_batch *batch);
-/* Gives the batch back. If it was written, its buffer is reused and the tickets up to batch->last are on file; if not, what
- * was noted is the first to be taken again, and what was proposed is forgotten. */
+
+/* Moves the buffered records of the oldest segment into *batch. Returns false if there are none or
+ * a batch is outstanding. */
+bool journal_next_batch(struct journal *j, struct journal_batch *batch);
+
+/* Cancels the outstanding batch. Returns true if journal_write() will fail and none of the batch
+ * will be replayed, or false if it has already been written. */
+MUST_CHECK bool journal_cancel(struct journal_batch *batch);
+
+/* Returns the batch to the journal. If it was written, all tickets up to batch->last are in the
+ * file. Otherwise its appended records go first into the next batch, and its proposed records are
+ * discarded. */
 void journal_done(struct journal *j, struct journal_batch *batch);
 
 /* Disk thread */
 
-/* Appends the batch to its segment, opening it if need be, and with `sync` waits until it is on the disk. On failure the
- * batch is unwritten and nothing of it will be replayed: the segment is cut back at once, or before the next write. */
+/* Appends the batch to its segment, opening the file if necessary, and syncs it if sync is set. On
+ * failure, none of the batch will be replayed: the segment is truncated at once or before the next
+ * write. */
 MUST_CHECK bool journal_write(struct journal *j, struct journal_batch *batch, bool sync,
                               struct err *err);
-/* Syncs what earlier batches wrote without. As with fsync(2), what a failed sync lost is not known. */
+
+/* Syncs the batches that were written without sync. As with fsync(2), a failure does not reveal
+ * which data was lost. */
 MUST_CHECK bool journal_sync(struct journal *j, struct err *err);
-/* Removes segments with numbers below `segment`, and writes no more to them: a batch for one of them counts as written. A
- * failure leaves files for the next call. */
+
+/* Removes the segments with numbers below `segment`. A later batch of appended records for one of
+ * them counts as written. Files that remain after a failure are removed by the next call. */
 MUST_CHECK bool journal_drop(struct journal *j, uint64_t segment, struct err *err);
 
 #endif

@@ -1,4 +1,9 @@
-/* The server's entry: the command line, the log, then app. */
+/* The entry point of the tocsin executable. It parses the command line, configures logging, and
+ * runs the server or one of the Thanos roles.
+ *
+ * The name under which the executable is invoked changes its behaviour. As alertmanager or
+ * prometheus it uses the defaults of that program. As tocsinctl, amtool or promtool it runs the
+ * command-line client. */
 #include "base/fs.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -21,7 +26,7 @@ static int usage_error(const struct err *err)
     return 1;
 }
 
-static const char essay[] =
+static const char description[] =
     "Highly available alerting server, compatible with Alertmanager and Prometheus.\n\n"
     "The configuration file selects the components that run. The sections of alertmanager.yml "
     "start the Alertmanager "
@@ -30,28 +35,31 @@ static const char essay[] =
     "which scrapes targets, stores samples and evaluates rules. One file may contain both, or "
     "--config.file may be repeated.\n";
 
-/* Called by the name of a program that it stands in for, it has that one's defaults and says that one's version. */
-static const struct stand_in {
+/* The servers that tocsin can replace. When invoked under one of these names, tocsin uses that
+ * program's default configuration file and reports its version. */
+static const struct alias {
     const char *name;
     struct str config_file;
     const char *version;
-    bool stores; /* it has a store whatever its file says */
-} stand_ins[] = {
+    bool opens_tsdb; /* The TSDB is opened regardless of the configuration file. */
+} aliases[] = {
     { "alertmanager", STR_INIT("alertmanager.yml"), VERSION_OF_ALERTMANAGER, false },
     { "prometheus", STR_INIT("prometheus.yml"), VERSION_OF_PROMETHEUS, true },
 };
 
-static const struct stand_in *called_as(const char *path)
+/* Returns the alias that the last element of path names, or NULL. */
+static const struct alias *find_alias(const char *path)
 {
     struct str name = fs_name_of(str_c(path));
-    for (size_t i = 0; i < ARRAY_LEN(stand_ins); i++)
-        if (str_eq(name, str_c(stand_ins[i].name)))
-            return &stand_ins[i];
+    for (size_t i = 0; i < ARRAY_LEN(aliases); i++)
+        if (str_eq(name, str_c(aliases[i].name)))
+            return &aliases[i];
     return NULL;
 }
 
-/* What a service or an image sets: an argument that says otherwise wins, as none can be given twice. */
-static bool default_of_service(void *arg, struct str flag, struct str *value)
+/* Reads the default of a flag from the environment. Service units and container images use these
+ * variables because a flag cannot be repeated, so users could not override a preset argument. */
+static bool default_from_environment(void *arg, struct str flag, struct str *value)
 {
     (void)arg;
     const char *variable = str_eq(flag, STR("config.file"))         ? "TOCSIN_CONFIG_FILE"
@@ -59,6 +67,7 @@ static bool default_of_service(void *arg, struct str flag, struct str *value)
                            : str_eq(flag, STR("storage.tsdb.path")) ? "TOCSIN_STORAGE_TSDB_PATH"
                            : str_eq(flag, STR("sandbox"))           ? "TOCSIN_SANDBOX"
                                                                     : NULL;
+
     const char *text = variable ? getenv(variable) : NULL;
     if (text)
         *value = str_c(text);
@@ -68,8 +77,9 @@ static bool default_of_service(void *arg, struct str flag, struct str *value)
 static int show_help(const struct command_line *cl)
 {
     struct buf out = { 0 }, about = { 0 };
-    buf_c(&about, essay);
+    buf_c(&about, description);
     buf_c(&about, "\nThese subcommands replace Thanos components. Each has its own --help:\n\n");
+
     roles_write(&about);
     command_line_help(cl, "tocsin", about.p, &out);
     fwrite(out.p, 1, out.n, stdout);
@@ -78,29 +88,33 @@ static int show_help(const struct command_line *cl)
     return 0;
 }
 
-/* An agent and a server have flags that the other one does not know. False, and said, if one is given. */
-static bool mode_fits(const struct command_line *cl, bool agent)
+/* Checks that no server-only flag is given in agent mode, and no agent-only flag in server mode.
+ * Otherwise, prints the offending flags and returns false. */
+static bool check_mode_flags(const struct command_line *cl, bool agent)
 {
     static const char *const server[] = { "storage.tsdb.", "storage.remote.read-", "web.search.",
                                           "rules.",        "alertmanager.",        "query." };
-    struct buf wrong = { 0 };
+
+    struct buf offending = { 0 };
     for (size_t i = 0; i < tocsin_command.flags_count; i++) {
         struct str name = str_c(tocsin_command.flags[i].name);
-        bool of_agent = str_starts(name, STR("storage.agent.")), of_server = false;
+        bool agent_only = str_starts(name, STR("storage.agent.")), server_only = false;
         for (size_t k = 0; k < ARRAY_LEN(server); k++)
-            of_server = of_server || str_starts(name, str_c(server[k]));
-        if ((agent ? of_server : of_agent) && command_line_given(cl, name))
-            buf_printf(&wrong, "%s\"--%.*s\"", wrong.n ? " " : "", STR_ARG(name));
+            server_only = server_only || str_starts(name, str_c(server[k]));
+        if ((agent ? server_only : agent_only) && command_line_given(cl, name))
+            buf_printf(&offending, "%s\"--%.*s\"", offending.n ? " " : "", STR_ARG(name));
     }
-    bool ok = wrong.n == 0;
+
+    bool ok = offending.n == 0;
     if (!ok)
         fprintf(stderr, "The following flag(s) can %s be used in agent mode: [%.*s]",
-                agent ? "not" : "only", STR_ARG(buf_view(&wrong)));
-    buf_deinit(&wrong);
+                agent ? "not" : "only", STR_ARG(buf_view(&offending)));
+    buf_deinit(&offending);
     return ok;
 }
 
-static void become_agent(struct options *o)
+/* Applies the --storage.agent.* flags to the TSDB options. */
+static void apply_agent_options(struct options *o)
 {
     o->tsdb_path = o->agent_path;
     o->tsdb_path_given = true;
@@ -115,19 +129,26 @@ int main(int argc, char **argv)
     struct arena arena;
     struct options options = { 0 };
     struct err err = { 0 };
-    if (argc > 0 && ctl_name(argv[0])) /* the image has this program alone, under every name */
+
+    /* The container image has only this executable, with a link for each client name. */
+    if (argc > 0 && ctl_name(argv[0]))
         return ctl_main(argc, argv, TOCSIN_COMMIT);
-    service_begin();
+
+    systemd_process_init();
     mem_return_large();
     signals_block();
     if (!str_eq(str_c(getenv("TOCSIN_CORE_DUMPS")), STR("true")))
         crash_forbid_dumps();
+
     arena_init(&arena, ARENA_NO_LIMIT);
-    struct command_line cl = { .arena = &arena, .values = &options, .source = default_of_service };
-    const struct stand_in *as = called_as(argc > 0 ? argv[0] : "");
+    struct command_line cl = { .arena = &arena,
+                               .values = &options,
+                               .source = default_from_environment };
+    const struct alias *alias = find_alias(argc > 0 ? argv[0] : "");
     int code;
     const bool expanded = command_line_expand(&arena, &argc, &argv, &err);
     const struct role *role = expanded ? role_find(&arena, argc, argv) : NULL;
+
     if (role) {
         code = role_main(role, &arena, argc, argv);
     } else if (!expanded || !command_line_parse(&cl, &tocsin_command, argc, argv, &err)) {
@@ -136,27 +157,30 @@ int main(int argc, char **argv)
         code = show_help(&cl);
     } else if (cl.version) {
         struct buf out = { 0 };
-        if (as) /* who parses this wants the number of what he has put in place */
-            buf_printf(&out, "%s, version %s (branch: HEAD, revision: %s)\n", as->name, as->version,
-                       TOCSIN_COMMIT);
+        if (alias) /* Scripts parse this line and expect the version of the replaced program. */
+            buf_printf(&out, "%s, version %s (branch: HEAD, revision: %s)\n", alias->name,
+                       alias->version, TOCSIN_COMMIT);
         app_version_block(&out, STR("tocsin"), TOCSIN_COMMIT);
         fwrite(out.p, 1, out.n, stdout);
         buf_deinit(&out);
         code = 0;
-    } else if (!mode_fits(&cl, options.agent)) {
+    } else if (!check_mode_flags(&cl, options.agent)) {
         code = 3;
     } else {
         options.tsdb_path_given =
-            command_line_given(&cl, STR("storage.tsdb.path")) || (as && as->stores);
+            command_line_given(&cl, STR("storage.tsdb.path")) || (alias && alias->opens_tsdb);
         options.storage_path_on_command_line = command_line_given(&cl, STR("storage.path"));
         options.tsdb_path_on_command_line = command_line_given(&cl, STR("storage.tsdb.path"));
+
         if (options.agent)
-            become_agent(&options);
-        if (as && !command_line_given(&cl, STR("config.file")) && !getenv("TOCSIN_CONFIG_FILE"))
-            options.config_files = (struct str_list){ &as->config_file, 1 };
-        begin_log(&cl, options.log_level, options.log_format);
+            apply_agent_options(&options);
+        if (alias && !command_line_given(&cl, STR("config.file")) && !getenv("TOCSIN_CONFIG_FILE"))
+            options.config_files = (struct str_list){ &alias->config_file, 1 };
+
+        setup_logging(&cl, options.log_level, options.log_format);
         code = app_run(&options, TOCSIN_COMMIT);
     }
+
     arena_deinit(&arena);
     return code;
 }

@@ -1,4 +1,5 @@
-/* Roles, a row each. */
+/* Selects and starts a role. The command line is parsed twice: first with the flags that all roles
+ * share, to find the name of the role, and then with that role's own flags. */
 #include "cmd/tocsin/roles.h"
 
 #include "base/log.h"
@@ -12,26 +13,30 @@ static const struct role *const roles[] = {
     &compact_role, &sidecar_role, &store_role, &query_role, &rule_role,
 };
 
-struct first_options {
+struct shared_options {
     struct role_options o;
 };
 
 const struct role *role_find(struct arena *a, int argc, char **argv)
 {
-    static const struct flag shared[] = { ROLE_FLAGS(struct first_options, o) };
-    struct command words[ARRAY_LEN(roles)];
-    struct err ignored = { 0 }; /* reading ends at the first flag of the role's own */
+    static const struct flag shared[] = { ROLE_FLAGS(struct shared_options, o) };
+    struct command subcommands[ARRAY_LEN(roles)];
+
+    /* Parsing fails at the first role-specific flag. By then the name has been read. */
+    struct err ignored = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(roles); i++)
-        words[i] = (struct command){ .name = roles[i]->name };
+        subcommands[i] = (struct command){ .name = roles[i]->name };
+
     const struct command program = { .flags = shared,
                                      .flags_count = ARRAY_LEN(shared),
-                                     .commands = words,
-                                     .commands_count = ARRAY_LEN(words) };
-    struct command_line cl = { .arena = a, .values = ARENA_NEW(a, struct first_options) };
+                                     .commands = subcommands,
+                                     .commands_count = ARRAY_LEN(subcommands) };
+
+    struct command_line cl = { .arena = a, .values = ARENA_NEW(a, struct shared_options) };
     if (command_line_parse(&cl, &program, argc, argv, &ignored) && cl.nothing_named)
         return NULL;
     for (size_t i = 0; i < ARRAY_LEN(roles); i++)
-        if (cl.path[1] == &words[i])
+        if (cl.path[1] == &subcommands[i])
             return roles[i];
     return NULL;
 }
@@ -43,15 +48,17 @@ void roles_write(struct buf *out)
                    STR_ARG(help_summary(roles[i]->help)));
 }
 
-void begin_log(const struct command_line *cl, struct str level_name, struct str format_name)
+void setup_logging(const struct command_line *cl, struct str level_name, struct str format_name)
 {
     enum log_level level;
-    enum log_format format = LOG_LOGFMT; /* journald reads that, too */
+    enum log_format format = LOG_LOGFMT; /* The journald format is also written as logfmt. */
     bool ok = log_level_parse(level_name, &level) &&
               (str_eq(format_name, STR("journald")) || log_format_parse(format_name, &format));
-    ASSERT(ok); /* the flags are enumerations */
+    ASSERT(ok); /* The flag parser accepts only valid names. */
+
     clock_install_log();
     log_configure(level, format);
+
     for (const struct flag *f = cl->path[0]->flags;
          f < cl->path[0]->flags + cl->path[0]->flags_count; f++)
         if (f->inactive && command_line_given(cl, str_c(f->name)))
@@ -64,17 +71,18 @@ int role_main(const struct role *role, struct arena *a, int argc, char **argv)
     struct buf out = { 0 };
     int code = 0;
     struct str name = arena_printf(a, "tocsin %s", role->name);
-    const struct command word = { .name = role->name };
+    const struct command subcommand = { .name = role->name };
     const struct command program = { .flags = role->flags->flags,
                                      .flags_count = role->flags->flags_count,
-                                     .commands = &word,
+                                     .commands = &subcommand,
                                      .commands_count = 1 };
+
     struct command_line cl = { .arena = a, .values = arena_alloc(a, role->options_bytes) };
     if (!command_line_parse(&cl, &program, argc, argv, &err)) {
         fprintf(stderr, "%s: error: %s, try --help\n", name.p, err.text);
         code = 1;
     } else if (cl.help || cl.help_long || cl.help_man) {
-        cl.path[0] = role->flags; /* as a program of its own */
+        cl.path[0] = role->flags; /* Print the help as if the role were a separate program. */
         cl.depth = cl.named_depth = 1;
         command_line_help(&cl, name.p, role->help, &out);
     } else if (cl.version) {
@@ -82,9 +90,10 @@ int role_main(const struct role *role, struct arena *a, int argc, char **argv)
     } else {
         const struct role_options *o = cl.values;
         log_as_go_kit();
-        begin_log(&cl, o->log_level, o->log_format);
+        setup_logging(&cl, o->log_level, o->log_format);
         code = role->run(&cl);
     }
+
     fwrite(buf_view(&out).p, 1, out.n, stdout);
     buf_deinit(&out);
     return code;

@@ -1,18 +1,23 @@
-/* The first word of the command line: Thanos's roles in this program. `tocsin` without one is the server. */
+/* The subcommands of the tocsin executable. Each one runs a role that replaces a Thanos component.
+ * Without a subcommand, tocsin runs the server. These functions run on the main thread. */
 #ifndef TOCSIN_CMD_TOCSIN_ROLES_H
 #define TOCSIN_CMD_TOCSIN_ROLES_H
 
 #include "base/str.h"
 #include "server/thanos/role.h"
 
-/* The one that argv names, behind flags that all of them have if any. NULL: none. */
+/* Returns the role that argv names, or NULL if it names none. Flags that all roles accept may
+ * precede the name. Parsing allocates from the arena. */
 const struct role *role_find(struct arena *a, int argc, char **argv);
-/* Parses argv, in which it was found, and runs it; the exit code. */
+
+/* Parses argv, in which role_find() found the role, and runs the role. Returns the exit code. */
 int role_main(const struct role *role, struct arena *a, int argc, char **argv);
-/* For the help of the program: a line each. */
+
+/* Appends one line with the name and summary of each role, for --help. */
 void roles_write(struct buf *out);
 
-/* Of a role or the server, by its flags. Those that were given and have no effect are told. */
-void begin_log(const struct command_line *cl, struct str level_name, struct str format_name);
+/* Configures logging for a role or the server, and logs a warning for each flag that was given but
+ * has no effect. The level and format must have been validated by the flag parser. */
+void setup_logging(const struct command_line *cl, struct str level_name, struct str format_name);
 
 #endif

@@ -1,4 +1,6 @@
-/* amtool alert: query and add. */
+/* The subcommands `alert query` and `alert add`, and the alert tables that other subcommands also
+ * print. A pipe receives amtool's layout. A terminal receives a table that fits its width and shows
+ * the labels that distinguish alerts with the same name. */
 #include "cmd/tocsinctl/alerts_int.h"
 
 #include "base/mem.h"
@@ -6,9 +8,9 @@
 #include "base/utf8.h"
 #include "model/labels.h"
 
-#define FINGERPRINT_SHOWN 8   /* enough for --alert to find one among some thousands */
-#define COMPARED_MAX      500 /* alerts whose labels are compared, each with each */
-#define SHARED_BYTES_MIN  6   /* fewer are not worth leaving out */
+#define FINGERPRINT_SHOWN 8   /* Enough for --alert to select one of thousands of alerts. */
+#define COMPARED_MAX      500 /* Comparing labels takes quadratic time in the number of alerts. */
+#define SHARED_BYTES_MIN  6   /* A shorter common prefix is not abbreviated. */
 
 static bool read_alert(struct ctl *c, struct json_reader *r, struct shown_alert *a)
 {
@@ -32,6 +34,7 @@ bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out, size_
     size_t capacity = 0;
     *out = NULL;
     *count = 0;
+
     json_reader_init(&r, body, c->arena);
     for (jr_array(&r); jr_element(&r); ++*count) {
         ARENA_RESERVE(c->arena, *out, capacity, *count + 1);
@@ -55,6 +58,7 @@ struct str alerts_map_text(struct arena *a, struct labels ls)
         parts[i] = arena_concat(
             a, (struct str[]){ ls.v[i].name, STR("=\""), ls.v[i].value, STR("\"") }, 4);
     str_sort(parts, ls.n);
+
     struct buf out = { 0 };
     for (size_t i = 0; i < ls.n; i++) {
         buf_c(&out, i ? " " : "");
@@ -75,20 +79,25 @@ static void print_simple(struct ctl *c, const struct shown_alert *v, size_t n)
 {
     struct ctl_table t;
     ctl_table_init(&t, c->arena, 4);
-    static const struct str heads[] = { STR_INIT("Alertname"), STR_INIT("Starts At"),
-                                        STR_INIT("Summary"), STR_INIT("State") };
-    for (size_t i = 0; i < ARRAY_LEN(heads); i++)
-        ctl_table_cell(&t, heads[i]);
+    static const struct str headings[] = { STR_INIT("Alertname"), STR_INIT("Starts At"),
+                                           STR_INIT("Summary"), STR_INIT("State") };
+
+    for (size_t i = 0; i < ARRAY_LEN(headings); i++)
+        ctl_table_cell(&t, headings[i]);
+
     for (size_t i = 0; i < n; i++) {
         ctl_table_cell(&t, alerts_map_value(v[i].labels, STR("alertname")));
         ctl_table_date(c, &t, &v[i].starts_at);
         ctl_table_cell(&t, alerts_map_value(v[i].annotations, STR("summary")));
         ctl_table_cell(&t, v[i].state);
     }
+
     ctl_table_write(&t, &c->out);
 }
 
-/* Do all alerts of this name have this label with this value? If not, *shared is how many bytes all of their values begin with. */
+/* Returns whether all alerts with this name have the label with the same value. Sets *shared to the
+ * length of the common prefix of their values. Returns false with a prefix of 0 if there are more
+ * than COMPARED_MAX alerts. */
 static bool is_common(const struct shown_alert *v, size_t n, struct str alertname,
                       const struct label *l, size_t *shared)
 {
@@ -107,8 +116,9 @@ static bool is_common(const struct shown_alert *v, size_t n, struct str alertnam
     return common;
 }
 
-/* Pods and hosts differ at the end of long names: the words of the first `shared` bytes give way. */
-static void write_value_end(struct buf *out, struct str value, size_t shared)
+/* Appends a value with an ellipsis in place of the whole words in its first `shared` bytes. Long
+ * pod and host names usually differ only at the end. */
+static void write_abbreviated(struct buf *out, struct str value, size_t shared)
 {
     while (shared && str_find_byte(STR("-_./: "), value.p[shared - 1]) == STR_NPOS)
         shared--;
@@ -119,69 +129,80 @@ static void write_value_end(struct buf *out, struct str value, size_t shared)
     buf_str(out, value);
 }
 
-enum room { ROOM_AMPLE, ROOM_TIGHT };
+enum layout { LAYOUT_WIDE, LAYOUT_NARROW };
 
-/* The labels but for the name: first those that tell the alert from others of its name, since the end may be cut off. Returns how many
- * runes these are. */
+/* Adds a cell with all labels except alertname. The labels that distinguish the alert from others
+ * with its name come first, because the cell may be truncated. Returns the number of characters
+ * that those labels need. */
 static size_t labels_cell(struct ctl_table *t, const struct shown_alert *v, size_t n,
-                          const struct shown_alert *a, enum room room)
+                          const struct shown_alert *a, enum layout layout)
 {
-    struct buf telling = { 0 }, rest = { 0 };
+    struct buf distinct = { 0 }, rest = { 0 };
     struct str name = alerts_map_value(a->labels, STR("alertname"));
+
     for (size_t i = 0, shared; i < a->labels.n; i++) {
         const struct label *l = &a->labels.v[i];
         if (str_eq(l->name, STR("alertname")))
             continue;
-        struct buf *to = is_common(v, n, name, l, &shared) ? &rest : &telling;
+        struct buf *to = is_common(v, n, name, l, &shared) ? &rest : &distinct;
         buf_printf(to, "%s%.*s=", to->n ? " " : "", STR_ARG(l->name));
-        write_value_end(to, l->value, to == &telling && room == ROOM_TIGHT ? shared : 0);
+        write_abbreviated(to, l->value, to == &distinct && layout == LAYOUT_NARROW ? shared : 0);
     }
-    size_t runes = utf8_count(buf_view(&telling)) + (telling.n && rest.n);
-    buf_printf(&telling, "%s%.*s", telling.n && rest.n ? " " : "", STR_ARG(buf_view(&rest)));
-    ctl_table_take(t, &telling);
+
+    size_t runes = utf8_count(buf_view(&distinct)) + (distinct.n && rest.n);
+    buf_printf(&distinct, "%s%.*s", distinct.n && rest.n ? " " : "", STR_ARG(buf_view(&rest)));
+    ctl_table_take(t, &distinct);
     buf_deinit(&rest);
     return runes;
 }
 
-/* On a terminal: no two alerts look alike, and a line is a line. Where there is no room for both, the summary gives way to the labels. */
-static void print_for_people(struct ctl *c, const struct shown_alert *v, size_t n, enum room room)
+/* Prints the table for a terminal, with one line per alert. If the distinguishing labels do not
+ * fit, prints the narrow layout, which omits the summary and abbreviates values. */
+static void print_for_terminal(struct ctl *c, const struct shown_alert *v, size_t n,
+                               enum layout layout)
 {
-    static const struct str heads[] = { STR_INIT("Alertname"), STR_INIT("Alert"),
-                                        STR_INIT("State"),     STR_INIT("Starts At"),
-                                        STR_INIT("Labels"),    STR_INIT("Summary") };
+    static const struct str headings[] = { STR_INIT("Alertname"), STR_INIT("Alert"),
+                                           STR_INIT("State"),     STR_INIT("Starts At"),
+                                           STR_INIT("Labels"),    STR_INIT("Summary") };
     enum { LABELS_COLUMN = 4 };
+
     struct ctl_table t;
-    size_t *telling = arena_alloc_array(c->arena, n, sizeof *telling);
-    ctl_table_init(&t, c->arena, room == ROOM_AMPLE ? ARRAY_LEN(heads) : LABELS_COLUMN + 1);
+    size_t *distinct = arena_alloc_array(c->arena, n, sizeof *distinct);
+    ctl_table_init(&t, c->arena, layout == LAYOUT_WIDE ? ARRAY_LEN(headings) : LABELS_COLUMN + 1);
     for (size_t i = 0; i < t.columns; i++)
-        ctl_table_cell(&t, heads[i]);
+        ctl_table_cell(&t, headings[i]);
+
     for (size_t i = 0; i < n; i++) {
         ctl_table_cell(&t, alerts_map_value(v[i].labels, STR("alertname")));
         ctl_table_cell(&t, utf8_prefix(v[i].fingerprint, FINGERPRINT_SHOWN));
         ctl_table_cell(&t, v[i].state);
         ctl_table_date(c, &t, &v[i].starts_at);
-        telling[i] = labels_cell(&t, v, n, &v[i], room);
-        if (room == ROOM_AMPLE)
+        distinct[i] = labels_cell(&t, v, n, &v[i], layout);
+        if (layout == LAYOUT_WIDE)
             ctl_table_cell(&t, alerts_map_value(v[i].annotations, STR("summary")));
     }
-    bool fits = ctl_table_fit(&t, room == ROOM_AMPLE ? LABELS_COLUMN : 0, ctl_terminal_columns(c));
+
+    bool fits =
+        ctl_table_fit(&t, layout == LAYOUT_WIDE ? LABELS_COLUMN : 0, ctl_terminal_columns(c));
     for (size_t i = 0; fits && i < n; i++)
-        fits = utf8_count(t.cells[(i + 1) * t.columns + LABELS_COLUMN]) >= telling[i];
-    if (fits || room == ROOM_TIGHT)
+        fits = utf8_count(t.cells[(i + 1) * t.columns + LABELS_COLUMN]) >= distinct[i];
+    if (fits || layout == LAYOUT_NARROW)
         ctl_table_write(&t, &c->out);
     else
-        print_for_people(c, v, n, ROOM_TIGHT);
+        print_for_terminal(c, v, n, LAYOUT_NARROW);
 }
 
 static void print_extended(struct ctl *c, const struct shown_alert *v, size_t n)
 {
     struct ctl_table t;
     ctl_table_init(&t, c->arena, 6);
-    static const struct str heads[] = { STR_INIT("Labels"),        STR_INIT("Annotations"),
-                                        STR_INIT("Starts At"),     STR_INIT("Ends At"),
-                                        STR_INIT("Generator URL"), STR_INIT("State") };
-    for (size_t i = 0; i < ARRAY_LEN(heads); i++)
-        ctl_table_cell(&t, heads[i]);
+    static const struct str headings[] = { STR_INIT("Labels"),        STR_INIT("Annotations"),
+                                           STR_INIT("Starts At"),     STR_INIT("Ends At"),
+                                           STR_INIT("Generator URL"), STR_INIT("State") };
+
+    for (size_t i = 0; i < ARRAY_LEN(headings); i++)
+        ctl_table_cell(&t, headings[i]);
+
     for (size_t i = 0; i < n; i++) {
         ctl_table_cell(&t, alerts_map_text(c->arena, v[i].labels));
         ctl_table_cell(&t, alerts_map_text(c->arena, v[i].annotations));
@@ -190,6 +211,7 @@ static void print_extended(struct ctl *c, const struct shown_alert *v, size_t n)
         ctl_table_cell(&t, v[i].generator_url);
         ctl_table_cell(&t, v[i].state);
     }
+
     ctl_table_write(&t, &c->out);
 }
 
@@ -203,7 +225,7 @@ void alerts_print_table(struct ctl *c, const struct shown_alert *v, size_t n)
     if (str_eq(c->f.output, STR("extended")))
         print_extended(c, v, n);
     else if (ctl_terminal_columns(c))
-        print_for_people(c, v, n, ROOM_AMPLE);
+        print_for_terminal(c, v, n, LAYOUT_WIDE);
     else
         print_simple(c, v, n);
 }
@@ -214,11 +236,13 @@ bool alerts_print(struct ctl *c, struct str body)
     size_t n;
     if (!alerts_read(c, body, &v, &n))
         return false;
+
     if (str_eq(c->f.output, STR("json"))) {
         buf_str(&c->out, str_trim(body));
         buf_byte(&c->out, '\n');
         return true;
     }
+
     alerts_sort(v, n);
     if (ctl_terminal_columns(c))
         alerts_explain(c, v, n);
@@ -226,7 +250,7 @@ bool alerts_print(struct ctl *c, struct str body)
     return true;
 }
 
-/* Filters go to the server as given; only the first may be a bare alert name. */
+/* The filters are sent unparsed, so the server validates them. */
 void alerts_filter_query(struct ctl *c, struct buf *q)
 {
     struct str_list texts = ctl_matcher_texts(c);
@@ -267,6 +291,7 @@ int ctl_alert_query(struct ctl *c)
         http_form_add(&q, "receiver", c->f.receiver);
     buf_printf(&q, "&silenced=%s&unprocessed=%s", c->f.silenced ? "true" : "false",
                c->f.unprocessed ? "true" : "false");
+
     struct str path = arena_str_take(c->arena, &q), body;
     if (!ctl_replicas_get(c, path, "/alerts", "getAlerts", "fingerprint", &body))
         return ctl_fail(c);
@@ -281,10 +306,12 @@ int ctl_alert_add(struct ctl *c)
         !ctl_parse_pairs(c, c->f.annotations, "annotations must be specified as key=value pairs",
                          &annotations))
         return ctl_fail(c);
+
     struct go_time start = { .t = WIRE_TIME_ZERO }, end = { .t = WIRE_TIME_ZERO };
     if ((c->f.start.n && !ctl_parse_time(c->f.start, &start, &c->err)) ||
         (c->f.end.n && !ctl_parse_time(c->f.end, &end, &c->err)))
         return ctl_fail(c);
+
     struct buf body = { 0 };
     struct json_writer w;
     json_writer_init(&w, &body);
@@ -300,8 +327,9 @@ int ctl_alert_add(struct ctl *c)
     labels_write_json(&w, labels);
     jw_object_end(&w);
     jw_array_end(&w);
-    struct str text = arena_str_take(c->arena, &body), answer;
-    return ctl_api_ok(c, "POST", STR("/alerts"), text, "/alerts", "postAlerts", &answer)
+
+    struct str text = arena_str_take(c->arena, &body), response;
+    return ctl_api_ok(c, "POST", STR("/alerts"), text, "/alerts", "postAlerts", &response)
                ? 0
                : ctl_fail(c);
 }

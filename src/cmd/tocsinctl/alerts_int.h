@@ -1,35 +1,54 @@
-/* Alerts as the API shows them, for the verbs that print or follow them. Everything lives in the arena of the command. */
+/* Reads and prints the alerts that the API returns. All results are allocated in c->arena or the
+ * given arena. */
 #ifndef TOCSIN_CMD_TOCSINCTL_ALERTS_INT_H
 #define TOCSIN_CMD_TOCSINCTL_ALERTS_INT_H
 
 #include "cmd/tocsinctl/ctl.h"
 
+/* An alert from an API response. */
 struct shown_alert {
-    struct labels labels, annotations; /* in the order of the API */
+    struct labels labels, annotations; /* In the order of the response. */
     struct go_time starts_at, ends_at;
     struct str generator_url, state, fingerprint;
+
+    /* The alert's JSON text. */
     struct str raw;
-    size_t position; /* in the answer: among alerts of one start it decides */
+    size_t position; /* The index in the response. It breaks ties when sorting. */
 };
 
+/* Parses a JSON array of alerts. The alerts may point into body. Sets c->err on failure. */
 MUST_CHECK bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out,
                             size_t *count);
-/* The same list as a query prints it, by --output; `body` is what json prints. */
+
+/* Appends the alerts in body to c->out in the format that --output selects. Fails like
+ * alerts_read(). */
 MUST_CHECK bool alerts_print(struct ctl *c, struct str body);
-void alerts_sort(struct shown_alert *v, size_t n); /* the newest last */
-/* Asks the server about the last of those that are "active". If nobody hears of one, its state becomes the reason: "muted" (by a time
- * interval), "to nobody", "failing". An Alertmanager cannot say, and nothing changes. */
+
+/* Sorts alerts by start time, oldest first. */
+void alerts_sort(struct shown_alert *v, size_t n);
+
+/* Requests the notification status of the last active alerts in v, within a limit on their number
+ * and on time. If an alert is not being notified, its state is replaced with the reason: "muted"
+ * (by a time interval), "no integration" or "failing". Errors are ignored, so nothing changes with
+ * an Alertmanager, which lacks the endpoint. */
 void alerts_explain(struct ctl *c, struct shown_alert *v, size_t n);
-/* As simple and extended print it. */
+
+/* Appends the alerts to c->out as a simple or extended table. */
 void alerts_print_table(struct ctl *c, const struct shown_alert *v, size_t n);
-/* a="b" c="d", sorted as text. */
+
+/* Formats labels as a="b" c="d", sorted as text. Values are not escaped. */
 struct str alerts_map_text(struct arena *a, struct labels ls);
-/* Of labels or annotations in any order; empty if absent. */
+
+/* Returns the value of a label or annotation, or an empty string. ls need not be sorted. */
 struct str alerts_map_value(struct labels ls, struct str name);
-/* &filter=… for each matcher; a first one that is none is the alert's name. */
+
+/* Appends a filter parameter for each text that ctl_matcher_texts() returns. */
 void alerts_filter_query(struct ctl *c, struct buf *query);
+
+/* Appends a filter parameter for each matcher. */
 void alerts_matchers_query(const struct matchers *ms, struct buf *query);
-/* Its labels, each as a matcher by equality. */
+
+/* Returns an equality matcher for each label of the alert. */
 struct matchers alerts_matchers(struct ctl *c, const struct shown_alert *a);
 
 #endif

@@ -1,4 +1,5 @@
-/* bucket ls, bucket mark: what lies in object storage, and what is to become of it. */
+/* The subcommands `bucket ls` and `bucket mark`, which list the blocks in object storage and add or
+ * remove their marks. */
 #include "cmd/tocsinctl/ctl.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
@@ -8,6 +9,7 @@
 
 #define CONFIG_BYTES_MAX ((size_t)1 << 20)
 
+/* Opens the bucket that the --objstore flags describe. Returns NULL and sets c->err on failure. */
 static struct objstore *open_bucket(struct ctl *c)
 {
     struct buf text = { 0 };
@@ -17,7 +19,7 @@ static struct objstore *open_bucket(struct ctl *c)
               fs_read_file(fs_posix(), c->f.bucket_config_file, CONFIG_BYTES_MAX, &text, &c->err);
     if (ok && text.n == 0)
         ok = err_set(&c->err, ERR_INVALID,
-                     "either --objstore.config or --objstore.config-file is needed");
+                     "either --objstore.config or --objstore.config-file is required");
     if (ok)
         o = objstore_open(buf_view(&text), env_get, fs_posix(), STR("tocsinctl/" TOCSIN_VERSION),
                           &c->err);
@@ -29,9 +31,9 @@ static struct objstore *open_bucket(struct ctl *c)
 
 static const char *const state_names[] = {
     [BLOCK_UNREAD] = "unread",
-    [BLOCK_WHOLE] = "whole",
+    [BLOCK_COMPLETE] = "complete",
     [BLOCK_PARTIAL] = "partial",
-    [BLOCK_BROKEN] = "broken",
+    [BLOCK_BROKEN] = "corrupt",
 };
 static const char *const mark_names[BLOCK_MARKS] = {
     [MARK_DELETION] = "deletion",
@@ -55,38 +57,40 @@ static struct str time_text(struct arena *a, int64_t ms)
     return arena_str_take(a, &b);
 }
 
-static void row(struct ctl *c, struct ctl_table *t, const struct bucket_block *b)
+/* Adds the table row of a block. An incomplete block shows its state in place of its start time. */
+static void add_block_row(struct ctl *c, struct ctl_table *t, const struct bucket_block *b)
 {
     static const char *const resolutions[] = { "raw", "5m", "1h" };
     struct buf labels = { 0 };
-    bool whole = b->state == BLOCK_WHOLE;
+    bool complete = b->state == BLOCK_COMPLETE;
     int64_t r = b->thanos.resolution_ms;
     labels_write(&labels, b->thanos.labels);
+
     ctl_table_cell(t, ulid_str(&b->ulid));
-    ctl_table_cell(t, whole ? time_text(c->arena, b->meta.mint) : str_c(state_names[b->state]));
-    ctl_table_cell(t, whole ? time_text(c->arena, b->meta.maxt) : STR_EMPTY);
-    ctl_table_cell(t, whole ? str_c(resolutions[r == RESOLUTION_RAW  ? 0
-                                                : r == RESOLUTION_5M ? 1
-                                                                     : 2])
-                            : STR_EMPTY);
+    ctl_table_cell(t, complete ? time_text(c->arena, b->meta.mint) : str_c(state_names[b->state]));
+    ctl_table_cell(t, complete ? time_text(c->arena, b->meta.maxt) : STR_EMPTY);
+    ctl_table_cell(t, complete ? str_c(resolutions[r == RESOLUTION_RAW  ? 0
+                                                   : r == RESOLUTION_5M ? 1
+                                                                        : 2])
+                               : STR_EMPTY);
     ctl_table_cell(t, arena_printf(c->arena, "%llu", (unsigned long long)b->meta.stats.series));
     ctl_table_cell(t, arena_printf(c->arena, "%llu", (unsigned long long)b->meta.stats.samples));
     ctl_table_cell(t, arena_printf(c->arena, "%.1f MiB", (double)b->size_bytes / (1 << 20)));
-    ctl_table_cell(t, whole ? buf_view(&labels) : STR_EMPTY);
+    ctl_table_cell(t, complete ? buf_view(&labels) : STR_EMPTY);
     ctl_table_cell(t, marks_text(c->arena, b));
     buf_deinit(&labels);
 }
 
 static void print_table(struct ctl *c, const struct bucket_blocks *all)
 {
-    static const char *const heads[] = { "Block",   "From", "Until",  "Resolution", "Series",
-                                         "Samples", "Size", "Labels", "Marks" };
+    static const char *const headings[] = { "Block",   "From", "Until",  "Resolution", "Series",
+                                            "Samples", "Size", "Labels", "Marks" };
     struct ctl_table t;
-    ctl_table_init(&t, c->arena, ARRAY_LEN(heads));
-    for (size_t i = 0; i < ARRAY_LEN(heads); i++)
-        ctl_table_cell(&t, str_c(heads[i]));
+    ctl_table_init(&t, c->arena, ARRAY_LEN(headings));
+    for (size_t i = 0; i < ARRAY_LEN(headings); i++)
+        ctl_table_cell(&t, str_c(headings[i]));
     for (size_t i = 0; i < all->n; i++)
-        row(c, &t, all->v[i]);
+        add_block_row(c, &t, all->v[i]);
     ctl_table_write(&t, &c->out);
 }
 
@@ -108,6 +112,7 @@ static void print_json(struct ctl *c, const struct bucket_blocks *all)
             { STR("samples"), (int64_t)b->meta.stats.samples },
             { STR("bytes"), (int64_t)b->size_bytes },
         };
+
         jw_object(&w);
         jw_kv(&w, STR("ulid"), ulid_str(&b->ulid));
         jw_kv(&w, STR("state"), str_c(state_names[b->state]));
@@ -123,6 +128,7 @@ static void print_json(struct ctl *c, const struct bucket_blocks *all)
         jw_array_end(&w);
         jw_object_end(&w);
     }
+
     jw_array_end(&w);
     buf_byte(&c->out, '\n');
 }
@@ -133,11 +139,13 @@ int ctl_bucket_ls(struct ctl *c)
     struct objstore *o = open_bucket(c);
     if (!o)
         return ctl_fail(c);
+
     bool ok = bucket_blocks_sync(&all, objstore_bucket(o), NULL, NULL, &c->err);
     if (ok && str_eq(c->f.output, STR("json")))
         print_json(c, &all);
     else if (ok)
         print_table(c, &all);
+
     bucket_blocks_deinit(&all);
     objstore_free(o);
     return ok ? 0 : ctl_fail(c);
@@ -145,27 +153,31 @@ int ctl_bucket_ls(struct ctl *c)
 
 /* ---- mark ---- */
 
+/* Adds or removes the mark of one block and prints the result. */
 static bool mark_one(struct ctl *c, struct bucket *b, struct str name, enum block_mark mark)
 {
     struct ulid u;
-    bool added, there;
+    bool added, exists;
     if (!ulid_parse(name, &u))
-        return err_set(&c->err, ERR_INVALID, "\"%.*s\" is no name of a block", STR_ARG(name));
+        return err_set(&c->err, ERR_INVALID, "\"%.*s\" is not a valid block ULID", STR_ARG(name));
+
     struct str meta = arena_printf(c->arena, "%s/meta.json", u.text);
     if (c->f.bucket_unmark) {
         if (!bucket_block_unmark(b, &u, mark, &c->err))
             return false;
-        buf_printf(&c->out, "%s: not marked any more\n", u.text);
+        buf_printf(&c->out, "%s: mark removed\n", u.text);
         return true;
     }
-    if (!bucket_exists(b, meta, &there, &c->err))
+
+    if (!bucket_exists(b, meta, &exists, &c->err))
         return false;
-    if (!there)
-        return err_set(&c->err, ERR_NOT_FOUND, "there is no block %s", u.text);
+    if (!exists)
+        return err_set(&c->err, ERR_NOT_FOUND, "block %s not found", u.text);
+
     if (!bucket_block_mark(b, &u, mark, STR("manual"), c->f.bucket_details, clock_wall_ms(), &added,
                            &c->err))
         return false;
-    buf_printf(&c->out, "%s: %s\n", u.text, added ? "marked" : "was marked before");
+    buf_printf(&c->out, "%s: %s\n", u.text, added ? "marked" : "already marked");
     return true;
 }
 
@@ -175,8 +187,10 @@ int ctl_bucket_mark(struct ctl *c)
     struct objstore *o = open_bucket(c);
     if (!o)
         return ctl_fail(c);
+
     while (mark + 1 < BLOCK_MARKS && !str_eq(c->f.bucket_marker, str_c(mark_names[mark])))
         mark++;
+
     bool ok = true;
     for (size_t i = 0; ok && i < c->f.ids.n; i++)
         ok = mark_one(c, objstore_bucket(o), c->f.ids.v[i], (enum block_mark)mark);

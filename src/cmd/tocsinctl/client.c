@@ -1,5 +1,8 @@
-/* The API as a verb sees it: requests over the edge's client on a loop of this thread, one at a time for most verbs. A whole
- * command of amtool's shares one deadline (--timeout). Errors read as those of upstream's generated client. */
+/* The HTTP client of the subcommands. It runs an event loop on the main thread while it waits for
+ * responses. Most subcommands send one request at a time.
+ *
+ * All requests of an amtool subcommand share one deadline (--timeout), whereas each promtool
+ * request has its own. API errors have the same wording as in amtool. */
 #include "cmd/tocsinctl/ctl.h"
 
 #include "base/mem.h"
@@ -17,35 +20,38 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define ANSWER_BYTES_MAX ((size_t)256 << 20)
+#define API_RESPONSE_BYTES_MAX ((size_t)256 << 20)
 
-/* A replica that does not say its status in this time is not the one to talk to, if there are others. */
+/* With several servers, one that does not return its status within this time is skipped. */
 #define STATUS_MS 3000
 
 struct server {
-    struct str base;          /* scheme://host/prefix, without a slash at the end */
-    struct str authorization; /* from the URL's user */
+    struct str base;          /* scheme://host/prefix, without a trailing slash. */
+    struct str authorization; /* The header value built from the URL's credentials. */
 };
 
 struct ctl_client {
     struct loop *loop;
     struct http_client *http;
     struct http_client_config config;
-    struct arena config_arena; /* not the verb's, which some exchange while they ask */
+
+    /* This arena is separate from c->arena, which some subcommands replace temporarily. */
+    struct arena config_arena;
     struct yaml_doc doc;
-    struct server *servers; /* those of --alertmanager.url */
+    struct server *servers; /* From --alertmanager.url. */
     size_t servers_count;
-    struct server at;      /* the one that is asked */
-    struct labels headers; /* those of --header */
+    struct server current; /* The server that receives API requests. */
+    struct labels headers; /* From --header. */
     mono_ms deadline;
 };
 
 struct pending {
-    struct ctl_request pub; /* first */
+    struct ctl_request pub; /* The part that the caller sees. */
     struct ctl *c;
     struct http_call call;
 };
 
+/* Stores the result of a request and stops the loop, so that the waiting function returns. */
 static void call_done(void *arg, const struct http_result *r)
 {
     struct pending *p = arg;
@@ -53,14 +59,15 @@ static void call_done(void *arg, const struct http_result *r)
     q->ok = r->arrived && r->err.code == ERR_NONE;
     q->done = true;
     if (q->ok) {
-        q->answer.status = r->status;
-        q->answer.body = arena_str(p->c->arena, r->body);
+        q->response.status = r->status;
+        q->response.body = arena_str(p->c->arena, r->body);
     } else {
         q->err = r->err;
     }
     loop_stop(p->c->client->loop);
 }
 
+/* Loads --http.config.file and checks its TLS settings. */
 static bool load_http_config(struct ctl *c, struct ctl_client *cl)
 {
     struct str text;
@@ -70,6 +77,7 @@ static bool load_http_config(struct ctl *c, struct ctl_client *cl)
               bind_document(&b, &http_client_config_bind, cl->doc.root, &cl->config, &c->err);
     if (ok)
         http_client_config_resolve(&cl->config, fs_dir_of(path), &cl->config_arena);
+
     if (ok && tls_check_client_config(&cl->config, fs_posix(), &c->err))
         return true;
     c->no_blank_line = true;
@@ -77,6 +85,7 @@ static bool load_http_config(struct ctl *c, struct ctl_client *cl)
                     ok ? "failed to create a new HTTP client" : "failed to load HTTP config file");
 }
 
+/* Parses one --alertmanager.url. The scheme defaults to http and the host to localhost:9093. */
 static bool read_url(struct ctl *c, struct str text, struct server *out)
 {
     struct http_url u;
@@ -86,6 +95,7 @@ static bool read_url(struct ctl *c, struct str text, struct server *out)
         text = arena_printf(c->arena, "http://%.*s", STR_ARG(text));
     if (!http_url_parse(c->arena, text, &u, &c->err))
         return false;
+
     if (u.has_user && c->f.http_config_file.n) {
         c->no_blank_line = true;
         return err_set(&c->err, ERR_INVALID,
@@ -97,17 +107,20 @@ static bool read_url(struct ctl *c, struct str text, struct server *out)
         out->authorization = arena_str_take(c->arena, &header);
         u.has_user = false;
     }
+
     if (u.host.n == 0)
         u.host = STR("localhost:9093");
     u.path = http_path_clean(c->arena, arena_printf(c->arena, "/%.*s", STR_ARG(u.path)));
     u.path.n -= u.path.n == 1;
-    u.raw_path = u.raw_query = u.fragment = u.raw_fragment =
-        STR_EMPTY; /* of an address out of a browser */
+
+    /* Drop the query and fragment, which a URL copied from a browser may have. */
+    u.raw_path = u.raw_query = u.fragment = u.raw_fragment = STR_EMPTY;
     u.force_query = false;
     out->base = http_url_text(c->arena, &u);
     return true;
 }
 
+/* Parses all server URLs, rejects duplicates, and selects the first server. */
 static bool read_urls(struct ctl *c, struct ctl_client *cl)
 {
     cl->servers = arena_alloc_array(c->arena, c->f.urls.n, sizeof *cl->servers);
@@ -122,8 +135,9 @@ static bool read_urls(struct ctl *c, struct ctl_client *cl)
                                "flag 'alertmanager.url' cannot be repeated for one server: %.*s",
                                STR_ARG(s->base));
     }
+
     cl->servers_count = c->f.urls.n;
-    cl->at = cl->servers[0];
+    cl->current = cl->servers[0];
     return true;
 }
 
@@ -135,29 +149,35 @@ static struct ctl_client *make_client(struct ctl *c)
         cl->loop,
         &(struct http_client_options){
             .user_agent = arena_printf(c->arena, "%s/" VERSION_OF_ALERTMANAGER, c->name) });
+
     arena_init(&cl->config_arena, ARENA_NO_LIMIT);
     http_client_config_init(&cl->config);
-    cl->config.proxy.proxy_from_environment =
-        c->f.http_config_file.n == 0; /* as Go's default client; a file says so itself */
+
+    /* Like Go's default client, use the proxy variables unless a file configures the client. */
+    cl->config.proxy.proxy_from_environment = c->f.http_config_file.n == 0;
+
     c->client = cl;
-    ctl_client_renew(c);
+    ctl_client_reset_deadline(c);
     return cl;
 }
 
-static struct ctl_request *begin(struct ctl *c, const char *method, struct str url, struct str body,
-                                 struct str content_type)
+/* Starts a request that times out at the client's deadline. */
+static struct ctl_request *start_request(struct ctl *c, const char *method, struct str url,
+                                         struct str body, struct str content_type)
 {
     struct ctl_client *cl = c->client;
     struct pending *p = ARENA_NEW(c->arena, struct pending);
     struct http_header *headers = arena_alloc_array(c->arena, 3 + cl->headers.n, sizeof *headers);
+
     size_t n = 0;
     headers[n++] = (struct http_header){ STR("Accept"), STR("application/json") };
     if (content_type.n)
         headers[n++] = (struct http_header){ STR("Content-Type"), content_type };
-    if (cl->at.authorization.n)
-        headers[n++] = (struct http_header){ STR("Authorization"), cl->at.authorization };
+    if (cl->current.authorization.n)
+        headers[n++] = (struct http_header){ STR("Authorization"), cl->current.authorization };
     for (size_t i = 0; i < cl->headers.n; i++)
         headers[n++] = (struct http_header){ cl->headers.v[i].name, cl->headers.v[i].value };
+
     int64_t left = cl->deadline.ms - clock_mono().ms;
     p->c = c;
     p->call = (struct http_call){ .method = str_c(method),
@@ -167,25 +187,28 @@ static struct ctl_request *begin(struct ctl *c, const char *method, struct str u
                                   .body = body,
                                   .config = &cl->config,
                                   .timeout_ms = left > 0 ? left : 1,
-                                  .response_bytes_max = ANSWER_BYTES_MAX,
+                                  .response_bytes_max = API_RESPONSE_BYTES_MAX,
                                   .done = call_done,
                                   .arg = p };
+
     http_client_send(cl->http, &p->call);
     return &p->pub;
 }
 
-static bool await(struct ctl *c, const struct ctl_request *q, struct ctl_answer *answer)
+/* Runs the loop until the request is done. Sets c->err if no response was received. */
+static bool await_response(struct ctl *c, const struct ctl_request *q,
+                           struct ctl_response *response)
 {
     while (!q->done)
         loop_run(c->client->loop);
     if (q->ok)
-        *answer = q->answer;
+        *response = q->response;
     else
         c->err = q->err;
     return q->ok;
 }
 
-/* "0.34.1" -> "0.34" */
+/* Returns the major and minor version, such as "0.34" for "0.34.1". */
 static struct str minor_version(struct str v)
 {
     size_t first = str_find_byte(v, '.');
@@ -195,43 +218,47 @@ static struct str minor_version(struct str v)
     return second == STR_NPOS ? v : str_sub(v, 0, first + 1 + second);
 }
 
-static bool get_status(struct ctl *c, struct ctl_answer *answer)
+/* Requests the status of the current server. Leaves c->err unchanged. */
+static bool get_status(struct ctl *c, struct ctl_response *response)
 {
-    struct err kept = c->err;
-    bool ok = await(c, ctl_api_begin(c, "GET", STR("/status"), STR_EMPTY), answer) &&
-              answer->status == 200;
-    c->err = kept;
+    struct err saved_err = c->err;
+    bool ok = await_response(c, ctl_api_begin(c, "GET", STR("/status"), STR_EMPTY), response) &&
+              response->status == 200;
+    c->err = saved_err;
     return ok;
 }
 
-/* Of several servers the first that answers is asked from now on; if none does, the first one's error is told by who asks it. */
-static bool choose_server(struct ctl *c, struct ctl_answer *answer)
+/* Selects the first server that returns its status. If none does, selects the first server, so that
+ * the next request reports its error. */
+static bool choose_server(struct ctl *c, struct ctl_response *response)
 {
     struct ctl_client *cl = c->client;
     if (cl->servers_count == 1)
-        return get_status(c, answer);
+        return get_status(c, response);
     for (size_t i = 0; i < cl->servers_count; i++) {
-        ctl_client_hurry(c, STATUS_MS);
-        cl->at = cl->servers[i];
-        bool ok = get_status(c, answer);
-        ctl_client_renew(c);
+        ctl_client_limit_deadline(c, STATUS_MS);
+        cl->current = cl->servers[i];
+        bool ok = get_status(c, response);
+        ctl_client_reset_deadline(c);
         if (ok)
             return true;
     }
-    cl->at = cl->servers[0];
+    cl->current = cl->servers[0];
     return false;
 }
 
-/* amtool's warning. Versions are those of one product: tocsin's server says in `revision` that it is one, and which; any other
- * is an Alertmanager, of which this command line knows one release. */
-static void check_version(struct ctl *c, struct ctl_answer answer)
+/* Warns if the server has a different minor version. A tocsin server reports "tocsin-<version>" as
+ * its revision and is compared with this build. Any other server is compared with the Alertmanager
+ * version that tocsin is compatible with. */
+static void check_version(struct ctl *c, struct ctl_response response)
 {
     struct str version = { 0 }, revision = STR_EMPTY, own = STR(VERSION_OF_ALERTMANAGER),
                prefix = STR("tocsin-");
     const struct ctl_member members[] = { { "versionInfo.version", .text = &version },
                                           { "versionInfo.revision", .text = &revision },
                                           { 0 } };
-    ctl_read_json(c->arena, answer.body, members, &(struct err){ 0 });
+    ctl_read_json(c->arena, response.body, members, &(struct err){ 0 });
+
     bool tocsin = str_starts(revision, prefix);
     if (tocsin) {
         version = str_from(revision, prefix.n);
@@ -250,10 +277,12 @@ bool ctl_connect(struct ctl *c)
         c->no_blank_line = true;
         return err_set(&c->err, ERR_INVALID, "required flag --alertmanager.url not provided");
     }
+
     struct ctl_client *cl = make_client(c);
     if (!read_urls(c, cl) || (c->f.http_config_file.n && !load_http_config(c, cl)))
         return false;
-    struct ctl_answer status;
+
+    struct ctl_response status;
     if ((c->f.version_check || cl->servers_count > 1) && choose_server(c, &status) &&
         c->f.version_check)
         check_version(c, status);
@@ -264,8 +293,8 @@ struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str 
                                   struct str body)
 {
     struct str url =
-        arena_printf(c->arena, "%.*s/api/v2%.*s", STR_ARG(c->client->at.base), STR_ARG(path));
-    return begin(c, method, url, body, body.n ? STR("application/json") : STR_EMPTY);
+        arena_printf(c->arena, "%.*s/api/v2%.*s", STR_ARG(c->client->current.base), STR_ARG(path));
+    return start_request(c, method, url, body, body.n ? STR("application/json") : STR_EMPTY);
 }
 
 void ctl_api_wait(struct ctl *c)
@@ -282,8 +311,8 @@ struct str ctl_server_url(struct ctl *c, struct str url)
     return url;
 }
 
-/* A client that knows no server of its own. */
-static bool connect_plain(struct ctl *c)
+/* Creates a client without a server list, for ctl_http(). */
+static bool connect_without_servers(struct ctl *c)
 {
     struct labels headers;
     if (!ctl_split_pairs(c, c->f.headers, &headers))
@@ -291,26 +320,28 @@ static bool connect_plain(struct ctl *c)
     for (size_t i = 0; i < headers.n; i++)
         if (!http_header_name_valid(headers.v[i].name) ||
             !http_header_value_valid(headers.v[i].value))
-            return err_set(&c->err, ERR_INVALID, "'%.*s' is no HTTP header",
+            return err_set(&c->err, ERR_INVALID, "'%.*s' is not a valid HTTP header",
                            STR_ARG(c->f.headers.v[i]));
+
     struct ctl_client *cl = make_client(c);
     cl->headers = labels_copy(&cl->config_arena, headers);
     return c->f.http_config_file.n == 0 || load_http_config(c, cl);
 }
 
 bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path,
-              struct str body, struct str content_type, struct ctl_answer *answer)
+              struct str body, struct str content_type, struct ctl_response *response)
 {
-    if (!c->client && !connect_plain(c))
+    if (!c->client && !connect_without_servers(c))
         return false;
-    ctl_client_renew(c); /* its time begins anew with each request */
+    ctl_client_reset_deadline(c); /* Each request gets the full timeout. */
     struct str url =
         arena_printf(c->arena, "%.*s%.*s", STR_ARG(ctl_server_url(c, server)), STR_ARG(path));
-    return await(c, begin(c, method, url, body, content_type), answer);
+    return await_response(c, start_request(c, method, url, body, content_type), response);
 }
 
-/* What the API's description calls this status of this operation; NULL: it does not name it. */
-static const char *kind_of(int status, const char *operation)
+/* Returns the name that the OpenAPI specification gives to this status of the operation, or NULL if
+ * it has none. */
+static const char *status_name(int status, const char *operation)
 {
     static const struct {
         int status;
@@ -320,6 +351,7 @@ static const char *kind_of(int status, const char *operation)
         { 404, "NotFound", "postSilences getSilence deleteSilence" },
         { 500, "InternalServerError", "getAlerts postAlerts getSilences getSilence deleteSilence" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
         for (struct str rest = str_c(kinds[i].operations), one;
              kinds[i].status == status && str_split(&rest, ' ', &one);)
@@ -328,31 +360,33 @@ static const char *kind_of(int status, const char *operation)
     return NULL;
 }
 
-bool ctl_answer_ok(const struct ctl_answer *answer, const char *method, struct str path,
-                   const char *shown, const char *operation, struct err *err)
+bool ctl_response_check(const struct ctl_response *response, const char *method, struct str path,
+                        const char *path_pattern, const char *operation, struct err *err)
 {
-    if (answer->status == 200)
+    if (response->status == 200)
         return true;
-    const char *kind = kind_of(answer->status, operation);
-    enum err_code code = answer->status == 404 ? ERR_NOT_FOUND : ERR_INVALID;
-    struct str text = str_trim(answer->body);
+
+    const char *kind = status_name(response->status, operation);
+    enum err_code code = response->status == 404 ? ERR_NOT_FOUND : ERR_INVALID;
+    struct str text = str_trim(response->body);
     if (!kind)
-        return err_set(err, code, "[%s %s] %s (status %d): %.*s", method, shown, operation,
-                       answer->status, STR_ARG(text));
-    /* The 404 of a silence has no body in the API's description. */
-    bool bodyless = answer->status == 404 && str_starts(path, STR("/silence/"));
-    return err_set(err, code, "[%s %s][%d] %s%s%s%.*s", method, shown, answer->status, operation,
-                   kind, bodyless ? "" : " ", bodyless ? 0 : (int)text.n, text.p);
+        return err_set(err, code, "[%s %s] %s (status %d): %.*s", method, path_pattern, operation,
+                       response->status, STR_ARG(text));
+
+    /* The specification defines no body for a 404 response from /silence/{silenceID}. */
+    bool bodyless = response->status == 404 && str_starts(path, STR("/silence/"));
+    return err_set(err, code, "[%s %s][%d] %s%s%s%.*s", method, path_pattern, response->status,
+                   operation, kind, bodyless ? "" : " ", bodyless ? 0 : (int)text.n, text.p);
 }
 
 bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body,
-                const char *shown, const char *operation, struct str *out)
+                const char *path_pattern, const char *operation, struct str *out)
 {
-    struct ctl_answer answer;
-    if (!ctl_connect(c) || !await(c, ctl_api_begin(c, method, path, body), &answer) ||
-        !ctl_answer_ok(&answer, method, path, shown, operation, &c->err))
+    struct ctl_response response;
+    if (!ctl_connect(c) || !await_response(c, ctl_api_begin(c, method, path, body), &response) ||
+        !ctl_response_check(&response, method, path, path_pattern, operation, &c->err))
         return false;
-    *out = answer.body;
+    *out = response.body;
     return true;
 }
 
@@ -362,14 +396,14 @@ bool ctl_status(struct ctl *c, const struct ctl_member *members, struct str *bod
            ctl_read_json(c->arena, *body, members, &c->err);
 }
 
-void ctl_client_renew(struct ctl *c)
+void ctl_client_reset_deadline(struct ctl *c)
 {
     ASSERT(c->client);
     c->client->deadline =
         mono_add(clock_mono(), c->f.timeout_ns > 0 ? c->f.timeout_ns / 1000000 : 30000);
 }
 
-void ctl_client_hurry(struct ctl *c, int64_t ms)
+void ctl_client_limit_deadline(struct ctl *c, int64_t ms)
 {
     mono_ms soon = mono_add(clock_mono(), ms);
     if (soon.ms < c->client->deadline.ms)
@@ -384,8 +418,8 @@ size_t ctl_servers_count(const struct ctl *c)
 struct str ctl_use_server(struct ctl *c, size_t i)
 {
     ASSERT(i < c->client->servers_count);
-    c->client->at = c->client->servers[i];
-    return c->client->at.base;
+    c->client->current = c->client->servers[i];
+    return c->client->current.base;
 }
 
 void ctl_client_free(struct ctl *c)
@@ -393,6 +427,7 @@ void ctl_client_free(struct ctl *c)
     struct ctl_client *cl = c->client;
     if (!cl)
         return;
+
     http_client_free(cl->http);
     loop_free(cl->loop);
     yaml_doc_deinit(&cl->doc);

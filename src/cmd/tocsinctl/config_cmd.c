@@ -1,4 +1,5 @@
-/* amtool check-config and config: files and what a server runs. */
+/* The subcommands `check-config`, `config show` and `config routes`, and the functions that load a
+ * configuration for other subcommands. */
 #include "cmd/tocsinctl/config_int.h"
 #include "cmd/tocsinctl/ctl.h"
 
@@ -14,7 +15,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-/* ---- loading ---- */
+/* ---- Loading ---- */
 
 static struct config *load_text(struct ctl *c, struct str text, struct config_options options,
                                 struct notices *notices, struct err *err)
@@ -36,6 +37,7 @@ struct config *ctl_load_config_file(struct ctl *c, struct config_options options
 
 /* ---- check-config ---- */
 
+/* Parses the template files that the configuration names. */
 static bool check_templates(const struct config *config, struct err *err)
 {
     struct template_set *set = default_templates_new();
@@ -46,34 +48,37 @@ static bool check_templates(const struct config *config, struct err *err)
     return ok;
 }
 
-static bool say_result(struct ctl *c, bool ok, const struct err *err)
+static bool print_result(struct ctl *c, bool ok, const struct err *err)
 {
     buf_printf(&c->out, "  %s%s\n", ok ? "SUCCESS" : "FAILED: ", ok ? "" : err->text);
     return ok;
 }
 
-static bool check_one(struct ctl *c, struct str path)
+/* Checks one file and its templates. Prints the result to c->out and notices to stderr. */
+static bool check_file(struct ctl *c, struct str path)
 {
     struct notices notices;
     struct err err = { 0 };
     notices_init(&notices);
     struct config *config = ctl_load_config_file(
         c, (struct config_options){ .path = path, .fs = fs_posix() }, &notices, &err);
+
     buf_printf(&c->out, "Checking '%.*s'", STR_ARG(path));
-    bool ok = say_result(c, config != NULL, &err);
+    bool ok = print_result(c, config != NULL, &err);
     if (config) {
         buf_printf(&c->out,
                    "Found:\n - global config\n%s - %zu inhibit rules\n - %zu receivers\n - %zu "
                    "templates\n",
                    config->route ? " - route\n" : "", config->inhibit_rules_count,
                    config->receivers_count, config->templates.n);
-        ok = config->templates.n == 0 || say_result(c, check_templates(config, &err), &err);
+        ok = config->templates.n == 0 || print_result(c, check_templates(config, &err), &err);
     }
     config_release(config);
+
     for (size_t i = 0; i < notices.n; i++) {
         struct buf line = { 0 };
         notice_write(&line, &notices.v[i]);
-        const char *kind = notices.v[i].kind == NOTICE_PLACE ? "error" : "warning";
+        const char *kind = notices.v[i].kind == NOTICE_LOCATION ? "error" : "warning";
         fprintf(stderr, "%.*s: %s: %.*s\n", STR_ARG(path), kind, STR_ARG(buf_view(&line)));
         buf_deinit(&line);
     }
@@ -87,22 +92,23 @@ int ctl_check_config(struct ctl *c)
     static const struct str standard_input = STR_INIT("/dev/stdin");
     struct str_list files = c->f.files.n ? c->f.files : (struct str_list){ &standard_input, 1 };
     if (c->f.files.n == 0 && isatty(0))
-        return ctl_refuse(c, "Failed to read from standard input");
+        return ctl_failf(c, "Failed to read from standard input");
+
     size_t failed = 0;
     for (size_t i = 0; i < files.n; i++)
-        failed += !check_one(c, files.v[i]);
+        failed += !check_file(c, files.v[i]);
     if (failed)
-        return ctl_refuse(c, "failed to validate %zu file(s)", failed);
+        return ctl_failf(c, "failed to validate %zu file(s)", failed);
     return 0;
 }
 
-/* ---- what a server runs ---- */
+/* ---- config show ---- */
 
 int ctl_config_show(struct ctl *c)
 {
     struct str body, original = STR_EMPTY, v[7] = { 0 };
     const struct ctl_member members[] = {
-        /* from the second on they are lines of the extended form */
+        /* The extended output has one line for each entry after the first. */
         { "config.original", .text = &original },
         { "versionInfo.buildUser", .text = &v[0] },
         { "versionInfo.goVersion", .text = &v[1] },
@@ -113,10 +119,13 @@ int ctl_config_show(struct ctl *c)
         { "uptime", .text = &v[6] },
         { 0 },
     };
+
     if (!ctl_status(c, members, &body))
         return ctl_fail(c);
+
     buf_str(&c->out, str_eq(c->f.output, STR("json")) ? str_trim(body) : original);
     buf_byte(&c->out, '\n');
+
     for (const struct ctl_member *m = members + 1; m->path && str_eq(c->f.output, STR("extended"));
          m++) {
         const char *dot = strchr(m->path, '.');
@@ -125,7 +134,7 @@ int ctl_config_show(struct ctl *c)
     return 0;
 }
 
-/* ---- routes ---- */
+/* ---- config routes ---- */
 
 struct config *ctl_load_running_config(struct ctl *c)
 {
@@ -137,8 +146,8 @@ struct config *ctl_load_running_config(struct ctl *c)
                      NULL, &c->err);
 }
 
-/* The configuration of --config.file, else of the server. */
-static struct config *load_any(struct ctl *c)
+/* Loads --config.file if it is given, and the server's configuration otherwise. */
+static struct config *load_file_or_running(struct ctl *c)
 {
     c->no_blank_line = true;
     if (c->f.config_file.n == 0 && c->f.urls.n == 0) {
@@ -146,6 +155,7 @@ static struct config *load_any(struct ctl *c)
                 "You have to specify one of --config.file or --alertmanager.url flags.");
         return NULL;
     }
+
     if (c->f.config_file.n) {
         if (c->f.urls.n)
             fprintf(stderr, "Warning: --config.file flag overrides the --alertmanager.url.\n");
@@ -153,6 +163,7 @@ static struct config *load_any(struct ctl *c)
             c, (struct config_options){ .path = c->f.config_file, .fs = fs_posix() }, NULL,
             &c->err);
     }
+
     c->no_blank_line = false;
     return ctl_load_running_config(c);
 }
@@ -166,7 +177,7 @@ struct route_tree *ctl_routes_of(struct ctl *c, const struct config *config)
 
 int ctl_routes_show(struct ctl *c)
 {
-    struct config *config = load_any(c);
+    struct config *config = load_file_or_running(c);
     struct route_tree *t = ctl_routes_of(c, config);
     int code = t ? 0 : ctl_fail(c);
     if (t)
@@ -176,6 +187,7 @@ int ctl_routes_show(struct ctl *c)
     return code;
 }
 
+/* Parses the name=value arguments into a sorted label set. */
 static bool parse_labels(struct ctl *c, struct labels *out)
 {
     struct label *v = arena_alloc_array(c->arena, c->f.matchers.n, sizeof *v);
@@ -189,17 +201,19 @@ static bool parse_labels(struct ctl *c, struct labels *out)
         if (!equal)
             return err_set(&c->err, ERR_INVALID, "Labels must be specified as key=value pairs");
     }
+
     *out = labels_normalize(v, c->f.matchers.n);
     return true;
 }
 
 int ctl_routes_test(struct ctl *c)
 {
-    struct config *config = load_any(c);
+    struct config *config = load_file_or_running(c);
     struct route_tree *t = ctl_routes_of(c, config);
     struct labels ls;
     bool ok = t && parse_labels(c, &ls);
     int code = 0;
+
     if (ok) {
         struct buf receivers = { 0 };
         if (c->f.tree)
@@ -213,6 +227,7 @@ int ctl_routes_test(struct ctl *c)
         }
         buf_deinit(&receivers);
     }
+
     route_tree_release(t);
     config_release(config);
     return ok ? code : ctl_fail(c);

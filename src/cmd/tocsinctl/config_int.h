@@ -1,16 +1,21 @@
-/* How verbs get at a configuration: the one of a file, or the one that a server runs. */
+/* Loads a configuration from a file or from a running server. The caller releases the results with
+ * config_release() and route_tree_release(). */
 #ifndef TOCSIN_CMD_TOCSINCTL_CONFIG_INT_H
 #define TOCSIN_CMD_TOCSINCTL_CONFIG_INT_H
 
 #include "cmd/tocsinctl/ctl.h"
 #include "server/config/config.h"
 
-/* NULL with err. `options` says where, by which file system, and for which half. Notices may be NULL. */
+/* Loads the file options.path, with the matcher mode of the command and the local time zone and
+ * environment. notices may be NULL. Returns NULL and sets err on failure. */
 struct config *ctl_load_config_file(struct ctl *c, struct config_options options,
                                     struct notices *notices, struct err *err);
-struct config *ctl_load_running_config(struct ctl *c); /* NULL: c->err */
-struct route_tree *ctl_routes_of(
-    struct ctl *c,
-    const struct config *config); /* NULL: c->err, as it is if there is no configuration */
+
+/* Loads the configuration that the server reports. Returns NULL and sets c->err on failure. */
+struct config *ctl_load_running_config(struct ctl *c);
+
+/* Builds the routing tree of a configuration. Returns NULL and sets c->err on failure. If config is
+ * NULL, returns NULL and keeps the error from loading it. */
+struct route_tree *ctl_routes_of(struct ctl *c, const struct config *config);
 
 #endif

@@ -1,4 +1,6 @@
-/* The frame of every verb: command line, defaults from amtool's configuration files, features, output, exit code. */
+/* Runs a subcommand: loads flag defaults from amtool's configuration files, parses the command line
+ * and the feature flags, calls the subcommand, and prints its output and error. The file also has
+ * the helpers that several subcommands share. */
 #include "cmd/tocsinctl/ctl.h"
 
 #include "base/log.h"
@@ -18,21 +20,24 @@
 
 #define INPUT_BYTES_MAX ((size_t)256 << 20)
 
-/* ---- defaults from configuration files: the first that has a key wins ---- */
+/* ---- Flag defaults from configuration files ---- */
 
-/* Upstream's two places, then those where Debian's package of amtool has them. */
+/* There are two upstream locations and two that Debian's amtool package uses. The first file that
+ * has a key takes precedence. */
 #define DEFAULTS_FILES 4
 struct defaults {
     struct yaml_doc docs[DEFAULTS_FILES];
     size_t count;
 };
 
-static bool holds_texts(const struct yaml_node *root, struct err *err)
+/* Checks that a document is empty or maps names to scalar values. */
+static bool check_scalar_mapping(const struct yaml_node *root, struct err *err)
 {
     if (!root || root->kind == YAML_NULL)
         return true;
     if (root->kind != YAML_MAPPING)
         return err_set(err, ERR_INVALID, "expected names of flags with their values");
+
     for (size_t i = 0; i < root->n; i++)
         if (root->pairs[i].value->kind == YAML_SEQUENCE ||
             root->pairs[i].value->kind == YAML_MAPPING)
@@ -41,6 +46,7 @@ static bool holds_texts(const struct yaml_node *root, struct err *err)
     return true;
 }
 
+/* Adds the file at path to the defaults. A missing file is not an error. */
 static bool load_defaults(struct defaults *d, struct ctl *c, struct str path)
 {
     if (access(arena_cstr(c->arena, path), F_OK) != 0)
@@ -48,10 +54,11 @@ static bool load_defaults(struct defaults *d, struct ctl *c, struct str path)
     struct str text;
     struct yaml_doc *doc = &d->docs[d->count++];
     bool ok = ctl_read_file(c, path, &text, &c->err) && yaml_parse(doc, text, &c->err) &&
-              holds_texts(doc->root, &c->err);
+              check_scalar_mapping(doc->root, &c->err);
     return ok || err_wrap(&c->err, "could not load config file: %.*s", STR_ARG(path));
 }
 
+/* Looks up the default of a flag. The key comment_required is an alias of require-comment. */
 static bool default_for(void *arg, struct str name, struct str *value)
 {
     struct defaults *d = arg;
@@ -76,13 +83,14 @@ static bool open_defaults(struct defaults *d, struct ctl *c)
         arena_printf(c->arena, "%s/.config/prometheus/amtool.yml", home ? home : ""),
         STR("/etc/prometheus/amtool.yml"),
     };
+
     bool ok = true;
     for (size_t i = 0; ok && i < ARRAY_LEN(paths); i++)
         ok = load_defaults(d, c, paths[i]);
     return ok;
 }
 
-/* ---- shared by verbs ---- */
+/* ---- Helpers for subcommands ---- */
 
 int ctl_fail(struct ctl *c)
 {
@@ -96,7 +104,7 @@ int ctl_fail_in(struct ctl *c, const char *what)
     return ctl_fail(c);
 }
 
-int ctl_refuse(struct ctl *c, const char *fmt, ...)
+int ctl_failf(struct ctl *c, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
@@ -105,7 +113,7 @@ int ctl_refuse(struct ctl *c, const char *fmt, ...)
     return 1;
 }
 
-/* The two largest units of what lies between. */
+/* Appends the distance from now to t in its largest unit and the next smaller one. */
 static void write_relative(struct buf *out, struct wire_time t)
 {
     int64_t s = (wire_time_to_ms(t) - wire_time_to_ms(clock_wall())) / 1000;
@@ -114,9 +122,11 @@ static void write_relative(struct buf *out, struct wire_time t)
         int64_t seconds;
         char unit;
     } units[] = { { 86400, 'd' }, { 3600, 'h' }, { 60, 'm' }, { 1, 's' } };
+
     size_t i = 0;
     while (i + 1 < ARRAY_LEN(units) && left < units[i].seconds)
         i++;
+
     if (s > 0)
         buf_c(out, "in ");
     buf_printf(out, "%lld%c", (long long)(left / units[i].seconds), units[i].unit);
@@ -139,8 +149,9 @@ size_t ctl_terminal_columns(const struct ctl *c)
 
 void ctl_write_date(struct ctl *c, struct buf *out, const struct go_time *at)
 {
-    bool unasked = str_eq(c->f.date_format, STR(CTL_DATE_FORMAT)) && ctl_terminal_columns(c);
-    if (unasked || str_eq(c->f.date_format, STR("relative")))
+    bool relative_by_default =
+        str_eq(c->f.date_format, STR(CTL_DATE_FORMAT)) && ctl_terminal_columns(c);
+    if (relative_by_default || str_eq(c->f.date_format, STR("relative")))
         write_relative(out, at->t);
     else
         go_time_format(out, c->f.date_format, at);
@@ -169,21 +180,25 @@ struct str_list ctl_matcher_texts(struct ctl *c)
     struct err ignored = { 0 };
     if (texts.n == 0)
         return texts;
+
     if (matcher_parse(c->arena, c->mode, texts.v[0], &m, NULL, &ignored)) {
         matcher_deinit(&m);
         return texts;
     }
+
     struct buf name = { 0 };
     buf_c(&name, "alertname=");
     go_quote(&name, texts.v[0]);
+
     struct str *v = arena_alloc_array(c->arena, texts.n, sizeof *v);
     memcpy(v, texts.v, texts.n * sizeof *v);
     v[0] = arena_str_take(c->arena, &name);
     return (struct str_list){ .v = v, .n = texts.n };
 }
 
-/* What the fallback parser has to say, as a log line. */
-static void say_notice(struct str input, const struct matcher_notice *n)
+/* Logs a warning to stderr if only the classic matcher parser accepted the input, or if the two
+ * parsers disagreed about it. */
+static void log_matcher_notice(struct str input, const struct matcher_notice *n)
 {
     if (!n->classic_used && !n->disagreement)
         return;
@@ -195,12 +210,14 @@ static void say_notice(struct str input, const struct matcher_notice *n)
                                           "it would be rejected with "
                                           "--enable-feature=utf8-strict-mode. Put each value in "
                                           "double quotes and write each backslash twice."));
+
     buf_c(&line, " input=");
     go_quote(&line, input);
     if (n->suggestion.n) {
         buf_c(&line, " suggestion=");
         go_quote(&line, n->suggestion);
     }
+
     buf_byte(&line, '\n');
     fwrite(line.p, 1, line.n, stderr);
     buf_deinit(&line);
@@ -216,7 +233,7 @@ bool ctl_parse_matchers(struct ctl *c, struct str_list texts, struct matchers *o
             return false;
         }
         out->n++;
-        say_notice(texts.v[i], &notice);
+        log_matcher_notice(texts.v[i], &notice);
     }
     return true;
 }
@@ -226,12 +243,14 @@ bool ctl_parse_pairs(struct ctl *c, struct str_list texts, const char *error, st
     struct matchers ms;
     if (!ctl_parse_matchers(c, texts, &ms))
         return false;
+
     struct label *v = arena_alloc_array(c->arena, ms.n, sizeof *v);
     bool ok = true;
     for (size_t i = 0; i < ms.n && ok; i++) {
         v[i] = (struct label){ ms.v[i].name, ms.v[i].value };
         ok = ms.v[i].op == MATCH_EQ || err_set(&c->err, ERR_INVALID, "%s", error);
     }
+
     size_t n = ms.n;
     matchers_deinit(&ms);
     *out = (struct labels){ v, n };
@@ -260,16 +279,16 @@ bool ctl_parse_time(struct str s, struct go_time *t, struct err *err)
 
 static bool read_standard_input(struct buf *out, struct err *err)
 {
-    char piece[65536];
+    char chunk[65536];
     for (;;) {
-        ssize_t n = read(0, piece, sizeof piece);
+        ssize_t n = read(0, chunk, sizeof chunk);
         if (n < 0)
             return err_set(err, ERR_IO, "read /dev/stdin: failed");
         if (n == 0)
             return true;
         if (out->n + (size_t)n > INPUT_BYTES_MAX)
             return err_set(err, ERR_LIMIT, "read /dev/stdin: more than %zu bytes", INPUT_BYTES_MAX);
-        buf_append(out, piece, (size_t)n);
+        buf_append(out, chunk, (size_t)n);
     }
 }
 
@@ -283,9 +302,10 @@ bool ctl_read_file(struct ctl *c, struct str path, struct str *out, struct err *
     return ok;
 }
 
-/* ---- the frame ---- */
+/* ---- Running a subcommand ---- */
 
-/* promtool only warns of names that it does not know. */
+/* Enables a PromQL feature. An unknown name is only a warning under the name promtool; otherwise
+ * the function returns false. */
 static bool read_promql_feature(struct ctl *c, struct str name)
 {
     unsigned feature = promql_feature(name);
@@ -298,6 +318,8 @@ static bool read_promql_feature(struct ctl *c, struct str name)
     return c->program == &promtool_program;
 }
 
+/* Applies --enable-feature. Alertmanager features that affect only the server are accepted and
+ * ignored. */
 static bool read_features(struct ctl *c)
 {
     bool classic = false, utf8 = false;
@@ -319,6 +341,7 @@ static bool read_features(struct ctl *c)
                                STR_ARG(name));
         }
     }
+
     if (classic && utf8)
         return err_set(&c->err, ERR_INVALID,
                        "error parsing the feature flag list: cannot have both classic and UTF-8 "
@@ -327,7 +350,7 @@ static bool read_features(struct ctl *c)
     return true;
 }
 
-static void version_block(struct ctl *c)
+static void write_version(struct ctl *c)
 {
     buf_printf(&c->out, "%s, version %s (branch: HEAD, revision: %s)\n", c->name, TOCSIN_VERSION,
                c->commit);
@@ -357,8 +380,9 @@ static const char tocsinctl_description[] =
     "  ~/.config/prometheus/amtool.yml\n"
     "  /etc/prometheus/amtool.yml";
 
-/* The questions of shells, which come before any other argument: true if it was one. */
-static bool answer_shell(struct ctl *c, int argc, char **argv)
+/* Handles the shell completion flags, which must be the first argument. Returns whether one was
+ * given. */
+static bool handle_completion(struct ctl *c, int argc, char **argv)
 {
     if (argc < 2)
         return false;
@@ -373,24 +397,30 @@ static bool answer_shell(struct ctl *c, int argc, char **argv)
     return true;
 }
 
-static int run_verb(struct ctl *c, struct defaults *d, int argc, char **argv)
+/* Parses the command line and runs the subcommand, or prints the help or version. Returns the exit
+ * code. */
+static int run_subcommand(struct ctl *c, struct defaults *d, int argc, char **argv)
 {
     struct command_line line = {
         .arena = c->arena, .values = c, .source = default_for, .source_arg = d
     };
     c->line = &line;
-    if (answer_shell(c, argc, argv))
+
+    if (handle_completion(c, argc, argv))
         return 0;
+
     if (c->program != &promtool_program && !open_defaults(d, c))
         return 1;
     if (!command_line_parse(&line, c->program, argc, argv, &c->err)) {
-        c->misused = true;
+        c->usage_error = true;
         return 1;
     }
+
     if (line.version) {
-        version_block(c);
+        write_version(c);
         return 0;
     }
+
     const struct command *leaf = command_line_leaf(&line);
     const char *description =
         c->program == &promtool_program ? promtool_description : tocsinctl_description;
@@ -400,8 +430,8 @@ static int run_verb(struct ctl *c, struct defaults *d, int argc, char **argv)
     return 0;
 }
 
-/* amtool's table with promtool's commands behind its own. */
-static const struct command *both_programs(struct arena *a)
+/* Returns amtool's command table with promtool's commands appended. */
+static const struct command *combined_program(struct arena *a)
 {
     size_t own = amtool_program.commands_count, more = promtool_program.commands_count;
     struct command *all = arena_alloc_array(a, own + more, sizeof *all),
@@ -424,12 +454,13 @@ const char *ctl_name(const char *path)
                : NULL;
 }
 
-/* promtool's commands print their errors themselves, bare; what is wrong with the command line is its parser's to say. */
-static void say_error(const struct ctl *c)
+/* Prints c->err in the format of the program being replaced. promtool adds a prefix only to usage
+ * errors. */
+static void print_error(const struct ctl *c)
 {
     if (c->program != &promtool_program)
         fprintf(stderr, "%s: error: %s\n%s", c->name, c->err.text, c->no_blank_line ? "" : "\n");
-    else if (c->misused)
+    else if (c->usage_error)
         fprintf(stderr, "%s: error: %s, try --help\n", c->name, c->err.text);
     else
         fprintf(stderr, "%s\n", c->err.text);
@@ -440,22 +471,27 @@ int ctl_main(int argc, char **argv, const char *commit)
     struct arena arena;
     struct defaults defaults = { .count = 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
-    service_begin();
+    systemd_process_init();
+
     const char *name = argc > 0 ? ctl_name(argv[0]) : NULL;
     struct ctl c = { .name = name ? name : "tocsinctl", .commit = commit, .arena = &arena };
     bool is_promtool = strcmp(c.name, "promtool") == 0;
-    c.program = is_promtool ? &promtool_program : both_programs(&arena);
+    c.program = is_promtool ? &promtool_program : combined_program(&arena);
+
     log_configure(LOG_WARN, LOG_LOGFMT);
-    int code = run_verb(&c, &defaults, argc, argv);
+    int code = run_subcommand(&c, &defaults, argc, argv);
+
     ctl_client_free(&c);
     ctl_progress_erase(&c);
-    if (!ctl_write(stdout, buf_view(&c.out)) && errno != EPIPE &&
-        code == 0) { /* a backup of silences on a full disk */
+
+    /* A failed write must fail the command, for example an export of silences to a full disk. */
+    if (!ctl_write(stdout, buf_view(&c.out)) && errno != EPIPE && code == 0) {
         err_errno(&c.err, errno, "write /dev/stdout");
         code = 1;
     }
     if (c.err.code != ERR_NONE && code != 0)
-        say_error(&c);
+        print_error(&c);
+
     buf_deinit(&c.out);
     for (size_t i = 0; i < defaults.count; i++)
         yaml_doc_deinit(&defaults.docs[i]);

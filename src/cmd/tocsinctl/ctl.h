@@ -1,9 +1,13 @@
-/* tocsinctl: amtool's verbs and promtool's. Called by the name `amtool` or `promtool` it is that program.
+/* The command-line client. tocsinctl offers the subcommands of amtool and promtool, and some of its
+ * own. When invoked as amtool or promtool, it replaces that program.
  *
- * A verb is a function over struct ctl: flags are read, output goes to `out` and is written once the verb has ended well or
- * badly. Exit codes are the verbs' own; a failure sets `err` and returns 1 through ctl_fail().
+ * A subcommand is a function that receives a struct ctl. It reads its flags from c->f, appends its
+ * output to c->out and returns the exit code. ctl_main() writes c->out to stdout whether or not the
+ * subcommand succeeded. On failure, the subcommand sets c->err and returns ctl_fail(c).
  *
- * Thread: main; one verb per process. Upstream: alertmanager cli/, prometheus cmd/promtool. */
+ * Unless stated otherwise, functions run on the main thread, allocate their results in c->arena,
+ * and report errors in c->err. A process runs one subcommand. The command-line interface follows
+ * Alertmanager's cli/ and Prometheus's cmd/promtool. */
 #ifndef TOCSIN_CMD_TOCSINCTL_CTL_H
 #define TOCSIN_CMD_TOCSINCTL_CTL_H
 
@@ -23,7 +27,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
-/* Of promtool's verbs alone. */
+/* The values of flags that only promtool's subcommands have. */
 struct promtool_flags {
     bool experimental, syntax_only, lint_fatal, ignore_unknown, agent, debug, diff, coverage;
     struct str lint, server, job, junit, match_type, write_path, message, metric_type, sandbox;
@@ -32,45 +36,52 @@ struct promtool_flags {
     struct str_list run;
 };
 
+/* The values of all flags and arguments. The command tables describe each of them. */
 struct ctl_flags {
-    /* all verbs of amtool */
+    /* Global flags. */
     struct str date_format, output, http_config_file;
     struct str_list urls;
     bool verbose, version_check;
     int64_t timeout_ns;
     struct str_list enable_features;
-    /* alert */
+
+    /* Flags of `alert`. */
     bool inhibited, silenced, active, unprocessed;
     struct str receiver, generator_url, fingerprint;
-    struct str_list matchers; /* also labels of `alert add` and `config routes test` */
+    struct str_list matchers; /* Also holds the labels of `alert add` and `config routes test`. */
     struct str_list annotations;
     struct str start, end;
-    /* silence */
+
+    /* Flags of `silence`. */
     bool expired, quiet, require_comment, force, preview;
     struct str created_by, id, author, duration, comment;
     int64_t within_ns;
     struct str_list ids;
     int64_t workers;
     struct str import_file;
-    /* check-config, config */
+
+    /* Flags of `check-config` and `config`. */
     struct str_list files;
     struct str config_file, verify_receivers;
     bool tree;
-    /* template render */
+
+    /* Flags of `template render`. */
     struct str_list template_globs;
     struct str template_text, template_type, template_data;
-    /* beyond amtool */
+
+    /* Flags of the subcommands that amtool does not have. */
     int64_t watch_interval_ns, watch_polls;
     struct str listen_address;
     int64_t listen_count;
     struct str bucket_config, bucket_config_file, bucket_marker, bucket_details;
     bool bucket_unmark;
-    /* promtool's: filled by the rows of their files */
+
+    /* Flags of promtool's subcommands. */
     struct str tsdb_path, format, match, pattern, input, output_dir;
     struct str_list tsdb_args, labels;
     struct str_list queries;
     struct str server;
-    struct str_list headers; /* "NAME=VALUE": sent with every request */
+    struct str_list headers; /* Each is "NAME=VALUE". ctl_http() sends them. */
     bool human, extended, native_histograms;
     int64_t limit, min_time, max_time, max_block_duration_ms, metrics_count, scrapes_count;
     struct str query_start, query_end, query_step, query_time;
@@ -79,46 +90,64 @@ struct ctl_flags {
     struct promtool_flags p;
 };
 
+/* The state of one invocation. */
 struct ctl {
-    const char *name; /* of the program: "amtool", "promtool", "tocsinctl" */
+    const char *name; /* "amtool", "promtool" or "tocsinctl". */
     const char *commit;
     const struct command *program;
     struct arena *arena;
     struct command_line *line;
     struct ctl_flags f;
-    struct buf out; /* stdout */
+    struct buf out; /* Output that has not been written to stdout yet. */
     struct err err;
-    bool no_blank_line; /* after the error on stderr */
-    bool misused;       /* the error is the command line's */
+    bool no_blank_line; /* No blank line follows the error message. */
+    bool usage_error;   /* The error is about the command line. */
     struct ctl_client *client;
     enum matcher_mode mode;
-    unsigned promql_features; /* enum promql_features, of --enable-feature */
+    unsigned promql_features; /* The enum promql_features bits from --enable-feature. */
     struct {
-        const char *what; /* NULL: none is on the screen */
+        const char *what; /* NULL if no progress line is displayed. */
         int percent;
     } progress;
 };
 
-const char *ctl_name(
-    const char *path); /* its last part, if that is one of the three names; else NULL */
-int ctl_main(int argc, char **argv, const char *commit); /* commit: of this build, for --version */
+/* Returns a pointer to the last element of path if that is "amtool", "promtool" or "tocsinctl".
+ * Otherwise, returns NULL. */
+const char *ctl_name(const char *path);
 
-/* Always 1, so that `return ctl_fail(c)` reads well; the text is in c->err. */
+/* Runs the client and returns the exit code. commit identifies the build in --version. */
+int ctl_main(int argc, char **argv, const char *commit);
+
+/* Returns the exit code 1. c->err must already be set. */
 int ctl_fail(struct ctl *c);
-int ctl_refuse(struct ctl *c, const char *fmt, ...) PRINTF_LIKE(2, 3); /* sets it, too */
-int ctl_fail_in(struct ctl *c, const char *what);                      /* puts that before it */
 
-/* ---- the screen (terminal.c) ---- */
+/* Sets c->err to the formatted message and returns 1. */
+int ctl_failf(struct ctl *c, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
+/* Adds `what` as a prefix to the message in c->err and returns 1. */
+int ctl_fail_in(struct ctl *c, const char *what);
+
+/* ---- Terminal output (terminal.c) ---- */
+
+/* Returns whether r is a C0 or C1 control character, or DEL. */
 bool ctl_is_control(rune r);
-/* Control characters but for tab and line break as \u001b, invalid bytes as U+FFFD. */
+
+/* Appends text with control characters other than tab and newline escaped as \u001b and the like.
+ * Invalid UTF-8 becomes U+FFFD. */
 void ctl_escape_controls(struct buf *out, struct str text);
-/* In one write, flushed; escaped if it goes to a terminal. False: errno says why. Any thread. */
+
+/* Writes text with one fwrite() and flushes it. Escapes control characters if the stream is a
+ * terminal. Returns false and sets errno on failure. May be called on any thread. */
 bool ctl_write(FILE *to, struct str text);
+
+/* Prints "<program>: warning: <text>" to stderr. */
 void ctl_warn(struct ctl *c, struct str text);
-/* How far long work is, from 0 to 1, on a line of stderr that is redrawn; only on a terminal, and not with --quiet. `what` must stay.
- * Who prints meanwhile erases it first. */
+
+/* Redraws the progress line on stderr. `part` ranges from 0 to 1, and `what` must remain valid
+ * until the line is erased. Does nothing with --quiet or if stderr is not a terminal. */
 void ctl_progress(struct ctl *c, const char *what, double part);
+
+/* Erases the progress line. Call it before printing anything else. */
 void ctl_progress_erase(struct ctl *c);
 
 /* ---- Tables of text (table.c). A table and its cells live in the arena. ---- */
@@ -148,96 +177,149 @@ struct str ctl_one_line(struct arena *a, struct str s);
 /* Reduces each cell to one line, then shortens columns from the right until a line has at most
  * `width` characters. Never shortens the first `whole` columns. Returns false if it does not fit. */
 bool ctl_table_fit(struct ctl_table *t, size_t whole, size_t width);
-/* The columns of the terminal that a simple table goes to; 0: to a pipe, and what reads it expects amtool's. */
+
+/* Returns the width of the terminal if stdout is one and the output format is "simple". Otherwise,
+ * returns 0, and tables must keep amtool's layout because a script may parse them. */
 size_t ctl_terminal_columns(const struct ctl *c);
 
-/* ---- the API of a server (client.c) ---- */
+/* ---- HTTP client (client.c) ---- */
 
 struct ctl_member;
-struct ctl_answer {
+struct ctl_response {
     int status;
-    struct str body; /* in the arena */
+    struct str body; /* Allocated in the arena. */
 };
-/* Requests to /api/v2<path>, several at a time: one that has begun is done after some ctl_api_wait(), which returns when one or
- * more are. The client must be connected, the body must stay. */
-struct ctl_request { /* in the arena */
+
+/* An asynchronous API request. It is allocated in the arena. */
+struct ctl_request {
     bool done, ok;
-    struct ctl_answer answer; /* if ok */
-    struct err err;           /* else */
+    struct ctl_response response; /* Valid if ok is true. */
+    struct err err;               /* Valid if ok is false. */
 };
+
+/* Starts a request to /api/v2<path>. Several requests may be in flight at once. The client must be
+ * connected, and body must remain valid until the request is done. */
 struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str path,
                                   struct str body);
+
+/* Waits until at least one request in flight is done. */
 void ctl_api_wait(struct ctl *c);
-/* A status other than 200 as the error of ctl_api_ok(). */
-MUST_CHECK bool ctl_answer_ok(const struct ctl_answer *answer, const char *method, struct str path,
-                              const char *shown, const char *operation, struct err *err);
-/* One request, and a status other than 200 is the error `[GET /alerts][400] getAlertsBadRequest "text"`. `shown` is the path
- * pattern, `operation` the generated client's name. */
+
+/* Returns true if the status is 200. Otherwise, sets err as ctl_api_ok() does, with ERR_NOT_FOUND
+ * for status 404 and ERR_INVALID for any other. */
+MUST_CHECK bool ctl_response_check(const struct ctl_response *response, const char *method,
+                                   struct str path, const char *path_pattern, const char *operation,
+                                   struct err *err);
+
+/* Connects if necessary, sends one request to /api/v2<path> and returns the response body. A status
+ * other than 200 gives an error in amtool's format, such as `[GET /alerts][400] getAlertsBadRequest
+ * "text"`. path_pattern and operation are the path and operation ID from the OpenAPI specification,
+ * and appear only in that error. */
 MUST_CHECK bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body,
-                           const char *shown, const char *operation, struct str *answer);
-/* GET /status, of which these members are read. */
+                           const char *path_pattern, const char *operation, struct str *response);
+
+/* Requests /api/v2/status, reads the given members, and returns the whole response in *body. */
 MUST_CHECK bool ctl_status(struct ctl *c, const struct ctl_member *members, struct str *body);
-/* One request to any path of any server, for promtool's verbs. False: no answer came, err has Go's words. */
+
+/* Sends one request to any path of a server, for promtool's subcommands. Each call has its own
+ * timeout. Returns true if a response was received, whatever its status. */
 MUST_CHECK bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path,
-                         struct str body, struct str content_type, struct ctl_answer *answer);
-/* What it takes `server` for: with http:// before it, if it names no scheme; without a slash at the end. */
+                         struct str body, struct str content_type, struct ctl_response *response);
+
+/* Returns the base URL that ctl_http() uses for `server`. The scheme defaults to http, and trailing
+ * slashes are removed. */
 struct str ctl_server_url(struct ctl *c, struct str server);
-/* Connects (--alertmanager.url, --http.config.file) and checks the version, if that has not been done. */
+
+/* Creates the client from --alertmanager.url and --http.config.file, selects the first server that
+ * responds, and checks its version. Does nothing if the client exists. An unreachable server is not
+ * an error here. */
 MUST_CHECK bool ctl_connect(struct ctl *c);
-/* --timeout begins anew: for verbs that ask again and again. */
-void ctl_client_renew(struct ctl *c);
-/* What begins from now on has so many milliseconds at most. */
-void ctl_client_hurry(struct ctl *c, int64_t ms);
-/* With several --alertmanager.url the first that answers is asked. Another, by its number, until the next call; returns its URL
- * without a password. */
+
+/* Sets the deadline to --timeout from now. Subcommands that poll call it before each request. */
+void ctl_client_reset_deadline(struct ctl *c);
+
+/* Limits the deadline of subsequent requests to `ms` milliseconds from now. */
+void ctl_client_limit_deadline(struct ctl *c, int64_t ms);
+
+/* Returns the number of servers given with --alertmanager.url. The client must be connected. */
 size_t ctl_servers_count(const struct ctl *c);
+
+/* Directs subsequent API requests to server i. Returns its URL without credentials. */
 struct str ctl_use_server(struct ctl *c, size_t i);
+
+/* Frees the client, if there is one. */
 void ctl_client_free(struct ctl *c);
 
-/* A GET of a list from every --alertmanager.url (replicas.c), as one list: each item once, by its member `key`. What a replica lacks
- * or says of another state is named on stderr, and who does not answer. With one URL it is ctl_api_ok(). */
-MUST_CHECK bool ctl_replicas_get(struct ctl *c, struct str path, const char *shown,
+/* Requests a JSON array from every --alertmanager.url and merges the arrays (replicas.c). The
+ * member `key` identifies an item. Prints a warning for each replica that fails, and for items that
+ * are missing or have a different state on some replica. Fails if no replica responds or a response
+ * is malformed. With one URL, it is equivalent to a GET with ctl_api_ok(). */
+MUST_CHECK bool ctl_replicas_get(struct ctl *c, struct str path, const char *path_pattern,
                                  const char *operation, const char *key, struct str *body);
 
 /* ---- JSON objects (members.c) ---- */
 
-/* Where a member goes that is wanted: one of the pointers is set. A list of these ends with a zeroed one. */
+/* Describes a JSON member to read and where to store it. Exactly one destination is set. An array
+ * of these ends with a zeroed entry. */
 struct ctl_member {
-    const char *path; /* "comment", "status.state" */
+    const char *path; /* A dotted path, such as "comment" or "status.state". */
     struct str *text, *raw;
     bool *flag;
-    struct go_time *
-        time; /* keeps the zone that it was written in: the API of older servers shows the sender's */
-    struct labels *labels;                          /* in their order, empty ones too */
-    void (*each)(struct json_reader *r, void *arg); /* reads an element of an array */
+
+    /* The time keeps its UTC offset, because older servers return the offset that the sender used.
+     */
+    struct go_time *time;
+    struct labels *labels;                          /* Keeps the order and empty values. */
+    void (*each)(struct json_reader *r, void *arg); /* Reads one element of an array. */
     void *arg;
 };
-/* Other members are skipped. False: the reader has failed. */
+
+/* Reads the given members of the next object and skips all others. Returns false if the reader has
+ * failed. */
 bool ctl_read_object(struct json_reader *r, const struct ctl_member *members);
-/* Of a text that is one object. */
+
+/* Like ctl_read_object(), for a text that consists of one object. The results point into the text
+ * or the arena. */
 bool ctl_read_json(struct arena *a, struct str text, const struct ctl_member *members,
                    struct err *err);
 
-/* ---- shared by verbs ---- */
-void ctl_write_time(struct json_writer *w, struct str key,
-                    const struct go_time *t); /* three decimals, its own zone */
+/* ---- Helpers for subcommands (ctl.c) ---- */
+
+/* Writes a JSON member with an RFC 3339 time, in milliseconds and in the time's own zone. */
+void ctl_write_time(struct json_writer *w, struct str key, const struct go_time *t);
+
 #define CTL_DATE_FORMAT "2006-01-02 15:04:05 MST"
-/* --date.format applied to a time; "relative", and the default on a terminal, gives "2h5m ago" or "in 3d". */
+
+/* Appends a time in the layout of --date.format. The layout "relative" gives text such as "2h5m
+ * ago" or "in 3d", and so does the default layout in a simple table on a terminal. */
 void ctl_write_date(struct ctl *c, struct buf *out, const struct go_time *at);
-void ctl_table_date(struct ctl *c, struct ctl_table *t, const struct go_time *at); /* as a cell */
-/* The arguments; a first one that is no matcher stands for the alert of that name. */
+
+/* Like ctl_write_date(), but adds the text as the next cell of a table. */
+void ctl_table_date(struct ctl *c, struct ctl_table *t, const struct go_time *at);
+
+/* Returns the matcher arguments. If the first one is not a valid matcher, it is replaced with
+ * alertname="<argument>". */
 struct str_list ctl_matcher_texts(struct ctl *c);
+
+/* Parses one matcher from each text. On success, the caller must call matchers_deinit(). */
 MUST_CHECK bool ctl_parse_matchers(struct ctl *c, struct str_list texts, struct matchers *out);
-/* RFC 3339 with Go's error text. */
+
+/* Parses an RFC 3339 time. Errors have the wording of Go's time package. */
 MUST_CHECK bool ctl_parse_time(struct str s, struct go_time *t, struct err *err);
-MUST_CHECK bool ctl_read_file(struct ctl *c, struct str path, struct str *out,
-                              struct err *err); /* in the arena; "-" and /dev/stdin are stdin */
-/* Flags of the form "key=value" or "key:value", in their order. */
+
+/* Reads a file of at most 256 MiB into the arena. "-" and "/dev/stdin" mean standard input. */
+MUST_CHECK bool ctl_read_file(struct ctl *c, struct str path, struct str *out, struct err *err);
+
+/* Splits each text at its first "=" or ":" into a name and a value, and keeps the order. Fails if a
+ * text has neither. */
 MUST_CHECK bool ctl_split_pairs(struct ctl *c, struct str_list texts, struct labels *out);
-/* k=v pairs as matchers of kind =. */
+
+/* Parses name=value pairs with the matcher syntax. Fails with the message `error` if an operator is
+ * not "=". */
 MUST_CHECK bool ctl_parse_pairs(struct ctl *c, struct str_list texts, const char *error,
                                 struct labels *out);
 
+/* The subcommands. Each returns the exit code. The command tables contain their help texts. */
 int ctl_alert_query(struct ctl *c);
 int ctl_alert_add(struct ctl *c);
 int ctl_alert_watch(struct ctl *c);
@@ -266,13 +348,13 @@ int ctl_tsdb_analyze(struct ctl *c);
 int ctl_tsdb_create_blocks(struct ctl *c);
 int ctl_tsdb_bench_write(struct ctl *c);
 
-int ctl_query_instant(struct ctl *c); /* promql_cmd.c */
+int ctl_query_instant(struct ctl *c);
 int ctl_query_range(struct ctl *c);
 int ctl_query_series(struct ctl *c);
 int ctl_query_labels(struct ctl *c);
 int ctl_test_promql(struct ctl *c);
 
-/* By the name that the program is called: amtool's verbs, promtool's, or both. */
+/* The command tables. promtool uses only its own table; amtool and tocsinctl use both. */
 extern const struct command amtool_program;   /* commands.c */
 extern const struct command promtool_program; /* promtool_commands.c */
 

@@ -1,7 +1,9 @@
-/* listen: a webhook receiver that shows what it is sent, for trying out routes, groupings and templates without a chat or a pager.
+/* The subcommand `listen`, a webhook receiver that prints the notifications it receives. It helps
+ * to test routes, grouping and templates without a real receiver.
  *
- * The server's threads print; the verb itself only waits, until enough notifications came or nobody reads any more. One line on
- * stdout is one write, so lines of two notifications do not mix. */
+ * The HTTP server thread prints each notification with a single write, so notifications do not
+ * interleave. The main thread waits until --count notifications have arrived or stdout is closed.
+ */
 #include "cmd/tocsinctl/alerts_int.h"
 
 #include "io/http_server/http_server.h"
@@ -14,11 +16,11 @@
 
 struct listener {
     struct ctl *c;
-    _Atomic int64_t left; /* notifications until the end; 0: without end */
-    int ended[2];         /* a pipe: written when `left` has come to 1 */
+    _Atomic int64_t left; /* Notifications left before exiting. 0 means no limit. */
+    int ended[2];         /* A pipe that is written after the last notification. */
 };
 
-static void show_alert(struct json_reader *r, void *out)
+static void format_alert(struct json_reader *r, void *out)
 {
     struct labels labels = { 0 }, annotations = { 0 };
     struct str status = STR_EMPTY;
@@ -28,13 +30,15 @@ static void show_alert(struct json_reader *r, void *out)
         { "annotations", .labels = &annotations },
         { 0 },
     };
+
     ctl_read_object(r, members);
     struct str summary = alerts_map_value(annotations, STR("summary"));
     buf_printf(out, "    %-8.*s %.*s%s%.*s\n", STR_ARG(status),
                STR_ARG(alerts_map_text(r->arena, labels)), summary.n ? "  " : "", STR_ARG(summary));
 }
 
-static bool show_notification(struct arena *a, struct str body, struct buf *out, struct err *err)
+/* Formats a webhook payload as a header line and one line per alert. */
+static bool format_notification(struct arena *a, struct str body, struct buf *out, struct err *err)
 {
     struct str status = STR_EMPTY, receiver = STR_EMPTY, reason = STR_EMPTY;
     struct labels group = { 0 };
@@ -44,9 +48,10 @@ static bool show_notification(struct arena *a, struct str body, struct buf *out,
         { "receiver", .text = &receiver },
         { "notification_reason", .text = &reason },
         { "groupLabels", .labels = &group },
-        { "alerts", .each = show_alert, .arg = &alerts },
+        { "alerts", .each = format_alert, .arg = &alerts },
         { 0 },
     };
+
     bool ok = ctl_read_json(a, body, members, err);
     go_time_format(out, STR("15:04:05"), &(struct go_time){ .t = clock_wall() });
     buf_printf(out, "  NOTIFICATION  %.*s  %.*s  to %.*s", STR_ARG(status),
@@ -59,26 +64,28 @@ static bool show_notification(struct arena *a, struct str body, struct buf *out,
     return ok;
 }
 
+/* Counts one notification, and wakes the main thread after the last one. */
 static void count_down(struct listener *l)
 {
     int64_t left = atomic_load(&l->left);
     while (left > 0 && !atomic_compare_exchange_weak(&l->left, &left, left - 1))
         ;
     if (left == 1 && write(l->ended[1], "", 1) < 0)
-        perror("tocsinctl"); /* a pipe of one byte is never full */
+        perror("tocsinctl"); /* The pipe cannot be full, since this is the only write. */
 }
 
-/* On the server's threads. */
-static void handle(void *arg, struct http_exchange *x)
+/* Handles one request on the HTTP server thread. */
+static void handle_request(void *arg, struct http_exchange *x)
 {
     struct listener *l = arg;
     struct buf out = { 0 };
     struct err err = { 0 };
+
     if (!str_eq(x->request.method, STR("POST"))) {
         http_response_text(&x->response, 405, STR("text/plain"),
-                           STR("Notifications are posted here.\n"));
-    } else if (!show_notification(x->request.arena, x->request.body, &out, &err)) {
-        fprintf(stderr, "%s: not a notification of a webhook: %s\n", l->c->name, err.text);
+                           STR("Send notifications with POST.\n"));
+    } else if (!format_notification(x->request.arena, x->request.body, &out, &err)) {
+        fprintf(stderr, "%s: invalid webhook payload: %s\n", l->c->name, err.text);
         http_response_text(&x->response, 400, STR("text/plain"), str_c(err.text));
     } else {
         if (str_eq(l->c->f.output, STR("json"))) {
@@ -90,6 +97,7 @@ static void handle(void *arg, struct http_exchange *x)
         http_response_text(&x->response, 200, STR("text/plain"), STR_EMPTY);
         count_down(l);
     }
+
     buf_deinit(&out);
     http_exchange_finish(x);
 }
@@ -103,21 +111,24 @@ int ctl_listen(struct ctl *c)
     struct http_server_config config = { .listeners = &address,
                                          .listeners_count = 1,
                                          .limits = { .threads = 1 },
-                                         .handle = handle,
+                                         .handle = handle_request,
                                          .arg = &l };
+
     if (pipe(l.ended) != 0)
-        return ctl_refuse(c, "no pipe can be made");
+        return ctl_failf(c, "failed to create a pipe");
+
     struct http_server *server = http_server_new(&config, &c->err);
     bool ok = server && http_server_start(server, &c->err);
     if (ok) {
         fprintf(stderr, "%s: listening for notifications on http://%.*s/\n", c->name,
                 STR_ARG(http_server_address(server, 0)));
         struct pollfd ends[] = { { .fd = l.ended[0], .events = POLLIN },
-                                 { .fd = 1 } }; /* stdout: its reader has gone */
+                                 { .fd = 1 } }; /* This entry detects that stdout was closed. */
         while (poll(ends, ARRAY_LEN(ends), -1) < 0)
             ;
         http_server_stop(server, 1000);
     }
+
     http_server_free(server);
     close(l.ended[0]);
     close(l.ended[1]);

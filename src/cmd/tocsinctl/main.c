@@ -1,4 +1,5 @@
-/* The command line's entry; everything is in ctl/. */
+/* The entry point of the tocsinctl executable. ctl.c has the implementation, which the tocsin
+ * executable also contains. */
 #include "cmd/commit.h"
 #include "cmd/tocsinctl/ctl.h"
 

@@ -1,4 +1,5 @@
-/* What verbs want of the objects that a server answers with. */
+/* Reads selected members of JSON objects in API responses, as described by an array of struct
+ * ctl_member. */
 #include "cmd/tocsinctl/ctl.h"
 
 static void read_time(struct json_reader *r, struct go_time *t)
@@ -6,7 +7,7 @@ static void read_time(struct json_reader *r, struct go_time *t)
     struct str text;
     *t = (struct go_time){ .zone = NULL };
     if (jr_str(r, &text) && !rfc3339_parse(text, &t->t, &t->offset_s))
-        jr_fail(r, "not a time: %.*s", STR_ARG(text));
+        jr_fail(r, "invalid timestamp: %.*s", STR_ARG(text));
     t->fixed = t->offset_s != 0;
 }
 
@@ -19,24 +20,27 @@ static struct labels read_labels(struct json_reader *r)
     return (struct labels){ v, n };
 }
 
-/* Whether the path leads through the member `key` of the object at `above`, which is empty or ends in a dot. */
-static bool leads_through(struct str path, struct str above, struct str key)
+/* Returns whether path names the member `key`, or something inside it, of the object at `prefix`.
+ * The prefix is empty or ends with a dot. */
+static bool path_includes(struct str path, struct str prefix, struct str key)
 {
-    struct str rest = str_from(path, above.n);
-    return str_starts(path, above) && str_eq(str_sub(rest, 0, str_find_byte(rest, '.')), key);
+    struct str rest = str_from(path, prefix.n);
+    return str_starts(path, prefix) && str_eq(str_sub(rest, 0, str_find_byte(rest, '.')), key);
 }
 
-static void read_below(struct json_reader *r, const struct ctl_member *members, struct str above)
+/* Reads the object at `prefix`, and descends into members that a longer path refers to. */
+static void read_members(struct json_reader *r, const struct ctl_member *members, struct str prefix)
 {
     struct str key;
     for (jr_object(r); jr_member(r, &key);) {
         const struct ctl_member *m = members;
-        while (m->path && !leads_through(str_c(m->path), above, key))
+        while (m->path && !path_includes(str_c(m->path), prefix, key))
             m++;
+
         if (!m->path)
             jr_skip(r);
-        else if (m->path[above.n + key.n] == '.')
-            read_below(r, members, str_of(m->path, above.n + key.n + 1));
+        else if (m->path[prefix.n + key.n] == '.')
+            read_members(r, members, str_of(m->path, prefix.n + key.n + 1));
         else if (m->text)
             jr_str(r, m->text);
         else if (m->raw)
@@ -55,7 +59,7 @@ static void read_below(struct json_reader *r, const struct ctl_member *members, 
 
 bool ctl_read_object(struct json_reader *r, const struct ctl_member *members)
 {
-    read_below(r, members, STR_EMPTY);
+    read_members(r, members, STR_EMPTY);
     return !r->failed;
 }
 

@@ -1,5 +1,9 @@
-/* promtool's `query` verbs and the runner of PromQL test scripts. A query goes to a server's API, or with --storage.tsdb.path
- * straight to a data directory, which is opened read-only. Both end in the JSON of the API, which promtool_response.c prints. */
+/* The subcommands `query instant`, `range`, `series` and `labels`, and `test promql`, which runs
+ * PromQL test scripts.
+ *
+ * A query is sent to a server or, with --storage.tsdb.path, evaluated on a data directory that is
+ * opened read-only. Both paths produce the JSON of the HTTP API, so they share the code that prints
+ * results. */
 #include "cmd/tocsinctl/promtool_int.h"
 
 #include "base/json/writer.h"
@@ -14,8 +18,10 @@
 
 #include <math.h>
 
-#define FEATURES   (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS)
-#define TIMEOUT_NS INT64_C(120000000000) /* of a request, as promtool's */
+#define FEATURES (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS)
+
+/* The default request timeout, as in promtool. */
+#define TIMEOUT_NS INT64_C(120000000000)
 
 /* ---- test promql ---- */
 
@@ -28,24 +34,27 @@ int ctl_test_promql(struct ctl *c)
         struct buf report = { 0 };
         struct testscript_counts counts = { 0 };
         struct err err = { 0 };
+
         if (!ctl_read_file(c, path, &text, &c->err))
             return ctl_fail(c);
         bool ran = testscript_run(text, &report, &counts, &err);
+
         struct str rest = buf_view(&report), line;
         while (rest.n && str_split(&rest, '\n', &line))
             if (line.n)
                 buf_printf(&c->out, "%.*s: %.*s\n", STR_ARG(path), STR_ARG(line));
+
         if (!ran)
             buf_printf(&c->out, "%.*s: %s\n", STR_ARG(path), err.text);
         buf_printf(&c->out, "%.*s: %zu passed, %zu failed%s\n", STR_ARG(path), counts.passed,
-                   counts.failed, ran ? "" : ", not read to its end");
+                   counts.failed, ran ? "" : ", stopped by an error");
         all &= ran && counts.failed == 0;
         buf_deinit(&report);
     }
     return all ? 0 : 1;
 }
 
-/* ---- arguments ---- */
+/* ---- Arguments ---- */
 
 bool promtool_parse_time(struct str s, wall_ms *ms, struct err *err)
 {
@@ -69,12 +78,13 @@ bool promtool_flag_time(struct ctl *c, struct str s, const char *what, wall_ms *
            err_wrap(&c->err, "error parsing %s time", what);
 }
 
-/* <server> <expr>, or <expr> alone with a data directory. */
+/* Reads the arguments <server> <expr>, or only <expr> if a data directory is given. `second` is the
+ * name of the latter argument in error messages. */
 static bool read_arguments(struct ctl *c, const char *second, struct promtool_range *q)
 {
     const struct str_list *args = &c->f.queries;
     size_t want = c->f.tsdb_path.n ? 1 : 2;
-    c->misused = args->n != want;
+    c->usage_error = args->n != want;
     if (args->n < want)
         return err_set(&c->err, ERR_INVALID, "required argument '%s' not provided",
                        args->n + 1 == want ? second : "server");
@@ -85,7 +95,7 @@ static bool read_arguments(struct ctl *c, const char *second, struct promtool_ra
     return true;
 }
 
-/* ---- printing ---- */
+/* ---- Printing ---- */
 
 static bool wants_json(const struct ctl *c)
 {
@@ -136,6 +146,7 @@ static void json_labels(struct buf *out, struct labels ls)
     labels_write_json(&w, ls);
 }
 
+/* Encodes a local query result like the API's data.result. */
 static void json_result(struct buf *out, const struct promql_result *r)
 {
     bool vector = r->type == PROMQL_VECTOR;
@@ -151,6 +162,7 @@ static void json_result(struct buf *out, const struct promql_result *r)
         jw_str(&w, r->type == PROMQL_SCALAR ? buf_view(&value) : r->string);
         buf_deinit(&value);
     }
+
     for (size_t i = 0; i < r->n; i++) {
         const struct promql_series *s = &r->series[i];
         buf_c(out, i ? ",{\"metric\":" : "{\"metric\":");
@@ -168,7 +180,7 @@ static bool print_result(struct ctl *c, struct str type, struct str result)
                          : promtool_print_text(c, type, result);
 }
 
-/* ---- a data directory ---- */
+/* ---- Querying a data directory ---- */
 
 static bool open_directory(struct ctl *c, struct tsdb **db)
 {
@@ -178,7 +190,7 @@ static bool open_directory(struct ctl *c, struct tsdb **db)
     return tsdb_open(&o, clock_wall_ms(), db, &c->err);
 }
 
-/* Without a step: instant. */
+/* Evaluates a query locally and prints the result. A step of 0 selects an instant query. */
 static bool query_directory(struct ctl *c, const struct promtool_range *q)
 {
     struct tsdb *db;
@@ -186,6 +198,7 @@ static bool query_directory(struct ctl *c, const struct promtool_range *q)
     struct promql_expr *e = promql_parse(q->expr, FEATURES, &c->err);
     if (!e)
         return false;
+
     bool ok = open_directory(c, &db);
     if (ok) {
         const struct promql_run run = { .storage = tsdb_storage(db),
@@ -207,9 +220,9 @@ static bool query_directory(struct ctl *c, const struct promtool_range *q)
     return ok;
 }
 
-/* ---- a server ---- */
+/* ---- Querying a server ---- */
 
-/* All but letters, digits and the bytes of `plain` in hex. */
+/* Percent-encodes all bytes except letters, digits and those in `plain`. */
 static void write_escaped(struct buf *b, struct str s, struct str plain)
 {
     for (size_t i = 0; i < s.n; i++) {
@@ -225,27 +238,31 @@ static void form_add(struct buf *form, const char *name, struct str value)
     buf_printf(form, "%s%s=", form->n ? "&" : "", name);
     write_escaped(form, value, STR("_."));
 }
+
 static void form_add_time(struct buf *form, const char *name, wall_ms t)
 {
     form_add(form, name, STR_EMPTY);
     num_write_f64(form, (double)t / 1000, 'f', 3);
 }
 
-static bool read_answer(struct ctl *c, struct str body, struct promtool_answer *a)
+/* Parses the envelope of an API response. Fails with the server's error unless the status is
+ * "success". */
+static bool parse_response(struct ctl *c, struct str body, struct promtool_result *a)
 {
     struct str status = STR_EMPTY, error_type = STR_EMPTY, error = STR_EMPTY, data = STR_EMPTY;
-    const struct ctl_member whole[] = {
+    const struct ctl_member envelope[] = {
         { "status", .text = &status },
         { "errorType", .text = &error_type },
         { "error", .text = &error },
         { "data", .raw = &data },
         { 0 },
     };
-    const struct ctl_member of_query[] = { { "data.resultType", .text = &a->result_type },
-                                           { "data.result", .raw = &a->result },
-                                           { 0 } };
-    if (!ctl_read_json(c->arena, body, whole, &c->err) ||
-        (str_starts(data, STR("{")) && !ctl_read_json(c->arena, body, of_query, &c->err)))
+    const struct ctl_member query_members[] = { { "data.resultType", .text = &a->result_type },
+                                                { "data.result", .raw = &a->result },
+                                                { 0 } };
+
+    if (!ctl_read_json(c->arena, body, envelope, &c->err) ||
+        (str_starts(data, STR("{")) && !ctl_read_json(c->arena, body, query_members, &c->err)))
         return err_wrap(&c->err, "bad_response");
     if (str_starts(data, STR("[")))
         a->result = data;
@@ -253,55 +270,60 @@ static bool read_answer(struct ctl *c, struct str body, struct promtool_answer *
            err_set(&c->err, ERR_UNAVAILABLE, "%.*s: %.*s", STR_ARG(error_type), STR_ARG(error));
 }
 
-/* Takes the form over. One that a proxy does not let through as a POST is tried as a GET. */
-static bool ask(struct ctl *c, struct str server, const char *method, struct str path,
-                struct buf *taken, struct promtool_answer *a)
+/* Sends an API request with the given parameters, and frees them. If a POST is rejected with status
+ * 403, 405 or 501, as some proxies do, the request is repeated as a GET. */
+static bool api_request(struct ctl *c, struct str server, const char *method, struct str path,
+                        struct buf *params, struct promtool_result *a)
 {
-    const struct str form = arena_str_take(c->arena, taken),
+    const struct str form = arena_str_take(c->arena, params),
                      with_form[] = { path, form.n ? STR("?") : STR_EMPTY, form };
-    struct ctl_answer got;
+    struct ctl_response response;
     bool post = method[0] == 'P';
-    *a = (struct promtool_answer){ STR_EMPTY, STR_EMPTY };
+    *a = (struct promtool_result){ STR_EMPTY, STR_EMPTY };
+
     if (!command_line_given(c->line, STR("timeout")))
         c->f.timeout_ns = TIMEOUT_NS;
-    if (post &&
-        !ctl_http(c, method, server, path, form, STR("application/x-www-form-urlencoded"), &got))
+
+    if (post && !ctl_http(c, method, server, path, form, STR("application/x-www-form-urlencoded"),
+                          &response))
         return false;
-    if ((!post || got.status == 403 || got.status == 405 || got.status == 501) &&
+    if ((!post || response.status == 403 || response.status == 405 || response.status == 501) &&
         !ctl_http(c, "GET", server, arena_concat(c->arena, with_form, ARRAY_LEN(with_form)),
-                  STR_EMPTY, STR_EMPTY, &got))
+                  STR_EMPTY, STR_EMPTY, &response))
         return false;
-    if (got.status / 100 == 2 || got.status == 400 || got.status == 422)
-        return read_answer(c, got.body, a);
+
+    if (response.status / 100 == 2 || response.status == 400 || response.status == 422)
+        return parse_response(c, response.body, a);
     return err_set(&c->err, ERR_UNAVAILABLE, "%s %d%s%.*s%s",
-                   got.status / 100 == 4   ? "client_error: client error:"
-                   : got.status / 100 == 5 ? "server_error: server error:"
-                                           : "bad_response: bad response code",
-                   got.status, got.body.n ? " (detail: " : "", STR_ARG(str_trim(got.body)),
-                   got.body.n ? ")" : "");
+                   response.status / 100 == 4   ? "client_error: client error:"
+                   : response.status / 100 == 5 ? "server_error: server error:"
+                                                : "bad_response: bad response code",
+                   response.status, response.body.n ? " (detail: " : "",
+                   STR_ARG(str_trim(response.body)), response.body.n ? ")" : "");
 }
 
-bool promtool_ask_instant(struct ctl *c, const struct promtool_range *q, struct promtool_answer *a)
+bool promtool_fetch_instant(struct ctl *c, const struct promtool_range *q,
+                            struct promtool_result *a)
 {
     struct buf form = { 0 };
     form_add(&form, "query", q->expr);
     form_add_time(&form, "time", q->end);
-    return ask(c, q->server, "POST", STR("/api/v1/query"), &form, a);
+    return api_request(c, q->server, "POST", STR("/api/v1/query"), &form, a);
 }
 
-bool promtool_ask_range(struct ctl *c, const struct promtool_range *q, struct promtool_answer *a)
+bool promtool_fetch_range(struct ctl *c, const struct promtool_range *q, struct promtool_result *a)
 {
     struct buf form = { 0 };
     form_add(&form, "query", q->expr);
     form_add_time(&form, "start", q->start);
     form_add_time(&form, "end", q->end);
     form_add_time(&form, "step", q->step_ms);
-    return ask(c, q->server, "POST", STR("/api/v1/query_range"), &form, a);
+    return api_request(c, q->server, "POST", STR("/api/v1/query_range"), &form, a);
 }
 
-/* ---- the verbs ---- */
+/* ---- Subcommands ---- */
 
-static int ended(struct ctl *c, bool ok)
+static int query_exit_code(struct ctl *c, bool ok)
 {
     return ok ? 0 : ctl_fail_in(c, "query error");
 }
@@ -309,47 +331,53 @@ static int ended(struct ctl *c, bool ok)
 int ctl_query_instant(struct ctl *c)
 {
     struct promtool_range q = { .end = clock_wall_ms() };
-    struct promtool_answer a;
+    struct promtool_result a;
     if (!read_arguments(c, "expr", &q) ||
         !promtool_flag_time(c, c->f.query_time, "evaluation", &q.end))
         return ctl_fail(c);
     q.start = q.end;
-    return ended(c, c->f.tsdb_path.n ? query_directory(c, &q)
-                                     : promtool_ask_instant(c, &q, &a) &&
-                                           print_result(c, a.result_type, a.result));
+    return query_exit_code(c, c->f.tsdb_path.n ? query_directory(c, &q)
+                                               : promtool_fetch_instant(c, &q, &a) &&
+                                                     print_result(c, a.result_type, a.result));
 }
 
 int ctl_query_range(struct ctl *c)
 {
     struct promtool_range q = { .end = clock_wall_ms() };
-    struct promtool_answer a;
+    struct promtool_result a;
     int64_t step_ns = 0;
+
     if (!read_arguments(c, "expr", &q) ||
         (c->f.query_step.n && !flag_duration_parse(c->f.query_step, &step_ns, &c->err)) ||
         !promtool_flag_time(c, c->f.query_end, "end", &q.end))
         return ctl_fail(c);
+
     q.start = q.end - 300000;
     if (!promtool_flag_time(c, c->f.query_start, "start", &q.start))
         return ctl_fail(c);
     if (q.start >= q.end)
-        return ctl_refuse(c, "start time is not before end time");
+        return ctl_failf(c, "start time is not before end time");
+
     double seconds = floor((double)(q.end - q.start) / 1000 / 250);
     q.step_ms = step_ns ? step_ns / 1000000 : (int64_t)(seconds < 1 ? 1000 : seconds * 1000);
     if (c->f.tsdb_path.n == 0)
-        return ended(c, promtool_ask_range(c, &q, &a) && print_result(c, STR("matrix"), a.result));
+        return query_exit_code(c, promtool_fetch_range(c, &q, &a) &&
+                                      print_result(c, STR("matrix"), a.result));
+
     if (q.step_ms <= 0 || (q.end - q.start) / q.step_ms > PROMQL_STEPS_MAX)
-        return ctl_refuse(c, "exceeded maximum resolution of 11,000 points per timeseries");
-    return ended(c, query_directory(c, &q));
+        return ctl_failf(c, "exceeded maximum resolution of 11,000 points per timeseries");
+    return query_exit_code(c, query_directory(c, &q));
 }
 
-/* One label set or text a line. */
-static bool print_list(struct ctl *c, struct str list)
+/* Prints a JSON array of label sets or strings, one per line, or as JSON if that was requested. */
+static bool print_list(struct ctl *c, struct str list_result)
 {
     struct json_reader r;
     struct str text;
     if (wants_json(c))
-        return promtool_print_json(c, STR_EMPTY, list);
-    json_reader_init(&r, list, c->arena);
+        return promtool_print_json(c, STR_EMPTY, list_result);
+
+    json_reader_init(&r, list_result, c->arena);
     jr_array(&r);
     while (jr_element(&r)) {
         if (jr_peek(&r) == JR_STRING) {
@@ -365,6 +393,7 @@ static bool print_list(struct ctl *c, struct str list)
     return jr_finish(&r, &c->err);
 }
 
+/* Writes the elements of a series or label value list from a local querier. */
 typedef bool list_elements(struct ctl *c, const struct promtool_range *q, struct querier *querier,
                            struct json_writer *w);
 
@@ -405,6 +434,7 @@ static bool list_directory(struct ctl *c, const struct promtool_range *q, list_e
     struct json_writer w;
     if (!open_directory(c, &db))
         return false;
+
     json_writer_init(&w, &json);
     bool ok = storage_querier(tsdb_storage(db), c->arena, q->start, q->end, &querier, &c->err);
     if (ok) {
@@ -413,40 +443,46 @@ static bool list_directory(struct ctl *c, const struct promtool_range *q, list_e
         jw_array_end(&w);
         querier_close(querier);
     }
+
     tsdb_close(db);
     ok = ok && print_list(c, buf_view(&json));
     buf_deinit(&json);
     return ok;
 }
 
-static int list(struct ctl *c, struct promtool_range q, const char *method, struct str path,
-                list_elements *of_directory)
+/* Runs `query series` or `query labels`. It requests `path` from the server, or calls list_local
+ * for a data directory. */
+static int list_result(struct ctl *c, struct promtool_range q, const char *method, struct str path,
+                       list_elements *list_local)
 {
-    struct promtool_answer a;
+    struct promtool_result a;
     struct buf form = { 0 };
+
     q.start = INT64_MIN / 2;
     q.end = INT64_MAX / 2;
     if (!promtool_flag_time(c, c->f.query_start, "start", &q.start) ||
         !promtool_flag_time(c, c->f.query_end, "end", &q.end))
         return ctl_fail(c);
     if (c->f.tsdb_path.n)
-        return ended(c, list_directory(c, &q, of_directory));
+        return query_exit_code(c, list_directory(c, &q, list_local));
+
     if (c->f.query_start.n)
         form_add_time(&form, "start", q.start);
     if (c->f.query_end.n)
         form_add_time(&form, "end", q.end);
     for (size_t i = 0; i < c->f.matchers.n; i++)
         form_add(&form, "match[]", c->f.matchers.v[i]);
-    return ended(c, ask(c, q.server, method, path, &form, &a) && print_list(c, a.result));
+    return query_exit_code(c, api_request(c, q.server, method, path, &form, &a) &&
+                                  print_list(c, a.result));
 }
 
 int ctl_query_series(struct ctl *c)
 {
     const struct promtool_range q = { .server = c->f.queries.n ? c->f.queries.v[0] : STR_EMPTY };
-    c->misused = c->f.tsdb_path.n == 0 && c->f.queries.n == 0;
-    if (c->misused)
-        return ctl_refuse(c, "required argument 'server' not provided");
-    return list(c, q, "POST", STR("/api/v1/series"), list_series);
+    c->usage_error = c->f.tsdb_path.n == 0 && c->f.queries.n == 0;
+    if (c->usage_error)
+        return ctl_failf(c, "required argument 'server' not provided");
+    return list_result(c, q, "POST", STR("/api/v1/series"), list_series);
 }
 
 int ctl_query_labels(struct ctl *c)
@@ -458,5 +494,5 @@ int ctl_query_labels(struct ctl *c)
     buf_c(&path, "/api/v1/label/");
     write_escaped(&path, q.expr, STR("_"));
     buf_c(&path, "/values");
-    return list(c, q, "GET", arena_str_take(c->arena, &path), list_values);
+    return list_result(c, q, "GET", arena_str_take(c->arena, &path), list_values);
 }

@@ -1,5 +1,6 @@
-/* promtool query analyze: how many buckets of histograms are in use. Classic histograms are series by `le`, whose neighbours'
- * difference is a bucket; native ones bring theirs. Upstream: prometheus cmd/promtool/analyze.go. */
+/* The subcommand `query analyze`, which reports how many buckets of each histogram are populated. A
+ * native histogram sample lists its buckets. A classic histogram is assembled from its series,
+ * ordered by the `le` label. The output format is promtool's. */
 #include "cmd/tocsinctl/promtool_int.h"
 
 #include "base/map.h"
@@ -26,26 +27,30 @@ struct point {
     double v;
 };
 
+/* One `le` series of a classic histogram. */
 struct bucket_series {
     double le;
     struct point *v;
     size_t n, capacity;
     struct bucket_series *next;
 };
+
+/* A classic histogram. Its buckets are sorted by upper bound. */
 struct classic {
     struct str name;
     struct bucket_series *buckets;
     size_t buckets_count;
     struct classic *next;
 };
+
 struct analysis {
     struct ctl *ctl;
     struct map classics_by_name;
-    struct classic *classics, **end; /* in order of appearance */
+    struct classic *classics, **end; /* In order of appearance. */
     struct summary native[FIGURES], classic[FIGURES];
 };
 
-/* ---- numbers ---- */
+/* ---- Statistics ---- */
 
 static void summary_observe(struct summary *s, size_t value)
 {
@@ -97,7 +102,7 @@ static void write_report(struct buf *out, const char *kind, const struct summary
     }
 }
 
-/* ---- reading ---- */
+/* ---- Reading the query result ---- */
 
 static void read_values(struct json_reader *r, struct arena *a, struct bucket_series *s)
 {
@@ -112,12 +117,14 @@ static void read_values(struct json_reader *r, struct arena *a, struct bucket_se
             v = 0;
         while (jr_element(r))
             jr_skip(r);
+
         ARENA_RESERVE(a, s->v, s->capacity, s->n + 1);
         s->v[s->n++] = (struct point){ (int64_t)(t * 1000), v };
     }
 }
 
-/* A bucket is known by its bounds as they are written. */
+/* Adds the buckets of one native histogram sample to `seen`, and returns their number. A bucket is
+ * identified by the text of its bounds. */
 static size_t read_buckets(struct json_reader *r, struct arena *a, struct map *seen)
 {
     size_t n = 0;
@@ -134,6 +141,7 @@ static size_t read_buckets(struct json_reader *r, struct arena *a, struct map *s
             jr_str(r, &upper);
         while (jr_element(r))
             jr_skip(r);
+
         map_put(seen,
                 arena_printf(a, "%lld %.*s %.*s", (long long)boundaries, STR_ARG(lower),
                              STR_ARG(upper)),
@@ -143,6 +151,7 @@ static size_t read_buckets(struct json_reader *r, struct arena *a, struct map *s
     return n;
 }
 
+/* Measures the bucket usage of a native histogram series. */
 static void read_histograms(struct json_reader *r, struct arena *a, struct usage *u)
 {
     struct map seen = { 0 };
@@ -164,10 +173,12 @@ static void read_histograms(struct json_reader *r, struct arena *a, struct usage
             jr_skip(r);
         summary_observe(&u->populated, n);
     }
+
     u->buckets = seen.count;
     map_deinit(&seen);
 }
 
+/* Adds a float series to its classic histogram. Ignores a series that is not a bucket. */
 static void add_bucket(struct analysis *x, struct labels ls, struct bucket_series *s)
 {
     struct arena *a = x->ctl->arena;
@@ -175,13 +186,16 @@ static void add_bucket(struct analysis *x, struct labels ls, struct bucket_serie
     struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
     struct buf key = { 0 };
     size_t n = 0;
+
     if (le.n == 0 || !str_ends(name, STR("_bucket")) || !num_parse_f64(le, &s->le, NULL))
         return;
+
     for (size_t i = 0; i < ls.n; i++)
         if (!str_eq(ls.v[i].name, STR("__name__")) && !str_eq(ls.v[i].name, STR("le")))
             v[n++] = ls.v[i];
     buf_str(&key, name);
     labels_write(&key, (struct labels){ v, n });
+
     struct classic *c = map_get(&x->classics_by_name, buf_view(&key));
     if (!c) {
         c = ARENA_NEW(a, struct classic);
@@ -191,6 +205,7 @@ static void add_bucket(struct analysis *x, struct labels ls, struct bucket_serie
         x->end = &c->next;
     }
     buf_deinit(&key);
+
     struct bucket_series **at = &c->buckets;
     while (*at && (*at)->le <= s->le)
         at = &(*at)->next;
@@ -199,13 +214,15 @@ static void add_bucket(struct analysis *x, struct labels ls, struct bucket_serie
     c->buckets_count++;
 }
 
-static void read_one(struct analysis *x, struct json_reader *r)
+/* Reads one series. A native histogram is reported immediately, and a classic bucket is stored. */
+static void read_series(struct analysis *x, struct json_reader *r)
 {
     struct arena *a = x->ctl->arena;
     struct bucket_series *s = ARENA_NEW(a, struct bucket_series);
     struct labels ls = { 0 };
     struct usage native = { 0 };
     struct str key;
+
     jr_object(r);
     while (jr_member(r, &key)) {
         if (str_eq(key, STR("metric")))
@@ -217,6 +234,7 @@ static void read_one(struct analysis *x, struct json_reader *r)
         else
             jr_skip(r);
     }
+
     if (s->n) {
         add_bucket(x, ls, s);
     } else if (native.populated.count > 1) {
@@ -227,7 +245,7 @@ static void read_one(struct analysis *x, struct json_reader *r)
     }
 }
 
-/* ---- classic histograms ---- */
+/* ---- Classic histograms ---- */
 
 /* Returns whether two bucket series have samples at the same times. */
 static bool same_times(const struct bucket_series *a, const struct bucket_series *b)
@@ -274,29 +292,33 @@ static bool write_classics(struct analysis *x)
     return true;
 }
 
-/* ---- the verb ---- */
+/* ---- Subcommand ---- */
 
+/* Queries the samples of one selector up to `end` and prints a line for each histogram. */
 static bool analyze(struct analysis *x, struct str matcher, wall_ms end)
 {
     struct ctl *c = x->ctl;
     struct buf expr = { 0 };
     struct json_reader r;
-    struct promtool_answer answer;
+    struct promtool_result response;
+
     buf_printf(&expr, "%.*s[", STR_ARG(matcher));
     duration_write(&expr, c->f.p.span_ns / 1000000);
     buf_byte(&expr, ']');
-    if (!promtool_ask_instant(
+    if (!promtool_fetch_instant(
             c,
             &(struct promtool_range){ c->f.p.server, arena_str_take(c->arena, &expr), .end = end },
-            &answer))
+            &response))
         return false;
+
     x->classics = NULL;
     x->end = &x->classics;
     map_reset(&x->classics_by_name);
-    json_reader_init(&r, answer.result, c->arena);
+
+    json_reader_init(&r, response.result, c->arena);
     jr_array(&r);
     while (jr_element(&r))
-        read_one(x, &r);
+        read_series(x, &r);
     return jr_finish(&r, &c->err) && write_classics(x);
 }
 
@@ -304,21 +326,25 @@ int promtool_query_analyze(struct ctl *c)
 {
     struct analysis x = { .ctl = c };
     wall_ms end = clock_wall_ms();
+
     if (!str_eq(c->f.p.metric_type, STR("histogram")))
-        return ctl_refuse(c, "analyze type is %.*s, must be 'histogram'",
-                          STR_ARG(c->f.p.metric_type));
+        return ctl_failf(c, "analyze type is %.*s, must be 'histogram'",
+                         STR_ARG(c->f.p.metric_type));
     if (c->f.query_time.n && !promtool_parse_time(c->f.query_time, &end, &c->err))
         return ctl_fail(c);
+
     buf_c(&c->out, "Bucket stats for each histogram series over time\n"
                    "------------------------------------------------\n"
                    "Each line gives the lowest, mean and highest count of non-empty buckets. A\n"
                    "fourth value, if present, counts all buckets including the empty ones.\n\n");
+
     bool ok = true;
     for (size_t i = 0; ok && i < c->f.matchers.n; i++)
         ok = analyze(&x, c->f.matchers.v[i], end);
     map_deinit(&x.classics_by_name);
     if (!ok)
         return ctl_fail(c);
+
     buf_c(&c->out, "\nAggregated bucket stats\n-----------------------\nEach line shows "
                    "min/avg/max over the series above.\n");
     write_report(&c->out, "Native", x.native);

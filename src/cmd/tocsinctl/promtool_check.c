@@ -1,5 +1,6 @@
-/* promtool check config, web-config, healthy and ready. A configuration is read as the server reads it; then the files that it
- * names are looked at, which a server does only when it needs them. */
+/* The subcommands `check config`, `check web-config`, `check healthy` and `check ready`. `check
+ * config` loads a configuration as the server does. It then checks the files that the configuration
+ * refers to, which the server opens only when it needs them. */
 #include "cmd/tocsinctl/promtool_rules_int.h"
 
 #include "base/glob.h"
@@ -12,7 +13,7 @@
 
 #include <stdio.h>
 
-void promtool_complain(struct ctl *c, const char *fmt, ...)
+void promtool_eprintf(struct ctl *c, const char *fmt, ...)
 {
     va_list ap;
     (void)ctl_write(stdout, buf_view(&c->out));
@@ -32,27 +33,28 @@ bool promtool_glob(struct ctl *c, struct str pattern, struct promtool_files *fil
     return ok;
 }
 
-struct promtool_lint promtool_read_lint(struct ctl *c, bool of_config)
+struct promtool_lint promtool_read_lint(struct ctl *c, bool for_config)
 {
     struct promtool_lint lint = { .duplicates = false };
     struct str rest = c->f.p.lint, option;
     while (rest.n && str_split(&rest, ',', &option)) {
         bool all = str_eq(option, STR("all"));
-        if (str_eq(option, STR("none")) && !of_config)
+        if (str_eq(option, STR("none")) && !for_config)
             continue;
         if (str_eq(option, STR("none")))
             return (struct promtool_lint){ .duplicates = false };
+
         if (all || str_eq(option, STR("duplicate-rules")))
             lint.duplicates = true;
-        else if (!of_config || !str_eq(option, STR("too-long-scrape-interval")))
+        else if (!for_config || !str_eq(option, STR("too-long-scrape-interval")))
             buf_printf(&c->out, "WARNING: unknown lint option: %s\n", bind_quote(option).text);
-        if (of_config && (all || str_eq(option, STR("too-long-scrape-interval"))))
+        if (for_config && (all || str_eq(option, STR("too-long-scrape-interval"))))
             lint.lookback_ms = c->f.p.lookback_ns / 1000000;
     }
     return lint;
 }
 
-/* ---- What a configuration names ---- */
+/* ---- Files that a configuration refers to ---- */
 
 /* Checks the files from which an HTTP client reads its credentials. Each must exist, unless only
  * syntax is checked, and a certificate file and a key file must be configured together. */
@@ -86,7 +88,7 @@ static bool check_credential_files(const struct ctl *c, const struct http_client
     return true;
 }
 
-/* The files of all patterns. One that is no pattern must be there. */
+/* Collects the files that match the patterns. A pattern without "*" must match a file. */
 static bool find_rule_files(struct ctl *c, struct str_list patterns, struct promtool_files *out,
                             struct err *err)
 {
@@ -103,8 +105,9 @@ static bool find_rule_files(struct ctl *c, struct str_list patterns, struct prom
 
 /* ---- check config ---- */
 
-/* Without the file system only the text itself is read: that tells whose fault an error is. */
-static struct config *load_whole(struct ctl *c, struct str path, struct err *err)
+/* Loads a configuration first without and then with file system access. The two steps distinguish
+ * errors in the file itself from errors in the files that it includes. */
+static struct config *load_config(struct ctl *c, struct str path, struct err *err)
 {
     struct config *text_alone = ctl_load_config_file(
         c, (struct config_options){ .path = path, .tsdb_path_given = true }, NULL, err);
@@ -112,8 +115,10 @@ static struct config *load_whole(struct ctl *c, struct str path, struct err *err
         err_wrap(err, "parsing YAML file %.*s", STR_ARG(path));
         return NULL;
     }
+
     if (c->f.p.syntax_only)
         return text_alone;
+
     config_release(text_alone);
     struct config *config = ctl_load_config_file(
         c, (struct config_options){ .path = path, .fs = fs_posix(), .tsdb_path_given = true }, NULL,
@@ -123,6 +128,7 @@ static struct config *load_whole(struct ctl *c, struct str path, struct err *err
     return config;
 }
 
+/* Checks agent mode restrictions, credential files and targets, and collects the rule files. */
 static bool check_parts(struct ctl *c, const struct prometheus_config *p,
                         struct promtool_files *rule_files, struct err *err)
 {
@@ -130,10 +136,12 @@ static bool check_parts(struct ctl *c, const struct prometheus_config *p,
     if ((c->f.p.agent && !prometheus_config_check_agent(p, err)) ||
         (!syntax_only && !find_rule_files(c, p->rule_files, rule_files, err)))
         return false;
+
     for (size_t i = 0; i < p->jobs_count; i++)
         if (!check_credential_files(c, &p->jobs[i]->http, err) ||
             !promtool_check_targets(c, p->jobs[i], err))
             return false;
+
     for (size_t i = 0; i < p->alerting.alertmanagers_count; i++)
         if (!promtool_check_alertmanagers(c, &p->alerting.alertmanagers[i], err))
             return false;
@@ -152,7 +160,7 @@ struct config_report {
 static struct config_report inspect_config(struct ctl *c, struct str path, int64_t lookback_ms)
 {
     struct config_report report = { 0 };
-    struct config *config = load_whole(c, path, &report.error);
+    struct config *config = load_config(c, path, &report.error);
     if (!config)
         return report;
 
@@ -174,7 +182,7 @@ static struct config_report inspect_config(struct ctl *c, struct str path, int64
 static void print_config_report(struct ctl *c, struct str path, const struct config_report *report)
 {
     if (report->error.code != ERR_NONE) {
-        promtool_complain(c, "  FAILED: %s\n", report->error.text);
+        promtool_eprintf(c, "  FAILED: %s\n", report->error.text);
         buf_byte(&c->out, '\n');
         return;
     }
@@ -186,10 +194,10 @@ static void print_config_report(struct ctl *c, struct str path, const struct con
     if (report->slow_interval_ms > 0) {
         struct buf interval = { 0 };
         duration_write(&interval, report->slow_interval_ms);
-        promtool_complain(c,
-                          "  FAILED: too long scrape interval found, data point will be marked as "
-                          "stale - job: %.*s, interval: %s\n",
-                          STR_ARG(report->slow_job), interval.p);
+        promtool_eprintf(c,
+                         "  FAILED: too long scrape interval found, data point will be marked as "
+                         "stale - job: %.*s, interval: %s\n",
+                         STR_ARG(report->slow_job), interval.p);
         buf_deinit(&interval);
     }
 }
@@ -197,7 +205,7 @@ static void print_config_report(struct ctl *c, struct str path, const struct con
 int promtool_check_config(struct ctl *c)
 {
     struct promtool_lint lint = promtool_read_lint(c, true);
-    struct promtool_verdict verdict = { .failed = false };
+    struct promtool_outcome outcome = { .failed = false };
     int64_t lookback_ms = c->f.p.syntax_only ? 0 : lint.lookback_ms;
 
     for (size_t i = 0; i < c->f.files.n; i++) {
@@ -207,18 +215,19 @@ int promtool_check_config(struct ctl *c)
         print_config_report(c, path, &report);
 
         bool invalid = report.error.code != ERR_NONE;
-        verdict.errors |= invalid;
-        verdict.failed |= invalid || report.slow_interval_ms > 0;
+        outcome.errors |= invalid;
+        outcome.failed |= invalid || report.slow_interval_ms > 0;
         if (!invalid) {
             struct str_list rule_files = { report.rule_files.v, report.rule_files.n };
-            promtool_check_rule_files(c, rule_files, lint.duplicates, &verdict);
+            promtool_check_rule_files(c, rule_files, lint.duplicates, &outcome);
         }
     }
-    return promtool_code(c, &verdict);
+    return promtool_exit_code(c, &outcome);
 }
 
 /* ---- check web-config ---- */
 
+/* Parses a web configuration file and loads its TLS certificates. */
 static bool check_web_file(struct ctl *c, struct str path, struct err *err)
 {
     struct str text;
@@ -237,8 +246,8 @@ int promtool_check_web_config(struct ctl *c)
     for (size_t i = 0; i < c->f.files.n; i++) {
         struct err err = { 0 };
         bool ok = check_web_file(c, c->f.files.v[i], &err);
-        promtool_complain(c, "%.*s %s%s\n", STR_ARG(c->f.files.v[i]),
-                          ok ? "SUCCESS" : "FAILED: ", ok ? "" : err.text);
+        promtool_eprintf(c, "%.*s %s%s\n", STR_ARG(c->f.files.v[i]),
+                         ok ? "SUCCESS" : "FAILED: ", ok ? "" : err.text);
         code |= !ok;
     }
     return code;
@@ -246,19 +255,22 @@ int promtool_check_web_config(struct ctl *c)
 
 /* ---- check healthy, check ready ---- */
 
+/* Requests a health endpoint with a timeout of 10 seconds, and fails unless the status is 200. */
 static int check_server(struct ctl *c, const char *path)
 {
-    struct ctl_answer answer;
+    struct ctl_response response;
     bool as_amtool = command_line_given(c->line, STR("alertmanager.url")) &&
                      !command_line_given(c->line, STR("url"));
     struct str server = as_amtool ? c->f.urls.v[0] : c->f.p.server;
     c->f.timeout_ns = INT64_C(10000000000);
-    if (!ctl_http(c, "GET", server, str_c(path), STR_EMPTY, STR_EMPTY, &answer))
+
+    if (!ctl_http(c, "GET", server, str_c(path), STR_EMPTY, STR_EMPTY, &response))
         return ctl_fail(c);
-    if (answer.status != 200)
-        return ctl_refuse(c, "check failed: URL=%.*s, status=%d",
-                          STR_ARG(ctl_server_url(c, server)), answer.status);
-    promtool_complain(c, "  SUCCESS:  %.*s\n", STR_ARG(answer.body));
+    if (response.status != 200)
+        return ctl_failf(c, "check failed: URL=%.*s, status=%d", STR_ARG(ctl_server_url(c, server)),
+                         response.status);
+
+    promtool_eprintf(c, "  SUCCESS:  %.*s\n", STR_ARG(response.body));
     return 0;
 }
 

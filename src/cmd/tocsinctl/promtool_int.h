@@ -1,5 +1,6 @@
-/* promtool's verbs. What they have to say of files goes to stdout and stderr as they come to it, in promtool's words, because
- * scripts look for them; so the frame's buffer is flushed before anything goes to stderr. */
+/* The promtool subcommands and their shared helpers. Scripts parse promtool's output, so these
+ * subcommands use its wording, and keep its order of messages on stdout and stderr. Results are
+ * allocated in c->arena. A function without an err parameter reports errors in c->err. */
 #ifndef TOCSIN_CMD_TOCSINCTL_PROMTOOL_INT_H
 #define TOCSIN_CMD_TOCSINCTL_PROMTOOL_INT_H
 
@@ -7,8 +8,9 @@
 
 #include <stdbool.h>
 
-#define PROMTOOL_LINT_CODE 3 /* exit code: only lint had something to say */
+#define PROMTOOL_LINT_CODE 3 /* The exit code when only lint checks failed. */
 
+/* The subcommands. Each returns the exit code. */
 int promtool_check_config(struct ctl *c);
 int promtool_check_rules(struct ctl *c);
 int promtool_check_web_config(struct ctl *c);
@@ -27,46 +29,69 @@ int promtool_promql_set(struct ctl *c);
 int promtool_promql_delete(struct ctl *c);
 int promtool_create_rule_blocks(struct ctl *c);
 
-/* Writes what is in c->out, then this to stderr. */
-void promtool_complain(struct ctl *c, const char *fmt, ...) PRINTF_LIKE(2, 3);
-/* Seconds since the epoch, or RFC 3339: "cannot parse \"x\" to a valid timestamp". */
+/* Flushes c->out to stdout and then prints a message to stderr, which preserves their order. */
+void promtool_eprintf(struct ctl *c, const char *fmt, ...) PRINTF_LIKE(2, 3);
+
+/* Parses Unix seconds or an RFC 3339 time into milliseconds. */
 MUST_CHECK bool promtool_parse_time(struct str s, wall_ms *t, struct err *err);
-/* Of the flag --start or --end ("start"); *t stays if it is empty. */
+
+/* Parses the value of a time flag. Leaves *t unchanged if s is empty. `what` names the time in the
+ * error message, for example "start". */
 MUST_CHECK bool promtool_flag_time(struct ctl *c, struct str s, const char *what, wall_ms *t);
-/* The files that a pattern names are added to the list, in the arena. */
+
+/* A growing list of paths in the arena. */
 struct promtool_files {
     struct str *v;
     size_t n, capacity;
 };
+
+/* Appends the paths that match a glob pattern to files. It is not an error if none match. */
 MUST_CHECK bool promtool_glob(struct ctl *c, struct str pattern, struct promtool_files *files,
                               struct err *err);
+
+/* The parameters of a query. */
 struct promtool_range {
     struct str server, expr;
     wall_ms start, end;
     int64_t step_ms;
 };
-struct promtool_answer { /* in the program's arena */
-    struct str result_type;
-    struct str result; /* JSON: data.result, or data if that is a list */
-};
-/* Queries of a server's API; an instant one is for the end of the range. */
-MUST_CHECK bool promtool_ask_range(struct ctl *c, const struct promtool_range *q,
-                                   struct promtool_answer *a);
-MUST_CHECK bool promtool_ask_instant(struct ctl *c, const struct promtool_range *q,
-                                     struct promtool_answer *a);
 
-/* ---- results (promtool_response.c); errors of reading stay with the reader ---- */
+struct promtool_result {
+    struct str result_type;
+    struct str result; /* The JSON of data.result, or of data if that is an array. */
+};
+
+/* Runs a range query on q->server. Fails if the request fails or the server returns an error. */
+MUST_CHECK bool promtool_fetch_range(struct ctl *c, const struct promtool_range *q,
+                                     struct promtool_result *a);
+
+/* Runs an instant query at the time q->end. Fails like a range query. */
+MUST_CHECK bool promtool_fetch_instant(struct ctl *c, const struct promtool_range *q,
+                                       struct promtool_result *a);
+
+/* ---- Query results (promtool_response.c) ---- */
 
 struct promtool_series {
-    struct labels labels;          /* in the reader's arena */
-    struct str point;              /* JSON; of a vector */
-    struct str floats, histograms; /* JSON, lists of points; of a matrix */
+    struct labels labels;          /* Allocated in the reader's arena. */
+    struct str point;              /* The JSON of the point, in a vector. */
+    struct str floats, histograms; /* The JSON arrays of points, in a matrix. */
 };
+
+/* Reads one series of a vector or matrix. Errors are recorded in the reader. */
 struct promtool_series promtool_read_series(struct json_reader *r);
-double promtool_read_point(struct json_reader *r, wall_ms *t); /* one of floats */
-void promtool_write_metric(struct buf *out, struct labels ls); /* name{a="b", c="d"} */
-/* Into c->out. `type` is the API's resultType; JSON also takes lists of label sets or texts, which have none. */
+
+/* Reads one float point, sets *t and returns the value. Errors are recorded in the reader. */
+double promtool_read_point(struct json_reader *r, wall_ms *t);
+
+/* Appends labels in the form name{a="b", c="d"}. */
+void promtool_write_metric(struct buf *out, struct labels ls);
+
+/* Appends a query result to c->out as text. `type` is the API's resultType. Fails if the JSON is
+ * malformed. */
 MUST_CHECK bool promtool_print_text(struct ctl *c, struct str type, struct str result);
+
+/* Appends a query result to c->out as JSON. `type` is empty for an array of label sets or strings.
+ */
 MUST_CHECK bool promtool_print_json(struct ctl *c, struct str type, struct str result);
 
 #endif

@@ -1,5 +1,6 @@
-/* promtool check metrics: what a page of metrics could say better, and how many series each metric makes.
- * Upstream: client_golang prometheus/testutil/promlint; prometheus cmd/promtool/main.go. */
+/* The subcommand `check metrics`. It checks an exposition against the Prometheus naming conventions
+ * and, with --extended, counts the series of each metric. The checks correspond to those of
+ * promlint in client_golang. */
 #include "cmd/tocsinctl/promtool_int.h"
 
 #include "base/map.h"
@@ -8,7 +9,7 @@
 
 #define COLUMN_GAP 4
 
-/* ---- lint ---- */
+/* ---- Lint ---- */
 
 struct problem {
     struct str metric, text;
@@ -18,8 +19,9 @@ struct problems {
     struct problem *v;
     size_t n, capacity;
 };
+
 static void PRINTF_LIKE(3, 4)
-    blame(struct problems *p, const struct page_family *f, const char *fmt, ...)
+    add_problem(struct problems *p, const struct exposition_family *f, const char *fmt, ...)
 {
     ARENA_RESERVE(p->arena, p->v, p->capacity, p->n + 1);
     va_list ap;
@@ -53,6 +55,7 @@ static const struct str abbreviations[] = {
     STR_INIT("pb"), STR_INIT("m"),  STR_INIT("h"),  STR_INIT("d"),
 };
 
+/* Returns the unit that a word names, with or without a prefix such as "milli", or NULL. */
 static const struct unit *find_unit(struct str word)
 {
     for (size_t p = 0; p < ARRAY_LEN(prefixes); p++)
@@ -62,17 +65,20 @@ static const struct unit *find_unit(struct str word)
     return NULL;
 }
 
-static void lint_units(struct problems *p, const struct page_family *f)
+/* Reports a metric if the first unit in its name is not a base unit. */
+static void lint_units(struct problems *p, const struct exposition_family *f)
 {
     struct str rest = f->name, word;
     const struct unit *unit = NULL;
     while (rest.n && str_split(&rest, '_', &word) && !(unit = find_unit(word)))
         ;
     if (unit && !str_eq(word, unit->base))
-        blame(p, f, "is measured in %.*s; convert it to %.*s", STR_ARG(word), STR_ARG(unit->base));
+        add_problem(p, f, "is measured in %.*s; convert it to %.*s", STR_ARG(word),
+                    STR_ARG(unit->base));
 }
 
-/* Between underscores or at the end, without case. */
+/* Returns whether name contains word after an underscore and before another one or the end. The
+ * comparison ignores case. */
 static bool has_word(struct str name, struct str word)
 {
     for (size_t at = 0; at + 1 + word.n <= name.n; at++)
@@ -90,56 +96,59 @@ static bool is_camel_case(struct str s)
     return false;
 }
 
-static void lint_name(struct problems *p, const struct page_family *f)
+static void lint_name(struct problems *p, const struct exposition_family *f)
 {
     bool counter = f->type == EXPFMT_COUNTER, histogram = f->type == EXPFMT_TYPE_HISTOGRAM,
          summary = f->type == EXPFMT_SUMMARY;
     bool total = str_ends(f->name, STR("_total")), typed = f->type != EXPFMT_UNKNOWN;
+
     if (counter && !total)
-        blame(p, f, "is a counter, but its name does not end in _total");
+        add_problem(p, f, "is a counter, but its name does not end in _total");
     if (typed && !counter && total)
-        blame(p, f, "ends in _total, which is reserved for counters");
+        add_problem(p, f, "ends in _total, which is reserved for counters");
     if (typed && !histogram && str_ends(f->name, STR("_bucket")))
-        blame(p, f, "ends in _bucket, which is reserved for histograms");
+        add_problem(p, f, "ends in _bucket, which is reserved for histograms");
     if (typed && !histogram && !summary && str_ends(f->name, STR("_count")))
-        blame(p, f, "ends in _count, which is reserved for histograms and summaries");
+        add_problem(p, f, "ends in _count, which is reserved for histograms and summaries");
     if (typed && !histogram && !summary && str_ends(f->name, STR("_sum")))
-        blame(p, f, "ends in _sum, which is reserved for histograms and summaries");
+        add_problem(p, f, "ends in _sum, which is reserved for histograms and summaries");
+
     if (typed && has_word(f->name, expfmt_type_text(f->type)))
-        blame(p, f, "repeats its type (%.*s) in its name", STR_ARG(expfmt_type_text(f->type)));
+        add_problem(p, f, "repeats its type (%.*s) in its name",
+                    STR_ARG(expfmt_type_text(f->type)));
     if (str_find_byte(f->name, ':') != STR_NPOS)
-        blame(p, f, "contains a colon, which is reserved for recording rules");
+        add_problem(p, f, "contains a colon, which is reserved for recording rules");
     if (is_camel_case(f->name))
-        blame(p, f, "has a camelCase name; separate words with underscores");
+        add_problem(p, f, "has a camelCase name; separate words with underscores");
     for (size_t i = 0; i < ARRAY_LEN(abbreviations); i++)
         if (has_word(f->name, abbreviations[i]))
-            blame(p, f, "abbreviates a unit; spell the unit out");
+            add_problem(p, f, "abbreviates a unit; spell the unit out");
 }
 
-static void lint_labels(struct problems *p, const struct page_family *f)
+static void lint_labels(struct problems *p, const struct exposition_family *f)
 {
-    for (const struct page_metric *m = f->metrics; m; m = m->next)
+    for (const struct exposition_metric *m = f->metrics; m; m = m->next)
         for (size_t k = 0; k < m->labels.n; k++) {
             struct str name = m->labels.v[k].name;
             if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_TYPE_HISTOGRAM &&
                 str_eq(name, STR("le")))
-                blame(p, f, "has the label le, which is reserved for histograms");
+                add_problem(p, f, "has the label le, which is reserved for histograms");
             if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_SUMMARY &&
                 str_eq(name, STR("quantile")))
-                blame(p, f, "has the label quantile, which is reserved for summaries");
+                add_problem(p, f, "has the label quantile, which is reserved for summaries");
             if (is_camel_case(name))
-                blame(p, f, "has a camelCase label; separate words with underscores");
+                add_problem(p, f, "has a camelCase label; separate words with underscores");
         }
 }
 
-static void lint_duplicates(struct problems *p, const struct page_family *f)
+static void lint_duplicates(struct problems *p, const struct exposition_family *f)
 {
     struct map seen = { 0 };
-    for (const struct page_metric *m = f->metrics; m; m = m->next) {
+    for (const struct exposition_metric *m = f->metrics; m; m = m->next) {
         struct buf key = { 0 };
         labels_write(&key, m->labels);
         if (map_put(&seen, arena_str_take(p->arena, &key), p))
-            blame(p, f, "has two series with the same labels");
+            add_problem(p, f, "has two series with the same labels");
     }
     map_deinit(&seen);
 }
@@ -151,24 +160,26 @@ static int problem_cmp(const void *a, const void *b)
     return order ? order : str_cmp(x->text, y->text);
 }
 
-static size_t lint(struct ctl *c, const struct page_family *page)
+/* Prints all problems to stderr, sorted by metric, and returns their number. */
+static size_t lint(struct ctl *c, const struct exposition_family *family_list)
 {
     struct problems p = { .arena = c->arena };
-    for (const struct page_family *f = page; f; f = f->next) {
+    for (const struct exposition_family *f = family_list; f; f = f->next) {
         if (!f->has_help)
-            blame(&p, f, "has no HELP line");
+            add_problem(&p, f, "has no HELP line");
         lint_units(&p, f);
         lint_name(&p, f);
         lint_labels(&p, f);
         lint_duplicates(&p, f);
     }
+
     mem_sort(p.v, p.n, sizeof *p.v, problem_cmp);
     for (size_t i = 0; i < p.n; i++)
-        promtool_complain(c, "%.*s %.*s\n", STR_ARG(p.v[i].metric), STR_ARG(p.v[i].text));
+        promtool_eprintf(c, "%.*s %.*s\n", STR_ARG(p.v[i].metric), STR_ARG(p.v[i].text));
     return p.n;
 }
 
-/* ---- cardinality ---- */
+/* ---- Cardinality ---- */
 
 struct row {
     struct str name;
@@ -190,13 +201,16 @@ static void add_row(struct ctl_table *t, struct str metric, struct str series, s
     ctl_table_cell(t, share);
 }
 
-static void write_cardinality(struct ctl *c, const struct page_family *page)
+/* Prints the number of series in each family, largest first. All histograms or summaries of a
+ * family are assumed to have as many buckets or quantiles as the first. */
+static void write_cardinality(struct ctl *c, const struct exposition_family *family_list)
 {
     size_t families = 0, n = 0, total = 0;
-    for (const struct page_family *f = page; f; f = f->next)
+    for (const struct exposition_family *f = family_list; f; f = f->next)
         families++;
+
     struct row *rows = arena_alloc_array(c->arena, families, sizeof *rows);
-    for (const struct page_family *f = page; f; f = f->next) {
+    for (const struct exposition_family *f = family_list; f; f = f->next) {
         bool compound = f->type == EXPFMT_TYPE_HISTOGRAM || f->type == EXPFMT_SUMMARY;
         rows[n] =
             (struct row){ f->name, f->metrics_count * (compound ? 2 + f->metrics->parts_count : 1),
@@ -204,6 +218,7 @@ static void write_cardinality(struct ctl *c, const struct page_family *page)
         total += rows[n++].series;
     }
     mem_sort(rows, n, sizeof *rows, row_cmp);
+
     struct ctl_table t;
     ctl_table_init(&t, c->arena, 3);
     add_row(&t, STR("Metric"), STR("Cardinality"), STR("Percentage"));
@@ -214,30 +229,34 @@ static void write_cardinality(struct ctl *c, const struct page_family *page)
     ctl_table_write_plain(&t, COLUMN_GAP, 0, t.columns, &c->out);
 }
 
-/* ---- the verb ---- */
+/* ---- Subcommand ---- */
 
 int promtool_check_metrics(struct ctl *c)
 {
     bool lints = !str_eq(c->f.p.lint, STR("none"));
-    struct page_family *page;
+    struct exposition_family *family_list;
     struct str text;
     struct err err = { 0 };
+
     if (!lints && !c->f.extended) {
-        promtool_complain(
+        promtool_eprintf(
             c,
             "error: at least one of --extended or linting must be enabled\n"
             "Use --extended for cardinality analysis, or remove --lint=none to enable linting\n");
         return 1;
     }
-    if (!ctl_read_file(c, STR("-"), &text, &err) || !page_read(c->arena, text, &page, &err)) {
-        promtool_complain(c, "%s %s\n",
-                          lints ? "error while linting:"
-                                : "error while parsing text to metric families:",
-                          err.text);
+
+    if (!ctl_read_file(c, STR("-"), &text, &err) ||
+        !exposition_parse(c->arena, text, &family_list, &err)) {
+        promtool_eprintf(c, "%s %s\n",
+                         lints ? "error while linting:"
+                               : "error while parsing text to metric families:",
+                         err.text);
         return 1;
     }
-    size_t problems = lints ? lint(c, page) : 0;
+
+    size_t problems = lints ? lint(c, family_list) : 0;
     if (c->f.extended)
-        write_cardinality(c, page);
+        write_cardinality(c, family_list);
     return problems ? PROMTOOL_LINT_CODE : 0;
 }

@@ -1,4 +1,6 @@
-/* promtool push metrics: a page of metrics as one remote write request, 1.0 or 2.0. */
+/* The subcommand `push metrics`. It sends each file in the text format as one remote write request,
+ * in protocol version 1.0 or 2.0. The field numbers are those of the remote write specifications.
+ */
 #include "cmd/tocsinctl/promtool_int.h"
 
 #include "base/map.h"
@@ -14,7 +16,8 @@
 #include <math.h>
 #include <poll.h>
 
-enum { REPEATS_MAX = 10, PAUSE_MS_MAX = 10000 }; /* toward a busy server; promtool's */
+/* The retry limits, which are the same as promtool's. */
+enum { RETRIES_MAX = 10, PAUSE_MS_MAX = 10000 };
 
 struct push {
     struct ctl *ctl;
@@ -22,16 +25,18 @@ struct push {
     bool v2;
     wall_ms now;
     struct buf message;
-    struct map symbols; /* 2.0: text -> its number + 1 */
-    struct buf table;   /* 2.0: the symbols as they are sent */
+    struct map symbols; /* For version 2.0, maps each symbol to its index. */
+    struct buf table;   /* For version 2.0, holds the encoded symbol table. */
 };
 
+/* Returns the index of s in the symbol table, and adds s if it is new. */
 static uint32_t symbol(struct push *p, struct str s)
 {
     struct arena *a = p->ctl->arena;
     uint32_t *known = map_get(&p->symbols, s);
     if (known)
         return *known;
+
     known = ARENA_NEW(a, uint32_t);
     *known = u32_from_size(p->symbols.count);
     map_put(&p->symbols, arena_str(a, s), known);
@@ -39,8 +44,9 @@ static uint32_t symbol(struct push *p, struct str s)
     return *known;
 }
 
-static void write_series(struct push *p, const struct page_family *f, struct labels ls, double v,
-                         wall_ms t)
+/* Encodes a TimeSeries message with one sample. */
+static void write_series(struct push *p, const struct exposition_family *f, struct labels ls,
+                         double v, wall_ms t)
 {
     size_t series = pb_begin(&p->message, p->v2 ? 5 : 1);
     if (p->v2) {
@@ -53,10 +59,12 @@ static void write_series(struct push *p, const struct page_family *f, struct lab
     } else {
         labels_write_pb(&p->message, 1, ls);
     }
+
     size_t sample = pb_begin(&p->message, 2);
     pb_write_f64(&p->message, 1, v);
     pb_write_i64(&p->message, 2, t);
     pb_end(&p->message, sample);
+
     if (p->v2) {
         size_t metadata = pb_begin(&p->message, 5);
         pb_write_u64(&p->message, 1, f->type);
@@ -66,13 +74,15 @@ static void write_series(struct push *p, const struct page_family *f, struct lab
     pb_end(&p->message, series);
 }
 
-/* The page's labels win over those of --label, but its job is exported_job. */
-static struct labels labels_of(struct push *p, const struct page_family *f,
-                               const struct page_metric *m, const char *ending, double bound)
+/* Builds the labels of one series. Labels from the input override those from --label, except that
+ * the input's job label is renamed to exported_job. */
+static struct labels labels_of(struct push *p, const struct exposition_family *f,
+                               const struct exposition_metric *m, const char *suffix, double bound)
 {
     struct arena *a = p->ctl->arena;
     struct label *v = arena_alloc_array(a, p->extra.n + m->labels.n + 2, sizeof *v);
     size_t n = 0;
+
     for (size_t i = 0; i < p->extra.n; i++)
         v[n++] = p->extra.v[i];
     for (size_t i = 0; i < m->labels.n; i++) {
@@ -80,25 +90,29 @@ static struct labels labels_of(struct push *p, const struct page_family *f,
         v[n++] =
             (struct label){ str_eq(l.name, STR("job")) ? STR("exported_job") : l.name, l.value };
     }
-    v[n++] = (struct label){ STR("__name__"), arena_printf(a, "%.*s%s", STR_ARG(f->name), ending) };
+
+    v[n++] = (struct label){ STR("__name__"), arena_printf(a, "%.*s%s", STR_ARG(f->name), suffix) };
     if (!isnan(bound)) {
         char text[NUM_F64_MAX];
-        v[n++] = (struct label){ page_own_label(f),
+        v[n++] = (struct label){ exposition_bound_label(f),
                                  arena_str(a, str_of(text, num_format_f64(text, bound))) };
     }
     return labels_normalize(v, n);
 }
 
-static void write_metric(struct push *p, const struct page_family *f, const struct page_metric *m)
+/* Encodes all series of a metric. Adds the +Inf bucket to a histogram that lacks it. */
+static void write_metric(struct push *p, const struct exposition_family *f,
+                         const struct exposition_metric *m)
 {
     wall_ms t = m->t ? m->t : p->now;
-    bool compound = page_own_label(f).n > 0, histogram = compound && f->type != EXPFMT_SUMMARY,
-         lacks_infinite = histogram;
-    for (const struct page_part *part = m->parts; part; part = part->next) {
+    bool compound = exposition_bound_label(f).n > 0,
+         histogram = compound && f->type != EXPFMT_SUMMARY, lacks_infinite = histogram;
+    for (const struct exposition_part *part = m->parts; part; part = part->next) {
         lacks_infinite &= !(isinf(part->bound) && part->bound > 0);
         write_series(p, f, labels_of(p, f, m, histogram ? "_bucket" : "", part->bound), part->value,
                      t);
     }
+
     if (lacks_infinite)
         write_series(p, f, labels_of(p, f, m, "_bucket", INFINITY), m->count, t);
     write_series(p, f, labels_of(p, f, m, compound ? "_sum" : "", NAN), m->value, t);
@@ -106,15 +120,18 @@ static void write_metric(struct push *p, const struct page_family *f, const stru
         write_series(p, f, labels_of(p, f, m, "_count", NAN), m->count, t);
 }
 
-static bool build(struct push *p, struct str text, struct err *err)
+/* Parses the text and encodes its series and metadata. */
+static bool build_request(struct push *p, struct str text, struct err *err)
 {
-    struct page_family *page;
-    if (!page_read(p->ctl->arena, text, &page, err))
+    struct exposition_family *families;
+    if (!exposition_parse(p->ctl->arena, text, &families, err))
         return false;
+
     if (p->v2)
-        symbol(p, STR_EMPTY); /* the first one has to be */
-    for (const struct page_family *f = page; f; f = f->next) {
-        for (const struct page_metric *m = f->metrics; m; m = m->next)
+        symbol(p, STR_EMPTY); /* The first symbol must be the empty string. */
+
+    for (const struct exposition_family *f = families; f; f = f->next) {
+        for (const struct exposition_metric *m = f->metrics; m; m = m->next)
             write_metric(p, f, m);
         if (p->v2)
             continue;
@@ -127,33 +144,37 @@ static bool build(struct push *p, struct str text, struct err *err)
     return true;
 }
 
-static bool send_page(struct push *p, struct str text, struct err *err)
+/* Sends one exposition. Retries with exponential backoff after status 429 or 5xx. */
+static bool send_exposition(struct push *p, struct str text, struct err *err)
 {
     struct ctl *c = p->ctl;
-    struct buf packed = { 0 };
-    struct ctl_answer answer;
+    struct buf compressed = { 0 };
+    struct ctl_response response;
+
     p->message.n = p->table.n = 0;
     map_reset(&p->symbols);
-    if (!build(p, text, err))
+    if (!build_request(p, text, err))
         return false;
     buf_str(&p->message, buf_view(&p->table));
-    snappy_encode(buf_view(&p->message), &packed);
+    snappy_encode(buf_view(&p->message), &compressed);
+
     bool ok;
-    for (int repeats = 0;; repeats++) {
-        ok = ctl_http(c, "POST", c->f.p.server, c->f.p.write_path, buf_view(&packed),
+    for (int retries = 0;; retries++) {
+        ok = ctl_http(c, "POST", c->f.p.server, c->f.p.write_path, buf_view(&compressed),
                       p->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2)
                             : STR("application/x-protobuf"),
-                      &answer);
-        if (!ok || (answer.status / 100 != 5 && answer.status != 429) || repeats == REPEATS_MAX)
+                      &response);
+        if (!ok || (response.status / 100 != 5 && response.status != 429) || retries == RETRIES_MAX)
             break;
-        (void)poll(NULL, 0, 1000 << repeats < PAUSE_MS_MAX ? 1000 << repeats : PAUSE_MS_MAX);
+        (void)poll(NULL, 0, 1000 << retries < PAUSE_MS_MAX ? 1000 << retries : PAUSE_MS_MAX);
     }
-    buf_deinit(&packed);
+    buf_deinit(&compressed);
+
     if (!ok)
         return err_copy(err, &c->err);
-    return answer.status / 100 == 2 ||
-           err_set(err, ERR_UNAVAILABLE, "server returned HTTP status %d: %.*s", answer.status,
-                   STR_ARG(str_trim(answer.body)));
+    return response.status / 100 == 2 ||
+           err_set(err, ERR_UNAVAILABLE, "server returned HTTP status %d: %.*s", response.status,
+                   STR_ARG(str_trim(response.body)));
 }
 
 static bool push_file(struct push *p, struct str path)
@@ -163,13 +184,15 @@ static bool push_file(struct push *p, struct str path)
     struct err err = { 0 };
     bool standard_input = str_eq(path, STR("-"));
     bool ok = ctl_read_file(c, path, &text, &err);
+
     if (ok && standard_input)
         buf_c(&c->out, "Parsing standard input\n");
     else if (ok)
         buf_printf(&c->out, "Parsing metrics file %.*s\n", STR_ARG(path));
-    ok = ok && send_page(p, text, &err);
+
+    ok = ok && send_exposition(p, text, &err);
     if (!ok)
-        promtool_complain(c, "  FAILED: %s\n", err.text);
+        promtool_eprintf(c, "  FAILED: %s\n", err.text);
     else if (standard_input)
         buf_c(&c->out, "  SUCCESS: metrics pushed to remote write.\n");
     else
@@ -195,21 +218,25 @@ int promtool_push_metrics(struct ctl *c)
                       .now = clock_wall_ms() };
     struct str_list files = c->f.files.n ? c->f.files : (struct str_list){ &standard_input, 1 };
     bool ok = true;
+
     if (!p.v2 && !str_eq(c->f.p.message, STR(REMOTE_WRITE_V1))) {
-        promtool_complain(c,
-                          "  FAILED: invalid protobuf message \"%.*s\", must be " REMOTE_WRITE_V1
-                          " or " REMOTE_WRITE_V2 "\n",
-                          STR_ARG(c->f.p.message));
+        promtool_eprintf(c,
+                         "  FAILED: invalid protobuf message \"%.*s\", must be " REMOTE_WRITE_V1
+                         " or " REMOTE_WRITE_V2 "\n",
+                         STR_ARG(c->f.p.message));
         return 1;
     }
+
     if (!ctl_split_pairs(c, c->f.labels, &p.extra))
         return ctl_fail(c);
     add_header(c, "Content-Encoding=snappy");
     add_header(c, p.v2 ? "X-Prometheus-Remote-Write-Version=2.0.0"
                        : "X-Prometheus-Remote-Write-Version=0.1.0");
     c->f.timeout_ns = c->f.p.wait_ns;
+
     for (size_t i = 0; i < files.n; i++)
         ok &= push_file(&p, files.v[i]);
+
     map_deinit(&p.symbols);
     buf_deinit(&p.message);
     buf_deinit(&p.table);

@@ -1,5 +1,6 @@
-/* The result of a query as the API gives it, and as promtool shows it again: it decodes the JSON and prints what it got, so numbers
- * never have an exponent, and a matrix is in its client's order. Upstream: prometheus/common model/value*.go. */
+/* Prints query results as promtool does. The API's JSON is decoded and formatted again, so sample
+ * values never have an exponent. Text output sorts the series of a matrix by labels. The text
+ * format is that of the model package in prometheus/common. */
 #include "cmd/tocsinctl/promtool_int.h"
 
 #include "base/json/writer.h"
@@ -10,7 +11,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-/* ---- reading ---- */
+/* ---- Reading ---- */
 
 static double read_value(struct json_reader *r)
 {
@@ -21,7 +22,8 @@ static double read_value(struct json_reader *r)
     return v;
 }
 
-/* Enters a point, [time, value], and stops before its value. */
+/* Reads the start of a [time, value] array and returns the time. The reader stops before the value.
+ */
 static wall_ms begin_point(struct json_reader *r)
 {
     double seconds = 0;
@@ -48,6 +50,7 @@ struct promtool_series promtool_read_series(struct json_reader *r)
 {
     struct promtool_series s = { .floats = STR("[]"), .histograms = STR("[]") };
     struct str key;
+
     jr_object(r);
     while (jr_member(r, &key)) {
         if (str_eq(key, STR("metric")))
@@ -64,9 +67,10 @@ struct promtool_series promtool_read_series(struct json_reader *r)
     return s;
 }
 
-/* ---- as text ---- */
+/* ---- Text output ---- */
 
-/* Upstream sorts the texts name="value": a1 comes before a. */
+/* Orders labels as the texts name="value" would sort, which is promtool's order. For example, a1
+ * precedes a. */
 static int pair_cmp(const void *a, const void *b)
 {
     struct str x = ((const struct label *)a)->name, y = ((const struct label *)b)->name;
@@ -85,6 +89,7 @@ void promtool_write_metric(struct buf *out, struct labels ls)
     for (size_t i = 0; i < ls.n; i++)
         if (!str_eq(ls.v[i].name, STR("__name__")))
             v[n++] = ls.v[i];
+
     qsort(v, n, sizeof *v, pair_cmp);
     buf_str(out, name);
     if (n || name.n == 0)
@@ -92,7 +97,8 @@ void promtool_write_metric(struct buf *out, struct labels ls)
     mem_free(v);
 }
 
-/* [which bounds belong to it, lower, upper, count] */
+/* Prints a native histogram bucket. Its JSON is [boundary rule, lower, upper, count], where the
+ * rule specifies which bounds are inclusive. */
 static void write_bucket(struct buf *out, struct json_reader *r)
 {
     int64_t closed = 0;
@@ -102,6 +108,7 @@ static void write_bucket(struct buf *out, struct json_reader *r)
     for (size_t i = 0; i < ARRAY_LEN(v); i++)
         v[i] = jr_element(r) ? read_value(r) : jr_fail(r, "expected a bucket");
     end_array(r);
+
     buf_byte(out, closed == 1 || closed == 3 ? '[' : '(');
     num_write_f64(out, v[0], 'g', -1);
     buf_byte(out, ',');
@@ -115,6 +122,7 @@ static void write_histogram(struct buf *out, struct json_reader *r)
     struct buf buckets = { 0 };
     double count = 0, sum = 0;
     struct str key;
+
     jr_object(r);
     while (jr_member(r, &key)) {
         if (str_eq(key, STR("count"))) {
@@ -128,6 +136,7 @@ static void write_histogram(struct buf *out, struct json_reader *r)
             jr_skip(r);
         }
     }
+
     buf_c(out, "Count: ");
     num_write_f64(out, count, 'f', 6);
     buf_c(out, ", Sum: ");
@@ -167,6 +176,7 @@ static bool write_series(struct ctl *c, const struct promtool_series *s)
     buf_c(&c->out, " =>");
     if (s->point.n == 0)
         return write_points(c, s->floats) && write_points(c, s->histograms);
+
     buf_byte(&c->out, ' ');
     json_reader_init(&r, s->point, c->arena);
     write_point(&c->out, &r);
@@ -186,6 +196,7 @@ static bool write_all_series(struct ctl *c, struct json_reader *r, bool sorts)
     bool ok = true;
     for (jr_array(r); jr_element(r); v[n++] = promtool_read_series(r))
         ARENA_RESERVE(c->arena, v, capacity, n + 1);
+
     if (sorts && n)
         qsort(v, n, sizeof *v, series_cmp);
     for (size_t i = 0; ok && i < n; i++) {
@@ -200,6 +211,7 @@ bool promtool_print_text(struct ctl *c, struct str type, struct str result)
     struct json_reader r;
     struct str text = STR_EMPTY;
     json_reader_init(&r, result, c->arena);
+
     if (str_eq(type, STR("string"))) {
         begin_point(&r);
         jr_str(&r, &text);
@@ -211,13 +223,15 @@ bool promtool_print_text(struct ctl *c, struct str type, struct str result)
     } else if (!write_all_series(c, &r, str_eq(type, STR("matrix")))) {
         return false;
     }
+
     buf_byte(&c->out, '\n');
     return jr_finish(&r, &c->err);
 }
 
-/* ---- as JSON ---- */
+/* ---- JSON output ---- */
 
-/* As deep as the reader lets it. */
+/* Copies a JSON value and reformats its numbers. If texts_are_numbers is true, strings outside
+ * "metric" objects are treated as sample values. The reader's depth limit bounds the recursion. */
 static void rewrite(struct json_writer *w, struct json_reader *r, bool texts_are_numbers)
 {
     enum jr_type type = jr_peek(r);

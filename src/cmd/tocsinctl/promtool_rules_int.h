@@ -1,34 +1,47 @@
-/* What the checks of configurations and of rules share. */
+/* Helpers that `check config` and `check rules` share. */
 #ifndef TOCSIN_CMD_TOCSINCTL_PROMTOOL_RULES_INT_H
 #define TOCSIN_CMD_TOCSINCTL_PROMTOOL_RULES_INT_H
 
 #include "cmd/tocsinctl/promtool_int.h"
 
 struct promtool_lint {
-    bool duplicates;     /* of rules */
-    int64_t lookback_ms; /* jobs that are scraped no oftener; 0: not looked at */
+    bool duplicates;     /* Report duplicate rules. */
+    int64_t lookback_ms; /* Report scrape intervals of at least this length. 0 disables it. */
 };
-/* Of --lint. Unknown options are warned of. */
-struct promtool_lint promtool_read_lint(struct ctl *c, bool of_config);
 
-struct promtool_verdict {
+/* Parses --lint and prints a warning for each unknown option. for_config enables the options that
+ * only `check config` has. */
+struct promtool_lint promtool_read_lint(struct ctl *c, bool for_config);
+
+/* The combined outcome of all checked files. */
+struct promtool_outcome {
+    /* A file has an error or a lint problem. */
     bool failed;
-    bool errors; /* more than lint */
+    bool errors; /* A file has an error. */
 };
-int promtool_code(const struct ctl *c, const struct promtool_verdict *verdict); /* exit code */
-/* Says what is wrong with each file, and adds to the verdict. */
-void promtool_check_rule_files(struct ctl *c, struct str_list files, bool duplicates,
-                               struct promtool_verdict *verdict);
 
-/* ---- targets (promtool_targets.c) ---- */
+/* Returns 1 after an error, PROMTOOL_LINT_CODE after a lint problem with --lint-fatal, and 0
+ * otherwise. */
+int promtool_exit_code(const struct ctl *c, const struct promtool_outcome *outcome);
+
+/* Checks each rule file, prints the result and updates *outcome. `duplicates` enables the search
+ * for duplicate rules. */
+void promtool_check_rule_files(struct ctl *c, struct str_list files, bool duplicates,
+                               struct promtool_outcome *outcome);
+
+/* ---- Targets (promtool_targets.c) ---- */
 
 struct config;
 struct scrape_config;
 struct alertmanager_config;
-/* What static_configs and the files of file_sd_configs name can be targets of the job. */
+
+/* Checks that the targets in a job's static_configs and file_sd_configs files are valid after
+ * relabeling. With --syntax-only, the files are not read. Sets err for the first invalid target or
+ * file. */
 MUST_CHECK bool promtool_check_targets(struct ctl *c, const struct scrape_config *job,
                                        struct err *err);
-/* The same of an Alertmanager section. */
+
+/* Performs the same check for an entry of alerting.alertmanagers. */
 MUST_CHECK bool promtool_check_alertmanagers(struct ctl *c, const struct alertmanager_config *am,
                                              struct err *err);
 

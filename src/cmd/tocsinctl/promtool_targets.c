@@ -1,5 +1,6 @@
-/* Targets that a configuration names itself or that discovery finds: `check config` asks whether they can be targets at all,
- * `check service-discovery` shows what relabeling makes of them. */
+/* Checks scrape and Alertmanager targets. `check config` validates the targets that are listed in
+ * the configuration or in its file_sd files. `check service-discovery` runs discovery for one job
+ * and prints each target's labels before and after relabeling. */
 #include "cmd/tocsinctl/promtool_rules_int.h"
 
 #include "cmd/tocsinctl/config_int.h"
@@ -13,7 +14,7 @@
 
 #define FILE_BYTES_MAX ((size_t)64 << 20)
 
-/* ---- what is named ---- */
+/* ---- Listed targets ---- */
 
 static struct target_group group_of(struct arena *a, const struct static_config *s)
 {
@@ -28,12 +29,13 @@ static struct target_group group_of(struct arena *a, const struct static_config 
                                   .targets_count = s->targets.n };
 }
 
-/* Who is to be asked whether a target can be one. */
+/* The configuration section that the targets belong to. Exactly one field is set. */
 struct consumer {
-    const struct scrape_config *job; /* or */
+    const struct scrape_config *job;
     const struct alertmanager_config *alertmanager;
 };
 
+/* Relabels an Alertmanager target and checks its address. A dropped target is valid. */
 static bool check_alertmanager(struct ctl *c, const struct alertmanager_config *am,
                                struct labels target, struct labels group, struct err *err)
 {
@@ -44,6 +46,7 @@ static bool check_alertmanager(struct ctl *c, const struct alertmanager_config *
     v[n++] = (struct label){ STR("__scheme__"), am->scheme };
     for (size_t i = 0; i < target.n; i++)
         v[n++] = target.v[i];
+
     struct labels labels = labels_normalize(v, n);
     return !relabel_apply(am->relabel, am->relabel_count, labels, c->arena, &labels) ||
            target_address_check(labels_get(labels, STR("__address__")), err);
@@ -58,16 +61,16 @@ static bool check_job_target(struct ctl *c, const struct scrape_config *job,
                          &dropped, err);
 }
 
-static bool check_groups(struct ctl *c, struct consumer who, const struct static_config *v,
+static bool check_groups(struct ctl *c, struct consumer section, const struct static_config *v,
                          size_t n, struct err *err)
 {
     for (size_t i = 0; i < n; i++) {
         const struct target_group group = group_of(c->arena, &v[i]);
         for (size_t k = 0; k < group.targets_count; k++) {
-            if (who.alertmanager &&
-                !check_alertmanager(c, who.alertmanager, group.targets[k], group.labels, err))
+            if (section.alertmanager &&
+                !check_alertmanager(c, section.alertmanager, group.targets[k], group.labels, err))
                 return false;
-            if (who.job && !check_job_target(c, who.job, &group, k, err))
+            if (section.job && !check_job_target(c, section.job, &group, k, err))
                 return err_wrap(err, "instance %zu in group %zu", k, i);
         }
     }
@@ -79,61 +82,65 @@ static bool read_list(struct ctl *c, struct str path, struct target_list *out, s
     struct buf text = { 0 };
     bool json = str_ends(path, STR(".json")) || str_ends(path, STR(".JSON"));
     bool ok = fs_read_file(fs_posix(), path, FILE_BYTES_MAX, &text, err);
-    struct str kept = arena_str_take(c->arena, &text);
-    return ok && (json ? target_list_read_json(c->arena, kept, out, err)
-                       : target_list_read_yaml(c->arena, kept, out, err));
+    struct str contents = arena_str_take(c->arena, &text);
+    return ok && (json ? target_list_read_json(c->arena, contents, out, err)
+                       : target_list_read_yaml(c->arena, contents, out, err));
 }
 
-/* The files of a pattern. `where` is for the warning that there are none. */
-static bool check_lists(struct ctl *c, struct str pattern, struct consumer who, const char *where,
-                        struct err *err)
+/* Checks the target files that match a pattern. `where` names the section in the warning that is
+ * printed if no file matches. */
+static bool check_lists(struct ctl *c, struct str pattern, struct consumer section,
+                        const char *where, struct err *err)
 {
     struct promtool_files files = { 0 };
     bool ok = promtool_glob(c, pattern, &files, err);
     if (ok && files.n == 0)
         buf_printf(&c->out, "  WARNING: file %s for file_sd in %s does not exist\n",
                    bind_quote(pattern).text, where);
+
     for (size_t i = 0; ok && i < files.n; i++) {
         struct target_list list = { 0 };
         ok = read_list(c, files.v[i], &list, err) ||
              err_wrap(err, "checking SD file %s", bind_quote(pattern).text);
-        ok = ok && check_groups(c, who, list.v, list.n, err);
+        ok = ok && check_groups(c, section, list.v, list.n, err);
     }
     return ok;
 }
 
-static bool check_named(struct ctl *c, const struct discovery_configs *d, struct consumer who,
-                        const char *where, struct err *err)
+/* Checks the targets in the file_sd files and static_configs of one section. */
+static bool check_listed_targets(struct ctl *c, const struct discovery_configs *d,
+                                 struct consumer section, const char *where, struct err *err)
 {
-    struct str_list lists = discovery_configs_lists(d, c->arena);
+    struct str_list lists = discovery_configs_target_files(d, c->arena);
     for (size_t i = 0; i < lists.n && !c->f.p.syntax_only; i++)
-        if (!check_lists(c, lists.v[i], who, where, err))
+        if (!check_lists(c, lists.v[i], section, where, err))
             return false;
-    return check_groups(c, who, d->statics, d->statics_count, err);
+    return check_groups(c, section, d->statics, d->statics_count, err);
 }
 
 bool promtool_check_targets(struct ctl *c, const struct scrape_config *job, struct err *err)
 {
     struct str where = arena_printf(c->arena, "scrape job %s", bind_quote(job->job_name).text);
-    return check_named(c, &job->discovery, (struct consumer){ .job = job }, where.p, err);
+    return check_listed_targets(c, &job->discovery, (struct consumer){ .job = job }, where.p, err);
 }
 
 bool promtool_check_alertmanagers(struct ctl *c, const struct alertmanager_config *am,
                                   struct err *err)
 {
-    return check_named(c, &am->discovery, (struct consumer){ .alertmanager = am },
-                       "alertmanager config", err);
+    return check_listed_targets(c, &am->discovery, (struct consumer){ .alertmanager = am },
+                                "alertmanager config", err);
 }
 
-/* ---- what is found ---- */
+/* ---- Discovered targets ---- */
 
 struct search {
     struct loop *loop;
     const struct target_set *found;
-    bool settled; /* nothing will change any more */
+    bool settled; /* The job has only static targets, so no update will follow. */
 };
 
-static void updated(void *arg, struct str consumer, const struct target_set *set)
+/* Keeps the latest target set, and stops discovery early if it is final. */
+static void on_update(void *arg, struct str consumer, const struct target_set *set)
 {
     struct search *s = arg;
     (void)consumer;
@@ -143,7 +150,7 @@ static void updated(void *arg, struct str consumer, const struct target_set *set
         loop_stop(s->loop);
 }
 
-static void give_up(void *arg)
+static void on_timeout(void *arg)
 {
     loop_stop(arg);
 }
@@ -156,6 +163,8 @@ static bool only_statics(const struct discovery_configs *d)
     return true;
 }
 
+/* Runs discovery for a job until the timeout. Returns the last target set, which the caller must
+ * release, or NULL if there was no update. */
 static const struct target_set *find_targets(struct ctl *c, const struct scrape_config *job)
 {
     struct search s = { .loop = loop_new("ctl"), .settled = only_statics(&job->discovery) };
@@ -164,15 +173,17 @@ static const struct target_set *find_targets(struct ctl *c, const struct scrape_
                                                .user_agent = STR("Prometheus/3.14.0"),
                                                .purpose = "scrape",
                                                .settle_ms = 100,
-                                               .updated = updated,
+                                               .updated = on_update,
                                                .arg = &s };
     const struct discovery_consumer consumer = { .name = job->job_name,
                                                  .configs = &job->discovery };
-    struct loop_timer timer = { .fire = give_up, .arg = s.loop };
+    struct loop_timer timer = { .fire = on_timeout, .arg = s.loop };
+
     struct discovery *d = discovery_new(&options);
     loop_timer_in(s.loop, &timer, c->f.p.wait_ns / 1000000);
     discovery_apply(d, &consumer, 1);
     loop_run(s.loop);
+
     loop_timer_stop(s.loop, &timer);
     discovery_free(d);
     loop_free(s.loop);
@@ -201,6 +212,7 @@ static void write_target(struct ctl *c, const struct scrape_config *job,
     struct labels discovered = target_discovered(job, group, i, c->arena), labels = { 0 };
     struct err err = { 0 };
     bool dropped = false, ok = target_labels(job, discovered, c->arena, &labels, &dropped, &err);
+
     buf_c(&c->out, first ? "\n  {\n" : ",\n  {\n");
     write_labels(&c->out, "discoveredLabels", discovered);
     buf_c(&c->out, ",\n");
@@ -214,6 +226,7 @@ static int show_targets(struct ctl *c, const struct scrape_config *job)
 {
     const struct target_set *found = find_targets(c, job);
     bool first = true;
+
     buf_byte(&c->out, '[');
     for (size_t i = 0; found && i < found->groups_count; i++)
         for (size_t k = 0; k < found->groups[i]->targets_count; k++, first = false)
@@ -231,21 +244,24 @@ int promtool_check_sd(struct ctl *c)
                                             .tsdb_path_given = true };
     struct config *config = ctl_load_config_file(c, options, NULL, &err);
     int code = 1;
+
     if (!config) {
-        promtool_complain(c, "Cannot load config parsing YAML file %.*s: %s\n",
-                          STR_ARG(c->f.config_file), err.text);
+        promtool_eprintf(c, "Cannot load config parsing YAML file %.*s: %s\n",
+                         STR_ARG(c->f.config_file), err.text);
         return 1;
     }
+
     const struct prometheus_config *p = &config->prometheus;
     const struct scrape_config *job = NULL;
     for (size_t i = 0; i < p->jobs_count && !job; i++)
         job = str_eq(p->jobs[i]->job_name, c->f.p.job) ? p->jobs[i] : NULL;
+
     if (job) {
         code = show_targets(c, job);
     } else {
-        promtool_complain(c, "Job %.*s not found. Select one of:\n", STR_ARG(c->f.p.job));
+        promtool_eprintf(c, "Job %.*s not found. Select one of:\n", STR_ARG(c->f.p.job));
         for (size_t i = 0; i < p->jobs_count; i++)
-            promtool_complain(c, "\t%.*s\n", STR_ARG(p->jobs[i]->job_name));
+            promtool_eprintf(c, "\t%.*s\n", STR_ARG(p->jobs[i]->job_name));
     }
     config_release(config);
     return code;

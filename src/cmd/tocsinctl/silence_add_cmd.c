@@ -18,7 +18,8 @@ struct new_silence {
     struct go_time start, end;
 };
 
-/* The account's, as amtool's: $USER is another's after su, and not set by cron. It counts where the account has no name. */
+/* Returns the name of the user's account, as amtool does. $USER is only the fallback, because it
+ * can be wrong after su and unset under cron. */
 static struct str user_name(struct arena *a)
 {
     const struct passwd *account = getpwuid(getuid());
@@ -26,8 +27,8 @@ static struct str user_name(struct arena *a)
     return name ? arena_str(a, str_c(name)) : STR_EMPTY;
 }
 
-/* The alerts that these matchers mute now, whatever mutes them already; the server does the matching. */
-static bool get_muted(struct ctl *c, const struct matchers *ms, struct str *body)
+/* Requests all alerts that match, including those that are already silenced or inhibited. */
+static bool get_matching_alerts(struct ctl *c, const struct matchers *ms, struct str *body)
 {
     struct buf q = { 0 };
     buf_c(&q, "/alerts?active=true");
@@ -37,24 +38,26 @@ static bool get_muted(struct ctl *c, const struct matchers *ms, struct str *body
     return ctl_api_ok(c, "GET", path, STR_EMPTY, "/alerts", "getAlerts", body);
 }
 
-void silence_say_muted(struct ctl *c, const struct matchers *ms, const struct go_time *start)
+void silence_report_muted(struct ctl *c, const struct matchers *ms, const struct go_time *start)
 {
     if (!isatty(2) && !c->f.verbose)
-        return; /* scripts written for amtool take any word on stderr for a failure */
-    struct err kept = c->err;
+        return; /* Scripts written for amtool may treat any output on stderr as a failure. */
+
+    struct err saved_err = c->err;
     struct str body;
     struct shown_alert *alerts;
     size_t n;
-    bool known = get_muted(c, ms, &body) && alerts_read(c, body, &alerts, &n);
-    c->err = kept; /* the silence is made, whatever this question came to */
+    bool known = get_matching_alerts(c, ms, &body) && alerts_read(c, body, &alerts, &n);
+    c->err = saved_err; /* The silence exists even if this request failed. */
     if (!known)
         return;
+
     bool later = wire_time_cmp(start->t, clock_wall()) > 0;
     if (n == 0 && !later)
-        ctl_warn(c, STR("the silence mutes no alert now"));
+        ctl_warn(c, STR("the silence currently matches no alerts"));
     else
         fprintf(stderr, "%s: %s %zu %s now\n", c->name,
-                later ? "begins later; its matchers hold for" : "mutes", n,
+                later ? "the silence starts later and matches" : "mutes", n,
                 n == 1 ? "alert" : "alerts");
 }
 
@@ -65,11 +68,11 @@ static struct shown_alert *find_one_alert(struct ctl *c)
     struct str body, wanted = c->f.fingerprint;
     size_t n, matches = 0;
     if (c->f.matchers.n) {
-        err_set(&c->err, ERR_INVALID,
-                "--alert stands for the labels of that alert: matchers beside it are not taken");
+        err_set(&c->err, ERR_INVALID, "--alert cannot be combined with matchers");
         return NULL;
     }
-    if (!get_muted(c, &(struct matchers){ .n = 0 }, &body) || !alerts_read(c, body, &alerts, &n))
+    if (!get_matching_alerts(c, &(struct matchers){ .n = 0 }, &body) ||
+        !alerts_read(c, body, &alerts, &n))
         return NULL;
 
     for (size_t i = 0; i < n; i++) {
@@ -88,7 +91,8 @@ static struct shown_alert *find_one_alert(struct ctl *c)
     return matches == 1 ? found : NULL;
 }
 
-static bool read_wanted_alerts(struct ctl *c, struct matchers *out)
+/* Builds the matchers of the silence from --alert or from the arguments. */
+static bool build_matchers(struct ctl *c, struct matchers *out)
 {
     if (c->f.fingerprint.n) {
         const struct shown_alert *alert = find_one_alert(c);
@@ -100,11 +104,13 @@ static bool read_wanted_alerts(struct ctl *c, struct matchers *out)
            (out->n > 0 || err_set(&c->err, ERR_INVALID, "no matchers specified"));
 }
 
-static bool send(struct ctl *c, const struct new_silence *s)
+/* Creates the silence and prints its ID. */
+static bool create_silence(struct ctl *c, const struct new_silence *s)
 {
     struct buf body = { 0 };
     struct json_writer w;
     struct str id = STR_EMPTY;
+
     json_writer_init(&w, &body);
     jw_object(&w);
     if (s->annotations.n) {
@@ -118,12 +124,14 @@ static bool send(struct ctl *c, const struct new_silence *s)
     matchers_write_json(&w, s->matchers.v, s->matchers.n);
     ctl_write_time(&w, STR("startsAt"), &s->start);
     jw_object_end(&w);
+
     bool ok = silence_post(c, buf_view(&body), &id);
     buf_deinit(&body);
     if (!ok)
         return false;
+
     buf_printf(&c->out, "%.*s\n", STR_ARG(id));
-    silence_say_muted(c, &s->matchers, &s->start);
+    silence_report_muted(c, &s->matchers, &s->start);
     return true;
 }
 
@@ -131,20 +139,22 @@ int ctl_silence_add(struct ctl *c)
 {
     struct new_silence s = { .comment = c->f.comment, .start = { .t = clock_wall() } };
     s.end = s.start;
-    bool ok = read_wanted_alerts(c, &s.matchers) && silence_read_span(c, &s.start, &s.end, true);
+    bool ok = build_matchers(c, &s.matchers) && silence_read_span(c, &s.start, &s.end, true);
     if (ok && wire_time_cmp(s.start.t, s.end.t) > 0)
         ok = err_set(&c->err, ERR_INVALID, "silence cannot start after it ends");
+
     if (ok && c->f.preview) {
         struct str body;
-        ok = get_muted(c, &s.matchers, &body) && alerts_print(c, body);
+        ok = get_matching_alerts(c, &s.matchers, &body) && alerts_print(c, body);
     } else {
         if (ok && c->f.require_comment && s.comment.n == 0)
             ok = err_set(&c->err, ERR_INVALID, "comment required by config");
         ok = ok &&
              ctl_parse_pairs(c, c->f.annotations,
                              "annotations must be specified as key=value pairs", &s.annotations) &&
-             send(c, &s);
+             create_silence(c, &s);
     }
+
     matchers_deinit(&s.matchers);
     return ok ? 0 : ctl_fail(c);
 }
@@ -160,7 +170,7 @@ static bool select_alerts(struct ctl *c, struct shown_alert **alerts, size_t *co
 
     struct matchers matchers = { .n = 0 };
     struct str body;
-    bool ok = read_wanted_alerts(c, &matchers) && get_muted(c, &matchers, &body) &&
+    bool ok = build_matchers(c, &matchers) && get_matching_alerts(c, &matchers, &body) &&
               alerts_read(c, body, alerts, count);
     matchers_deinit(&matchers);
     return ok && (*count > 0 || err_set(&c->err, ERR_NOT_FOUND, "no firing alert matches"));

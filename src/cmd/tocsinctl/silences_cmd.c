@@ -1,5 +1,5 @@
-/* amtool silence: query, expire, update, import. A silence is kept as the bytes that the API gave, with what the verbs need
- * read out of it, so that -o json prints what the server said. */
+/* The subcommands `silence query`, `expire`, `update` and `import`. Each silence keeps its original
+ * JSON text next to the parsed fields, so that -o json prints exactly what the server returned. */
 #include "cmd/tocsinctl/silences_int.h"
 
 #include "base/mem.h"
@@ -16,7 +16,7 @@
 struct shown_silence {
     struct str raw, id, state, created_by, comment;
     struct go_time starts_at, ends_at, updated_at;
-    size_t position; /* in the answer: among silences of one end it decides */
+    size_t position; /* The index in the response. It breaks ties when sorting. */
     struct str matchers_raw, annotations_raw;
     struct matchers matchers;
 };
@@ -65,6 +65,7 @@ static bool read_silences(struct ctl *c, struct str body, struct shown_silence *
     size_t n = 0, capacity = 64;
     struct shown_silence *v = arena_alloc_array(c->arena, capacity, sizeof *v);
     bool ok = true;
+
     json_reader_init(&r, body, c->arena);
     if (jr_array(&r))
         while (ok && jr_element(&r) && jr_raw(&r, &raw)) {
@@ -73,20 +74,23 @@ static bool read_silences(struct ctl *c, struct str body, struct shown_silence *
             v[n].position = n;
             n++;
         }
+
     *out = v;
     *count = n;
     return ok && jr_finish(&r, &c->err);
 }
 
-/* ---- printing ---- */
+/* ---- Printing ---- */
 
-/* On a terminal an alert's name stands bare, as it is typed: little more has room there. */
+/* Adds a cell with the matchers. To save space on a terminal, a leading alertname="X" is shown as
+ * X, which the command line also accepts. */
 static void matchers_cell(struct ctl *c, struct ctl_table *t, const struct shown_silence *s,
                           bool braces)
 {
     struct buf b = { 0 };
     if (braces)
         buf_byte(&b, '{');
+
     for (size_t i = 0; i < s->matchers.n; i++) {
         if (i)
             buf_byte(&b, braces ? ',' : ' ');
@@ -97,6 +101,7 @@ static void matchers_cell(struct ctl *c, struct ctl_table *t, const struct shown
         else
             matcher_write(&b, m);
     }
+
     if (braces)
         buf_byte(&b, '}');
     ctl_table_take(t, &b);
@@ -111,26 +116,29 @@ static int by_end(const void *left, const void *right)
 
 enum width { WIDTH_TIGHT, WIDTH_SIMPLE, WIDTH_EXTENDED };
 
-/* An id stays whole, for it is typed again; on a terminal that has no room beside it, the author gives way. */
+/* Prints the table of silences. IDs are never truncated, because users copy them into other
+ * commands. If the table does not fit the terminal, the author column is omitted. */
 static void print_table(struct ctl *c, const struct shown_silence *v, size_t n, enum width width)
 {
     static const struct {
         const char *text;
         enum width from;
-    } heads[] = { { "ID", WIDTH_TIGHT },
-                  { "Matchers", WIDTH_TIGHT },
-                  { "Starts At", WIDTH_EXTENDED },
-                  { "Ends At", WIDTH_TIGHT },
-                  { "Updated At", WIDTH_EXTENDED },
-                  { "Created By", WIDTH_SIMPLE },
-                  { "Comment", WIDTH_TIGHT } };
+    } headings[] = { { "ID", WIDTH_TIGHT },
+                     { "Matchers", WIDTH_TIGHT },
+                     { "Starts At", WIDTH_EXTENDED },
+                     { "Ends At", WIDTH_TIGHT },
+                     { "Updated At", WIDTH_EXTENDED },
+                     { "Created By", WIDTH_SIMPLE },
+                     { "Comment", WIDTH_TIGHT } };
     static const size_t columns[] = { [WIDTH_TIGHT] = 4, [WIDTH_SIMPLE] = 5, [WIDTH_EXTENDED] = 7 };
+
     bool wide = width == WIDTH_EXTENDED;
     struct ctl_table t;
     ctl_table_init(&t, c->arena, columns[width]);
-    for (size_t i = 0; i < ARRAY_LEN(heads); i++)
-        if (width >= heads[i].from)
-            ctl_table_cell(&t, str_c(heads[i].text));
+    for (size_t i = 0; i < ARRAY_LEN(headings); i++)
+        if (width >= headings[i].from)
+            ctl_table_cell(&t, str_c(headings[i].text));
+
     for (size_t i = 0; i < n; i++) {
         ctl_table_cell(&t, v[i].id);
         matchers_cell(c, &t, &v[i], wide);
@@ -143,6 +151,7 @@ static void print_table(struct ctl *c, const struct shown_silence *v, size_t n, 
             ctl_table_cell(&t, v[i].created_by);
         ctl_table_cell(&t, v[i].comment);
     }
+
     if (!ctl_terminal_columns(c) || ctl_table_fit(&t, 1, ctl_terminal_columns(c)) ||
         width == WIDTH_TIGHT)
         ctl_table_write(&t, &c->out);
@@ -157,6 +166,7 @@ static void print_silences(struct ctl *c, struct shown_silence *v, size_t n)
             buf_printf(&c->out, "%.*s\n", STR_ARG(v[i].id));
         return;
     }
+
     if (str_eq(c->f.output, STR("json"))) {
         buf_byte(&c->out, '[');
         for (size_t i = 0; i < n; i++) {
@@ -167,23 +177,27 @@ static void print_silences(struct ctl *c, struct shown_silence *v, size_t n)
         buf_c(&c->out, "]\n");
         return;
     }
+
     mem_sort(v, n, sizeof *v, by_end);
     print_table(c, v, n, str_eq(c->f.output, STR("extended")) ? WIDTH_EXTENDED : WIDTH_SIMPLE);
 }
 
 /* ---- query ---- */
 
-static bool wanted(const struct ctl *c, const struct shown_silence *s, struct wire_time now)
+/* Returns whether a silence passes the filter flags of `silence query`. */
+static bool passes_filters(const struct ctl *c, const struct shown_silence *s, struct wire_time now)
 {
     bool expired = wire_time_cmp(s->ends_at.t, now) < 0;
     if (expired != c->f.expired)
         return false;
+
     if (c->f.within_ns > 0) {
         if (!c->f.expired && wire_time_cmp(s->ends_at.t, wire_time_add_ns(now, c->f.within_ns)) > 0)
             return false;
         if (c->f.expired && wire_time_cmp(s->ends_at.t, wire_time_add_ns(now, -c->f.within_ns)) < 0)
             return false;
     }
+
     if (c->f.created_by.n && !str_eq(s->created_by, c->f.created_by))
         return false;
     return c->f.id.n == 0 || str_eq(s->id, c->f.id);
@@ -198,21 +212,23 @@ int ctl_silence_query(struct ctl *c)
         buf_c(&q, i ? "&filter=" : "?filter=");
         http_query_escape(&q, texts.v[i]);
     }
+
     struct str path = arena_str_take(c->arena, &q), body;
     struct shown_silence *v;
     size_t n, kept = 0;
     if (!ctl_replicas_get(c, path, "/silences", "getSilences", "id", &body) ||
         !read_silences(c, body, &v, &n))
         return ctl_fail(c);
+
     struct wire_time now = clock_wall();
     for (size_t i = 0; i < n; i++)
-        if (wanted(c, &v[i], now))
+        if (passes_filters(c, &v[i], now))
             v[kept++] = v[i];
     print_silences(c, v, kept);
     return 0;
 }
 
-/* ---- shared with silence add ---- */
+/* ---- Helpers shared with `silence add` ---- */
 
 bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end,
                        bool duration_given)
@@ -224,6 +240,7 @@ bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end
         return ctl_parse_time(c->f.end, end, &c->err);
     if (!duration_given)
         return true;
+
     if (!duration_parse(c->f.duration, &ms, &c->err))
         return false;
     if (ms == 0)
@@ -232,17 +249,17 @@ bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end
     return true;
 }
 
-static bool read_new_id(struct ctl *c, struct str answer, struct str *id, struct err *err)
+static bool read_new_id(struct ctl *c, struct str response, struct str *id, struct err *err)
 {
-    return ctl_read_json(c->arena, answer,
+    return ctl_read_json(c->arena, response,
                          (struct ctl_member[]){ { "silenceID", .text = id }, { 0 } }, err);
 }
 
 bool silence_post(struct ctl *c, struct str body, struct str *id)
 {
-    struct str answer;
-    return ctl_api_ok(c, "POST", STR("/silences"), body, "/silences", "postSilences", &answer) &&
-           read_new_id(c, answer, id, &c->err);
+    struct str response;
+    return ctl_api_ok(c, "POST", STR("/silences"), body, "/silences", "postSilences", &response) &&
+           read_new_id(c, response, id, &c->err);
 }
 
 /* ---- expire, update ---- */
@@ -257,22 +274,25 @@ static struct str silence_path(struct ctl *c, struct str id)
 
 int ctl_silence_expire(struct ctl *c)
 {
-    struct str answer;
+    struct str response;
     if (c->f.ids.n == 0)
-        return ctl_refuse(c, "no silence IDs specified");
+        return ctl_failf(c, "no silence IDs specified");
     for (size_t i = 0; i < c->f.ids.n; i++)
         if (!ctl_api_ok(c, "DELETE", silence_path(c, c->f.ids.v[i]), STR_EMPTY,
-                        "/silence/{silenceID}", "deleteSilence", &answer))
+                        "/silence/{silenceID}", "deleteSilence", &response))
             return ctl_fail(c);
     return 0;
 }
 
 enum silence_form { FORM_POSTED, FORM_SHOWN };
 
+/* Encodes a silence for a POST request or for output. The output form includes the status and
+ * update time. */
 static struct str silence_json(struct ctl *c, const struct shown_silence *s, enum silence_form form)
 {
     struct buf b = { 0 };
     struct json_writer w;
+
     json_writer_init(&w, &b);
     jw_object(&w);
     jw_kv(&w, STR("id"), s->id);
@@ -282,6 +302,7 @@ static struct str silence_json(struct ctl *c, const struct shown_silence *s, enu
         jw_object_end(&w);
         ctl_write_time(&w, STR("updatedAt"), &s->updated_at);
     }
+
     if (s->annotations_raw.n) {
         jw_key(&w, STR("annotations"));
         jw_raw(&w, s->annotations_raw);
@@ -304,32 +325,39 @@ static bool get_silence(struct ctl *c, struct str id, struct shown_silence *s)
            read_silence(c, str_trim(body), s);
 }
 
+/* Fetches a silence, applies the flags to it and posts it. On success, *s is the updated silence.
+ */
 static bool update_one(struct ctl *c, struct str id, struct shown_silence *s)
 {
     if (!get_silence(c, id, s) ||
         !silence_read_span(c, &s->starts_at, &s->ends_at, c->f.duration.n > 0))
         return false;
+
     if (wire_time_cmp(s->starts_at.t, s->ends_at.t) > 0)
         return err_set(&c->err, ERR_INVALID, "silence cannot start after it ends");
     if (c->f.comment.n)
         s->comment = c->f.comment;
+
     if (!silence_post(c, silence_json(c, s, FORM_POSTED), &s->id))
         return false;
-    /* Behind a load balancer another replica may answer, which has not heard of it yet: then what was sent is shown. */
-    struct shown_silence held;
-    if (get_silence(c, s->id, &held) && wire_time_cmp(held.updated_at.t, s->updated_at.t) > 0)
-        *s = held;
+
+    /* Read the silence back. Behind a load balancer, the request may reach a replica that has not
+     * received the update yet. In that case, show the silence as it was posted. */
+    struct shown_silence stored;
+    if (get_silence(c, s->id, &stored) && wire_time_cmp(stored.updated_at.t, s->updated_at.t) > 0)
+        *s = stored;
     else
         s->raw = silence_json(c, s, FORM_SHOWN);
     c->err = (struct err){ 0 };
-    silence_say_muted(c, &s->matchers, &s->starts_at);
+
+    silence_report_muted(c, &s->matchers, &s->starts_at);
     return true;
 }
 
 int ctl_silence_update(struct ctl *c)
 {
     if (c->f.ids.n == 0)
-        return ctl_refuse(c, "no silence IDs specified");
+        return ctl_failf(c, "no silence IDs specified");
     struct shown_silence *v = arena_alloc_array(c->arena, c->f.ids.n, sizeof *v);
     for (size_t i = 0; i < c->f.ids.n; i++) {
         if (!update_one(c, c->f.ids.v[i], &v[i]))
@@ -342,8 +370,9 @@ int ctl_silence_update(struct ctl *c)
 
 /* ---- import ---- */
 
-/* The id as null or absent makes a new silence of it. */
-static struct str without_id(struct ctl *c, struct str raw, bool keep_id)
+/* Returns the JSON of a silence without its read-only members. Unless keep_id is true, the ID is
+ * also removed, so that the server creates a new silence. */
+static struct str import_body(struct ctl *c, struct str raw, bool keep_id)
 {
     struct json_reader r;
     struct str key, value;
@@ -351,6 +380,7 @@ static struct str without_id(struct ctl *c, struct str raw, bool keep_id)
     struct json_writer w;
     json_writer_init(&w, &b);
     json_reader_init(&r, raw, c->arena);
+
     jw_object(&w);
     if (jr_object(&r))
         while (jr_member(&r, &key) && jr_raw(&r, &value)) {
@@ -364,11 +394,11 @@ static struct str without_id(struct ctl *c, struct str raw, bool keep_id)
     return arena_str_take(c->arena, &b);
 }
 
-/* One of --worker silences that are under way at a time. */
+/* A slot for one request in flight. --worker sets the number of slots. */
 struct import_worker {
-    struct ctl_request *request; /* NULL: free */
+    struct ctl_request *request; /* NULL if the slot is free. */
     struct str raw;
-    bool anew; /* sent without its id, which the server did not know */
+    bool sent_without_id; /* The request was sent without the silence's ID. */
 };
 
 struct silence_import {
@@ -379,33 +409,37 @@ struct silence_import {
 
 static void import_send(struct silence_import *im, struct import_worker *w, bool keep_id)
 {
-    w->anew = !keep_id;
-    w->request = ctl_api_begin(im->c, "POST", STR("/silences"), without_id(im->c, w->raw, keep_id));
+    w->sent_without_id = !keep_id;
+    w->request =
+        ctl_api_begin(im->c, "POST", STR("/silences"), import_body(im->c, w->raw, keep_id));
 }
 
-static void import_fail(struct silence_import *im, struct str raw, const struct err *why)
+static void import_fail(struct silence_import *im, struct str raw, const struct err *reason)
 {
     struct shown_silence s = { .id = STR_EMPTY };
     (void)read_silence(im->c, raw, &s);
     ctl_progress_erase(im->c);
-    fprintf(stderr, "Error adding silence id='%.*s': %s\n", STR_ARG(s.id), why->text);
+    fprintf(stderr, "Error adding silence id='%.*s': %s\n", STR_ARG(s.id), reason->text);
     im->failed++;
 }
 
-static void import_take(struct silence_import *im, struct import_worker *w)
+/* Handles a finished request. If the server does not know the ID, retries without it. */
+static void import_finish(struct silence_import *im, struct import_worker *w)
 {
     struct ctl *c = im->c;
     const struct ctl_request *q = w->request;
     struct err err = q->err;
     struct str id = STR_EMPTY;
-    bool ok =
-        q->ok &&
-        ctl_answer_ok(&q->answer, "POST", STR("/silences"), "/silences", "postSilences", &err) &&
-        read_new_id(c, q->answer.body, &id, &err);
-    if (!ok && err.code == ERR_NOT_FOUND && !w->anew) {
+    bool ok = q->ok &&
+              ctl_response_check(&q->response, "POST", STR("/silences"), "/silences",
+                                 "postSilences", &err) &&
+              read_new_id(c, q->response.body, &id, &err);
+
+    if (!ok && err.code == ERR_NOT_FOUND && !w->sent_without_id) {
         import_send(im, w, false);
         return;
     }
+
     w->request = NULL;
     im->busy--;
     if (ok)
@@ -414,7 +448,7 @@ static void import_take(struct silence_import *im, struct import_worker *w)
         import_fail(im, w->raw, &err);
 }
 
-/* Returns with fewer workers busy than before; none at all if `all`. */
+/* Waits until at least one more worker is free or, if `all` is true, until all are. */
 static void import_wait(struct silence_import *im, bool all)
 {
     size_t enough = all || im->busy == 0 ? 0 : im->busy - 1;
@@ -422,10 +456,11 @@ static void import_wait(struct silence_import *im, bool all)
         ctl_api_wait(im->c);
         for (size_t i = 0; i < im->workers_count; i++)
             if (im->workers[i].request && im->workers[i].request->done)
-                import_take(im, &im->workers[i]);
+                import_finish(im, &im->workers[i]);
     }
 }
 
+/* Starts the import of one silence, after waiting for a free worker if necessary. */
 static void import_one(struct silence_import *im, struct str raw)
 {
     if (im->busy == im->workers_count)
@@ -433,6 +468,7 @@ static void import_one(struct silence_import *im, struct str raw)
     struct import_worker *w = im->workers;
     while (w->request)
         w++;
+
     w->raw = raw;
     im->busy++;
     im->total++;
@@ -443,31 +479,36 @@ int ctl_silence_import(struct ctl *c)
 {
     struct silence_import im = { .c = c };
     struct json_reader r;
-    struct err why = { 0 };
+    struct err reason = { 0 };
     struct str text, raw;
     im.workers_count = c->f.workers < 1                    ? 1
                        : c->f.workers > IMPORT_WORKERS_MAX ? IMPORT_WORKERS_MAX
                                                            : (size_t)c->f.workers;
     im.workers = arena_alloc_array(c->arena, im.workers_count, sizeof *im.workers);
+
     if (!ctl_read_file(c, c->f.import_file.n ? c->f.import_file : STR("/dev/stdin"), &text,
                        &c->err))
         return ctl_fail(c);
 
     json_reader_init(&r, text, c->arena);
     enum jr_type first = jr_peek(&r);
-    if (first != JR_ARRAY && !r.failed &&
-        first != JR_NONE) /* Go's json.Decoder words for what cannot begin an array */
-        return ctl_refuse(c, NOT_JSON "not at beginning of value");
-    /* Connected even for an empty list: who asks hears of a missing URL or a version that differs. */
+
+    /* The message is the one that Go's JSON decoder gives for input that is not an array. */
+    if (first != JR_ARRAY && !r.failed && first != JR_NONE)
+        return ctl_failf(c, NOT_JSON "not at beginning of value");
+
+    /* Connect even for an empty list, so that a missing URL or a version mismatch is reported. */
     if (jr_array(&r) && !ctl_connect(c))
         return ctl_fail(c);
+
     while (jr_element(&r) && jr_raw(&r, &raw)) {
         import_one(&im, raw);
         ctl_progress(c, "importing silences", (double)r.at / (double)text.n);
     }
     import_wait(&im, true);
-    if (!jr_finish(&r, &why))
-        return ctl_refuse(c, NOT_JSON "%s", why.text);
-    return im.failed ? ctl_refuse(c, "couldn't import %zu out of %zu silences", im.failed, im.total)
+
+    if (!jr_finish(&r, &reason))
+        return ctl_failf(c, NOT_JSON "%s", reason.text);
+    return im.failed ? ctl_failf(c, "couldn't import %zu out of %zu silences", im.failed, im.total)
                      : 0;
 }

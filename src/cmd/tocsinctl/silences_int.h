@@ -1,15 +1,20 @@
-/* What the verbs that make or change silences share. Everything lives in the arena of the command. */
+/* Helpers for the subcommands that create or change silences. Results are allocated in c->arena,
+ * and errors are reported in c->err. */
 #ifndef TOCSIN_CMD_TOCSINCTL_SILENCES_INT_H
 #define TOCSIN_CMD_TOCSINCTL_SILENCES_INT_H
 
 #include "cmd/tocsinctl/ctl.h"
 
-/* --start, --end and --duration together; `start` holds the default. */
+/* Applies --start, --end and --duration to *start and *end, which hold the defaults. --end takes
+ * precedence over --duration, which is used only if duration_given is true. */
 MUST_CHECK bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end,
                                   bool duration_given);
-/* `body` as the API takes it; *id is the silence's from now on. */
+
+/* Posts a silence in the API's JSON format and sets *id to the ID that the server returns. */
 MUST_CHECK bool silence_post(struct ctl *c, struct str body, struct str *id);
-/* On stderr, how many alerts a silence that was made mutes: to a person, or with --verbose. */
-void silence_say_muted(struct ctl *c, const struct matchers *ms, const struct go_time *start);
+
+/* Prints to stderr how many alerts a new or updated silence matches. Does nothing unless stderr is
+ * a terminal or --verbose is given. Errors are ignored. */
+void silence_report_muted(struct ctl *c, const struct matchers *ms, const struct go_time *start);
 
 #endif

@@ -3,7 +3,8 @@
  * Scripts parse the tables of amtool, so ctl_table_write() produces the same layout, also for cells
  * that contain tabs or line breaks. That layout is known as elastic tabstops (Nick Gravgaard,
  * 2006). Every cell ends with a tab. The cells at the same position on consecutive lines form a
- * block and are padded to the same width. A line with fewer cells ends the block. */
+ * block and are padded to the same width. A line with fewer cells ends the block. A
+ * vertical tab counts as a tab. A form feed ends the line and every block. */
 #include "cmd/tocsinctl/ctl.h"
 
 #include "base/mem.h"
@@ -72,7 +73,7 @@ static void traverse(struct str text, struct blocks *blocks, struct buf *out)
     blocks->open_count = 0;
 
     for (size_t i = 0; i < text.n; i++) {
-        if (text.p[i] == '\t') {
+        if (text.p[i] == '\t' || text.p[i] == '\v') {
             struct str cell = str_sub(text, start, i - start);
             size_t length = utf8_count(cell);
             size_t *width = block_width(blocks, position++, &begun);
@@ -82,11 +83,13 @@ static void traverse(struct str text, struct blocks *blocks, struct buf *out)
                 buf_fill(out, ' ', *width - length + COLUMN_GAP);
             }
             start = i + 1;
-        } else if (text.p[i] == '\n') {
+        } else if (text.p[i] == '\n' || text.p[i] == '\f') {
             /* The text after the last tab belongs to no block. */
-            if (out)
-                buf_str(out, str_sub(text, start, i + 1 - start));
-            blocks->open_count = position;
+            if (out) {
+                buf_str(out, str_sub(text, start, i - start));
+                buf_byte(out, '\n');
+            }
+            blocks->open_count = text.p[i] == '\f' ? 0 : position;
             position = 0;
             start = i + 1;
         }

@@ -1,4 +1,5 @@
-/* amtool template render: the built-in templates and the user's, over a sample or the user's data. */
+/* The subcommand `template render`. It executes a template, with the built-in and the user's
+ * template files loaded, on sample data or on data from a JSON file. */
 #include "cmd/tocsinctl/ctl.h"
 
 #include "dispatch/notify/default_templates.h"
@@ -13,9 +14,11 @@ static bool render(struct ctl *c, struct template_set *set)
 {
     struct render_data data;
     struct str text;
+
     for (size_t i = 0; i < c->f.template_globs.n; i++)
         if (!template_files_parse(set, fs_posix(), c->f.template_globs.v[i], &c->err))
             return false;
+
     if (c->f.template_data.n == 0)
         render_data_sample(c->arena, clock_wall(), &data);
     else if (!ctl_read_file(c, c->f.template_data, &text, &c->err) ||

@@ -1,5 +1,8 @@
-/* What reaches a person's screen. Labels, annotations and comments are written by whoever can reach the server, and a terminal obeys
- * what it is sent: so control characters are shown there, not sent. A pipe gets the bytes as they are. */
+/* Terminal output: escaping, warnings and the progress line.
+ *
+ * Any client of the server can set labels, annotations and comments, and a terminal executes the
+ * control sequences that it receives. Control characters are therefore escaped on a terminal. A
+ * pipe or file receives the bytes unchanged. */
 #include "cmd/tocsinctl/ctl.h"
 
 #include "base/utf8.h"
@@ -18,7 +21,7 @@ void ctl_escape_controls(struct buf *out, struct str text)
     for (size_t size; text.n; text = str_from(text, size)) {
         rune r = utf8_decode(text, &size);
         if (ctl_is_control(r) && r != '\n' && r != '\t')
-            buf_printf(out, "\\u%04x", (unsigned)r); /* JSON stays JSON */
+            buf_printf(out, "\\u%04x", (unsigned)r); /* This escape keeps JSON strings valid. */
         else
             utf8_append(out, r);
     }

@@ -1,5 +1,6 @@
-/* tsdb bench write: how fast the store takes samples. Label sets come from a file, one JSON object a line; scrapes are
- * simulated in batches of a target's size. */
+/* The subcommand `tsdb bench write`, which measures the ingestion rate of the TSDB. It reads label
+ * sets from a file with one JSON object per line, and appends simulated scrapes in batches the size
+ * of a typical target. An existing output directory is deleted first. */
 
 #include "base/json/reader.h"
 #include "base/stopwatch.h"
@@ -28,30 +29,34 @@ static bool read_line(struct bench *b, struct str line, struct err *err)
     struct str key, value;
     struct label *v = arena_alloc_array(b->arena, line.n / 4 + 1, sizeof *v);
     size_t n = 0;
+
     json_reader_init(&r, line, b->arena);
     jr_object(&r);
     while (jr_member(&r, &key)) {
         if (jr_str(&r, &value))
             v[n++] = (struct label){ key, value };
     }
+
     if (!jr_finish(&r, err))
         return err_wrap(err, "read labels");
     b->v[b->n++] = labels_normalize(v, n);
     return true;
 }
 
-static bool read_metrics(struct bench *b, struct str rest, size_t most, struct err *err)
+/* Reads at most `limit` label sets. Fails if there are none. */
+static bool read_metrics(struct bench *b, struct str rest, size_t limit, struct err *err)
 {
     struct str line;
-    b->v = arena_alloc_array(b->arena, most, sizeof *b->v);
-    b->refs = arena_alloc_array(b->arena, most, sizeof *b->refs);
-    while (b->n < most && rest.n && str_split(&rest, '\n', &line)) {
+    b->v = arena_alloc_array(b->arena, limit, sizeof *b->v);
+    b->refs = arena_alloc_array(b->arena, limit, sizeof *b->refs);
+    while (b->n < limit && rest.n && str_split(&rest, '\n', &line)) {
         if (line.n && !read_line(b, line, err))
             return false;
     }
     return b->n > 0 || err_set(err, ERR_INVALID, "no metrics in the input");
 }
 
+/* Appends one sample at time t to every series, in transactions of BATCH samples. */
 static bool scrape(struct bench *b, struct storage *st, int64_t t, double v, struct err *err)
 {
     for (size_t from = 0; from < b->n; from += BATCH) {
@@ -72,7 +77,7 @@ static bool scrape(struct bench *b, struct storage *st, int64_t t, double v, str
     return true;
 }
 
-static void stage(struct buf *out, const char *name, double seconds)
+static void print_stage(struct buf *out, const char *name, double seconds)
 {
     buf_printf(out, ">> completed stage=%s duration=", name);
     go_duration_write(out, (int64_t)(seconds * 1e9));
@@ -88,8 +93,9 @@ int ctl_tsdb_bench_write(struct ctl *c)
     struct bench b = { .arena = c->arena };
     struct tsdb *db;
     struct str text;
+
     if (c->f.tsdb_args.n == 0)
-        return ctl_refuse(c, "required argument 'file' not provided");
+        return ctl_failf(c, "required argument 'file' not provided");
     if (!ctl_read_file(c, c->f.tsdb_args.v[0], &text, &c->err) ||
         !read_metrics(&b, text, (size_t)c->f.metrics_count, &c->err) ||
         (fs_exists(o.fs, o.dir) && !fs_remove_tree(o.fs, o.dir, &c->err)) ||
@@ -107,14 +113,15 @@ int ctl_tsdb_bench_write(struct ctl *c)
         if (tsdb_wants_maintenance(db))
             tsdb_maintain(db, now, NULL);
     }
+
     double took = stopwatch_seconds(watch);
-    stage(&c->out, "ingestScrapes", took);
+    print_stage(&c->out, "ingestScrapes", took);
     buf_printf(&c->out, " > total samples: %llu\n > samples/sec: %.0f\n",
                (unsigned long long)b.samples, (double)b.samples / (took > 0 ? took : 1));
 
     buf_c(&c->out, ">> start stage=stopStorage\n");
     watch = stopwatch_start();
     tsdb_close(db);
-    stage(&c->out, "stopStorage", stopwatch_seconds(watch));
-    return tsdb_verb_flush(c, true) ? 0 : ctl_fail(c);
+    print_stage(&c->out, "stopStorage", stopwatch_seconds(watch));
+    return tsdb_cmd_flush(c, true) ? 0 : ctl_fail(c);
 }

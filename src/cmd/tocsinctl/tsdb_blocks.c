@@ -1,4 +1,6 @@
-/* tsdb list, analyze and create-blocks-from openmetrics. */
+/* The subcommands `tsdb list`, `tsdb analyze` and `tsdb create-blocks-from openmetrics`. The first
+ * two format what the TSDB's tool functions return. The importer in the last section is also used
+ * to backfill rules. */
 
 #include "base/crypto/aead.h"
 #include "base/mem.h"
@@ -19,14 +21,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define BLOCK_MS        (2 * 3600 * INT64_C(1000))
-#define SAMPLES_A_BATCH 5000
-#define COLUMN_MIN      13 /* promtool's table: least width, and blanks between columns */
-#define COLUMN_GAP      2
-#define COLUMNS         8
-#define CHART_ROWS      12
+#define BLOCK_MS          (2 * 3600 * INT64_C(1000))
+#define SAMPLES_PER_BATCH 5000
+#define COLUMN_MIN        13 /* The minimum column width in promtool's table. */
+#define COLUMN_GAP        2
+#define COLUMNS           8
+#define CHART_ROWS        12
 
-/* ---- tables ---- */
+/* ---- Block table ---- */
 
 static void write_time(struct buf *b, int64_t ms, bool human)
 {
@@ -35,6 +37,7 @@ static void write_time(struct buf *b, int64_t ms, bool human)
         buf_i64(b, ms);
         return;
     }
+
     civil_from_unix(ms / 1000, 0, 0, &c);
     buf_printf(b, "%04lld-%02d-%02d %02d:%02d:%02d +0000 UTC", (long long)c.year, c.month, c.day,
                c.hour, c.minute, c.second);
@@ -62,6 +65,7 @@ static void write_blocks(struct ctl *c, const struct tsdb_block_info *v, size_t 
                                                 "NUM SERIES", "SIZE" };
     struct ctl_table t;
     ctl_table_init(&t, c->arena, COLUMNS);
+
     for (size_t k = 0; header && k < COLUMNS; k++)
         ctl_table_cell(&t, str_c(names[k]));
     for (size_t i = 0; i < n; i++)
@@ -73,10 +77,10 @@ int ctl_tsdb_list(struct ctl *c)
 {
     struct tsdb_block_info *v;
     size_t n;
-    if (!tsdb_list_blocks(fs_posix(), tsdb_verb_dir(c, 0), c->arena, &v, &n, &c->err))
+    if (!tsdb_list_blocks(fs_posix(), tsdb_cmd_dir(c, 0), c->arena, &v, &n, &c->err))
         return ctl_fail(c);
     write_blocks(c, v, n, true);
-    return tsdb_verb_flush(c, true) ? 0 : ctl_fail(c);
+    return tsdb_cmd_flush(c, true) ? 0 : ctl_fail(c);
 }
 
 /* ---- analyze ---- */
@@ -158,9 +162,11 @@ static void write_analysis(struct buf *out, const struct ctl_flags *o, struct ts
     buf_printf(out, "Label names: %zu\n", x->names);
     if (o->match.n)
         buf_printf(out, "Matched series: %zu\n", x->matched);
+
     buf_printf(out,
                "Postings (unique label pairs): %zu\nPostings entries (total label pairs): %zu\n",
                x->pairs, x->entries);
+
     write_counts(out, "Label pairs most involved in churning", x->churn_pairs,
                  x->churn_pairs_count);
     write_counts(out, "Label names most involved in churning", x->churn_names,
@@ -177,19 +183,22 @@ static void write_analysis(struct buf *out, const struct ctl_flags *o, struct ts
 int ctl_tsdb_analyze(struct ctl *c)
 {
     const struct ctl_flags *f = &c->f;
-    const struct str block =
-        f->tsdb_args.n > 1 ? f->tsdb_args.v[1] : STR_EMPTY; /* empty: the last one */
+
+    /* Without a block argument, the last block is analyzed. */
+    const struct str block = f->tsdb_args.n > 1 ? f->tsdb_args.v[1] : STR_EMPTY;
     struct matchers ms = { 0 };
     struct tsdb_analysis x = { 0 };
+
     bool ok =
         (f->match.n == 0 || promql_parse_selector(c->arena, f->match, &ms, &c->err)) &&
-        tsdb_analyze_block(fs_posix(), tsdb_verb_dir(c, 0), block, f->match.n ? &ms : NULL,
+        tsdb_analyze_block(fs_posix(), tsdb_cmd_dir(c, 0), block, f->match.n ? &ms : NULL,
                            f->limit > 0 ? (size_t)f->limit : 0, f->extended, c->arena, &x, &c->err);
     if (ok)
         write_analysis(&c->out, f, &x);
+
     tsdb_analysis_deinit(&x);
     matchers_deinit(&ms);
-    return ok && tsdb_verb_flush(c, true) ? 0 : ctl_fail(c);
+    return ok && tsdb_cmd_flush(c, true) ? 0 : ctl_fail(c);
 }
 
 /* ---- create-blocks-from openmetrics ---- */
@@ -205,23 +214,24 @@ struct section {
 struct import {
     struct ctl *ctl;
     struct str text, dir;
-    bool aloud, has_head; /* the table of blocks */
+    bool verbose, header_printed; /* header_printed refers to the table of blocks. */
     struct expfmt_parser parser;
     struct label *custom;
     size_t custom_count;
     struct rng rng;
-    struct arena arena; /* labels of a line */
+    struct arena arena; /* Holds the labels of the current line. */
     int64_t block_ms;
-    wall_ms now;              /* of the next block's name */
+    wall_ms now;              /* The time in the ULID of the next block. */
     struct section *sections; /* ordered by block */
     size_t sections_count, sections_capacity;
     const struct section *writing; /* NULL during the first pass */
     size_t entries;
 };
 
+/* Parses the next entry, and periodically updates the progress line. */
 static bool next_entry(struct import *im, enum expfmt_entry *e, struct err *err)
 {
-    if (im->aloud && im->entries++ % SAMPLES_A_BATCH == 0 && im->text.n) {
+    if (im->verbose && im->entries++ % SAMPLES_PER_BATCH == 0 && im->text.n) {
         const struct section *s = im->writing;
         if (s) {
             double part = (double)(im->parser.at - s->from) / (double)(s->to - s->from);
@@ -234,10 +244,10 @@ static bool next_entry(struct import *im, enum expfmt_entry *e, struct err *err)
     return expfmt_next(&im->parser, e, err);
 }
 
-int64_t tsdb_verb_block_length(int64_t asked)
+int64_t tsdb_cmd_block_length(int64_t max_ms)
 {
     int64_t length = BLOCK_MS;
-    for (int i = 0; i < 9 && length * 3 <= asked; i++)
+    for (int i = 0; i < 9 && length * 3 <= max_ms; i++)
         length *= 3;
     return length;
 }
@@ -246,7 +256,7 @@ int64_t tsdb_verb_block_length(int64_t asked)
  * import. Always returns false. */
 static bool fail_at_line(const struct import *im, struct err *err)
 {
-    if (!im->aloud)
+    if (!im->verbose)
         return false;
 
     size_t line = 1;
@@ -300,6 +310,7 @@ static bool index_sections(struct import *im, struct err *err)
     return false;
 }
 
+/* Returns the labels of the current line with those from --label applied. */
 static bool line_labels(struct import *im, struct labels *out, struct err *err)
 {
     bool duplicate;
@@ -307,27 +318,29 @@ static bool line_labels(struct import *im, struct labels *out, struct err *err)
     arena_reset(&im->arena);
     if (!expfmt_labels(&im->parser, &im->arena, &ls, &duplicate, err))
         return false;
+
     if (im->custom_count == 0) {
         *out = ls;
         return true;
     }
+
     struct label *v = arena_alloc_array(&im->arena, ls.n + im->custom_count + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++)
         v[n++] = ls.v[i];
     for (size_t i = 0; i < im->custom_count; i++)
         v[n++] = im->custom[i];
-    *out = labels_normalize(v, n); /* of equal names the last */
+    *out = labels_normalize(v, n); /* The last of several equal names wins. */
     return true;
 }
 
-/* Appends the samples of a section's block from the next SAMPLES_A_BATCH lines. */
+/* Appends the samples of a section's block from the next SAMPLES_PER_BATCH lines. */
 static bool append_lines(struct import *im, const struct section *section,
                          struct appender *appender, struct err *err)
 {
     const struct expfmt_parser *p = &im->parser;
 
-    for (size_t lines = 0; lines < SAMPLES_A_BATCH && p->at < section->to; lines++) {
+    for (size_t lines = 0; lines < SAMPLES_PER_BATCH && p->at < section->to; lines++) {
         enum expfmt_entry entry;
         struct labels labels;
         series_ref ref = 0;
@@ -385,13 +398,14 @@ static bool import_section(struct import *im, const struct section *section, str
     struct tsdb_block_info info;
     if (!tsdb_builder_finish(builder, im->ctl->arena, &info, err))
         return false;
-    if (im->aloud && !im->ctl->f.quiet && info.ulid.n > 0) {
-        write_blocks(im->ctl, &info, 1, !im->has_head);
-        im->has_head = true;
+    if (im->verbose && !im->ctl->f.quiet && info.ulid.n > 0) {
+        write_blocks(im->ctl, &info, 1, !im->header_printed);
+        im->header_printed = true;
     }
     return true;
 }
 
+/* Parses the --label flags. */
 static bool custom_labels(struct import *im, struct err *err)
 {
     im->custom = arena_alloc_array(im->ctl->arena, im->ctl->f.labels.n, sizeof *im->custom);
@@ -406,14 +420,15 @@ static bool custom_labels(struct import *im, struct err *err)
     return true;
 }
 
-bool tsdb_verb_import(struct ctl *c, struct str text, struct str dir, enum import_voice voice)
+bool tsdb_cmd_import(struct ctl *c, struct str text, struct str dir,
+                     enum import_verbosity verbosity)
 {
     struct import im = {
         .ctl = c,
         .text = text,
         .dir = dir,
-        .aloud = voice == IMPORT_ALOUD,
-        .block_ms = tsdb_verb_block_length(c->f.max_block_duration_ms),
+        .verbose = verbosity == IMPORT_VERBOSE,
+        .block_ms = tsdb_cmd_block_length(c->f.max_block_duration_ms),
         .now = clock_wall_ms(),
     };
     uint64_t seed;
@@ -442,13 +457,15 @@ int ctl_tsdb_create_blocks(struct ctl *c)
     struct file_map file = { 0 };
     struct err ignored;
     if (c->f.tsdb_args.n == 0)
-        return ctl_refuse(c, "required argument 'input file' not provided");
-    /* Months of samples are gigabytes: a file is mapped, and only what comes through a pipe has a limit. */
+        return ctl_failf(c, "required argument 'input file' not provided");
+
+    /* The input can be gigabytes long, so map it if possible. Input that must be read, such as a
+     * pipe, has a size limit. */
     bool mapped = file_map_open(&file, fs_posix(), c->f.tsdb_args.v[0], &ignored) && file.map.n > 0;
     struct str text = str_of((const char *)file.map.p, file.map.n);
     bool ok = (mapped || ctl_read_file(c, c->f.tsdb_args.v[0], &text, &c->err)) &&
-              tsdb_verb_import(c, text, tsdb_verb_dir(c, 1), IMPORT_ALOUD) &&
-              tsdb_verb_flush(c, true);
+              tsdb_cmd_import(c, text, tsdb_cmd_dir(c, 1), IMPORT_VERBOSE) &&
+              tsdb_cmd_flush(c, true);
     file_map_close(&file);
     return ok ? 0 : ctl_fail(c);
 }

@@ -1,5 +1,5 @@
-/* tsdb dump and dump-openmetrics: every sample of the series that match, in label order, one a line; as JSON, only their
- * labels. */
+/* The subcommands `tsdb dump` and `tsdb dump-openmetrics`. They print one line per sample of the
+ * matching series, in label order. The seriesjson format prints only the labels of each series. */
 
 #include "base/json/writer.h"
 #include "base/num.h"
@@ -14,12 +14,12 @@
 
 enum dump_format { DUMP_PROM, DUMP_JSON, DUMP_OPENMETRICS };
 
-struct str tsdb_verb_dir(const struct ctl *c, size_t i)
+struct str tsdb_cmd_dir(const struct ctl *c, size_t i)
 {
     return i < c->f.tsdb_args.n ? c->f.tsdb_args.v[i] : STR("data/");
 }
 
-bool tsdb_verb_flush(struct ctl *c, bool all)
+bool tsdb_cmd_flush(struct ctl *c, bool all)
 {
     if (!all && c->out.n < OUT_BYTES)
         return true;
@@ -37,11 +37,13 @@ static void write_json(struct buf *out, struct labels ls)
     buf_byte(out, '\n');
 }
 
+/* Prints the float and histogram samples of a series in time order, with times in milliseconds. */
 static bool write_prom(struct ctl *ctl, struct labels ls, const struct columns *c)
 {
     struct buf text = { 0 };
     bool ok = true;
     labels_write_prometheus(&text, ls);
+
     for (size_t i = 0, k = 0; ok && (i < c->n || k < c->hn);) {
         bool is_float = k == c->hn || (i < c->n && c->t[i] <= c->ht[k]);
         buf_str(&ctl->out, buf_view(&text));
@@ -53,18 +55,19 @@ static bool write_prom(struct ctl *ctl, struct labels ls, const struct columns *
         buf_printf(&ctl->out, " %lld\n", (long long)(is_float ? c->t[i] : c->ht[k]));
         i += is_float;
         k += !is_float;
-        ok = tsdb_verb_flush(ctl, false);
+        ok = tsdb_cmd_flush(ctl, false);
     }
     buf_deinit(&text);
     return ok;
 }
 
-/* name{labels without the name} value seconds */
+/* Prints the float samples of a series as `name{labels} value seconds`. Histograms are omitted. */
 static bool write_openmetrics(struct ctl *ctl, struct labels ls, const struct columns *c)
 {
     struct buf text = { 0 };
     struct str name = labels_get(ls, STR("__name__"));
     bool ok = true, first = true;
+
     buf_str(&text, name);
     buf_byte(&text, '{');
     for (size_t i = 0; i < ls.n; i++) {
@@ -73,9 +76,10 @@ static bool write_openmetrics(struct ctl *ctl, struct labels ls, const struct co
         buf_c(&text, first ? "" : ",");
         first = false;
         buf_printf(&text, "%.*s=", STR_ARG(ls.v[i].name));
-        tsdb_verb_quote(&text, ls.v[i].value);
+        tsdb_cmd_quote(&text, ls.v[i].value);
     }
     buf_byte(&text, '}');
+
     for (size_t i = 0; ok && i < c->n; i++) {
         buf_str(&ctl->out, buf_view(&text));
         buf_byte(&ctl->out, ' ');
@@ -83,13 +87,13 @@ static bool write_openmetrics(struct ctl *ctl, struct labels ls, const struct co
         buf_byte(&ctl->out, ' ');
         num_write_f64(&ctl->out, (double)c->t[i] / 1000, 'f', 3);
         buf_byte(&ctl->out, '\n');
-        ok = tsdb_verb_flush(ctl, false);
+        ok = tsdb_cmd_flush(ctl, false);
     }
     buf_deinit(&text);
     return ok;
 }
 
-void tsdb_verb_quote(struct buf *out, struct str s)
+void tsdb_cmd_quote(struct buf *out, struct str s)
 {
     buf_byte(out, '"');
     for (size_t i = 0; i < s.n; i++) {
@@ -109,6 +113,7 @@ static bool write_set(struct ctl *c, enum dump_format format, struct series_set 
     struct columns samples = { 0 };
     struct series *s = NULL;
     bool ok = true;
+
     while (ok && (ok = series_set_next(set, &s, &c->err)) && s) {
         columns_reset(&samples);
         ok = series_read(s, c->f.min_time, c->f.max_time, &samples, &c->err);
@@ -116,13 +121,14 @@ static bool write_set(struct ctl *c, enum dump_format format, struct series_set 
             ok = (format == DUMP_PROM ? write_prom : write_openmetrics)(c, s->labels, &samples);
         else if (ok && (samples.n || samples.hn))
             write_json(&c->out, s->labels);
-        ok = ok && tsdb_verb_flush(c, false);
+        ok = ok && tsdb_cmd_flush(c, false);
     }
     columns_deinit(&samples);
     return ok;
 }
 
-/* What the selectors name, each series once; without any, all. */
+/* Prints each series that matches any selector once, or all series if there is no selector. Closes
+ * the querier. */
 static bool write_selected(struct ctl *c, enum dump_format format, struct querier *q)
 {
     const struct str_list selectors = c->f.matchers;
@@ -130,11 +136,13 @@ static bool write_selected(struct ctl *c, enum dump_format format, struct querie
     struct matchers *ms = arena_alloc_array(c->arena, n, sizeof *ms);
     struct series_set **sets = arena_alloc_array(c->arena, n, sizeof(struct series_set *));
     bool ok = true;
+
     for (size_t i = 0; ok && i < n; i++)
         ok = (selectors.n == 0 ||
               promql_parse_selector(c->arena, selectors.v[i], &ms[i], &c->err)) &&
              querier_select(q, &ms[i], NULL, &sets[i], &c->err);
     ok = ok && write_set(c, format, merge_series_sets(c->arena, sets, n));
+
     querier_close(q);
     for (size_t i = 0; i < n; i++)
         matchers_deinit(&ms[i]);
@@ -144,22 +152,24 @@ static bool write_selected(struct ctl *c, enum dump_format format, struct querie
 static int dump(struct ctl *c, enum dump_format format)
 {
     const struct tsdb_options o = {
-        .fs = fs_posix(), .dir = tsdb_verb_dir(c, 0), .read_only = true, .no_lock = true, .seed = 1
+        .fs = fs_posix(), .dir = tsdb_cmd_dir(c, 0), .read_only = true, .no_lock = true, .seed = 1
     };
     struct tsdb *db;
     struct querier *q;
+
     if (!fs_exists(o.fs, o.dir))
-        return ctl_refuse(c, "opening the db dir: stat %.*s: no such file or directory",
-                          STR_ARG(o.dir));
+        return ctl_failf(c, "opening the db dir: stat %.*s: no such file or directory",
+                         STR_ARG(o.dir));
     if (!tsdb_open(&o, 0, &db, &c->err))
         return ctl_fail(c);
+
     bool ok =
         storage_querier(tsdb_storage(db), c->arena, c->f.min_time, c->f.max_time, &q, &c->err) &&
         write_selected(c, format, q);
     if (ok && format == DUMP_OPENMETRICS)
         buf_c(&c->out, "# EOF\n");
     tsdb_close(db);
-    return ok && tsdb_verb_flush(c, true) ? 0 : ctl_fail(c);
+    return ok && tsdb_cmd_flush(c, true) ? 0 : ctl_fail(c);
 }
 
 int ctl_tsdb_dump(struct ctl *c)

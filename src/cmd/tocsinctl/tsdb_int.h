@@ -1,19 +1,30 @@
-/* What promtool's tsdb verbs share. Upstream: prometheus cmd/promtool/tsdb.go, backfill.go, analyze.go. */
+/* Helpers that the `tsdb` subcommands share. Errors are reported in c->err. */
 #ifndef TOCSIN_CMD_TOCSINCTL_TSDB_INT_H
 #define TOCSIN_CMD_TOCSINCTL_TSDB_INT_H
 
 #include "cmd/tocsinctl/ctl.h"
 
-struct str tsdb_verb_dir(const struct ctl *c, size_t i); /* the i-th argument, or the default */
-/* Output may be large: what is in c->out is written if it is much, or `all` is asked for. */
-MUST_CHECK bool tsdb_verb_flush(struct ctl *c, bool all);
-void tsdb_verb_quote(struct buf *out, struct str s); /* an OpenMetrics label value */
+/* Returns positional argument i, or the default directory "data/" if it is absent. */
+struct str tsdb_cmd_dir(const struct ctl *c, size_t i);
 
-/* The largest block length of 2 h, 6 h, 18 h ... that is not above what was asked for; 2 h at least. In ms. */
-int64_t tsdb_verb_block_length(int64_t asked);
-/* An OpenMetrics text as blocks in `dir`, by --max-block-duration and --label. Aloud: with progress and, unless --quiet, a line each. */
-enum import_voice { IMPORT_ALOUD, IMPORT_SILENTLY };
-MUST_CHECK bool tsdb_verb_import(struct ctl *c, struct str text, struct str dir,
-                                 enum import_voice voice);
+/* Writes c->out to stdout if it has reached 64 KiB or `all` is true. This bounds the memory that
+ * large outputs need. */
+MUST_CHECK bool tsdb_cmd_flush(struct ctl *c, bool all);
+
+/* Appends s as a quoted OpenMetrics label value. */
+void tsdb_cmd_quote(struct buf *out, struct str s);
+
+/* Returns the largest block length in the sequence 2h, 6h, 18h, ... that does not exceed max_ms.
+ * The result is in milliseconds, and is between 2h and 2h * 3^9. */
+int64_t tsdb_cmd_block_length(int64_t max_ms);
+
+/* A verbose import shows progress, adds line numbers to errors and, without --quiet, lists each
+ * block that it writes. */
+enum import_verbosity { IMPORT_VERBOSE, IMPORT_SILENT };
+
+/* Writes the samples of an OpenMetrics text as blocks in `dir`, which is created if necessary.
+ * Applies --max-block-duration and --label. Blocks that were written before a failure remain. */
+MUST_CHECK bool tsdb_cmd_import(struct ctl *c, struct str text, struct str dir,
+                                enum import_verbosity verbosity);
 
 #endif

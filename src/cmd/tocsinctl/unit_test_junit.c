@@ -1,9 +1,10 @@
-/* JUnit's XML as promtool writes it. */
+/* Writes the results of `test rules` as JUnit XML with the same structure as promtool's. */
 #include "cmd/tocsinctl/unit_test_int.h"
 
 #include "base/utf8.h"
 #include "model/gotime.h"
 
+/* Escapes text for XML content or attributes. Control characters that XML forbids become U+FFFD. */
 static void write_escaped(struct buf *out, struct str s)
 {
     while (s.n) {
@@ -42,23 +43,23 @@ void junit_case(struct junit *j, struct str name, struct str_list failures)
     j->failures += failures.n;
 }
 
-void junit_abort(struct junit *j, struct str why)
+void junit_abort(struct junit *j, struct str reason)
 {
     buf_c(&j->cases, "<testcase name=\"unknown\">");
-    write_element(&j->cases, "error", why);
+    write_element(&j->cases, "error", reason);
     buf_c(&j->cases, "</testcase>");
     j->tests++;
     j->errors++;
 }
 
-void junit_end_suite(struct junit *j, struct str name, struct wire_time began)
+void junit_end_suite(struct junit *j, struct str name, struct wire_time started)
 {
     buf_c(&j->suites, "<testsuite name=\"");
     write_escaped(&j->suites, name);
     buf_printf(&j->suites,
                "\" tests=\"%zu\" failures=\"%zu\" errors=\"%zu\" skipped=\"0\" timestamp=\"",
                j->tests, j->failures, j->errors);
-    go_time_format(&j->suites, STR("2006-01-02T15:04:05"), &(struct go_time){ .t = began });
+    go_time_format(&j->suites, STR("2006-01-02T15:04:05"), &(struct go_time){ .t = started });
     buf_c(&j->suites, "\">");
     buf_str(&j->suites, buf_view(&j->cases));
     buf_c(&j->suites, "</testsuite>");

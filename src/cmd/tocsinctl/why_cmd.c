@@ -1,19 +1,21 @@
-/* The server's account of an alert's way, for people: in full by `alert why`, in a word in the table of alerts. */
+/* The subcommand `alert why`, which prints the server's explanation of how an alert is routed and
+ * notified. alerts_explain() reduces the same explanation to a state for the alert table. */
 #include "cmd/tocsinctl/alerts_int.h"
 
 #include "base/utf8.h"
 
-/* A table asks once for each alert: for the newest, which stay on the screen, and no longer than a person waits for a list. */
+/* The alert table needs one request per alert. These limits restrict the requests to the newest
+ * alerts, which remain visible on the screen, and bound the delay. */
 #define EXPLAINED_MAX 100
 #define EXPLAIN_MS    5000
 
 struct step {
     struct str name, text;
-    bool passes, stops; /* neither: it only tells */
+    bool passes, stops; /* Both are false for an informational step. */
 };
 
-struct account {
-    struct str answer, steps; /* steps: JSON */
+struct explanation {
+    struct str summary, steps; /* steps is a JSON array. */
     struct labels labels;
 };
 
@@ -30,25 +32,26 @@ static bool next_step(struct json_reader *r, struct step *s)
     return read;
 }
 
-static bool next_account(struct json_reader *r, struct account *a)
+static bool next_explanation(struct json_reader *r, struct explanation *a)
 {
-    const struct ctl_member members[] = { { "answer", .text = &a->answer },
+    const struct ctl_member members[] = { { "summary", .text = &a->summary },
                                           { "labels", .labels = &a->labels },
                                           { "steps", .raw = &a->steps },
                                           { 0 } };
-    *a = (struct account){ .answer = STR_EMPTY, .steps = STR("[]") };
+    *a = (struct explanation){ .summary = STR_EMPTY, .steps = STR("[]") };
     return jr_element(r) && ctl_read_object(r, members);
 }
 
-/* Takes the query over. */
-static bool ask(struct ctl *c, struct buf *query, struct str *body)
+/* Requests the explanations of the alerts that the query selects. Frees the query. */
+static bool request_explanations(struct ctl *c, struct buf *query, struct str *body)
 {
     struct str path = arena_printf(c->arena, "/tocsin/why?&%.*s", STR_ARG(buf_view(query)));
     buf_deinit(query);
     return ctl_api_ok(c, "GET", path, STR_EMPTY, "/tocsin/why", "getWhy", body);
 }
 
-/* Labels, comments and the answers of receivers are strangers' texts: none may steer the terminal, or forge a line. */
+/* Prints one line with unprintable characters escaped. Labels, comments and receiver responses are
+ * untrusted, and must not control the terminal or forge a line. */
 static void print_line(struct ctl *c, struct str text)
 {
     for (size_t size; text.n; text = str_from(text, size)) {
@@ -61,43 +64,47 @@ static void print_line(struct ctl *c, struct str text)
     buf_byte(&c->out, '\n');
 }
 
-/* The server's words, with their times as --date.format has them. */
-static void print_words(struct ctl *c, struct str text)
+/* Prints a line from the server, with its timestamps converted to --date.format. */
+static void print_with_dates(struct ctl *c, struct str text)
 {
     const size_t length = sizeof "2006-01-02T15:04:05.000Z" - 1;
     struct buf line = { 0 };
     struct go_time at;
     struct err ignored = { 0 };
-    for (size_t taken; text.n; text = str_from(text, taken)) {
+
+    for (size_t consumed; text.n; text = str_from(text, consumed)) {
         bool is_time = text.n >= length && text.p[length - 1] == 'Z' &&
                        ctl_parse_time((struct str){ text.p, length }, &at, &ignored);
         if (is_time)
             ctl_write_date(c, &line, &at);
         else
             buf_byte(&line, text.p[0]);
-        taken = is_time ? length : 1;
+        consumed = is_time ? length : 1;
     }
+
     print_line(c, buf_view(&line));
     buf_deinit(&line);
 }
 
-static void print_account(struct ctl *c, const struct account *a)
+static void print_explanation(struct ctl *c, const struct explanation *a)
 {
     struct json_reader r;
     struct step s;
+
     if (c->out.n)
         buf_byte(&c->out, '\n');
-    print_words(c, a->answer);
+    print_with_dates(c, a->summary);
     buf_c(&c->out, "  ");
     print_line(c, alerts_map_text(c->arena, a->labels));
+
     json_reader_init(&r, a->steps, c->arena);
     if (jr_array(&r))
         while (next_step(&r, &s))
-            print_words(c, arena_printf(c->arena, "  %s %-9.*s %.*s",
-                                        s.passes  ? "+"
-                                        : s.stops ? "x"
-                                                  : ".",
-                                        STR_ARG(s.name), STR_ARG(s.text)));
+            print_with_dates(c, arena_printf(c->arena, "  %s %-9.*s %.*s",
+                                             s.passes  ? "+"
+                                             : s.stops ? "x"
+                                                       : ".",
+                                             STR_ARG(s.name), STR_ARG(s.text)));
 }
 
 int ctl_alert_why(struct ctl *c)
@@ -105,29 +112,36 @@ int ctl_alert_why(struct ctl *c)
     struct buf q = { 0 };
     struct str body;
     struct json_reader r;
-    struct account a;
+    struct explanation a;
+
     alerts_filter_query(c, &q);
-    if (!(q.n ? ask(c, &q, &body) : err_set(&c->err, ERR_INVALID, "no matchers specified")))
+    if (!(q.n ? request_explanations(c, &q, &body)
+              : err_set(&c->err, ERR_INVALID, "no matchers specified")))
         return ctl_fail(c);
+
     if (str_eq(c->f.output, STR("json"))) {
         buf_str(&c->out, body);
         return 0;
     }
+
     json_reader_init(&r, body, c->arena);
     if (jr_array(&r))
-        while (next_account(&r, &a))
-            print_account(c, &a);
+        while (next_explanation(&r, &a))
+            print_explanation(c, &a);
     return jr_finish(&r, &c->err) ? 0 : ctl_fail(c);
 }
 
-static struct str in_a_word(struct ctl *c, const struct account *a)
+/* Reduces an explanation to the state that the alert table shows. */
+static struct str summarize_state(struct ctl *c, const struct explanation *a)
 {
     struct json_reader r;
     struct step s;
-    bool route_is_open = true, has_integration = false, gets_through = false;
+    bool route_is_open = true, has_integration = false, deliverable = false;
+
     json_reader_init(&r, a->steps, c->arena);
     if (jr_array(&r))
-        while (next_step(&r, &s)) { /* each route is followed by its integrations */
+        /* The steps of a route's integrations follow the step of that route. */
+        while (next_step(&r, &s)) {
             if (str_eq(s.name, STR("route")))
                 route_is_open = !s.stops;
             if (!str_eq(s.name, STR("sent")))
@@ -135,36 +149,42 @@ static struct str in_a_word(struct ctl *c, const struct account *a)
             if (route_is_open && s.stops)
                 return STR("failing");
             has_integration = true;
-            gets_through = gets_through || route_is_open;
+            deliverable = deliverable || route_is_open;
         }
-    return gets_through ? STR("active") : has_integration ? STR("muted") : STR("to nobody");
+
+    return deliverable ? STR("active") : has_integration ? STR("muted") : STR("no integration");
 }
 
+/* Updates the state of one alert from its explanation. Returns false if the request fails. */
 static bool explain(struct ctl *c, struct shown_alert *alert)
 {
     struct buf q = { 0 };
     struct str body;
     struct json_reader r;
-    struct account a;
+    struct explanation a;
+
     struct matchers ms = alerts_matchers(c, alert);
     alerts_matchers_query(&ms, &q);
-    if (!ask(c, &q, &body))
+    if (!request_explanations(c, &q, &body))
         return false;
+
     json_reader_init(&r, body, c->arena);
     if (jr_array(&r))
-        while (next_account(&r, &a))
-            if (a.labels.n == alert->labels.n) /* others have these labels and more */
-                alert->state = in_a_word(c, &a);
+        while (next_explanation(&r, &a))
+            /* The filter also matches alerts that have additional labels. */
+            if (a.labels.n == alert->labels.n)
+                alert->state = summarize_state(c, &a);
     return true;
 }
 
 void alerts_explain(struct ctl *c, struct shown_alert *v, size_t n)
 {
-    struct err kept = c->err;
-    size_t asked = 0;
-    ctl_client_hurry(c, EXPLAIN_MS);
+    struct err saved_err = c->err;
+    size_t requests = 0;
+    ctl_client_limit_deadline(c, EXPLAIN_MS);
     for (size_t i = n; i-- > 0;)
-        if (str_eq(v[i].state, STR("active")) && (asked++ == EXPLAINED_MAX || !explain(c, &v[i])))
+        if (str_eq(v[i].state, STR("active")) &&
+            (requests++ == EXPLAINED_MAX || !explain(c, &v[i])))
             break;
-    c->err = kept;
+    c->err = saved_err;
 }

@@ -1,3 +1,5 @@
+/* Builds the API server URL and the HTTP client configuration from the in-cluster service account
+ * or a kubeconfig file. Credential plugins are not supported. */
 #include "discovery/kubernetes/client.h"
 
 #include "base/base64.h"
@@ -25,27 +27,33 @@ static struct http_authorization *bearer(struct arena *a, struct str token, stru
 
 /* ---- In the cluster ---- */
 
-static bool find_own(struct arena *a, const struct kubernetes_config *c,
-                     const struct mechanism_world *w, struct k8s_client *out, struct err *err)
+static bool load_in_cluster_config(struct arena *a, const struct kubernetes_config *c,
+                                   const struct mechanism_env *w, struct k8s_client *out,
+                                   struct err *err)
 {
-    struct str host = world_env(w, "KUBERNETES_SERVICE_HOST"),
-               port = world_env(w, "KUBERNETES_SERVICE_PORT");
+    struct str host = mechanism_getenv(w, "KUBERNETES_SERVICE_HOST"),
+               port = mechanism_getenv(w, "KUBERNETES_SERVICE_PORT");
     if (!host.n || !port.n)
         return err_set(err, ERR_NOT_FOUND,
                        "unable to load in-cluster configuration, KUBERNETES_SERVICE_HOST and "
                        "KUBERNETES_SERVICE_PORT must be "
                        "defined");
+
     struct http_client_config *http = new_http(a);
-    http->authorization =
-        bearer(a, STR_EMPTY, STR(ACCOUNT "token")); /* read for each request: it is renewed */
+
+    /* The token is rotated, so the client reads the file for each request. */
+    http->authorization = bearer(a, STR_EMPTY, STR(ACCOUNT "token"));
     http->tls_config.ca_file = STR(ACCOUNT "ca.crt");
+
     bool v6 = str_find_byte(host, ':') != STR_NPOS;
     out->server = arena_printf(a, v6 ? "https://[%.*s]:%.*s" : "https://%.*s:%.*s", STR_ARG(host),
                                STR_ARG(port));
     out->http = http;
+
     if (!c->namespaces.own_namespace)
         return true;
-    if (!world_read(w, a, STR(ACCOUNT "namespace"), KUBECONFIG_BYTES_MAX, &out->own_namespace, err))
+    if (!mechanism_read_file(w, a, STR(ACCOUNT "namespace"), KUBECONFIG_BYTES_MAX,
+                             &out->own_namespace, err))
         return err_wrap(err, "could not determine the pod's namespace");
     return out->own_namespace.n ||
            err_set(err, ERR_INVALID, "could not read own namespace name (empty file)");
@@ -66,9 +74,9 @@ static struct str text_of(struct arena *a, const struct yaml_node *map, const ch
                : STR_EMPTY;
 }
 
-/* The `what` of the element of `list` that is called `name`. */
-static const struct yaml_node *named(const struct yaml_node *root, const char *list,
-                                     struct str name, const char *what)
+/* Finds the entry called `name` in the sequence `list` and returns its member `what`. */
+static const struct yaml_node *find_named_entry(const struct yaml_node *root, const char *list,
+                                                struct str name, const char *what)
 {
     const struct yaml_node *all = member(root, list);
     for (size_t i = 0; all && all->kind == YAML_SEQUENCE && i < all->n; i++) {
@@ -79,35 +87,39 @@ static const struct yaml_node *named(const struct yaml_node *root, const char *l
     return NULL;
 }
 
-/* "x-data" in base64 if it is there, else the file "x". */
+/* Decodes the base64 member "<key>-data" into *text if it exists. Otherwise sets *file to the path
+ * in "<key>". */
 static bool read_pem(struct arena *a, const struct yaml_node *map, const char *key,
-                     struct str folder, struct str *text, struct str *file, struct err *err)
+                     struct str base_dir, struct str *text, struct str *file, struct err *err)
 {
     char data_key[64];
     struct buf decoded = { 0 };
     snprintf(data_key, sizeof data_key, "%s-data", key);
     struct str data = text_of(a, map, data_key);
-    *file = data.n ? STR_EMPTY : http_join_dir(a, folder, text_of(a, map, key));
+    *file = data.n ? STR_EMPTY : http_join_dir(a, base_dir, text_of(a, map, key));
     if (data.n == 0)
         return true;
+
     bool ok = base64_decode(data, BASE64_STD, &decoded);
     *text = arena_str_take(a, &decoded);
     return ok || err_set(err, ERR_INVALID, "%s: illegal base64 data", data_key);
 }
 
-static bool read_user(struct arena *a, const struct yaml_node *user, struct str folder,
+static bool read_user(struct arena *a, const struct yaml_node *user, struct str base_dir,
                       struct http_client_config *http, struct err *err)
 {
     struct http_tls_config *tls = &http->tls_config;
     struct str token = text_of(a, user, "token"),
-               token_file = http_join_dir(a, folder, text_of(a, user, "tokenFile"));
+               token_file = http_join_dir(a, base_dir, text_of(a, user, "tokenFile"));
     if (member(user, "exec") || member(user, "auth-provider"))
         return err_set(
             err, ERR_INVALID,
             "credential plugins (exec, auth-provider) are not run: use a token or a certificate");
-    if (!read_pem(a, user, "client-certificate", folder, &tls->cert, &tls->cert_file, err) ||
-        !read_pem(a, user, "client-key", folder, &tls->key, &tls->key_file, err))
+
+    if (!read_pem(a, user, "client-certificate", base_dir, &tls->cert, &tls->cert_file, err) ||
+        !read_pem(a, user, "client-key", base_dir, &tls->key, &tls->key_file, err))
         return false;
+
     if (token.n || token_file.n)
         http->authorization = bearer(a, token_file.n ? STR_EMPTY : token, token_file);
     struct str username = text_of(a, user, "username");
@@ -119,7 +131,7 @@ static bool read_user(struct arena *a, const struct yaml_node *user, struct str 
     return true;
 }
 
-static bool read_cluster(struct arena *a, const struct yaml_node *cluster, struct str folder,
+static bool read_cluster(struct arena *a, const struct yaml_node *cluster, struct str base_dir,
                          struct k8s_client *out, struct http_client_config *http, struct err *err)
 {
     const struct yaml_node *skip = member(cluster, "insecure-skip-tls-verify");
@@ -128,49 +140,49 @@ static bool read_cluster(struct arena *a, const struct yaml_node *cluster, struc
     tls->insecure_skip_verify = skip && skip->b;
     tls->server_name = text_of(a, cluster, "tls-server-name");
     http->proxy.proxy_url = text_of(a, cluster, "proxy-url");
-    return read_pem(a, cluster, "certificate-authority", folder, &tls->ca, &tls->ca_file, err) &&
+    return read_pem(a, cluster, "certificate-authority", base_dir, &tls->ca, &tls->ca_file, err) &&
            (out->server.n ||
             err_set(err, ERR_INVALID, "invalid configuration: no server found for cluster"));
 }
 
 static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c,
-                            const struct mechanism_world *w, struct k8s_client *out,
-                            struct err *err)
+                            const struct mechanism_env *w, struct k8s_client *out, struct err *err)
 {
     struct str text, path = c->kubeconfig_file;
     struct yaml_doc doc = { 0 };
     struct http_client_config *http = new_http(a);
-    struct str folder = fs_dir_of(path);
-    if (!world_read(w, a, path, KUBECONFIG_BYTES_MAX, &text, err))
+    struct str base_dir = fs_dir_of(path);
+    if (!mechanism_read_file(w, a, path, KUBECONFIG_BYTES_MAX, &text, err))
         return false;
+
     bool ok = yaml_parse(&doc, text, err);
     if (ok) {
-        const struct yaml_node *context =
-            named(doc.root, "contexts", text_of(a, doc.root, "current-context"), "context");
+        const struct yaml_node *context = find_named_entry(
+            doc.root, "contexts", text_of(a, doc.root, "current-context"), "context");
         const struct yaml_node *cluster =
-            named(doc.root, "clusters", text_of(a, context, "cluster"), "cluster");
+            find_named_entry(doc.root, "clusters", text_of(a, context, "cluster"), "cluster");
         const struct yaml_node *user =
-            named(doc.root, "users", text_of(a, context, "user"), "user");
+            find_named_entry(doc.root, "users", text_of(a, context, "user"), "user");
         if (!cluster)
             ok = err_set(err, ERR_INVALID,
                          "invalid configuration: no configuration has been provided");
         else
-            ok = read_cluster(a, cluster, folder, out, http, err) &&
-                 read_user(a, user, folder, http, err);
+            ok = read_cluster(a, cluster, base_dir, out, http, err) &&
+                 read_user(a, user, base_dir, http, err);
     }
+
     yaml_doc_deinit(&doc);
     out->http = http;
     return ok || err_wrap(err, "%.*s", STR_ARG(path));
 }
 
-/* ---- All ---- */
-
+/* ---- Choosing the source ---- */
 bool k8s_client_find(struct arena *a, const struct kubernetes_config *c,
-                     const struct mechanism_world *w, struct k8s_client *out, struct err *err)
+                     const struct mechanism_env *w, struct k8s_client *out, struct err *err)
 {
     *out = (struct k8s_client){ .server = c->api_server, .http = &c->common.http };
     if (c->kubeconfig_file.n ? !read_kubeconfig(a, c, w, out, err)
-                             : c->api_server.n == 0 && !find_own(a, c, w, out, err))
+                             : c->api_server.n == 0 && !load_in_cluster_config(a, c, w, out, err))
         return false;
     out->server = url_without_slash(out->server);
     return true;

@@ -1,5 +1,6 @@
-/* Where the API server is and who we are to it: api_server with the http block, a kubeconfig file, or the service account of the
- * pod that we run in. */
+/* Determines the address of the Kubernetes API server and the credentials for it. They come from
+ * api_server and the HTTP client configuration, from a kubeconfig file, or from the service account
+ * of the pod in which tocsin runs. */
 #ifndef TOCSIN_DISCOVERY_KUBERNETES_CLIENT_H
 #define TOCSIN_DISCOVERY_KUBERNETES_CLIENT_H
 
@@ -7,14 +8,16 @@
 #include "discovery/mechanism.h"
 
 struct k8s_client {
-    struct str server; /* "https://10.96.0.1:443", without a slash at the end */
+    struct str server; /* For example "https://10.96.0.1:443". Has no trailing slash. */
     const struct http_client_config *http;
-    struct str own_namespace; /* if it is asked for */
+    struct str own_namespace; /* Set only if own_namespace is configured. */
 };
-/* Texts live in the arena or the configuration. Errors as upstream's where they are known: "unable to load in-cluster
- * configuration, KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT must be defined". */
+
+/* Fills *out with strings that point into the arena or the configuration. Fails if the kubeconfig
+ * file or the in-cluster environment is missing or invalid. Error texts match Prometheus where they
+ * are known. Runs on the thread of the discovery loop. */
 MUST_CHECK bool k8s_client_find(struct arena *a, const struct kubernetes_config *c,
-                                const struct mechanism_world *w, struct k8s_client *out,
+                                const struct mechanism_env *w, struct k8s_client *out,
                                 struct err *err);
 
 #endif

@@ -1,9 +1,12 @@
-/* kubernetes_sd: what the API server knows. Every namespace that is asked for is a scope: watches of the role's own objects and
- * of those that its labels are joined from. A scope says nothing until all of its watches have been listed once; from then on
- * an event makes the groups anew that it concerns.
+/* kubernetes_sd discovers targets through the Kubernetes API.
  *
- * Which events concern which groups is upstream's choice, gaps included (a pod's new label reaches its endpoints with the next
- * event of theirs): see concerned(). */
+ * Each configured namespace is a scope. A scope watches the role's main resource and the related
+ * resources that contribute labels. It publishes nothing until all its watches have completed their
+ * first list. After that, each event rebuilds the groups that it affects.
+ *
+ * The rules for which events affect which groups match Prometheus, including its omissions. For
+ * example, a new pod label reaches an endpoints target only with the next event for those
+ * endpoints. See event_is_relevant() and group_is_affected(). */
 #include "base/log.h"
 #include "discovery/kubernetes/selector.h"
 #include "discovery/kubernetes/targets.h"
@@ -17,7 +20,7 @@ static const char *const roles[] = { "node",          "pod",     "service", "end
 static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
 {
     (void)b;
-    return kind_parse_name(text, roles, "unknown Kubernetes SD role", out, err);
+    return provider_parse_enum(text, roles, "unknown Kubernetes SD role", out, err);
 }
 
 static const struct bind_scalar role_scalar = {
@@ -25,13 +28,12 @@ static const struct bind_scalar role_scalar = {
     .parse = role_parse,
 };
 
-/* ---- The table ---- */
-
+/* ---- Configuration ---- */
 static const struct bind namespaces_fields[] = {
     BIND_BOOL(struct kubernetes_namespaces, own_namespace, "own_namespace",
               "The namespace that this server runs in.", .always = true),
     BIND_STRS(struct kubernetes_namespaces, names, "names",
-              "Namespaces to look into; all if empty.", .always = true),
+              "Namespaces to discover. If empty, all namespaces are used.", .always = true),
 };
 static const struct bind_type namespaces_bind =
     BIND_TYPE("kubernetes.plain", struct kubernetes_namespaces, namespaces_fields);
@@ -48,14 +50,15 @@ static const struct bind_type selector_bind =
 
 static const struct bind attach_fields[] = {
     BIND_BOOL(struct kubernetes_attach, node, "node",
-              "Labels of the node to pods, endpoints, endpointslices.", .always = true),
+              "Attach node metadata to pod, endpoints and endpointslice targets.", .always = true),
     BIND_BOOL(struct kubernetes_attach, namespace, "namespace",
-              "Labels of the namespace to what is in it.", .always = true),
+              "Attach namespace metadata to targets.", .always = true),
     BIND_BOOL(struct kubernetes_attach, deployment, "deployment",
-              "Name of the deployment to its pods.", .always = true),
-    BIND_BOOL(struct kubernetes_attach, job, "job", "Name of the job to its pods.", .always = true),
-    BIND_BOOL(struct kubernetes_attach, cronjob, "cronjob", "Name of the cron job to its pods.",
+              "Attach the deployment name to pod targets.", .always = true),
+    BIND_BOOL(struct kubernetes_attach, job, "job", "Attach the job name to pod targets.",
               .always = true),
+    BIND_BOOL(struct kubernetes_attach, cronjob, "cronjob",
+              "Attach the cron job name to pod targets.", .always = true),
 };
 static const struct bind_type attach_bind =
     BIND_TYPE("kubernetes.AttachMetadataConfig", struct kubernetes_attach, attach_fields);
@@ -68,12 +71,13 @@ static const struct bind fields[] = {
                 "node, pod, service, endpoints, endpointslice or ingress.", &role_scalar,
                 .always = true),
     BIND_STR(struct kubernetes_config, kubeconfig_file, "kubeconfig_file",
-             "Where the API server is and who we are.", .always = true),
-    KIND_HTTP(struct kubernetes_config),
-    BIND_OBJECT(struct kubernetes_config, namespaces, "namespaces", "Namespaces to look into.",
+             "Path of a kubeconfig file with the API server address and credentials.",
+             .always = true),
+    PROVIDER_HTTP(struct kubernetes_config),
+    BIND_OBJECT(struct kubernetes_config, namespaces, "namespaces", "Namespaces to discover.",
                 &namespaces_bind, .afresh = true),
     BIND_LIST(struct kubernetes_config, selectors, "selectors",
-              "Only objects that the API server selects by these.", &selector_bind,
+              "Label and field selectors that limit the discovered objects.", &selector_bind,
               .go_type = "[]kubernetes.SelectorConfig"),
     BIND_OBJECT(struct kubernetes_config, attach, "attach_metadata", "Labels from related objects.",
                 &attach_bind),
@@ -81,7 +85,7 @@ static const struct bind fields[] = {
 
 /* ---- Checks ---- */
 
-/* What a role watches, and which selectors it takes. */
+/* The main resource of each role, and the selector roles that it accepts. */
 static const struct role {
     const char *name;
     enum k8s_resource resource;
@@ -128,7 +132,7 @@ static bool check_selectors(const struct kubernetes_config *c, struct err *err)
     return true;
 }
 
-/* Is the http block as if it were not there? */
+/* Returns true if no HTTP client option differs from its default. */
 static bool http_is_default(const struct http_client_config *http)
 {
     struct http_client_config usual;
@@ -148,8 +152,9 @@ static bool check(struct binding *b, void *config, struct err *err)
         return err_set(
             err, ERR_INVALID,
             "role missing (one of: pod, service, endpoints, endpointslice, node, ingress)");
-    if (!kind_check_http(b, config, err))
+    if (!provider_check_http(b, config, err))
         return false;
+
     bool custom = !http_is_default(&c->common.http);
     if (c->api_server.n && c->kubeconfig_file.n)
         return err_set(err, ERR_INVALID,
@@ -169,31 +174,34 @@ static bool check(struct binding *b, void *config, struct err *err)
         return err_set(
             err, ERR_INVALID,
             "cannot use 'kubeconfig_file' and 'namespaces.own_namespace' simultaneously");
+
     return check_selectors(c, err);
 }
 
-static void resolve(void *config, struct str folder, struct arena *a)
+static void resolve(void *config, struct str base_dir, struct arena *a)
 {
     struct kubernetes_config *c = config;
-    c->kubeconfig_file = http_join_dir(a, folder, c->kubeconfig_file);
+    c->kubeconfig_file = http_join_dir(a, base_dir, c->kubeconfig_file);
 }
 
 /* ---- Scopes ---- */
 
 struct scope {
-    struct k8s_watch *watches
-        [K8S_RESOURCES]; /* NULL: not needed. Nodes and namespaces are shared by all scopes */
+    /* An entry is NULL if the resource is not needed. All scopes share the node and namespace
+     * watches. */
+    struct k8s_watch *watches[K8S_RESOURCES];
     bool published;
 };
+
 struct kubernetes {
-    struct mechanism m; /* first */
-    struct arena arena; /* of the client and the names */
+    struct mechanism m; /* Must be the first member. */
+    struct arena arena; /* Holds the client settings, scopes and watches. */
     struct arena scratch;
     struct k8s_client client;
-    enum k8s_resource own; /* the role's */
+    enum k8s_resource own; /* The role's main resource. */
     struct scope *scopes;
     size_t scopes_count;
-    struct k8s_watch *watches; /* all of them */
+    struct k8s_watch *watches; /* The watches of all scopes. */
     size_t watches_count;
 };
 
@@ -211,7 +219,7 @@ static const struct kubernetes_selector *selector_of(const struct kubernetes_con
     return NULL;
 }
 
-/* Is the resource watched for this role and what is attached? */
+/* Returns true if the role or its attach_metadata options require a watch on the resource. */
 static bool needs(const struct kubernetes_config *c, enum k8s_resource own,
                   enum k8s_resource resource)
 {
@@ -248,13 +256,14 @@ static struct k8s_stores stores_of(const struct kubernetes *k, const struct scop
     return stores;
 }
 
+/* Rebuilds the target group of one object. */
 static void publish(struct kubernetes *k, const struct scope *s, const struct k8s_object *o)
 {
     struct k8s_stores stores = stores_of(k, s);
-    struct group_draft g;
+    struct group_builder g;
     struct err err = { 0 };
     if (k8s_targets(k->own, o, &stores, &k->scratch, &g)) {
-        const struct target_group *made = group_draft_finish(&g, &err);
+        const struct target_group *made = group_builder_finish(&g, &err);
         if (made)
             mechanism_put_group(&k->m, made);
         else
@@ -270,7 +279,8 @@ static bool refers_to(const struct k8s_object *o, const char *kind, const struct
            str_eq(o->namespace, to->namespace);
 }
 
-/* Of the addresses that upstream's indexes hold: of Endpoints only those that are ready. */
+/* Returns true if an endpoint of o refers to the given pod or node. As in Prometheus, only the
+ * ready addresses of an Endpoints object count. */
 static bool has_endpoint(const struct k8s_object *o, bool slice, enum k8s_resource resource,
                          const struct k8s_object *target)
 {
@@ -291,9 +301,9 @@ static bool has_endpoint(const struct k8s_object *o, bool slice, enum k8s_resour
     return false;
 }
 
-/* Is it an event that concerns any group? */
-static bool matters(enum k8s_resource own, enum k8s_resource resource,
-                    const struct k8s_object *before, const struct k8s_object *now)
+/* Returns true if this event on a related resource can affect any group. */
+static bool event_is_relevant(enum k8s_resource own, enum k8s_resource resource,
+                              const struct k8s_object *before, const struct k8s_object *now)
 {
     if (resource == K8S_NAMESPACES)
         return before && now;
@@ -303,9 +313,9 @@ static bool matters(enum k8s_resource own, enum k8s_resource resource,
     return (resource != K8S_REPLICASETS && resource != K8S_JOBS) || own == K8S_PODS;
 }
 
-/* Does an event of `other` concern the group of `o`? */
-static bool concerned(enum k8s_resource own, const struct k8s_object *o, enum k8s_resource resource,
-                      const struct k8s_object *other)
+/* Returns true if an event on `other` affects the group of o. */
+static bool group_is_affected(enum k8s_resource own, const struct k8s_object *o,
+                              enum k8s_resource resource, const struct k8s_object *other)
 {
     bool slice = own == K8S_ENDPOINTSLICES;
     switch (resource) {
@@ -333,16 +343,16 @@ static bool concerned(enum k8s_resource own, const struct k8s_object *o, enum k8
     return false;
 }
 
-static void publish_concerned(struct kubernetes *k, const struct scope *s,
-                              enum k8s_resource resource, const struct k8s_object *before,
-                              const struct k8s_object *now)
+static void publish_affected(struct kubernetes *k, const struct scope *s,
+                             enum k8s_resource resource, const struct k8s_object *before,
+                             const struct k8s_object *now)
 {
     const struct map *own = &s->watches[k->own]->objects;
     const struct k8s_object *o;
-    if (!matters(k->own, resource, before, now))
+    if (!event_is_relevant(k->own, resource, before, now))
         return;
     for (size_t i = 0; (o = map_next(own, &i)) != NULL;)
-        if (concerned(k->own, o, resource, now ? now : before))
+        if (group_is_affected(k->own, o, resource, now ? now : before))
             publish(k, s, o);
 }
 
@@ -355,12 +365,12 @@ static void count_event(struct kubernetes *k, enum k8s_resource resource,
                                           : now   ? STR("update")
                                                   : STR("delete"),
                                           str_c(roles_of[i].name) };
-            counter_add_shared(metric_vec_counter(k->m.world->stats->kubernetes_events, labels), 1);
+            counter_add_shared(metric_vec_counter(k->m.env->stats->kubernetes_events, labels), 1);
         }
 }
 
-static void changed(struct k8s_watch *w, const struct k8s_object *before,
-                    const struct k8s_object *now)
+static void on_object_changed(struct k8s_watch *w, const struct k8s_object *before,
+                              const struct k8s_object *now)
 {
     struct kubernetes *k = w->owner;
     count_event(k, w->resource, before, now);
@@ -368,9 +378,10 @@ static void changed(struct k8s_watch *w, const struct k8s_object *before,
         struct scope *s = &k->scopes[i];
         if (s->watches[w->resource] != w || !s->published)
             continue;
+
         k->m.received = true;
         if (w->resource != k->own) {
-            publish_concerned(k, s, w->resource, before, now);
+            publish_affected(k, s, w->resource, before, now);
         } else if (now) {
             publish(k, s, now);
         } else {
@@ -380,7 +391,7 @@ static void changed(struct k8s_watch *w, const struct k8s_object *before,
     }
 }
 
-/* Scopes whose watches have all been listed by now. */
+/* Publishes each scope whose watches have now all completed their first list. */
 static void publish_synced(struct kubernetes *k)
 {
     for (size_t i = 0; i < k->scopes_count; i++) {
@@ -390,6 +401,7 @@ static void publish_synced(struct kubernetes *k)
             synced = !s->watches[r] || s->watches[r]->synced;
         if (!synced)
             continue;
+
         const struct k8s_object *o;
         for (size_t n = 0; (o = map_next(&s->watches[k->own]->objects, &n)) != NULL;)
             publish(k, s, o);
@@ -398,8 +410,7 @@ static void publish_synced(struct kubernetes *k)
     }
 }
 
-/* ---- Life ---- */
-
+/* ---- Lifecycle ---- */
 static struct k8s_watch *add_watch(struct kubernetes *k, enum k8s_resource resource,
                                    struct str namespace)
 {
@@ -410,7 +421,7 @@ static struct k8s_watch *add_watch(struct kubernetes *k, enum k8s_resource resou
         .resource = resource,
         .namespace = namespace,
         .selector = selector_of(config_of(k), resource),
-        .changed = changed,
+        .changed = on_object_changed,
         .owner = k,
     };
     return w;
@@ -425,6 +436,7 @@ static void make_scopes(struct kubernetes *k)
     k->scopes_count = all ? 1 : named + (k->client.own_namespace.n != 0);
     k->scopes = arena_alloc_array(&k->arena, k->scopes_count, sizeof *k->scopes);
     k->watches = arena_alloc_array(&k->arena, k->scopes_count * K8S_RESOURCES, sizeof *k->watches);
+
     for (size_t i = 0; i < k->scopes_count; i++) {
         struct str namespace = all         ? STR_EMPTY
                                : i < named ? n->names.v[i]
@@ -438,7 +450,7 @@ static void make_scopes(struct kubernetes *k)
     }
 }
 
-static void settle(struct kubernetes *k)
+static void publish_and_schedule(struct kubernetes *k)
 {
     publish_synced(k);
     k->m.wake = MONO_NEVER;
@@ -453,15 +465,17 @@ static void start(struct mechanism *m)
     arena_init(&k->arena, ARENA_NO_LIMIT);
     arena_init(&k->scratch, ARENA_NO_LIMIT);
     k->own = role_of(config_of(k)->role)->resource;
-    if (!k8s_client_find(&k->arena, config_of(k), m->world, &k->client, &err)) {
+
+    if (!k8s_client_find(&k->arena, config_of(k), m->env, &k->client, &err)) {
         log_error("Cannot create service discovery", LOG_ERR(&err), LOG_CSTR("type", "kubernetes"),
                   LOG_STR("config", m->consumer));
         return;
     }
+
     make_scopes(k);
     for (size_t i = 0; i < k->watches_count; i++)
         k8s_watch_start(&k->watches[i]);
-    settle(k);
+    publish_and_schedule(k);
 }
 
 static void wake(struct mechanism *m)
@@ -470,20 +484,20 @@ static void wake(struct mechanism *m)
     for (size_t i = 0; i < k->watches_count; i++)
         if (!mono_before(m->now, k8s_watch_next(&k->watches[i])))
             k8s_watch_wake(&k->watches[i]);
-    settle(k);
+    publish_and_schedule(k);
 }
 
-static bool piece(struct mechanism *m, struct ask *a, struct str bytes)
+static bool on_data(struct mechanism *m, struct sd_request *a, struct str bytes)
 {
-    bool more = k8s_watch_piece(a->who, bytes);
-    m->wake = mono_min(m->wake, k8s_watch_next(a->who));
+    bool more = k8s_watch_on_data(a->user_data, bytes);
+    m->wake = mono_min(m->wake, k8s_watch_next(a->user_data));
     return more;
 }
 
-static void answer(struct mechanism *m, struct ask *a)
+static void on_response(struct mechanism *m, struct sd_request *a)
 {
-    k8s_watch_answer(a->who);
-    settle((struct kubernetes *)m);
+    k8s_watch_on_response(a->user_data);
+    publish_and_schedule((struct kubernetes *)m);
 }
 
 static void stop(struct mechanism *m)
@@ -499,13 +513,14 @@ static const struct mechanism_type kubernetes_mechanism = {
     .size = sizeof(struct kubernetes),
     .start = start,
     .wake = wake,
-    .piece = piece,
-    .answer = answer,
+    .on_data = on_data,
+    .on_response = on_response,
     .stop = stop,
 };
 
 const struct discovery_kind kubernetes_kind = {
-    KIND_BIND("kubernetes.plain", struct kubernetes_config, fields, "kubernetes_sd_configs", check),
+    PROVIDER_BIND("kubernetes.plain", struct kubernetes_config, fields, "kubernetes_sd_configs",
+                  check),
     .name = "kubernetes",
     .resolve = resolve,
     .mechanism = &kubernetes_mechanism,

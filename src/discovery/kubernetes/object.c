@@ -1,16 +1,17 @@
-/* Each reader fills one struct from its JSON. They run twice: once to measure, once into a block of that size, so that a
- * hundred thousand pods take what they need and not a page each. */
+/* Converts the JSON form of Kubernetes objects to compact structs. Each object is decoded twice:
+ * once to measure its size, and once into a block of exactly that size. This avoids a mostly empty
+ * arena block for each of what may be 100,000 pods. */
 #include "discovery/kubernetes/object.h"
 
 #include "discovery/json.h"
 
-static struct str text(struct arena *a, const json_t *object, const char *key)
+static struct str copy_string(struct arena *a, const json_t *object, const char *key)
 {
     struct str s = js_str(object, key);
     return s.n ? arena_str(a, s) : STR_EMPTY;
 }
 
-static struct str_list texts(struct arena *a, const json_t *array)
+static struct str_list copy_strings(struct arena *a, const json_t *array)
 {
     size_t n = json_array_size(array);
     if (!n)
@@ -21,7 +22,7 @@ static struct str_list texts(struct arena *a, const json_t *array)
     return (struct str_list){ v, n };
 }
 
-static struct str_map pairs(struct arena *a, const json_t *object)
+static struct str_map copy_map(struct arena *a, const json_t *object)
 {
     size_t n = json_object_size(object), i = 0, key_bytes;
     const char *key;
@@ -35,7 +36,7 @@ static struct str_map pairs(struct arena *a, const json_t *object)
     return (struct str_map){ v, n };
 }
 
-/* [{key: "x", value: "y"}, ...] in its order. */
+/* Converts an array such as [{key: "x", value: "y"}, ...] to pairs in the same order. */
 static struct str_map listed_pairs(struct arena *a, const json_t *array, const char *key,
                                    const char *value, bool in_lower)
 {
@@ -52,7 +53,7 @@ static struct str_map listed_pairs(struct arena *a, const json_t *array, const c
     return (struct str_map){ v, n };
 }
 
-static struct k8s_ports ports(struct arena *a, const json_t *array, const char *number)
+static struct k8s_ports read_ports(struct arena *a, const json_t *array, const char *number)
 {
     size_t n = json_array_size(array);
     if (!n)
@@ -60,8 +61,8 @@ static struct k8s_ports ports(struct arena *a, const json_t *array, const char *
     struct k8s_port *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         const json_t *p = json_array_get(array, i);
-        v[i] = (struct k8s_port){ text(a, p, "name"), text(a, p, "protocol"),
-                                  text(a, p, "appProtocol"), js_i64(p, number),
+        v[i] = (struct k8s_port){ copy_string(a, p, "name"), copy_string(a, p, "protocol"),
+                                  copy_string(a, p, "appProtocol"), js_i64(p, number),
                                   json_is_integer(json_object_get(p, number)) };
     }
     return (struct k8s_ports){ v, n };
@@ -75,11 +76,12 @@ static size_t read_containers(struct arena *a, const json_t *array, const json_t
     size_t n = json_array_size(array);
     for (size_t i = 0; i < n; i++) {
         const json_t *c = json_array_get(array, i);
-        struct str name = text(a, c, "name");
+        struct str name = copy_string(a, c, "name");
         out[i] =
-            (struct k8s_container){ name, text(a, c, "image"),
-                                    text(a, js_find(statuses, "name", name), "containerID"), init,
-                                    ports(a, json_object_get(c, "ports"), "containerPort") };
+            (struct k8s_container){ name, copy_string(a, c, "image"),
+                                    copy_string(a, js_find(statuses, "name", name), "containerID"),
+                                    init,
+                                    read_ports(a, json_object_get(c, "ports"), "containerPort") };
     }
     return n;
 }
@@ -95,11 +97,13 @@ static void read_pod(struct arena *a, const json_t *json, struct k8s_pod *out)
     const json_t *spec = json_object_get(json, "spec"), *status = json_object_get(json, "status");
     const json_t *containers = json_object_get(spec, "containers"),
                  *init = json_object_get(spec, "initContainers");
-    out->ip = text(a, status, "podIP");
-    out->host_ip = text(a, status, "hostIP");
-    out->phase = text(a, status, "phase");
-    out->node = text(a, spec, "nodeName");
+
+    out->ip = copy_string(a, status, "podIP");
+    out->host_ip = copy_string(a, status, "hostIP");
+    out->phase = copy_string(a, status, "phase");
+    out->node = copy_string(a, spec, "nodeName");
     out->ready = ready_of(a, json_object_get(status, "conditions"));
+
     struct k8s_container *v =
         arena_alloc_array(a, json_array_size(containers) + json_array_size(init), sizeof *v);
     size_t n =
@@ -114,7 +118,7 @@ static void read_pod(struct arena *a, const json_t *json, struct k8s_pod *out)
 static void read_node(struct arena *a, const json_t *json, struct k8s_node *out)
 {
     const json_t *status = json_object_get(json, "status");
-    out->provider_id = text(a, json_object_get(json, "spec"), "providerID");
+    out->provider_id = copy_string(a, json_object_get(json, "spec"), "providerID");
     out->conditions =
         listed_pairs(a, json_object_get(status, "conditions"), "type", "status", true);
     out->addresses =
@@ -122,7 +126,7 @@ static void read_node(struct arena *a, const json_t *json, struct k8s_node *out)
     out->kubelet_port = js_i64(js_at(status, "daemonEndpoints.kubeletEndpoint"), "Port");
 }
 
-/* Those that the load balancer has, else the one that was wished for. */
+/* Returns the load balancer's assigned addresses, or else the requested address from the spec. */
 static struct str load_balancer_ip(struct arena *a, const json_t *json)
 {
     const json_t *given = js_at(json, "status.loadBalancer.ingress");
@@ -132,8 +136,9 @@ static struct str load_balancer_ip(struct arena *a, const json_t *json)
         if (ip.n)
             buf_printf(&ips, "%s%.*s", ips.n ? "," : "", STR_ARG(ip));
     }
+
     struct str all = ips.n ? arena_str(a, buf_view(&ips))
-                           : text(a, json_object_get(json, "spec"), "loadBalancerIP");
+                           : copy_string(a, json_object_get(json, "spec"), "loadBalancerIP");
     buf_deinit(&ips);
     return all;
 }
@@ -142,11 +147,12 @@ static void read_service(struct arena *a, const json_t *json, struct k8s_service
 {
     const json_t *spec = json_object_get(json, "spec");
     struct str policy = js_str(spec, "ipFamilyPolicy");
-    out->type = text(a, spec, "type");
-    out->cluster_ip = text(a, spec, "clusterIP");
-    out->external_name = text(a, spec, "externalName");
+
+    out->type = copy_string(a, spec, "type");
+    out->cluster_ip = copy_string(a, spec, "clusterIP");
+    out->external_name = copy_string(a, spec, "externalName");
     out->load_balancer_ip = load_balancer_ip(a, json);
-    out->ports = ports(a, json_object_get(spec, "ports"), "port");
+    out->ports = read_ports(a, json_object_get(spec, "ports"), "port");
     if (str_eq(policy, STR("PreferDualStack")) || str_eq(policy, STR("RequireDualStack")))
         out->primary_family =
             arena_str(a, js_text(json_array_get(json_object_get(spec, "ipFamilies"), 0)));
@@ -154,9 +160,10 @@ static void read_service(struct arena *a, const json_t *json, struct k8s_service
 
 /* ---- Endpoints ---- */
 
-static struct k8s_ref ref(struct arena *a, const json_t *r)
+static struct k8s_ref read_ref(struct arena *a, const json_t *r)
 {
-    return (struct k8s_ref){ text(a, r, "kind"), text(a, r, "namespace"), text(a, r, "name") };
+    return (struct k8s_ref){ copy_string(a, r, "kind"), copy_string(a, r, "namespace"),
+                             copy_string(a, r, "name") };
 }
 
 static size_t read_addresses(struct arena *a, const json_t *array, enum tristate ready,
@@ -166,12 +173,12 @@ static size_t read_addresses(struct arena *a, const json_t *array, enum tristate
     for (size_t i = 0; i < n; i++) {
         const json_t *address = json_array_get(array, i);
         struct str *ip = ARENA_NEW(a, struct str);
-        *ip = text(a, address, "ip");
+        *ip = copy_string(a, address, "ip");
         out[i] = (struct k8s_endpoint){
             .addresses = { ip, 1 },
-            .hostname = text(a, address, "hostname"),
-            .node = text(a, address, "nodeName"),
-            .target = ref(a, json_object_get(address, "targetRef")),
+            .hostname = copy_string(a, address, "hostname"),
+            .node = copy_string(a, address, "nodeName"),
+            .target = read_ref(a, json_object_get(address, "targetRef")),
             .ready = ready,
         };
     }
@@ -183,6 +190,7 @@ static void read_endpoints(struct arena *a, const json_t *json, struct k8s_endpo
     const json_t *subsets = json_object_get(json, "subsets");
     size_t n = json_array_size(subsets);
     struct k8s_subset *v = arena_alloc_array(a, n, sizeof *v);
+
     for (size_t i = 0; i < n; i++) {
         const json_t *s = json_array_get(subsets, i);
         const json_t *ready = json_object_get(s, "addresses"),
@@ -191,9 +199,10 @@ static void read_endpoints(struct arena *a, const json_t *json, struct k8s_endpo
             a, json_array_size(ready) + json_array_size(others), sizeof *endpoints);
         size_t count = read_addresses(a, ready, TRISTATE_TRUE, endpoints);
         count += read_addresses(a, others, TRISTATE_FALSE, endpoints + count);
-        v[i] =
-            (struct k8s_subset){ ports(a, json_object_get(s, "ports"), "port"), endpoints, count };
+        v[i] = (struct k8s_subset){ read_ports(a, json_object_get(s, "ports"), "port"), endpoints,
+                                    count };
     }
+
     out->subsets = v;
     out->subsets_count = n;
 }
@@ -213,20 +222,21 @@ static void read_slice(struct arena *a, const json_t *json, struct k8s_endpoints
         const json_t *e = json_array_get(endpoints, i),
                      *conditions = json_object_get(e, "conditions");
         v[i] = (struct k8s_endpoint){
-            .addresses = texts(a, json_object_get(e, "addresses")),
-            .hostname = text(a, e, "hostname"),
-            .node = text(a, e, "nodeName"),
-            .zone = text(a, e, "zone"),
-            .target = ref(a, json_object_get(e, "targetRef")),
+            .addresses = copy_strings(a, json_object_get(e, "addresses")),
+            .hostname = copy_string(a, e, "hostname"),
+            .node = copy_string(a, e, "nodeName"),
+            .zone = copy_string(a, e, "zone"),
+            .target = read_ref(a, json_object_get(e, "targetRef")),
             .ready = condition(conditions, "ready"),
             .serving = condition(conditions, "serving"),
             .terminating = condition(conditions, "terminating"),
-            .topology = pairs(a, json_object_get(e, "deprecatedTopology")),
+            .topology = copy_map(a, json_object_get(e, "deprecatedTopology")),
         };
     }
+
     struct k8s_subset *subset = ARENA_NEW(a, struct k8s_subset);
-    *subset = (struct k8s_subset){ ports(a, json_object_get(json, "ports"), "port"), v, n };
-    out->address_type = text(a, json, "addressType");
+    *subset = (struct k8s_subset){ read_ports(a, json_object_get(json, "ports"), "port"), v, n };
+    out->address_type = copy_string(a, json, "addressType");
     out->subsets = subset;
     out->subsets_count = 1;
 }
@@ -251,7 +261,8 @@ static void read_ingress(struct arena *a, const json_t *json, struct k8s_ingress
     const json_t *spec = json_object_get(json, "spec"), *tls = json_object_get(spec, "tls"),
                  *rules = json_object_get(spec, "rules");
     size_t hosts_count = 0, at = 0, n = json_array_size(rules);
-    out->class_name = text(a, spec, "ingressClassName");
+    out->class_name = copy_string(a, spec, "ingressClassName");
+
     for (size_t i = 0; i < json_array_size(tls); i++)
         hosts_count += json_array_size(json_object_get(json_array_get(tls, i), "hosts"));
     struct str *hosts = arena_alloc_array(a, hosts_count, sizeof *hosts);
@@ -261,10 +272,11 @@ static void read_ingress(struct arena *a, const json_t *json, struct k8s_ingress
             hosts[at++] = arena_str(a, js_text(json_array_get(some, k)));
     }
     out->tls_hosts = (struct str_list){ hosts, hosts_count };
+
     struct k8s_rule *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         const json_t *rule = json_array_get(rules, i);
-        v[i] = (struct k8s_rule){ text(a, rule, "host"),
+        v[i] = (struct k8s_rule){ copy_string(a, rule, "host"),
                                   rule_paths(a, json_object_get(rule, "http")) };
     }
     out->rules = v;
@@ -283,7 +295,7 @@ static void read_controller(struct arena *a, const json_t *owners, struct k8s_ob
 {
     for (size_t i = 0; i < json_array_size(owners); i++)
         if (js_bool(json_array_get(owners, i), "controller")) {
-            o->controller = ref(a, json_array_get(owners, i));
+            o->controller = read_ref(a, json_array_get(owners, i));
             return;
         }
 }
@@ -293,14 +305,15 @@ static struct k8s_object *read_object(struct arena *a, enum k8s_resource resourc
 {
     const json_t *meta = json_object_get(json, "metadata");
     struct k8s_object *o = ARENA_NEW(a, struct k8s_object);
-    o->namespace = text(a, meta, "namespace");
-    o->name = text(a, meta, "name");
+    o->namespace = copy_string(a, meta, "namespace");
+    o->name = copy_string(a, meta, "name");
     o->key = k8s_key(a, o->namespace, o->name);
-    o->uid = text(a, meta, "uid");
-    o->version = text(a, meta, "resourceVersion");
-    o->labels = pairs(a, json_object_get(meta, "labels"));
-    o->annotations = pairs(a, json_object_get(meta, "annotations"));
+    o->uid = copy_string(a, meta, "uid");
+    o->version = copy_string(a, meta, "resourceVersion");
+    o->labels = copy_map(a, json_object_get(meta, "labels"));
+    o->annotations = copy_map(a, json_object_get(meta, "annotations"));
     read_controller(a, json_object_get(meta, "ownerReferences"), o);
+
     switch (resource) {
     case K8S_PODS:
         read_pod(a, json, &o->u.pod);
@@ -336,11 +349,13 @@ struct k8s_object *k8s_object_new(enum k8s_resource resource, const json_t *json
         err_set(err, ERR_INVALID, "an object has no name");
         return NULL;
     }
+
     arena_init(&measure, ARENA_NO_LIMIT);
     (void)read_object(&measure, resource, json);
     arena_init(&exact, ARENA_NO_LIMIT);
     exact.block_bytes = measure.used_bytes;
     arena_deinit(&measure);
+
     struct k8s_object *o = read_object(&exact, resource, json);
     o->arena = exact;
     return o;
@@ -350,6 +365,6 @@ void k8s_object_free(struct k8s_object *o)
 {
     if (!o)
         return;
-    struct arena a = o->arena; /* it holds itself */
+    struct arena a = o->arena; /* Copy the arena, because the object lives inside it. */
     arena_deinit(&a);
 }

@@ -1,4 +1,6 @@
-/* Kubernetes objects, as much of them as labels are made of. An object is one block of memory, immutable. */
+/* Compact representations of Kubernetes objects. They hold only the fields from which target labels
+ * are built. Each object occupies one block of memory, and its content is immutable. Objects are
+ * used on the thread of the discovery loop. */
 #ifndef TOCSIN_DISCOVERY_KUBERNETES_OBJECT_H
 #define TOCSIN_DISCOVERY_KUBERNETES_OBJECT_H
 
@@ -24,9 +26,10 @@ enum k8s_resource {
     K8S_RESOURCES
 };
 
-struct k8s_ref { /* to another object; all empty: to none */
+struct k8s_ref { /* A reference to another object. All fields are empty if there is none. */
     struct str kind, namespace, name;
 };
+
 struct k8s_port {
     struct str name, protocol, app_protocol;
     int64_t number;
@@ -36,48 +39,57 @@ struct k8s_ports {
     const struct k8s_port *v;
     size_t n;
 };
+
 struct k8s_container {
     struct str name, image, id;
     bool init;
     struct k8s_ports ports;
 };
+
 struct k8s_pod {
-    struct str ip, host_ip, phase, node, ready; /* ready: "true", "false", "unknown" */
-    const struct k8s_container *containers;     /* then the init containers */
+    struct str ip, host_ip, phase, node, ready; /* `ready` is "true", "false" or "unknown". */
+    const struct k8s_container *containers; /* Regular containers, followed by init containers. */
     size_t containers_count;
 };
+
 struct k8s_node {
     struct str provider_id;
-    struct str_map conditions; /* both in lower case; in the API's order, as the next */
+
+    /* Keys and values are in lower case. Conditions and addresses keep the API's order. */
+    struct str_map conditions;
     struct str_map addresses;
     int64_t kubelet_port;
 };
+
 struct k8s_service {
     struct str type, cluster_ip, external_name, load_balancer_ip;
-    struct str primary_family; /* of a dual-stack service; else empty */
+    struct str primary_family; /* Empty unless the service is dual-stack. */
     struct k8s_ports ports;
 };
-struct k8s_endpoint { /* of Endpoints: one address */
+struct k8s_endpoint { /* One endpoint. In an Endpoints object, it has exactly one address. */
     struct str_list addresses;
     struct str hostname, node, zone;
     struct k8s_ref target;
     enum tristate ready, serving, terminating;
     struct str_map topology;
 };
-struct k8s_subset { /* an EndpointSlice is one */
+struct k8s_subset { /* An EndpointSlice is represented as a single subset. */
     struct k8s_ports ports;
     const struct k8s_endpoint *endpoints;
     size_t endpoints_count;
 };
+
 struct k8s_endpoints {
     struct str address_type;
     const struct k8s_subset *subsets;
     size_t subsets_count;
 };
+
 struct k8s_rule {
     struct str host;
-    struct str_list paths; /* "/" if the API has none */
+    struct str_list paths; /* A missing path is stored as "/". */
 };
+
 struct k8s_ingress {
     struct str class_name;
     struct str_list tls_hosts;
@@ -95,15 +107,20 @@ struct k8s_object {
         struct k8s_pod pod;
         struct k8s_node node;
         struct k8s_service service;
-        struct k8s_endpoints endpoints; /* and slices */
+        struct k8s_endpoints endpoints; /* Also used for EndpointSlices. */
         struct k8s_ingress ingress;
     } u;
-    uint64_t listed; /* its watch's: in which list it was last */
+    uint64_t listed; /* Number of the last list that contained the object. The watch sets it. */
 };
 
-/* NULL with err: it has no name. */
+/* Creates an object from its JSON form and copies all strings. The caller frees it. Returns NULL
+ * with ERR_INVALID if the object has no name. */
 struct k8s_object *k8s_object_new(enum k8s_resource resource, const json_t *json, struct err *err);
-void k8s_object_free(struct k8s_object *o); /* NULL is fine */
+
+/* Frees an object. Accepts NULL. */
+void k8s_object_free(struct k8s_object *o);
+
+/* Returns "namespace/name", or the name if namespace is empty, allocated in the arena. */
 struct str k8s_key(struct arena *a, struct str namespace, struct str name);
 
 #endif

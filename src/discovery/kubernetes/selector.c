@@ -1,3 +1,5 @@
+/* Checks the syntax of Kubernetes selectors. The API server evaluates them, so this file builds no
+ * syntax tree. */
 #include "discovery/kubernetes/selector.h"
 
 #include "base/num.h"
@@ -7,7 +9,8 @@
 
 /* ---- Names and values ---- */
 
-/* Letters, digits and what is in `inner`, which may be neither first nor last. */
+/* Returns true if s consists of letters, digits and characters from `inner`. The latter may not be
+ * first or last. */
 static bool is_word(struct str s, const char *inner, size_t bytes_max)
 {
     if (s.n == 0 || s.n > bytes_max)
@@ -54,12 +57,14 @@ static bool check_value(struct str value, struct err *err)
 
 /* ---- Label selectors ---- */
 
-/* The next token: an operator, a parenthesis, a comma, or a word; empty at the end. */
+/* Consumes and returns the next operator, parenthesis, comma or word. Returns an empty string at
+ * the end. */
 static struct str next_token(struct str *rest)
 {
     static const struct str operators[] = { STR_INIT("=="), STR_INIT("!="), STR_INIT("="),
                                             STR_INIT("!"),  STR_INIT("("),  STR_INIT(")"),
                                             STR_INIT(","),  STR_INIT("<"),  STR_INIT(">") };
+
     *rest = str_trim(*rest);
     size_t n = 0;
     for (size_t i = 0; i < ARRAY_LEN(operators); i++)
@@ -67,6 +72,7 @@ static struct str next_token(struct str *rest)
             *rest = str_from(*rest, operators[i].n);
             return operators[i];
         }
+
     while (n < rest->n && !ascii_is_space(rest->p[n]) &&
            str_find_byte(STR("=!(),<>"), rest->p[n]) == STR_NPOS)
         n++;
@@ -91,7 +97,7 @@ static bool expected(struct str found, const char *what, struct err *err)
                    STR_ARG(found), what);
 }
 
-/* "(a,,b)" */
+/* Checks a parenthesized value list. Values may be empty, as in "(a,,b)". */
 static bool check_set(struct str *rest, struct err *err)
 {
     struct str token = next_token(rest);
@@ -113,6 +119,7 @@ static bool check_set(struct str *rest, struct err *err)
     }
 }
 
+/* Checks one requirement, such as "a", "!a", "a=b" or "a in (b,c)". */
 static bool check_requirement(struct str *rest, struct err *err)
 {
     struct str key = next_token(rest);
@@ -123,14 +130,17 @@ static bool check_requirement(struct str *rest, struct err *err)
         return expected(key, "identifier", err);
     if (!check_key(key, err))
         return false;
+
     struct str next = peek(*rest);
     if (next.n == 0 || str_eq(next, STR(",")))
         return true;
+
     struct str op = next_token(rest);
     if (str_eq(op, STR("in")) || str_eq(op, STR("notin")))
         return check_set(rest, err);
     if (!is_any_of(op, STR("=!<>")) || str_eq(op, STR("!")))
         return expected(op, "in, notin, =, ==, !=, gt, lt", err);
+
     next = peek(*rest);
     if (next.n && is_any_of(next, STR("=!()<>")))
         return expected(next, "identifier", err);
@@ -162,16 +172,19 @@ bool k8s_label_selector_check(struct str text, struct err *err)
 
 /* ---- Field selectors ---- */
 
+/* Checks one term of a field selector, including the escapes in its value. */
 static bool check_term(struct str all, struct str term, struct err *err)
 {
     size_t eq = str_find_byte(term, '=');
     if (eq == STR_NPOS)
         return err_set(err, ERR_INVALID, "invalid selector: '%.*s'; can't understand '%.*s'",
                        STR_ARG(all), STR_ARG(term));
+
     struct str value = str_from(term, eq + 1);
     bool not_equal = eq > 0 && term.p[eq - 1] == '!';
     if (!not_equal && str_starts(value, STR("=")))
         value = str_from(value, 1);
+
     for (size_t i = 0; i < value.n; i++) {
         if (value.p[i] == '=')
             return err_set(err, ERR_INVALID,

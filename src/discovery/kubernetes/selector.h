@@ -1,5 +1,6 @@
-/* Checks of label and field selectors, so that a file with one that no API server takes does not load. Upstream: apimachinery
- * labels.Parse, fields.ParseSelector. Pure. */
+/* Validates Kubernetes label and field selectors, so that a configuration with a selector that the
+ * API server would reject fails to load. The syntax is that of labels.Parse and
+ * fields.ParseSelector in apimachinery. The functions keep no state. */
 #ifndef TOCSIN_DISCOVERY_KUBERNETES_SELECTOR_H
 #define TOCSIN_DISCOVERY_KUBERNETES_SELECTOR_H
 
@@ -8,9 +9,12 @@
 
 #include <stdbool.h>
 
-MUST_CHECK bool k8s_label_selector_check(
-    struct str text, struct err *err); /* "app=x,canary!=yes,tier in (a,b),!old" */
-MUST_CHECK bool k8s_field_selector_check(
-    struct str text, struct err *err); /* "status.phase!=Pending,spec.nodeName=n1" */
+/* Checks a label selector such as "app=x,canary!=yes,tier in (a,b),!old". Fails with ERR_INVALID.
+ */
+MUST_CHECK bool k8s_label_selector_check(struct str text, struct err *err);
+
+/* Checks a field selector such as "status.phase!=Pending,spec.nodeName=n1". Fails with ERR_INVALID.
+ */
+MUST_CHECK bool k8s_field_selector_check(struct str text, struct err *err);
 
 #endif

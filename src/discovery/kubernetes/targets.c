@@ -1,9 +1,10 @@
+/* Builds the targets and __meta_kubernetes_* labels of each role. Labels of related objects, such
+ * as the pod behind an endpoint, come from the watch stores. */
 #include "discovery/kubernetes/targets.h"
 
 #define META "__meta_kubernetes_"
 
-/* ---- What all have ---- */
-
+/* ---- Common metadata ---- */
 static const struct k8s_object *find(const struct k8s_stores *s, enum k8s_resource resource,
                                      struct str key)
 {
@@ -38,7 +39,7 @@ static const struct prefixes prefixes[K8S_RESOURCES] = {
     [K8S_NAMESPACES] = PREFIXES("namespace"),
 };
 
-static void put_pairs(struct label_draft *l, const char *prefix, const char *present,
+static void put_pairs(struct target_labels *l, const char *prefix, const char *present,
                       const struct str_map *m)
 {
     for (size_t i = 0; i < m->n; i++) {
@@ -47,17 +48,19 @@ static void put_pairs(struct label_draft *l, const char *prefix, const char *pre
     }
 }
 
-static void put_meta(struct label_draft *l, enum k8s_resource resource, const struct k8s_object *o)
+static void put_meta(struct target_labels *l, enum k8s_resource resource,
+                     const struct k8s_object *o)
 {
     const struct prefixes *p = &prefixes[resource];
-    if (resource != K8S_NAMESPACES) /* whose name is there already */
+    if (resource != K8S_NAMESPACES) /* The namespace name already has its own label. */
         label_put(l, p->name, o->name);
     put_pairs(l, p->label, p->label_present, &o->labels);
     put_pairs(l, p->annotation, p->annotation_present, &o->annotations);
 }
 
-/* Of the namespace or the node, if they are to be attached and known. */
-static void put_related(struct label_draft *l, enum k8s_resource resource,
+/* Adds the metadata of a namespace or node, if attach_metadata enables it and the object is known.
+ */
+static void put_related(struct target_labels *l, enum k8s_resource resource,
                         const struct k8s_stores *s, struct str name)
 {
     bool wanted = resource == K8S_NODES ? s->attach->node : s->attach->namespace;
@@ -68,7 +71,7 @@ static void put_related(struct label_draft *l, enum k8s_resource resource,
 
 /* ---- Pods ---- */
 
-/* The name of what controls the pod's controller: a deployment, a cron job. */
+/* Returns the name of the owner of the pod's controller, such as a deployment or cron job. */
 static struct str grand_controller(const struct k8s_stores *s, enum k8s_resource resource,
                                    const struct k8s_object *pod, struct str kind)
 {
@@ -76,7 +79,7 @@ static struct str grand_controller(const struct k8s_stores *s, enum k8s_resource
     return owner && str_eq(owner->controller.kind, kind) ? owner->controller.name : STR_EMPTY;
 }
 
-static void put_pod(struct label_draft *l, const struct k8s_object *o, const struct k8s_stores *s)
+static void put_pod(struct target_labels *l, const struct k8s_object *o, const struct k8s_stores *s)
 {
     const struct k8s_pod *pod = &o->u.pod;
     label_put(l, META "pod_ip", pod->ip);
@@ -88,6 +91,7 @@ static void put_pod(struct label_draft *l, const struct k8s_object *o, const str
     put_meta(l, K8S_PODS, o);
     label_put(l, META "pod_controller_kind", o->controller.kind);
     label_put(l, META "pod_controller_name", o->controller.name);
+
     if (str_eq(o->controller.kind, STR("ReplicaSet")) && s->attach->deployment)
         label_put(l, META "pod_deployment_name",
                   grand_controller(s, K8S_REPLICASETS, o, STR("Deployment")));
@@ -99,14 +103,15 @@ static void put_pod(struct label_draft *l, const struct k8s_object *o, const str
         label_put(l, META "pod_cronjob_name", grand_controller(s, K8S_JOBS, o, STR("CronJob")));
 }
 
-static void put_container(struct label_draft *l, const struct k8s_container *c)
+static void put_container(struct target_labels *l, const struct k8s_container *c)
 {
     label_put(l, META "pod_container_name", c->name);
     label_put(l, META "pod_container_image", c->image);
     label_put_bool(l, META "pod_container_init", c->init);
 }
 
-static void put_container_port(struct label_draft *l, const struct k8s_port *p, struct str protocol)
+static void put_container_port(struct target_labels *l, const struct k8s_port *p,
+                               struct str protocol)
 {
     label_put_i64(l, META "pod_container_port_number", p->number);
     label_put(l, META "pod_container_port_name", p->name);
@@ -114,21 +119,26 @@ static void put_container_port(struct label_draft *l, const struct k8s_port *p, 
 }
 
 static void pod_targets(const struct k8s_object *o, const struct k8s_stores *s,
-                        struct group_draft *g)
+                        struct group_builder *g)
 {
     const struct k8s_pod *pod = &o->u.pod;
-    /* A pod that starts or was evicted has no address. One whose node is not known is on none of the selected nodes. */
+
+    /* A starting or evicted pod has no address. If the pod's node is unknown, it is not one of the
+     * selected nodes. */
     if (pod->ip.n == 0 || (s->attach->node && !find(s, K8S_NODES, pod->node)))
         return;
+
     put_pod(&g->labels, o, s);
     label_put(&g->labels, META "namespace", o->namespace);
     put_related(&g->labels, K8S_NODES, s, pod->node);
     put_related(&g->labels, K8S_NAMESPACES, s, o->namespace);
+
     for (size_t i = 0; i < pod->containers_count; i++) {
         const struct k8s_container *c = &pod->containers[i];
-        for (size_t k = 0; k < c->ports.n || k == 0;
-             k++) { /* without ports it is one target, too */
-            struct label_draft *t = group_draft_target(g);
+
+        /* A container without ports also produces one target. */
+        for (size_t k = 0; k < c->ports.n || k == 0; k++) {
+            struct target_labels *t = group_builder_add_target(g);
             put_container(t, c);
             label_put(t, META "pod_container_id", c->id);
             if (c->ports.n == 0) {
@@ -143,7 +153,7 @@ static void pod_targets(const struct k8s_object *o, const struct k8s_stores *s,
 
 /* ---- Nodes ---- */
 
-static bool node_targets(const struct k8s_object *o, struct group_draft *g)
+static bool node_targets(const struct k8s_object *o, struct group_builder *g)
 {
     static const char *const preferred[] = { "InternalIP",  "InternalDNS",  "ExternalIP",
                                              "ExternalDNS", "LegacyHostIP", "Hostname" };
@@ -154,12 +164,14 @@ static bool node_targets(const struct k8s_object *o, struct group_draft *g)
             type = preferred[i];
     if (!type)
         return false;
+
     label_put(&g->labels, META "node_provider_id", node->provider_id);
     for (size_t i = 0; i < node->conditions.n; i++)
         label_put_key(&g->labels, META "node_condition_", node->conditions.v[i].key,
                       node->conditions.v[i].value);
     put_meta(&g->labels, K8S_NODES, o);
-    struct label_draft *t = group_draft_target(g);
+
+    struct target_labels *t = group_builder_add_target(g);
     label_put_address(t, str_map_get(&node->addresses, str_c(type)), node->kubelet_port);
     label_put(t, "instance", o->name);
     for (size_t i = 0; i < node->addresses.n; i++) {
@@ -171,21 +183,22 @@ static bool node_targets(const struct k8s_object *o, struct group_draft *g)
 
 /* ---- Services ---- */
 
-static void put_service(struct label_draft *l, const struct k8s_object *o)
+static void put_service(struct target_labels *l, const struct k8s_object *o)
 {
     label_put(l, META "namespace", o->namespace);
     put_meta(l, K8S_SERVICES, o);
 }
 
 static void service_targets(const struct k8s_object *o, const struct k8s_stores *s,
-                            struct group_draft *g)
+                            struct group_builder *g)
 {
     const struct k8s_service *service = &o->u.service;
     put_service(&g->labels, o);
     put_related(&g->labels, K8S_NAMESPACES, s, o->namespace);
+
     for (size_t i = 0; i < service->ports.n; i++) {
         const struct k8s_port *p = &service->ports.v[i];
-        struct label_draft *t = group_draft_target(g);
+        struct target_labels *t = group_builder_add_target(g);
         label_putf(t, "__address__", "%.*s.%.*s.svc:%lld", STR_ARG(o->name), STR_ARG(o->namespace),
                    (long long)p->number);
         label_put(t, META "service_port_name", p->name);
@@ -203,18 +216,18 @@ static void service_targets(const struct k8s_object *o, const struct k8s_stores 
 
 /* ---- Endpoints and endpoint slices ---- */
 
-struct seen_pod { /* behind an endpoint */
+struct seen_pod { /* A pod that an endpoint refers to. */
     const struct k8s_object *pod;
-    struct map64 ports; /* that an endpoint is there for */
+    struct map64 ports; /* The ports that endpoints cover, keyed by port number plus one. */
 };
 struct endpoints_walk {
     const struct k8s_stores *stores;
-    struct group_draft *g;
+    struct group_builder *g;
     bool slice;
-    struct map seen; /* key -> struct seen_pod, in the draft's arena */
+    struct map seen; /* Maps pod keys to struct seen_pod values in the builder's arena. */
 };
 
-static void put_endpoint(struct label_draft *t, const struct k8s_endpoint *e,
+static void put_endpoint(struct target_labels *t, const struct k8s_endpoint *e,
                          const struct k8s_port *p)
 {
     label_put(t, META "endpoint_port_name", p->name);
@@ -226,13 +239,13 @@ static void put_endpoint(struct label_draft *t, const struct k8s_endpoint *e,
     label_put(t, META "endpoint_hostname", e->hostname);
 }
 
-static void put_condition(struct label_draft *t, const char *name, enum tristate v)
+static void put_condition(struct target_labels *t, const char *name, enum tristate v)
 {
     if (v != TRISTATE_ABSENT)
         label_put_bool(t, name, v == TRISTATE_TRUE);
 }
 
-static void put_slice_endpoint(struct label_draft *t, const struct k8s_endpoint *e,
+static void put_slice_endpoint(struct target_labels *t, const struct k8s_endpoint *e,
                                const struct k8s_port *p)
 {
     label_put(t, META "endpointslice_port_name", p->name);
@@ -252,8 +265,8 @@ static void put_slice_endpoint(struct label_draft *t, const struct k8s_endpoint 
               META "endpointslice_endpoint_topology_present_", &e->topology);
 }
 
-/* The port's container, if the pod has one; the last that matches. */
-static void put_matching_container(struct label_draft *t, const struct k8s_pod *pod,
+/* Adds the labels of the container that declares the port. If several do, the last one wins. */
+static void put_matching_container(struct target_labels *t, const struct k8s_pod *pod,
                                    const struct k8s_port *port, bool slice)
 {
     for (size_t i = 0; i < pod->containers_count; i++) {
@@ -282,23 +295,26 @@ static struct seen_pod *note_pod(struct endpoints_walk *w, const struct k8s_obje
 static void endpoint_target(struct endpoints_walk *w, struct str address,
                             const struct k8s_endpoint *e, const struct k8s_port *p)
 {
-    struct label_draft *t = group_draft_target(w->g);
+    struct target_labels *t = group_builder_add_target(w->g);
     bool node_is_target = str_eq(e->target.kind, STR("Node")) && (w->slice || e->node.n == 0);
     if (p->has_number || !w->slice)
         label_put_address(t, address, p->number);
     else
         label_put(t, "__address__", address);
+
     if (w->slice)
         put_slice_endpoint(t, e, p);
     else
         put_endpoint(t, e, p);
     put_related(t, K8S_NODES, w->stores, node_is_target ? e->target.name : e->node);
+
     const struct k8s_object *pod =
         str_eq(e->target.kind, STR("Pod"))
             ? find_in(w->stores, K8S_PODS, e->target.namespace, e->target.name)
             : NULL;
     if (!pod)
         return;
+
     put_pod(t, pod, w->stores);
     put_matching_container(t, &pod->u.pod, p, w->slice);
     if (p->has_number)
@@ -307,7 +323,7 @@ static void endpoint_target(struct endpoints_walk *w, struct str address,
         note_pod(w, pod);
 }
 
-/* Ports of the pods behind the endpoints that no endpoint is there for are targets, too. */
+/* Adds a target for each container port of the pod that no endpoint covers. */
 static void other_ports(struct endpoints_walk *w, const struct seen_pod *seen)
 {
     const struct k8s_pod *pod = &seen->pod->u.pod;
@@ -317,7 +333,7 @@ static void other_ports(struct endpoints_walk *w, const struct seen_pod *seen)
             const struct k8s_port *p = &c->ports.v[k];
             if (map64_get(&seen->ports, (uint64_t)p->number + 1))
                 continue;
-            struct label_draft *t = group_draft_target(w->g);
+            struct target_labels *t = group_builder_add_target(w->g);
             label_put_address(t, pod->ip, p->number);
             put_container(t, c);
             put_container_port(t, p, p->protocol);
@@ -336,11 +352,12 @@ static void subset_targets(struct endpoints_walk *w, const struct k8s_subset *s)
 }
 
 static void all_subsets(const struct k8s_object *o, const struct k8s_stores *s, bool slice,
-                        struct group_draft *g)
+                        struct group_builder *g)
 {
     struct endpoints_walk w = { .stores = s, .g = g, .slice = slice };
     for (size_t i = 0; i < o->u.endpoints.subsets_count; i++)
         subset_targets(&w, &o->u.endpoints.subsets[i]);
+
     struct seen_pod *seen;
     for (size_t i = 0; (seen = map_next(&w.seen, &i)) != NULL;) {
         other_ports(&w, seen);
@@ -350,7 +367,7 @@ static void all_subsets(const struct k8s_object *o, const struct k8s_stores *s, 
 }
 
 static void endpoints_targets(const struct k8s_object *o, const struct k8s_stores *s,
-                              struct group_draft *g)
+                              struct group_builder *g)
 {
     const struct k8s_object *service = find(s, K8S_SERVICES, o->key);
     label_put(&g->labels, META "namespace", o->namespace);
@@ -362,11 +379,12 @@ static void endpoints_targets(const struct k8s_object *o, const struct k8s_store
 }
 
 static void slice_targets(const struct k8s_object *o, const struct k8s_stores *s,
-                          struct group_draft *g)
+                          struct group_builder *g)
 {
     struct str name = str_map_get(&o->labels, STR("kubernetes.io/service-name"));
     const struct k8s_object *service = name.n ? find_in(s, K8S_SERVICES, o->namespace, name) : NULL;
     struct str type = o->u.endpoints.address_type;
+
     label_put(&g->labels, META "namespace", o->namespace);
     label_put(&g->labels, META "endpointslice_address_type", type);
     put_meta(&g->labels, K8S_ENDPOINTSLICES, o);
@@ -381,7 +399,7 @@ static void slice_targets(const struct k8s_object *o, const struct k8s_stores *s
 
 /* ---- Ingresses ---- */
 
-/* "*.x" matches one label before ".x". */
+/* Matches a TLS host. The pattern "*.x" matches exactly one label before ".x". */
 static bool host_matches(struct str pattern, struct str host)
 {
     if (str_eq(pattern, host))
@@ -392,20 +410,21 @@ static bool host_matches(struct str pattern, struct str host)
 }
 
 static void ingress_targets(const struct k8s_object *o, const struct k8s_stores *s,
-                            struct group_draft *g)
+                            struct group_builder *g)
 {
     const struct k8s_ingress *ingress = &o->u.ingress;
     label_put(&g->labels, META "namespace", o->namespace);
     label_put(&g->labels, META "ingress_class_name", ingress->class_name);
     put_meta(&g->labels, K8S_INGRESSES, o);
     put_related(&g->labels, K8S_NAMESPACES, s, o->namespace);
+
     for (size_t i = 0; i < ingress->rules_count; i++) {
         const struct k8s_rule *rule = &ingress->rules[i];
         bool tls = false;
         for (size_t k = 0; !tls && k < ingress->tls_hosts.n; k++)
             tls = host_matches(ingress->tls_hosts.v[k], rule->host);
         for (size_t k = 0; k < rule->paths.n; k++) {
-            struct label_draft *t = group_draft_target(g);
+            struct target_labels *t = group_builder_add_target(g);
             label_put(t, "__address__", rule->host);
             label_put(t, META "ingress_scheme", tls ? STR("https") : STR("http"));
             label_put(t, META "ingress_host", rule->host);
@@ -430,9 +449,9 @@ struct str k8s_source(struct arena *a, enum k8s_resource resource, struct str ke
 }
 
 bool k8s_targets(enum k8s_resource resource, const struct k8s_object *o,
-                 const struct k8s_stores *stores, struct arena *a, struct group_draft *g)
+                 const struct k8s_stores *stores, struct arena *a, struct group_builder *g)
 {
-    group_draft_init(g, a, k8s_source(a, resource, o->key));
+    group_builder_init(g, a, k8s_source(a, resource, o->key));
     if (resource == K8S_NODES)
         return node_targets(o, g);
     if (resource == K8S_PODS)

@@ -1,4 +1,5 @@
-/* Objects to target groups: what the labels of each role are made of. Pure. Upstream: discovery/kubernetes/{pod,...}.go. */
+/* Converts Kubernetes objects to target groups with the labels that Prometheus defines for each
+ * role (discovery/kubernetes). The functions perform no I/O and keep no state. */
 #ifndef TOCSIN_DISCOVERY_KUBERNETES_TARGETS_H
 #define TOCSIN_DISCOVERY_KUBERNETES_TARGETS_H
 
@@ -7,16 +8,19 @@
 #include "discovery/kubernetes/config.h"
 #include "discovery/kubernetes/object.h"
 
-struct k8s_stores { /* what is known, by key; NULL: not asked for */
+/* The known objects of each resource, by key. An entry is NULL if the resource is not watched. */
+struct k8s_stores {
     const struct map *of[K8S_RESOURCES];
     const struct kubernetes_attach *attach;
 };
-/* The group of an object of the role's own resource. Its draft is initialised here, with its source. False: what was known of
- * it stays (a node without address). */
+
+/* Initializes g and fills it with the targets of o, an object of the role's main resource. Returns
+ * false if the previous group must be kept, which happens for a node without an address. */
 MUST_CHECK bool k8s_targets(enum k8s_resource resource, const struct k8s_object *o,
                             const struct k8s_stores *stores, struct arena *a,
-                            struct group_draft *g);
-struct str k8s_source(struct arena *a, enum k8s_resource resource,
-                      struct str key); /* "pod/ns/name" */
+                            struct group_builder *g);
+
+/* Returns the group source for an object key, such as "pod/ns/name", allocated in the arena. */
+struct str k8s_source(struct arena *a, enum k8s_resource resource, struct str key);
 
 #endif

@@ -1,9 +1,15 @@
-/* One kind of object in one namespace, or in all, kept as the API server has it: listed in pages, then watched from the version
- * of the list on. A watch that ends is taken up again where it was; if the server has forgotten that version (410), or says
- * no, everything is listed again. What was known stays known meanwhile. A server that sends bookmarks does so every minute:
- * one that was silent for three is taken for gone, whatever its load balancer says.
+/* Keeps a local copy of one Kubernetes resource, in one namespace or in all, like client-go's
+ * Reflector. The objects are listed in pages and then watched from the list's resource version.
  *
- * Bounds: K8S_OBJECTS_MAX objects, SPLIT_VALUE_BYTES_MAX each. Upstream: client-go's Reflector. */
+ * A watch that ends is resumed from the last version. If that version has expired (status 410) or
+ * the server rejects the watch, the objects are listed again. Known objects are kept in the
+ * meantime.
+ *
+ * A server that sends bookmarks does so every minute. If such a server sends nothing for three
+ * minutes, the request is restarted, even if a load balancer keeps the connection open.
+ *
+ * A watch holds at most K8S_OBJECTS_MAX objects of up to SPLIT_VALUE_BYTES_MAX bytes each. All
+ * functions run on the thread of the discovery loop. */
 #ifndef TOCSIN_DISCOVERY_KUBERNETES_WATCH_H
 #define TOCSIN_DISCOVERY_KUBERNETES_WATCH_H
 
@@ -20,38 +26,53 @@ struct k8s_watch {
     struct mechanism *m;
     const struct k8s_client *client;
     enum k8s_resource resource;
-    struct str namespace;                       /* empty: all */
-    const struct kubernetes_selector *selector; /* NULL: all objects */
-    /* Objects live until it returns; NULL is what is not there before or after. */
+    struct str namespace;                       /* Empty for all namespaces. */
+    const struct kubernetes_selector *selector; /* NULL for all objects. */
+
+    /* Reports a change. `before` is NULL for an addition and `now` is NULL for a deletion. The
+     * objects are valid during the call. */
     void (*changed)(struct k8s_watch *w, const struct k8s_object *before,
                     const struct k8s_object *now);
     void *owner;
 
-    struct map objects; /* key -> struct k8s_object */
-    bool synced;        /* listed once */
+    struct map objects; /* Maps each key to its struct k8s_object. */
+    bool synced;        /* The first list is complete. */
 
-    /* Its own. */
+    /* The remaining fields are private. */
     enum k8s_stage stage;
-    struct ask *ask;
+    struct sd_request *request;
     struct json_split split;
     struct buf version, next_page;
-    uint64_t list;    /* number of the list that is under way or was last */
-    bool list_is_new; /* the server is asked itself, not what it remembers */
-    bool broken;      /* the watch brought an error, or what cannot be read */
-    bool gone;        /* the watch was told that its version is too old */
-    size_t events;    /* of this watch */
-    mono_ms since;    /* when it was asked */
-    mono_ms heard;    /* of it last */
-    mono_ms
-        silence;   /* when to see whether it is still there; MONO_NEVER: it has sent no bookmark */
-    mono_ms retry; /* MONO_NEVER: something is under way */
+    uint64_t list;         /* Number of the current or most recent list. */
+    bool bypass_cache;     /* The next list must not be served from the API server's cache. */
+    bool broken;           /* The watch delivered an error or unparsable data. */
+    bool gone;             /* The server reported that the resource version has expired. */
+    size_t events;         /* Number of events in the current request. */
+    mono_ms since;         /* When the current request was sent. */
+    mono_ms last_received; /* When data last arrived. */
+
+    /* When to check for an idle connection. MONO_NEVER until a bookmark arrives. */
+    mono_ms idle_check;
+    mono_ms retry; /* When to retry. MONO_NEVER while a request is in flight. */
     int64_t backoff_ms;
 };
-void k8s_watch_start(struct k8s_watch *w);         /* the fields above are set */
-mono_ms k8s_watch_next(const struct k8s_watch *w); /* when it wants to be woken */
+
+/* Starts the first list. The caller sets the fields from m to owner and zeroes the others. */
+void k8s_watch_start(struct k8s_watch *w);
+
+/* Returns the time at which k8s_watch_wake() must be called. */
+mono_ms k8s_watch_next(const struct k8s_watch *w);
+
+/* Sends a retry, or restarts the request if the connection has been idle for too long. */
 void k8s_watch_wake(struct k8s_watch *w);
-MUST_CHECK bool k8s_watch_piece(struct k8s_watch *w, struct str bytes);
-void k8s_watch_answer(struct k8s_watch *w);
+
+/* Processes a chunk of the response body. Returns false if the request must end. */
+MUST_CHECK bool k8s_watch_on_data(struct k8s_watch *w, struct str bytes);
+
+/* Handles the end of the current request, frees it, and sends or schedules the next one. */
+void k8s_watch_on_response(struct k8s_watch *w);
+
+/* Cancels the current request and frees all objects. */
 void k8s_watch_stop(struct k8s_watch *w);
 
 #endif

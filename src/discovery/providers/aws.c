@@ -1,11 +1,11 @@
-/* aws_sd: any of AWS's services, by its role. */
+/* aws_sd delegates to the provider for the AWS service that `role` selects. */
 #include "discovery/providers/aws_api.h"
 #include "discovery/providers/registry.h"
 
 static const struct bind filter_fields[] = {
     BIND_STR(struct aws_filter, name, "name", "Name of the filter, \"tag:env\".", .always = true),
-    BIND_STRS(struct aws_filter, values, "values", "Values, one of which is enough.",
-              .always = true),
+    BIND_STRS(struct aws_filter, values, "values",
+              "Values to match. A match with any one of them is sufficient.", .always = true),
 };
 const struct bind_type aws_filter_bind = BIND_TYPE("aws.Filter", struct aws_filter, filter_fields);
 
@@ -14,8 +14,9 @@ static const char *const roles[] = { "ec2", "ecs", "elasticache", "lightsail", "
 static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
 {
     (void)b;
-    return kind_parse_name(text, roles, "unknown AWS SD role", out, err);
+    return provider_parse_enum(text, roles, "unknown AWS SD role", out, err);
 }
+
 static const struct bind_scalar role_scalar = {
     .size = sizeof(struct str),
     .parse = role_parse,
@@ -28,15 +29,16 @@ static const struct bind aws_fields[] = {
     AWS_ENDPOINT(),
     AWS_KEYS,
     BIND_SCALAR(struct aws_config, written_refresh_ms, "refresh_interval",
-                "Time between two looks; 1m if absent.", &duration_scalar),
+                "Interval between refreshes. The default is 1m.", &duration_scalar),
     BIND_I64(struct aws_config, written_port, "port",
-             "Port of targets whose source names none; 80 if absent."),
+             "Port to use for targets that do not specify one. The default is 80."),
     BIND_INLINE(struct aws_config, common.http, &http_client_config_inline_bare_bind),
     AWS_FILTERS(),
     AWS_CLUSTERS,
 };
 
-/* The http block is not checked here, nor the filters: upstream does neither. */
+/* Applies the defaults. Like Prometheus, it does not validate the HTTP configuration or the
+ * filters. */
 static bool aws_check(struct binding *b, void *config, struct err *err)
 {
     struct aws_config *c = config;
@@ -59,7 +61,7 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 }
 
 const struct discovery_kind aws_kind = {
-    KIND_BIND("aws.plain", struct aws_config, aws_fields, "aws_sd_configs", aws_check),
+    PROVIDER_BIND("aws.plain", struct aws_config, aws_fields, "aws_sd_configs", aws_check),
     .name = "aws",
     .refresh = refresh,
 };

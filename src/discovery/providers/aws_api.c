@@ -1,3 +1,5 @@
+/* Implements what the AWS providers share: finding the region and endpoint, obtaining credentials,
+ * signing list requests, and converting API members to labels. */
 #include "discovery/providers/aws_api.h"
 #include "discovery/providers/bearer.h"
 
@@ -6,16 +8,15 @@
 #define METADATA_MS 1000
 #define METADATA    "http://169.254.169.254/latest/"
 
-/* ---- What the credentials may know ---- */
-
+/* ---- Credential cache ---- */
 static struct str recall(void *arg, struct str key)
 {
-    return refresh_kept(arg, key);
+    return refresh_cache_get(arg, key);
 }
 
 static void remember(void *arg, struct str key, struct str value)
 {
-    refresh_keep(arg, key, value);
+    refresh_cache_set(arg, key, value);
 }
 
 /* ---- Requests ---- */
@@ -23,22 +24,22 @@ static void remember(void *arg, struct str key, struct str value)
 void aws_perform(struct refresh *r, const struct aws_request *q)
 {
     static const struct http_client_config nothing = { 0 };
-    struct ask *a = refresh_get(r, q->url);
+    struct sd_request *a = refresh_get(r, q->url);
     a->method = q->method;
     a->body = q->body;
     a->http = q->http ? q->http : &nothing;
     if (q->timeout_ms)
         a->timeout_ms = q->timeout_ms;
     for (size_t i = 0; i < q->headers_count; i++)
-        ask_header(a, arena_cstr(r->arena, q->headers[i].name), q->headers[i].value);
+        sd_request_add_header(a, arena_cstr(r->arena, q->headers[i].name), q->headers[i].value);
 }
 
-bool aws_ask(struct refresh *r, const char *service, struct str form, struct err *err)
+bool aws_post_form(struct refresh *r, const char *service, struct str form, struct err *err)
 {
-    const struct aws_look *look = r->memory;
+    const struct aws_refresh *aws = r->context;
     struct aws_request q;
-    if (!aws_signed_post(&look->world, &look->credentials.value, look->credentials.region, service,
-                         look->credentials.http, look->endpoint, form, &q, err))
+    if (!aws_signed_post(&aws->env, &aws->credentials.value, aws->credentials.region, service,
+                         aws->credentials.http, aws->endpoint, form, &q, err))
         return false;
     aws_perform(r, &q);
     return true;
@@ -58,41 +59,42 @@ void aws_form_filters(struct refresh *r, struct buf *form, const char *prefix, s
     }
 }
 
-/* ---- Signing in ---- */
-
-static struct aws_look *new_look(struct refresh *r)
+/* ---- Authentication ---- */
+static struct aws_refresh *new_refresh_state(struct refresh *r)
 {
     const struct aws_config *c = r->config;
-    struct aws_look *look = ARENA_NEW(r->arena, struct aws_look);
-    look->config = (struct sigv4_config){ .access_key = c->access_key,
-                                          .secret_key = c->secret_key,
-                                          .profile = c->profile,
-                                          .role_arn = c->role_arn,
-                                          .external_id = c->external_id };
-    look->world = (struct aws_world){ .arena = r->arena,
-                                      .now = r->m->wall,
-                                      .arg = r,
-                                      .environment = bearer_environment,
-                                      .read_file = bearer_file,
-                                      .recall = recall,
-                                      .remember = remember };
-    look->credentials =
-        (struct aws_credentials){ .config = &look->config, .http = &c->common.http };
-    return look;
+    struct aws_refresh *aws = ARENA_NEW(r->arena, struct aws_refresh);
+    aws->config = (struct sigv4_config){ .access_key = c->access_key,
+                                         .secret_key = c->secret_key,
+                                         .profile = c->profile,
+                                         .role_arn = c->role_arn,
+                                         .external_id = c->external_id };
+    aws->env = (struct aws_env){ .arena = r->arena,
+                                 .now = r->m->wall,
+                                 .arg = r,
+                                 .environment = bearer_environment,
+                                 .read_file = bearer_file,
+                                 .recall = recall,
+                                 .remember = remember };
+    aws->credentials = (struct aws_credentials){ .config = &aws->config, .http = &c->common.http };
+    return aws;
 }
 
-/* The region of the machine, as the instance's metadata have it: a token first, then the region. */
-static enum refresh_next find_region(struct refresh *r, struct aws_look *look, struct err *err)
+/* Determines the region from the configuration, the environment or the cache. As a last resort, it
+ * queries the instance metadata service: round 0 requests a session token and round 1 the region.
+ */
+static enum refresh_next find_region(struct refresh *r, struct aws_refresh *aws, struct err *err)
 {
     const struct aws_config *c = r->config;
-    struct str region = aws_region(&look->world, c->region);
+    struct str region = aws_region(&aws->env, c->region);
     if (region.n == 0)
-        region = refresh_kept(r, STR("region"));
-    if (region.n == 0 && r->round == 2 && r->answers[0]->answer.status == 200) {
-        region = str_trim(buf_view(&r->answers[0]->answer.body));
-        refresh_keep(r, STR("region"), region);
+        region = refresh_cache_get(r, STR("region"));
+    if (region.n == 0 && r->round == 2 && r->completed[0]->response.status == 200) {
+        region = str_trim(buf_view(&r->completed[0]->response.body));
+        refresh_cache_set(r, STR("region"), region);
     }
-    look->credentials.region = arena_str(r->arena, region);
+
+    aws->credentials.region = arena_str(r->arena, region);
     if (region.n)
         return REFRESH_DONE;
     if (r->round == 2) {
@@ -101,69 +103,76 @@ static enum refresh_next find_region(struct refresh *r, struct aws_look *look, s
                 "machine has one");
         return REFRESH_FAILED;
     }
+
     struct aws_request q = { .method = r->round ? STR("GET") : STR("PUT"),
                              .timeout_ms = METADATA_MS,
                              .headers_count = 1 };
     q.url = r->round ? STR(METADATA "meta-data/placement/region") : STR(METADATA "api/token");
     q.headers[0] =
         r->round ? (struct http_header){ STR("X-Aws-Ec2-Metadata-Token"),
-                                         str_trim(buf_view(&r->answers[0]->answer.body)) }
+                                         str_trim(buf_view(&r->completed[0]->response.body)) }
                  : (struct http_header){ STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR("60") };
     aws_perform(r, &q);
-    return REFRESH_ASK;
+    return REFRESH_PENDING;
 }
 
-static struct str find_endpoint(struct refresh *r, const struct aws_look *look, const char *service,
-                                struct str configured)
+/* Returns the configured endpoint, or else the one in the environment, or else the region's
+ * default. */
+static struct str find_endpoint(struct refresh *r, const struct aws_refresh *aws,
+                                const char *service, struct str configured)
 {
     char name[32];
     size_t n = 0;
     for (; n < sizeof name - 1 && service[n]; n++)
         name[n] = ascii_upper(service[n]);
     name[n] = '\0';
-    struct str url = configured.n ? configured : aws_endpoint(&look->world, name);
+
+    struct str url = configured.n ? configured : aws_endpoint(&aws->env, name);
     return aws_url(r->arena,
-                   url.n ? url : aws_service_url(&look->world, service, look->credentials.region));
+                   url.n ? url : aws_service_url(&aws->env, service, aws->credentials.region));
 }
 
-enum refresh_next aws_sign_in(struct refresh *r, const char *service, struct err *err)
+enum refresh_next aws_authenticate(struct refresh *r, const char *service, struct err *err)
 {
     const struct aws_config *c = r->config;
-    struct aws_look *look = r->memory ? r->memory : new_look(r);
+    struct aws_refresh *aws = r->context ? r->context : new_refresh_state(r);
     struct aws_request q;
     enum aws_step step;
-    r->memory = look;
-    if (look->signed_in)
+    r->context = aws;
+    if (aws->authenticated)
         return REFRESH_DONE;
-    if (look->asked) {
-        const struct answer *a = &r->answers[0]->answer;
-        struct aws_answer answer = {
+
+    if (aws->credentials_requested) {
+        const struct sd_response *a = &r->completed[0]->response;
+        struct aws_response response = {
             .arrived = a->arrived, .status = a->status, .body = buf_view(&a->body), .err = a->err
         };
-        step = aws_credentials_answer(&look->credentials, &look->world, &answer, &q, err);
+        step = aws_credentials_resume(&aws->credentials, &aws->env, &response, &q, err);
     } else {
-        enum refresh_next next = find_region(r, look, err);
+        enum refresh_next next = find_region(r, aws, err);
         if (next != REFRESH_DONE)
             return next;
-        look->service = service;
-        r->targets.source = look->credentials.region;
-        look->endpoint = find_endpoint(r, look, service, c->endpoint);
-        step = aws_credentials_start(&look->credentials, &look->world, &q, err);
+        aws->service = service;
+        r->targets.source = aws->credentials.region;
+        aws->endpoint = find_endpoint(r, aws, service, c->endpoint);
+        step = aws_credentials_start(&aws->credentials, &aws->env, &q, err);
     }
-    if (step == AWS_ASK) {
-        look->asked = true;
+
+    if (step == AWS_SEND_REQUEST) {
+        aws->credentials_requested = true;
         aws_perform(r, &q);
-        return REFRESH_ASK;
+        return REFRESH_PENDING;
     }
-    look->signed_in = step == AWS_DONE;
-    return look->signed_in ? REFRESH_DONE : REFRESH_FAILED;
+
+    aws->authenticated = step == AWS_DONE;
+    return aws->authenticated ? REFRESH_DONE : REFRESH_FAILED;
 }
 
-enum refresh_next aws_walk(struct refresh *r, const char *service, lists_step *const *steps,
-                           struct err *err)
+enum refresh_next aws_run_steps(struct refresh *r, const char *service,
+                                pagination_step *const *steps, struct err *err)
 {
-    enum refresh_next next = aws_sign_in(r, service, err);
-    return next == REFRESH_DONE ? lists_walk(r, steps, err) : next;
+    enum refresh_next next = aws_authenticate(r, service, err);
+    return next == REFRESH_DONE ? pagination_run_steps(r, steps, err) : next;
 }
 
 /* ---- Lists ---- */
@@ -171,10 +180,9 @@ enum refresh_next aws_walk(struct refresh *r, const char *service, lists_step *c
 static bool sign_and_perform(struct refresh *r, const char *service, struct aws_request *q,
                              struct err *err)
 {
-    const struct aws_look *look = r->memory;
-    q->http = look->credentials.http;
-    if (!aws_sign(&look->world, &look->credentials.value, look->credentials.region, service, q,
-                  err))
+    const struct aws_refresh *aws = r->context;
+    q->http = aws->credentials.http;
+    if (!aws_sign(&aws->env, &aws->credentials.value, aws->credentials.region, service, q, err))
         return false;
     aws_perform(r, q);
     return true;
@@ -182,12 +190,12 @@ static bool sign_and_perform(struct refresh *r, const char *service, struct aws_
 
 static struct str url_of(struct refresh *r, const char *service)
 {
-    const struct aws_look *look = r->memory;
-    return strcmp(service, look->service) == 0 ? look->endpoint
-                                               : find_endpoint(r, look, service, STR_EMPTY);
+    const struct aws_refresh *aws = r->context;
+    return strcmp(service, aws->service) == 0 ? aws->endpoint
+                                              : find_endpoint(r, aws, service, STR_EMPTY);
 }
 
-bool aws_ask_json(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
+bool aws_list_json(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
 {
     const struct aws_api *api = q->form->api;
     struct buf body = { 0 };
@@ -196,6 +204,7 @@ bool aws_ask_json(struct refresh *r, const struct list_query *q, struct str next
         buf_printf(&body, "%s\"%s\":%s", q->body.n ? "," : "", q->form->parameter,
                    js_quote(r->arena, next));
     buf_byte(&body, '}');
+
     struct aws_request a = { .method = STR("POST"),
                              .url = url_of(r, api->service),
                              .body = arena_str_take(r->arena, &body) };
@@ -207,7 +216,7 @@ bool aws_ask_json(struct refresh *r, const struct list_query *q, struct str next
     return sign_and_perform(r, api->service, &a, err);
 }
 
-bool aws_ask_form(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
+bool aws_list_form(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
 {
     const struct aws_api *api = q->form->api;
     struct buf body = { 0 };
@@ -215,6 +224,7 @@ bool aws_ask_form(struct refresh *r, const struct list_query *q, struct str next
                q->body.n ? "&" : "", STR_ARG(q->body));
     if (next.n)
         http_form_add(&body, q->form->parameter, next);
+
     struct aws_request a = { .method = STR("POST"),
                              .url = url_of(r, api->service),
                              .body = arena_str_take(r->arena, &body) };
@@ -223,7 +233,7 @@ bool aws_ask_form(struct refresh *r, const struct list_query *q, struct str next
     return sign_and_perform(r, api->service, &a, err);
 }
 
-bool aws_ask_get(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
+bool aws_list_get(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
 {
     const struct aws_api *api = q->form->api;
     struct buf url = { 0 };
@@ -239,42 +249,44 @@ bool aws_ask_get(struct refresh *r, const struct list_query *q, struct str next,
 static enum refresh_next find_clusters(struct refresh *r, const struct aws_clusters *of,
                                        struct err *err)
 {
-    struct aws_look *look = r->memory;
+    struct aws_refresh *aws = r->context;
     const struct aws_config *c = r->config;
     size_t n = c->clusters.n ? c->clusters.n : 1;
     struct list_query *lists = arena_alloc_array(r->arena, n, sizeof *lists);
     for (size_t i = 0; i < n; i++)
         lists[i] = of->cluster(r, c->clusters.n ? c->clusters.v[i] : STR_EMPTY);
-    enum refresh_next next = lists_fetch(r, lists, n, err);
+    enum refresh_next next = pagination_fetch(r, lists, n, err);
     if (next == REFRESH_DONE)
-        look->own = lists_all(r, lists[0].form);
+        aws->provider_state = pagination_all_items(r, lists[0].form);
     return next;
 }
 
 enum refresh_next aws_refresh_clusters(struct refresh *r, const struct aws_clusters *of,
                                        struct err *err)
 {
-    enum refresh_next next = aws_sign_in(r, of->service, err);
-    const struct aws_look *look = r->memory;
-    if (next == REFRESH_DONE && !look->own)
+    enum refresh_next next = aws_authenticate(r, of->service, err);
+    const struct aws_refresh *aws = r->context;
+    if (next == REFRESH_DONE && !aws->provider_state)
         next = find_clusters(r, of, err);
     if (next != REFRESH_DONE)
         return next;
-    const json_t *clusters = look->own;
+
+    const json_t *clusters = aws->provider_state;
     size_t n = json_array_size(clusters);
     struct list_query *lists = arena_alloc_array(r->arena, n + 1, sizeof *lists);
     for (size_t i = 0; i < n; i++)
         lists[i] = of->members(r, json_array_get(clusters, i));
-    next = lists_fetch(r, lists, n, err);
+    next = pagination_fetch(r, lists, n, err);
+
     for (size_t i = 0; next == REFRESH_DONE && i < n; i++)
-        for (size_t k = 0; k < json_array_size(lists_items(r, i)); k++)
-            of->put(r, json_array_get(clusters, i), json_array_get(lists_items(r, i), k));
+        for (size_t k = 0; k < json_array_size(pagination_items(r, i)); k++)
+            of->put(r, json_array_get(clusters, i), json_array_get(pagination_items(r, i), k));
     return next;
 }
 
 /* ---- Labels ---- */
 
-/* "MultiAZ" is multi_az, "DBName" db_name. */
+/* Converts a member name to snake case: "MultiAZ" becomes multi_az and "DBName" becomes db_name. */
 static struct str in_snake_case(struct arena *a, struct str name)
 {
     char *p = arena_alloc(a, 2 * name.n + 1);
@@ -291,14 +303,15 @@ static struct str in_snake_case(struct arena *a, struct str name)
     return str_of(p, n);
 }
 
-/* "2024-01-02T03:04:05.678Z" without .678 */
+/* Removes fractional seconds from a timestamp such as "2024-01-02T03:04:05.678Z". Other strings are
+ * unchanged. */
 static struct str in_seconds(struct arena *a, struct str text)
 {
     bool time = text.n > 20 && text.p[10] == 'T' && text.p[19] == '.' && str_ends(text, STR("Z"));
     return time ? arena_printf(a, "%.*sZ", 19, text.p) : text;
 }
 
-void aws_put_members(struct label_draft *t, const char *prefix, const char *names,
+void aws_put_members(struct target_labels *t, const char *prefix, const char *names,
                      const json_t *object)
 {
     struct arena *a = t->group->arena;
@@ -311,7 +324,7 @@ void aws_put_members(struct label_draft *t, const char *prefix, const char *name
     }
 }
 
-void aws_put_tags(struct label_draft *t, const char *prefix, const json_t *tags)
+void aws_put_tags(struct target_labels *t, const char *prefix, const json_t *tags)
 {
     for (size_t i = 0; i < js_count(tags); i++) {
         const json_t *tag = js_item(tags, i);

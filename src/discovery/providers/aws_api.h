@@ -1,4 +1,5 @@
-/* What mechanisms of AWS share: configuration, signing in, signed requests. */
+/* Code shared by the AWS providers: configuration fields, authentication, signed requests and label
+ * helpers. The functions are called from a refresh step function (refresh.h). */
 #ifndef TOCSIN_DISCOVERY_PROVIDERS_AWS_API_H
 #define TOCSIN_DISCOVERY_PROVIDERS_AWS_API_H
 
@@ -10,9 +11,11 @@ struct aws_filter {
     struct str_list values;
 };
 struct aws_config {
-    struct kind_config common;
-    struct str role;                          /* of aws_sd_configs only */
-    int64_t written_refresh_ms, written_port; /* as well; 0: the default */
+    struct provider_config common;
+    struct str role; /* Used only by aws_sd_configs. */
+
+    /* Used only by aws_sd_configs. Zero selects the default. */
+    int64_t written_refresh_ms, written_port;
     struct str region, endpoint, access_key, secret_key, profile, role_arn, external_id;
     struct aws_filter *filters;
     size_t filters_count;
@@ -21,16 +24,16 @@ struct aws_config {
 };
 extern const struct bind_type aws_filter_bind;
 
-/* Rows that they share, each in an order of its own. */
+/* Shared configuration fields. Each provider lists them in its own order. */
 #define AWS_REGION(...)                                                                            \
     BIND_STR(struct aws_config, region, "region",                                                  \
-             "Region; that of the environment or the machine if empty.", __VA_ARGS__)
+             "AWS region. If empty, it comes from the environment or the instance metadata.",      \
+             __VA_ARGS__)
 #define AWS_ENDPOINT(...)                                                                          \
-    BIND_STR(struct aws_config, endpoint, "endpoint",                                              \
-             "URL of the service, where it is not AWS's own.", __VA_ARGS__)
+    BIND_STR(struct aws_config, endpoint, "endpoint", "Custom URL of the service.", __VA_ARGS__)
 #define AWS_KEYS                                                                                   \
     BIND_STR(struct aws_config, access_key, "access_key",                                          \
-             "Key identifier; else the default credentials chain."),                               \
+             "Access key ID. If empty, the default credentials chain is used."),                   \
         BIND_SECRET(struct aws_config, secret_key, "secret_key", "Secret key."),                   \
         BIND_STR(struct aws_config, profile, "profile",                                            \
                  "Named profile of the shared credentials file."),                                 \
@@ -44,65 +47,88 @@ extern const struct bind_type aws_filter_bind;
     BIND_STRS(struct aws_config, clusters, "clusters", "Only these clusters; all if empty.")
 #define AWS_CONCURRENCY(fallback_)                                                                 \
     BIND_I64(struct aws_config, request_concurrency, "request_concurrency",                        \
-             "Requests at the same time.", .fallback = fallback_)
+             "Maximum number of concurrent requests.", .fallback = fallback_)
 #define AWS_OF_MACHINES                                                                            \
     AWS_ENDPOINT(.always = true), AWS_REGION(.always = true), AWS_KEYS,                            \
-        KIND_REFRESH(struct aws_config, "1m"), KIND_PORT(struct aws_config, "80")
+        PROVIDER_REFRESH(struct aws_config, "1m"), PROVIDER_PORT(struct aws_config, "80")
 #define AWS_OF_CLUSTERS                                                                            \
     AWS_REGION(.always = true), AWS_ENDPOINT(.always = true), AWS_KEYS, AWS_CLUSTERS,              \
-        KIND_PORT(struct aws_config, "80"), KIND_REFRESH(struct aws_config, "1m")
+        PROVIDER_PORT(struct aws_config, "80"), PROVIDER_REFRESH(struct aws_config, "1m")
 
-/* A look signs in first; then its rounds are its own, and the source of its targets is the region. Kept in refresh.memory. */
-struct aws_look {
+/* The state of one AWS refresh, stored in refresh.context. A refresh authenticates first, and the
+ * later rounds belong to the provider. The source of the target group is the region. */
+struct aws_refresh {
     struct aws_credentials credentials;
     struct sigv4_config config;
-    struct aws_world world;
+    struct aws_env env;
     const char *service;
-    struct str endpoint; /* its URL */
-    bool signed_in, asked;
-    void *own; /* the kind's */
+    struct str endpoint; /* URL of the service. */
+    bool authenticated, credentials_requested;
+    void *provider_state; /* Private to the provider. */
 };
-/* REFRESH_ASK while there is something to find out, REFRESH_DONE when all of the look is there, REFRESH_FAILED. */
-enum refresh_next aws_sign_in(struct refresh *r, const char *service, struct err *err);
-/* Signs in, and walks (pagination.h). */
-enum refresh_next aws_walk(struct refresh *r, const char *service, lists_step *const *steps,
-                           struct err *err);
+
+/* Determines the region, endpoint and credentials. Call it at the start of every round. Returns
+ * REFRESH_PENDING while it has requests outstanding, REFRESH_DONE once authenticated, or
+ * REFRESH_FAILED with err set. */
+enum refresh_next aws_authenticate(struct refresh *r, const char *service, struct err *err);
+
+/* Authenticates and then runs pagination_run_steps(). */
+enum refresh_next aws_run_steps(struct refresh *r, const char *service,
+                                pagination_step *const *steps, struct err *err);
+
+/* Queues a prepared request without signing it. The body must live until the refresh ends. */
 void aws_perform(struct refresh *r, const struct aws_request *q);
-/* A POST of a form to the service. */
-MUST_CHECK bool aws_ask(struct refresh *r, const char *service, struct str form, struct err *err);
-/* Adds the configured filters to a form: "<prefix>.<number>.Name" from `first` on, and "<prefix>.<number>.<values>.1". */
+
+/* Signs and queues a form POST to the service. Fails if signing fails. */
+MUST_CHECK bool aws_post_form(struct refresh *r, const char *service, struct str form,
+                              struct err *err);
+
+/* Appends the configured filters to a form as "<prefix>.<n>.Name" and "<prefix>.<n>.<values>.<k>".
+ * n counts from `first` and k from 1. */
 void aws_form_filters(struct refresh *r, struct buf *form, const char *prefix, size_t first,
                       const char *values);
 
-/* For list_form.ask of pagination.h, in the three ways that services are asked. The query's url is the action ("ListTasks"), its body
- * what the action takes: `"cluster":"c"` in JSON, `ClusterName=c` in a form. aws_ask_get() takes a path with its query. */
-struct aws_api { /* list_form.api */
+struct aws_api { /* Identifies a service in list_format.api. */
     const char *service;
-    const char *version; /* of a form: "2016-11-15"; of JSON: "Lightsail_20161128" */
-};
-MUST_CHECK bool aws_ask_json(struct refresh *r, const struct list_query *q, struct str next,
-                             struct err *err);
-MUST_CHECK bool aws_ask_form(struct refresh *r, const struct list_query *q, struct str next,
-                             struct err *err);
-MUST_CHECK bool aws_ask_get(struct refresh *r, const struct list_query *q, struct str next,
-                            struct err *err);
 
-struct
-    aws_clusters { /* a service whose clusters have members that are asked for one cluster at a time */
+    /* The API version for forms ("2016-11-15"), or the target prefix for JSON
+     * ("Lightsail_20161128"). */
+    const char *version;
+};
+
+/* Implementations of list_format.send_request for the three AWS protocols. For JSON and forms, the
+ * query's url is the action ("ListTasks") and its body holds the arguments: `"cluster":"c"` in
+ * JSON, `ClusterName=c` in a form. For aws_list_get(), url is a path with a query string. */
+MUST_CHECK bool aws_list_json(struct refresh *r, const struct list_query *q, struct str next,
+                              struct err *err);
+MUST_CHECK bool aws_list_form(struct refresh *r, const struct list_query *q, struct str next,
+                              struct err *err);
+MUST_CHECK bool aws_list_get(struct refresh *r, const struct list_query *q, struct str next,
+                             struct err *err);
+
+/* Describes a service whose members are listed separately for each cluster. */
+struct aws_clusters {
     const char *service;
-    struct list_query (*cluster)(struct refresh *r,
-                                 struct str name); /* by name or ARN; empty: all of them */
+
+    /* Returns the query for one cluster by name or ARN, or for all clusters if name is empty. */
+    struct list_query (*cluster)(struct refresh *r, struct str name);
     struct list_query (*members)(struct refresh *r, const json_t *cluster);
     void (*put)(struct refresh *r, const json_t *cluster, const json_t *member);
 };
+
+/* Runs a complete refresh: authenticates, lists the clusters and their members, and calls put() for
+ * each member. */
 enum refresh_next aws_refresh_clusters(struct refresh *r, const struct aws_clusters *of,
                                        struct err *err);
 
-/* Labels from members whose names, apart by spaces, are in `names`: "AllocatedStorage" is <prefix>allocated_storage, "ARN=id" is
- * <prefix>id, "Endpoint.Port" is <prefix>endpoint_port. Times lose their fractions of seconds. */
-void aws_put_members(struct label_draft *t, const char *prefix, const char *names,
+/* Adds labels for the members in the space-separated list `names`. "AllocatedStorage" becomes
+ * <prefix>allocated_storage, "ARN=id" becomes <prefix>id, and "Endpoint.Port" becomes
+ * <prefix>endpoint_port. Timestamps are truncated to seconds. */
+void aws_put_members(struct target_labels *t, const char *prefix, const char *names,
                      const json_t *object);
-/* Tags, as <prefix> and their key: [{"key": "a", "value": "b"}], or with capital letters. */
-void aws_put_tags(struct label_draft *t, const char *prefix, const json_t *tags);
+
+/* Adds a label <prefix><key> for each tag in [{"key": "a", "value": "b"}]. "Key" and "Value" are
+ * also accepted. */
+void aws_put_tags(struct target_labels *t, const char *prefix, const json_t *tags);
 
 #endif

@@ -1,9 +1,11 @@
-/* azure_sd: virtual machines of Azure. */
+/* azure_sd discovers Azure virtual machines, including those in scale sets. A refresh lists the
+ * machines and scale sets, then the machines of each scale set, and then each machine's network
+ * interfaces. */
 #include "discovery/providers/bearer.h"
 #include "discovery/providers/registry.h"
 
 struct azure_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str environment, subscription_id, tenant_id, client_id, client_secret,
         authentication_method, resource_group;
 };
@@ -12,7 +14,7 @@ static const struct bind fields[] = {
     BIND_STR(struct azure_config, environment, "environment",
              "Cloud: AzurePublicCloud, AzureChinaCloud, AzureUSGovernment.",
              .fallback = "AzurePublicCloud"),
-    KIND_PORT(struct azure_config, "80"),
+    PROVIDER_PORT(struct azure_config, "80"),
     BIND_STR(struct azure_config, subscription_id, "subscription_id", "Subscription.",
              .always = true),
     BIND_STR(struct azure_config, tenant_id, "tenant_id", "Tenant; for OAuth."),
@@ -20,12 +22,12 @@ static const struct bind fields[] = {
              "Client; for OAuth and managed identities."),
     BIND_SECRET(struct azure_config, client_secret, "client_secret",
                 "The client's secret; for OAuth."),
-    KIND_REFRESH(struct azure_config, "5m"),
+    PROVIDER_REFRESH(struct azure_config, "5m"),
     BIND_STR(struct azure_config, authentication_method, "authentication_method",
              "OAuth, ManagedIdentity, SDK or WorkloadIdentity.", .fallback = "OAuth"),
     BIND_STR(struct azure_config, resource_group, "resource_group",
              "Only this resource group; all if empty."),
-    KIND_HTTP(struct azure_config),
+    PROVIDER_HTTP(struct azure_config),
 };
 
 static bool require(struct str value, const char *name, struct err *err)
@@ -43,6 +45,7 @@ static bool check(struct binding *b, void *config, struct err *err)
         (!require(c->tenant_id, "tenant_id", err) || !require(c->client_id, "client_id", err) ||
          !require(c->client_secret, "client_secret", err)))
         return false;
+
     if (!oauth && !str_eq(c->authentication_method, STR("ManagedIdentity")) &&
         !str_eq(c->authentication_method, STR("SDK")) &&
         !str_eq(c->authentication_method, STR("WorkloadIdentity")))
@@ -51,13 +54,13 @@ static bool check(struct binding *b, void *config, struct err *err)
                        "\"ManagedIdentity\", \"SDK\" or "
                        "\"WorkloadIdentity\"",
                        bind_quote(c->authentication_method).text);
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
 /* ---- Clouds ---- */
 
 struct cloud {
-    const char *name; /* in io/auth/cloud_token.h */
+    const char *name; /* The cloud's name in io/auth/cloud_token.h. */
     const char *audience, *api;
 };
 static const struct cloud public_cloud = { "AzurePublic", "https://management.core.windows.net/",
@@ -81,6 +84,7 @@ static const struct cloud *find_cloud(const struct azure_config *c, struct err *
         { STR_INIT("AzureUSGovernment"), &government },
         { STR_INIT("AzureUSGovernmentCloud"), &government },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (str_eq_nocase(names[i].name, c->environment))
             return names[i].cloud;
@@ -90,50 +94,56 @@ static const struct cloud *find_cloud(const struct azure_config *c, struct err *
     return NULL;
 }
 
-/* ---- Signing in ---- */
-
-static struct str no_environment(void *look, const char *name)
+/* ---- Authentication ---- */
+static struct str empty_environment(void *context, const char *name)
 {
-    (void)look, (void)name;
+    (void)context, (void)name;
     return STR_EMPTY;
 }
 
+/* Builds the token request for the configured authentication method. */
 static bool request_token(struct refresh *r, struct token_request *q, struct err *err)
 {
     const struct azure_config *c = r->config;
     const struct cloud *cloud = find_cloud(c, err);
     if (!cloud)
         return false;
-    struct azuread_identity who = { .tenant_id = c->tenant_id,
-                                    .client_id = c->client_id,
-                                    .client_secret = c->client_secret };
+
+    struct azuread_identity identity = { .tenant_id = c->tenant_id,
+                                         .client_id = c->client_id,
+                                         .client_secret = c->client_secret };
     struct azuread_config entra = { .cloud = str_c(cloud->name) };
     bool chain = str_eq(c->authentication_method, STR("SDK"));
     bool workload = str_eq(c->authentication_method, STR("WorkloadIdentity"));
     struct str secret = chain ? bearer_environment(r, "AZURE_CLIENT_SECRET") : STR_EMPTY;
     if (chain || workload)
-        who = (struct azuread_identity){ .tenant_id = bearer_environment(r, "AZURE_TENANT_ID"),
-                                         .client_id = bearer_environment(r, "AZURE_CLIENT_ID"),
-                                         .client_secret = secret,
-                                         .token_file_path =
-                                             bearer_environment(r, "AZURE_FEDERATED_TOKEN_FILE") };
-    bool known =
-        who.tenant_id.n && who.client_id.n && (who.client_secret.n || who.token_file_path.n);
+        identity = (struct azuread_identity){ .tenant_id = bearer_environment(r, "AZURE_TENANT_ID"),
+                                              .client_id = bearer_environment(r, "AZURE_CLIENT_ID"),
+                                              .client_secret = secret,
+                                              .token_file_path = bearer_environment(
+                                                  r, "AZURE_FEDERATED_TOKEN_FILE") };
+
+    bool known = identity.tenant_id.n && identity.client_id.n &&
+                 (identity.client_secret.n || identity.token_file_path.n);
     if (workload && !known)
         return err_set(err, ERR_INVALID,
                        "could not create Azure client: AZURE_TENANT_ID, AZURE_CLIENT_ID and "
                        "AZURE_FEDERATED_TOKEN_FILE have to be set");
+
     if (!known || str_eq(c->authentication_method, STR("ManagedIdentity")))
-        entra.managed_identity = &who;
-    else if (who.client_secret.n)
-        entra.oauth = &who;
+        entra.managed_identity = &identity;
+    else if (identity.client_secret.n)
+        entra.oauth = &identity;
     else
-        entra.workload_identity = &who;
+        entra.workload_identity = &identity;
+
     entra.scope = arena_printf(r->arena, "%s/.default", cloud->audience);
-    struct token_world world = bearer_world(r);
-    if (who.token_file_path.n == 0) /* AZURE_AUTHORITY_HOST goes with a projected token only */
-        world.environment = no_environment;
-    return token_request_azure(&world, &entra, q, err) ||
+    struct token_env env = bearer_token_env(r);
+
+    /* AZURE_AUTHORITY_HOST applies only when a projected token file is used. */
+    if (identity.token_file_path.n == 0)
+        env.environment = empty_environment;
+    return token_request_azure(&env, &entra, q, err) ||
            err_wrap(err, "could not create Azure client");
 }
 
@@ -146,18 +156,23 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
 
 struct machine {
     const json_t *vm;
-    struct str group, scale_set; /* resource group; scale set or empty */
-    size_t first, interfaces;    /* in the last fetch */
+    struct str group, scale_set; /* scale_set is empty for a standalone machine. */
+
+    /* Index and count of the machine's interface lists in the last fetch. */
+    size_t first, interfaces;
 };
-struct azure_look {
+
+struct azure_refresh {
     struct machine *machines;
     size_t machines_count, machines_capacity, interfaces_count;
-    const json_t *scale_sets, *singles; /* arrays */
+
+    /* JSON arrays of the scale sets and the standalone machines. */
+    const json_t *scale_sets, *singles;
 };
 
-static const struct list_form pages = { .items = "value", .next = "nextLink" };
+static const struct list_format pages = { .items = "value", .next = "nextLink" };
 
-/* "g" of "/subscriptions/s/resourceGroups/g/providers/..." */
+/* Extracts "g" from a resource ID such as "/subscriptions/s/resourceGroups/g/providers/...". */
 static bool find_group(struct str id, struct str *group, struct err *err)
 {
     struct str rest = id, part;
@@ -185,7 +200,7 @@ static void add_list(struct refresh *r, struct str base, const char *what)
 {
     struct str url =
         arena_printf(r->arena, "%.*s/providers/" COMPUTE "%s?" VERSION, STR_ARG(base), what);
-    lists_add(r, (struct list_query){ .url = url, .form = &pages });
+    pagination_add_query(r, (struct list_query){ .url = url, .form = &pages });
 }
 
 static struct str in_group(struct refresh *r, struct str group)
@@ -204,10 +219,10 @@ static void plan_machines(struct refresh *r)
 
 static void plan_scale_sets(struct refresh *r)
 {
-    struct azure_look *l = r->memory = ARENA_NEW(r->arena, struct azure_look);
+    struct azure_refresh *l = r->context = ARENA_NEW(r->arena, struct azure_refresh);
     struct str group;
-    l->singles = lists_items(r, 0);
-    l->scale_sets = lists_items(r, 1);
+    l->singles = pagination_items(r, 0);
+    l->scale_sets = pagination_items(r, 1);
     for (size_t i = 0; i < json_array_size(l->scale_sets); i++) {
         const json_t *set = json_array_get(l->scale_sets, i);
         if (!find_group(js_str(set, "id"), &group, &r->err))
@@ -221,7 +236,7 @@ static void plan_scale_sets(struct refresh *r)
 
 static bool add_interface(struct refresh *r, const struct machine *m, struct str id)
 {
-    static const struct list_form one = { 0 };
+    static const struct list_format one = { 0 };
     struct str group, owner = STR("Microsoft.Network");
     if (!find_group(id, &group, &r->err))
         return false;
@@ -229,19 +244,20 @@ static bool add_interface(struct refresh *r, const struct machine *m, struct str
         owner = arena_printf(r->arena,
                              "microsoft.Compute/virtualMachineScaleSets/%.*s/virtualMachines/%.*s",
                              STR_ARG(m->scale_set), STR_ARG(js_str(m->vm, "instanceId")));
+
     struct str url =
         arena_printf(r->arena,
                      "%.*s/providers/%.*s/networkInterfaces/"
                      "%.*s?%%24expand=IPConfigurations%%2FPublicIPAddress&api-version=%s",
                      STR_ARG(in_group(r, group)), STR_ARG(owner), STR_ARG(last_part(id)),
                      m->scale_set.n ? "2018-10-01" : "2023-05-01");
-    lists_add(r, (struct list_query){ url, &one, .may_be_missing = true });
+    pagination_add_query(r, (struct list_query){ url, &one, .may_be_missing = true });
     return true;
 }
 
 static bool add_machines(struct refresh *r, const json_t *all, struct str scale_set)
 {
-    struct azure_look *l = r->memory;
+    struct azure_refresh *l = r->context;
     bool ok = true;
     for (size_t i = 0; ok && i < json_array_size(all); i++) {
         const json_t *vm = json_array_get(all, i);
@@ -251,6 +267,7 @@ static bool add_machines(struct refresh *r, const json_t *all, struct str scale_
         *m = (struct machine){ vm, STR_EMPTY, scale_set, l->interfaces_count,
                                json_array_size(interfaces) };
         l->interfaces_count += m->interfaces;
+
         ok = find_group(js_str(vm, "id"), &m->group, &r->err);
         for (size_t k = 0; ok && k < m->interfaces; k++)
             ok = add_interface(r, m, js_str(json_array_get(interfaces, k), "id"));
@@ -258,22 +275,24 @@ static bool add_machines(struct refresh *r, const json_t *all, struct str scale_
     return ok;
 }
 
-/* The interfaces of all machines, one by one: no list has them with their public addresses. */
+/* Requests each network interface separately, because no list includes the public addresses. */
 static void plan_interfaces(struct refresh *r)
 {
-    const struct azure_look *l = r->memory;
+    const struct azure_refresh *l = r->context;
     bool ok = add_machines(r, l->singles, STR_EMPTY);
     for (size_t i = 0; ok && i < json_array_size(l->scale_sets); i++)
-        ok = add_machines(r, lists_items(r, i), js_str(json_array_get(l->scale_sets, i), "name"));
+        ok = add_machines(r, pagination_items(r, i),
+                          js_str(json_array_get(l->scale_sets, i), "name"));
 }
 
-/* The first address of the primary interface; a machine that is switched off has no primary one, and is no target. */
+/* Sets *ip to the first IP configuration of the primary interface. A deallocated machine has no
+ * primary interface; *ip is then NULL and the machine is not a target. */
 static bool find_address(struct refresh *r, const struct machine *m, const json_t **ip,
                          struct err *err)
 {
     *ip = NULL;
     for (size_t i = 0; i < m->interfaces; i++) {
-        const json_t *found = json_array_get(lists_items(r, m->first + i), 0),
+        const json_t *found = json_array_get(pagination_items(r, m->first + i), 0),
                      *properties = json_object_get(found, "properties");
         const json_t *primary = json_object_get(properties, "primary");
         const json_t *first = json_array_get(json_object_get(properties, "ipConfigurations"), 0);
@@ -301,8 +320,9 @@ static void put_machine(struct refresh *r, const struct machine *m, const json_t
         { META "machine_location", "location" },
         { META "machine_size", "properties.hardwareProfile.vmSize" },
     };
+
     const struct azure_config *c = r->config;
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
     struct str address = js_text(js_at(ip, "properties.privateIPAddress"));
     label_put_paths(t, paths, ARRAY_LEN(paths), m->vm);
     label_put(t, META "subscription_id", c->subscription_id);
@@ -316,11 +336,12 @@ static void put_machine(struct refresh *r, const struct machine *m, const json_t
     label_put_address(t, address, c->common.port);
 }
 
-static enum refresh_next look(struct refresh *r, struct err *err)
+static enum refresh_next list_machines(struct refresh *r, struct err *err)
 {
-    static lists_step *const steps[] = { plan_machines, plan_scale_sets, plan_interfaces, NULL };
-    enum refresh_next next = lists_walk(r, steps, err);
-    const struct azure_look *l = r->memory;
+    static pagination_step *const steps[] = { plan_machines, plan_scale_sets, plan_interfaces,
+                                              NULL };
+    enum refresh_next next = pagination_run_steps(r, steps, err);
+    const struct azure_refresh *l = r->context;
     for (size_t i = 0; next == REFRESH_DONE && i < l->machines_count; i++) {
         const json_t *ip;
         if (!find_address(r, &l->machines[i], &ip, err))
@@ -333,12 +354,12 @@ static enum refresh_next look(struct refresh *r, struct err *err)
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    r->failures = &r->m->world->stats->azure_failures;
-    return bearer_refresh(r, request_token, look, err);
+    r->failures = &r->m->env->stats->azure_failures;
+    return bearer_refresh(r, request_token, list_machines, err);
 }
 
 const struct discovery_kind azure_kind = {
-    KIND_BIND("azure.plain", struct azure_config, fields, "azure_sd_configs", check),
+    PROVIDER_BIND("azure.plain", struct azure_config, fields, "azure_sd_configs", check),
     .name = "azure",
     .keeps_paths = true,
     .refresh = refresh,

@@ -1,24 +1,31 @@
-/* Tokens that an API of a cloud wants in Authorization: asked of where they are given out, then good for looks to come until
- * shortly before they expire. */
+/* Obtains bearer tokens for cloud APIs. A token is cached across refreshes until shortly before it
+ * expires. The functions are called from a refresh step function (refresh.h). */
 #ifndef TOCSIN_DISCOVERY_PROVIDERS_BEARER_H
 #define TOCSIN_DISCOVERY_PROVIDERS_BEARER_H
 
 #include "discovery/pagination.h"
 #include "io/auth/cloud_token.h"
 
-/* HTTP as cloud libraries do it: proxies as the environment says, redirects followed. */
+/* The HTTP settings that cloud SDKs use: proxies come from the environment, and redirects are
+ * followed. */
 extern const struct http_client_config bearer_http;
 
-/* A look whose lists carry a token. request() says how one is asked for, if none is at hand; a token that is refused is given
- * up, and the next look asks for another. */
+/* Fills q with the request that obtains a token, or returns false and sets err. */
 typedef bool bearer_request(struct refresh *r, struct token_request *q, struct err *err);
+
+/* Runs a step function whose list requests carry a token. If no valid token is cached, request() is
+ * used to obtain one first. A token that is rejected with status 401 is discarded, so the next
+ * refresh obtains a new one. */
 enum refresh_next bearer_refresh(struct refresh *r, bearer_request *request,
-                                 enum refresh_next (*look)(struct refresh *r, struct err *err),
+                                 enum refresh_next (*context)(struct refresh *r, struct err *err),
                                  struct err *err);
 
-/* What a sign-in may know of the machine; `look` is the struct refresh. Texts are in its arena. */
-struct str bearer_environment(void *look, const char *name);
-MUST_CHECK bool bearer_file(void *look, struct str path, struct str *text, struct err *err);
-struct token_world bearer_world(struct refresh *r);
+/* Callbacks that give authentication code access to environment variables and files. `context` is
+ * the struct refresh, and file contents are allocated in its arena. */
+struct str bearer_environment(void *context, const char *name);
+MUST_CHECK bool bearer_file(void *context, struct str path, struct str *text, struct err *err);
+
+/* Returns the environment for building a token request, based on the two callbacks above. */
+struct token_env bearer_token_env(struct refresh *r);
 
 #endif

@@ -1,6 +1,8 @@
-/* consul_sd: the services of a Consul catalog. One blocking query waits for changes of the catalog, and one for each service that
- * it names and the configuration wants; each answer brings an index, with which the next query waits for what comes after it.
- * Between two queries of a kind there is at least the refresh interval. */
+/* consul_sd discovers the services in a Consul catalog.
+ *
+ * One blocking query waits for changes to the catalog, and one more for each service that matches
+ * the configuration. Each response carries an index, which the next query passes to wait for later
+ * changes. Each query is repeated at most once per refresh interval. */
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/num.h"
@@ -8,12 +10,12 @@
 #include "discovery/providers/registry.h"
 #include "discovery/refresh.h"
 
-#define WAIT_MS      120000 /* that Consul may wait for news */
+#define WAIT_MS      120000 /* How long Consul may block a query. */
 #define RETRY_MS     15000
 #define SERVICES_MAX 50000
 
 struct consul_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str server, path_prefix, token, datacenter, namespace, partition, tag_separator, scheme,
         username, password;
     bool allow_stale;
@@ -33,13 +35,14 @@ static const struct bind fields[] = {
     BIND_STR(struct consul_config, namespace, "namespace", "Namespace (Consul Enterprise)."),
     BIND_STR(struct consul_config, partition, "partition", "Admin partition (Consul Enterprise)."),
     BIND_STR(struct consul_config, tag_separator, "tag_separator",
-             "Between the tags in __meta_consul_tags.", .fallback = ","),
+             "Separator for the tags in __meta_consul_tags.", .fallback = ","),
     BIND_STR(struct consul_config, scheme, "scheme", "http or https.", .fallback = "http"),
     BIND_STR(struct consul_config, username, "username", "User name of basic authentication."),
     BIND_SECRET(struct consul_config, password, "password", "Password of basic authentication."),
     BIND_BOOL(struct consul_config, allow_stale, "allow_stale",
-              "Any server may answer, not only the leader.", .fallback = "true", .always = true),
-    KIND_REFRESH(struct consul_config, "30s"),
+              "Allow any server to respond, not only the leader.", .fallback = "true",
+              .always = true),
+    PROVIDER_REFRESH(struct consul_config, "30s"),
     BIND_STRS(struct consul_config, services, "services", "Only these services; all if empty."),
     BIND_STRS(struct consul_config, tags, "tags", "Only services that have all of these tags."),
     BIND_STR_MAP(struct consul_config, node_meta, "node_meta",
@@ -47,7 +50,7 @@ static const struct bind fields[] = {
     BIND_STR(struct consul_config, filter, "filter", "Consul's filter expression for the catalog."),
     BIND_STR(struct consul_config, health_filter, "health_filter",
              "Consul's filter expression for the health endpoint."),
-    KIND_HTTP(struct consul_config),
+    PROVIDER_HTTP(struct consul_config),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -56,44 +59,48 @@ static bool check(struct binding *b, void *config, struct err *err)
     struct http_client_config *http = &c->common.http;
     if (str_trim(c->server).n == 0)
         return err_set(err, ERR_INVALID, "consul SD configuration requires a server address");
+
     if (c->username.n || c->password.n) {
         if (!http->basic_auth) {
             http->basic_auth = ARENA_NEW(b->arena, struct http_basic_auth);
             *http->basic_auth =
                 (struct http_basic_auth){ .username = c->username, .password = c->password };
         }
-        /* What is shown has both, saying the same. */
+
+        /* The printed configuration contains both forms, so equal values are accepted. */
         if (!str_eq(http->basic_auth->username, c->username) ||
             !str_eq(http->basic_auth->password, c->password))
             return err_set(err, ERR_INVALID,
                            "at most one of consul SD configuration username and password and basic "
                            "auth can be configured");
     }
+
     if (c->token.n && (http->authorization || http->oauth2))
         return err_set(
             err, ERR_INVALID,
             "at most one of consul SD token, authorization, or oauth2 can be configured");
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
 /* ---- Running ---- */
 
-struct query {          /* one endless series of questions */
-    struct str service; /* empty: the catalog, or the agent for its datacenter */
+struct query {          /* A blocking query that is repeated indefinitely. */
+    struct str service; /* Empty for the catalog query and the datacenter lookup. */
     uint64_t index;
-    struct ask *ask;
+    struct sd_request *request;
     struct stopwatch watch;
-    mono_ms next; /* MONO_NEVER: under way */
-    mono_ms tick; /* of the refresh interval */
-    bool listed;  /* by the catalog, lately */
-    bool known;   /* has been answered */
+    mono_ms next; /* MONO_NEVER while a request is in flight. */
+    mono_ms tick; /* The current slot of the refresh interval. */
+    bool listed;  /* The service was in the last catalog response. */
+    bool known;   /* The query has returned at least one result. */
 };
+
 struct consul {
-    struct mechanism m; /* first */
+    struct mechanism m; /* Must be the first member. */
     struct arena arena;
     struct str base, unix_socket, token, datacenter;
     struct query catalog;
-    struct map services; /* name -> struct query */
+    struct map services; /* Maps service names to struct query. */
 };
 
 static const struct consul_config *config_of(const struct consul *s)
@@ -101,12 +108,13 @@ static const struct consul_config *config_of(const struct consul *s)
     return (const void *)s->m.config;
 }
 
-/* The address in the forms that Consul's own client takes. */
+/* Derives the base URL from the address forms that Consul's own client accepts. */
 static void find_server(struct consul *s)
 {
     const struct consul_config *c = config_of(s);
     struct str address = c->server, prefix = c->path_prefix;
     struct str scheme = c->scheme.n ? c->scheme : STR("http");
+
     size_t at = str_find(address, STR("://"));
     if (at != STR_NPOS) {
         struct str given = str_sub(address, 0, at);
@@ -123,13 +131,14 @@ static void find_server(struct consul *s)
             address = str_sub(address, 0, slash);
         }
     }
+
     prefix = url_without_slash(prefix);
     s->base = arena_printf(&s->arena, "%.*s://%.*s%.*s", STR_ARG(scheme), STR_ARG(address),
                            STR_ARG(prefix));
-    s->token = c->token.n ? c->token : world_env(s->m.world, "CONSUL_HTTP_TOKEN");
+    s->token = c->token.n ? c->token : mechanism_getenv(s->m.env, "CONSUL_HTTP_TOKEN");
 }
 
-static void add(struct buf *url, const char *name, struct str value)
+static void add_parameter(struct buf *url, const char *name, struct str value)
 {
     if (value.n == 0)
         return;
@@ -138,7 +147,8 @@ static void add(struct buf *url, const char *name, struct str value)
     buf_byte(url, '&');
 }
 
-static void ask(struct consul *s, struct query *q, const char *path)
+/* Sends a query. It is a blocking query unless the datacenter is still unknown. */
+static void send_query(struct consul *s, struct query *q, const char *path)
 {
     const struct consul_config *c = config_of(s);
     bool waits = s->datacenter.n != 0;
@@ -147,14 +157,15 @@ static void ask(struct consul *s, struct query *q, const char *path)
     if (q->service.n)
         http_path_escape(&url, q->service);
     buf_byte(&url, '?');
-    add(&url, "ns", c->namespace);
-    add(&url, "partition", c->partition);
-    add(&url, "dc", c->datacenter);
+    add_parameter(&url, "ns", c->namespace);
+    add_parameter(&url, "partition", c->partition);
+    add_parameter(&url, "dc", c->datacenter);
+
     if (waits) {
         buf_c(&url, c->allow_stale ? "stale=&" : "");
         if (q->index)
             buf_printf(&url, "index=%llu&", (unsigned long long)q->index);
-        add(&url, "filter", q->service.n ? c->health_filter : c->filter);
+        add_parameter(&url, "filter", q->service.n ? c->health_filter : c->filter);
         for (size_t i = 0; i < c->node_meta.n; i++) {
             buf_c(&url, "node-meta=");
             http_query_escape(&url, c->node_meta.v[i].key);
@@ -163,32 +174,34 @@ static void ask(struct consul *s, struct query *q, const char *path)
             buf_byte(&url, '&');
         }
         for (size_t i = 0; q->service.n && i < c->tags.n; i++)
-            add(&url, "tag", c->tags.v[i]);
+            add_parameter(&url, "tag", c->tags.v[i]);
         buf_printf(&url, "wait=%dms", WAIT_MS);
     } else {
         url.n--;
     }
-    q->ask = mechanism_ask(&s->m, ASK_HTTP, buf_view(&url));
+
+    q->request = mechanism_request(&s->m, SD_REQUEST_HTTP, buf_view(&url));
     buf_deinit(&url);
-    q->ask->who = q;
-    q->ask->unix_socket = s->unix_socket;
-    q->ask->timeout_ms = WAIT_MS + 15000;
+    q->request->user_data = q;
+    q->request->unix_socket = s->unix_socket;
+    q->request->timeout_ms = WAIT_MS + 15000;
     if (s->token.n)
-        ask_header(q->ask, "X-Consul-Token", s->token);
+        sd_request_add_header(q->request, "X-Consul-Token", s->token);
     q->next = MONO_NEVER;
     q->watch = stopwatch_start();
 }
 
-static void ask_next(struct consul *s, struct query *q)
+static void send_next_query(struct consul *s, struct query *q)
 {
     if (q->service.n)
-        ask(s, q, "/v1/health/service/");
+        send_query(s, q, "/v1/health/service/");
     else
-        ask(s, q, s->datacenter.n ? "/v1/catalog/services" : "/v1/agent/self");
+        send_query(s, q, s->datacenter.n ? "/v1/catalog/services" : "/v1/agent/self");
 }
 
-/* When the interval allows, and after a failure not before RETRY_MS. */
-static void plan(struct consul *s, struct query *q, bool ok)
+/* Schedules the next query for the next refresh interval. After a failure, it waits at least
+ * RETRY_MS. */
+static void schedule_query(struct consul *s, struct query *q, bool ok)
 {
     mono_ms now = s->m.now, wait = ok ? now : mono_add(now, RETRY_MS);
     q->tick = mono_add(q->tick, s->m.config->refresh_ms);
@@ -204,14 +217,14 @@ static struct query *add_service(struct consul *s, struct str name)
     struct query *q = MEM_NEW(struct query);
     *q = (struct query){ .service = { mem_dup(name.p, name.n), name.n }, .tick = s->m.now };
     map_put(&s->services, q->service, q);
-    ask_next(s, q);
+    send_next_query(s, q);
     return q;
 }
 
 static void free_service(struct consul *s, struct query *q)
 {
-    if (q->ask)
-        mechanism_drop_ask(&s->m, q->ask);
+    if (q->request)
+        mechanism_cancel_request(&s->m, q->request);
     mem_free((void *)(uintptr_t)q->service.p);
     mem_free(q);
 }
@@ -230,7 +243,8 @@ static bool is_wanted(const struct consul_config *c, struct str name, const json
     return true;
 }
 
-/* Services that the catalog has no more are watched no more. One that only lost a tag still is, as upstream. */
+/* Stops watching services that have left the catalog. As in Prometheus, a service that only lost a
+ * tag is still watched. */
 static void drop_unlisted(struct consul *s)
 {
     struct query *q;
@@ -247,7 +261,7 @@ static void drop_unlisted(struct consul *s)
     mem_free(gone);
 }
 
-static void take_catalog(struct consul *s, json_t *catalog)
+static void handle_catalog(struct consul *s, json_t *catalog)
 {
     const char *key;
     size_t key_bytes;
@@ -255,6 +269,7 @@ static void take_catalog(struct consul *s, json_t *catalog)
     struct query *q;
     for (size_t i = 0; (q = map_next(&s->services, &i)) != NULL;)
         q->listed = false;
+
     json_object_keylen_foreach (catalog, key, key_bytes, tags) {
         struct str name = str_of(key, key_bytes);
         q = map_get(&s->services, name);
@@ -263,12 +278,15 @@ static void take_catalog(struct consul *s, json_t *catalog)
         if (q)
             q->listed = true;
     }
+
     drop_unlisted(s);
     s->m.received = true;
 }
 
 /* ---- Targets ---- */
 
+/* Returns the worst status among the health checks, or "maintenance". An unknown status gives an
+ * empty string. */
 static struct str health_of(const json_t *checks)
 {
     static const char *const states[] = { "passing", "warning", "critical" };
@@ -291,21 +309,23 @@ static struct str health_of(const json_t *checks)
     return maintenance ? STR("maintenance") : str_c(states[worst]);
 }
 
-static void put_entry(struct consul *s, struct group_draft *g, const json_t *entry)
+static void put_entry(struct consul *s, struct group_builder *g, const json_t *entry)
 {
     const json_t *node = json_object_get(entry, "Node"),
                  *service = json_object_get(entry, "Service");
-    struct label_draft *t = group_draft_target(g);
+    struct target_labels *t = group_builder_add_target(g);
     struct str address = js_str(service, "Address"), separator = config_of(s)->tag_separator;
     struct str tags = js_tags(g->arena, json_object_get(service, "Tags"), separator);
+
     label_put_address(t, address.n ? address : js_str(node, "Address"), js_i64(service, "Port"));
     label_put(t, "__meta_consul_address", js_str(node, "Address"));
     label_put(t, "__meta_consul_node", js_str(node, "Node"));
     label_put(t, "__meta_consul_namespace", js_str(service, "Namespace"));
     label_put(t, "__meta_consul_partition", js_str(service, "Partition"));
     label_put(t, "__meta_consul_tags", tags);
-    if (tags.n == 0) /* without tags, the value is the separator written twice */
+    if (tags.n == 0) /* Without tags, the value is the separator written twice. */
         label_putf(t, "__meta_consul_tags", "%.*s%.*s", STR_ARG(separator), STR_ARG(separator));
+
     label_put(t, "__meta_consul_service_address", address);
     label_put_i64(t, "__meta_consul_service_port", js_i64(service, "Port"));
     label_put(t, "__meta_consul_service_id", js_str(service, "ID"));
@@ -315,18 +335,19 @@ static void put_entry(struct consul *s, struct group_draft *g, const json_t *ent
     label_put_object(t, "__meta_consul_tagged_address_", json_object_get(node, "TaggedAddresses"));
 }
 
-static bool take_service(struct consul *s, const struct query *q, const json_t *entries,
-                         struct err *err)
+static bool handle_service(struct consul *s, const struct query *q, const json_t *entries,
+                           struct err *err)
 {
     struct arena scratch;
-    struct group_draft g;
+    struct group_builder g;
     arena_init(&scratch, ARENA_NO_LIMIT);
-    group_draft_init(&g, &scratch, q->service);
+    group_builder_init(&g, &scratch, q->service);
     label_put(&g.labels, "__meta_consul_service", q->service);
     label_put(&g.labels, "__meta_consul_dc", s->datacenter);
     for (size_t i = 0; i < json_array_size(entries); i++)
         put_entry(s, &g, json_array_get(entries, i));
-    const struct target_group *made = group_draft_finish(&g, err);
+
+    const struct target_group *made = group_builder_finish(&g, err);
     arena_deinit(&scratch);
     if (made)
         mechanism_put_group(&s->m, made);
@@ -334,8 +355,7 @@ static bool take_service(struct consul *s, const struct query *q, const json_t *
     return made != NULL;
 }
 
-/* ---- Answers ---- */
-
+/* ---- Responses ---- */
 static void watch_services(struct consul *s)
 {
     const struct consul_config *c = config_of(s);
@@ -344,10 +364,10 @@ static void watch_services(struct consul *s)
         if (!map_get(&s->services, c->services.v[i]))
             add_service(s, c->services.v[i]);
     if (uses_catalog)
-        ask_next(s, &s->catalog);
+        send_next_query(s, &s->catalog);
 }
 
-static bool take_datacenter(struct consul *s, const json_t *json, struct err *err)
+static bool handle_datacenter(struct consul *s, const json_t *json, struct err *err)
 {
     struct str name = js_text(js_at(json, "Config.Datacenter"));
     if (name.n == 0)
@@ -357,33 +377,36 @@ static bool take_datacenter(struct consul *s, const json_t *json, struct err *er
     return true;
 }
 
-static bool take(struct consul *s, struct query *q, const struct answer *r, struct err *err)
+static bool handle_response(struct consul *s, struct query *q, const struct sd_response *r,
+                            struct err *err)
 {
     uint64_t index = 0;
-    if (!answer_check(r, err))
+    if (!sd_response_check(r, err))
         return false;
-    (void)!num_parse_u64(answer_header(r, STR("X-Consul-Index")), 10, &index);
+
+    (void)!num_parse_u64(sd_response_header(r, STR("X-Consul-Index")), 10, &index);
     if (s->datacenter.n && index == q->index)
-        return true; /* Consul has waited in vain */
+        return true; /* The wait timed out without a change. */
+
     json_t *json = js_parse(buf_view(&r->body), err);
     if (!json)
         return false;
     bool ok = js_expect(json, q->service.n ? JSON_ARRAY : JSON_OBJECT, err);
     if (ok && s->datacenter.n == 0) {
-        ok = take_datacenter(s, json, err);
+        ok = handle_datacenter(s, json, err);
     } else if (ok) {
         q->index = index;
         q->known = true;
         if (q->service.n)
-            ok = take_service(s, q, json, err);
+            ok = handle_service(s, q, json, err);
         else
-            take_catalog(s, json);
+            handle_catalog(s, json);
     }
     json_decref(json);
     return ok;
 }
 
-static void settle(struct consul *s)
+static void schedule_wake(struct consul *s)
 {
     struct query *q;
     s->m.wake = s->catalog.next;
@@ -394,32 +417,35 @@ static void settle(struct consul *s)
     }
 }
 
-static void answer(struct mechanism *m, struct ask *a)
+static void on_response(struct mechanism *m, struct sd_request *a)
 {
     struct consul *s = (struct consul *)m;
-    struct query *q = a->who;
+    struct query *q = a->user_data;
     struct err err = { 0 };
     bool looked_for_datacenter = s->datacenter.n == 0;
-    q->ask = NULL;
+    q->request = NULL;
+
     if (!looked_for_datacenter) {
         const struct str labels[] = { q->service.n ? STR("service") : STR("services"),
                                       q->service.n ? STR("health") : STR("catalog") };
-        histogram_observe(metric_vec_histogram(m->world->stats->consul_rpc_duration, labels),
+        histogram_observe(metric_vec_histogram(m->env->stats->consul_rpc_duration, labels),
                           stopwatch_seconds(q->watch));
     }
-    bool ok = take(s, q, &a->answer, &err);
+
+    bool ok = handle_response(s, q, &a->response, &err);
     if (!ok) {
-        counter_add_shared(&m->world->stats->consul_rpc_failures, 1);
+        counter_add_shared(&m->env->stats->consul_rpc_failures, 1);
         log_error(looked_for_datacenter ? "Error retrieving datacenter name"
                   : q->service.n        ? "Error refreshing service"
                                         : "Error refreshing service list",
                   LOG_STR("service", q->service), LOG_ERR(&err), LOG_CSTR("discovery", "consul"),
                   LOG_STR("config", m->consumer));
     }
+
     if (!ok || !looked_for_datacenter)
-        plan(s, q, ok);
-    ask_free(a);
-    settle(s);
+        schedule_query(s, q, ok);
+    sd_request_free(a);
+    schedule_wake(s);
 }
 
 static void start(struct mechanism *m)
@@ -432,8 +458,8 @@ static void start(struct mechanism *m)
     if (s->datacenter.n)
         watch_services(s);
     else
-        ask_next(s, &s->catalog);
-    settle(s);
+        send_next_query(s, &s->catalog);
+    schedule_wake(s);
 }
 
 static void wake(struct mechanism *m)
@@ -441,19 +467,19 @@ static void wake(struct mechanism *m)
     struct consul *s = (struct consul *)m;
     struct query *q;
     if (!mono_before(m->now, s->catalog.next))
-        ask_next(s, &s->catalog);
+        send_next_query(s, &s->catalog);
     for (size_t i = 0; (q = map_next(&s->services, &i)) != NULL;)
         if (!mono_before(m->now, q->next))
-            ask_next(s, q);
-    settle(s);
+            send_next_query(s, q);
+    schedule_wake(s);
 }
 
 static void stop(struct mechanism *m)
 {
     struct consul *s = (struct consul *)m;
     struct query *q;
-    if (s->catalog.ask)
-        mechanism_drop_ask(m, s->catalog.ask);
+    if (s->catalog.request)
+        mechanism_cancel_request(m, s->catalog.request);
     for (size_t i = 0; (q = map_next(&s->services, &i)) != NULL;)
         free_service(s, q);
     map_deinit(&s->services);
@@ -464,12 +490,12 @@ static const struct mechanism_type consul_mechanism = {
     .size = sizeof(struct consul),
     .start = start,
     .wake = wake,
-    .answer = answer,
+    .on_response = on_response,
     .stop = stop,
 };
 
 const struct discovery_kind consul_kind = {
-    KIND_BIND("consul.plain", struct consul_config, fields, "consul_sd_configs", check),
+    PROVIDER_BIND("consul.plain", struct consul_config, fields, "consul_sd_configs", check),
     .name = "consul",
     .mechanism = &consul_mechanism,
 };

@@ -1,9 +1,9 @@
-/* digitalocean_sd: droplets and databases of DigitalOcean. */
+/* digitalocean_sd discovers DigitalOcean droplets and managed databases. */
 #include "discovery/pagination.h"
 #include "discovery/providers/registry.h"
 
 struct digitalocean_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str role;
     const struct yaml_node *unread;
 };
@@ -13,21 +13,23 @@ static const char *const roles[] = { "droplets", "databases", NULL };
 static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
 {
     (void)b;
-    return kind_parse_name(text, roles, "unknown DigitalOcean SD role", out, err);
+    return provider_parse_enum(text, roles, "unknown DigitalOcean SD role", out, err);
 }
+
 static const struct bind_scalar role_scalar = {
     .size = sizeof(struct str),
     .parse = role_parse,
 };
 
 static const struct bind fields[] = {
-    KIND_HTTP(struct digitalocean_config),
-    KIND_REFRESH(struct digitalocean_config, "1m", .always = true),
-    KIND_PORT(struct digitalocean_config, "80"),
+    PROVIDER_HTTP(struct digitalocean_config),
+    PROVIDER_REFRESH(struct digitalocean_config, "1m", .always = true),
+    PROVIDER_PORT(struct digitalocean_config, "80"),
     BIND_SCALAR(struct digitalocean_config, role, "role", "droplets or databases.", &role_scalar,
                 .fallback = "droplets", .always = true),
     BIND_TREE(struct digitalocean_config, unread, "httpclient",
-              "What upstream shows of its insides; not read.", .always = true),
+              "Ignored. Prometheus prints this internal field in its configuration.",
+              .always = true),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -35,12 +37,12 @@ static bool check(struct binding *b, void *config, struct err *err)
     const struct digitalocean_config *c = config;
     if (c->role.n == 0)
         return err_set(err, ERR_INVALID, "role missing (one of: droplets, databases)");
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
 #define META "__meta_digitalocean_"
 
-/* The first address of this type among networks.v4 or .v6. */
+/* Returns the first address of the given type in networks.v4 or networks.v6. */
 static struct str address(const json_t *droplet, const char *family, const char *type)
 {
     return js_str(js_find(js_at(droplet, family), "type", str_c(type)), "ip_address");
@@ -54,9 +56,11 @@ static void put_droplet(struct refresh *r, const json_t *d)
         { META "region", "region.slug" }, { META "size", "size_slug" },
         { META "status", "status" },      { META "vpc", "vpc_uuid" },
     };
+
     if (json_array_size(js_at(d, "networks.v4")) == 0)
         return;
-    struct label_draft *t = refresh_target(r);
+
+    struct target_labels *t = refresh_target(r);
     struct str public = address(d, "networks.v4", "public");
     label_put_paths(t, paths, ARRAY_LEN(paths), d);
     label_put_address(t, public, r->m->config->port);
@@ -81,11 +85,13 @@ static void put_database(struct refresh *r, const json_t *d)
         { META "db_host", "connection.host" },
         { META "db_private_host", "private_connection.host" },
     };
-    struct label_draft *t = refresh_target(r);
+
+    struct target_labels *t = refresh_target(r);
     struct str host = js_text(js_at(d, "private_connection.host"));
     const json_t *tags = json_object_get(d, "tags");
     if (host.n == 0)
         host = js_text(js_at(d, "connection.host"));
+
     label_put_paths(t, paths, ARRAY_LEN(paths), d);
     if (host.n)
         label_put_address(t, host, r->m->config->port);
@@ -98,8 +104,9 @@ static void put_database(struct refresh *r, const json_t *d)
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static const struct list_form droplets = { .items = "droplets", .next = "links.pages.next" };
-    static const struct list_form databases = { .items = "databases", .next = "links.pages.next" };
+    static const struct list_format droplets = { .items = "droplets", .next = "links.pages.next" };
+    static const struct list_format databases = { .items = "databases",
+                                                  .next = "links.pages.next" };
     const struct digitalocean_config *c = r->config;
     bool is_droplets = str_eq(c->role, STR("droplets"));
     const struct list_query list = {
@@ -107,13 +114,14 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
                            : STR("https://api.digitalocean.com/v2/databases?page=1&per_page=100"),
         .form = is_droplets ? &droplets : &databases,
     };
+
     r->targets.source = STR("DigitalOcean");
-    return lists_each(r, &list, 1, is_droplets ? put_droplet : put_database, err);
+    return pagination_for_each(r, &list, 1, is_droplets ? put_droplet : put_database, err);
 }
 
 const struct discovery_kind digitalocean_kind = {
-    KIND_BIND("digitalocean.plain", struct digitalocean_config, fields, "digitalocean_sd_configs",
-              check),
+    PROVIDER_BIND("digitalocean.plain", struct digitalocean_config, fields,
+                  "digitalocean_sd_configs", check),
     .name = "digitalocean",
     .refresh = refresh,
 };

@@ -1,5 +1,8 @@
-/* dns_sd: the answers to DNS questions, asked as the resolver library would: names completed by the search list, each server
- * of resolv.conf in turn, TCP where an answer is too long. The system's resolver cannot be asked for SRV, MX and NS. */
+/* dns_sd discovers targets from DNS records.
+ *
+ * The system resolver cannot query SRV, MX and NS records, so this file resolves names itself in
+ * the same way. It expands each name with the search list, tries the servers in resolv.conf in
+ * order, and switches to TCP if a response is truncated. */
 #include "base/log.h"
 #include "base/num.h"
 #include "discovery/dns_message.h"
@@ -13,14 +16,14 @@
 #define TIMEOUT_MS     2000
 
 struct dns_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str_list names;
     struct str type;
 };
 
 static const struct bind fields[] = {
-    BIND_STRS(struct dns_config, names, "names", "Names that are asked for.", .always = true),
-    KIND_REFRESH(struct dns_config, "30s"),
+    BIND_STRS(struct dns_config, names, "names", "DNS names to query.", .always = true),
+    PROVIDER_REFRESH(struct dns_config, "30s"),
     BIND_STR(struct dns_config, type, "type", "Record type to query: A, AAAA, MX, NS or SRV.",
              .fallback = "SRV", .always = true),
     BIND_I64(struct dns_config, common.port, "port",
@@ -61,7 +64,10 @@ static enum dns_type type_of(const struct dns_config *c)
 struct resolver {
     struct str servers[SERVERS_MAX], search[SEARCH_MAX];
     size_t servers_count, search_count;
-    int64_t dots; /* a name with so many is tried as it is first */
+
+    /* The ndots option. A name with at least this many dots is first tried without a search domain.
+     */
+    int64_t dots;
 };
 
 static struct str next_word(struct str *line)
@@ -82,6 +88,7 @@ static void read_line(struct arena *a, struct str line, struct resolver *r)
         return;
     if (str_eq(key, STR("domain")) || str_eq(key, STR("search")))
         r->search_count = 0;
+
     while ((word = next_word(&line)).n) {
         if (str_eq(key, STR("nameserver")) && r->servers_count < SERVERS_MAX) {
             bool v6 = str_find_byte(word, ':') != STR_NPOS;
@@ -105,26 +112,26 @@ static bool read_resolver(struct refresh *r, struct resolver *out, struct err *e
 {
     struct str rest, line;
     *out = (struct resolver){ .dots = 1 };
-    if (!world_read(r->m->world, r->arena, STR(RESOLV_CONF), CONF_BYTES_MAX, &rest, err))
+    if (!mechanism_read_file(r->m->env, r->arena, STR(RESOLV_CONF), CONF_BYTES_MAX, &rest, err))
         return err_wrap(err, "could not load resolv.conf");
     while (rest.n && str_split(&rest, '\n', &line))
         read_line(r->arena, line, out);
     return true;
 }
 
-/* ---- One name ---- */
-
+/* ---- Resolving one name ---- */
 struct lookup {
-    struct str name;                 /* as configured */
-    struct str full[SEARCH_MAX + 1]; /* in the order they are tried */
+    struct str name;                 /* The configured name. */
+    struct str full[SEARCH_MAX + 1]; /* The fully qualified candidates, in the order of use. */
     size_t full_count, at, server;
-    bool tcp;       /* an answer was cut */
-    bool uncertain; /* one of the names was answered by nobody */
+    bool tcp;       /* A UDP response was truncated. */
+    bool uncertain; /* All servers failed for at least one candidate. */
     bool done;
     uint16_t id;
-    size_t answer; /* its place in the round */
+    size_t response_index; /* Index of this lookup's response in the round. */
 };
-struct memory {
+
+struct dns_refresh {
     struct resolver resolver;
     struct lookup *lookups;
 };
@@ -135,10 +142,12 @@ static void list_names(struct arena *a, const struct resolver *r, struct lookup 
         l->full[l->full_count++] = l->name;
         return;
     }
+
     int64_t labels = 1;
     for (size_t i = 0; i < l->name.n; i++)
         labels += l->name.p[i] == '.';
     struct str itself = arena_printf(a, "%.*s.", STR_ARG(l->name));
+
     if (labels > r->dots)
         l->full[l->full_count++] = itself;
     for (size_t i = 0; i < r->search_count; i++)
@@ -156,12 +165,12 @@ static void warn(const struct refresh *r, const struct lookup *l, struct str ser
              LOG_ERR(err), LOG_CSTR("discovery", "dns"), LOG_STR("config", r->m->consumer));
 }
 
-/* No answer for this name in any form: what was known of it stays. */
-static void give_up(struct refresh *r, struct lookup *l, const struct err *err)
+/* Ends a lookup that failed, and keeps the previous targets of the name. */
+static void fail_lookup(struct refresh *r, struct lookup *l, const struct err *err)
 {
     l->done = true;
-    refresh_put_same(r, l->name);
-    counter_add_shared(&r->m->world->stats->dns_lookup_failures, 1);
+    refresh_put_unchanged(r, l->name);
+    counter_add_shared(&r->m->env->stats->dns_lookup_failures, 1);
     log_error("Error refreshing DNS targets", LOG_ERR(err), LOG_CSTR("discovery", "dns"),
               LOG_STR("config", r->m->consumer));
 }
@@ -173,17 +182,18 @@ static void next_name(struct refresh *r, struct lookup *l)
     l->tcp = false;
     if (++l->at < l->full_count)
         return;
-    l->done = true; /* everybody says that there is no such name */
+    l->done = true; /* No candidate is left. */
     if (l->uncertain) {
         err_set(&err, ERR_UNAVAILABLE,
                 "could not resolve \"%.*s\": all servers responded with errors to at least one "
                 "search domain",
                 STR_ARG(l->name));
-        give_up(r, l, &err);
+        fail_lookup(r, l, &err);
     }
 }
 
-static void ask(struct refresh *r, struct memory *m, struct lookup *l, size_t *asked)
+static void send_query(struct refresh *r, struct dns_refresh *m, struct lookup *l,
+                       size_t *request_count)
 {
     struct buf question = { 0 };
     struct err err = { 0 };
@@ -193,14 +203,16 @@ static void ask(struct refresh *r, struct memory *m, struct lookup *l, size_t *a
     }
     if (l->done)
         return;
+
     l->id = (uint16_t)rng_u64(&r->m->rng);
     if (!dns_question_write(&question, l->id, l->full[l->at], type_of(r->config), !l->tcp, &err)) {
-        give_up(r, l, &err);
+        fail_lookup(r, l, &err);
     } else {
-        struct ask *a = refresh_ask(r, l->tcp ? ASK_TCP : ASK_UDP, m->resolver.servers[l->server]);
+        struct sd_request *a = refresh_request(r, l->tcp ? SD_REQUEST_TCP : SD_REQUEST_UDP,
+                                               m->resolver.servers[l->server]);
         a->timeout_ms = TIMEOUT_MS;
         a->body = arena_str(&a->arena, buf_view(&question));
-        l->answer = (*asked)++;
+        l->response_index = (*request_count)++;
     }
     buf_deinit(&question);
 }
@@ -209,11 +221,11 @@ static bool put_targets(struct refresh *r, const struct lookup *l, const struct 
                         struct err *err)
 {
     int64_t port = r->m->config->port;
-    struct group_draft g;
-    group_draft_init(&g, r->arena, l->name);
+    struct group_builder g;
+    group_builder_init(&g, r->arena, l->name);
     for (size_t i = 0; i < reply->records_count; i++) {
         const struct dns_record *record = &reply->records[i];
-        struct label_draft *t = group_draft_target(&g);
+        struct target_labels *t = group_builder_add_target(&g);
         struct str host = record->name;
         while (str_ends(host, STR(".")))
             host.n--;
@@ -222,6 +234,7 @@ static bool put_targets(struct refresh *r, const struct lookup *l, const struct 
             ip_write(&ip, &record->ip);
             host = arena_str_take(r->arena, &ip);
         }
+
         label_put_address(t, host, record->type == DNS_SRV ? record->port : port);
         label_put(t, "__meta_dns_name", l->name);
         if (record->type == DNS_SRV) {
@@ -233,12 +246,15 @@ static bool put_targets(struct refresh *r, const struct lookup *l, const struct 
         if (record->type == DNS_NS)
             label_put(t, "__meta_dns_ns_record_target", record->name);
     }
+
     return refresh_put(r, &g, err);
 }
 
-static void take(struct refresh *r, struct memory *m, struct lookup *l)
+/* Handles one response. It completes the lookup, or moves on to TCP, the next server or the next
+ * candidate. */
+static void handle_response(struct refresh *r, struct dns_refresh *m, struct lookup *l)
 {
-    const struct answer *a = &r->answers[l->answer]->answer;
+    const struct sd_response *a = &r->completed[l->response_index]->response;
     struct err err = a->err;
     struct dns_reply reply;
     if (!a->arrived || !dns_reply_parse(r->arena, buf_view(&a->body), l->id, &reply, &err)) {
@@ -249,7 +265,7 @@ static void take(struct refresh *r, struct memory *m, struct lookup *l)
     } else if (reply.code == DNS_SUCCESS && !reply.truncated) {
         l->done = true;
         if (!put_targets(r, l, &reply, &err))
-            give_up(r, l, &err);
+            fail_lookup(r, l, &err);
     } else if (reply.code == DNS_NO_SUCH_NAME) {
         next_name(r, l);
     } else {
@@ -257,34 +273,36 @@ static void take(struct refresh *r, struct memory *m, struct lookup *l)
     }
 }
 
-/* All names at once, each with one question under way. */
+/* Resolves all names concurrently, with one query in flight for each. */
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct dns_config *c = r->config;
-    struct memory *m = r->memory;
-    size_t asked = 0;
+    struct dns_refresh *m = r->context;
+    size_t request_count = 0;
+
     if (!m) {
-        m = r->memory = ARENA_NEW(r->arena, struct memory);
+        m = r->context = ARENA_NEW(r->arena, struct dns_refresh);
         if (!read_resolver(r, &m->resolver, err))
             return REFRESH_FAILED;
         m->lookups = arena_alloc_array(r->arena, c->names.n, sizeof *m->lookups);
         for (size_t i = 0; i < c->names.n; i++) {
             m->lookups[i].name = c->names.v[i];
             list_names(r->arena, &m->resolver, &m->lookups[i]);
-            counter_add_shared(&r->m->world->stats->dns_lookups, 1);
+            counter_add_shared(&r->m->env->stats->dns_lookups, 1);
         }
     } else {
         for (size_t i = 0; i < c->names.n; i++)
             if (!m->lookups[i].done)
-                take(r, m, &m->lookups[i]);
+                handle_response(r, m, &m->lookups[i]);
     }
+
     for (size_t i = 0; i < c->names.n; i++)
-        ask(r, m, &m->lookups[i], &asked);
-    return asked ? REFRESH_ASK : REFRESH_DONE;
+        send_query(r, m, &m->lookups[i], &request_count);
+    return request_count ? REFRESH_PENDING : REFRESH_DONE;
 }
 
 const struct discovery_kind dns_kind = {
-    KIND_BIND("dns.plain", struct dns_config, fields, "dns_sd_configs", check),
+    PROVIDER_BIND("dns.plain", struct dns_config, fields, "dns_sd_configs", check),
     .name = "dns",
     .refresh = refresh,
 };

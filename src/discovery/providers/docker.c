@@ -1,4 +1,5 @@
-/* docker_sd: the containers of a Docker engine. */
+/* docker_sd discovers the containers of a Docker engine. This file also implements the API helpers
+ * in docker_api.h. */
 #include "base/json/writer.h"
 #include "base/num.h"
 #include "discovery/providers/docker_api.h"
@@ -9,27 +10,27 @@
 static const struct bind filter_fields[] = {
     BIND_STR(struct docker_filter, name, "name", "Name of the filter, as Docker's API has it.",
              .always = true),
-    BIND_STRS(struct docker_filter, values, "values", "Values, one of which is enough.",
-              .always = true),
+    BIND_STRS(struct docker_filter, values, "values",
+              "Values to match. A match with any one of them is sufficient.", .always = true),
 };
 const struct bind_type docker_filter_bind =
     BIND_TYPE("moby.Filter", struct docker_filter, filter_fields);
 
 static const struct bind fields[] = {
-    KIND_HTTP(struct docker_config),
+    PROVIDER_HTTP(struct docker_config),
     BIND_STR(struct docker_config, host, "host",
              "Address of the engine: unix:///var/run/docker.sock, http://host:2375.",
              .always = true),
-    KIND_PORT(struct docker_config, "80"),
+    PROVIDER_PORT(struct docker_config, "80"),
     BIND_LIST(struct docker_config, filters, "filters",
-              "Which containers, in Docker's own filters.", &docker_filter_bind,
+              "Docker API filters that select the containers.", &docker_filter_bind,
               .go_type = "[]moby.Filter", .always = true),
     BIND_STR(struct docker_config, host_networking_host, "host_networking_host",
              "Address of containers that use the host's network.", .fallback = "localhost",
              .always = true),
-    KIND_REFRESH(struct docker_config, "1m", .always = true),
+    PROVIDER_REFRESH(struct docker_config, "1m", .always = true),
     BIND_BOOL(struct docker_config, match_first_network, "match_first_network",
-              "Of containers with several networks only the first.", .fallback = "true",
+              "Use only the first network of a container that has several.", .fallback = "true",
               .always = true),
 };
 
@@ -38,18 +39,18 @@ bool docker_check_host(struct binding *b, const struct docker_config *c, struct 
     struct http_url u;
     if (c->host.n == 0)
         return err_set(err, ERR_INVALID, "host missing");
-    return kind_parse_url(b, c->host, &u, err);
+    return provider_parse_url(b, c->host, &u, err);
 }
 
 static bool check(struct binding *b, void *config, struct err *err)
 {
-    return docker_check_host(b, config, err) && kind_check_http(b, config, err);
+    return docker_check_host(b, config, err) && provider_check_http(b, config, err);
 }
 
 /* ---- The API ---- */
 
-#define VERSION_MINOR_MAX   51 /* 1.51: the newest that we know the answers of */
-#define VERSION_MINOR_USUAL 44 /* where the engine does not say */
+#define VERSION_MINOR_MAX     51 /* Version 1.51 is the newest whose responses are supported. */
+#define VERSION_MINOR_DEFAULT 44 /* Used if the engine reports no version. */
 
 static struct str base_url(struct refresh *r)
 {
@@ -61,28 +62,29 @@ static struct str base_url(struct refresh *r)
         tcp ? arena_printf(r->arena, "http://%.*s", STR_ARG(str_from(c->host, 6))) : c->host);
 }
 
-static void ask(struct refresh *r, struct str path)
+static void send_request(struct refresh *r, struct str path)
 {
     const struct docker_config *c = r->config;
-    struct ask *a = refresh_get(r, arena_concat(r->arena, (struct str[]){ base_url(r), path }, 2));
+    struct sd_request *a =
+        refresh_get(r, arena_concat(r->arena, (struct str[]){ base_url(r), path }, 2));
     if (str_starts(c->host, STR("unix://")))
         a->unix_socket = str_from(c->host, 7);
 }
 
-enum refresh_next docker_ask_version(struct refresh *r)
+enum refresh_next docker_request_version(struct refresh *r)
 {
-    ask(r, STR("/_ping"));
-    return REFRESH_ASK;
+    send_request(r, STR("/_ping"));
+    return REFRESH_PENDING;
 }
 
 static int64_t version(struct refresh *r)
 {
-    int64_t *minor = r->memory;
+    int64_t *minor = r->context;
     if (!minor) {
-        struct str text = answer_header(&r->answers[0]->answer, STR("Api-Version"));
-        minor = r->memory = ARENA_NEW(r->arena, int64_t);
+        struct str text = sd_response_header(&r->completed[0]->response, STR("Api-Version"));
+        minor = r->context = ARENA_NEW(r->arena, int64_t);
         if (!str_starts(text, STR("1.")) || !num_parse_i64(str_from(text, 2), 10, minor))
-            *minor = VERSION_MINOR_USUAL;
+            *minor = VERSION_MINOR_DEFAULT;
         if (*minor > VERSION_MINOR_MAX)
             *minor = VERSION_MINOR_MAX;
     }
@@ -95,7 +97,7 @@ static int by_name(const void *a, const void *b)
                    (*(const struct docker_filter *const *)b)->name);
 }
 
-/* {"label":{"x":true,"y=z":true}} */
+/* Encodes the configured filters as JSON, for example {"label":{"x":true,"y=z":true}}. */
 static struct str filters(struct refresh *r)
 {
     const struct docker_config *c = r->config;
@@ -106,6 +108,7 @@ static struct str filters(struct refresh *r)
     for (size_t i = 0; i < c->filters_count; i++)
         sorted[i] = &c->filters[i];
     qsort(sorted, c->filters_count, sizeof *sorted, by_name);
+
     json_writer_init(&w, &text);
     jw_object(&w);
     for (size_t i = 0; i < c->filters_count; i++) {
@@ -119,19 +122,21 @@ static struct str filters(struct refresh *r)
             jw_kv_bool(&w, sorted[i]->values.v[k], true);
         }
     }
+
     jw_object_end(&w);
     jw_object_end(&w);
     return arena_str_take(r->arena, &text);
 }
 
-void docker_ask(struct refresh *r, const char *path, bool filtered)
+void docker_request(struct refresh *r, const char *path, bool filtered)
 {
     const struct docker_config *c = r->config;
     struct str url = arena_printf(r->arena, "/v1.%lld%s", (long long)version(r), path);
-    ask(r, filtered && c->filters_count ? refresh_url_with(r, url, "filters", filters(r)) : url);
+    send_request(r, filtered && c->filters_count ? refresh_url_with(r, url, "filters", filters(r))
+                                                 : url);
 }
 
-void docker_put_network(struct label_draft *t, const char *prefix, const json_t *networks,
+void docker_put_network(struct target_labels *t, const char *prefix, const json_t *networks,
                         struct str id)
 {
     static const struct label_path members[] = { { "id", "Id" },
@@ -143,6 +148,7 @@ void docker_put_network(struct label_draft *t, const char *prefix, const json_t 
     const json_t *network = js_find(networks, "Id", id);
     if (!network)
         return;
+
     for (size_t i = 0; i < ARRAY_LEN(members); i++)
         label_put(t, arena_printf(a, "%snetwork_%s", prefix, members[i].label).p,
                   js_scalar(a, json_object_get(network, members[i].path)));
@@ -152,7 +158,8 @@ void docker_put_network(struct label_draft *t, const char *prefix, const json_t 
 
 /* ---- Containers ---- */
 
-/* The networks that a container is in: its own, or those of the container whose it shares. */
+/* Returns a container's networks. If it shares another container's network stack, returns those of
+ * that container. */
 static const json_t *networks_of(const json_t *all, const json_t *container)
 {
     const json_t *networks = js_at(container, "NetworkSettings.Networks");
@@ -168,7 +175,7 @@ static const json_t *networks_of(const json_t *all, const json_t *container)
     return networks;
 }
 
-static void put_container(struct label_draft *t, const json_t *container)
+static void put_container(struct target_labels *t, const json_t *container)
 {
     label_put(t, "__meta_docker_container_id", js_str(container, "Id"));
     label_put(t, "__meta_docker_container_name",
@@ -189,13 +196,16 @@ static void put_endpoint(struct refresh *r, const json_t *container, const json_
     bool any = false;
     if (ip.n == 0)
         ip = js_str(endpoint, "GlobalIPv6Address");
+
     for (size_t i = 0; i <= json_array_size(ports); i++) {
-        const json_t *port = json_array_get(
-            ports, i); /* NULL after the last: where there is none, the configured one */
+        /* The extra last iteration has no port. It adds a target with the configured port if no TCP
+         * port was found. */
+        const json_t *port = json_array_get(ports, i);
         if (port ? !str_eq(js_str(port, "Type"), STR("tcp")) : any)
             continue;
         any = true;
-        struct label_draft *t = refresh_target(r);
+
+        struct target_labels *t = refresh_target(r);
         put_container(t, container);
         docker_put_network(t, "__meta_docker_", networks, js_str(endpoint, "NetworkID"));
         label_put(t, "__meta_docker_network_ip", ip);
@@ -230,16 +240,19 @@ static void put_endpoints(struct refresh *r, const json_t *container, const json
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     if (r->round == 0)
-        return docker_ask_version(r);
+        return docker_request_version(r);
+
     if (r->round == 1) {
-        docker_ask(r, "/containers/json", true);
-        docker_ask(r, "/networks", false);
-        return REFRESH_ASK;
+        docker_request(r, "/containers/json", true);
+        docker_request(r, "/networks", false);
+        return REFRESH_PENDING;
     }
+
     const json_t *containers = refresh_array(r, 0, err);
     const json_t *networks = containers ? refresh_array(r, 1, err) : NULL;
     if (!networks)
         return REFRESH_FAILED;
+
     r->targets.source = STR("Docker");
     for (size_t i = 0; i < json_array_size(containers); i++) {
         const json_t *container = json_array_get(containers, i);
@@ -250,7 +263,7 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 }
 
 const struct discovery_kind docker_kind = {
-    KIND_BIND("moby.plain", struct docker_config, fields, "docker_sd_configs", check),
+    PROVIDER_BIND("moby.plain", struct docker_config, fields, "docker_sd_configs", check),
     .name = "docker",
     .refresh = refresh,
 };

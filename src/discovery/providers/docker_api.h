@@ -1,31 +1,37 @@
-/* What docker_sd and dockerswarm_sd share: configuration, how the engine is asked, labels of networks. */
+/* Code shared by docker_sd and dockerswarm_sd: configuration, Docker API requests and network
+ * labels. */
 #ifndef TOCSIN_DISCOVERY_PROVIDERS_DOCKER_API_H
 #define TOCSIN_DISCOVERY_PROVIDERS_DOCKER_API_H
 
 #include "discovery/refresh.h"
 
-struct docker_filter { /* of Docker's API: {"name": ["value", ...]} */
+struct docker_filter { /* A Docker API filter, sent as {"name": {"value": true, ...}}. */
     struct str name;
     struct str_list values;
 };
 struct docker_config {
-    struct kind_config common;
-    struct str host, role; /* role: of a swarm only */
+    struct provider_config common;
+    struct str host, role; /* Only dockerswarm_sd uses role. */
     struct docker_filter *filters;
     size_t filters_count;
     struct str host_networking_host;
     bool match_first_network;
 };
 extern const struct bind_type docker_filter_bind;
+
+/* Checks that the host is set and is a valid URL. */
 MUST_CHECK bool docker_check_host(struct binding *b, const struct docker_config *c,
                                   struct err *err);
 
-/* The first round of a look: which version of the API is spoken. */
-enum refresh_next docker_ask_version(struct refresh *r);
-/* GET of "/containers/json" and the like in any later round, with the configured filters or without. */
-void docker_ask(struct refresh *r, const char *path, bool filtered);
-/* Labels "__meta_docker_network_id" and so on of a network; `prefix` is "__meta_docker_". */
-void docker_put_network(struct label_draft *t, const char *prefix, const json_t *networks,
+/* Queues the request that determines the API version. This must be the first round of a refresh. */
+enum refresh_next docker_request_version(struct refresh *r);
+
+/* Queues a GET of a path such as "/containers/json" in a later round. If `filtered` is true, the
+ * configured filters are sent. */
+void docker_request(struct refresh *r, const char *path, bool filtered);
+
+/* Adds the labels <prefix>network_* for the network with the given id, if it is in `networks`. */
+void docker_put_network(struct target_labels *t, const char *prefix, const json_t *networks,
                         struct str id);
 
 #endif

@@ -1,18 +1,18 @@
-/* dockerswarm_sd: services, tasks and nodes of a swarm. */
+/* dockerswarm_sd discovers the services, tasks or nodes of a Docker swarm. */
 #include "discovery/providers/docker_api.h"
 #include "discovery/providers/registry.h"
 
 static const struct bind fields[] = {
-    KIND_HTTP(struct docker_config),
+    PROVIDER_HTTP(struct docker_config),
     BIND_STR(struct docker_config, host, "host",
              "Address of a manager: unix:///var/run/docker.sock, http://host:2375.",
              .always = true),
     BIND_STR(struct docker_config, role, "role", "services, tasks or nodes.", .always = true),
-    KIND_PORT(struct docker_config, "80"),
+    PROVIDER_PORT(struct docker_config, "80"),
     BIND_LIST(struct docker_config, filters, "filters",
-              "Which services, tasks or nodes, in Docker's own filters.", &docker_filter_bind,
+              "Docker API filters that select the services, tasks or nodes.", &docker_filter_bind,
               .go_type = "[]moby.Filter", .always = true),
-    KIND_REFRESH(struct docker_config, "1m", .always = true),
+    PROVIDER_REFRESH(struct docker_config, "1m", .always = true),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -26,14 +26,14 @@ static bool check(struct binding *b, void *config, struct err *err)
         !str_eq(c->role, STR("tasks")))
         return err_set(err, ERR_INVALID, "invalid role %.*s, expected tasks, services, or nodes",
                        STR_ARG(c->role));
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
 #define SWARM "__meta_dockerswarm_"
 
 /* ---- Labels of services and nodes ---- */
 
-static void put_service(struct label_draft *t, const json_t *service)
+static void put_service(struct target_labels *t, const json_t *service)
 {
     const json_t *mode = js_at(service, "Spec.Mode");
     bool global = json_is_object(json_object_get(mode, "Global")),
@@ -47,7 +47,7 @@ static void put_service(struct label_draft *t, const json_t *service)
     label_put_object(t, SWARM "service_label_", js_at(service, "Spec.Labels"));
 }
 
-static void put_node(struct label_draft *t, const json_t *node)
+static void put_node(struct target_labels *t, const json_t *node)
 {
     static const struct label_path paths[] = {
         { SWARM "node_id", "ID" },
@@ -63,7 +63,7 @@ static void put_node(struct label_draft *t, const json_t *node)
     label_put_object(t, SWARM "node_label_", js_at(node, "Spec.Labels"));
 }
 
-/* "10.0.0.1/24" */
+/* Removes the prefix length from an address such as "10.0.0.1/24". */
 static struct str without_prefix(struct str cidr)
 {
     size_t slash = str_find_byte(cidr, '/');
@@ -83,11 +83,12 @@ static void put_nodes(struct refresh *r, const json_t *nodes)
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *node = json_array_get(nodes, i),
                      *manager = json_object_get(node, "ManagerStatus");
-        struct label_draft *t = refresh_target(r);
+        struct target_labels *t = refresh_target(r);
         put_node(t, node);
         label_put_address(t, js_text(js_at(node, "Status.Addr")), c->common.port);
         label_put(t, SWARM "node_engine_version",
                   js_text(js_at(node, "Description.Engine.EngineVersion")));
+
         if (!json_is_object(manager))
             continue;
         label_put_bool(t, SWARM "node_manager_leader", js_bool(manager, "Leader"));
@@ -101,7 +102,7 @@ static void put_service_target(struct refresh *r, const json_t *service, const j
 {
     const struct docker_config *c = r->config;
     const json_t *container = js_at(service, "Spec.TaskTemplate.ContainerSpec");
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
     put_service(t, service);
     label_put(t, SWARM "service_task_container_hostname", js_str(container, "Hostname"));
     label_put(t, SWARM "service_task_container_image", js_str(container, "Image"));
@@ -113,7 +114,8 @@ static void put_service_target(struct refresh *r, const json_t *service, const j
                       port ? js_i64(port, "PublishedPort") : c->common.port);
 }
 
-/* Each address with each TCP port, or with the configured one. */
+/* Adds a target for each virtual IP and TCP port. A service without TCP ports uses the configured
+ * port. */
 static void put_services(struct refresh *r, const json_t *services, const json_t *networks)
 {
     for (size_t i = 0; i < json_array_size(services); i++) {
@@ -134,16 +136,16 @@ static void put_services(struct refresh *r, const json_t *services, const json_t
     }
 }
 
-struct swarm { /* what tasks are joined with */
+struct swarm { /* The objects that tasks refer to. */
     const json_t *services, *nodes, *networks;
 };
 
-static struct label_draft *put_task(struct refresh *r, const json_t *task, const struct swarm *s,
-                                    const json_t *port)
+static struct target_labels *put_task(struct refresh *r, const json_t *task, const struct swarm *s,
+                                      const json_t *port)
 {
     const json_t *service = js_find(s->services, "ID", js_str(task, "ServiceID"));
     const json_t *node = js_find(s->nodes, "ID", js_str(task, "NodeID"));
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
     label_put(t, SWARM "task_id", js_str(task, "ID"));
     label_put(t, SWARM "task_desired_state", js_str(task, "DesiredState"));
     label_put(t, SWARM "task_state", js_text(js_at(task, "Status.State")));
@@ -151,6 +153,7 @@ static struct label_draft *put_task(struct refresh *r, const json_t *task, const
     label_put(t, SWARM "task_container_id",
               js_text(js_at(task, "Status.ContainerStatus.ContainerID")));
     label_put_object(t, SWARM "container_label_", js_at(task, "Spec.ContainerSpec.Labels"));
+
     if (service)
         put_service(t, service);
     if (node)
@@ -159,7 +162,8 @@ static struct label_draft *put_task(struct refresh *r, const json_t *task, const
     return t;
 }
 
-/* An address in a network, with each TCP port of the service, or with the configured one. */
+/* Adds a target at ip for each TCP port of the task's service, or for the configured port if there
+ * is none. */
 static void put_attachment(struct refresh *r, const json_t *task, const struct swarm *s,
                            struct str network, struct str ip)
 {
@@ -172,7 +176,7 @@ static void put_attachment(struct refresh *r, const json_t *task, const struct s
         if (port ? !is_tcp(port) : any)
             continue;
         any = true;
-        struct label_draft *t = put_task(r, task, s, port);
+        struct target_labels *t = put_task(r, task, s, port);
         docker_put_network(t, SWARM, s->networks, network);
         label_put_address(t, ip, port ? js_i64(port, "PublishedPort") : c->common.port);
     }
@@ -186,11 +190,13 @@ static void put_tasks(struct refresh *r, const json_t *tasks, const struct swarm
         const json_t *attachments = json_object_get(task, "NetworksAttachments");
         struct str node =
             js_text(js_at(js_find(s->nodes, "ID", js_str(task, "NodeID")), "Status.Addr"));
+
         for (size_t k = 0; k < json_array_size(own); k++) {
             const json_t *port = json_array_get(own, k);
             if (is_tcp(port))
                 label_put_address(put_task(r, task, s, port), node, js_i64(port, "PublishedPort"));
         }
+
         for (size_t k = 0; k < json_array_size(attachments); k++) {
             const json_t *attachment = json_array_get(attachments, k),
                          *addresses = json_object_get(attachment, "Addresses");
@@ -206,36 +212,39 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct docker_config *c = r->config;
     bool tasks = str_eq(c->role, STR("tasks")), nodes = str_eq(c->role, STR("nodes"));
-    const json_t *answers[4] = { 0 };
+    const json_t *documents[4] = { 0 };
+
     if (r->round == 0)
-        return docker_ask_version(r);
+        return docker_request_version(r);
     if (r->round == 1) {
-        docker_ask(r, nodes ? "/nodes" : tasks ? "/tasks" : "/services", true);
+        docker_request(r, nodes ? "/nodes" : tasks ? "/tasks" : "/services", true);
         if (!nodes)
-            docker_ask(r, "/networks", false);
+            docker_request(r, "/networks", false);
         if (tasks) {
-            docker_ask(r, "/services", false);
-            docker_ask(r, "/nodes", false);
+            docker_request(r, "/services", false);
+            docker_request(r, "/nodes", false);
         }
-        return REFRESH_ASK;
+        return REFRESH_PENDING;
     }
-    for (size_t i = 0; i < r->answers_count; i++)
-        if (!(answers[i] = refresh_array(r, i, err)))
+
+    for (size_t i = 0; i < r->completed_count; i++)
+        if (!(documents[i] = refresh_array(r, i, err)))
             return REFRESH_FAILED;
+
     r->targets.source = STR("DockerSwarm");
     if (nodes)
-        put_nodes(r, answers[0]);
+        put_nodes(r, documents[0]);
     else if (tasks)
-        put_tasks(
-            r, answers[0],
-            &(struct swarm){ .networks = answers[1], .services = answers[2], .nodes = answers[3] });
+        put_tasks(r, documents[0],
+                  &(struct swarm){
+                      .networks = documents[1], .services = documents[2], .nodes = documents[3] });
     else
-        put_services(r, answers[0], answers[1]);
+        put_services(r, documents[0], documents[1]);
     return REFRESH_DONE;
 }
 
 const struct discovery_kind dockerswarm_kind = {
-    KIND_BIND("moby.plain", struct docker_config, fields, "dockerswarm_sd_configs", check),
+    PROVIDER_BIND("moby.plain", struct docker_config, fields, "dockerswarm_sd_configs", check),
     .name = "dockerswarm",
     .refresh = refresh,
 };

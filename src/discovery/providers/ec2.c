@@ -1,4 +1,4 @@
-/* ec2_sd: virtual machines of AWS EC2. */
+/* ec2_sd discovers AWS EC2 instances. */
 #include "base/json/xml.h"
 #include "base/num.h"
 #include "discovery/providers/aws_api.h"
@@ -6,10 +6,10 @@
 
 #include <stdio.h>
 
-#define DEVICES_MAX 64 /* network interfaces of an instance */
+#define DEVICES_MAX 64 /* Limit on the network interfaces of one instance. */
 
 static const struct bind fields[] = { AWS_OF_MACHINES, AWS_FILTERS(.always = true),
-                                      KIND_HTTP(struct aws_config) };
+                                      PROVIDER_HTTP(struct aws_config) };
 
 static bool check(struct binding *b, void *config, struct err *err)
 {
@@ -17,16 +17,15 @@ static bool check(struct binding *b, void *config, struct err *err)
     for (size_t i = 0; i < c->filters_count; i++)
         if (c->filters[i].values.n == 0)
             return err_set(err, ERR_INVALID, "EC2 SD configuration filter values cannot be empty");
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
-/* ---- Asking ---- */
-
+/* ---- Requests ---- */
 enum { STATE_START, STATE_ZONES, STATE_INSTANCES };
 
 #define EC2 "__meta_ec2_"
 
-static bool ask_instances(struct refresh *r, struct str token, struct err *err)
+static bool request_instances(struct refresh *r, struct str token, struct err *err)
 {
     struct buf form = { 0 };
     http_form_add(&form, "Action", STR("DescribeInstances"));
@@ -35,26 +34,27 @@ static bool ask_instances(struct refresh *r, struct str token, struct err *err)
         http_form_add(&form, "NextToken", token);
     http_form_add(&form, "Version", STR("2016-11-15"));
     r->state = STATE_INSTANCES;
-    return aws_ask(r, "ec2", arena_str_take(r->arena, &form), err);
+    return aws_post_form(r, "ec2", arena_str_take(r->arena, &form), err);
 }
 
-/* The first item of a list. */
+/* Returns the first item of the named list, or NULL. */
 static const struct xml_node *first_of(const struct xml_node *n, const char *list)
 {
     n = xml_child(n, list);
     return n ? n->first : NULL;
 }
 
-/* Names of zones differ from account to account, their identifiers do not: asked once, and not knowing them is no failure. */
+/* Caches the availability zone IDs. Zone names differ between accounts, but IDs do not. They are
+ * fetched once, and a failure does not fail the refresh. */
 static void keep_zones(struct refresh *r)
 {
     const struct xml_node *top = refresh_xml(r, 0, &(struct err){ 0 });
     if (!top)
         return;
-    refresh_keep(r, STR("zones"), STR("known"));
+    refresh_cache_set(r, STR("zones"), STR("known"));
     for (const struct xml_node *z = first_of(top, "availabilityZoneInfo"); z; z = z->next)
-        refresh_keep(r, arena_printf(r->arena, "zone %.*s", STR_ARG(xml_text(z, "zoneName"))),
-                     xml_text(z, "zoneId"));
+        refresh_cache_set(r, arena_printf(r->arena, "zone %.*s", STR_ARG(xml_text(z, "zoneName"))),
+                          xml_text(z, "zoneId"));
 }
 
 /* ---- Labels ---- */
@@ -64,10 +64,10 @@ static struct str zone_of(const struct xml_node *instance)
     return xml_text(xml_child(instance, "placement"), "availabilityZone");
 }
 
-struct addresses {                   /* IPv6, of all interfaces */
-    struct str any;                  /* the first */
-    struct buf all;                  /* ",a,b," */
-    struct str primary[DEVICES_MAX]; /* by number of the device */
+struct addresses {                   /* The IPv6 addresses of all interfaces. */
+    struct str any;                  /* The first address. */
+    struct buf all;                  /* All addresses, in the form ",a,b,". */
+    struct str primary[DEVICES_MAX]; /* Indexed by device number. */
     size_t primary_count;
 };
 
@@ -93,19 +93,21 @@ static void find_addresses(const struct xml_node *instance, struct addresses *ou
     }
 }
 
-static void put_addresses(struct label_draft *t, const struct addresses *a, struct str usual)
+static void put_addresses(struct target_labels *t, const struct addresses *a,
+                          struct str default_ipv6)
 {
     struct buf primary = { 0 };
+
+    /* Empty entries are kept, so that a position identifies its device. */
     for (size_t i = 0; i < a->primary_count; i++)
-        buf_printf(&primary, "%s%.*s,", i ? "" : ",",
-                   STR_ARG(a->primary[i])); /* gaps tell the devices apart */
-    label_put(t, EC2 "default_ipv6_address", usual);
+        buf_printf(&primary, "%s%.*s,", i ? "" : ",", STR_ARG(a->primary[i]));
+    label_put(t, EC2 "default_ipv6_address", default_ipv6);
     label_put(t, EC2 "primary_ipv6_addresses", arena_str_take(t->group->arena, &primary));
     label_putf(t, EC2 "ipv6_addresses", "%.*s", STR_ARG(buf_view(&a->all)));
 }
 
-/* ",subnet-1,subnet-2,": each once. */
-static void put_subnets(struct label_draft *t, const struct xml_node *instance)
+/* Adds the distinct subnets in the form ",subnet-1,subnet-2,". */
+static void put_subnets(struct target_labels *t, const struct xml_node *instance)
 {
     struct buf b = { 0 };
     buf_byte(&b, ',');
@@ -135,17 +137,20 @@ static void put_instance(struct refresh *r, struct str owner, const struct xml_n
         { EC2 "architecture", "architecture" },
         { EC2 "vpc_id", "vpcId" },
     };
+
     const struct aws_config *c = r->config;
     struct addresses a = { 0 };
-    struct str ip = xml_text(i, "privateIpAddress"), usual = STR_EMPTY, vpc = xml_text(i, "vpcId");
+    struct str ip = xml_text(i, "privateIpAddress"), default_ipv6 = STR_EMPTY,
+               vpc = xml_text(i, "vpcId");
     if (vpc.n)
         find_addresses(i, &a);
-    for (size_t k = 0; usual.n == 0 && k < a.primary_count; k++)
-        usual = a.primary[k];
-    usual = usual.n ? usual : a.any;
-    if (ip.n || usual.n) {
-        struct label_draft *t = refresh_target(r);
-        label_put_address(t, ip.n ? ip : usual, c->common.port);
+    for (size_t k = 0; default_ipv6.n == 0 && k < a.primary_count; k++)
+        default_ipv6 = a.primary[k];
+    default_ipv6 = default_ipv6.n ? default_ipv6 : a.any;
+
+    if (ip.n || default_ipv6.n) {
+        struct target_labels *t = refresh_target(r);
+        label_put_address(t, ip.n ? ip : default_ipv6, c->common.port);
         for (size_t k = 0; k < ARRAY_LEN(texts); k++)
             label_put(t, texts[k].label, xml_text(i, texts[k].element));
         label_put(t, EC2 "region", r->targets.source);
@@ -154,12 +159,14 @@ static void put_instance(struct refresh *r, struct str owner, const struct xml_n
             label_put(t, EC2 "public_ip", xml_text(i, "ipAddress"));
             label_put(t, EC2 "public_dns_name", xml_text(i, "dnsName"));
         }
+
         label_put(t, EC2 "availability_zone", zone_of(i));
-        label_putf(
-            t, EC2 "availability_zone_id", "%.*s",
-            STR_ARG(refresh_kept(r, arena_printf(r->arena, "zone %.*s", STR_ARG(zone_of(i))))));
+        label_putf(t, EC2 "availability_zone_id", "%.*s",
+                   STR_ARG(refresh_cache_get(
+                       r, arena_printf(r->arena, "zone %.*s", STR_ARG(zone_of(i))))));
         label_put(t, EC2 "instance_state", xml_text(xml_child(i, "instanceState"), "name"));
-        put_addresses(t, &a, usual);
+        put_addresses(t, &a, default_ipv6);
+
         if (vpc.n) {
             label_put(t, EC2 "primary_subnet_id", xml_text(i, "subnetId"));
             put_subnets(t, i);
@@ -167,16 +174,19 @@ static void put_instance(struct refresh *r, struct str owner, const struct xml_n
         for (const struct xml_node *tag = first_of(i, "tagSet"); tag; tag = tag->next)
             label_put_key(t, EC2 "tag_", xml_text(tag, "key"), xml_text(tag, "value"));
     }
+
     buf_deinit(&a.all);
 }
 
-/* One page; *token is that of the next. */
-static bool take_instances(struct refresh *r, struct str *token, struct err *err)
+/* Adds the instances of one page and sets *token to the token of the next page. */
+static bool handle_instances(struct refresh *r, struct str *token, struct err *err)
 {
-    const struct answer *answer = &r->answers[0]->answer;
-    if (answer->arrived && answer->status != 200)
+    const struct sd_response *response = &r->completed[0]->response;
+    if (response->arrived && response->status != 200)
         return err_set(err, ERR_UNAVAILABLE, "could not describe instances: status %d: %.*s",
-                       answer->status, STR_ARG(aws_element(buf_view(&answer->body), "Message")));
+                       response->status,
+                       STR_ARG(aws_element(buf_view(&response->body), "Message")));
+
     const struct xml_node *top = refresh_xml(r, 0, err);
     if (!top)
         return false;
@@ -190,27 +200,30 @@ static bool take_instances(struct refresh *r, struct str *token, struct err *err
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     struct str token = STR_EMPTY;
-    enum refresh_next next = aws_sign_in(r, "ec2", err);
+    enum refresh_next next = aws_authenticate(r, "ec2", err);
     if (next != REFRESH_DONE)
         return next;
-    if (r->state == STATE_START && refresh_kept(r, STR("zones")).n == 0) {
+
+    if (r->state == STATE_START && refresh_cache_get(r, STR("zones")).n == 0) {
         struct str form = STR("Action=DescribeAvailabilityZones&Version=2016-11-15");
         r->state = STATE_ZONES;
-        return aws_ask(r, "ec2", form, err) ? REFRESH_ASK : REFRESH_FAILED;
+        return aws_post_form(r, "ec2", form, err) ? REFRESH_PENDING : REFRESH_FAILED;
     }
+
     if (r->state == STATE_ZONES)
         keep_zones(r);
     if (r->state == STATE_INSTANCES) {
-        if (!take_instances(r, &token, err))
+        if (!handle_instances(r, &token, err))
             return REFRESH_FAILED;
         if (token.n == 0)
             return REFRESH_DONE;
     }
-    return ask_instances(r, token, err) ? REFRESH_ASK : REFRESH_FAILED;
+
+    return request_instances(r, token, err) ? REFRESH_PENDING : REFRESH_FAILED;
 }
 
 const struct discovery_kind ec2_kind = {
-    KIND_BIND("aws.plain", struct aws_config, fields, "ec2_sd_configs", check),
+    PROVIDER_BIND("aws.plain", struct aws_config, fields, "ec2_sd_configs", check),
     .name = "ec2",
     .refresh = refresh,
 };

@@ -1,16 +1,16 @@
-/* elasticache_sd: nodes of AWS's cache clusters, and its serverless caches. */
+/* elasticache_sd discovers the nodes of AWS ElastiCache clusters, and serverless caches. */
 #include "base/mem.h"
 #include "discovery/providers/aws_api.h"
 #include "discovery/providers/registry.h"
 
 static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_CONCURRENCY("10"),
-                                      KIND_HTTP(struct aws_config) };
+                                      PROVIDER_HTTP(struct aws_config) };
 
 #define META       "__meta_elasticache_"
 #define CLUSTER    META "cache_cluster_"
 #define SERVERLESS META "serverless_cache_"
 
-/* Upstream's names are followed where they lack an underscore. */
+/* Some label names lack an underscore, to match Prometheus. */
 static const char of_serverless[] =
     "ARN ServerlessCacheName=name Status Engine FullEngineVersion MajorEngineVersion Description "
     "CreateTime KmsKeyId "
@@ -48,25 +48,26 @@ static const struct aws_api api = { "elasticache", "2015-02-02" };
 
 /* ---- Lists ---- */
 
-static const struct list_form serverless_form = {
+static const struct list_format serverless_form = {
     .items = "DescribeServerlessCachesResult.ServerlessCaches.member",
     .next = "DescribeServerlessCachesResult.NextToken",
     .parameter = "NextToken",
     .xml = true,
-    .ask = aws_ask_form,
+    .send_request = aws_list_form,
     .api = &api,
 };
-static const struct list_form clusters_form = {
+static const struct list_format clusters_form = {
     .items = "DescribeCacheClustersResult.CacheClusters.CacheCluster",
     .next = "DescribeCacheClustersResult.Marker",
     .parameter = "Marker",
     .xml = true,
-    .ask = aws_ask_form,
+    .send_request = aws_list_form,
     .api = &api,
 };
-static const struct list_form tags_form = {
-    .items = "ListTagsForResourceResult.TagList.Tag", .xml = true, .ask = aws_ask_form, .api = &api
-};
+static const struct list_format tags_form = { .items = "ListTagsForResourceResult.TagList.Tag",
+                                              .xml = true,
+                                              .send_request = aws_list_form,
+                                              .api = &api };
 
 static void add_caches(struct refresh *r, bool serverless, struct str name)
 {
@@ -77,14 +78,17 @@ static void add_caches(struct refresh *r, bool serverless, struct str name)
         http_form_add(&body, "ShowCacheNodeInfo", STR("true"));
     if (name.n)
         http_form_add(&body, serverless ? "ServerlessCacheName" : "CacheClusterId", name);
-    lists_add(r, (struct list_query){ .url = serverless ? STR("DescribeServerlessCaches")
-                                                        : STR("DescribeCacheClusters"),
-                                      .form = serverless ? &serverless_form : &clusters_form,
-                                      .body = arena_str_take(r->arena, &body) });
+
+    pagination_add_query(
+        r, (struct list_query){ .url = serverless ? STR("DescribeServerlessCaches")
+                                                  : STR("DescribeCacheClusters"),
+                                .form = serverless ? &serverless_form : &clusters_form,
+                                .body = arena_str_take(r->arena, &body) });
 }
 
-/* "arn:aws:elasticache:<region>:<account>:serverlesscache:<name>", or :replicationgroup:. Others are ignored. */
-static bool take_apart(struct str arn, bool *serverless, struct str *name)
+/* Parses "arn:aws:elasticache:<region>:<account>:<type>:<name>". Returns false unless the type is
+ * serverlesscache or replicationgroup. */
+static bool parse_arn(struct str arn, bool *serverless, struct str *name)
 {
     struct str part, type = STR_EMPTY;
     for (size_t i = 0; i < 6; i++)
@@ -95,48 +99,53 @@ static bool take_apart(struct str arn, bool *serverless, struct str *name)
            name->n;
 }
 
-/* The configured ones; all of a sort of which none is configured. */
+/* Requests the configured caches. If none of a type is configured, requests all caches of that
+ * type. */
 static void plan_caches(struct refresh *r)
 {
     const struct aws_config *c = r->config;
-    size_t of_sort[2] = { 0 };
+    size_t count_by_type[2] = { 0 };
     for (size_t i = 0; i < c->clusters.n; i++) {
         bool serverless;
         struct str name;
-        if (!take_apart(c->clusters.v[i], &serverless, &name))
+        if (!parse_arn(c->clusters.v[i], &serverless, &name))
             continue;
         add_caches(r, serverless, name);
-        of_sort[serverless]++;
+        count_by_type[serverless]++;
     }
+
     for (size_t i = 0; i < 2; i++)
-        if (of_sort[i] == 0)
+        if (count_by_type[i] == 0)
             add_caches(r, i == 1, STR_EMPTY);
 }
 
-/* The look keeps all caches in one array; the first r->state of them are serverless. */
+/* Requests the tags of each cache. All caches are kept in one array, whose first r->state elements
+ * are serverless. */
 static void plan_tags(struct refresh *r)
 {
-    struct aws_look *look = r->memory;
-    json_t *caches = look->own = lists_all(r, &serverless_form);
+    struct aws_refresh *aws = r->context;
+    json_t *caches = aws->provider_state = pagination_all_items(r, &serverless_form);
     r->state = int_from_size(json_array_size(caches));
-    json_array_extend(caches, lists_all(r, &clusters_form));
+    json_array_extend(caches, pagination_all_items(r, &clusters_form));
     for (size_t i = 0; i < json_array_size(caches); i++) {
         struct buf body = { 0 };
         http_form_add(&body, "ResourceName", js_str(json_array_get(caches, i), "ARN"));
         struct str form = arena_str_take(r->arena, &body);
-        lists_add(r, (struct list_query){ STR("ListTagsForResource"), &tags_form, .body = form });
+        pagination_add_query(
+            r, (struct list_query){ STR("ListTagsForResource"), &tags_form, .body = form });
     }
 }
 
 /* ---- Labels ---- */
 
-static void put_numbered(struct label_draft *t, const char *prefix, size_t number, struct str value)
+static void put_numbered(struct target_labels *t, const char *prefix, size_t number,
+                         struct str value)
 {
     if (value.n)
         label_put_key(t, prefix, arena_printf(t->group->arena, "%zu", number), value);
 }
 
-static void put_endpoint(struct label_draft *t, const json_t *endpoint)
+static void put_endpoint(struct target_labels *t, const json_t *endpoint)
 {
     struct str port = js_str(endpoint, "Port");
     if (js_str(endpoint, "Address").n && port.n)
@@ -148,7 +157,7 @@ static void put_serverless(struct refresh *r, const json_t *cache, const json_t 
 {
     const json_t *security = js_at(cache, "SecurityGroupIds.SecurityGroupId"),
                  *subnets = js_at(cache, "SubnetIds.SubnetId");
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
     label_put(t, META "deployment_option", STR("serverless"));
     aws_put_members(t, SERVERLESS, of_serverless, cache);
     for (size_t i = 0; i < js_count(security); i++)
@@ -159,7 +168,7 @@ static void put_serverless(struct refresh *r, const json_t *cache, const json_t 
     put_endpoint(t, json_object_get(cache, "Endpoint"));
 }
 
-static void put_log_deliveries(struct label_draft *t, const json_t *all)
+static void put_log_deliveries(struct target_labels *t, const json_t *all)
 {
     static const struct {
         const char *prefix, *path;
@@ -174,6 +183,7 @@ static void put_log_deliveries(struct label_draft *t, const json_t *all)
         { CLUSTER "log_delivery_configuration_delivery_stream_",
           "DestinationDetails.KinesisFirehoseDetails.DeliveryStream" },
     };
+
     for (size_t i = 0; i < js_count(all); i++)
         for (size_t k = 0; k < ARRAY_LEN(rows); k++)
             put_numbered(t, rows[k].prefix, i, js_text(js_at(js_item(all, i), rows[k].path)));
@@ -185,7 +195,8 @@ static void put_node(struct refresh *r, const json_t *cluster, const json_t *tag
     const json_t *security = js_at(cluster, "SecurityGroups.member"),
                  *gone = js_at(cluster, "PendingModifiedValues.CacheNodeIdsToRemove.CacheNodeId");
     struct str removed = js_text(gone), list = js_tags(r->arena, gone, STR(","));
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
+
     label_put(t, META "deployment_option", STR("node"));
     aws_put_members(t, CLUSTER, of_cluster, cluster);
     label_put(t, CLUSTER "pending_modified_values_cache_node_ids_to_remove",
@@ -197,6 +208,7 @@ static void put_node(struct refresh *r, const json_t *cluster, const json_t *tag
         put_numbered(t, CLUSTER "security_group_membership_status_", i,
                      js_str(js_item(security, i), "Status"));
     }
+
     aws_put_tags(t, CLUSTER "tag_", tags);
     aws_put_members(t, CLUSTER "node_", of_node, node);
     put_endpoint(t, json_object_get(node, "Endpoint"));
@@ -204,25 +216,26 @@ static void put_node(struct refresh *r, const json_t *cluster, const json_t *tag
 
 static void put_caches(struct refresh *r)
 {
-    const struct aws_look *look = r->memory;
+    const struct aws_refresh *aws = r->context;
     for (size_t i = 0; i < (size_t)r->state; i++)
-        put_serverless(r, json_array_get(look->own, i), lists_items(r, i));
-    for (size_t i = (size_t)r->state; i < json_array_size(look->own); i++) {
-        const json_t *cluster = json_array_get(look->own, i),
+        put_serverless(r, json_array_get(aws->provider_state, i), pagination_items(r, i));
+    for (size_t i = (size_t)r->state; i < json_array_size(aws->provider_state); i++) {
+        const json_t *cluster = json_array_get(aws->provider_state, i),
                      *nodes = js_at(cluster, "CacheNodes.CacheNode");
         for (size_t k = 0; k < js_count(nodes); k++)
-            put_node(r, cluster, lists_items(r, i), js_item(nodes, k));
+            put_node(r, cluster, pagination_items(r, i), js_item(nodes, k));
     }
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static lists_step *const steps[] = { plan_caches, plan_tags, put_caches, NULL };
-    return aws_walk(r, "elasticache", steps, err);
+    static pagination_step *const steps[] = { plan_caches, plan_tags, put_caches, NULL };
+    return aws_run_steps(r, "elasticache", steps, err);
 }
 
 const struct discovery_kind elasticache_kind = {
-    KIND_BIND("aws.plain", struct aws_config, fields, "elasticache_sd_configs", kind_check_http),
+    PROVIDER_BIND("aws.plain", struct aws_config, fields, "elasticache_sd_configs",
+                  provider_check_http),
     .name = "elasticache",
     .refresh = refresh,
 };

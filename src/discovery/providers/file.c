@@ -1,5 +1,6 @@
-/* file_sd: lists of targets in files, JSON or YAML. All files are read again when anything changes in their folders, and at
- * every refresh. A file that cannot be read keeps what it said last. */
+/* file_sd reads target lists from JSON or YAML files. It rereads all files when anything in their
+ * directories changes, and at every refresh interval. If a file cannot be read, its previous
+ * targets are kept. */
 #include "base/glob.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -8,24 +9,28 @@
 #include "discovery/providers/registry.h"
 #include "discovery/target_list.h"
 
-#define FILE_BYTES_MAX   ((size_t)64 << 20)
-#define FILES_MAX        10000
-#define SETTLE_MS        50 /* writers that do not rename make several events */
-#define REFRESH_MS_USUAL 300000
+#define FILE_BYTES_MAX ((size_t)64 << 20)
+#define FILES_MAX      10000
+
+/* Delay before a reread, because writing a file in place causes several events. */
+#define SETTLE_MS          50
+#define REFRESH_MS_DEFAULT 300000
 
 struct file_config {
-    struct kind_config common;
-    struct str_list files; /* absolute once resolved; the last element may hold patterns */
+    struct provider_config common;
+
+    /* Absolute after resolution. The last path element may contain a pattern. */
+    struct str_list files;
 };
 
 static const struct bind fields[] = {
     BIND_STRS(struct file_config, files, "files",
               "Files of targets (.json, .yml, .yaml); the last element may hold one *.",
               .always = true),
-    KIND_REFRESH(struct file_config, "5m"),
+    PROVIDER_REFRESH(struct file_config, "5m"),
 };
 
-/* ^[^*]*(\*[^/]*)?\.(json|yml|yaml|JSON|YML|YAML)$ */
+/* Returns true if name matches ^[^*]*(\*[^/]*)?\.(json|yml|yaml|JSON|YML|YAML)$. */
 static bool name_is_valid(struct str name)
 {
     static const char *const endings[] = { ".json", ".yml", ".yaml", ".JSON", ".YML", ".YAML" };
@@ -53,12 +58,12 @@ static bool check(struct binding *b, void *config, struct err *err)
     return true;
 }
 
-static void resolve(void *config, struct str folder, struct arena *a)
+static void resolve(void *config, struct str dir, struct arena *a)
 {
     struct file_config *c = config;
     struct str *v = arena_alloc_array(a, c->files.n, sizeof *v);
     for (size_t i = 0; i < c->files.n; i++)
-        v[i] = http_join_dir(a, folder, c->files.v[i]);
+        v[i] = http_join_dir(a, dir, c->files.v[i]);
     c->files.v = v;
 }
 
@@ -71,14 +76,17 @@ static struct str_list lists(const void *config)
 
 struct known_file {
     struct str path;
-    size_t groups; /* that it had */
+    size_t groups; /* Number of groups at the last successful read. */
 };
+
 struct file_sd {
-    struct mechanism m;  /* first */
-    struct arena memory; /* of `known` */
+    struct mechanism m;  /* Must be the first member. */
+    struct arena memory; /* Holds `known`. */
     struct known_file *known;
     size_t known_count;
-    struct ask **folders; /* one for each of config.files; NULL: nobody watches it */
+
+    /* One watch for each configured pattern, or NULL if the watch failed. */
+    struct sd_request **dir_watches;
     mono_ms refresh;
 };
 
@@ -90,17 +98,19 @@ static bool read_list(struct arena *a, struct str path, struct str text, struct 
                 : target_list_read_yaml(a, text, out, err);
 }
 
-/* False: it is as it was. */
+/* Reads one file, publishes its groups and sets *groups to their count. On failure, logs the error
+ * and returns false. */
 static bool read_file(struct mechanism *m, struct str path, size_t *groups)
 {
-    struct fs *fs = m->world->fs;
+    struct fs *fs = m->env->fs;
     struct arena scratch;
     struct buf text = { 0 };
     struct err err = { 0 };
     struct target_list list = { 0 };
     struct fs_stat st;
     arena_init(&scratch, ARENA_NO_LIMIT);
-    /* What has no size is not opened: a pipe would keep the thread. */
+
+    /* A file of size zero is not opened, because a named pipe would block the thread. */
     bool ok = fs->stat(fs, path, &st, &err) &&
               (st.size_bytes == 0 || fs_read_file(fs, path, FILE_BYTES_MAX, &text, &err)) &&
               read_list(&scratch, path, buf_view(&text), &list, &err);
@@ -111,15 +121,16 @@ static bool read_file(struct mechanism *m, struct str path, size_t *groups)
         if (g)
             mechanism_put_group(m, g);
     }
+
     if (ok) {
         *groups = list.n;
-        gauge_set(metric_vec_gauge(m->world->stats->file_mtime, &path),
-                  (double)(st.mtime_ms / 1000));
+        gauge_set(metric_vec_gauge(m->env->stats->file_mtime, &path), (double)(st.mtime_ms / 1000));
     } else {
-        counter_add_shared(&m->world->stats->file_read_errors, 1);
+        counter_add_shared(&m->env->stats->file_read_errors, 1);
         log_error("Error reading file", LOG_STR("path", path), LOG_ERR(&err),
                   LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
     }
+
     buf_deinit(&text);
     arena_deinit(&scratch);
     return ok;
@@ -133,7 +144,7 @@ static size_t groups_of(const struct known_file *known, size_t n, struct str pat
     return 0;
 }
 
-/* Groups that files had before, and have no more. */
+/* Removes the groups that existed at the last scan but no longer do. */
 static void drop_old(struct file_sd *f, const struct known_file *now, size_t n)
 {
     struct arena scratch;
@@ -152,15 +163,18 @@ static void list_files(struct mechanism *m, struct arena *a, struct buf *names)
     const struct file_config *c = (const void *)m->config;
     for (size_t i = 0; i < c->files.n; i++) {
         struct err err = { 0 };
+
+        /* Paths with a wildcard are cleaned, as with Go's filepath.Glob. */
         struct str pattern = str_contains(c->files.v[i], STR("*"))
                                  ? http_path_clean(a, c->files.v[i])
-                                 : c->files.v[i]; /* as Go's Glob */
-        if (!glob_list(m->world->fs, pattern, names, &err))
+                                 : c->files.v[i];
+        if (!glob_list(m->env->fs, pattern, names, &err))
             log_error("Error expanding glob", LOG_STR("glob", c->files.v[i]), LOG_ERR(&err),
                       LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
     }
 }
 
+/* Reads all matching files and updates the groups. */
 static void scan(struct file_sd *f)
 {
     struct stopwatch watch = stopwatch_start();
@@ -168,11 +182,13 @@ static void scan(struct file_sd *f)
     struct buf names = { 0 };
     arena_init(&memory, ARENA_NO_LIMIT);
     list_files(&f->m, &memory, &names);
+
     size_t n = 0, capacity = 0;
     for (size_t i = 0; i < names.n; i++)
         capacity += names.p[i] == '\0';
     capacity = capacity > FILES_MAX ? FILES_MAX : capacity;
     struct known_file *now = arena_alloc_array(&memory, capacity, sizeof *now);
+
     struct str rest = buf_view(&names), path;
     while (n < capacity && str_split(&rest, '\0', &path)) {
         size_t groups = 0;
@@ -181,46 +197,49 @@ static void scan(struct file_sd *f)
         now[n++] = (struct known_file){ arena_str(&memory, path), groups };
     }
     buf_deinit(&names);
+
     drop_old(f, now, n);
     arena_deinit(&f->memory);
     f->memory = memory;
     f->known = now;
     f->known_count = n;
+
     f->m.received = true;
-    histogram_observe(&f->m.world->stats->file_scan_duration, stopwatch_seconds(watch));
+    histogram_observe(&f->m.env->stats->file_scan_duration, stopwatch_seconds(watch));
 }
 
-static void drop_folders(struct file_sd *f)
+static void cancel_dir_watches(struct file_sd *f)
 {
     const struct file_config *c = (const void *)f->m.config;
     for (size_t i = 0; i < c->files.n; i++)
-        if (f->folders[i])
-            mechanism_drop_ask(&f->m, f->folders[i]);
-    memset(f->folders, 0, c->files.n * sizeof(struct ask *));
+        if (f->dir_watches[i])
+            mechanism_cancel_request(&f->m, f->dir_watches[i]);
+    memset(f->dir_watches, 0, c->files.n * sizeof(struct sd_request *));
 }
 
-static void watch_folders(struct file_sd *f)
+static void start_dir_watches(struct file_sd *f)
 {
     const struct file_config *c = (const void *)f->m.config;
     for (size_t i = 0; i < c->files.n; i++) {
         size_t slash = str_rfind_byte(c->files.v[i], '/');
-        struct str folder = slash == STR_NPOS ? STR(".") : str_sub(c->files.v[i], 0, slash + 1);
-        f->folders[i] = mechanism_ask(&f->m, ASK_FOLDER, folder);
+        struct str dir = slash == STR_NPOS ? STR(".") : str_sub(c->files.v[i], 0, slash + 1);
+        f->dir_watches[i] = mechanism_request(&f->m, SD_REQUEST_WATCH_DIR, dir);
     }
 }
 
-/* At each refresh the folders are watched anew, as one may have been replaced, and everything is read once more a moment
- * later: what changed before the watch began is not missed. */
+/* Scans the files. At each refresh interval, it also recreates the watches, because a directory may
+ * have been replaced. A second scan follows shortly, to catch changes made before the new watches
+ * started. */
 static void wake(struct mechanism *m)
 {
     struct file_sd *f = (struct file_sd *)m;
     bool refresh = !mono_before(m->now, f->refresh);
     scan(f);
     if (refresh) {
-        drop_folders(f);
-        watch_folders(f);
-        f->refresh =
-            mono_add(m->now, m->config->refresh_ms > 0 ? m->config->refresh_ms : REFRESH_MS_USUAL);
+        cancel_dir_watches(f);
+        start_dir_watches(f);
+        f->refresh = mono_add(m->now, m->config->refresh_ms > 0 ? m->config->refresh_ms
+                                                                : REFRESH_MS_DEFAULT);
     }
     m->wake = refresh ? mono_min(f->refresh, mono_add(m->now, SETTLE_MS)) : f->refresh;
 }
@@ -229,12 +248,12 @@ static void start(struct mechanism *m)
 {
     struct file_sd *f = (struct file_sd *)m;
     const struct file_config *c = (const void *)m->config;
-    f->folders = mem_alloc_array(c->files.n, sizeof(struct ask *));
+    f->dir_watches = mem_alloc_array(c->files.n, sizeof(struct sd_request *));
     arena_init(&f->memory, ARENA_NO_LIMIT);
     wake(m);
 }
 
-static bool changed(struct mechanism *m, struct ask *a, struct str nothing)
+static bool changed(struct mechanism *m, struct sd_request *a, struct str nothing)
 {
     (void)a;
     (void)nothing;
@@ -242,25 +261,25 @@ static bool changed(struct mechanism *m, struct ask *a, struct str nothing)
     return true;
 }
 
-/* A folder cannot be watched; it is tried again at the next refresh. */
-static void answer(struct mechanism *m, struct ask *a)
+/* Handles a directory that cannot be watched. The next refresh tries again. */
+static void on_watch_failed(struct mechanism *m, struct sd_request *a)
 {
     struct file_sd *f = (struct file_sd *)m;
     const struct file_config *c = (const void *)m->config;
-    counter_add_shared(&m->world->stats->file_watcher_errors, 1);
-    log_error("Error adding file watch", LOG_STR("path", a->url), LOG_ERR(&a->answer.err),
+    counter_add_shared(&m->env->stats->file_watcher_errors, 1);
+    log_error("Error adding file watch", LOG_STR("path", a->url), LOG_ERR(&a->response.err),
               LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
     for (size_t i = 0; i < c->files.n; i++)
-        if (f->folders[i] == a)
-            f->folders[i] = NULL;
-    ask_free(a);
+        if (f->dir_watches[i] == a)
+            f->dir_watches[i] = NULL;
+    sd_request_free(a);
 }
 
 static void stop(struct mechanism *m)
 {
     struct file_sd *f = (struct file_sd *)m;
-    drop_folders(f);
-    mem_free(f->folders);
+    cancel_dir_watches(f);
+    mem_free(f->dir_watches);
     arena_deinit(&f->memory);
 }
 
@@ -268,13 +287,13 @@ static const struct mechanism_type file_mechanism = {
     .size = sizeof(struct file_sd),
     .start = start,
     .wake = wake,
-    .piece = changed,
-    .answer = answer,
+    .on_data = changed,
+    .on_response = on_watch_failed,
     .stop = stop,
 };
 
 const struct discovery_kind file_kind = {
-    KIND_BIND("file.plain", struct file_config, fields, "file_sd_configs", check),
+    PROVIDER_BIND("file.plain", struct file_config, fields, "file_sd_configs", check),
     .name = "file",
     .resolve = resolve,
     .lists = lists,

@@ -1,9 +1,9 @@
-/* gce_sd: virtual machines of Google's Compute Engine. */
+/* gce_sd discovers Google Compute Engine instances. */
 #include "discovery/providers/bearer.h"
 #include "discovery/providers/registry.h"
 
 struct gce_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str project, zone, filter, tag_separator;
 };
 
@@ -13,27 +13,29 @@ static const struct bind fields[] = {
     BIND_STR(struct gce_config, zone, "zone", "Zone.", .always = true,
              .required = "GCE SD configuration requires a zone"),
     BIND_STR(struct gce_config, filter, "filter", "Filter expression of the API."),
-    KIND_REFRESH(struct gce_config, "1m"),
-    KIND_PORT(struct gce_config, "80"),
+    PROVIDER_REFRESH(struct gce_config, "1m"),
+    PROVIDER_PORT(struct gce_config, "80"),
     BIND_STR(struct gce_config, tag_separator, "tag_separator",
-             "Between the tags in __meta_gce_tags.", .fallback = ","),
+             "Separator for the tags in __meta_gce_tags.", .fallback = ","),
 };
 
-static void resolve(void *config, struct str folder, struct arena *a)
+static void resolve(void *config, struct str base_dir, struct arena *a)
 {
     struct gce_config *c = config;
-    (void)folder;
+    (void)base_dir;
     (void)a;
     c->common.http = bearer_http;
 }
 
-/* Credentials are in a file that the environment or gcloud has put there, else they are those of the machine. */
+/* Uses the credentials file from the environment or from gcloud, or else the instance's own
+ * credentials. */
 static bool request_token(struct refresh *r, struct token_request *q, struct err *err)
 {
-    const struct google_identity who = { .scope = STR(
-                                             "https://www.googleapis.com/auth/compute.readonly") };
-    const struct token_world world = bearer_world(r);
-    return token_request_google(&world, &who, q, err);
+    const struct google_identity identity = {
+        .scope = STR("https://www.googleapis.com/auth/compute.readonly")
+    };
+    const struct token_env env = bearer_token_env(r);
+    return token_request_google(&env, &identity, q, err);
 }
 
 /* ---- Instances ---- */
@@ -54,6 +56,7 @@ static void put_instance(struct refresh *r, const json_t *i)
         { META "subnetwork", "subnetwork" },
         { META "private_ip", "networkIP" },
     };
+
     const struct gce_config *c = r->config;
     const json_t *interfaces = json_object_get(i, "networkInterfaces"),
                  *first = json_array_get(interfaces, 0);
@@ -61,7 +64,8 @@ static void put_instance(struct refresh *r, const json_t *i)
                  *metadata = js_at(i, "metadata.items");
     if (!first)
         return;
-    struct label_draft *t = refresh_target(r);
+
+    struct target_labels *t = refresh_target(r);
     label_put(t, META "project", c->project);
     label_put_paths(t, paths, ARRAY_LEN(paths), i);
     label_put_paths(t, of_interface, ARRAY_LEN(of_interface), first);
@@ -69,6 +73,7 @@ static void put_instance(struct refresh *r, const json_t *i)
     for (size_t k = 0; k < json_array_size(interfaces); k++)
         label_put_key(t, META "interface_ipv4_", js_str(json_array_get(interfaces, k), "name"),
                       js_str(json_array_get(interfaces, k), "networkIP"));
+
     label_put(t, META "tags", js_tags(r->arena, js_at(i, "tags.items"), c->tag_separator));
     for (size_t k = 0; k < json_array_size(metadata); k++)
         label_put_key(t, META "metadata_", js_str(json_array_get(metadata, k), "key"),
@@ -78,29 +83,30 @@ static void put_instance(struct refresh *r, const json_t *i)
         label_put(t, META "public_ip", js_str(access, "natIP"));
 }
 
-static enum refresh_next look(struct refresh *r, struct err *err)
+static enum refresh_next list_instances(struct refresh *r, struct err *err)
 {
-    static const struct list_form instances = { .items = "items",
-                                                .next = "nextPageToken",
-                                                .parameter = "pageToken" };
+    static const struct list_format instances = { .items = "items",
+                                                  .next = "nextPageToken",
+                                                  .parameter = "pageToken" };
     const struct gce_config *c = r->config;
     struct str url = arena_printf(
         r->arena, "https://compute.googleapis.com/compute/v1/projects/%s/zones/%s/instances",
         refresh_segment(r, c->project), refresh_segment(r, c->zone));
     const struct list_query list = { .url = refresh_url_with(r, url, "filter", c->filter),
                                      .form = &instances };
+
     r->targets.source =
         arena_printf(r->arena, "GCE_%.*s_%.*s", STR_ARG(c->project), STR_ARG(c->zone));
-    return lists_each(r, &list, 1, put_instance, err);
+    return pagination_for_each(r, &list, 1, put_instance, err);
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    return bearer_refresh(r, request_token, look, err);
+    return bearer_refresh(r, request_token, list_instances, err);
 }
 
 const struct discovery_kind gce_kind = {
-    KIND_BIND("gce.plain", struct gce_config, fields, "gce_sd_configs", NULL),
+    PROVIDER_BIND("gce.plain", struct gce_config, fields, "gce_sd_configs", NULL),
     .name = "gce",
     .resolve = resolve,
     .refresh = refresh,

@@ -1,9 +1,9 @@
-/* hetzner_sd: servers of Hetzner Cloud and Robot. */
+/* hetzner_sd discovers servers through the Hetzner Cloud or Robot API. */
 #include "discovery/pagination.h"
 #include "discovery/providers/registry.h"
 
 struct hetzner_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str role, label_selector;
 };
 
@@ -12,34 +12,35 @@ static const char *const roles[] = { "robot", "hcloud", NULL };
 static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
 {
     (void)b;
-    return kind_parse_name(text, roles, "unknown role", out, err);
+    return provider_parse_enum(text, roles, "unknown role", out, err);
 }
+
 static const struct bind_scalar role_scalar = {
     .size = sizeof(struct str),
     .parse = role_parse,
 };
 
 static const struct bind fields[] = {
-    KIND_HTTP(struct hetzner_config),
-    KIND_REFRESH(struct hetzner_config, "1m", .always = true),
-    KIND_PORT(struct hetzner_config, "80"),
+    PROVIDER_HTTP(struct hetzner_config),
+    PROVIDER_REFRESH(struct hetzner_config, "1m", .always = true),
+    PROVIDER_PORT(struct hetzner_config, "80"),
     BIND_SCALAR(struct hetzner_config, role, "role", "hcloud or robot.", &role_scalar,
                 .always = true, .required = "role missing (one of: robot, hcloud)"),
     BIND_STR(struct hetzner_config, label_selector, "label_selector",
-             "Which servers, by their labels (hcloud)."),
+             "Label selector for servers (hcloud role only)."),
 };
 
 #define META   "__meta_hetzner_"
 #define HCLOUD META "hcloud_"
 
-/* Whole gigabytes: the API may write 4.0. */
+/* Converts a size to whole gigabytes. The API may return a float such as 4.0. */
 static int64_t whole(const json_t *v)
 {
     double d = json_number_value(v);
     return d > 0 && d < 1e15 ? (int64_t)d : 0;
 }
 
-static void put_private(struct label_draft *t, const json_t *nets, const json_t *networks)
+static void put_private(struct target_labels *t, const json_t *nets, const json_t *networks)
 {
     for (size_t i = 0; i < json_array_size(nets); i++)
         for (size_t k = 0; k < json_array_size(networks); k++)
@@ -60,7 +61,7 @@ static void put_cloud(struct refresh *r, const json_t *s)
         { META "public_ipv6_network", "public_net.ipv6.ip" },
         { HCLOUD "location", "location.name" },
         { HCLOUD "location_network_zone", "location.network_zone" },
-        { HCLOUD "datacenter_location", "location.name" }, /* as the API had it once */
+        { HCLOUD "datacenter_location", "location.name" }, /* Deprecated label names. */
         { HCLOUD "datacenter_location_network_zone", "location.network_zone" },
         { HCLOUD "server_type", "server_type.name" },
         { HCLOUD "cpu_cores", "server_type.cores" },
@@ -70,15 +71,16 @@ static void put_cloud(struct refresh *r, const json_t *s)
         { HCLOUD "image_os_version", "image.os_version" },
         { HCLOUD "image_os_flavor", "image.os_flavor" },
     };
+
     const char *key;
     json_t *value;
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
     label_put(t, META "role", STR("hcloud"));
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
     label_put_i64(t, HCLOUD "memory_size_gb", whole(js_at(s, "server_type.memory")));
     label_put_i64(t, HCLOUD "disk_size_gb", whole(js_at(s, "server_type.disk")));
     label_put_address(t, js_text(js_at(s, "public_net.ipv4.ip")), r->m->config->port);
-    put_private(t, json_object_get(s, "private_net"), lists_items(r, 1));
+    put_private(t, json_object_get(s, "private_net"), pagination_items(r, 1));
     label_put_object(t, HCLOUD "label_", json_object_get(s, "labels"));
     json_object_foreach (json_object_get(s, "labels"), key, value)
         label_put_key(t, HCLOUD "labelpresent_", str_c(key), STR("true"));
@@ -91,14 +93,17 @@ static void put_robot(struct refresh *r, const json_t *element)
         { META "server_status", "status" },    { META "public_ipv4", "server_ip" },
         { META "robot_product", "product" },   { META "robot_cancelled", "cancelled" },
     };
+
     const json_t *s = json_object_get(element, "server"), *subnets = json_object_get(s, "subnet");
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
     label_put(t, META "role", STR("robot"));
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
-    label_put(t, META "datacenter",
-              arena_lower(r->arena, js_str(s, "dc"))); /* as it was called once */
+
+    /* This is the deprecated name of robot_datacenter. */
+    label_put(t, META "datacenter", arena_lower(r->arena, js_str(s, "dc")));
     label_put(t, META "robot_datacenter", arena_lower(r->arena, js_str(s, "dc")));
     label_put_address(t, js_str(s, "server_ip"), r->m->config->port);
+
     for (size_t i = 0; i < json_array_size(subnets); i++) {
         const json_t *subnet = json_array_get(subnets, i);
         if (str_find_byte(js_str(subnet, "ip"), ':') == STR_NPOS)
@@ -111,13 +116,14 @@ static void put_robot(struct refresh *r, const json_t *element)
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static const struct list_form servers = { .items = "servers",
-                                              .next = "meta.pagination.next_page",
-                                              .parameter = "page" };
-    static const struct list_form networks = { .items = "networks",
-                                               .next = "meta.pagination.next_page",
-                                               .parameter = "page" };
-    static const struct list_form whole_answer = { 0 };
+    static const struct list_format servers = { .items = "servers",
+                                                .next = "meta.pagination.next_page",
+                                                .parameter = "page" };
+    static const struct list_format networks = { .items = "networks",
+                                                 .next = "meta.pagination.next_page",
+                                                 .parameter = "page" };
+    static const struct list_format top_level_array = { 0 };
+
     const struct hetzner_config *c = r->config;
     struct str url = STR("https://api.hetzner.cloud/v1/servers?per_page=50");
     url = refresh_url_with(r, url, "label_selector", c->label_selector);
@@ -126,15 +132,16 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
         { .url = STR("https://api.hetzner.cloud/v1/networks?per_page=50"), .form = &networks }
     };
     const struct list_query of_robot[] = { { .url = STR("https://robot-ws.your-server.de/server"),
-                                             .form = &whole_answer } };
+                                             .form = &top_level_array } };
+
     if (str_eq(c->role, STR("hcloud")))
-        return lists_each(r, of_cloud, 2, put_cloud, err);
-    return lists_each(r, of_robot, 1, put_robot, err);
+        return pagination_for_each(r, of_cloud, 2, put_cloud, err);
+    return pagination_for_each(r, of_robot, 1, put_robot, err);
 }
 
 const struct discovery_kind hetzner_kind = {
-    KIND_BIND("hetzner.plain", struct hetzner_config, fields, "hetzner_sd_configs",
-              kind_check_http),
+    PROVIDER_BIND("hetzner.plain", struct hetzner_config, fields, "hetzner_sd_configs",
+                  provider_check_http),
     .name = "hetzner",
     .refresh = refresh,
 };

@@ -1,24 +1,26 @@
-/* kuma_sd: the data planes that Kuma's control plane assigns to be monitored. */
+/* kuma_sd fetches data plane targets from the Monitoring Assignment Discovery Service (MADS) of a
+ * Kuma control plane. */
 #include "base/stopwatch.h"
 #include "discovery/providers/registry.h"
 #include "discovery/refresh.h"
 #include "model/duration.h"
 
 struct kuma_config {
-    struct kind_config common;
+    struct provider_config common;
     int64_t fetch_timeout_ms;
     struct str server, client_id;
 };
 
 static const struct bind fields[] = {
-    KIND_HTTP(struct kuma_config),
-    KIND_REFRESH(struct kuma_config, "15s"),
+    PROVIDER_HTTP(struct kuma_config),
+    PROVIDER_REFRESH(struct kuma_config, "15s"),
     BIND_SCALAR(struct kuma_config, fetch_timeout_ms, "fetch_timeout",
-                "How long the server may wait for news.", &duration_scalar, .fallback = "2m"),
+                "How long the server may wait for a change before it responds.", &duration_scalar,
+                .fallback = "2m"),
     BIND_STR(struct kuma_config, server, "server",
              "URL of the control plane's monitoring assignment server."),
     BIND_STR(struct kuma_config, client_id, "client_id",
-             "Who we are to the control plane; the host's name if empty."),
+             "Client ID sent to the control plane. If empty, the host name is used."),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -27,17 +29,17 @@ static bool check(struct binding *b, void *config, struct err *err)
     struct http_url u;
     if (c->server.n == 0)
         return err_set(err, ERR_INVALID, "kuma SD server must not be empty: ");
-    if (!kind_parse_url(b, c->server, &u, err))
+    if (!provider_parse_url(b, c->server, &u, err))
         return false;
     if (u.scheme.n == 0 || u.host.n == 0)
         return err_set(err, ERR_INVALID, "kuma SD server must not be empty and have a scheme: %.*s",
                        STR_ARG(c->server));
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
 #define TYPE_URL "type.googleapis.com/kuma.observability.v1.MonitoringAssignment"
 
-static void put_target(struct label_draft *t, const json_t *assignment, const json_t *target)
+static void put_target(struct target_labels *t, const json_t *assignment, const json_t *target)
 {
     label_put_object(t, "__meta_kuma_label_", json_object_get(target, "labels"));
     label_put_object(t, "__meta_kuma_label_", json_object_get(assignment, "labels"));
@@ -50,73 +52,81 @@ static void put_target(struct label_draft *t, const json_t *assignment, const js
     label_put(t, "__metrics_path__", js_str(target, "metrics_path"));
 }
 
-/* The request goes on from what the last answer said, if there was one. */
-static void ask(struct refresh *r)
+/* Sends a discovery request with the version and nonce of the last response, if there was one. */
+static void send_request(struct refresh *r)
 {
     const struct kuma_config *c = r->config;
-    struct str version = refresh_kept(r, STR("version")), nonce = refresh_kept(r, STR("nonce"));
+    struct str version = refresh_cache_get(r, STR("version")),
+               nonce = refresh_cache_get(r, STR("nonce"));
     struct buf body = { 0 }, timeout = { 0 };
     duration_write(&timeout, c->fetch_timeout_ms);
-    struct ask *a =
+    struct sd_request *a =
         refresh_getf(r, "%.*s/v3/discovery:monitoringassignments?fetch-timeout=%s",
                      STR_ARG(url_without_slash(c->server)), arena_str_take(r->arena, &timeout).p);
+
     buf_byte(&body, '{');
     if (version.n)
         buf_printf(&body, "\"version_info\":%s,", js_quote(r->arena, version));
     buf_printf(&body, "\"node\":{\"id\":%s},\"type_url\":\"" TYPE_URL "\"",
-               js_quote(r->arena, c->client_id.n ? c->client_id : r->m->world->host_name));
+               js_quote(r->arena, c->client_id.n ? c->client_id : r->m->env->host_name));
     if (nonce.n)
         buf_printf(&body, ",\"response_nonce\":%s", js_quote(r->arena, nonce));
     buf_byte(&body, '}');
+
     a->timeout_ms = c->fetch_timeout_ms + 15000;
-    ask_post(a, "application/json", arena_str_take(r->arena, &body));
-    ask_header(a, "Accept", STR("application/json"));
+    sd_request_set_post(a, "application/json", arena_str_take(r->arena, &body));
+    sd_request_add_header(a, "Accept", STR("application/json"));
 }
 
-static bool take(struct refresh *r, struct err *err)
+static bool handle_response(struct refresh *r, struct err *err)
 {
-    const json_t *answer = refresh_json(r, 0, err);
-    if (!answer)
+    const json_t *response = refresh_json(r, 0, err);
+    if (!response)
         return false;
-    const json_t *resources = json_object_get(answer, "resources");
-    struct str type = js_str(answer, "type_url"), version = js_str(answer, "version_info"),
-               nonce = js_str(answer, "nonce");
+
+    const json_t *resources = json_object_get(response, "resources");
+    struct str type = js_str(response, "type_url"), version = js_str(response, "version_info"),
+               nonce = js_str(response, "nonce");
     if (!str_eq(type, STR(TYPE_URL)))
         return err_set(err, ERR_INVALID, "received invalid typeURL for Kuma MADS v1 Resource: %.*s",
                        STR_ARG(type));
+
     for (size_t i = 0; i < json_array_size(resources); i++) {
         const json_t *assignment = json_array_get(resources, i),
                      *targets = json_object_get(assignment, "targets");
         for (size_t k = 0; k < json_array_size(targets); k++)
             put_target(refresh_target(r), assignment, json_array_get(targets, k));
     }
-    refresh_keep(r, STR("version"), version);
-    refresh_keep(r, STR("nonce"), nonce);
+
+    refresh_cache_set(r, STR("version"), version);
+    refresh_cache_set(r, STR("nonce"), nonce);
     return true;
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    struct discovery_stats *stats = r->m->world->stats;
-    struct stopwatch *watch = r->memory;
+    struct discovery_stats *stats = r->m->env->stats;
+    struct stopwatch *watch = r->context;
     if (r->round == 0) {
-        r->memory = watch = ARENA_NEW(r->arena, struct stopwatch);
+        r->context = watch = ARENA_NEW(r->arena, struct stopwatch);
         *watch = stopwatch_start();
-        ask(r);
-        return REFRESH_ASK;
+        send_request(r);
+        return REFRESH_PENDING;
     }
+
     histogram_observe(&stats->kuma_fetch_duration, stopwatch_seconds(*watch));
-    if (r->answers[0]->answer.status == 304) {
-        refresh_put_same(r, STR("kuma"));
+    if (r->completed[0]->response.status == 304) {
+        refresh_put_unchanged(r, STR("kuma"));
         counter_add_shared(&stats->kuma_fetch_skipped, 1);
         return REFRESH_DONE;
     }
+
     r->failures = &stats->kuma_fetch_failures;
-    return take(r, err) ? REFRESH_DONE : REFRESH_FAILED;
+    return handle_response(r, err) ? REFRESH_DONE : REFRESH_FAILED;
 }
 
 const struct discovery_kind kuma_kind = {
-    KIND_BIND("xds.plainKumaConf", struct kuma_config, fields, "kuma_sd_configs", check),
+    PROVIDER_BIND("xds.plainKumaConf", struct kuma_config, fields, "kuma_sd_configs", check),
     .name = "kuma",
     .refresh = refresh,
 };

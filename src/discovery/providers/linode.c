@@ -1,26 +1,27 @@
-/* linode_sd: instances of Linode. */
+/* linode_sd discovers Linode instances. It fetches the instances, IP addresses and IPv6 ranges
+ * concurrently and joins them. */
 #include "discovery/pagination.h"
 #include "discovery/providers/registry.h"
 
 struct linode_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str tag_separator, region;
 };
 
 static const struct bind fields[] = {
-    KIND_HTTP(struct linode_config),
-    KIND_REFRESH(struct linode_config, "1m", .always = true),
-    KIND_PORT(struct linode_config, "80"),
+    PROVIDER_HTTP(struct linode_config),
+    PROVIDER_REFRESH(struct linode_config, "1m", .always = true),
+    PROVIDER_PORT(struct linode_config, "80"),
     BIND_STR(struct linode_config, tag_separator, "tag_separator",
-             "Between the tags in __meta_linode_tags.", .fallback = ","),
+             "Separator for the tags in __meta_linode_tags.", .fallback = ","),
     BIND_STR(struct linode_config, region, "region", "Only this region; all if empty."),
 };
 
 #define META "__meta_linode_"
 
-struct ips { /* of an instance, by what they are */
+struct ips { /* The IPv4 addresses of an instance. */
     const json_t *public, *private;
-    struct buf extra; /* with the separator around each */
+    struct buf extra; /* Additional addresses, with the separator around each. */
 };
 
 static void add(struct buf *b, struct str separator, struct str text)
@@ -31,6 +32,7 @@ static void add(struct buf *b, struct str separator, struct str text)
     buf_str(b, separator);
 }
 
+/* Finds the first public and the first private address, and collects the others in `extra`. */
 static void sort_ips(const json_t *instance, const json_t *known, struct str separator,
                      struct ips *out)
 {
@@ -47,20 +49,21 @@ static void sort_ips(const json_t *instance, const json_t *known, struct str sep
     }
 }
 
-static void put_reverse(struct label_draft *t, const char *label, const json_t *ip)
+static void put_reverse(struct target_labels *t, const char *label, const json_t *ip)
 {
     if (!str_eq(js_str(ip, "rdns"), STR("null")))
         label_put(t, label, js_str(ip, "rdns"));
 }
 
-/* The instance's own IPv6 address, and the ranges that are routed to it. */
-static void put_ipv6(struct label_draft *t, const json_t *instance, const json_t *ips,
+/* Adds the instance's IPv6 address and the ranges that are routed to it. */
+static void put_ipv6(struct target_labels *t, const json_t *instance, const json_t *ips,
                      const json_t *ranges, struct str separator)
 {
     struct str rest = js_str(instance, "ipv6"), own;
     struct buf all = { 0 };
     if (rest.n == 0 || !str_split(&rest, '/', &own))
         return;
+
     const json_t *ip = js_find(ips, "address", own);
     label_put(t, META "public_ipv6", js_str(ip, "address"));
     put_reverse(t, META "public_ipv6_rdns", ip);
@@ -93,12 +96,14 @@ static void put_instance(struct refresh *r, const json_t *instance)
         { META "specs_memory_bytes", "memory" },
         { META "specs_transfer_bytes", "transfer" },
     };
+
     const struct linode_config *c = r->config;
-    const json_t *all = lists_items(r, 1);
+    const json_t *all = pagination_items(r, 1);
     struct ips ips = { 0 };
     if (json_array_size(json_object_get(instance, "ipv4")) == 0)
         return;
-    struct label_draft *t = refresh_target(r);
+
+    struct target_labels *t = refresh_target(r);
     sort_ips(instance, all, c->tag_separator, &ips);
     label_put_paths(t, paths, ARRAY_LEN(paths), instance);
     for (size_t i = 0; i < ARRAY_LEN(mebibytes); i++)
@@ -109,12 +114,13 @@ static void put_instance(struct refresh *r, const json_t *instance)
     label_put(t, META "backups",
               js_bool(json_object_get(instance, "backups"), "enabled") ? STR("enabled")
                                                                        : STR("disabled"));
+
     label_put_address(t, js_str(ips.public, "address"), c->common.port);
     label_put(t, META "public_ipv4", js_str(ips.public, "address"));
     label_put(t, META "private_ipv4", js_str(ips.private, "address"));
     put_reverse(t, META "public_ipv4_rdns", ips.public);
     put_reverse(t, META "private_ipv4_rdns", ips.private);
-    put_ipv6(t, instance, all, lists_items(r, 2), c->tag_separator);
+    put_ipv6(t, instance, all, pagination_items(r, 2), c->tag_separator);
     label_put(t, META "tags",
               js_tags(r->arena, json_object_get(instance, "tags"), c->tag_separator));
     label_put(t, META "extra_ips", arena_str_take(r->arena, &ips.extra));
@@ -122,7 +128,9 @@ static void put_instance(struct refresh *r, const json_t *instance)
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static const struct list_form form = { .items = "data", .pages = "pages", .parameter = "page" };
+    static const struct list_format form = { .items = "data",
+                                             .pages = "pages",
+                                             .parameter = "page" };
     static const struct list_query lists[] = {
         { .url = STR_INIT("https://api.linode.com/v4/linode/instances?page_size=500"),
           .form = &form },
@@ -131,17 +139,19 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
         { .url = STR_INIT("https://api.linode.com/v4/networking/ipv6/ranges?page_size=500"),
           .form = &form },
     };
+
     const struct linode_config *c = r->config;
     if (r->round == 0 && c->region.n)
-        lists_header(r, "X-Filter",
-                     arena_printf(r->arena, "{\"region\": \"%.*s\"}", STR_ARG(c->region)));
-    r->failures = &r->m->world->stats->linode_failures;
+        pagination_add_header(r, "X-Filter",
+                              arena_printf(r->arena, "{\"region\": \"%.*s\"}", STR_ARG(c->region)));
+    r->failures = &r->m->env->stats->linode_failures;
     r->targets.source = STR("Linode");
-    return lists_each(r, lists, ARRAY_LEN(lists), put_instance, err);
+    return pagination_for_each(r, lists, ARRAY_LEN(lists), put_instance, err);
 }
 
 const struct discovery_kind linode_kind = {
-    KIND_BIND("linode.plain", struct linode_config, fields, "linode_sd_configs", kind_check_http),
+    PROVIDER_BIND("linode.plain", struct linode_config, fields, "linode_sd_configs",
+                  provider_check_http),
     .name = "linode",
     .refresh = refresh,
 };

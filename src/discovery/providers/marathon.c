@@ -1,23 +1,24 @@
-/* marathon_sd: the tasks of Marathon's applications. */
+/* marathon_sd discovers the tasks of Marathon applications. Each application is one target group.
+ */
 #include "discovery/providers/registry.h"
 #include "discovery/refresh.h"
 
 #define TOKEN_BYTES_MAX 65536
 
 struct marathon_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str_list servers;
     struct str auth_token, auth_token_file;
 };
 
 static const struct bind fields[] = {
     BIND_STRS(struct marathon_config, servers, "servers",
-              "URLs of the servers; one of them is asked."),
-    KIND_REFRESH(struct marathon_config, "30s"),
+              "URLs of the Marathon servers. Each refresh uses one at random."),
+    PROVIDER_REFRESH(struct marathon_config, "30s"),
     BIND_SECRET(struct marathon_config, auth_token, "auth_token", "Token of DC/OS."),
     BIND_STR(struct marathon_config, auth_token_file, "auth_token_file",
              "File of the token; read for each request."),
-    KIND_HTTP(struct marathon_config),
+    PROVIDER_HTTP(struct marathon_config),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -30,6 +31,7 @@ static bool check(struct binding *b, void *config, struct err *err)
         return err_set(
             err, ERR_INVALID,
             "marathon_sd: at most one of auth_token & auth_token_file must be configured");
+
     if (c->auth_token.n || c->auth_token_file.n) {
         if (http->basic_auth)
             return err_set(err, ERR_INVALID,
@@ -45,20 +47,21 @@ static bool check(struct binding *b, void *config, struct err *err)
                            "marathon_sd: at most one of auth_token, auth_token_file & "
                            "authorization must be configured");
     }
-    return kind_check_http(b, config, err);
+
+    return provider_check_http(b, config, err);
 }
 
-static void resolve(void *config, struct str folder, struct arena *a)
+static void resolve(void *config, struct str base_dir, struct arena *a)
 {
     struct marathon_config *c = config;
-    c->auth_token_file = http_join_dir(a, folder, c->auth_token_file);
+    c->auth_token_file = http_join_dir(a, base_dir, c->auth_token_file);
 }
 
-struct ports { /* of an application, with what its definition says of each */
+struct ports { /* The ports of an application. */
     const int64_t *v;
-    const json_t *definitions; /* array; NULL: there is none */
+    const json_t *definitions; /* The array of port definitions, or NULL. */
     size_t n;
-    const char *prefix; /* of their labels */
+    const char *prefix; /* Prefix for the labels of the definitions. */
 };
 
 static bool in_container_net(const json_t *app)
@@ -67,7 +70,8 @@ static bool in_container_net(const json_t *app)
                   STR("container"));
 }
 
-/* Where an application's ports stand has changed with Marathon's versions. A port that is 0 is known to the tasks only. */
+/* Reads an application's ports, whose location depends on the Marathon version. A port of 0 must be
+ * read from the task. */
 static struct ports ports_of(struct arena *a, const json_t *app)
 {
     const json_t *mappings = js_at(app, "container.portMappings");
@@ -76,6 +80,7 @@ static struct ports ports_of(struct arena *a, const json_t *app)
     bool mapped = json_array_size(mappings) != 0;
     const json_t *all = mapped ? mappings : json_object_get(app, "portDefinitions");
     const char *member = !mapped ? "port" : in_container_net(app) ? "containerPort" : "hostPort";
+
     size_t n = json_array_size(all);
     int64_t *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
@@ -85,8 +90,9 @@ static struct ports ports_of(struct arena *a, const json_t *app)
                                   : "__meta_marathon_port_definition_label_" };
 }
 
-/* Without definitions the ports of the first task that has some count for all. */
-static void take_ports_of_task(struct arena *a, struct ports *p, const json_t *ports)
+/* If the application defines no ports, the ports of the first task that has any apply to all tasks.
+ */
+static void use_task_ports(struct arena *a, struct ports *p, const json_t *ports)
 {
     size_t n = json_array_size(ports);
     int64_t *v = arena_alloc_array(a, n, sizeof *v);
@@ -95,14 +101,16 @@ static void take_ports_of_task(struct arena *a, struct ports *p, const json_t *p
     *p = (struct ports){ v, NULL, n, NULL };
 }
 
-static void put_task(struct group_draft *g, const json_t *app, const json_t *task, struct ports *p)
+static void put_task(struct group_builder *g, const json_t *app, const json_t *task,
+                     struct ports *p)
 {
     const json_t *own = json_object_get(task, "ports");
     const json_t *address = json_array_get(json_object_get(task, "ipAddresses"), 0);
     if (p->n == 0)
-        take_ports_of_task(g->arena, p, own);
+        use_task_ports(g->arena, p, own);
+
     for (size_t i = 0; i < p->n; i++) {
-        struct label_draft *t = group_draft_target(g);
+        struct target_labels *t = group_builder_add_target(g);
         int64_t port = p->v[i] || json_array_size(own) != p->n
                            ? p->v[i]
                            : json_integer_value(json_array_get(own, i));
@@ -122,29 +130,32 @@ static bool put_app(struct refresh *r, const json_t *app, struct err *err)
 {
     const json_t *tasks = json_object_get(app, "tasks");
     struct ports p = ports_of(r->arena, app);
-    struct group_draft g;
-    group_draft_init(&g, r->arena, js_str(app, "id"));
+    struct group_builder g;
+    group_builder_init(&g, r->arena, js_str(app, "id"));
     label_put(&g.labels, "__meta_marathon_app", js_str(app, "id"));
     label_put(&g.labels, "__meta_marathon_image", js_text(js_at(app, "container.docker.image")));
     label_put_object(&g.labels, "__meta_marathon_app_label_", json_object_get(app, "labels"));
+
     for (size_t i = 0; i < json_array_size(tasks); i++)
         put_task(&g, app, json_array_get(tasks, i), &p);
     return refresh_put(r, &g, err);
 }
 
-/* DC/OS has a way of its own to write a token. */
-static bool authorize(struct refresh *r, struct ask *a, struct err *err)
+/* Adds the Authorization header in the DC/OS form "token=...". */
+static bool authorize(struct refresh *r, struct sd_request *a, struct err *err)
 {
     const struct marathon_config *c = r->config;
     struct str token = c->auth_token;
     if (c->auth_token_file.n) {
-        if (!world_read(r->m->world, r->arena, c->auth_token_file, TOKEN_BYTES_MAX, &token, err))
+        if (!mechanism_read_file(r->m->env, r->arena, c->auth_token_file, TOKEN_BYTES_MAX, &token,
+                                 err))
             return err_wrap(err, "unable to read auth token file %.*s",
                             STR_ARG(c->auth_token_file));
         token = str_trim(token);
     }
     if (token.n)
-        ask_header(a, "Authorization", arena_printf(r->arena, "token=%.*s", STR_ARG(token)));
+        sd_request_add_header(a, "Authorization",
+                              arena_printf(r->arena, "token=%.*s", STR_ARG(token)));
     return true;
 }
 
@@ -153,11 +164,12 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     const struct marathon_config *c = r->config;
     if (r->round == 0) {
         struct str server = c->servers.v[rng_below(&r->m->rng, c->servers.n)];
-        struct ask *a = refresh_getf(r, "%.*s/v2/apps/?embed=apps.tasks", STR_ARG(server));
-        return authorize(r, a, err) ? REFRESH_ASK : REFRESH_FAILED;
+        struct sd_request *a = refresh_getf(r, "%.*s/v2/apps/?embed=apps.tasks", STR_ARG(server));
+        return authorize(r, a, err) ? REFRESH_PENDING : REFRESH_FAILED;
     }
-    const json_t *answer = refresh_json(r, 0, err), *apps = json_object_get(answer, "apps");
-    if (!answer)
+
+    const json_t *response = refresh_json(r, 0, err), *apps = json_object_get(response, "apps");
+    if (!response)
         return REFRESH_FAILED;
     for (size_t i = 0; i < json_array_size(apps); i++)
         if (!put_app(r, json_array_get(apps, i), err))
@@ -166,7 +178,7 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 }
 
 const struct discovery_kind marathon_kind = {
-    KIND_BIND("marathon.plain", struct marathon_config, fields, "marathon_sd_configs", check),
+    PROVIDER_BIND("marathon.plain", struct marathon_config, fields, "marathon_sd_configs", check),
     .name = "marathon",
     .resolve = resolve,
     .refresh = refresh,

@@ -1,9 +1,9 @@
-/* msk_sd: brokers and controllers of AWS's managed Kafka. */
+/* msk_sd discovers the brokers and controllers of Amazon Managed Streaming for Apache Kafka. */
 #include "discovery/providers/aws_api.h"
 #include "discovery/providers/registry.h"
 
 static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_CONCURRENCY("10"),
-                                      KIND_HTTP(struct aws_config) };
+                                      PROVIDER_HTTP(struct aws_config) };
 
 #define META "__meta_msk_"
 
@@ -35,11 +35,12 @@ static void put_node(struct refresh *r, const json_t *cluster, const json_t *nod
         { META "broker_client_subnet", "clientSubnet" },
         { META "broker_client_vpc_ip", "clientVpcIpAddress" },
     };
+
     const json_t *broker = json_object_get(node, "brokerNodeInfo"),
                  *info = broker ? broker : json_object_get(node, "controllerNodeInfo");
     const json_t *endpoints = json_object_get(info, "endpoints");
     for (size_t i = 0; i < json_array_size(endpoints); i++) {
-        struct label_draft *t = refresh_target(r);
+        struct target_labels *t = refresh_target(r);
         label_put_paths(t, of_cluster, ARRAY_LEN(of_cluster), cluster);
         label_put_paths(t, of_node, ARRAY_LEN(of_node), node);
         label_put_object(t, META "cluster_tag_", json_object_get(cluster, "tags"));
@@ -49,6 +50,7 @@ static void put_node(struct refresh *r, const json_t *cluster, const json_t *nod
         label_put_address(t, js_text(json_array_get(endpoints, i)), r->m->config->port);
         if (!broker)
             continue;
+
         label_put_paths(t, of_broker, ARRAY_LEN(of_broker), broker);
         label_putf(t, META "broker_id", "%.0f",
                    json_number_value(json_object_get(broker, "brokerId")));
@@ -62,12 +64,15 @@ static void put_node(struct refresh *r, const json_t *cluster, const json_t *nod
 
 static struct list_query query_of_clusters(struct refresh *r, struct str arn)
 {
-    static const struct list_form one = { .items = "clusterInfo", .ask = aws_ask_get, .api = &api };
-    static const struct list_form all = { .items = "clusterInfoList",
-                                          .next = "nextToken",
-                                          .parameter = "nextToken",
-                                          .ask = aws_ask_get,
-                                          .api = &api };
+    static const struct list_format one = { .items = "clusterInfo",
+                                            .send_request = aws_list_get,
+                                            .api = &api };
+    static const struct list_format all = { .items = "clusterInfoList",
+                                            .next = "nextToken",
+                                            .parameter = "nextToken",
+                                            .send_request = aws_list_get,
+                                            .api = &api };
+
     if (arn.n)
         return (struct list_query){ .url = arena_printf(r->arena, "api/v2/clusters/%s",
                                                         refresh_segment(r, arn)),
@@ -79,11 +84,11 @@ static struct list_query query_of_clusters(struct refresh *r, struct str arn)
 
 static struct list_query query_of_nodes(struct refresh *r, const json_t *of)
 {
-    static const struct list_form form = { .items = "nodeInfoList",
-                                           .next = "nextToken",
-                                           .parameter = "nextToken",
-                                           .ask = aws_ask_get,
-                                           .api = &api };
+    static const struct list_format form = { .items = "nodeInfoList",
+                                             .next = "nextToken",
+                                             .parameter = "nextToken",
+                                             .send_request = aws_list_get,
+                                             .api = &api };
     const char *arn = refresh_segment(r, js_str(of, "clusterArn"));
     return (struct list_query){
         .url = arena_printf(r->arena, "v1/clusters/%s/nodes?maxResults=100", arn), .form = &form
@@ -97,7 +102,7 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 }
 
 const struct discovery_kind msk_kind = {
-    KIND_BIND("aws.plain", struct aws_config, fields, "msk_sd_configs", kind_check_http),
+    PROVIDER_BIND("aws.plain", struct aws_config, fields, "msk_sd_configs", provider_check_http),
     .name = "msk",
     .refresh = refresh,
 };

@@ -1,26 +1,28 @@
-/* nomad_sd: the services that Nomad registers itself. */
+/* nomad_sd discovers the services in Nomad's native service registry. A refresh lists the services
+ * and then requests the instances of each. */
 #include "discovery/providers/registry.h"
 #include "discovery/refresh.h"
 
 struct nomad_config {
-    struct kind_config common;
+    struct provider_config common;
     bool allow_stale;
     struct str namespace, region, server, tag_separator;
 };
 
 static const struct bind fields[] = {
     BIND_BOOL(struct nomad_config, allow_stale, "allow_stale",
-              "Any server may answer, not only the leader.", .fallback = "true", .always = true),
-    KIND_HTTP(struct nomad_config),
+              "Allow any server to respond, not only the leader.", .fallback = "true",
+              .always = true),
+    PROVIDER_HTTP(struct nomad_config),
     BIND_STR(struct nomad_config, namespace, "namespace", "Namespace.", .fallback = "default",
              .always = true),
-    KIND_REFRESH(struct nomad_config, "1m", .always = true),
+    PROVIDER_REFRESH(struct nomad_config, "1m", .always = true),
     BIND_STR(struct nomad_config, region, "region", "Region.", .fallback = "global",
              .always = true),
     BIND_STR(struct nomad_config, server, "server", "URL of a server.",
              .fallback = "http://localhost:4646", .always = true),
     BIND_STR(struct nomad_config, tag_separator, "tag_separator",
-             "Between the tags in __meta_nomad_tags.", .fallback = ","),
+             "Separator for the tags in __meta_nomad_tags.", .fallback = ","),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -28,10 +30,10 @@ static bool check(struct binding *b, void *config, struct err *err)
     const struct nomad_config *c = config;
     if (str_trim(c->server).n == 0)
         return err_set(err, ERR_INVALID, "nomad SD configuration requires a server address");
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
-static void ask(struct refresh *r, const char *path, struct str service)
+static void send_request(struct refresh *r, const char *path, struct str service)
 {
     const struct nomad_config *c = r->config;
     struct buf url = { 0 };
@@ -43,21 +45,21 @@ static void ask(struct refresh *r, const char *path, struct str service)
     refresh_get(r, arena_str_take(r->arena, &url));
 }
 
-/* One question for each service; false if there is none. */
-static bool ask_services(struct refresh *r, const json_t *namespaces)
+/* Queues one request for each service. Returns false if there are no services. */
+static bool request_services(struct refresh *r, const json_t *namespaces)
 {
     bool any = false;
     for (size_t i = 0; i < json_array_size(namespaces); i++) {
         const json_t *services = json_object_get(json_array_get(namespaces, i), "Services");
         for (size_t k = 0; k < json_array_size(services); k++) {
-            ask(r, "/v1/service/", js_str(json_array_get(services, k), "ServiceName"));
+            send_request(r, "/v1/service/", js_str(json_array_get(services, k), "ServiceName"));
             any = true;
         }
     }
     return any;
 }
 
-static void put_instance(struct refresh *r, struct label_draft *t, const json_t *instance)
+static void put_instance(struct refresh *r, struct target_labels *t, const json_t *instance)
 {
     static const struct label_path paths[] = {
         { "__meta_nomad_address", "Address" },         { "__meta_nomad_dc", "Datacenter" },
@@ -65,6 +67,7 @@ static void put_instance(struct refresh *r, struct label_draft *t, const json_t 
         { "__meta_nomad_service_address", "Address" }, { "__meta_nomad_service_id", "ID" },
         { "__meta_nomad_service", "ServiceName" },     { "__meta_nomad_service_port", "Port" },
     };
+
     const struct nomad_config *c = r->config;
     label_put_address(t, js_str(instance, "Address"), js_i64(instance, "Port"));
     label_put_paths(t, paths, ARRAY_LEN(paths), instance);
@@ -74,26 +77,27 @@ static void put_instance(struct refresh *r, struct label_draft *t, const json_t 
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    r->failures = &r->m->world->stats->nomad_failures;
+    r->failures = &r->m->env->stats->nomad_failures;
     if (r->round == 0) {
-        ask(r, "/v1/services", STR_EMPTY);
-        return REFRESH_ASK;
+        send_request(r, "/v1/services", STR_EMPTY);
+        return REFRESH_PENDING;
     }
+
     r->targets.source = STR("Nomad");
-    for (size_t i = 0; i < r->answers_count; i++) {
-        const json_t *answer = refresh_array(r, i, err);
-        if (!answer)
+    for (size_t i = 0; i < r->completed_count; i++) {
+        const json_t *response = refresh_array(r, i, err);
+        if (!response)
             return REFRESH_FAILED;
-        if (r->round == 1 && ask_services(r, answer))
-            return REFRESH_ASK;
-        for (size_t k = 0; r->round == 2 && k < json_array_size(answer); k++)
-            put_instance(r, refresh_target(r), json_array_get(answer, k));
+        if (r->round == 1 && request_services(r, response))
+            return REFRESH_PENDING;
+        for (size_t k = 0; r->round == 2 && k < json_array_size(response); k++)
+            put_instance(r, refresh_target(r), json_array_get(response, k));
     }
     return REFRESH_DONE;
 }
 
 const struct discovery_kind nomad_kind = {
-    KIND_BIND("nomad.plain", struct nomad_config, fields, "nomad_sd_configs", check),
+    PROVIDER_BIND("nomad.plain", struct nomad_config, fields, "nomad_sd_configs", check),
     .name = "nomad",
     .refresh = refresh,
 };

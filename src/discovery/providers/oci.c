@@ -1,4 +1,6 @@
-/* oci_sd: instances of Oracle's cloud. */
+/* oci_sd discovers Oracle Cloud Infrastructure instances. A refresh lists the compartments, then
+ * their instances and VNIC attachments, and then each attached VNIC. Only API key authentication is
+ * supported. */
 #include "base/base64.h"
 #include "base/crypto/rsa.h"
 #include "base/map.h"
@@ -7,7 +9,7 @@
 #include "model/gotime.h"
 
 struct oci_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str auth, tenancy, user, fingerprint, key_file, key_passphrase, key_passphrase_file,
         region;
     struct str_list compartments;
@@ -26,9 +28,9 @@ static const struct bind fields[] = {
     BIND_STR(struct oci_config, region, "region", "Region.", .always = true),
     BIND_STRS(struct oci_config, compartments, "compartments",
               "OCIDs of compartments; the tenancy's root if empty."),
-    KIND_HTTP(struct oci_config),
-    KIND_PORT(struct oci_config, "80"),
-    KIND_REFRESH(struct oci_config, "1m", .always = true),
+    PROVIDER_HTTP(struct oci_config),
+    PROVIDER_PORT(struct oci_config, "80"),
+    PROVIDER_REFRESH(struct oci_config, "1m", .always = true),
 };
 
 static bool require(struct str value, const char *name, struct err *err)
@@ -45,11 +47,13 @@ static bool check_auth(const struct oci_config *c, struct err *err)
                                "oci_sd: instance_principal auth must not have tenancy, user, "
                                "fingerprint, key_file, "
                                "key_passphrase, or key_passphrase_file set");
+
     if (!str_eq(c->auth, STR("api_key")))
         return err_set(
             err, ERR_INVALID,
             "oci_sd: unknown auth method %s, expected \"api_key\" or \"instance_principal\"",
             bind_quote(c->auth).text);
+
     if (!require(c->tenancy, "tenancy", err) || !require(c->user, "user", err) ||
         !require(c->fingerprint, "fingerprint", err) || !require(c->key_file, "key_file", err))
         return false;
@@ -71,18 +75,17 @@ static bool check(struct binding *b, void *config, struct err *err)
             return err_set(err, ERR_INVALID, "oci_sd: compartments[%zu] must not be empty", i);
     if (c->common.refresh_ms <= 0)
         return err_set(err, ERR_INVALID, "oci_sd: refresh_interval must be positive, got 0s");
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
-static void resolve(void *config, struct str folder, struct arena *a)
+static void resolve(void *config, struct str base_dir, struct arena *a)
 {
     struct oci_config *c = config;
-    c->key_file = http_join_dir(a, folder, c->key_file);
-    c->key_passphrase_file = http_join_dir(a, folder, c->key_passphrase_file);
+    c->key_file = http_join_dir(a, base_dir, c->key_file);
+    c->key_passphrase_file = http_join_dir(a, base_dir, c->key_passphrase_file);
 }
 
-/* ---- Signed requests: draft-cavage-http-signatures, over date, path and host ---- */
-
+/* ---- Request signing (draft-cavage-http-signatures) over date, path and host ---- */
 #define KEY_BYTES_MAX 65536
 
 static struct str http_date(struct refresh *r)
@@ -92,7 +95,8 @@ static struct str http_date(struct refresh *r)
     return arena_str_take(r->arena, &b);
 }
 
-static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
+static bool send_signed_request(struct refresh *r, const struct list_query *q, struct str next,
+                                struct err *err)
 {
     const struct oci_config *c = r->config;
     struct buf text = { 0 }, signature = { 0 };
@@ -101,14 +105,16 @@ static bool ask(struct refresh *r, const struct list_query *q, struct str next, 
     if (!str_eq(c->auth, STR("api_key")))
         return err_set(err, ERR_INVALID, "instance_principal is not supported, only api_key");
     if (!http_url_parse(r->arena, whole, &url, err) ||
-        !world_read(r->m->world, r->arena, c->key_file, KEY_BYTES_MAX, &key, err))
+        !mechanism_read_file(r->m->env, r->arena, c->key_file, KEY_BYTES_MAX, &key, err))
         return false;
+
     buf_printf(&text, "date: %.*s\n(request-target): get ", STR_ARG(date));
     http_url_escaped_path(&text, &url);
     buf_printf(&text, "%s%.*s\nhost: %.*s", url.raw_query.n ? "?" : "", STR_ARG(url.raw_query),
                STR_ARG(url.host));
     if (!rsa_sign(key, RSA_SHA256, arena_str_take(r->arena, &text), &signature, err))
         return false;
+
     struct buf value = { 0 };
     buf_printf(
         &value,
@@ -117,21 +123,24 @@ static bool ask(struct refresh *r, const struct list_query *q, struct str next, 
     buf_c(&value, "algorithm=\"rsa-sha256\",signature=\"");
     base64_encode(arena_str_take(r->arena, &signature), BASE64_STD, &value);
     buf_byte(&value, '"');
-    struct ask *a = refresh_get(r, whole);
-    ask_header(a, "Date", date);
-    ask_header(a, "Authorization", arena_str_take(r->arena, &value));
+
+    struct sd_request *a = refresh_get(r, whole);
+    sd_request_add_header(a, "Date", date);
+    sd_request_add_header(a, "Authorization", arena_str_take(r->arena, &value));
     return true;
 }
 
-/* ---- Compartments, their instances and attachments, the interfaces ---- */
-
-struct oci_look {
-    json_t *instances, *attachments; /* of all compartments */
+/* ---- Listing compartments, instances and interfaces ---- */
+struct oci_refresh {
+    json_t *instances, *attachments; /* Arrays that cover all compartments. */
 };
 
-/* Alike; lists_all() tells them apart. */
-static const struct list_form pages = { .header = "opc-next-page", .ask = ask };
-static const struct list_form attachment_pages = { .header = "opc-next-page", .ask = ask };
+/* The two formats are identical. They are separate so that pagination_all_items() can distinguish
+ * their lists. */
+static const struct list_format pages = { .header = "opc-next-page",
+                                          .send_request = send_signed_request };
+static const struct list_format attachment_pages = { .header = "opc-next-page",
+                                                     .send_request = send_signed_request };
 
 static void plan_compartments(struct refresh *r)
 {
@@ -142,7 +151,7 @@ static void plan_compartments(struct refresh *r)
         "&accessLevel=ACCESSIBLE&compartmentIdInSubtree=true&limit=100",
         STR_ARG(c->region), STR_ARG(c->tenancy));
     if (c->compartments.n == 0)
-        lists_add(r, (struct list_query){ .url = url, .form = &pages });
+        pagination_add_query(r, (struct list_query){ .url = url, .form = &pages });
 }
 
 static void add_contents(struct refresh *r, struct str compartment)
@@ -152,15 +161,17 @@ static void add_contents(struct refresh *r, struct str compartment)
         struct str url = arena_printf(
             r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/%s?compartmentId=%.*s&limit=100",
             STR_ARG(c->region), i ? "vnicAttachments" : "instances", STR_ARG(compartment));
-        lists_add(r, (struct list_query){ .url = url, .form = i ? &attachment_pages : &pages });
+        pagination_add_query(
+            r, (struct list_query){ .url = url, .form = i ? &attachment_pages : &pages });
     }
 }
 
-/* The configured ones; otherwise the tenancy itself and every active one below. */
+/* Lists the configured compartments. If there are none, lists the tenancy and all its active
+ * compartments. */
 static void plan_contents(struct refresh *r)
 {
     const struct oci_config *c = r->config;
-    const json_t *found = lists_all(r, &pages);
+    const json_t *found = pagination_all_items(r, &pages);
     for (size_t i = 0; i < c->compartments.n; i++)
         add_contents(r, c->compartments.v[i]);
     if (c->compartments.n == 0)
@@ -173,9 +184,10 @@ static void plan_contents(struct refresh *r)
 static void plan_interfaces(struct refresh *r)
 {
     const struct oci_config *c = r->config;
-    struct oci_look *l = r->memory = ARENA_NEW(r->arena, struct oci_look);
-    const json_t *all = lists_all(r, &attachment_pages);
-    *l = (struct oci_look){ lists_all(r, &pages), refresh_own(r, json_array()) };
+    struct oci_refresh *l = r->context = ARENA_NEW(r->arena, struct oci_refresh);
+    const json_t *all = pagination_all_items(r, &attachment_pages);
+    *l = (struct oci_refresh){ pagination_all_items(r, &pages), refresh_own(r, json_array()) };
+
     for (size_t i = 0; i < json_array_size(all); i++) {
         json_t *a = json_array_get(all, i);
         if (!str_eq(js_str(a, "lifecycleState"), STR("ATTACHED")))
@@ -184,7 +196,7 @@ static void plan_interfaces(struct refresh *r)
             arena_printf(r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/vnics/%.*s",
                          STR_ARG(c->region), STR_ARG(js_str(a, "vnicId")));
         json_array_append(l->attachments, a);
-        lists_add(r, (struct list_query){ url, &pages, .may_be_missing = true });
+        pagination_add_query(r, (struct list_query){ url, &pages, .may_be_missing = true });
     }
 }
 
@@ -192,7 +204,8 @@ static void plan_interfaces(struct refresh *r)
 
 #define META "__meta_oci_"
 
-/* Sorted: the API has no order. */
+/* Returns the addresses as ",a,b," and sets *first. They are sorted because the API's order is not
+ * stable. */
 static struct str v6_addresses(struct arena *a, const json_t *all, struct str *first)
 {
     size_t n = json_array_size(all);
@@ -207,7 +220,7 @@ static struct str v6_addresses(struct arena *a, const json_t *all, struct str *f
     return arena_str_take(a, &b);
 }
 
-static void put_tags(struct refresh *r, struct label_draft *t, const json_t *instance)
+static void put_tags(struct refresh *r, struct target_labels *t, const json_t *instance)
 {
     const char *space, *key;
     json_t *tags, *value;
@@ -237,33 +250,39 @@ static void put_instance(struct refresh *r, const json_t *instance, const json_t
         { META "public_ip", "publicIp" },
         { META "hostname_label", "hostnameLabel" },
     };
+
     const struct oci_config *c = r->config;
     struct str v6, all = v6_addresses(r->arena, json_object_get(interface, "ipv6Addresses"), &v6);
-    struct str inside = js_str(interface, "privateIp"), outside = js_str(interface, "publicIp");
-    if (inside.n == 0 && outside.n == 0 && v6.n == 0)
+    struct str private_ip = js_str(interface, "privateIp"),
+               public_ip = js_str(interface, "publicIp");
+    if (private_ip.n == 0 && public_ip.n == 0 && v6.n == 0)
         return;
-    struct label_draft *t = refresh_target(r);
+
+    struct target_labels *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), instance);
     label_put_paths(t, of_interface, ARRAY_LEN(of_interface), interface);
     label_put(t, META "tenancy_id", c->tenancy);
     label_put(t, META "ipv6_addresses", all);
     put_tags(r, t, instance);
-    label_put_address(t, inside.n ? inside : outside.n ? outside : v6, c->common.port);
+    label_put_address(t, private_ip.n ? private_ip : public_ip.n ? public_ip : v6, c->common.port);
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static lists_step *const steps[] = { plan_compartments, plan_contents, plan_interfaces, NULL };
-    enum refresh_next next = lists_walk(r, steps, err);
+    static pagination_step *const steps[] = { plan_compartments, plan_contents, plan_interfaces,
+                                              NULL };
+    enum refresh_next next = pagination_run_steps(r, steps, err);
     if (next != REFRESH_DONE)
         return next;
-    const struct oci_look *l = r->memory;
-    struct map primary = { 0 }; /* interfaces by their instances */
+
+    const struct oci_refresh *l = r->context;
+    struct map primary = { 0 }; /* Maps instance IDs to their primary interfaces. */
     for (size_t i = 0; i < json_array_size(l->attachments); i++) {
-        json_t *interface = json_array_get(lists_items(r, i), 0);
+        json_t *interface = json_array_get(pagination_items(r, i), 0);
         if (js_bool(interface, "isPrimary"))
             map_put(&primary, js_str(json_array_get(l->attachments, i), "instanceId"), interface);
     }
+
     r->targets.source = STR("OCI");
     for (size_t i = 0; i < json_array_size(l->instances); i++) {
         const json_t *instance = json_array_get(l->instances, i);
@@ -274,7 +293,7 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 }
 
 const struct discovery_kind oci_kind = {
-    KIND_BIND("oci.plain", struct oci_config, fields, "oci_sd_configs", check),
+    PROVIDER_BIND("oci.plain", struct oci_config, fields, "oci_sd_configs", check),
     .name = "oci",
     .resolve = resolve,
     .refresh = refresh,

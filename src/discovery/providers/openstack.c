@@ -1,10 +1,11 @@
-/* openstack_sd: instances, hypervisors and load balancers of OpenStack. */
+/* openstack_sd discovers OpenStack instances, hypervisors or load balancers. Each refresh
+ * authenticates with Keystone and takes the service URLs from the returned catalog. */
 #include "base/map.h"
 #include "discovery/pagination.h"
 #include "discovery/providers/registry.h"
 
 struct openstack_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str identity_endpoint, username, userid, password, project_name, project_id, domain_name,
         domain_id;
     struct str application_credential_name, application_credential_id,
@@ -18,8 +19,9 @@ static const char *const roles[] = { "hypervisor", "instance", "loadbalancer", N
 static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
 {
     (void)b;
-    return kind_parse_name(text, roles, "unknown OpenStack SD role", out, err);
+    return provider_parse_enum(text, roles, "unknown OpenStack SD role", out, err);
 }
+
 static const struct bind_scalar role_scalar = {
     .size = sizeof(struct str),
     .parse = role_parse,
@@ -27,8 +29,7 @@ static const struct bind_scalar role_scalar = {
 
 static const struct bind fields[] = {
     BIND_STR(struct openstack_config, identity_endpoint, "identity_endpoint",
-             "URL of Keystone; without it the OS_ variables of the environment count.",
-             .always = true),
+             "URL of Keystone. If empty, the OS_* environment variables are used.", .always = true),
     BIND_STR(struct openstack_config, username, "username", "User name.", .always = true),
     BIND_STR(struct openstack_config, userid, "userid", "Identifier of the user.", .always = true),
     BIND_SECRET(struct openstack_config, password, "password", "Password.", .always = true),
@@ -50,14 +51,14 @@ static const struct bind fields[] = {
     BIND_SCALAR(struct openstack_config, role, "role", "instance, hypervisor or loadbalancer.",
                 &role_scalar, .always = true),
     BIND_STR(struct openstack_config, region, "region", "Region.", .always = true),
-    KIND_REFRESH(struct openstack_config, "1m", .always = true),
-    KIND_PORT(struct openstack_config, "80"),
+    PROVIDER_REFRESH(struct openstack_config, "1m", .always = true),
+    PROVIDER_PORT(struct openstack_config, "80"),
     BIND_BOOL(struct openstack_config, all_tenants, "all_tenants",
               "Instances of all projects; needs an administrator."),
     BIND_OBJECT(struct openstack_config, common.http.tls_config, "tls_config", "TLS to the API.",
                 &http_tls_config_bind),
     BIND_STR(struct openstack_config, availability, "availability",
-             "Which endpoints: public, internal or admin.", .fallback = "public"),
+             "Endpoint type to use: public, internal or admin.", .fallback = "public"),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -75,19 +76,18 @@ static bool check(struct binding *b, void *config, struct err *err)
     return c->region.n || err_set(err, ERR_INVALID, "openstack SD configuration requires a region");
 }
 
-/* ---- Signing in: Keystone v3 ---- */
-
+/* ---- Authentication with Keystone v3 ---- */
 struct account {
     struct str url, username, userid, password, passcode, project_name, project_id, domain_name,
         domain_id;
     struct str credential_name, credential_id, credential_secret;
-    bool system; /* scope */
+    bool system; /* Request a system-scoped token. */
 };
 
 static struct account find_account(struct refresh *r)
 {
     const struct openstack_config *c = r->config;
-    const struct mechanism_world *w = r->m->world;
+    const struct mechanism_env *w = r->m->env;
     if (c->identity_endpoint.n)
         return (struct account){ .url = c->identity_endpoint,
                                  .username = c->username,
@@ -100,20 +100,24 @@ static struct account find_account(struct refresh *r)
                                  .credential_name = c->application_credential_name,
                                  .credential_id = c->application_credential_id,
                                  .credential_secret = c->application_credential_secret };
-    struct str project = world_env(w, "OS_PROJECT_ID"), name = world_env(w, "OS_PROJECT_NAME");
-    return (struct account){ .url = world_env(w, "OS_AUTH_URL"),
-                             .username = world_env(w, "OS_USERNAME"),
-                             .userid = world_env(w, "OS_USERID"),
-                             .password = world_env(w, "OS_PASSWORD"),
-                             .passcode = world_env(w, "OS_PASSCODE"),
-                             .project_name = name.n ? name : world_env(w, "OS_TENANT_NAME"),
-                             .project_id = project.n ? project : world_env(w, "OS_TENANT_ID"),
-                             .domain_name = world_env(w, "OS_DOMAIN_NAME"),
-                             .domain_id = world_env(w, "OS_DOMAIN_ID"),
-                             .credential_name = world_env(w, "OS_APPLICATION_CREDENTIAL_NAME"),
-                             .credential_id = world_env(w, "OS_APPLICATION_CREDENTIAL_ID"),
-                             .credential_secret = world_env(w, "OS_APPLICATION_CREDENTIAL_SECRET"),
-                             .system = str_eq(world_env(w, "OS_SYSTEM_SCOPE"), STR("all")) };
+
+    struct str project = mechanism_getenv(w, "OS_PROJECT_ID"),
+               name = mechanism_getenv(w, "OS_PROJECT_NAME");
+    return (struct account){
+        .url = mechanism_getenv(w, "OS_AUTH_URL"),
+        .username = mechanism_getenv(w, "OS_USERNAME"),
+        .userid = mechanism_getenv(w, "OS_USERID"),
+        .password = mechanism_getenv(w, "OS_PASSWORD"),
+        .passcode = mechanism_getenv(w, "OS_PASSCODE"),
+        .project_name = name.n ? name : mechanism_getenv(w, "OS_TENANT_NAME"),
+        .project_id = project.n ? project : mechanism_getenv(w, "OS_TENANT_ID"),
+        .domain_name = mechanism_getenv(w, "OS_DOMAIN_NAME"),
+        .domain_id = mechanism_getenv(w, "OS_DOMAIN_ID"),
+        .credential_name = mechanism_getenv(w, "OS_APPLICATION_CREDENTIAL_NAME"),
+        .credential_id = mechanism_getenv(w, "OS_APPLICATION_CREDENTIAL_ID"),
+        .credential_secret = mechanism_getenv(w, "OS_APPLICATION_CREDENTIAL_SECRET"),
+        .system = str_eq(mechanism_getenv(w, "OS_SYSTEM_SCOPE"), STR("all"))
+    };
 }
 
 static bool check_account(const struct account *a, struct err *err)
@@ -125,6 +129,7 @@ static bool check_account(const struct account *a, struct err *err)
         return err_set(err, ERR_INVALID, "you must provide a password to authenticate");
     if (!by_password && !a->credential_secret.n)
         return err_set(err, ERR_INVALID, "you must provide an Application Credential Secret");
+
     if (!by_password && a->credential_id.n)
         return true;
     if (!a->username.n == !a->userid.n && (by_password || !a->userid.n))
@@ -138,7 +143,7 @@ static bool check_account(const struct account *a, struct err *err)
     return true;
 }
 
-/* `"id":"x"`, or else `"name":"y"`. */
+/* Returns the JSON member `"id":"x"`, or `"name":"y"` if id is empty. */
 static const char *id_or_name(struct arena *arena, struct str id, struct str name)
 {
     return arena_printf(arena, "\"%s\":%s", id.n ? "id" : "name", js_quote(arena, id.n ? id : name))
@@ -151,12 +156,13 @@ static const char *domain_of(struct arena *arena, const struct account *a)
         .p;
 }
 
-/* The members that name a user or a project; a name means something within its domain only. */
+/* Returns the JSON members that identify a user or project. A name is unique only within its
+ * domain, so the domain is added to it. */
 static const char *in_domain(struct arena *arena, const struct account *a, struct str id,
                              struct str name)
 {
-    const char *who = id_or_name(arena, id, name);
-    return id.n ? who : arena_printf(arena, "%s,%s", who, domain_of(arena, a)).p;
+    const char *members = id_or_name(arena, id, name);
+    return id.n ? members : arena_printf(arena, "%s,%s", members, domain_of(arena, a)).p;
 }
 
 static void write_identity(struct buf *b, struct arena *arena, const struct account *a)
@@ -175,6 +181,7 @@ static void write_identity(struct buf *b, struct arena *arena, const struct acco
                        js_quote(arena, a->passcode));
         return;
     }
+
     buf_printf(
         b, "\"methods\":[\"application_credential\"],\"application_credential\":{%s,\"secret\":%s",
         id_or_name(arena, a->credential_id, a->credential_name),
@@ -184,7 +191,8 @@ static void write_identity(struct buf *b, struct arena *arena, const struct acco
     buf_byte(b, '}');
 }
 
-/* A project, else a domain, else whatever the user has by default. */
+/* Writes the scope: the system, a project or a domain. Without a scope, Keystone uses the user's
+ * default. */
 static void write_scope(struct buf *b, struct arena *arena, const struct account *a)
 {
     if (a->system)
@@ -196,27 +204,29 @@ static void write_scope(struct buf *b, struct arena *arena, const struct account
         buf_printf(b, ",\"scope\":{%s}", domain_of(arena, a));
 }
 
-static bool ask_token(struct refresh *r, struct err *err)
+static bool request_token(struct refresh *r, struct err *err)
 {
     const struct account a = find_account(r);
     struct buf body = { 0 };
     if (!check_account(&a, err))
         return false;
+
     buf_c(&body, "{\"auth\":{\"identity\":{");
     write_identity(&body, r->arena, &a);
     buf_byte(&body, '}');
     write_scope(&body, r->arena, &a);
     buf_c(&body, "}}");
+
     struct str base = url_without_slash(a.url);
-    struct ask *q = refresh_getf(r, "%.*s%s/auth/tokens", STR_ARG(base),
-                                 str_ends(base, STR("/v3")) ? "" : "/v3");
-    ask_post(q, "application/json", arena_str_take(r->arena, &body));
+    struct sd_request *q = refresh_getf(r, "%.*s%s/auth/tokens", STR_ARG(base),
+                                        str_ends(base, STR("/v3")) ? "" : "/v3");
+    sd_request_set_post(q, "application/json", arena_str_take(r->arena, &body));
     return true;
 }
 
 /* ---- The catalog ---- */
 
-struct services { /* their URLs, each ends with "/" */
+struct services { /* Service URLs, each ending with a slash. */
     struct str compute, network, balancer;
 };
 
@@ -242,26 +252,29 @@ static struct str find_service(struct refresh *r, const json_t *catalog, const c
     return STR_EMPTY;
 }
 
-static bool take_token(struct refresh *r, struct err *err)
+static bool handle_token(struct refresh *r, struct err *err)
 {
-    struct answer *a = &r->answers[0]->answer;
+    struct sd_response *a = &r->completed[0]->response;
     if (a->status == 201)
-        a->status = 200; /* that is what is expected here */
-    const json_t *answer = refresh_json(r, 0, err);
-    if (!answer)
+        a->status = 200; /* Keystone reports success with status 201. */
+    const json_t *response = refresh_json(r, 0, err);
+    if (!response)
         return err_wrap(err, "could not authenticate to OpenStack");
-    const json_t *catalog = js_at(answer, "token.catalog");
-    struct services *s = r->memory = ARENA_NEW(r->arena, struct services);
+
+    const json_t *catalog = js_at(response, "token.catalog");
+    struct services *s = r->context = ARENA_NEW(r->arena, struct services);
     s->compute = find_service(r, catalog, "compute", "compute");
     s->network = find_service(r, catalog, "network", "networking");
     s->balancer = find_service(r, catalog, "load-balancer", "load-balancer");
     if (str_ends(s->balancer, STR("/v2.0/")))
         s->balancer.n -= 5;
-    lists_header(r, "X-Auth-Token", arena_str(r->arena, answer_header(a, STR("X-Subject-Token"))));
+
+    pagination_add_header(r, "X-Auth-Token",
+                          arena_str(r->arena, sd_response_header(a, STR("X-Subject-Token"))));
     return true;
 }
 
-static bool has(struct str url, const char *service, struct err *err)
+static bool require_endpoint(struct str url, const char *service, struct err *err)
 {
     return url.n ||
            err_set(
@@ -285,30 +298,31 @@ static void put_hypervisor(struct refresh *r, const json_t *h)
         { META "hypervisor_state", "state" },
         { META "hypervisor_type", "hypervisor_type" },
     };
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), h);
     label_put_address(t, js_str(h, "host_ip"), r->m->config->port);
 }
 
-static enum refresh_next look_for_hypervisors(struct refresh *r, struct err *err)
+static enum refresh_next list_hypervisors(struct refresh *r, struct err *err)
 {
-    static const struct list_form form = { .items = "hypervisors",
-                                           .next = "hypervisors_links",
-                                           .rel = "next" };
-    const struct services *s = r->memory;
-    if (!has(s->compute, "compute", err))
+    static const struct list_format form = { .items = "hypervisors",
+                                             .next = "hypervisors_links",
+                                             .rel = "next" };
+    const struct services *s = r->context;
+    if (!require_endpoint(s->compute, "compute", err))
         return REFRESH_FAILED;
     const struct list_query list = { .url = arena_printf(r->arena, "%.*sos-hypervisors/detail",
                                                          STR_ARG(s->compute)),
                                      .form = &form };
-    return lists_each(r, &list, 1, put_hypervisor, err);
+    return pagination_for_each(r, &list, 1, put_hypervisor, err);
 }
 
-static const struct list_form floating_ips = { .items = "floatingips",
-                                               .next = "floatingips_links",
-                                               .rel = "next" };
+static const struct list_format floating_ips = { .items = "floatingips",
+                                                 .next = "floatingips_links",
+                                                 .rel = "next" };
 
-/* Floating addresses by "device address" and by themselves; the values are the floating addresses' JSON. */
+/* Indexes the floating IP objects by "<device ID> <fixed address>" and by their floating address.
+ */
 static void index_floating(struct refresh *r, struct map *m, const json_t *ports, const json_t *all)
 {
     const json_t *devices = refresh_index(r, ports, "id");
@@ -332,17 +346,20 @@ static void put_server(struct refresh *r, const struct map *floating, const json
         { META "instance_name", "name" }, { META "project_id", "tenant_id" },
         { META "user_id", "user_id" },    { META "instance_image", "image.id" },
     };
+
     struct str id = js_str(s, "id"), flavor = js_text(js_at(s, "flavor.original_name"));
     const char *pool;
     json_t *addresses;
     if (flavor.n == 0)
         flavor = js_text(js_at(s, "flavor.id"));
+
     json_object_foreach (json_object_get(s, "addresses"), pool, addresses)
         for (size_t i = 0; i < json_array_size(addresses); i++) {
             struct str address = js_str(json_array_get(addresses, i), "addr");
             if (address.n == 0 || map_get(floating, address))
                 continue;
-            struct label_draft *t = refresh_target(r);
+
+            struct target_labels *t = refresh_target(r);
             label_put_paths(t, paths, ARRAY_LEN(paths), s);
             label_put(t, META "instance_flavor", flavor);
             label_put_object(t, META "tag_", json_object_get(s, "metadata"));
@@ -356,18 +373,21 @@ static void put_server(struct refresh *r, const struct map *floating, const json
         }
 }
 
-static enum refresh_next look_for_instances(struct refresh *r, struct err *err)
+static enum refresh_next list_instances(struct refresh *r, struct err *err)
 {
-    static const struct list_form servers = { .items = "servers",
-                                              .next = "servers_links",
+    static const struct list_format servers = { .items = "servers",
+                                                .next = "servers_links",
+                                                .rel = "next" };
+    static const struct list_format ports = { .items = "ports",
+                                              .next = "ports_links",
                                               .rel = "next" };
-    static const struct list_form ports = { .items = "ports",
-                                            .next = "ports_links",
-                                            .rel = "next" };
+
     const struct openstack_config *c = r->config;
-    const struct services *s = r->memory;
-    if (!has(s->compute, "compute", err) || !has(s->network, "network", err))
+    const struct services *s = r->context;
+    if (!require_endpoint(s->compute, "compute", err) ||
+        !require_endpoint(s->network, "network", err))
         return REFRESH_FAILED;
+
     const struct list_query lists[] = {
         { .url = arena_printf(r->arena, "%.*sservers/detail%s", STR_ARG(s->compute),
                               c->all_tenants ? "?all_tenants=true" : ""),
@@ -376,18 +396,19 @@ static enum refresh_next look_for_instances(struct refresh *r, struct err *err)
         { .url = arena_printf(r->arena, "%.*sv2.0/floatingips", STR_ARG(s->network)),
           .form = &floating_ips },
     };
-    enum refresh_next next = lists_fetch(r, lists, ARRAY_LEN(lists), err);
+    enum refresh_next next = pagination_fetch(r, lists, ARRAY_LEN(lists), err);
     if (next != REFRESH_DONE)
         return next;
+
     struct map floating = { 0 };
-    index_floating(r, &floating, lists_items(r, 1), lists_items(r, 2));
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
-        put_server(r, &floating, json_array_get(lists_items(r, 0), i));
+    index_floating(r, &floating, pagination_items(r, 1), pagination_items(r, 2));
+    for (size_t i = 0; i < json_array_size(pagination_items(r, 0)); i++)
+        put_server(r, &floating, json_array_get(pagination_items(r, 0), i));
     map_deinit(&floating);
     return next;
 }
 
-/* The first listener for metrics of each load balancer, by the balancer's identifier. */
+/* Maps each load balancer ID to its first PROMETHEUS listener. */
 static void index_listeners(struct map *m, const json_t *listeners)
 {
     for (size_t i = json_array_size(listeners); i-- > 0;) {
@@ -413,26 +434,29 @@ static void put_balancer(struct refresh *r, const json_t *listener, const json_t
         { META "loadbalancer_provider", "provider" },
         { META "project_id", "project_id" },
     };
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
     struct str tags = js_tags(r->arena, json_object_get(b, "tags"), STR(","));
     label_put_paths(t, paths, ARRAY_LEN(paths), b);
     label_put_address(t, js_str(b, "vip_address"), js_i64(listener, "protocol_port"));
     label_put(t, META "loadbalancer_floating_ip", js_str(floating, "floating_ip_address"));
-    if (tags.n > 2) /* here they stand without commas around them */
+    if (tags.n > 2) /* This label has no leading or trailing comma. */
         label_put(t, META "loadbalancer_tags", str_sub(tags, 1, tags.n - 2));
 }
 
-static enum refresh_next look_for_balancers(struct refresh *r, struct err *err)
+static enum refresh_next list_balancers(struct refresh *r, struct err *err)
 {
-    static const struct list_form balancers = { .items = "loadbalancers",
-                                                .next = "loadbalancers_links",
-                                                .rel = "next" };
-    static const struct list_form listeners = { .items = "listeners",
-                                                .next = "listeners_links",
-                                                .rel = "next" };
-    const struct services *s = r->memory;
-    if (!has(s->balancer, "load balancer", err) || !has(s->network, "network", err))
+    static const struct list_format balancers = { .items = "loadbalancers",
+                                                  .next = "loadbalancers_links",
+                                                  .rel = "next" };
+    static const struct list_format listeners = { .items = "listeners",
+                                                  .next = "listeners_links",
+                                                  .rel = "next" };
+
+    const struct services *s = r->context;
+    if (!require_endpoint(s->balancer, "load balancer", err) ||
+        !require_endpoint(s->network, "network", err))
         return REFRESH_FAILED;
+
     const struct list_query lists[] = {
         { .url = arena_printf(r->arena, "%.*sv2.0/lbaas/loadbalancers", STR_ARG(s->balancer)),
           .form = &balancers },
@@ -441,14 +465,15 @@ static enum refresh_next look_for_balancers(struct refresh *r, struct err *err)
         { .url = arena_printf(r->arena, "%.*sv2.0/floatingips", STR_ARG(s->network)),
           .form = &floating_ips },
     };
-    enum refresh_next next = lists_fetch(r, lists, ARRAY_LEN(lists), err);
+    enum refresh_next next = pagination_fetch(r, lists, ARRAY_LEN(lists), err);
     if (next != REFRESH_DONE)
         return next;
+
     struct map by_balancer = { 0 };
-    index_listeners(&by_balancer, lists_items(r, 1));
-    const json_t *by_port = refresh_index(r, lists_items(r, 2), "port_id");
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++) {
-        const json_t *b = json_array_get(lists_items(r, 0), i),
+    index_listeners(&by_balancer, pagination_items(r, 1));
+    const json_t *by_port = refresh_index(r, pagination_items(r, 2), "port_id");
+    for (size_t i = 0; i < json_array_size(pagination_items(r, 0)); i++) {
+        const json_t *b = json_array_get(pagination_items(r, 0), i),
                      *listener = map_get(&by_balancer, js_str(b, "id"));
         if (listener)
             put_balancer(r, listener, js_get(by_port, js_str(b, "vip_port_id")), b);
@@ -461,18 +486,19 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct openstack_config *c = r->config;
     if (r->round == 0)
-        return ask_token(r, err) ? REFRESH_ASK : REFRESH_FAILED;
-    if (r->round == 1 && !take_token(r, err))
+        return request_token(r, err) ? REFRESH_PENDING : REFRESH_FAILED;
+    if (r->round == 1 && !handle_token(r, err))
         return REFRESH_FAILED;
+
     r->targets.source = arena_printf(r->arena, "OS_%.*s", STR_ARG(c->region));
     if (str_eq(c->role, STR("hypervisor")))
-        return look_for_hypervisors(r, err);
-    return str_eq(c->role, STR("instance")) ? look_for_instances(r, err)
-                                            : look_for_balancers(r, err);
+        return list_hypervisors(r, err);
+    return str_eq(c->role, STR("instance")) ? list_instances(r, err) : list_balancers(r, err);
 }
 
 const struct discovery_kind openstack_kind = {
-    KIND_BIND("openstack.plain", struct openstack_config, fields, "openstack_sd_configs", check),
+    PROVIDER_BIND("openstack.plain", struct openstack_config, fields, "openstack_sd_configs",
+                  check),
     .name = "openstack",
     .refresh = refresh,
 };

@@ -1,9 +1,9 @@
-/* outscale_sd: virtual machines of Outscale. */
+/* outscale_sd discovers Outscale virtual machines. */
 #include "discovery/providers/aws_api.h"
 #include "discovery/providers/registry.h"
 
 struct outscale_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str endpoint, region, access_key, secret_key, secret_key_file;
 };
 
@@ -16,9 +16,9 @@ static const struct bind fields[] = {
     BIND_SECRET(struct outscale_config, secret_key, "secret_key", "Secret key.", .always = true),
     BIND_STR(struct outscale_config, secret_key_file, "secret_key_file", "File of the secret key.",
              .always = true),
-    KIND_REFRESH(struct outscale_config, "1m"),
-    KIND_PORT(struct outscale_config, "80"),
-    KIND_HTTP(struct outscale_config),
+    PROVIDER_REFRESH(struct outscale_config, "1m"),
+    PROVIDER_PORT(struct outscale_config, "80"),
+    PROVIDER_HTTP(struct outscale_config),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
@@ -33,42 +33,46 @@ static bool check(struct binding *b, void *config, struct err *err)
     if (c->secret_key.n && c->secret_key_file.n)
         return err_set(err, ERR_INVALID,
                        "at most one of secret_key & secret_key_file must be configured");
+
     if (c->endpoint.n == 0)
         c->endpoint =
             arena_printf(b->arena, "https://api.%.*s.outscale.com/api/v1", STR_ARG(c->region));
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
-static void resolve(void *config, struct str folder, struct arena *a)
+static void resolve(void *config, struct str base_dir, struct arena *a)
 {
     struct outscale_config *c = config;
-    c->secret_key_file = http_join_dir(a, folder, c->secret_key_file);
+    c->secret_key_file = http_join_dir(a, base_dir, c->secret_key_file);
 }
 
 #define META           "__meta_outscale_vm_"
 #define FILE_BYTES_MAX 65536
 
-/* A page of the virtual machines; signed as AWS does it. */
-static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
+/* Requests one page of virtual machines, signed with AWS Signature Version 4. */
+static bool send_signed_request(struct refresh *r, const struct list_query *q, struct str next,
+                                struct err *err)
 {
     const struct outscale_config *c = r->config;
     struct sigv4_credentials credentials = { .access_key = c->access_key,
                                              .secret_key = c->secret_key };
     struct aws_request request = { .method = STR("POST"), .url = q->url, .body = STR("{}") };
     if (c->secret_key_file.n) {
-        if (!world_read(r->m->world, r->arena, c->secret_key_file, FILE_BYTES_MAX,
-                        &credentials.secret_key, err))
+        if (!mechanism_read_file(r->m->env, r->arena, c->secret_key_file, FILE_BYTES_MAX,
+                                 &credentials.secret_key, err))
             return err_wrap(err, "unable to read outscale secret key file %.*s",
                             STR_ARG(c->secret_key_file));
         credentials.secret_key = str_trim(credentials.secret_key);
     }
+
     if (next.n)
         request.body = arena_printf(r->arena, "{\"NextPageToken\":%s}", js_quote(r->arena, next));
     request.headers[request.headers_count++] =
         (struct http_header){ STR("Content-Type"), STR("application/json") };
     request.http = &c->common.http;
-    const struct aws_world world = { .arena = r->arena, .now = r->m->wall };
-    if (!aws_sign(&world, &credentials, c->region, "oapi", &request, err))
+
+    const struct aws_env env = { .arena = r->arena, .now = r->m->wall };
+    if (!aws_sign(&env, &credentials, c->region, "oapi", &request, err))
         return false;
     aws_perform(r, &request);
     return true;
@@ -83,34 +87,38 @@ static void put_machine(struct refresh *r, const json_t *vm)
         { META "private_ip", "PrivateIp" },
         { META "public_ip", "PublicIp" },
     };
+
     const struct outscale_config *c = r->config;
     const json_t *tags = json_object_get(vm, "Tags");
-    struct str inside = js_str(vm, "PrivateIp"), outside = js_str(vm, "PublicIp");
-    if (inside.n == 0 && outside.n == 0)
+    struct str private_ip = js_str(vm, "PrivateIp"), public_ip = js_str(vm, "PublicIp");
+    if (private_ip.n == 0 && public_ip.n == 0)
         return;
-    struct label_draft *t = refresh_target(r);
+
+    struct target_labels *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), vm);
     label_put(t, META "region", c->region);
     for (size_t i = 0; i < json_array_size(tags); i++)
         if (js_str(json_array_get(tags, i), "Key").n)
             label_put_key(t, META "tag_", js_str(json_array_get(tags, i), "Key"),
                           js_str(json_array_get(tags, i), "Value"));
-    label_put_address(t, inside.n ? inside : outside, c->common.port);
+    label_put_address(t, private_ip.n ? private_ip : public_ip, c->common.port);
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static const struct list_form form = { .items = "Vms", .next = "NextPageToken", .ask = ask };
+    static const struct list_format form = { .items = "Vms",
+                                             .next = "NextPageToken",
+                                             .send_request = send_signed_request };
     const struct outscale_config *c = r->config;
     const struct list_query list = {
         .url = arena_printf(r->arena, "%.*s/ReadVms", STR_ARG(c->endpoint)), .form = &form
     };
     r->targets.source = c->region;
-    return lists_each(r, &list, 1, put_machine, err);
+    return pagination_for_each(r, &list, 1, put_machine, err);
 }
 
 const struct discovery_kind outscale_kind = {
-    KIND_BIND("outscale.plain", struct outscale_config, fields, "outscale_sd_configs", check),
+    PROVIDER_BIND("outscale.plain", struct outscale_config, fields, "outscale_sd_configs", check),
     .name = "outscale",
     .resolve = resolve,
     .refresh = refresh,

@@ -1,4 +1,4 @@
-/* ovhcloud_sd: dedicated servers and VPS of OVHcloud. */
+/* ovhcloud_sd discovers OVHcloud dedicated servers or virtual private servers. */
 #include "base/base64.h"
 #include "base/crypto/hash.h"
 #include "base/num.h"
@@ -6,7 +6,7 @@
 #include "discovery/providers/registry.h"
 
 struct ovhcloud_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str endpoint, application_key, application_secret, consumer_key, service;
 };
 
@@ -19,7 +19,7 @@ static const struct bind fields[] = {
                 "Application secret.", .always = true),
     BIND_SECRET(struct ovhcloud_config, consumer_key, "consumer_key", "Consumer key.",
                 .always = true),
-    KIND_REFRESH(struct ovhcloud_config, "1m", .always = true),
+    PROVIDER_REFRESH(struct ovhcloud_config, "1m", .always = true),
     BIND_STR(struct ovhcloud_config, service, "service", "dedicated_server or vps.",
              .always = true),
 };
@@ -44,8 +44,9 @@ static bool check(struct binding *b, void *config, struct err *err)
 
 /* ---- Signed requests ---- */
 
-struct ovhcloud_look {
-    int64_t ahead_s; /* of OVH's clock before ours; signatures hold a time */
+struct ovhcloud_refresh {
+    /* The API's clock minus the local clock. Signatures include the API's time. */
+    int64_t ahead_s;
     size_t servers;
 };
 
@@ -62,31 +63,35 @@ static struct str base_url(const struct ovhcloud_config *c)
         { STR_INIT("soyoustart-eu"), STR_INIT("https://eu.api.soyoustart.com/1.0") },
         { STR_INIT("soyoustart-ca"), STR_INIT("https://ca.api.soyoustart.com/1.0") },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(known); i++)
         if (str_eq(c->endpoint, known[i].name))
             return known[i].url;
     return c->endpoint;
 }
 
-static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
+static bool send_signed_request(struct refresh *r, const struct list_query *q, struct str next,
+                                struct err *err)
 {
     const struct ovhcloud_config *c = r->config;
-    const struct ovhcloud_look *l = r->memory;
+    const struct ovhcloud_refresh *l = r->context;
     uint8_t digest[SHA1_BYTES];
     struct buf signature = { 0 };
     struct str time = arena_printf(r->arena, "%lld", (long long)(r->m->wall.s + l->ahead_s));
     (void)next;
     (void)err;
+
     hash_sha1(arena_printf(r->arena, "%.*s+%.*s+GET+%.*s++%.*s", STR_ARG(c->application_secret),
                            STR_ARG(c->consumer_key), STR_ARG(q->url), STR_ARG(time)),
               digest);
     buf_c(&signature, "$1$");
     hex_encode(str_of((const char *)digest, sizeof digest), &signature);
-    struct ask *a = refresh_get(r, q->url);
-    ask_header(a, "X-Ovh-Application", c->application_key);
-    ask_header(a, "X-Ovh-Timestamp", time);
-    ask_header(a, "X-Ovh-Consumer", c->consumer_key);
-    ask_header(a, "X-Ovh-Signature", arena_str_take(r->arena, &signature));
+
+    struct sd_request *a = refresh_get(r, q->url);
+    sd_request_add_header(a, "X-Ovh-Application", c->application_key);
+    sd_request_add_header(a, "X-Ovh-Timestamp", time);
+    sd_request_add_header(a, "X-Ovh-Consumer", c->consumer_key);
+    sd_request_add_header(a, "X-Ovh-Signature", arena_str_take(r->arena, &signature));
     return true;
 }
 
@@ -128,7 +133,7 @@ static const struct label_path of_vps[] = {
     { VPS "vcore", "vcore" },
 };
 
-/* The last address of each family; networks of more than one address do not count. */
+/* Finds the last address of each family. Entries with a prefix length other than 32 are skipped. */
 static void find_addresses(const json_t *ips, struct str *v4, struct str *v6)
 {
     *v4 = *v6 = STR_EMPTY;
@@ -147,8 +152,9 @@ static void put_server(struct refresh *r, const json_t *server, const json_t *ip
     find_addresses(ips, &v4, &v6);
     if (!server || (v4.n == 0 && v6.n == 0))
         return;
-    struct label_draft *t = refresh_target(r);
-    label_put(t, "__address__", v4.n ? v4 : v6); /* without a port, as upstream */
+
+    struct target_labels *t = refresh_target(r);
+    label_put(t, "__address__", v4.n ? v4 : v6); /* As in Prometheus, the address has no port. */
     label_put(t, "instance", js_str(server, "name"));
     label_put(t, vps ? VPS "ipv4" : DEDICATED "ipv4", v4);
     label_put(t, vps ? VPS "ipv6" : DEDICATED "ipv6", v6);
@@ -156,14 +162,14 @@ static void put_server(struct refresh *r, const json_t *server, const json_t *ip
         label_put_paths(t, of_dedicated, ARRAY_LEN(of_dedicated), server);
         return;
     }
+
     struct str datacenters = js_tags(r->arena, js_at(server, "model.datacenter"), STR(" "));
     label_put_paths(t, of_vps, ARRAY_LEN(of_vps), server);
     label_putf(t, VPS "datacenter", "[%.*s]", STR_ARG(str_trim(datacenters)));
 }
 
-/* ---- OVH's clock, then the names, then each server and its addresses ---- */
-
-static const struct list_form signed_form = { .ask = ask };
+/* ---- Steps: fetch the API's time, the server names, then each server and its addresses ---- */
+static const struct list_format signed_form = { .send_request = send_signed_request };
 
 static struct str servers_url(struct refresh *r)
 {
@@ -174,46 +180,48 @@ static struct str servers_url(struct refresh *r)
 
 static void plan_names(struct refresh *r)
 {
-    struct ovhcloud_look *l = r->memory = ARENA_NEW(r->arena, struct ovhcloud_look);
+    struct ovhcloud_refresh *l = r->context = ARENA_NEW(r->arena, struct ovhcloud_refresh);
     struct str text;
     int64_t now;
     if (refresh_body(r, 0, &text, &r->err) && num_parse_i64(str_trim(text), 10, &now))
         l->ahead_s = now - r->m->wall.s;
-    lists_add(r, (struct list_query){ .url = servers_url(r), .form = &signed_form });
+    pagination_add_query(r, (struct list_query){ .url = servers_url(r), .form = &signed_form });
 }
 
 static void plan_servers(struct refresh *r)
 {
-    struct ovhcloud_look *l = r->memory;
-    l->servers = json_array_size(lists_items(r, 0));
+    struct ovhcloud_refresh *l = r->context;
+    l->servers = json_array_size(pagination_items(r, 0));
     for (size_t i = 0; i < 2 * l->servers; i++) {
         struct buf url = { 0 };
         buf_printf(&url, "%.*s/", STR_ARG(servers_url(r)));
-        http_query_escape(&url, js_text(json_array_get(lists_items(r, 0), i / 2)));
+        http_query_escape(&url, js_text(json_array_get(pagination_items(r, 0), i / 2)));
         buf_c(&url, i % 2 ? "/ips" : "");
-        lists_add(r, (struct list_query){ arena_str_take(r->arena, &url), &signed_form,
-                                          .may_be_missing = true });
+        pagination_add_query(r, (struct list_query){ arena_str_take(r->arena, &url), &signed_form,
+                                                     .may_be_missing = true });
     }
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static lists_step *const steps[] = { plan_names, plan_servers, NULL };
+    static pagination_step *const steps[] = { plan_names, plan_servers, NULL };
     const struct ovhcloud_config *c = r->config;
     if (r->round == 0) {
         r->targets.source = arena_printf(r->arena, "ovhcloud_%.*s", STR_ARG(c->service));
         refresh_getf(r, "%.*s/auth/time", STR_ARG(base_url(c)));
-        return REFRESH_ASK;
+        return REFRESH_PENDING;
     }
-    enum refresh_next next = lists_walk(r, steps, err);
-    const struct ovhcloud_look *l = r->memory;
+
+    enum refresh_next next = pagination_run_steps(r, steps, err);
+    const struct ovhcloud_refresh *l = r->context;
     for (size_t i = 0; next == REFRESH_DONE && i < l->servers; i++)
-        put_server(r, json_array_get(lists_items(r, 2 * i), 0), lists_items(r, 2 * i + 1));
+        put_server(r, json_array_get(pagination_items(r, 2 * i), 0),
+                   pagination_items(r, 2 * i + 1));
     return next;
 }
 
 const struct discovery_kind ovhcloud_kind = {
-    KIND_BIND("ovhcloud.plain", struct ovhcloud_config, fields, "ovhcloud_sd_configs", check),
+    PROVIDER_BIND("ovhcloud.plain", struct ovhcloud_config, fields, "ovhcloud_sd_configs", check),
     .name = "ovhcloud",
     .refresh = refresh,
 };

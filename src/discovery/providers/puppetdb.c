@@ -1,37 +1,37 @@
-/* puppetdb_sd: the resources that a query to PuppetDB finds. */
+/* puppetdb_sd discovers the resources that match a PuppetDB query. */
 #include "discovery/providers/registry.h"
 #include "discovery/refresh.h"
 
 struct puppetdb_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str url, query;
     bool include_parameters;
 };
 
 static const struct bind fields[] = {
-    KIND_HTTP(struct puppetdb_config),
-    KIND_REFRESH(struct puppetdb_config, "1m"),
+    PROVIDER_HTTP(struct puppetdb_config),
+    PROVIDER_REFRESH(struct puppetdb_config, "1m"),
     BIND_STR(struct puppetdb_config, url, "url", "URL of PuppetDB.", .always = true),
     BIND_STR(struct puppetdb_config, query, "query", "Query in PQL, for resources.",
              .always = true),
     BIND_BOOL(struct puppetdb_config, include_parameters, "include_parameters",
               "Parameters of the resources as labels; they may hold secrets.", .always = true),
-    KIND_PORT(struct puppetdb_config, "80"),
+    PROVIDER_PORT(struct puppetdb_config, "80"),
 };
 
 static bool check(struct binding *b, void *config, struct err *err)
 {
     const struct puppetdb_config *c = config;
-    if (!kind_check_url(b, c->url, err))
+    if (!provider_check_url(b, c->url, err))
         return false;
     if (c->query.n == 0)
         return err_set(err, ERR_INVALID, "query missing");
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
 #define PARAMETERS_DEPTH_MAX 16
 
-/* "|a|b|": the elements with the separator around them; one that is no scalar is empty. */
+/* Joins the elements with commas. An element that is not a scalar becomes an empty string. */
 static struct str list_text(struct arena *a, const json_t *list)
 {
     struct buf b = { 0 };
@@ -40,8 +40,9 @@ static struct str list_text(struct arena *a, const json_t *list)
     return arena_str_take(a, &b);
 }
 
-/* Parameters of the resource; those of objects by the way to them. */
-static void put_parameters(struct label_draft *t, struct str prefix, const json_t *parameters,
+/* Adds a label for each resource parameter. The keys of nested objects are joined with underscores.
+ */
+static void put_parameters(struct target_labels *t, struct str prefix, const json_t *parameters,
                            unsigned depth)
 {
     struct arena *a = t->group->arena;
@@ -58,7 +59,7 @@ static void put_parameters(struct label_draft *t, struct str prefix, const json_
     }
 }
 
-static void put_resource(struct refresh *r, struct label_draft *t, const json_t *resource)
+static void put_resource(struct refresh *r, struct target_labels *t, const json_t *resource)
 {
     static const struct label_path paths[] = {
         { "__meta_puppetdb_certname", "certname" },
@@ -68,6 +69,7 @@ static void put_resource(struct refresh *r, struct label_draft *t, const json_t 
         { "__meta_puppetdb_file", "file" },
         { "__meta_puppetdb_environment", "environment" },
     };
+
     const struct puppetdb_config *c = r->config;
     label_put_address(t, js_str(resource, "certname"), c->common.port);
     label_put(t, "__meta_puppetdb_query", c->query);
@@ -83,14 +85,16 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct puppetdb_config *c = r->config;
     if (r->round == 0) {
-        struct ask *a = refresh_getf(r, "%.*s/pdb/query/v4", STR_ARG(url_without_slash(c->url)));
-        ask_header(a, "Accept", STR("application/json"));
-        ask_post(a, "application/json",
-                 arena_printf(r->arena, "{\"query\":%s}", js_quote(r->arena, c->query)));
-        return REFRESH_ASK;
+        struct sd_request *a =
+            refresh_getf(r, "%.*s/pdb/query/v4", STR_ARG(url_without_slash(c->url)));
+        sd_request_add_header(a, "Accept", STR("application/json"));
+        sd_request_set_post(a, "application/json",
+                            arena_printf(r->arena, "{\"query\":%s}", js_quote(r->arena, c->query)));
+        return REFRESH_PENDING;
     }
+
     const json_t *resources = refresh_array(r, 0, err);
-    if (!resources || !answer_check_is_json(&r->answers[0]->answer, err))
+    if (!resources || !sd_response_check_json(&r->completed[0]->response, err))
         return REFRESH_FAILED;
     for (size_t i = 0; i < json_array_size(resources); i++)
         put_resource(r, refresh_target(r), json_array_get(resources, i));
@@ -98,7 +102,7 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 }
 
 const struct discovery_kind puppetdb_kind = {
-    KIND_BIND("puppetdb.plain", struct puppetdb_config, fields, "puppetdb_sd_configs", check),
+    PROVIDER_BIND("puppetdb.plain", struct puppetdb_config, fields, "puppetdb_sd_configs", check),
     .name = "puppetdb",
     .refresh = refresh,
 };

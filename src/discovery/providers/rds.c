@@ -1,9 +1,9 @@
-/* rds_sd: database instances of AWS RDS, by their clusters. */
+/* rds_sd discovers the database instances of AWS RDS clusters. */
 #include "discovery/providers/aws_api.h"
 #include "discovery/providers/registry.h"
 
 static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_FILTERS(.always = true),
-                                      AWS_CONCURRENCY("10"), KIND_HTTP(struct aws_config) };
+                                      AWS_CONCURRENCY("10"), PROVIDER_HTTP(struct aws_config) };
 
 #define META "__meta_rds_"
 
@@ -67,20 +67,20 @@ static const char of_instance[] =
 
 static const struct aws_api api = { "rds", "2014-10-31" };
 
-static const struct list_form clusters_form = {
+static const struct list_format clusters_form = {
     .items = "DescribeDBClustersResult.DBClusters.DBCluster",
     .next = "DescribeDBClustersResult.Marker",
     .parameter = "Marker",
     .xml = true,
-    .ask = aws_ask_form,
+    .send_request = aws_list_form,
     .api = &api,
 };
-static const struct list_form instances_form = {
+static const struct list_format instances_form = {
     .items = "DescribeDBInstancesResult.DBInstances.DBInstance",
     .next = "DescribeDBInstancesResult.Marker",
     .parameter = "Marker",
     .xml = true,
-    .ask = aws_ask_form,
+    .send_request = aws_list_form,
     .api = &api,
 };
 
@@ -108,12 +108,13 @@ static struct list_query query_of_instances(struct refresh *r, const json_t *of)
 static void put_instance(struct refresh *r, const json_t *cluster, const json_t *i)
 {
     const json_t *members = js_at(cluster, "DBClusterMembers.DBClusterMember");
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
     struct str address = js_text(js_at(i, "Endpoint.Address"));
     aws_put_members(t, META "cluster_", of_cluster, cluster);
     aws_put_tags(t, META "cluster_tag_", js_at(cluster, "TagList.Tag"));
     aws_put_members(t, META "instance_", of_instance, i);
     aws_put_tags(t, META "instance_tag_", js_at(i, "TagList.Tag"));
+
     for (size_t k = 0; k < js_count(members); k++)
         if (str_eq(js_str(js_item(members, k), "DBInstanceIdentifier"),
                    js_str(i, "DBInstanceIdentifier")))
@@ -131,7 +132,7 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 }
 
 const struct discovery_kind rds_kind = {
-    KIND_BIND("aws.plain", struct aws_config, fields, "rds_sd_configs", kind_check_http),
+    PROVIDER_BIND("aws.plain", struct aws_config, fields, "rds_sd_configs", provider_check_http),
     .name = "rds",
     .refresh = refresh,
 };

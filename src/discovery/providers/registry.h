@@ -1,4 +1,5 @@
-/* The mechanisms, one a file of this folder; discovery_config.c has their table. */
+/* Declares the descriptors of all provider types. The table in discovery_config.c maps
+ * configuration keys to them. */
 #ifndef TOCSIN_DISCOVERY_PROVIDERS_REGISTRY_H
 #define TOCSIN_DISCOVERY_PROVIDERS_REGISTRY_H
 

@@ -1,10 +1,10 @@
-/* scaleway_sd: instances and bare metal of Scaleway. */
+/* scaleway_sd discovers Scaleway instances or bare metal servers. */
 #include "base/map.h"
 #include "discovery/pagination.h"
 #include "discovery/providers/registry.h"
 
 struct scaleway_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str project_id, api_url, zone, access_key, secret_key, secret_key_file, name_filter,
         role;
     struct str_list tags_filter;
@@ -15,8 +15,9 @@ static const char *const roles[] = { "instance", "baremetal", NULL };
 static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
 {
     (void)b;
-    return kind_parse_name(text, roles, "unknown role", out, err);
+    return provider_parse_enum(text, roles, "unknown role", out, err);
 }
+
 static const struct bind_scalar role_scalar = {
     .size = sizeof(struct str),
     .parse = role_parse,
@@ -33,9 +34,9 @@ static const struct bind fields[] = {
              .always = true),
     BIND_STR(struct scaleway_config, name_filter, "name_filter", "Only servers with this name."),
     BIND_STRS(struct scaleway_config, tags_filter, "tags_filter", "Only servers with these tags."),
-    KIND_HTTP(struct scaleway_config),
-    KIND_REFRESH(struct scaleway_config, "1m", .always = true),
-    KIND_PORT(struct scaleway_config, "80"),
+    PROVIDER_HTTP(struct scaleway_config),
+    PROVIDER_REFRESH(struct scaleway_config, "1m", .always = true),
+    PROVIDER_PORT(struct scaleway_config, "80"),
     BIND_SCALAR(struct scaleway_config, role, "role", "instance or baremetal.", &role_scalar,
                 .always = true),
 };
@@ -54,31 +55,32 @@ static bool check(struct binding *b, void *config, struct err *err)
                        "at most one of secret_key & secret_key_file must be configured");
     if (c->access_key.n == 0)
         return err_set(err, ERR_INVALID, "access_key is mandatory");
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
-static void resolve(void *config, struct str folder, struct arena *a)
+static void resolve(void *config, struct str base_dir, struct arena *a)
 {
     struct scaleway_config *c = config;
-    c->secret_key_file = http_join_dir(a, folder, c->secret_key_file);
+    c->secret_key_file = http_join_dir(a, base_dir, c->secret_key_file);
 }
 
 #define INSTANCE       "__meta_scaleway_instance_"
 #define BAREMETAL      "__meta_scaleway_baremetal_"
 #define FILE_BYTES_MAX 65536
 
-static bool sign_in(struct refresh *r, struct err *err)
+static bool add_auth_header(struct refresh *r, struct err *err)
 {
     const struct scaleway_config *c = r->config;
     struct str secret;
     if (c->secret_key_file.n &&
-        !world_read(r->m->world, r->arena, c->secret_key_file, FILE_BYTES_MAX, &secret, err))
+        !mechanism_read_file(r->m->env, r->arena, c->secret_key_file, FILE_BYTES_MAX, &secret, err))
         return err_wrap(err, "unable to read secret key file %.*s", STR_ARG(c->secret_key_file));
-    lists_header(r, "X-Auth-Token", c->secret_key_file.n ? str_trim(secret) : c->secret_key);
+    pagination_add_header(r, "X-Auth-Token",
+                          c->secret_key_file.n ? str_trim(secret) : c->secret_key);
     return true;
 }
 
-/* "fr-par" of "fr-par-1". */
+/* Returns the region of a zone, such as "fr-par" for "fr-par-1". */
 static struct str region_of(struct str zone)
 {
     size_t dash = str_rfind_byte(zone, '-');
@@ -91,7 +93,8 @@ static void put_parameter(struct buf *url, const char *name, struct str value)
     http_query_escape(url, value);
 }
 
-/* Servers of the role, by name and tags: "tags=a,b" for instances, "tags=a&tags=b" for bare metal. */
+/* Builds the server list URL with its filters. Instances use "tags=a,b" and bare metal uses
+ * "tags=a&tags=b". */
 static struct str servers_url(struct refresh *r, bool baremetal)
 {
     const struct scaleway_config *c = r->config;
@@ -103,12 +106,13 @@ static struct str servers_url(struct refresh *r, bool baremetal)
     for (size_t i = 0; baremetal && i < c->tags_filter.n; i++)
         put_parameter(&url, "tags", c->tags_filter.v[i]);
     struct str text = arena_str_take(r->arena, &url);
-    return baremetal ? text : refresh_url_with(r, text, "tags", refresh_commas(r, c->tags_filter));
+    return baremetal ? text
+                     : refresh_url_with(r, text, "tags", refresh_join_commas(r, c->tags_filter));
 }
 
-static const struct list_form servers_form = { .items = "servers",
-                                               .count = "total_count",
-                                               .parameter = "page" };
+static const struct list_format servers_form = { .items = "servers",
+                                                 .count = "total_count",
+                                                 .parameter = "page" };
 
 /* ---- Instances ---- */
 
@@ -118,39 +122,42 @@ static bool has_own_address(const json_t *server)
            json_is_object(json_object_get(server, "ipv6"));
 }
 
-static const struct list_form addresses_form = { .items = "ips",
-                                                 .count = "total_count",
-                                                 .parameter = "page" };
+static const struct list_format addresses_form = { .items = "ips",
+                                                   .count = "total_count",
+                                                   .parameter = "page" };
 
 static void plan_servers(struct refresh *r)
 {
-    lists_add(r, (struct list_query){ .url = servers_url(r, false), .form = &servers_form });
+    pagination_add_query(
+        r, (struct list_query){ .url = servers_url(r, false), .form = &servers_form });
 }
 
-/* The addresses of private interfaces, for servers that have no other. */
+/* Requests the addresses of private interfaces, for servers that have no other address. */
 static void plan_addresses(struct refresh *r)
 {
     const struct scaleway_config *c = r->config;
-    const json_t *servers = r->memory = lists_all(r, &servers_form);
+    const json_t *servers = r->context = pagination_all_items(r, &servers_form);
     struct buf url = { 0 };
     buf_printf(&url, "%.*s/ipam/v1/regions/%.*s/ips", STR_ARG(c->api_url),
                STR_ARG(region_of(c->zone)));
     size_t before = url.n;
+
     for (size_t i = 0; i < json_array_size(servers); i++) {
         const json_t *s = json_array_get(servers, i),
                      *interfaces = json_object_get(s, "private_nics");
         for (size_t k = 0; !has_own_address(s) && k < json_array_size(interfaces); k++)
             put_parameter(&url, "resource_ids", js_str(json_array_get(interfaces, k), "id"));
     }
+
     if (url.n > before) {
         put_parameter(&url, "resource_types", STR("instance_private_nic"));
-        lists_add(r, (struct list_query){ .url = arena_str(r->arena, buf_view(&url)),
-                                          .form = &addresses_form });
+        pagination_add_query(r, (struct list_query){ .url = arena_str(r->arena, buf_view(&url)),
+                                                     .form = &addresses_form });
     }
     buf_deinit(&url);
 }
 
-/* "10.0.0.7" of the interface, which the list has as "10.0.0.7/32". */
+/* Returns the IPv4 address of a private interface of the server, without its prefix length. */
 static struct str private_address(const json_t *server, const json_t *addresses)
 {
     const json_t *interfaces = json_object_get(server, "private_nics");
@@ -167,7 +174,7 @@ static struct str private_address(const json_t *server, const json_t *addresses)
     return STR_EMPTY;
 }
 
-static void put_addresses(struct label_draft *t, const char *label, const json_t *all,
+static void put_addresses(struct target_labels *t, const char *label, const json_t *all,
                           struct str family)
 {
     struct buf b = { 0 };
@@ -200,30 +207,32 @@ static void put_instance(struct refresh *r, const json_t *s, const json_t *addre
         { INSTANCE "security_group_name", "security_group.name" },
         { INSTANCE "public_ipv6", "ipv6.address" },
     };
+
     const json_t *of_public = json_object_get(s, "public_ip"),
                  *all = json_object_get(s, "public_ips");
-    struct str inside = js_str(s, "private_ip"), outside = js_str(of_public, "address"),
+    struct str private_ip = js_str(s, "private_ip"), public_ip = js_str(of_public, "address"),
                v6 = js_text(js_at(s, "ipv6.address"));
     if (!has_own_address(s))
-        inside = private_address(s, addresses);
-    struct str address = inside.n ? inside : outside.n ? outside : v6;
+        private_ip = private_address(s, addresses);
+    struct str address = private_ip.n ? private_ip : public_ip.n ? public_ip : v6;
     if (address.n == 0)
         return;
-    struct label_draft *t = refresh_target(r);
+
+    struct target_labels *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
     label_put(t, INSTANCE "region", region_of(js_str(s, "zone")));
     label_put(t, INSTANCE "tags", js_tags(r->arena, json_object_get(s, "tags"), STR(",")));
     put_addresses(t, INSTANCE "public_ipv4_addresses", all, STR("inet"));
     put_addresses(t, INSTANCE "public_ipv6_addresses", all, STR("inet6"));
     if (!str_eq(js_str(of_public, "family"), STR("inet6")))
-        label_put(t, INSTANCE "public_ipv4", outside);
-    label_put(t, INSTANCE "private_ipv4", inside);
+        label_put(t, INSTANCE "public_ipv4", public_ip);
+    label_put(t, INSTANCE "private_ipv4", private_ip);
     label_put_address(t, address, r->m->config->port);
 }
 
 static void put_instances(struct refresh *r)
 {
-    const json_t *servers = r->memory, *addresses = lists_all(r, &addresses_form);
+    const json_t *servers = r->context, *addresses = pagination_all_items(r, &addresses_form);
     for (size_t i = 0; i < json_array_size(servers); i++)
         put_instance(r, json_array_get(servers, i), addresses);
 }
@@ -240,6 +249,7 @@ static void put_machine(struct refresh *r, const json_t *offers, const json_t *s
         { BAREMETAL "status", "status" },
         { BAREMETAL "project_id", "project_id" },
     };
+
     const json_t *system = js_get(systems, js_text(js_at(s, "install.os_id"))),
                  *ips = json_object_get(s, "ips");
     struct str v4 = STR_EMPTY, v6 = STR_EMPTY;
@@ -247,7 +257,8 @@ static void put_machine(struct refresh *r, const json_t *offers, const json_t *s
         const json_t *ip = json_array_get(ips, i);
         *(str_eq(js_str(ip, "version"), STR("IPv6")) ? &v6 : &v4) = js_str(ip, "address");
     }
-    struct label_draft *t = refresh_target(r);
+
+    struct target_labels *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
     label_put(t, BAREMETAL "type", js_str(js_get(offers, js_str(s, "offer_id")), "name"));
     label_put(t, BAREMETAL "os_name", js_str(system, "name"));
@@ -259,14 +270,15 @@ static void put_machine(struct refresh *r, const json_t *offers, const json_t *s
         label_put_address(t, v4.n ? v4 : v6, r->m->config->port);
 }
 
-static enum refresh_next look_for_machines(struct refresh *r, struct err *err)
+static enum refresh_next list_baremetal(struct refresh *r, struct err *err)
 {
-    static const struct list_form offers = { .items = "offers",
-                                             .count = "total_count",
-                                             .parameter = "page" };
-    static const struct list_form systems = { .items = "os",
-                                              .count = "total_count",
-                                              .parameter = "page" };
+    static const struct list_format offers = { .items = "offers",
+                                               .count = "total_count",
+                                               .parameter = "page" };
+    static const struct list_format systems = { .items = "os",
+                                                .count = "total_count",
+                                                .parameter = "page" };
+
     const struct scaleway_config *c = r->config;
     struct str base = arena_printf(r->arena, "%.*s/baremetal/v1/zones/%.*s", STR_ARG(c->api_url),
                                    STR_ARG(c->zone));
@@ -275,29 +287,30 @@ static enum refresh_next look_for_machines(struct refresh *r, struct err *err)
         { .url = arena_printf(r->arena, "%.*s/offers", STR_ARG(base)), .form = &offers },
         { .url = arena_printf(r->arena, "%.*s/os", STR_ARG(base)), .form = &systems },
     };
-    enum refresh_next next = lists_fetch(r, lists, ARRAY_LEN(lists), err);
+    enum refresh_next next = pagination_fetch(r, lists, ARRAY_LEN(lists), err);
     if (next != REFRESH_DONE)
         return next;
-    const json_t *by_offer = refresh_index(r, lists_items(r, 1), "id");
-    const json_t *by_system = refresh_index(r, lists_items(r, 2), "id");
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
-        put_machine(r, by_offer, by_system, json_array_get(lists_items(r, 0), i));
+
+    const json_t *by_offer = refresh_index(r, pagination_items(r, 1), "id");
+    const json_t *by_system = refresh_index(r, pagination_items(r, 2), "id");
+    for (size_t i = 0; i < json_array_size(pagination_items(r, 0)); i++)
+        put_machine(r, by_offer, by_system, json_array_get(pagination_items(r, 0), i));
     return next;
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct scaleway_config *c = r->config;
-    static lists_step *const for_instances[] = { plan_servers, plan_addresses, put_instances,
-                                                 NULL };
-    if (r->round == 0 && !sign_in(r, err))
+    static pagination_step *const for_instances[] = { plan_servers, plan_addresses, put_instances,
+                                                      NULL };
+    if (r->round == 0 && !add_auth_header(r, err))
         return REFRESH_FAILED;
-    return str_eq(c->role, STR("baremetal")) ? look_for_machines(r, err)
-                                             : lists_walk(r, for_instances, err);
+    return str_eq(c->role, STR("baremetal")) ? list_baremetal(r, err)
+                                             : pagination_run_steps(r, for_instances, err);
 }
 
 const struct discovery_kind scaleway_kind = {
-    KIND_BIND("scaleway.plain", struct scaleway_config, fields, "scaleway_sd_configs", check),
+    PROVIDER_BIND("scaleway.plain", struct scaleway_config, fields, "scaleway_sd_configs", check),
     .name = "scaleway",
     .resolve = resolve,
     .refresh = refresh,

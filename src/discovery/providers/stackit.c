@@ -1,19 +1,20 @@
-/* stackit_sd: servers of a STACKIT project. */
+/* stackit_sd discovers the servers of a STACKIT project. It authenticates with a service account
+ * key if one is configured, and otherwise with the credentials in the HTTP client configuration. */
 #include "discovery/providers/bearer.h"
 #include "discovery/providers/registry.h"
 #include "io/auth/oauth.h"
 
 struct stackit_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str project, region, endpoint;
     struct str service_account_key, private_key, service_account_key_path, private_key_path,
         credentials_file_path;
 };
 
 static const struct bind fields[] = {
-    KIND_HTTP(struct stackit_config),
+    PROVIDER_HTTP(struct stackit_config),
     BIND_STR(struct stackit_config, project, "project", "Project.", .always = true),
-    KIND_REFRESH(struct stackit_config, "1m"),
+    PROVIDER_REFRESH(struct stackit_config, "1m"),
     BIND_I64(struct stackit_config, common.port, "port", "Port of the targets.", .fallback = "80"),
     BIND_STR(struct stackit_config, region, "region", "Region.", .fallback = "eu01"),
     BIND_STR(struct stackit_config, endpoint, "endpoint", "URL of the API; the region's if empty."),
@@ -36,13 +37,12 @@ static bool check(struct binding *b, void *config, struct err *err)
     struct http_url u;
     if (c->endpoint.n == 0 && c->region.n == 0)
         return err_set(err, ERR_INVALID, "stackit_sd: endpoint and region missing");
-    if (!kind_parse_url(b, c->endpoint, &u, err))
+    if (!provider_parse_url(b, c->endpoint, &u, err))
         return err_wrap(err, "stackit_sd: invalid endpoint %s", bind_quote(c->endpoint).text);
-    return kind_check_http(b, config, err);
+    return provider_check_http(b, config, err);
 }
 
-/* ---- Signing in, with the key of a service account; without one the http block's own credentials count ---- */
-
+/* ---- Authentication with a service account key ---- */
 static bool text_or_file(struct refresh *r, struct str text, struct str path, struct str *out,
                          struct err *err)
 {
@@ -53,13 +53,14 @@ static bool text_or_file(struct refresh *r, struct str text, struct str path, st
 static bool request_token(struct refresh *r, struct token_request *q, struct err *err)
 {
     const struct stackit_config *c = r->config;
-    struct str text, key, url = world_env(r->m->world, "STACKIT_TOKEN_BASEURL");
+    struct str text, key, url = mechanism_getenv(r->m->env, "STACKIT_TOKEN_BASEURL");
     if (!text_or_file(r, c->service_account_key, c->service_account_key_path, &text, err) ||
         !text_or_file(r, c->private_key, c->private_key_path, &key, err))
         return err_wrap(err, "setting up authentication");
     const json_t *account = refresh_own(r, js_parse(text, err));
     if (!account)
         return err_wrap(err, "setting up authentication: service account key");
+
     const json_t *credentials = json_object_get(account, "credentials");
     unsigned long long high = rng_u64(&r->m->rng), low = rng_u64(&r->m->rng);
     struct str id = arena_printf(r->arena, "%016llx%016llx", high, low);
@@ -71,6 +72,7 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
         .audience = js_str(credentials, "aud"),
         .client_certificate_key_id = js_str(credentials, "kid"),
     };
+
     q->url = url.n ? url : STR("https://service-account.api.stackit.cloud/token");
     key = key.n ? key : js_str(credentials, "privateKey");
     return oauth_jwt_form(r->arena, &jwt, key, r->m->wall, id, &q->form, err) ||
@@ -91,22 +93,24 @@ static void put_server(struct refresh *r, const json_t *s)
         { META "power_status", "powerStatus" },
         { META "type", "machineType" },
     };
+
     const struct stackit_config *c = r->config;
     const json_t *interfaces = json_object_get(s, "nics"), *value;
-    struct str outside = STR_EMPTY, inside = STR_EMPTY;
+    struct str public_ip = STR_EMPTY, private_ip = STR_EMPTY;
     const char *key;
     for (size_t i = json_array_size(interfaces); i-- > 0;) {
         const json_t *n = json_array_get(interfaces, i);
-        outside = js_str(n, "publicIp").n ? js_str(n, "publicIp") : outside;
-        inside = js_str(n, "ipv4").n ? js_str(n, "ipv4") : inside;
+        public_ip = js_str(n, "publicIp").n ? js_str(n, "publicIp") : public_ip;
+        private_ip = js_str(n, "ipv4").n ? js_str(n, "ipv4") : private_ip;
     }
-    if (outside.n == 0 && inside.n == 0)
+    if (public_ip.n == 0 && private_ip.n == 0)
         return;
-    struct label_draft *t = refresh_target(r);
+
+    struct target_labels *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
     label_put(t, META "project", c->project);
-    label_put(t, META "public_ipv4", outside);
-    label_put_address(t, outside.n ? outside : inside, c->common.port);
+    label_put(t, META "public_ipv4", public_ip);
+    label_put_address(t, public_ip.n ? public_ip : private_ip, c->common.port);
     for (size_t i = 0; i < json_array_size(interfaces); i++)
         label_put_key(t, META "private_ipv4_", js_str(json_array_get(interfaces, i), "networkName"),
                       js_str(json_array_get(interfaces, i), "ipv4"));
@@ -116,9 +120,9 @@ static void put_server(struct refresh *r, const json_t *s)
             label_put_key(t, META "labelpresent_", str_c(key), STR("true"));
 }
 
-static enum refresh_next look(struct refresh *r, struct err *err)
+static enum refresh_next list_servers(struct refresh *r, struct err *err)
 {
-    static const struct list_form servers = { .items = "items" };
+    static const struct list_format servers = { .items = "items" };
     const struct stackit_config *c = r->config;
     struct str base = c->endpoint.n ? c->endpoint
                                     : arena_printf(r->arena, "https://iaas.api.%.*s.stackit.cloud",
@@ -128,18 +132,18 @@ static enum refresh_next look(struct refresh *r, struct err *err)
                             str_ends(base, STR("/")) ? "" : "/", STR_ARG(c->project)),
         .form = &servers,
     };
-    return lists_each(r, &list, 1, put_server, err);
+    return pagination_for_each(r, &list, 1, put_server, err);
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct stackit_config *c = r->config;
     bool by_key = c->service_account_key.n || c->service_account_key_path.n;
-    return by_key ? bearer_refresh(r, request_token, look, err) : look(r, err);
+    return by_key ? bearer_refresh(r, request_token, list_servers, err) : list_servers(r, err);
 }
 
 const struct discovery_kind stackit_kind = {
-    KIND_BIND("stackit.plain", struct stackit_config, fields, "stackit_sd_configs", check),
+    PROVIDER_BIND("stackit.plain", struct stackit_config, fields, "stackit_sd_configs", check),
     .name = "stackit",
     .refresh = refresh,
 };

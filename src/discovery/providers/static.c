@@ -1,12 +1,12 @@
-/* Targets that stand in the configuration, and the form that file_sd and http_sd share with them. */
+/* Defines the fields of static_configs. YAML target lists use the same definition. */
 #include "discovery/discovery_config.h"
 
 #include "model/config_types.h"
 
 static const struct bind static_fields[] = {
     BIND_STRS(struct static_config, targets, "targets", "Addresses, host:port.", .always = true),
-    BIND_STR_MAP(struct static_config, written_labels, "labels", "Labels of all of them.",
-                 .go_type = "model.LabelSet"),
+    BIND_STR_MAP(struct static_config, written_labels, "labels",
+                 "Labels to add to all targets of the group.", .go_type = "model.LabelSet"),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)

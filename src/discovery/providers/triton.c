@@ -1,9 +1,9 @@
-/* triton_sd: containers and compute nodes of Triton. */
+/* triton_sd discovers Triton containers or compute nodes. */
 #include "discovery/pagination.h"
 #include "discovery/providers/registry.h"
 
 struct triton_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str account, role, dns_suffix, endpoint;
     struct str_list groups;
     int64_t version;
@@ -14,12 +14,12 @@ static const struct bind fields[] = {
     BIND_STR(struct triton_config, role, "role", "container or cn.", .fallback = "container",
              .always = true),
     BIND_STR(struct triton_config, dns_suffix, "dns_suffix",
-             "What follows a container's identifier in its name.", .always = true),
+             "DNS suffix that is appended to a machine's identifier.", .always = true),
     BIND_STR(struct triton_config, endpoint, "endpoint", "Host of the discovery service.",
              .always = true),
     BIND_STRS(struct triton_config, groups, "groups", "Only these groups; all if empty."),
-    KIND_PORT(struct triton_config, "9163"),
-    KIND_REFRESH(struct triton_config, "1m"),
+    PROVIDER_PORT(struct triton_config, "9163"),
+    PROVIDER_REFRESH(struct triton_config, "1m"),
     BIND_OBJECT(struct triton_config, common.http.tls_config, "tls_config", "TLS to the endpoint.",
                 &http_tls_config_bind),
     BIND_I64(struct triton_config, version, "version", "Version of the API.", .fallback = "1",
@@ -48,10 +48,10 @@ static bool check(struct binding *b, void *config, struct err *err)
 
 #define META "__meta_triton_"
 
-static struct label_draft *target_of(struct refresh *r, struct str id)
+static struct target_labels *target_of(struct refresh *r, struct str id)
 {
     const struct triton_config *c = r->config;
-    struct label_draft *t = refresh_target(r);
+    struct target_labels *t = refresh_target(r);
     label_putf(t, "__address__", "%.*s.%.*s:%lld", STR_ARG(id), STR_ARG(c->dns_suffix),
                (long long)c->common.port);
     return t;
@@ -64,7 +64,7 @@ static void put_container(struct refresh *r, const json_t *c)
         { META "machine_brand", "vm_brand" }, { META "machine_image", "vm_image_uuid" },
         { META "server_id", "server_uuid" },
     };
-    struct label_draft *t = target_of(r, js_str(c, "vm_uuid"));
+    struct target_labels *t = target_of(r, js_str(c, "vm_uuid"));
     label_put_paths(t, paths, ARRAY_LEN(paths), c);
     label_put(t, META "groups", js_tags(r->arena, json_object_get(c, "groups"), STR(",")));
 }
@@ -78,20 +78,20 @@ static void put_node(struct refresh *r, const json_t *c)
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static const struct list_form of_containers = { .items = "containers" },
-                                  of_nodes = { .items = "cns" };
+    static const struct list_format of_containers = { .items = "containers" },
+                                    of_nodes = { .items = "cns" };
     const struct triton_config *c = r->config;
     bool nodes = str_eq(c->role, STR("cn"));
     struct str url =
         arena_printf(r->arena, "https://%.*s:%lld/v%lld/%sdiscover", STR_ARG(c->endpoint),
                      (long long)c->common.port, (long long)c->version, nodes ? "gz/" : "");
-    r->targets.source = url = refresh_url_with(r, url, "groups", refresh_commas(r, c->groups));
+    r->targets.source = url = refresh_url_with(r, url, "groups", refresh_join_commas(r, c->groups));
     const struct list_query list = { .url = url, .form = nodes ? &of_nodes : &of_containers };
-    return lists_each(r, &list, 1, nodes ? put_node : put_container, err);
+    return pagination_for_each(r, &list, 1, nodes ? put_node : put_container, err);
 }
 
 const struct discovery_kind triton_kind = {
-    KIND_BIND("triton.plain", struct triton_config, fields, "triton_sd_configs", check),
+    PROVIDER_BIND("triton.plain", struct triton_config, fields, "triton_sd_configs", check),
     .name = "triton",
     .refresh = refresh,
 };

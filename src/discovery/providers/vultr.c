@@ -1,15 +1,15 @@
-/* vultr_sd: instances of Vultr. */
+/* vultr_sd discovers Vultr instances. */
 #include "discovery/pagination.h"
 #include "discovery/providers/registry.h"
 
 struct vultr_config {
-    struct kind_config common;
+    struct provider_config common;
 };
 
 static const struct bind fields[] = {
-    KIND_HTTP(struct vultr_config),
-    KIND_REFRESH(struct vultr_config, "1m", .always = true),
-    KIND_PORT(struct vultr_config, "80"),
+    PROVIDER_HTTP(struct vultr_config),
+    PROVIDER_REFRESH(struct vultr_config, "1m", .always = true),
+    PROVIDER_PORT(struct vultr_config, "80"),
 };
 
 static void put_instance(struct refresh *r, const json_t *i)
@@ -31,7 +31,8 @@ static void put_instance(struct refresh *r, const json_t *i)
         { "__meta_vultr_instance_allowed_bandwidth_gb", "allowed_bandwidth" },
         { "__meta_vultr_instance_disk_gb", "disk" },
     };
-    struct label_draft *t = refresh_target(r);
+
+    struct target_labels *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), i);
     label_put_address(t, js_str(i, "main_ip"), r->m->config->port);
     label_put(t, "__meta_vultr_instance_features",
@@ -42,18 +43,19 @@ static void put_instance(struct refresh *r, const json_t *i)
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static const struct list_form form = { .items = "instances",
-                                           .next = "meta.links.next",
-                                           .parameter = "cursor" };
+    static const struct list_format form = { .items = "instances",
+                                             .next = "meta.links.next",
+                                             .parameter = "cursor" };
     static const struct list_query lists[] = {
         { .url = STR_INIT("https://api.vultr.com/v2/instances?per_page=100"), .form = &form }
     };
     r->targets.source = STR("Vultr");
-    return lists_each(r, lists, ARRAY_LEN(lists), put_instance, err);
+    return pagination_for_each(r, lists, ARRAY_LEN(lists), put_instance, err);
 }
 
 const struct discovery_kind vultr_kind = {
-    KIND_BIND("vultr.plain", struct vultr_config, fields, "vultr_sd_configs", kind_check_http),
+    PROVIDER_BIND("vultr.plain", struct vultr_config, fields, "vultr_sd_configs",
+                  provider_check_http),
     .name = "vultr",
     .refresh = refresh,
 };

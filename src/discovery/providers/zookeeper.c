@@ -1,9 +1,11 @@
-/* serverset_sd and nerve_sd: what Finagle's serversets and Airbnb's Nerve write into ZooKeeper. */
+/* Parses and validates serverset_sd_configs and nerve_sd_configs. These providers would read
+ * Finagle serversets and Airbnb Nerve entries from ZooKeeper, but they are not implemented and
+ * produce no targets. */
 #include "discovery/provider.h"
 #include "discovery/providers/registry.h"
 
 struct zookeeper_config {
-    struct kind_config common;
+    struct provider_config common;
     struct str_list servers, paths;
     int64_t timeout_ms;
 };
@@ -43,11 +45,12 @@ static bool nerve_check(struct binding *b, void *config, struct err *err)
 }
 
 const struct discovery_kind serverset_kind = {
-    KIND_BIND("zookeeper.plain", struct zookeeper_config, fields, "serverset_sd_configs",
-              serverset_check),
+    PROVIDER_BIND("zookeeper.plain", struct zookeeper_config, fields, "serverset_sd_configs",
+                  serverset_check),
     .name = "serverset",
 };
 const struct discovery_kind nerve_kind = {
-    KIND_BIND("zookeeper.plain", struct zookeeper_config, fields, "nerve_sd_configs", nerve_check),
+    PROVIDER_BIND("zookeeper.plain", struct zookeeper_config, fields, "nerve_sd_configs",
+                  nerve_check),
     .name = "nerve",
 };

@@ -1,27 +1,32 @@
-/* Claims: whose turn it is to send what belongs to one log key (group, receiver, integration), among tocsin nodes.
+/* Send leases decide which tocsin replica attempts the notification for one notification log key
+ * (group, receiver, integration).
  *
- * The rule: a claim may shorten a wait or prevent a double; it makes nobody later than upstream's own timetable, unless its
- * holder is seen to be alive and sending.
+ * A lease can shorten a wait or prevent a duplicate. It delays a notification beyond Alertmanager's
+ * schedule only while its holder is known to be alive and sending. The rules are:
  *
- *   1  Each replica has a time of its own, upstream's: the flush's tick plus its position times the peer timeout, and after a
- *      failure of its own its back-off.
- *   2  The first tocsin node in the order of names is the lender of the turn. At its own time it asks nobody.
- *   3  Who stands behind it asks it for the turn, while it waits for its own time anyway. An answer lets it try at once, or says
- *      until when somebody is at it; silence holds nobody back when the own time has come.
- *   4  Before that is near, only who has heard of a failure asks: a turn that came to nothing is lent to whoever wants it.
- *      That is an attempt more: the one at its own time stays.
- *   5  Who has nothing to say asks nothing, and leaves nothing behind.
- *   6  A turn is lent for as long as the lender thinks that the receiver takes. Then it asks, and waits on only for who is still at it.
- *   7  An attempt that takes much longer than the receiver usually does counts as failed, though it may still succeed. A replica whose
- *      last one hung offers the turn to the others first.
- *      Who has kept the others waiting in vain stands behind them: else its retries, one upon the other, would leave them no turn.
- *   8  Whoever is asked and knows that it was said meanwhile sends the log entry.
- *   9  A process that was stopped hears the others before it says anything; a lender asks who is at it before it lends.
- *  10  All this lives in memory, delays but never cancels, and is no entry of the log.
+ * 1. Each replica has a scheduled time, as in Alertmanager: the flush time plus the peer wait
+ *    (position times peer timeout), or the end of its backoff after a failed attempt.
+ * 2. The first tocsin replica in name order is the lease coordinator. At its scheduled time it
+ *    sends without requesting a lease.
+ * 3. The other replicas request the lease during their peer wait. A grant allows an attempt at
+ *    once; a denial states how long another replica is busy. Without a reply, a replica sends at
+ *    its scheduled time.
+ * 4. Long before its scheduled time, a replica requests the lease only after it has received a
+ *    failure report. Such an attempt is additional and does not replace the scheduled one.
+ * 5. A replica with nothing to send makes no request and keeps no state.
+ * 6. A lease lasts as long as the coordinator expects the receiver to take. The coordinator then
+ *    probes the peers and keeps waiting only for one that is still sending.
+ * 7. An attempt that takes much longer than usual counts as failed, although it may still succeed.
+ *    A replica whose last attempt stalled offers the lease to its peers first. After a slow failure
+ *    it yields to them, because its retries would otherwise starve them.
+ * 8. A replica that has a newer log entry than the requester replies with that entry.
+ * 9. A process that was suspended synchronizes with its peers before it sends. A coordinator also
+ *    probes for attempts in flight before it grants a lease.
+ * 10. Leases exist only in memory. They can delay a notification but never cancel it.
  *
- * Here is what a node remembers of it under a key; who asks and who answers is in dispatch/notify/lease_protocol.c.
- *
- * Pure state machine. Thread: the alert thread only. Bounds: CLAIMS_MAX keys, the oldest goes first. */
+ * This module holds the state per key; the message exchange is in dispatch/notify/lease_protocol.c.
+ * It performs no I/O and must be used on the alert thread. Keys are results of lease_key(). When
+ * LEASES_MAX keys are stored, the least recently updated one is evicted. */
 #ifndef TOCSIN_DISPATCH_NFLOG_LEASE_H
 #define TOCSIN_DISPATCH_NFLOG_LEASE_H
 
@@ -33,50 +38,70 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define CLAIMS_MAX     65536
-#define CLAIM_BOUND_MS 60000 /* nothing is remembered for longer */
+#define LEASES_MAX       65536
+#define LEASE_AGE_MAX_MS 60000 /* State that is older than this is ignored. */
 
-/* The mesh as the alert thread knows it: members that are not dead or left, self included, sorted by name. */
-struct claim_member {
+/* A cluster member that is neither dead nor has left. */
+struct lease_member {
     struct str name;
-    bool claims; /* takes part: a tocsin node */
-    bool
-        absent; /* one that takes part and failed a short time ago: it may only pause, and is still asked */
+    bool uses_leases; /* The member runs tocsin and takes part in the lease protocol. */
+
+    /* The member takes part but failed recently. It may only be suspended, so it still receives
+     * requests. */
+    bool absent;
 };
-struct claim_members {
-    const struct claim_member *v;
+
+/* The cluster as known to the alert thread, including this replica, sorted by name. */
+struct lease_members {
+    const struct lease_member *v;
+
+    /* Number of members. */
     size_t n;
-    size_t self; /* index of this node */
+    size_t self; /* Index of this replica in v. */
 };
 
-struct claims;
-struct claims *claims_new(void);
-void claims_free(struct claims *c);
-size_t claims_count(const struct claims *c);
+struct lease_table;
 
-/* An attempt of `holder` came to nothing, or it does not want its turn. What was lent to it for this question, or one before, is
- * free again. */
-void claims_failed(struct claims *c, mono_ms now, uint64_t key, struct str holder, uint32_t serial);
-/* Has anybody failed in the last `within_ms`, and nobody said it since? */
-bool claims_offered(const struct claims *c, mono_ms now, uint64_t key, int64_t within_ms);
+/* Returns an empty table, which the caller frees with lease_table_free(). */
+struct lease_table *lease_table_new(void);
+void lease_table_free(struct lease_table *c);
+size_t lease_table_count(const struct lease_table *c);
 
-/* That failure was this node's, and slow: each of so many others may try before it does again. */
-void claims_step_back(struct claims *c, mono_ms now, uint64_t key, uint32_t others);
-/* Until when it stands back: from the last failure, `gap_ms` for each that has not failed since. */
-mono_ms claims_stands_back_until(const struct claims *c, uint64_t key, int64_t gap_ms);
+/* Records that an attempt of `holder` failed, or that it declined the lease. Ends the lease if it
+ * was granted to that holder for request `serial` or an earlier one. */
+void lease_record_release(struct lease_table *c, mono_ms now, uint64_t key, struct str holder,
+                          uint32_t serial);
 
-/* The lender lends its turn, in answer to the question m. False: it is somebody else's at present, or the question is older than
- * the failure that followed it. */
-MUST_CHECK bool claims_lend(struct claims *c, mono_ms now, const struct claim_message *m,
+/* Returns true if a replica released the lease in the last `within_ms` and no notification has been
+ * logged since. */
+bool lease_is_offered(const struct lease_table *c, mono_ms now, uint64_t key, int64_t within_ms);
+
+/* Records that this replica failed slowly, so that `others` peers may try before it retries. */
+void lease_yield(struct lease_table *c, mono_ms now, uint64_t key, uint32_t others);
+
+/* Returns the time until which this replica yields: the last failure plus `gap_ms` for each peer
+ * that has not failed since. Returns time zero if it does not yield. */
+mono_ms lease_yield_until(const struct lease_table *c, uint64_t key, int64_t gap_ms);
+
+/* Grants the lease for `for_ms` to the sender of request m. Returns false if another replica holds
+ * it, or if the sender has already released this request. For the coordinator only. */
+MUST_CHECK bool lease_grant(struct lease_table *c, mono_ms now, const struct lease_message *m,
                             int64_t for_ms);
-/* The lender hears that somebody is at it without having asked: as if it had lent its turn. */
-void claims_taken(struct claims *c, mono_ms now, const struct claim_message *busy);
-/* A loan that has run out without a word lasts `for_ms` more, once. True: the caller asks who is at it. */
-MUST_CHECK bool claims_recall(struct claims *c, mono_ms now, uint64_t key, int64_t for_ms);
-/* Until when it is lent; `now` or before: it is not. */
-mono_ms claims_lent_until(const struct claims *c, uint64_t key);
 
-/* An entry of this time was logged, by us or by a peer: all is over, unless whoever has the turn knew the entry when it asked. */
-void claims_logged(struct claims *c, uint64_t key, struct wire_time timestamp);
+/* Records the sender of a denial as the holder for the wait time in its message. The coordinator
+ * calls this when a peer is sending without a grant. */
+void lease_record_holder(struct lease_table *c, mono_ms now, const struct lease_message *busy);
+
+/* Extends a lease that expired without a release by `for_ms`, at most once. Returns true if it did;
+ * the caller must then probe the peers for an attempt in flight. */
+MUST_CHECK bool lease_extend_for_probe(struct lease_table *c, mono_ms now, uint64_t key,
+                                       int64_t for_ms);
+
+/* Returns when the lease expires. A time that is not in the future means that it is free. */
+mono_ms lease_granted_until(const struct lease_table *c, uint64_t key);
+
+/* Discards the state of key because a local or received log entry has this timestamp. The lease
+ * stays if its holder already had that entry when it made the request. */
+void lease_record_logged(struct lease_table *c, uint64_t key, struct wire_time timestamp);
 
 #endif

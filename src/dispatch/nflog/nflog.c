@@ -1,12 +1,13 @@
-/* The notification log.
+/* Implements the notification log. Each entry is one allocation: header, key and encoded record.
  *
- * N1  An entry has one place in `places` from its first to its last day; replacing it keeps the place, and a new entry
- *     takes a free one. So a snapshot that is encoded in slices misses nothing that was there all the time.
- * N2  Keys are unique: "<group key>:<receiver>/<integration>/<idx>".
- * N3  What is kept is the record as it was received or written: unknown fields survive. Only query() reads lists out.
- * N4  An own entry above NFLOG_RECORD_BYTES_MAX is in memory only: peers would refuse the whole message, Alertmanager the whole file.
- *
- * Memory of an entry: one block: header, key, record. */
+ * Invariants:
+ * - N1: An entry keeps its index in `slots` for its lifetime, even when it is replaced. A snapshot
+ *   that is encoded incrementally therefore includes every entry that existed throughout.
+ * - N2: Keys are unique and have the form "<group key>:<receiver>/<integration>/<idx>".
+ * - N3: Records are stored as received or written, which preserves unknown fields. Only
+ *   nflog_query() decodes the lists.
+ * - N4: A local entry larger than NFLOG_RECORD_BYTES_MAX stays in memory only. Peers would reject
+ *   the whole message, and Alertmanager the whole file. */
 #include "dispatch/nflog/nflog.h"
 
 #include "base/map.h"
@@ -18,18 +19,20 @@
 #include "base/wire/varint.h"
 #include "dispatch/nflog/lease_message.h"
 
-struct place {
-    size_t at; /* in places */
+struct stored_entry {
+    size_t at; /* Index in nflog.slots. */
     struct str key, record;
     struct wire_time timestamp, expires_at;
-    bool doubted;
+    bool unverified;
 };
 struct nflog {
     int64_t retention_ms;
     struct map by_key;
-    struct map64 by_claim; /* claim_key() of the key; of two that collide, one is found */
-    struct place **places;
-    size_t places_count, places_capacity;
+
+    /* Indexed by lease_key(). On a collision only one entry is found. */
+    struct map64 by_lease_key;
+    struct stored_entry **slots;
+    size_t slots_count, slots_capacity;
     size_t *free;
     size_t free_count, free_capacity;
     struct buf scratch;
@@ -65,13 +68,14 @@ const struct metric_desc nflog_metrics[] = {
 };
 const size_t nflog_metrics_count = ARRAY_LEN(nflog_metrics);
 
-static const size_t GOSSIP_BYTES_MAX = 700; /* what peers pass on: half a packet */
+/* Peers forward only records up to this size, which is half a packet. */
+static const size_t GOSSIP_BYTES_MAX = 700;
 
 /* ---- Records: reading ---- */
 
 struct parsed {
-    struct nflog_entry entry; /* without lists */
-    struct str body;          /* the Entry message */
+    struct nflog_entry entry; /* The lists are not decoded. */
+    struct str body;          /* The encoded Entry message. */
     bool has_entry, has_receiver;
 };
 
@@ -125,6 +129,7 @@ static bool parse_data(struct str message, struct nflog_value *v)
     return ok && !r.failed && utf8_valid(v->key);
 }
 
+/* Returns true if f is a single varint or a well-formed packed list of varints. */
 static bool list_valid(const struct pb_field *f)
 {
     uint64_t v;
@@ -134,7 +139,7 @@ static bool list_valid(const struct pb_field *f)
     return f->type == PB_VARINT || (f->type == PB_LEN && packed.n == 0);
 }
 
-/* Walks the Entry once, checking all that query() will read. */
+/* Parses the Entry message and validates every field that nflog_query() will read. */
 static bool parse_body(struct parsed *p)
 {
     struct nflog_entry *e = &p->entry;
@@ -142,6 +147,7 @@ static bool parse_body(struct parsed *p)
     struct pb_field f;
     size_t data_count = 0;
     bool ok = true;
+
     while (ok && pb_next(&r, &f)) {
         struct nflog_value v;
         if (f.number == 1 && f.type == PB_LEN) {
@@ -157,6 +163,7 @@ static bool parse_body(struct parsed *p)
             ok = ++data_count <= NFLOG_DATA_MAX && parse_data(f.bytes, &v);
         }
     }
+
     return ok && !r.failed;
 }
 
@@ -166,6 +173,7 @@ static bool parse_record(struct str record, struct parsed *p, struct err *err)
     struct pb_field f;
     *p = (struct parsed){ 0 };
     bool ok = true;
+
     while (ok && pb_next(&r, &f)) {
         if (f.number == 1 && f.type == PB_LEN) {
             *p = (struct parsed){ { .group_key = STR_EMPTY, .expires_at = p->entry.expires_at },
@@ -176,15 +184,17 @@ static bool parse_record(struct str record, struct parsed *p, struct err *err)
             ok = pb_read_time(f.bytes, &p->entry.expires_at);
         }
     }
+
     if (!ok || r.failed)
-        return err_set(err, ERR_CORRUPT, "notification log entry: damaged message");
+        return err_set(err, ERR_CORRUPT, "notification log entry: corrupt message");
     if (!p->has_receiver)
         return err_set(err, ERR_CORRUPT, "notification log entry without %s",
                        p->has_entry ? "receiver" : "entry");
     return true;
 }
 
-/* Returns how many numbers the fields `number` hold, packed or not; `into` may be NULL. */
+/* Returns the number of values in the repeated field `number`, packed or not. Stores them in `into`
+ * unless it is NULL. */
 static size_t walk_list(struct str body, uint32_t number, uint64_t *into)
 {
     struct pb_reader r = { .rest = body };
@@ -199,7 +209,8 @@ static size_t walk_list(struct str body, uint32_t number, uint64_t *into)
         while (f.type == PB_LEN && uvarint_take(&f.bytes, into ? &into[n] : &f.value))
             n++;
     }
-    ASSERT(!r.failed); /* parse_body() has walked it */
+
+    ASSERT(!r.failed); /* parse_body() has validated the message. */
     return n;
 }
 
@@ -216,7 +227,7 @@ static const struct nflog_value *read_data(struct arena *a, struct str body, siz
     struct nflog_value *v = arena_alloc_array(a, pb_count(body, 8), sizeof *v), value;
     *count = 0;
     for (struct str message; pb_next_bytes(&r, 8, &message) && parse_data(message, &value);) {
-        size_t at = 0; /* a map: the last of equal keys counts */
+        size_t at = 0; /* The field is a map, so the last duplicate key wins. */
         while (at < *count && !str_eq(v[at].key, value.key))
             at++;
         v[at] = value;
@@ -262,9 +273,12 @@ static void write_record(struct buf *out, const struct nflog_entry *e)
     size_t entry = pb_begin(out, 1);
     if (e->group_key.n)
         pb_write_str(out, 1, e->group_key);
+
     size_t receiver = pb_begin(out, 2);
-    if (e->receiver.name
-            .n) { /* YAML's !!binary makes any bytes a name; no reader takes a string that is not UTF-8 */
+
+    /* YAML's !!binary allows any bytes in a receiver name, but protobuf readers reject invalid
+     * UTF-8. */
+    if (e->receiver.name.n) {
         size_t name = pb_begin(out, 1);
         utf8_append_valid(out, e->receiver.name);
         pb_end(out, name);
@@ -274,12 +288,14 @@ static void write_record(struct buf *out, const struct nflog_entry *e)
     if (e->receiver.idx)
         pb_write_u64(out, 3, e->receiver.idx);
     pb_end(out, receiver);
+
     pb_write_time(out, 5, e->timestamp);
     write_list(out, 6, e->firing, e->firing_count);
     write_list(out, 7, e->resolved, e->resolved_count);
     for (size_t i = 0; i < e->data_count; i++)
         write_data(out, &e->data[i]);
     pb_end(out, entry);
+
     pb_write_time(out, 2, e->expires_at);
 }
 
@@ -287,7 +303,7 @@ void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_r
 {
     buf_str(out, group_key);
     buf_byte(out, ':');
-    utf8_append_valid(out, r->name); /* as in the record */
+    utf8_append_valid(out, r->name); /* Sanitize the name as write_record() does. */
     buf_byte(out, '/');
     buf_str(out, r->integration);
     buf_byte(out, '/');
@@ -308,12 +324,12 @@ void nflog_free(struct nflog *l)
 {
     if (!l)
         return;
-    for (size_t i = 0; i < l->places_count; i++)
-        mem_free(l->places[i]);
-    mem_free(l->places);
+    for (size_t i = 0; i < l->slots_count; i++)
+        mem_free(l->slots[i]);
+    mem_free(l->slots);
     mem_free(l->free);
     map_deinit(&l->by_key);
-    map64_deinit(&l->by_claim);
+    map64_deinit(&l->by_lease_key);
     buf_deinit(&l->scratch);
     mem_free(l);
 }
@@ -334,32 +350,32 @@ void nflog_on_merge(struct nflog *l, void (*merged)(void *arg, struct str key), 
     l->merged_arg = arg;
 }
 
-static size_t take_place(struct nflog *l)
+static size_t allocate_slot(struct nflog *l)
 {
-    ASSERT(l->free_count == 0 || !l->places[l->free[l->free_count - 1]]); /* N1 */
+    ASSERT(l->free_count == 0 || !l->slots[l->free[l->free_count - 1]]); /* N1 */
     if (l->free_count)
         return l->free[--l->free_count];
-    MEM_RESERVE(l->places, l->places_capacity, l->places_count + 1);
-    return l->places_count++;
+    MEM_RESERVE(l->slots, l->slots_capacity, l->slots_count + 1);
+    return l->slots_count++;
 }
 
-static void remove_place(struct nflog *l, struct place *p)
+static void remove_entry(struct nflog *l, struct stored_entry *p)
 {
-    const struct place *keyed = map_remove(&l->by_key, p->key);
-    ASSERT(keyed == p && l->places[p->at] == p); /* N1, N2 */
-    if (map64_get(&l->by_claim, claim_key(p->key)) == p)
-        map64_remove(&l->by_claim, claim_key(p->key));
-    l->places[p->at] = NULL;
+    const struct stored_entry *keyed = map_remove(&l->by_key, p->key);
+    ASSERT(keyed == p && l->slots[p->at] == p); /* N1, N2 */
+    if (map64_get(&l->by_lease_key, lease_key(p->key)) == p)
+        map64_remove(&l->by_lease_key, lease_key(p->key));
+    l->slots[p->at] = NULL;
     MEM_RESERVE(l->free, l->free_capacity, l->free_count + 1);
     l->free[l->free_count++] = p->at;
     mem_free(p);
 }
 
-/* The record under this key from now on. */
-static void put(struct nflog *l, struct str key, struct str record, struct wire_time timestamp,
-                struct wire_time expires_at)
+/* Stores a copy of record under key, replacing any existing entry. */
+static void store_record(struct nflog *l, struct str key, struct str record,
+                         struct wire_time timestamp, struct wire_time expires_at)
 {
-    struct place *p = mem_alloc(sizeof *p + key.n + record.n);
+    struct stored_entry *p = mem_alloc(sizeof *p + key.n + record.n);
     char *text = (char *)(p + 1);
     memcpy(text, key.p, key.n);
     memcpy(text + key.n, record.p, record.n);
@@ -367,21 +383,24 @@ static void put(struct nflog *l, struct str key, struct str record, struct wire_
     p->record = str_of(text + key.n, record.n);
     p->timestamp = timestamp;
     p->expires_at = expires_at;
-    p->doubted = false;
-    struct place *before = map_put(&l->by_key, p->key, p);
-    ASSERT(!before || l->places[before->at] == before); /* N1 */
-    ASSERT(!before || before->doubted ||
-           wire_time_cmp(before->timestamp, timestamp) < 0); /* or peers would keep the other */
-    p->at = before ? before->at : take_place(l);
-    l->places[p->at] = p;
-    ASSERT(l->by_key.count + l->free_count == l->places_count); /* N2 */
-    map64_put(&l->by_claim, claim_key(p->key), p);
+    p->unverified = false;
+
+    struct stored_entry *before = map_put(&l->by_key, p->key, p);
+    ASSERT(!before || l->slots[before->at] == before); /* N1 */
+
+    /* Otherwise peers would keep the previous record. */
+    ASSERT(!before || before->unverified || wire_time_cmp(before->timestamp, timestamp) < 0);
+
+    p->at = before ? before->at : allocate_slot(l);
+    l->slots[p->at] = p;
+    ASSERT(l->by_key.count + l->free_count == l->slots_count); /* N2 */
+    map64_put(&l->by_lease_key, lease_key(p->key), p);
     mem_free(before);
 }
 
 bool nflog_timestamp(const struct nflog *l, struct str key, struct wire_time *timestamp)
 {
-    const struct place *p = map_get(&l->by_key, key);
+    const struct stored_entry *p = map_get(&l->by_key, key);
     if (!p)
         return false;
     *timestamp = p->timestamp;
@@ -397,9 +416,10 @@ static bool append_record(struct str record, struct buf *out)
     return true;
 }
 
-bool nflog_newer(const struct nflog *l, uint64_t claim, struct wire_time seen, struct buf *record)
+bool nflog_newer(const struct nflog *l, uint64_t key_hash, struct wire_time seen,
+                 struct buf *record)
 {
-    const struct place *p = map64_get(&l->by_claim, claim);
+    const struct stored_entry *p = map64_get(&l->by_lease_key, key_hash);
     return p && wire_time_cmp(p->timestamp, seen) > 0 && append_record(p->record, record);
 }
 
@@ -407,12 +427,13 @@ bool nflog_query(struct nflog *l, struct arena *a, struct str key, struct nflog_
 {
     struct stopwatch watch = stopwatch_start();
     counter_add(&l->stats.queries, 1);
-    const struct place *p = map_get(&l->by_key, key);
+
+    const struct stored_entry *p = map_get(&l->by_key, key);
     if (p) {
         struct parsed parsed;
         struct err err;
         bool ok = parse_record(p->record, &parsed, &err);
-        ASSERT(ok); /* it was checked on its way in */
+        ASSERT(ok); /* The record was validated before it was stored. */
         *e = parsed.entry;
         e->firing = read_list(a, parsed.body, 6, &e->firing_count);
         e->resolved = read_list(a, parsed.body, 7, &e->resolved_count);
@@ -420,6 +441,7 @@ bool nflog_query(struct nflog *l, struct arena *a, struct str key, struct nflog_
     } else {
         counter_add(&l->stats.query_errors, 1);
     }
+
     histogram_observe(&l->stats.query_duration, stopwatch_seconds(watch));
     return p != NULL;
 }
@@ -429,20 +451,23 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
 {
     struct buf key = { 0 };
     nflog_key_write(&key, entry->group_key, &entry->receiver);
+
     struct nflog_entry e = *entry;
     e.timestamp = now;
     struct wire_time stored;
     if (nflog_timestamp(l, buf_view(&key), &stored) && wire_time_cmp(stored, now) >= 0)
         e.timestamp = wire_time_add_ns(stored, 1);
+
     int64_t life_ms = l->retention_ms, twice_ms;
     if (!__builtin_mul_overflow(repeat_interval_ms, INT64_C(2), &twice_ms) && twice_ms > 0 &&
         twice_ms < life_ms)
         life_ms = twice_ms;
     e.expires_at = wire_time_add_ms(e.timestamp, life_ms);
+
     buf_reset(&l->scratch);
     write_record(&l->scratch, &e);
     append_record(buf_view(&l->scratch), record);
-    put(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at);
+    store_record(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at);
     buf_deinit(&key);
 }
 
@@ -461,23 +486,24 @@ void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entr
     buf_reset(&l->scratch);
     write_record(&l->scratch, &e);
     append_record(buf_view(&l->scratch), record);
-    put(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at);
+    store_record(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at);
     buf_deinit(&key);
 }
 
 bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t count_max)
 {
-    for (size_t seen = 0; *cursor < l->places_count && seen < count_max; seen++) {
-        struct place *p = l->places[(*cursor)++];
+    for (size_t seen = 0; *cursor < l->slots_count && seen < count_max; seen++) {
+        struct stored_entry *p = l->slots[(*cursor)++];
         if (p && wire_time_cmp(p->expires_at, now) <= 0)
-            remove_place(l, p);
+            remove_entry(l, p);
     }
-    return *cursor < l->places_count;
+    return *cursor < l->slots_count;
 }
 
 /* ---- Replication and files ---- */
 
-static bool check(struct str bytes, struct err *err)
+/* Validates a sequence of length-prefixed records without applying them. */
+static bool check_records(struct str bytes, struct err *err)
 {
     struct str record;
     struct parsed p;
@@ -491,35 +517,41 @@ static bool check(struct str bytes, struct err *err)
     return bytes.n == 0 || err_set(err, ERR_CORRUPT, "notification log: truncated message");
 }
 
-/* Newer wins, as upstream; of the same time, any other than a doubted one. */
-static bool is_news(const struct place *p, struct wire_time timestamp, struct str record)
+/* Returns true if record replaces the stored entry p, which may be NULL. As in Alertmanager, the
+ * newer timestamp wins. On a tie, a different record replaces an unverified one. */
+static bool supersedes(const struct stored_entry *p, struct wire_time timestamp, struct str record)
 {
     int order = p ? wire_time_cmp(p->timestamp, timestamp) : -1;
-    return order < 0 || (order == 0 && p->doubted && !str_eq(p->record, record));
+    return order < 0 || (order == 0 && p->unverified && !str_eq(p->record, record));
 }
 
+/* Merges one record and returns true if the log changed. Unless a snapshot is being loaded, records
+ * that have expired or have an out-of-range timestamp are ignored. */
 static bool merge_record(struct nflog *l, struct str record, bool loading, struct wire_time now)
 {
     struct parsed p;
     struct err err;
     if (!parse_record(record, &p, &err))
         return false;
+
     const struct nflog_entry *e = &p.entry;
     if (!loading &&
         (wire_time_cmp(e->expires_at, now) < 0 || e->timestamp.s >= PB_TIME_UPDATED_MAX))
         return false;
+
     buf_reset(&l->scratch);
     nflog_key_write(&l->scratch, e->group_key, &e->receiver);
-    if (!is_news(map_get(&l->by_key, buf_view(&l->scratch)), e->timestamp, record))
+    if (!supersedes(map_get(&l->by_key, buf_view(&l->scratch)), e->timestamp, record))
         return false;
-    put(l, buf_view(&l->scratch), record, e->timestamp, e->expires_at);
+
+    store_record(l, buf_view(&l->scratch), record, e->timestamp, e->expires_at);
     if (l->merged && !loading)
         l->merged(l->merged_arg, buf_view(&l->scratch));
     return true;
 }
 
-static size_t merge(void *state, struct wire_time now, struct str bytes, size_t records_max,
-                    replica_changed *changed, void *arg)
+static size_t merge_records(void *state, struct wire_time now, struct str bytes, size_t records_max,
+                            replica_changed *changed, void *arg)
 {
     struct nflog *l = state;
     struct str rest = bytes, record;
@@ -529,48 +561,52 @@ static size_t merge(void *state, struct wire_time now, struct str bytes, size_t 
             return bytes.n;
         if (!merge_record(l, record, false, now))
             continue;
+
         struct str whole = str_of(begin, (size_t)(rest.p - begin));
         if (whole.n <= GOSSIP_BYTES_MAX)
             counter_add(&l->stats.propagated, 1);
         if (changed)
             changed(arg, whole);
     }
+
     return bytes.n - rest.n;
 }
 
-static bool encode(const void *state, uint64_t *cursor, size_t bytes_max, struct buf *out)
+static bool encode_records(const void *state, uint64_t *cursor, size_t bytes_max, struct buf *out)
 {
     const struct nflog *l = state;
     size_t begin = out->n;
-    while (*cursor < l->places_count && out->n - begin < bytes_max) {
-        const struct place *p = l->places[(*cursor)++];
+    while (*cursor < l->slots_count && out->n - begin < bytes_max) {
+        const struct stored_entry *p = l->slots[(*cursor)++];
         if (p)
             append_record(p->record, out);
     }
-    return *cursor < l->places_count;
+    return *cursor < l->slots_count;
 }
 
-struct replica nflog_replica(struct nflog *l)
+struct replicated_state nflog_replica(struct nflog *l)
 {
-    return (struct replica){
-        .key = STR("nfl"), .state = l, .check = check, .merge = merge, .encode = encode
-    };
+    return (struct replicated_state){ .key = STR("nfl"),
+                                      .state = l,
+                                      .check = check_records,
+                                      .merge = merge_records,
+                                      .encode = encode_records };
 }
 
-void nflog_doubt(struct nflog *l)
+void nflog_mark_unverified(struct nflog *l)
 {
-    for (size_t i = 0; i < l->places_count; i++)
-        if (l->places[i])
-            l->places[i]->doubted = true;
+    for (size_t i = 0; i < l->slots_count; i++)
+        if (l->slots[i])
+            l->slots[i]->unverified = true;
 }
 
 bool nflog_load(struct nflog *l, struct str bytes, struct err *err)
 {
-    if (!check(bytes, err))
+    if (!check_records(bytes, err))
         return false;
     struct str record;
     while (uvarint_take_str(&bytes, &record))
         merge_record(l, record, true, WIRE_TIME_ZERO);
-    ASSERT(bytes.n == 0); /* check() */
+    ASSERT(bytes.n == 0); /* check_records() has validated the framing. */
     return true;
 }

@@ -1,9 +1,10 @@
-/* The notification log: what was last said about a group to one integration, so that nothing is said twice, by this node
- * or by a peer. An entry is kept as the bytes that peers sent or that we wrote (unknown fields survive), with the few
- * numbers that decisions need beside it.
+/* The notification log records the last notification of each group to each integration. Replicas
+ * share it so that no notification is sent twice.
  *
- * Times: wall, nanoseconds. Thread: the alert thread only. Bounds: NFLOG_RECORD_BYTES_MAX a record.
- * Upstream: alertmanager nflog/nflog.go; the records: docs/formats/snapshots.md. */
+ * An entry is stored in encoded form, exactly as it was written or received, so unknown fields are
+ * preserved. Times are wall clock times with nanosecond precision. The log must be used on the
+ * alert thread. It corresponds to Alertmanager's nflog package; docs/formats/snapshots.md describes
+ * the records. */
 #ifndef TOCSIN_DISPATCH_NFLOG_NFLOG_H
 #define TOCSIN_DISPATCH_NFLOG_NFLOG_H
 
@@ -19,14 +20,17 @@
 #include <stdint.h>
 
 #define NFLOG_RECORD_BYTES_MAX (4u << 20)
-#define NFLOG_DATA_MAX         1024 /* keys of receiver data in one entry */
+#define NFLOG_DATA_MAX         1024 /* Maximum number of receiver data keys in one entry. */
 
 struct nflog_receiver {
     struct str name, integration;
     uint32_t idx;
 };
 enum nflog_value_kind { NFLOG_STR, NFLOG_INT, NFLOG_DOUBLE };
-struct nflog_value { /* one key of the receiver's own memory */
+
+/* One key and value of the data that an integration keeps between notifications. `kind` selects s,
+ * i or d. */
+struct nflog_value {
     struct str key;
     enum nflog_value_kind kind;
     struct str s;
@@ -34,12 +38,13 @@ struct nflog_value { /* one key of the receiver's own memory */
     double d;
 };
 
-/* An entry as read: borrowed from the log until its next change; lists are in the arena. */
+/* A decoded entry. The strings point into the log and are valid until it changes. The arrays are
+ * allocated in the caller's arena. */
 struct nflog_entry {
     struct str group_key;
     struct nflog_receiver receiver;
     struct wire_time timestamp, expires_at;
-    const uint64_t *firing, *resolved; /* hashes, in stored order */
+    const uint64_t *firing, *resolved; /* Alert hashes, in stored order. */
     size_t firing_count, resolved_count;
     const struct nflog_value *data;
     size_t data_count;
@@ -54,30 +59,38 @@ extern const struct metric_desc nflog_metrics[];
 extern const size_t nflog_metrics_count;
 
 struct nflog;
+
+/* Returns an empty log whose entries live for at most retention_ms. The caller frees it with
+ * nflog_free(). */
 struct nflog *nflog_new(int64_t retention_ms);
 void nflog_free(struct nflog *l);
 struct nflog_stats *nflog_stats(struct nflog *l);
 size_t nflog_count(const struct nflog *l);
 
-/* Called with the key of each entry that a peer's record brought or replaced: whoever waits to say the same asks again. */
+/* Sets a callback that receives the key of each entry that a peer's record added or replaced. The
+ * pipeline uses it to check waiting deliveries again. NULL removes the callback. */
 void nflog_on_merge(struct nflog *l, void (*merged)(void *arg, struct str key), void *arg);
 
-/* "<group key>:<receiver>/<integration>/<idx>": the name of an entry and of a claim. */
+/* Appends the key of an entry, "<group key>:<receiver>/<integration>/<idx>", to out. */
 void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_receiver *r);
 
-/* False if there is none. An expired entry that was not collected yet still counts. */
+/* Decodes the entry for key into *e. Returns false if there is none. An expired entry is returned
+ * until it is garbage collected. */
 MUST_CHECK bool nflog_query(struct nflog *l, struct arena *a, struct str key,
                             struct nflog_entry *e);
-/* Only its timestamp; false if there is none. No allocation. */
+
+/* Sets *timestamp to that of the entry for key, without allocating. Returns false if there is none.
+ */
 MUST_CHECK bool nflog_timestamp(const struct nflog *l, struct str key, struct wire_time *timestamp);
 
-/* By claim_key() of its key the record, with its length before it, is appended; false if there is none later than `seen`. */
-MUST_CHECK bool nflog_newer(const struct nflog *l, uint64_t claim, struct wire_time seen,
+/* Appends the length-prefixed record of the entry whose lease_key() is key_hash. Returns false if
+ * there is no entry newer than `seen`, or if it is too large to send. */
+MUST_CHECK bool nflog_newer(const struct nflog *l, uint64_t key_hash, struct wire_time seen,
                             struct buf *record);
 
-/* What was said. The timestamp becomes max(now, stored + 1 ns), expiry min(retention, 2 * repeat interval) after it.
- * entry->timestamp and expires_at are ignored. The record with its length before it is appended to `record`, unless it
- * is too large for peers and files. */
+/* Records a notification. The timestamp is max(now, stored timestamp + 1 ns), and the entry expires
+ * min(retention, 2 * repeat interval) later; both times in *entry are ignored. Appends the
+ * length-prefixed record to `record` unless it exceeds NFLOG_RECORD_BYTES_MAX. */
 void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
                int64_t repeat_interval_ms, struct buf *record);
 /* Makes an entry that nflog_query() returned expire one retention period after now. Does nothing while more than half of that period
@@ -85,13 +98,20 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
  * is appended to `record` as by nflog_log(). */
 void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
                   struct buf *record);
-/* Drops expired entries, looking at no more than count_max from *cursor on; true while there is more. */
+
+/* Removes expired entries, examining at most count_max slots from *cursor, which starts at 0.
+ * Returns true if slots remain. */
 bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t count_max);
 
-/* Replication and files; the row's key is "nfl". */
-struct replica nflog_replica(struct nflog *l);
+/* Returns the callbacks that replicate and persist the log, under the gossip key "nfl". */
+struct replicated_state nflog_replica(struct nflog *l);
+
+/* Merges the records of a snapshot, including expired ones. If any record is invalid, nothing
+ * changes and err is ERR_CORRUPT. */
 MUST_CHECK bool nflog_load(struct nflog *l, struct str bytes, struct err *err);
-/* What it has now may be damaged: each entry gives way to the first other copy of the same time that is loaded or merged. */
-void nflog_doubt(struct nflog *l);
+
+/* Marks all current entries as possibly corrupt. Each is replaced by the first different record
+ * with the same timestamp that is loaded or merged. */
+void nflog_mark_unverified(struct nflog *l);
 
 #endif

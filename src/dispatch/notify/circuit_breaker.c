@@ -1,134 +1,142 @@
-/* Integrations that fail, and who waits for them to recover.
+/* Limits the attempts to a failing integration and wakes waiting deliveries when it recovers.
  *
- * Upstream retries each group by its own back-off: 20,000 groups hit a receiver that is down ten thousand times a second, and
- * hear of its recovery up to a minute late. Here the attempts of an integration know of each other:
+ * Alertmanager retries each group independently. With 20,000 groups, a receiver that is down gets
+ * ten thousand requests per second, and its recovery is noticed up to a minute late. Here the
+ * deliveries of an integration share a circuit breaker:
  *
- *   O1  After OUTAGE_FAILURES failures in a row only one attempt each PROBE_GAP_MS is made. Any other that falls due counts as
- *       failed without having been made: it backs off, and its turn goes to the next replica, whose way out may be open.
- *       A run's first FRESH_TRIES have such an allowance of their own: a receiver may fail for many groups and yet take a new one.
- *   O2  A success lets WOKEN_PER_SUCCESS of those that wait try at once, whose successes let others: a receiver that recovers has
- *       all of them after a few round trips, one that still fails mostly is left alone again.
- *   O3  A run whose early attempt failed too waits out its back-off before it may be woken again: one group that its receiver
- *       never takes, among many that it takes, is tried at most twice as often as by its back-off alone.
+ * - O1: After OPEN_AFTER_FAILURES consecutive failures, one attempt is allowed per PROBE_GAP_MS.
+ *   Others are skipped and count as failed: the delivery backs off and the lease passes to a
+ *   replica that may be able to reach the receiver. The first FRESH_TRIES attempts of deliveries
+ *   have a separate allowance, because a receiver may fail for many groups and still accept a new
+ *   one.
+ * - O2: Each success wakes WOKEN_PER_SUCCESS waiting deliveries. A recovered receiver gets all of
+ *   them within a few round trips, while one that still mostly fails gets few.
+ * - O3: If an early attempt fails, the delivery waits for a full backoff before it can be woken
+ *   again. A group that the receiver always rejects is thus tried at most twice as often as backoff
+ *   alone allows.
  *
- * An entry lives from the first failure to the success after which nobody waits; all end with the configuration. A run is in the
- * list of its integration's entry exactly if run->outage is set. */
+ * A breaker exists from the first failure until a success leaves no delivery waiting, or until a
+ * reload. A delivery is in the wait list exactly when its `breaker` field is set. */
 #include "base/mem.h"
 #include "dispatch/notify/notifier_int.h"
 
-enum { OUTAGE_FAILURES = 16, PROBE_GAP_MS = 50, FRESH_TRIES = 3, WOKEN_PER_SUCCESS = 4 };
+enum { OPEN_AFTER_FAILURES = 16, PROBE_GAP_MS = 50, FRESH_TRIES = 3, WOKEN_PER_SUCCESS = 4 };
 
-struct outage {
-    uint32_t failures; /* in a row */
+struct circuit_breaker {
+    uint32_t failures; /* Consecutive failures. */
     mono_ms probe_at, fresh_probe_at;
-    struct buf error; /* of the last failure */
+    struct buf error; /* Error of the last failure. */
     enum send_reason reason;
-    struct run *first, *last; /* who backs off, the longest first */
+    struct delivery *first, *last; /* Deliveries in backoff, longest waiting first. */
 };
 
-static uint64_t key_of(const struct run *r)
+static uint64_t key_of(const struct delivery *r)
 {
-    ASSERT(
-        !r->flush
-             ->abandoned); /* entries end with the configuration, whose addresses are used again */
+    /* An abandoned flush belongs to an old configuration, whose addresses may be reused. */
+    ASSERT(!r->flush->abandoned);
     return (uint64_t)(uintptr_t)r->integration;
 }
 
-static void outage_free(struct outage *o)
+static void breaker_free(struct circuit_breaker *breaker)
 {
-    ASSERT(!o->first && !o->last);
-    buf_deinit(&o->error);
-    mem_free(o);
+    ASSERT(!breaker->first && !breaker->last);
+    buf_deinit(&breaker->error);
+    mem_free(breaker);
 }
 
-bool notify_outage_admits(struct notifier *nt, mono_ms now, const struct run *r)
+bool notify_breaker_admits(struct notifier *nt, mono_ms now, const struct delivery *r)
 {
-    struct outage *o = map64_get(&nt->outages, key_of(r));
-    if (!o || o->failures < OUTAGE_FAILURES)
+    struct circuit_breaker *breaker = map64_get(&nt->breakers, key_of(r));
+    if (!breaker || breaker->failures < OPEN_AFTER_FAILURES)
         return true;
-    mono_ms *at = r->tries < FRESH_TRIES ? &o->fresh_probe_at : &o->probe_at;
+
+    mono_ms *at = r->tries < FRESH_TRIES ? &breaker->fresh_probe_at : &breaker->probe_at;
     if (mono_before(now, *at))
         return false;
     *at = mono_add(now, PROBE_GAP_MS);
     return true;
 }
 
-void notify_outage_failed(struct notifier *nt, const struct run *r, enum send_reason reason,
-                          struct str error)
+void notify_breaker_failed(struct notifier *nt, const struct delivery *r, enum send_reason reason,
+                           struct str error)
 {
-    struct outage *o = map64_get(&nt->outages, key_of(r));
-    if (!o) {
-        o = MEM_NEW(struct outage);
-        map64_put(&nt->outages, key_of(r), o);
+    struct circuit_breaker *breaker = map64_get(&nt->breakers, key_of(r));
+    if (!breaker) {
+        breaker = MEM_NEW(struct circuit_breaker);
+        map64_put(&nt->breakers, key_of(r), breaker);
     }
-    o->failures += o->failures < UINT32_MAX;
-    o->reason = reason;
-    buf_reset(&o->error);
-    buf_str(&o->error, error);
+
+    breaker->failures += breaker->failures < UINT32_MAX;
+    breaker->reason = reason;
+    buf_reset(&breaker->error);
+    buf_str(&breaker->error, error);
 }
 
-void notify_outage_tell(const struct notifier *nt, struct run *r)
+void notify_breaker_copy_error(const struct notifier *nt, struct delivery *r)
 {
-    const struct outage *o = map64_get(&nt->outages, key_of(r));
-    ASSERT(o && o->failures >= OUTAGE_FAILURES); /* O1 */
-    r->reason = o->reason;
+    const struct circuit_breaker *breaker = map64_get(&nt->breakers, key_of(r));
+    ASSERT(breaker && breaker->failures >= OPEN_AFTER_FAILURES); /* O1 */
+    r->reason = breaker->reason;
     buf_reset(&r->last_error);
-    buf_str(&r->last_error, buf_view(&o->error));
+    buf_str(&r->last_error, buf_view(&breaker->error));
 }
 
-void notify_outage_join(struct notifier *nt, struct run *r)
+void notify_breaker_join(struct notifier *nt, struct delivery *r)
 {
-    struct outage *o = map64_get(&nt->outages, key_of(r));
-    ASSERT(o && !r->outage);
+    struct circuit_breaker *breaker = map64_get(&nt->breakers, key_of(r));
+    ASSERT(breaker && !r->breaker);
     if (r->woken) { /* O3 */
         r->woken = false;
         return;
     }
-    r->outage = o;
-    r->outage_prev = o->last;
-    r->outage_next = NULL;
-    *(o->last ? &o->last->outage_next : &o->first) = r;
-    o->last = r;
+
+    r->breaker = breaker;
+    r->breaker_prev = breaker->last;
+    r->breaker_next = NULL;
+    *(breaker->last ? &breaker->last->breaker_next : &breaker->first) = r;
+    breaker->last = r;
 }
 
-void notify_outage_leave(struct run *r)
+void notify_breaker_leave(struct delivery *r)
 {
-    struct outage *o = r->outage;
-    if (!o)
+    struct circuit_breaker *breaker = r->breaker;
+    if (!breaker)
         return;
-    ASSERT((r->outage_prev ? r->outage_prev->outage_next : o->first) == r);
-    *(r->outage_prev ? &r->outage_prev->outage_next : &o->first) = r->outage_next;
-    *(r->outage_next ? &r->outage_next->outage_prev : &o->last) = r->outage_prev;
-    r->outage = NULL;
+    ASSERT((r->breaker_prev ? r->breaker_prev->breaker_next : breaker->first) == r);
+    *(r->breaker_prev ? &r->breaker_prev->breaker_next : &breaker->first) = r->breaker_next;
+    *(r->breaker_next ? &r->breaker_next->breaker_prev : &breaker->last) = r->breaker_prev;
+    r->breaker = NULL;
 }
 
-void notify_outage_succeeded(struct notifier *nt, mono_ms now, const struct run *r)
+void notify_breaker_succeeded(struct notifier *nt, mono_ms now, const struct delivery *r)
 {
-    struct outage *o = map64_get(&nt->outages, key_of(r));
-    if (!o)
+    struct circuit_breaker *breaker = map64_get(&nt->breakers, key_of(r));
+    if (!breaker)
         return;
-    o->failures = 0;
-    for (size_t i = 0; i < WOKEN_PER_SUCCESS && o->first; i++) {
-        struct run *w = o->first;
-        ASSERT(!w->attempt && !w->over); /* O2: it waits */
-        notify_outage_leave(w);
+
+    breaker->failures = 0;
+    for (size_t i = 0; i < WOKEN_PER_SUCCESS && breaker->first; i++) {
+        struct delivery *w = breaker->first;
+        ASSERT(!w->attempt && !w->over); /* O2 */
+        notify_breaker_leave(w);
         w->woken = true;
         w->next_at = now;
-        notify_work_push(&nt->runs, &w->work);
+        notify_work_push(&nt->deliveries, &w->work);
     }
-    if (o->first)
+
+    if (breaker->first)
         return;
-    map64_remove(&nt->outages, key_of(r));
-    outage_free(o);
+    map64_remove(&nt->breakers, key_of(r));
+    breaker_free(breaker);
 }
 
-void notify_outages_end(struct notifier *nt)
+void notify_breakers_free(struct notifier *nt)
 {
-    struct outage *o;
-    for (size_t cursor = 0; (o = map64_next(&nt->outages, &cursor)) != NULL;) {
-        while (o->first)
-            notify_outage_leave(o->first);
-        outage_free(o);
+    struct circuit_breaker *breaker;
+    for (size_t cursor = 0; (breaker = map64_next(&nt->breakers, &cursor)) != NULL;) {
+        while (breaker->first)
+            notify_breaker_leave(breaker->first);
+        breaker_free(breaker);
     }
-    map64_deinit(&nt->outages);
+    map64_deinit(&nt->breakers);
 }

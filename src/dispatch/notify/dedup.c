@@ -1,10 +1,12 @@
-/* The dedup decision: a pure function over sorted sets of alert hashes.
+/* Decides whether a group needs a notification, by comparing sorted sets of alert hashes with its
+ * log entry.
  *
- * Held alerts (restored, their end passed while nobody listened) were part of what was said before: they count as firing
- * where the question is "does the group still fire?", and are left out where it is "is there news?". */
+ * An unconfirmed alert expired while this process was not running, and was part of earlier
+ * notifications. It counts as firing when deciding whether the group has resolved, but is ignored
+ * when deciding whether anything is new. */
 #include "dispatch/notify/pipeline.h"
 
-/* Is every element of a in b? Both sorted ascending. */
+/* Returns true if every element of a is in b. Both must be sorted in ascending order. */
 static bool is_subset(const uint64_t *a, size_t a_count, const uint64_t *b, size_t b_count)
 {
     size_t k = 0;
@@ -18,21 +20,25 @@ static bool is_subset(const uint64_t *a, size_t a_count, const uint64_t *b, size
     return true;
 }
 
-enum notify_reason notify_decide(const struct notify_question *q)
+enum notify_reason notify_decide(const struct notify_dedup_input *q)
 {
-    bool any_firing = q->firing_count || q->held_count;
+    bool any_firing = q->firing_count || q->unconfirmed_count;
     if (!q->has_entry)
         return q->firing_count ? NOTIFY_REASON_FIRST : NOTIFY_REASON_NONE;
+
     if (!is_subset(q->firing, q->firing_count, q->entry_firing, q->entry_firing_count))
         return q->entry_firing_count ? NOTIFY_REASON_NEW_ALERTS : NOTIFY_REASON_FIRST;
-    bool ends_told =
+
+    bool resolved_logged =
         is_subset(q->resolved, q->resolved_count, q->entry_resolved, q->entry_resolved_count);
     if (!any_firing)
-        return q->entry_firing_count && !(q->entry_is_later && ends_told)
+        return q->entry_firing_count && !(q->entry_is_later && resolved_logged)
                    ? NOTIFY_REASON_ALL_RESOLVED
                    : NOTIFY_REASON_NONE;
-    if (q->send_resolved && !ends_told)
+
+    if (q->send_resolved && !resolved_logged)
         return NOTIFY_REASON_SOME_RESOLVED;
+
     if (q->firing_count &&
         wire_time_cmp(q->entry_timestamp, wire_time_add_ms(q->now, -q->repeat_interval_ms)) < 0)
         return NOTIFY_REASON_REPEAT;

@@ -1,5 +1,5 @@
-/* The files of notify/templates/, which the build embeds, parsed into a set. White space is content in them: the outputs are
- * compared byte for byte (tests/conformance/templates.c). */
+/* Parses the embedded files of notify/templates/ into a template set. White space in them is
+ * significant: the conformance tests compare the output byte for byte. */
 #include "dispatch/notify/default_templates.h"
 
 #include "dispatch/notify/embedded.h"
@@ -12,6 +12,7 @@ struct template_set *default_templates_new(void)
     };
     struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
     struct err err = { 0 };
+
     for (size_t i = 0; i < ARRAY_LEN(files); i++) {
         bool ok = template_set_parse(set, STR_EMPTY, files[i], &err);
         ASSERT(ok);

@@ -1,12 +1,13 @@
-/* The templates that every configuration has: the names that defaults of receivers refer to (`slack.default.title` and
- * so on); their texts are in notify/templates/. Their outputs are bytes that users and other programs know. Upstream: alertmanager
- * template/default.tmpl, email.tmpl. */
+/* The built-in notification templates, such as `slack.default.title`, that the default receiver
+ * settings refer to. Their sources are in notify/templates/. Users and other programs depend on the
+ * exact output, which matches that of Alertmanager's default templates. */
 #ifndef TOCSIN_DISPATCH_NOTIFY_DEFAULT_TEMPLATES_H
 #define TOCSIN_DISPATCH_NOTIFY_DEFAULT_TEMPLATES_H
 
 #include "model/template/template.h"
 
-/* A new set that holds them, one reference; user files are parsed into it afterwards. */
+/* Returns a new set with the built-in templates. The caller owns one reference and may parse user
+ * files into the set. */
 struct template_set *default_templates_new(void);
 
 #endif

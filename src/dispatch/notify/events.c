@@ -1,6 +1,8 @@
-/* JSON as protobuf's mapping has it: names in camel case, 64-bit numbers as strings, what is empty left out.
+/* Writes events according to the protobuf JSON mapping: names are in camel case, 64-bit numbers are
+ * strings, and empty values are omitted.
  *
- * A line is its type (a byte), its length (4 bytes), and its text with the end of line. */
+ * In the buffer, an event consists of its type (1 byte), its length (4 bytes, big-endian) and its
+ * JSON text including the newline. */
 #include "dispatch/notify/events.h"
 
 #include "base/bytes.h"
@@ -8,7 +10,7 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 
-#define HEAD_BYTES 5
+#define HEADER_BYTES 5
 
 static const struct {
     const char *name, *field;
@@ -30,76 +32,79 @@ struct str event_type_name(enum event_type t)
     return str_c(types[t].name);
 }
 
-bool events_take(struct str *lines, enum event_type *type, struct str *json)
+bool events_next(struct str *lines, enum event_type *type, struct str *json)
 {
-    if (lines->n < HEAD_BYTES)
+    if (lines->n < HEADER_BYTES)
         return false;
+
     *type = (enum event_type)lines->p[0];
     size_t n = get_be32((const uint8_t *)lines->p + 1);
-    *json = str_sub(*lines, HEAD_BYTES, n - 1);
-    *lines = str_from(*lines, HEAD_BYTES + n);
+    *json = str_sub(*lines, HEADER_BYTES, n - 1);
+    *lines = str_from(*lines, HEADER_BYTES + n);
     return true;
 }
 
-/* ---- parts ---- */
+/* ---- Fields ---- */
 
-static void text(struct json_writer *w, const char *key, struct str value)
+static void write_string(struct json_writer *w, const char *key, struct str value)
 {
     if (value.n)
         jw_kv(w, str_c(key), value);
 }
 
-static void digits(struct json_writer *w, uint64_t v)
+static void write_quoted_u64(struct json_writer *w, uint64_t v)
 {
     buf_printf(w->out, "\"%llu\"", (unsigned long long)v);
     w->need_comma = true;
 }
 
-static void number(struct json_writer *w, const char *key, uint64_t v)
+static void write_number(struct json_writer *w, const char *key, uint64_t v)
 {
     if (v == 0)
         return;
     jw_key(w, str_c(key));
-    digits(w, v);
+    write_quoted_u64(w, v);
 }
 
-static void pair(struct json_writer *w, struct label l)
+static void write_label(struct json_writer *w, struct label l)
 {
     jw_object(w);
-    text(w, "key", l.name);
-    text(w, "value", l.value);
+    write_string(w, "key", l.name);
+    write_string(w, "value", l.value);
     jw_object_end(w);
 }
 
-static void walk(struct json_writer *w, const char *key, struct alert_walk at)
+static void write_alert_labels(struct json_writer *w, const char *key, struct alert_walk at)
 {
     struct label l;
     bool any = false;
+
     jw_key_object(w, str_c(key));
     while (alert_walk_next(&at, &l)) {
         if (!any)
             jw_key_array(w, STR("labels"));
         any = true;
-        pair(w, l);
+        write_label(w, l);
     }
+
     if (any)
         jw_array_end(w);
     jw_object_end(w);
 }
 
-static void labels(struct json_writer *w, const char *key, struct labels ls)
+static void write_labels(struct json_writer *w, const char *key, struct labels ls)
 {
     jw_key_object(w, str_c(key));
     if (ls.n)
         jw_key_array(w, STR("labels"));
     for (size_t i = 0; i < ls.n; i++)
-        pair(w, ls.v[i]);
+        write_label(w, ls.v[i]);
     if (ls.n)
         jw_array_end(w);
     jw_object_end(w);
 }
 
-static void matchers(struct json_writer *w, const char *key, const struct matchers *ms)
+static void write_matchers(struct json_writer *w, const char *key, const struct matchers *ms)
 {
     static const char *const names[] = { [MATCH_EQ] = "TYPE_EQUAL",
                                          [MATCH_NE] = "TYPE_NOT_EQUAL",
@@ -108,29 +113,31 @@ static void matchers(struct json_writer *w, const char *key, const struct matche
     struct buf rendered = { 0 };
     if (!ms || ms->n == 0)
         return;
+
     jw_key_array(w, str_c(key));
     for (size_t i = 0; i < ms->n; i++) {
         buf_reset(&rendered);
         matcher_write(&rendered, &ms->v[i]);
         jw_object(w);
-        text(w, "type", str_c(names[ms->v[i].op]));
-        text(w, "name", ms->v[i].name);
-        text(w, "pattern", ms->v[i].value);
-        text(w, "rendered", buf_view(&rendered));
+        write_string(w, "type", str_c(names[ms->v[i].op]));
+        write_string(w, "name", ms->v[i].name);
+        write_string(w, "pattern", ms->v[i].value);
+        write_string(w, "rendered", buf_view(&rendered));
         jw_object_end(w);
     }
+
     jw_array_end(w);
     buf_deinit(&rendered);
 }
 
-static void alert(struct json_writer *w, const char *key, const struct alert *a,
-                  struct wire_time ends_at, bool resolved)
+static void write_alert(struct json_writer *w, const char *key, const struct alert *a,
+                        struct wire_time ends_at, bool resolved)
 {
     jw_key_object(w, str_c(key));
-    number(w, "fingerprint", a->fp);
-    text(w, "name", alert_label_value(a, STR("alertname")));
-    walk(w, "labels", alert_walk_labels(a));
-    walk(w, "annotations", alert_walk_annotations(a));
+    write_number(w, "fingerprint", a->fp);
+    write_string(w, "name", alert_label_value(a, STR("alertname")));
+    write_alert_labels(w, "labels", alert_walk_labels(a));
+    write_alert_labels(w, "annotations", alert_walk_annotations(a));
     jw_time(w, STR("startsAt"), a->starts_at);
     jw_time(w, STR("endsAt"), ends_at);
     if (resolved)
@@ -138,87 +145,91 @@ static void alert(struct json_writer *w, const char *key, const struct alert *a,
     jw_object_end(w);
 }
 
-static void hashes(struct json_writer *w, const char *key, const uint64_t *v, size_t n)
+static void write_hashes(struct json_writer *w, const char *key, const uint64_t *v, size_t n)
 {
     if (n == 0)
         return;
     jw_key_array(w, str_c(key));
     for (size_t i = 0; i < n; i++) {
         jw_object(w);
-        number(w, "hash", v[i]);
+        write_number(w, "hash", v[i]);
         jw_object_end(w);
     }
     jw_array_end(w);
 }
 
-static void group(struct json_writer *w, const struct event_group *g)
+static void write_group(struct json_writer *w, const struct event_group *g)
 {
     struct buf id = { 0 };
     hash_sha256_hex(g->key, &id);
     jw_key_object(w, STR("groupInfo"));
-    text(w, "groupKey", g->key);
-    labels(w, "groupLabels", g->labels);
-    text(w, "groupId", buf_view(&id));
-    text(w, "receiverName", g->receiver);
-    matchers(w, "matchers", g->matchers);
+    write_string(w, "groupKey", g->key);
+    write_labels(w, "groupLabels", g->labels);
+    write_string(w, "groupId", buf_view(&id));
+    write_string(w, "receiverName", g->receiver);
+    write_matchers(w, "matchers", g->matchers);
     jw_object_end(w);
     buf_deinit(&id);
 }
 
-static void silence(struct json_writer *w, const struct silence *s)
+static void write_silence(struct json_writer *w, const struct silence *s)
 {
     jw_key_object(w, STR("silence"));
-    text(w, "id", s->id);
+    write_string(w, "id", s->id);
     if (s->sets_count)
-        matchers(w, "matchers", &s->sets[0]);
+        write_matchers(w, "matchers", &s->sets[0]);
     if (s->annotations.n)
-        labels(w, "annotations", s->annotations);
+        write_labels(w, "annotations", s->annotations);
+
     jw_time(w, STR("startsAt"), s->starts_at);
     jw_time(w, STR("endsAt"), s->ends_at);
     jw_time(w, STR("updatedAt"), s->updated_at);
-    text(w, "createdBy", s->created_by);
-    text(w, "comment", s->comment);
+    write_string(w, "createdBy", s->created_by);
+    write_string(w, "comment", s->comment);
+
     jw_key_array(w, STR("matcherSets"));
     for (size_t i = 0; i < s->sets_count; i++) {
         jw_object(w);
-        matchers(w, "matchers", &s->sets[i]);
+        write_matchers(w, "matchers", &s->sets[i]);
         jw_object_end(w);
     }
     jw_array_end(w);
     jw_object_end(w);
 }
 
-static void muted(struct json_writer *w, const struct alert *a)
+static void write_muted_alert(struct json_writer *w, const struct alert *a)
 {
     jw_key_object(w, STR("mutedAlert"));
-    walk(w, "labels", alert_walk_labels(a));
-    number(w, "fingerprint", a->fp);
+    write_alert_labels(w, "labels", alert_walk_labels(a));
+    write_number(w, "fingerprint", a->fp);
     jw_object_end(w);
 }
 
-/* ---- lines ---- */
+/* ---- Events ---- */
 
 struct line {
     struct json_writer w;
     size_t at;
 };
 
-static struct line begin(struct event_lines *ev, struct wire_time now, enum event_type type)
+/* Starts an event with a placeholder for its length, which end_event() fills in. */
+static struct line begin_event(struct event_lines *ev, struct wire_time now, enum event_type type)
 {
     struct line l = { .at = ev->lines.n };
     buf_byte(&ev->lines, (char)type);
     buf_str(&ev->lines, str_of("\0\0\0\0", 4));
+
     json_writer_init(&l.w, &ev->lines);
     l.w.html = false;
     jw_object(&l.w);
     jw_time(&l.w, STR("@timestamp"), now);
-    text(&l.w, "instance", ev->instance);
+    write_string(&l.w, "instance", ev->instance);
     jw_key_object(&l.w, STR("data"));
     jw_key_object(&l.w, str_c(types[type].field));
     return l;
 }
 
-static void end(struct event_lines *ev, struct line *l)
+static void end_event(struct event_lines *ev, struct line *l)
 {
     jw_object_end(&l->w);
     jw_object_end(&l->w);
@@ -226,7 +237,7 @@ static void end(struct event_lines *ev, struct line *l)
         jw_kv_u64(&l->w, STR("clusterPosition"), ev->position);
     jw_object_end(&l->w);
     buf_byte(&ev->lines, '\n');
-    put_be32((uint8_t *)ev->lines.p + l->at + 1, u32_from_size(ev->lines.n - l->at - HEAD_BYTES));
+    put_be32((uint8_t *)ev->lines.p + l->at + 1, u32_from_size(ev->lines.n - l->at - HEADER_BYTES));
 }
 
 void events_startup(struct event_lines *ev, struct wire_time now, struct str version,
@@ -234,18 +245,18 @@ void events_startup(struct event_lines *ev, struct wire_time now, struct str ver
 {
     if (!ev)
         return;
-    struct line l = begin(ev, now, EVENT_STARTUP);
-    text(&l.w, "version", version);
-    text(&l.w, "buildContext", build);
-    end(ev, &l);
+    struct line l = begin_event(ev, now, EVENT_STARTUP);
+    write_string(&l.w, "version", version);
+    write_string(&l.w, "buildContext", build);
+    end_event(ev, &l);
 }
 
 void events_shutdown(struct event_lines *ev, struct wire_time now)
 {
     if (!ev)
         return;
-    struct line l = begin(ev, now, EVENT_SHUTDOWN);
-    end(ev, &l);
+    struct line l = begin_event(ev, now, EVENT_SHUTDOWN);
+    end_event(ev, &l);
 }
 
 void events_alert_created(struct event_lines *ev, struct wire_time now, const struct alert *a,
@@ -253,29 +264,30 @@ void events_alert_created(struct event_lines *ev, struct wire_time now, const st
 {
     if (!ev)
         return;
-    struct line l = begin(ev, now, EVENT_ALERT_CREATED);
-    alert(&l.w, "alert", a, ends_at, wire_time_cmp(ends_at, now) <= 0);
-    end(ev, &l);
+    struct line l = begin_event(ev, now, EVENT_ALERT_CREATED);
+    write_alert(&l.w, "alert", a, ends_at, wire_time_cmp(ends_at, now) <= 0);
+    end_event(ev, &l);
 }
 
-static void grouped(struct event_lines *ev, struct wire_time now, enum event_type type,
-                    const struct event_group *g, const struct alert *a, struct wire_time ends_at)
+static void write_group_event(struct event_lines *ev, struct wire_time now, enum event_type type,
+                              const struct event_group *g, const struct alert *a,
+                              struct wire_time ends_at)
 {
-    struct line l = begin(ev, now, type);
+    struct line l = begin_event(ev, now, type);
     jw_key_object(&l.w, STR("alert"));
-    number(&l.w, "hash", a->nflog_hash);
-    alert(&l.w, "details", a, ends_at,
-          type == EVENT_ALERT_RESOLVED || wire_time_cmp(ends_at, now) <= 0);
+    write_number(&l.w, "hash", a->nflog_hash);
+    write_alert(&l.w, "details", a, ends_at,
+                type == EVENT_ALERT_RESOLVED || wire_time_cmp(ends_at, now) <= 0);
     jw_object_end(&l.w);
-    group(&l.w, g);
-    end(ev, &l);
+    write_group(&l.w, g);
+    end_event(ev, &l);
 }
 
 void events_alert_grouped(struct event_lines *ev, struct wire_time now, const struct event_group *g,
                           const struct alert *a, struct wire_time ends_at)
 {
     if (ev)
-        grouped(ev, now, EVENT_ALERT_GROUPED, g, a, ends_at);
+        write_group_event(ev, now, EVENT_ALERT_GROUPED, g, a, ends_at);
 }
 
 void events_alert_resolved(struct event_lines *ev, struct wire_time now,
@@ -283,10 +295,10 @@ void events_alert_resolved(struct event_lines *ev, struct wire_time now,
                            struct wire_time ends_at)
 {
     if (ev)
-        grouped(ev, now, EVENT_ALERT_RESOLVED, g, a, ends_at);
+        write_group_event(ev, now, EVENT_ALERT_RESOLVED, g, a, ends_at);
 }
 
-/* An empty one is left out, as the unspecified one is. */
+/* Reasons that map to an empty string are omitted, like protobuf's unspecified value. */
 static const char *const reasons[] = {
     [NOTIFY_REASON_FIRST] = "NOTIFY_REASON_FIRST_NOTIFICATION",
     [NOTIFY_REASON_NEW_ALERTS] = "NOTIFY_REASON_NEW_ALERTS_IN_GROUP",
@@ -298,37 +310,43 @@ static const char *const reasons[] = {
 };
 
 void events_notification(struct event_lines *ev, struct wire_time now,
-                         const struct event_told *told)
+                         const struct event_notification *sent)
 {
     if (!ev)
         return;
-    struct line l = begin(ev, now, EVENT_NOTIFICATION);
+    struct line l = begin_event(ev, now, EVENT_NOTIFICATION);
     struct buf interval = { 0 };
+
     jw_key_array(&l.w, STR("alerts"));
-    for (size_t i = 0; i < told->n->alerts_count; i++) {
-        const struct notification_alert *a = &told->n->alerts[i];
+    for (size_t i = 0; i < sent->n->alerts_count; i++) {
+        const struct notification_alert *a = &sent->n->alerts[i];
         jw_object(&l.w);
-        number(&l.w, "hash", a->alert->nflog_hash);
-        alert(&l.w, "details", a->alert, a->resolved ? a->ends_at : WIRE_TIME_ZERO, a->resolved);
+        write_number(&l.w, "hash", a->alert->nflog_hash);
+        write_alert(&l.w, "details", a->alert, a->resolved ? a->ends_at : WIRE_TIME_ZERO,
+                    a->resolved);
         jw_object_end(&l.w);
     }
     jw_array_end(&l.w);
-    hashes(&l.w, "firingAlerts", told->firing, told->firing_count);
-    hashes(&l.w, "resolvedAlerts", told->resolved, told->resolved_count);
-    hashes(&l.w, "mutedAlerts", told->muted, told->muted_count);
-    group(&l.w, &told->group);
-    buf_printf(&interval, "%lld", (long long)(told->repeat_interval_ms / 1000));
-    if (told->repeat_interval_ms % 1000)
-        buf_printf(&interval, ".%03lld", (long long)(told->repeat_interval_ms % 1000));
+
+    write_hashes(&l.w, "firingAlerts", sent->firing, sent->firing_count);
+    write_hashes(&l.w, "resolvedAlerts", sent->resolved, sent->resolved_count);
+    write_hashes(&l.w, "mutedAlerts", sent->muted, sent->muted_count);
+    write_group(&l.w, &sent->group);
+
+    buf_printf(&interval, "%lld", (long long)(sent->repeat_interval_ms / 1000));
+    if (sent->repeat_interval_ms % 1000)
+        buf_printf(&interval, ".%03lld", (long long)(sent->repeat_interval_ms % 1000));
     buf_byte(&interval, 's');
-    text(&l.w, "repeatInterval", buf_view(&interval));
-    text(&l.w, "reason", str_c(reasons[told->n->reason]));
-    number(&l.w, "flushId", told->flush);
+    write_string(&l.w, "repeatInterval", buf_view(&interval));
+
+    write_string(&l.w, "reason", str_c(reasons[sent->n->reason]));
+    write_number(&l.w, "flushId", sent->flush);
     jw_key_object(&l.w, STR("integration"));
-    text(&l.w, "name", str_c(told->integration));
-    number(&l.w, "index", told->index);
+    write_string(&l.w, "name", str_c(sent->integration));
+    write_number(&l.w, "index", sent->index);
     jw_object_end(&l.w);
-    end(ev, &l);
+
+    end_event(ev, &l);
     buf_deinit(&interval);
 }
 
@@ -337,9 +355,9 @@ void events_silence(struct event_lines *ev, struct wire_time now, const struct s
 {
     if (!ev)
         return;
-    struct line l = begin(ev, now, updated ? EVENT_SILENCE_UPDATED : EVENT_SILENCE_CREATED);
-    silence(&l.w, s);
-    end(ev, &l);
+    struct line l = begin_event(ev, now, updated ? EVENT_SILENCE_UPDATED : EVENT_SILENCE_CREATED);
+    write_silence(&l.w, s);
+    end_event(ev, &l);
 }
 
 void events_silence_muted(struct event_lines *ev, struct wire_time now, const struct silence *s,
@@ -347,10 +365,10 @@ void events_silence_muted(struct event_lines *ev, struct wire_time now, const st
 {
     if (!ev)
         return;
-    struct line l = begin(ev, now, EVENT_SILENCE_MUTED);
-    silence(&l.w, s);
-    muted(&l.w, a);
-    end(ev, &l);
+    struct line l = begin_event(ev, now, EVENT_SILENCE_MUTED);
+    write_silence(&l.w, s);
+    write_muted_alert(&l.w, a);
+    end_event(ev, &l);
 }
 
 void events_inhibition_muted(struct event_lines *ev, struct wire_time now,
@@ -358,23 +376,25 @@ void events_inhibition_muted(struct event_lines *ev, struct wire_time now,
 {
     if (!ev)
         return;
-    struct line l = begin(ev, now, EVENT_INHIBITION_MUTED);
+    struct line l = begin_event(ev, now, EVENT_INHIBITION_MUTED);
+
     jw_key_array(&l.w, STR("inhibitRules"));
     jw_object(&l.w);
-    matchers(&l.w, "sourceMatchers", &rule->source);
-    matchers(&l.w, "targetMatchers", &rule->target);
+    write_matchers(&l.w, "sourceMatchers", &rule->source);
+    write_matchers(&l.w, "targetMatchers", &rule->target);
     if (rule->equal_count)
         jw_key_array(&l.w, STR("equalLabels"));
     for (size_t i = 0; i < rule->equal_count; i++)
         jw_str(&l.w, rule->equal[i]);
     if (rule->equal_count)
         jw_array_end(&l.w);
-    text(&l.w, "name", rule->name);
+    write_string(&l.w, "name", rule->name);
     jw_object_end(&l.w);
     jw_array_end(&l.w);
-    muted(&l.w, a);
+
+    write_muted_alert(&l.w, a);
     jw_key_array(&l.w, STR("inhibitingFingerprints"));
-    digits(&l.w, by);
+    write_quoted_u64(&l.w, by);
     jw_array_end(&l.w);
-    end(ev, &l);
+    end_event(ev, &l);
 }

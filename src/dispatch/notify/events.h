@@ -1,8 +1,8 @@
-/* What happens, as Alertmanager's event recorder tells it: one JSON object each, with the names and shapes that its readers know.
- * The cores write here what they do; who holds the lines sends them on (server/alertmanager/event_recorder.h).
+/* Encodes events in the JSON format of Alertmanager's event recorder (eventrecorder.proto).
  *
- * NULL in place of the lines: nothing is recorded, and nothing is spent. Thread: the writer's. Upstream: alertmanager
- * eventrecorder/eventrecorderpb/eventrecorder.proto. */
+ * Each events_* writer appends one event to a buffer. The owner of the buffer forwards the events
+ * to the configured outputs. If the buffer is NULL, a writer returns at once. A buffer must be used
+ * by one thread only. */
 #ifndef TOCSIN_DISPATCH_NOTIFY_EVENTS_H
 #define TOCSIN_DISPATCH_NOTIFY_EVENTS_H
 
@@ -21,7 +21,7 @@ enum event_type {
     EVENT_SHUTDOWN,
     EVENT_ALERT_CREATED,
     EVENT_ALERT_GROUPED,
-    EVENT_ALERT_RESOLVED, /* it left its group, which has told of it */
+    EVENT_ALERT_RESOLVED, /* A resolved alert was removed from its group. */
     EVENT_NOTIFICATION,
     EVENT_SILENCE_CREATED,
     EVENT_SILENCE_UPDATED,
@@ -29,28 +29,34 @@ enum event_type {
     EVENT_INHIBITION_MUTED,
     EVENT_TYPES,
 };
-struct str event_type_name(enum event_type t); /* as metrics have it: "alert_created" */
+
+/* Returns the name that metrics use for t, for example "alert_created". */
+struct str event_type_name(enum event_type t);
 
 struct event_lines {
-    struct str instance; /* this host's name */
-    uint32_t position;   /* among the cluster's members */
-    struct buf lines;    /* for events_take() */
+    struct str instance; /* Host name of this replica. */
+    uint32_t position;   /* Position of this replica in the cluster. */
+    struct buf lines;    /* Framed events; read them with events_next(). */
 };
-/* The next line of what was written, without its end; false: there is none. */
-bool events_take(struct str *lines, enum event_type *type, struct str *json);
+
+/* Consumes the next event from *lines. *json points into the input and excludes the newline.
+ * Returns false at the end. */
+bool events_next(struct str *lines, enum event_type *type, struct str *json);
 
 struct event_group {
     struct str key, receiver;
     struct labels labels;
-    const struct matchers *matchers; /* of its route; NULL: not told */
+    const struct matchers *matchers; /* Matchers of the route, or NULL to omit them. */
 };
-struct event_told {
+
+/* Describes a notification that was sent successfully. */
+struct event_notification {
     struct event_group group;
     const struct notification *n;
-    const uint64_t *firing, *resolved, *muted; /* hashes of the notification log */
+    const uint64_t *firing, *resolved, *muted; /* Alert hashes, as in the notification log. */
     size_t firing_count, resolved_count, muted_count;
     int64_t repeat_interval_ms;
-    uint64_t flush; /* grows from flush to flush */
+    uint64_t flush; /* Flush ID; increases with each flush. */
     const char *integration;
     uint32_t index;
 };
@@ -66,7 +72,7 @@ void events_alert_resolved(struct event_lines *ev, struct wire_time now,
                            const struct event_group *g, const struct alert *a,
                            struct wire_time ends_at);
 void events_notification(struct event_lines *ev, struct wire_time now,
-                         const struct event_told *told);
+                         const struct event_notification *sent);
 void events_silence(struct event_lines *ev, struct wire_time now, const struct silence *s,
                     bool updated);
 void events_silence_muted(struct event_lines *ev, struct wire_time now, const struct silence *s,

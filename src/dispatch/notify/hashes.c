@@ -1,5 +1,6 @@
-/* Sorting of alert hashes: by insertion while they are few, else byte by byte from the lowest (radix 256), skipping bytes
- * in which all agree. qsort would hold the thread for 8 ms over 100,000 of them; this takes one or two. */
+/* Sorts alert hashes: with insertion sort if there are few, and otherwise with an LSD radix sort
+ * that skips bytes that are equal in all values. For 100,000 hashes this takes 1 to 2 ms, whereas
+ * qsort() would block the thread for 8 ms. */
 #include "dispatch/notify/notifier_int.h"
 
 static const size_t INSERTION_MAX = 32;
@@ -15,7 +16,8 @@ static void sort_few(uint64_t *v, size_t n)
     }
 }
 
-/* One pass over byte `shift / 8`; false if all agree in it and nothing was moved. */
+/* Distributes `from` into `to` by the byte at bit offset `shift`. Returns false, without writing,
+ * if that byte is equal in all values. */
 static bool sort_byte(const uint64_t *from, uint64_t *to, size_t n, unsigned shift)
 {
     size_t starts[256] = { 0 }, at = 0;
@@ -23,12 +25,14 @@ static bool sort_byte(const uint64_t *from, uint64_t *to, size_t n, unsigned shi
         starts[from[i] >> shift & 255]++;
     if (starts[from[0] >> shift & 255] == n)
         return false;
+
     for (size_t k = 0; k < 256; k++) {
         size_t count = starts[k];
         starts[k] = at;
         at += count;
     }
     ASSERT(at == n);
+
     for (size_t i = 0; i < n; i++)
         to[starts[from[i] >> shift & 255]++] = from[i];
     return true;
@@ -40,6 +44,7 @@ void notify_sort_hashes(struct arena *scratch, uint64_t *v, size_t n)
         sort_few(v, n);
         return;
     }
+
     uint64_t *from = v, *to = arena_alloc_array(scratch, n, sizeof *to);
     for (unsigned shift = 0; shift < 64; shift += 8) {
         if (!sort_byte(from, to, n, shift))
@@ -48,6 +53,7 @@ void notify_sort_hashes(struct arena *scratch, uint64_t *v, size_t n)
         to = from;
         from = sorted;
     }
+
     if (from != v)
         memcpy(v, from, n * sizeof *v);
 }

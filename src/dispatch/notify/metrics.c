@@ -1,11 +1,14 @@
-/* Metrics of the pipeline. Two tables with the same names: with the feature receiver-name-in-metrics every series of an
- * integration carries the receiver's name as well. Without it all eighteen integrations are there from the start. */
+/* Metrics of the notification pipeline. There are two tables with the same metric names. With the
+ * feature receiver-name-in-metrics, the series of an integration also have a receiver_name label.
+ * Without it, the series of all integration types exist from the start. */
 #include "dispatch/notify/notifier_int.h"
 #include "dispatch/notify/receivers_config.h"
 
 static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
 
-#define WAYS_MAX 4096 /* of receivers that may be gone; more are forgotten at a reload */
+/* A reload discards all latency estimates if there are more than this, since their receivers may no
+ * longer exist. */
+#define LATENCIES_MAX 4096
 
 #define HELP_TOTAL                                                                                 \
     "Notifications that an integration was due to deliver. Retries of one notification count "     \
@@ -17,7 +20,7 @@ static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
 #define HELP_LATENCY  "Time that one delivery attempt took."
 #define HELP_SUPPRESS "Alerts withheld from a notification, by what muted them."
 
-#define ROWS_COMMON                                                                                \
+#define COMMON_METRICS                                                                             \
     METRIC(COUNTER, struct notify_stats, suppressed_silence,                                       \
            "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=silence"),        \
         METRIC(COUNTER, struct notify_stats, suppressed_inhibition,                                \
@@ -34,23 +37,26 @@ static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
                "Integrations of the receivers in the active configuration."),                      \
         METRIC(GAUGE, struct notify_stats, in_flight, "tocsin_notification_attempts_in_flight",    \
                "Delivery attempts that have started and have no result yet."),                     \
-        METRIC(COUNTER, struct notify_stats, spared, "tocsin_notification_attempts_spared_total",  \
+        METRIC(COUNTER, struct notify_stats, skipped,                                              \
+               "tocsin_notification_attempts_skipped_total",                                       \
                "Delivery attempts skipped by the circuit breaker after consecutive failures of "   \
                "an integration."),                                                                 \
-        METRIC(COUNTER, struct notify_stats, claims_sent, "tocsin_claims_sent_total",              \
-               "Send lease messages sent to peers."),                                              \
-        METRIC(COUNTER, struct notify_stats, claims_heard, "tocsin_claims_heard_total",            \
+        METRIC(COUNTER, struct notify_stats, lease_messages_sent,                                  \
+               "tocsin_lease_messages_sent_total", "Send lease messages sent to peers."),          \
+        METRIC(COUNTER, struct notify_stats, lease_messages_received,                              \
+               "tocsin_lease_messages_received_total",                                             \
                "Send lease messages from peers that carried new information."),                    \
-        METRIC(COUNTER, struct notify_stats, claims_waited, "tocsin_claims_waited_total",          \
+        METRIC(COUNTER, struct notify_stats, lease_waits, "tocsin_lease_waits_total",              \
                "Delivery attempts postponed because a peer held the send lease."),                 \
         METRIC(COUNTER, struct notify_stats, repeats_acknowledged,                                 \
                "tocsin_notification_repeats_skipped_total",                                        \
                "Number of times a due repeat was not sent because all firing alerts of the group " \
                "were acknowledged."),                                                              \
-        METRIC(COUNTER, struct notify_stats, claims_unanswered, "tocsin_claims_unanswered_total",  \
+        METRIC(COUNTER, struct notify_stats, lease_timeouts,                                       \
+               "tocsin_lease_request_timeouts_total",                                              \
                "Delivery attempts started after a request for the send lease timed out.")
 
-#define ROWS(labels, failed_labels)                                                                \
+#define INTEGRATION_METRICS(labels, failed_labels)                                                 \
     METRIC_VEC(COUNTER, struct notify_stats, notifications, "alertmanager_notifications_total",    \
                HELP_TOTAL, labels),                                                                \
         METRIC_VEC(COUNTER, struct notify_stats, failed,                                           \
@@ -62,12 +68,13 @@ static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
         METRIC_HIST_VEC(struct notify_stats, latency, "alertmanager_notification_latency_seconds", \
                         HELP_LATENCY, labels, latency_bounds)
 
-const struct metric_desc notify_metrics[] = { ROWS("integration", "integration,reason"),
-                                              ROWS_COMMON };
+const struct metric_desc notify_metrics[] = {
+    INTEGRATION_METRICS("integration", "integration,reason"), COMMON_METRICS
+};
 const size_t notify_metrics_count = ARRAY_LEN(notify_metrics);
 const struct metric_desc notify_metrics_named[] = {
-    ROWS("integration,receiver_name", "integration,receiver_name,reason"),
-    ROWS_COMMON,
+    INTEGRATION_METRICS("integration,receiver_name", "integration,receiver_name,reason"),
+    COMMON_METRICS,
 };
 const size_t notify_metrics_named_count = ARRAY_LEN(notify_metrics_named);
 
@@ -81,9 +88,10 @@ static const struct str reasons[SEND_REASONS] = {
     [SEND_REASON_RATE_LIMITED] = STR_INIT("rateLimited"),
 };
 
-/* Label values are integration and receiver: a vector takes as many as it has labels. The reason follows the last of them. */
-static struct counter *failures(struct notifier *nt, struct str name, struct str receiver,
-                                size_t reason)
+/* Returns the failure counter for an integration and reason. The reason is the second or third
+ * label, depending on whether receiver names are enabled. */
+static struct counter *failure_counter(struct notifier *nt, struct str name, struct str receiver,
+                                       size_t reason)
 {
     ASSERT(reason < SEND_REASONS);
     const struct str v[] = { name,
@@ -92,7 +100,8 @@ static struct counter *failures(struct notifier *nt, struct str name, struct str
     return metric_vec_counter(nt->stats.failed, v);
 }
 
-static void create(struct notifier *nt, struct str name, struct str receiver)
+/* Creates the series of one integration with the value zero. */
+static void create_series(struct notifier *nt, struct str name, struct str receiver)
 {
     const struct str v[] = { name, receiver };
     metric_vec_counter(nt->stats.notifications, v);
@@ -100,15 +109,16 @@ static void create(struct notifier *nt, struct str name, struct str receiver)
     metric_vec_counter(nt->stats.requests_failed, v);
     metric_vec_histogram(nt->stats.latency, v);
     for (size_t i = 0; i < SEND_REASONS; i++)
-        failures(nt, name, receiver, i);
+        failure_counter(nt, name, receiver, i);
 }
 
 void notifier_configure(struct notifier *nt, const struct notify_receivers *receivers)
 {
     bool named = nt->options.receiver_names_in_metrics;
-    notify_outages_end(nt);
-    if (nt->ways.count > WAYS_MAX)
-        notify_ways_end(nt);
+    notify_breakers_free(nt);
+    if (nt->latencies.count > LATENCIES_MAX)
+        notify_latencies_free(nt);
+
     if (named) {
         metric_vec_clear(nt->stats.notifications);
         metric_vec_clear(nt->stats.failed);
@@ -117,36 +127,40 @@ void notifier_configure(struct notifier *nt, const struct notify_receivers *rece
         metric_vec_clear(nt->stats.latency);
     }
     for (size_t k = 0; !named && k < RECEIVER_KINDS; k++)
-        create(nt, str_c(receiver_rows[k]->name), STR_EMPTY);
+        create_series(nt, str_c(receiver_types[k]->name), STR_EMPTY);
+
     size_t integrations = 0;
     for (size_t i = 0; i < receivers->n; i++) {
         const struct notify_receiver *r = &receivers->v[i];
         integrations += r->n;
         for (size_t k = 0; named && k < r->n; k++)
-            create(nt, str_c(r->v[k].name), r->name);
+            create_series(nt, str_c(r->v[k].name), r->name);
     }
+
     gauge_set(&nt->stats.receivers, (double)receivers->n);
     gauge_set(&nt->stats.integrations, (double)integrations);
 }
 
-void notify_count_notification(struct notifier *nt, const struct run *r)
+void notify_count_notification(struct notifier *nt, const struct delivery *r)
 {
-    ASSERT(!r->counted); /* once, however many attempts */
+    ASSERT(!r->counted); /* A delivery counts once, regardless of retries. */
     const struct str v[] = { str_c(r->integration->name), r->flush->receiver->name };
     counter_add(metric_vec_counter(nt->stats.notifications, v), 1);
 }
 
-void notify_count_failed(struct notifier *nt, const struct run *r, enum send_reason reason)
+void notify_count_failed(struct notifier *nt, const struct delivery *r, enum send_reason reason)
 {
-    ASSERT(r->counted); /* no more have failed than were counted */
-    counter_add(failures(nt, str_c(r->integration->name), r->flush->receiver->name, reason), 1);
+    ASSERT(r->counted); /* Failures must not exceed the total. */
+    counter_add(failure_counter(nt, str_c(r->integration->name), r->flush->receiver->name, reason),
+                1);
 }
 
-void notify_count_attempt(struct notifier *nt, const struct run *r, const struct notify_result *res)
+void notify_count_attempt(struct notifier *nt, const struct delivery *r,
+                          const struct notify_result *res)
 {
     const struct str v[] = { str_c(r->integration->name), r->flush->receiver->name };
     counter_add(metric_vec_counter(nt->stats.requests, v), res->requests ? res->requests : 1);
-    if (res->verdict != SEND_DONE && (r->overdue || !r->called_off))
+    if (res->outcome != SEND_DONE && (r->stalled || !r->superseded))
         counter_add(metric_vec_counter(nt->stats.requests_failed, v), 1);
     histogram_observe(metric_vec_histogram(nt->stats.latency, v), res->seconds);
 }

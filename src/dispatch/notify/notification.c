@@ -1,9 +1,10 @@
-/* The notification value and the small names around it: see notification.h. */
+/* Implements reference counting of notifications and the texts of notification reasons. */
 #include "dispatch/notify/notification.h"
 
 #include "base/mem.h"
 
-/* Most notifications are about one alert or two: their texts fit here, and 20,000 may wait at once. */
+/* The first arena block is small because most notifications have one or two alerts and 20,000 may
+ * be queued at once. */
 static const size_t FIRST_BLOCK_BYTES = 208;
 
 struct str notify_reason_text(enum notify_reason r)
@@ -40,10 +41,12 @@ void notification_release(struct notification *n)
 {
     if (!n)
         return;
+
     unsigned before = atomic_fetch_sub_explicit(&n->refs, 1, memory_order_acq_rel);
     ASSERT(before > 0);
     if (before != 1)
         return;
+
     for (size_t i = 0; i < n->alerts_count; i++)
         alert_release(n->alerts[i].alert);
     arena_deinit(&n->arena);

@@ -1,7 +1,6 @@
-/* What is to be said to one integration: an immutable view of a group at one flush. Made on the alert thread by the
- * pipeline, rendered and sent on the send thread, dropped when the result has come back. Counted.
- *
- * Upstream: notify.Context values and template.Data. */
+/* A notification is an immutable, reference-counted snapshot of a group at one flush, for one
+ * integration. The pipeline builds it on the alert thread, and the send thread renders and sends
+ * it. It corresponds to Alertmanager's notification context and template.Data. */
 #ifndef TOCSIN_DISPATCH_NOTIFY_NOTIFICATION_H
 #define TOCSIN_DISPATCH_NOTIFY_NOTIFICATION_H
 
@@ -16,9 +15,9 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Why a flush sends (the dedup table of pipeline.h); printed as notification_reason. */
+/* The result of deduplication (notify_decide()). Receivers see it as notification_reason. */
 enum notify_reason {
-    NOTIFY_REASON_NONE, /* nothing is to be sent */
+    NOTIFY_REASON_NONE, /* No notification is needed. */
     NOTIFY_REASON_FIRST,
     NOTIFY_REASON_NEW_ALERTS,
     NOTIFY_REASON_ALL_RESOLVED,
@@ -26,34 +25,41 @@ enum notify_reason {
     NOTIFY_REASON_REPEAT,
     NOTIFY_REASON_UNKNOWN,
 };
-struct str notify_reason_text(enum notify_reason r); /* "first notification", ... */
+
+/* Returns the static text for r, for example "first notification". */
+struct str notify_reason_text(enum notify_reason r);
 
 struct notification_alert {
-    const struct alert *alert; /* retained */
-    struct wire_time ends_at;  /* shown if it is */
-    bool resolved;             /* at flush time */
+    const struct alert *alert; /* The notification holds a reference. */
+    struct wire_time ends_at;  /* Used only if the alert is resolved. */
+    bool resolved;             /* State at the time of the flush. */
 };
 
 struct notification {
     atomic_uint refs;
-    atomic_bool begun;   /* the sender has taken it out of its line: the one thing that changes */
-    struct arena arena;  /* owns all texts below */
-    struct str receiver; /* plain name */
+
+    /* Set when the send thread dequeues the attempt. No other data changes after sharing. */
+    atomic_bool begun;
+    struct arena arena;  /* Owns all strings and arrays below. */
+    struct str receiver; /* Receiver name, without regex escaping. */
     struct str group_key;
     struct labels group_labels;
-    struct labels route_labels;              /* raw templates; the sender renders them */
-    const struct notification_alert *alerts; /* in flush order */
+    struct labels route_labels;              /* Templates, which the send thread renders. */
+    const struct notification_alert *alerts; /* In the order of the flush. */
     size_t alerts_count;
     enum notify_reason reason;
     struct str external_url;
-    struct wire_time now;           /* the tick */
-    const struct nflog_value *data; /* of the nflog entry, or empty */
+    struct wire_time now;           /* Scheduled time of the flush. */
+    const struct nflog_value *data; /* Receiver data of the log entry; may be empty. */
     size_t data_count;
 };
-struct notification *notification_new(
-    void); /* empty, one reference; the maker fills it before sharing */
+
+/* Returns an empty notification with one reference. The caller fills it in before sharing it. */
+struct notification *notification_new(void);
 struct notification *notification_retain(struct notification *n);
-void notification_release(
-    struct notification *n); /* the last one releases the alerts and the arena */
+
+/* Drops a reference, on any thread. The last one releases the alerts and frees the arena. n may be
+ * NULL. */
+void notification_release(struct notification *n);
 
 #endif

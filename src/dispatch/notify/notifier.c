@@ -1,26 +1,32 @@
-/* The engine of the pipeline: queues, timers, results, the life of flushes and runs.
+/* Runs the notification pipeline: work queues, timers, results, and the life cycle of flushes and
+ * deliveries.
  *
- *     flush:   queued <-> waiting            (stages of the flush; ends early, runs out of time, or makes runs)
- *     run:     queued <-> waiting -> in flight -> queued ... -> over
+ *   flush:     queued <-> waiting   (then ends early, times out or creates deliveries)
+ *   delivery:  queued <-> waiting -> in flight -> queued ... -> over
  *
- * E1  A flush or run is in its queue (work.queued), or waits: for its timer, for an attempt's result, or for an event
- *     that wakes it. Spurious wakes are harmless: a stage asks again.
- * E2  A flush is over when its stages ended it or all of its runs are over; it is then in the list of done flushes once,
- *     unless it was abandoned: then it is freed.
- * E3  run->attempt != 0 exactly while the run is in by_attempt. Every attempt is answered by a result.
- * E4  An abandoned flush keeps only runs in flight; it takes no new attempt.
- * E5  After the deadline a run in flight is still waited for (its attempt has the same deadline); others fail. */
+ * Invariants:
+ * - E1: A flush or delivery is either queued or waiting for its timer, a result or a wake-up event.
+ *   Spurious wake-ups are harmless, because every stage checks its condition again.
+ * - E2: A flush is over when a stage ends it or all its deliveries are over. It then enters the
+ *   done list once, or is freed if it was abandoned.
+ * - E3: A delivery is in by_attempt exactly while its `attempt` is nonzero. Every attempt produces
+ *   a result.
+ * - E4: An abandoned flush keeps only the deliveries that are in flight and starts no new attempt.
+ * - E5: At the deadline, waiting deliveries fail. One in flight waits for its result, because the
+ *   attempt has the same deadline. */
 #include "base/mem.h"
 #include "dispatch/notify/notifier_int.h"
 
-/* Most flushes are of one alert or two, and 20,000 may be under way. */
+/* The first arena block is small because most flushes have one or two alerts and 20,000 may be
+ * active at once. */
 static const size_t FLUSH_BLOCK_BYTES = 304;
-static const int64_t BACK_MS =
-    500; /* a lender that is new, or was paused, looks round for so long */
+
+/* A new or resumed coordinator probes its peers for this long. */
+static const int64_t PROBE_PERIOD_MS = 500;
 static const double BACKOFF_FIRST_MS = 500, BACKOFF_FACTOR = 1.5, BACKOFF_MAX_MS = 60000,
                     BACKOFF_JITTER = 0.5;
 
-/* ---- Out ---- */
+/* ---- Effects ---- */
 
 void notify_out_init(struct notify_out *out)
 {
@@ -49,6 +55,7 @@ struct notify_effect *notify_out_add(struct notify_out *out, enum notify_effect_
     return e;
 }
 
+/* Fills in the alert counts of a notice and lists the first NOTIFY_LISTED_MAX alerts. */
 static void list_alerts(struct notify_notice *notice, struct arena *a, const struct notification *n,
                         uint64_t alerts_max)
 {
@@ -56,6 +63,7 @@ static void list_alerts(struct notify_notice *notice, struct arena *a, const str
     notice->cut = n->alerts_count - sent;
     for (size_t i = 0; i < sent; i++)
         notice->resolved += n->alerts[i].resolved;
+
     notice->listed_count =
         n->alerts_count < NOTIFY_LISTED_MAX ? n->alerts_count : NOTIFY_LISTED_MAX;
     struct notify_listed *v = arena_alloc_array(a, notice->listed_count, sizeof *v);
@@ -65,7 +73,7 @@ static void list_alerts(struct notify_notice *notice, struct arena *a, const str
 }
 
 void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
-                   const struct notify_flush *f, const struct run *r, struct str err)
+                   const struct notify_flush *f, const struct delivery *r, struct str err)
 {
     struct notify_effect *e = notify_out_add(out, NOTIFY_NOTICE);
     e->notice = (struct notify_notice){
@@ -76,12 +84,13 @@ void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
         .alerts = f->alerts_count,
         .err = arena_str(&out->arena, err),
     };
+
     if (!r)
         return;
     e->notice.integration =
         arena_printf(&out->arena, "%s[%u]", r->integration->name, (unsigned)r->integration->idx);
     e->notice.attempts = r->attempts;
-    e->notice.alerts = r->n ? r->n->alerts_count : f->left; /* without those that are muted */
+    e->notice.alerts = r->n ? r->n->alerts_count : f->left; /* Excludes muted alerts. */
     if (r->n)
         list_alerts(&e->notice, &out->arena, r->n, r->integration->alerts_max);
 }
@@ -131,21 +140,23 @@ static void work_remove(struct work_queue *q, struct work *w)
 
 /* ---- Life cycle ---- */
 
-/* A peer's entry was taken into the log. */
-static void log_merged(void *arg, struct str key)
+/* Called when a peer's entry has been merged into the log. The deliveries for its key must run
+ * deduplication again. */
+static void on_log_merge(void *arg, struct str key)
 {
     struct notifier *nt = arg;
-    uint64_t claim = claim_key(key);
-    claims_logged(nt->claims, claim, notify_entry_time(nt, key));
-    for (struct run *t = map64_get(&nt->by_claim, claim); t; t = t->same) {
-        ASSERT(t->claim == claim);
+    uint64_t key_hash = lease_key(key);
+    lease_record_logged(nt->leases, key_hash, notify_entry_time(nt, key));
+
+    for (struct delivery *t = map64_get(&nt->by_lease_key, key_hash); t; t = t->same) {
+        ASSERT(t->key_hash == key_hash);
         t->undecided = true;
-        t->serial = 0; /* what was asked or allowed was another thing to say */
-        t->go_until = (mono_ms){ 0 };
+        t->serial = 0; /* Requests and grants were for the previous log entry. */
+        t->granted_until = (mono_ms){ 0 };
         if (t->attempt)
-            notify_work_push(&nt->runs, &t->work);
+            notify_work_push(&nt->deliveries, &t->work);
     }
-    notify_wake_twins(nt, claim);
+    notify_wake_deliveries(nt, key_hash);
 }
 
 struct notifier *notifier_new(const struct notify_options *options, struct alert_store *alerts,
@@ -157,8 +168,8 @@ struct notifier *notifier_new(const struct notify_options *options, struct alert
     nt->silencer = silencer;
     nt->log = log;
     nt->rng = rng;
-    nflog_on_merge(log, log_merged, nt);
-    nt->claims = claims_new();
+    nflog_on_merge(log, on_log_merge, nt);
+    nt->leases = lease_table_new();
     nt->alone = true;
     nt->done_last = &nt->done;
     arena_init(&nt->scratch, ARENA_NO_LIMIT);
@@ -167,28 +178,32 @@ struct notifier *notifier_new(const struct notify_options *options, struct alert
     return nt;
 }
 
-static void run_free(struct run *r)
+/* Unlinks r from all queues, timers and indexes and frees what it owns. The flush owns r itself. */
+static void delivery_free(struct delivery *r)
 {
     struct notifier *nt = r->flush->nt;
-    work_remove(&nt->runs, &r->work);
-    timer_disarm(r->attempt ? &nt->overdue_timers : &nt->run_timers, &r->timer);
+    work_remove(&nt->deliveries, &r->work);
+    timer_disarm(r->attempt ? &nt->stall_timers : &nt->delivery_timers, &r->timer);
+
     if (r->attempt) {
-        const struct run *listed = map64_remove(&nt->by_attempt, r->attempt);
+        const struct delivery *listed = map64_remove(&nt->by_attempt, r->attempt);
         ASSERT(listed == r); /* E3 */
         gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
     }
-    ASSERT((r->same_prev ? *r->same_prev : map64_get(&nt->by_claim, r->claim)) == r);
+
+    ASSERT((r->same_prev ? *r->same_prev : map64_get(&nt->by_lease_key, r->key_hash)) == r);
     if (r->same_prev) {
         *r->same_prev = r->same;
         if (r->same)
             r->same->same_prev = r->same_prev;
     } else if (r->same) {
-        map64_put(&nt->by_claim, r->claim, r->same);
+        map64_put(&nt->by_lease_key, r->key_hash, r->same);
         r->same->same_prev = NULL;
     } else {
-        map64_remove(&nt->by_claim, r->claim);
+        map64_remove(&nt->by_lease_key, r->key_hash);
     }
-    notify_outage_leave(r);
+
+    notify_breaker_leave(r);
     buf_deinit(&r->last_error);
     notification_release(r->n);
 }
@@ -196,14 +211,17 @@ static void run_free(struct run *r)
 void notify_flush_free(struct notifier *nt, struct notify_flush *f)
 {
     ASSERT((f->prev ? f->prev->next : nt->all) == f);
-    for (size_t i = 0; i < f->runs_count; i++)
-        run_free(&f->runs[i]);
-    mem_free(f->runs);
+
+    for (size_t i = 0; i < f->deliveries_count; i++)
+        delivery_free(&f->deliveries[i]);
+    mem_free(f->deliveries);
+
     work_remove(&nt->flushes, &f->work);
     timer_disarm(&nt->flush_timers, &f->timer);
     *(f->prev ? &f->prev->next : &nt->all) = f->next;
     if (f->next)
         f->next->prev = f->prev;
+
     for (size_t i = 0; i < f->alerts_count; i++)
         alert_slot_release(nt->alerts, f->alerts[i].slot);
     mem_free(f->alerts);
@@ -213,7 +231,7 @@ void notify_flush_free(struct notifier *nt, struct notify_flush *f)
     mem_free(f);
 }
 
-static void members_free(struct claim_members *m)
+static void members_free(struct lease_members *m)
 {
     for (size_t i = 0; i < m->n; i++)
         mem_free((void *)(uintptr_t)m->v[i].name.p);
@@ -224,25 +242,28 @@ void notifier_free(struct notifier *nt)
 {
     if (!nt)
         return;
+
     while (nt->all)
         notify_flush_free(nt, nt->all);
     ASSERT(nt->by_attempt.count == 0);
-    ASSERT(nt->by_claim.count == 0);
-    ASSERT(!nt->flushes.first && !nt->runs.first);
+    ASSERT(nt->by_lease_key.count == 0);
+    ASSERT(!nt->flushes.first && !nt->deliveries.first);
+
     nflog_on_merge(nt->log, NULL, NULL);
-    claims_free(nt->claims);
+    lease_table_free(nt->leases);
     members_free(&nt->members);
+
     map64_deinit(&nt->by_attempt);
-    map64_deinit(&nt->by_claim);
-    notify_outages_end(nt);
-    notify_ways_end(nt);
-    timer_heap_deinit(&nt->overdue_timers);
-    timer_heap_deinit(&nt->run_timers);
+    map64_deinit(&nt->by_lease_key);
+    notify_breakers_free(nt);
+    notify_latencies_free(nt);
+    timer_heap_deinit(&nt->stall_timers);
+    timer_heap_deinit(&nt->delivery_timers);
     timer_heap_deinit(&nt->flush_timers);
     arena_deinit(&nt->scratch);
     buf_deinit(&nt->text);
     metric_stats_deinit(notify_metrics, notify_metrics_count,
-                        &nt->stats); /* both tables have the same fields */
+                        &nt->stats); /* Both metric tables have the same fields. */
     mem_free(nt);
 }
 
@@ -251,7 +272,7 @@ struct notify_stats *notifier_stats(struct notifier *nt)
     return &nt->stats;
 }
 
-/* ---- The end of things ---- */
+/* ---- Completion ---- */
 
 /* Appends a line to the flush's errors. */
 static PRINTF_LIKE(2, 3) void flush_error(struct notify_flush *f, const char *fmt, ...)
@@ -264,14 +285,17 @@ static PRINTF_LIKE(2, 3) void flush_error(struct notify_flush *f, const char *fm
     va_end(ap);
 }
 
-static void flush_over(struct notify_flush *f, bool ok)
+/* Moves f to the done list, or frees it if it was abandoned. */
+static void flush_finish(struct notify_flush *f, bool ok)
 {
     struct notifier *nt = f->nt;
-    ASSERT(!f->over && f->runs_open == 0); /* E2 */
+    ASSERT(!f->over && f->deliveries_open == 0); /* E2 */
     ASSERT(!f->work.queued);
+
     f->over = true;
     f->ok = ok;
     timer_disarm(&nt->flush_timers, &f->timer);
+
     if (f->abandoned) {
         notify_flush_free(nt, f);
         return;
@@ -280,163 +304,185 @@ static void flush_over(struct notify_flush *f, bool ok)
     nt->done_last = &f->next_done;
 }
 
-void notify_wake_twins(struct notifier *nt, uint64_t claim)
+void notify_wake_deliveries(struct notifier *nt, uint64_t key_hash)
 {
-    for (struct run *t = map64_get(&nt->by_claim, claim); t; t = t->same)
+    for (struct delivery *t = map64_get(&nt->by_lease_key, key_hash); t; t = t->same)
         if (!t->over && !t->attempt)
-            notify_work_push(&nt->runs, &t->work);
+            notify_work_push(&nt->deliveries, &t->work);
 }
 
-/* One thing less that the flush waits for; with the last one it is over. */
-static void run_closed(struct stage_call *c, struct notify_flush *f)
+/* Decrements the count of open deliveries, and finishes the flush when it reaches zero. */
+static void delivery_closed(struct stage_call *c, struct notify_flush *f)
 {
-    ASSERT(f->runs_open > 0);
-    if (--f->runs_open)
+    ASSERT(f->deliveries_open > 0);
+    if (--f->deliveries_open)
         return;
+
     bool all_ok = true;
-    for (size_t i = 0; i < f->runs_count; i++)
-        all_ok = all_ok && f->runs[i].ok;
+    for (size_t i = 0; i < f->deliveries_count; i++)
+        all_ok = all_ok && f->deliveries[i].ok;
     if (!all_ok)
         notify_notice(c->out,
                       f->abandoned ? NOTIFY_NOTICE_FLUSH_CANCELLED : NOTIFY_NOTICE_FLUSH_FAILED, f,
                       NULL, buf_view(&f->errors));
-    flush_over(f, all_ok);
+    flush_finish(f, all_ok);
 }
 
-/* The run has ended; the flush may be freed by this. */
-static void run_over(struct stage_call *c, struct run *r, bool ok)
+/* Finishes a delivery. This may free its flush, and r with it. */
+static void delivery_finish(struct stage_call *c, struct delivery *r, bool ok)
 {
     struct notify_flush *f = r->flush;
     ASSERT(!r->over && !r->attempt);
+
     r->over = true;
     r->ok = ok;
-    timer_disarm(&c->nt->run_timers, &r->timer);
-    notify_outage_leave(r);
-    work_remove(&c->nt->runs, &r->work);
-    run_closed(c, f);
+    timer_disarm(&c->nt->delivery_timers, &r->timer);
+    notify_breaker_leave(r);
+    work_remove(&c->nt->deliveries, &r->work);
+    delivery_closed(c, f);
 }
 
-/* The context has ended before the run did. */
-static void run_cancelled(struct stage_call *c, struct run *r)
+/* Fails a delivery because its flush has timed out or was abandoned. */
+static void delivery_cancel(struct stage_call *c, struct delivery *r)
 {
     const enum send_reason reason =
         r->flush->abandoned ? SEND_REASON_CANCELED : SEND_REASON_DEADLINE;
     const char *context =
         reason == SEND_REASON_DEADLINE ? "context deadline exceeded" : "context canceled";
     struct str last = r->last_error.n ? buf_view(&r->last_error) : str_c(context);
+
     if (r->counted) {
         flush_error(r->flush, "%.*s/%s[%u]: notify retry canceled after %u attempts: %.*s",
                     STR_ARG(r->flush->receiver->name), r->integration->name,
                     (unsigned)r->integration->idx, (unsigned)r->attempts + 1, STR_ARG(last));
-        if (reason == SEND_REASON_DEADLINE &&
-            !r->last_error.n) /* a receiver that hangs: no retry has told of it */
-            notify_notice(c->out, NOTIFY_NOTICE_REFUSED, r->flush, r, STR("no answer in time"));
+
+        /* If the receiver never responded, no retry notice has reported the problem yet. */
+        if (reason == SEND_REASON_DEADLINE && !r->last_error.n)
+            notify_notice(c->out, NOTIFY_NOTICE_DELIVERY_FAILED, r->flush, r,
+                          STR("timed out waiting for a response"));
         notify_count_failed(c->nt, r, r->last_error.n ? r->reason : reason);
     } else {
         flush_error(r->flush, "%s", context);
     }
-    run_over(c, r, false);
+
+    delivery_finish(c, r, false);
 }
 
-/* ---- Walking the stages ---- */
+/* ---- Running the stages ---- */
 
-/* An attempt in flight: others may have the turn when it takes too long, and when one of them has said all, it ends: it may
- * still be waiting for a name or a connection. A request that has left cannot be called back, and may arrive after later news. So it
- * is answered and logged like any other. */
-static void attempt_step(struct stage_call *c, struct run *r)
+/* Checks an attempt in flight. If it has stalled, the lease is released. If a peer has already sent
+ * the same, the attempt is withdrawn, which helps while it waits for DNS or a connection. A request
+ * that has been sent cannot be recalled and may arrive after a newer notification, so its result is
+ * awaited and logged as usual. */
+static void attempt_step(struct stage_call *c, struct delivery *r)
 {
     ASSERT(r->stage == AT_SEND && r->n);
     if (!mono_before(c->now, r->timer.deadline))
-        notify_turn_overdue(c, r);
-    if (!r->called_off && r->undecided && notify_is_said(c, r)) {
-        r->called_off = true;
+        notify_lease_check_stall(c, r);
+    if (!r->superseded && r->undecided && notify_is_superseded(c, r)) {
+        r->superseded = true;
         notify_out_add(c->out, NOTIFY_WITHDRAW)->attempt.id = r->attempt;
     }
 }
 
-static void run_step(struct stage_call *c, struct run *r)
+/* Runs the stages of a delivery until one waits or ends it. */
+static void delivery_step(struct stage_call *c, struct delivery *r)
 {
     struct notify_flush *f = r->flush;
-    ASSERT(!r->over); /* nothing wakes it then */
+    ASSERT(!r->over); /* A finished delivery is never queued. */
+
     if (r->attempt) {
         attempt_step(c, r);
         return;
     }
+
     ASSERT(!f->abandoned || r->stage == AT_RECORD); /* E4 */
-    timer_disarm(&c->nt->run_timers, &r->timer);
+    timer_disarm(&c->nt->delivery_timers, &r->timer);
     if (!mono_before(c->now, f->deadline) && r->stage < AT_RECORD) {
-        run_cancelled(c, r);
+        delivery_cancel(c, r);
         return;
     }
+
     if (c->nt->held && r->stage < AT_RECORD) {
-        r->stage = AT_WAIT; /* woken by notifier_hold() */
-        timer_arm(&c->nt->run_timers, &r->timer, f->deadline);
+        r->stage = AT_WAIT; /* notifier_hold() wakes the delivery. */
+        timer_arm(&c->nt->delivery_timers, &r->timer, f->deadline);
         return;
     }
+
     enum stage_result res;
     while ((res = notify_stages[r->stage].run(c, r)) == STAGE_PASS)
-        r->stage++;                                         /* the last one never passes */
+        r->stage++;                                         /* The last stage never passes. */
     ASSERT(res != STAGE_WAIT || timer_is_armed(&r->timer)); /* E1 */
     if (res == STAGE_MORE)
-        notify_work_push(&c->nt->runs, &r->work);
+        notify_work_push(&c->nt->deliveries, &r->work);
     else if (res == STAGE_END)
-        run_over(c, r, true);
+        delivery_finish(c, r, true);
 }
 
-static void make_runs(struct notify_flush *f)
+/* Creates and queues one delivery per integration of the receiver. */
+static void create_deliveries(struct notify_flush *f)
 {
     struct notifier *nt = f->nt;
-    ASSERT(f->stage == AT_WAIT && !f->runs);
-    ASSERT(f->left > 0); /* else a stage had ended it */
-    f->runs_count = f->runs_open = f->receiver->n;
-    f->runs = mem_alloc_array(f->runs_count, sizeof *f->runs);
-    for (size_t i = 0; i < f->runs_count; i++) {
-        struct run *r = &f->runs[i];
+    ASSERT(f->stage == AT_WAIT && !f->deliveries);
+    ASSERT(f->left > 0); /* Otherwise a stage would have ended the flush. */
+
+    f->deliveries_count = f->deliveries_open = f->receiver->n;
+    f->deliveries = mem_alloc_array(f->deliveries_count, sizeof *f->deliveries);
+    for (size_t i = 0; i < f->deliveries_count; i++) {
+        struct delivery *r = &f->deliveries[i];
         r->flush = f;
         r->integration = &f->receiver->v[i];
         r->stage = f->stage;
         r->hashes = &f->hashes;
         r->backoff_ms = BACKOFF_FIRST_MS;
+
         struct nflog_receiver receiver = { f->receiver->name, str_c(r->integration->name),
                                            r->integration->idx };
         buf_reset(&nt->text);
         nflog_key_write(&nt->text, f->group_key, &receiver);
         r->key = arena_str(&f->arena, buf_view(&nt->text));
-        r->claim = claim_key(r->key);
-        r->way = claim_key(str_from(r->key, f->group_key.n));
-        r->same = map64_put(&nt->by_claim, r->claim, r);
+        r->key_hash = lease_key(r->key);
+        r->latency_key = lease_key(str_from(r->key, f->group_key.n));
+
+        r->same = map64_put(&nt->by_lease_key, r->key_hash, r);
         if (r->same)
             r->same->same_prev = &r->same;
-        notify_work_push(&nt->runs, &r->work);
+        notify_work_push(&nt->deliveries, &r->work);
     }
 }
 
+/* Runs the per-flush stages until one waits or ends the flush. Creates the deliveries once all have
+ * passed. */
 static void flush_step(struct stage_call *c, struct notify_flush *f)
 {
     ASSERT(!f->over && !f->abandoned);
     if (!mono_before(c->now, f->deadline)) {
         flush_error(f, "context deadline exceeded");
         notify_notice(c->out, NOTIFY_NOTICE_FLUSH_FAILED, f, NULL, buf_view(&f->errors));
-        flush_over(f, false);
+        flush_finish(f, false);
         return;
     }
+
     if (!f->begun)
         notify_notice(c->out, NOTIFY_NOTICE_FLUSHING, f, NULL, STR_EMPTY);
     f->begun = true;
+
     for (; f->stage < AT_WAIT; f->stage++, f->cursor = 0) {
         enum stage_result res = notify_stages[f->stage].flush(c, f);
         if (res == STAGE_MORE)
             notify_work_push(&c->nt->flushes, &f->work);
         else if (res == STAGE_END)
-            flush_over(f, true);
+            flush_finish(f, true);
         if (res != STAGE_PASS)
             return;
     }
-    timer_disarm(&c->nt->flush_timers, &f->timer); /* from here on each run minds the deadline */
+
+    /* From here on, each delivery checks the deadline itself. */
+    timer_disarm(&c->nt->flush_timers, &f->timer);
     if (f->receiver->n == 0)
-        flush_over(f, true);
+        flush_finish(f, true);
     else
-        make_runs(f);
+        create_deliveries(f);
 }
 
 /* ---- Flushes ---- */
@@ -449,6 +495,7 @@ struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
     struct notify_flush *f = MEM_NEW(struct notify_flush);
     arena_init(&f->arena, ARENA_NO_LIMIT);
     f->arena.block_bytes = FLUSH_BLOCK_BYTES;
+
     f->nt = nt;
     f->owner = spec->owner;
     f->receivers = notify_receivers_retain(spec->receivers);
@@ -464,14 +511,16 @@ struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
     f->repeat_interval_ms = spec->repeat_interval_ms;
     f->tick = spec->tick;
     f->taken = spec->taken;
-    f->deadline = mono_add(now, spec->timeout_ms + notify_turns_ms(nt, nt->members.self));
+    f->deadline = mono_add(now, spec->timeout_ms + notify_peer_wait_ms(nt, nt->members.self));
     f->inhibitor = spec->inhibitor;
     f->alerts = alerts;
     f->alerts_count = f->left = alerts_count;
+
     f->next = nt->all;
     if (nt->all)
         nt->all->prev = f;
     nt->all = f;
+
     timer_arm(&nt->flush_timers, &f->timer, f->deadline);
     notify_work_push(&nt->flushes, &f->work);
     return f;
@@ -493,26 +542,28 @@ void notifier_abandon(struct notifier *nt, struct notify_flush *f, struct notify
     struct stage_call c = { .nt = nt, .out = out };
     f->owner = NULL;
     f->abandoned = true;
+
     if (f->over) {
         done_remove(nt, f);
         notify_flush_free(nt, f);
         return;
     }
-    if (!f->runs) {
+
+    if (!f->deliveries) {
         notify_notice(out, NOTIFY_NOTICE_FLUSH_CANCELLED, f, NULL, STR("context canceled"));
         notify_flush_free(nt, f);
         return;
     }
-    f->runs_open++; /* keeps the flush until the walk is over */
-    for (size_t i = 0; i < f->runs_count; i++)
-        if (!f->runs[i].over && !f->runs[i].attempt)
-            run_cancelled(&c, &f->runs[i]);
-    run_closed(&c, f);
+    f->deliveries_open++; /* The extra count keeps the flush alive during the loop. */
+    for (size_t i = 0; i < f->deliveries_count; i++)
+        if (!f->deliveries[i].over && !f->deliveries[i].attempt)
+            delivery_cancel(&c, &f->deliveries[i]);
+    delivery_closed(&c, f);
 }
 
 void notifier_cancel_all(struct notifier *nt, struct notify_out *out)
 {
-    const struct run *r;
+    const struct delivery *r;
     for (size_t i = 0; (r = map64_next(&nt->by_attempt, &i)) != NULL;)
         notify_out_add(out, NOTIFY_CANCEL)->attempt.id = r->attempt;
 }
@@ -552,45 +603,50 @@ const struct notify_alert *notify_flush_alerts(const struct notify_flush *f, siz
 
 /* ---- Events ---- */
 
+/* Queues every unfinished flush and delivery that has no attempt in flight. */
 static void wake_all(struct notifier *nt)
 {
     for (struct notify_flush *f = nt->all; f; f = f->next) {
         if (f->over)
             continue;
-        if (!f->runs)
+        if (!f->deliveries)
             notify_work_push(&nt->flushes, &f->work);
-        for (size_t i = 0; i < f->runs_count; i++) {
-            if (f->runs[i].over || f->runs[i].attempt)
+        for (size_t i = 0; i < f->deliveries_count; i++) {
+            if (f->deliveries[i].over || f->deliveries[i].attempt)
                 continue;
-            f->runs[i].ask_at = (mono_ms){ 0 }; /* of those who are there now */
-            notify_work_push(&nt->runs, &f->runs[i].work);
+
+            /* Repeat any open request to the current members. */
+            f->deliveries[i].resend_at = (mono_ms){ 0 };
+            notify_work_push(&nt->deliveries, &f->deliveries[i].work);
         }
     }
 }
 
-static bool members_same(const struct claim_members *a, const struct claim_members *b)
+static bool members_same(const struct lease_members *a, const struct lease_members *b)
 {
     if (a->n != b->n || a->self != b->self)
         return false;
     for (size_t i = 0; i < a->n; i++)
-        if (a->v[i].claims != b->v[i].claims || a->v[i].absent != b->v[i].absent ||
+        if (a->v[i].uses_leases != b->v[i].uses_leases || a->v[i].absent != b->v[i].absent ||
             !str_eq(a->v[i].name, b->v[i].name))
             return false;
     return true;
 }
 
-static void find_place(struct notifier *nt)
+/* Finds the coordinator and this replica's position in the member list. */
+static void find_positions(struct notifier *nt)
 {
-    const struct claim_members *m = &nt->members;
-    nt->lender = nt->place = 0;
-    while (nt->lender < m->n && !m->v[nt->lender].claims && !m->v[nt->lender].absent)
-        nt->lender++;
+    const struct lease_members *m = &nt->members;
+    nt->coordinator = nt->position = 0;
+    while (nt->coordinator < m->n && !m->v[nt->coordinator].uses_leases &&
+           !m->v[nt->coordinator].absent)
+        nt->coordinator++;
     for (size_t i = 0; i < m->self && i < m->n; i++)
-        nt->place += !m->v[i].absent;
+        nt->position += !m->v[i].absent;
 }
 
-/* What its stages have found so far is old. */
-static void begin_again(struct notify_flush *f)
+/* Restarts a flush at its first stage, because the results so far are stale. */
+static void restart_flush(struct notify_flush *f)
 {
     f->stage = f->cursor = 0;
     f->left = f->alerts_count;
@@ -599,89 +655,98 @@ static void begin_again(struct notify_flush *f)
         f->alerts[i].muted = false;
 }
 
-/* Questions were to another lender, perhaps. */
-static void ask_anew(struct notifier *nt, mono_ms now)
+/* Discards all open lease requests, since the coordinator may have changed. */
+static void reset_lease_requests(struct notifier *nt, mono_ms now)
 {
-    nt->lender_silent = false;
-    nt->back_until = mono_add(now, BACK_MS);
+    nt->coordinator_unresponsive = false;
+    nt->probe_until = mono_add(now, PROBE_PERIOD_MS);
     for (struct notify_flush *f = nt->all; f; f = f->next)
-        for (size_t i = 0; i < f->runs_count; i++)
-            f->runs[i].serial = 0;
+        for (size_t i = 0; i < f->deliveries_count; i++)
+            f->deliveries[i].serial = 0;
 }
 
-static bool lender_is_absent(const struct notifier *nt)
+static bool coordinator_is_absent(const struct notifier *nt)
 {
-    return nt->lender < nt->members.n && nt->members.v[nt->lender].absent;
+    return nt->coordinator < nt->members.n && nt->members.v[nt->coordinator].absent;
 }
 
-void notifier_set_peers(struct notifier *nt, mono_ms now, const struct claim_members *members,
+void notifier_set_peers(struct notifier *nt, mono_ms now, const struct lease_members *members,
                         bool settled)
 {
     if (settled == nt->settled && members_same(&nt->members, members))
         return;
-    struct claim_member *v = mem_alloc_array(members->n, sizeof *v);
-    size_t others = 0, lender = nt->lender, n = nt->members.n;
-    bool absent = lender_is_absent(nt);
+
+    struct lease_member *v = mem_alloc_array(members->n, sizeof *v);
+    size_t others = 0, coordinator = nt->coordinator, n = nt->members.n;
+    bool absent = coordinator_is_absent(nt);
     for (size_t i = 0; i < members->n; i++) {
         struct str name = members->v[i].name;
         v[i] = members->v[i];
         v[i].name = str_of(mem_dup(name.p, name.n), name.n);
-        others += i != members->self && (v[i].claims || v[i].absent);
+        others += i != members->self && (v[i].uses_leases || v[i].absent);
     }
+
     members_free(&nt->members);
-    nt->members = (struct claim_members){ v, members->n, members->self };
+    nt->members = (struct lease_members){ v, members->n, members->self };
     nt->alone = others == 0 || members->self >= members->n;
-    if (settled && !nt->settled) /* who has not yet heard that this one is back may have begun */
-        nt->back_until = mono_add(now, BACK_MS);
+
+    /* A peer that does not yet know that this replica is back may have started an attempt. */
+    if (settled && !nt->settled)
+        nt->probe_until = mono_add(now, PROBE_PERIOD_MS);
     nt->settled = settled;
-    find_place(nt);
-    ASSERT(nt->alone || nt->lender < nt->members.n);
-    if (nt->lender != lender || nt->members.n != n)
-        ask_anew(nt, now);
-    else if (lender_is_absent(nt) != absent)
-        nt->lender_silent =
-            false; /* it may be trying all the same: worth one more wait for its answer */
+
+    find_positions(nt);
+    ASSERT(nt->alone || nt->coordinator < nt->members.n);
+    if (nt->coordinator != coordinator || nt->members.n != n)
+        reset_lease_requests(nt, now);
+    else if (coordinator_is_absent(nt) != absent)
+        nt->coordinator_unresponsive =
+            false; /* It may still be sending, so wait for its reply once more. */
+
     wake_all(nt);
 }
 
-/* What it was allowed, and what it knew, is old. */
-static void hold_run(struct run *r)
+/* Discards the lease state and the deduplication result of r, which are stale after a pause. */
+static void invalidate_delivery(struct delivery *r)
 {
-    r->look = r->undecided = true;
+    r->needs_refresh = r->undecided = true;
     r->serial = 0;
-    r->go_until = r->busy_until = (mono_ms){ 0 };
+    r->granted_until = r->busy_until = (mono_ms){ 0 };
 }
 
 void notifier_paused(struct notifier *nt, mono_ms now)
 {
-    struct run *r;
+    struct delivery *r;
     for (size_t i = 0; (r = map64_next(&nt->by_attempt, &i)) != NULL;)
-        notify_turn_paused(nt, now, r);
+        notify_lease_suspended(nt, now, r);
 }
 
 void notifier_hold(struct notifier *nt, mono_ms now, bool hold)
 {
     if (!nt->held && !hold)
         return;
-    nt->held = hold; /* also if it is held: there may be a second pause */
-    nt->back_until = mono_add(now, BACK_MS);
+    nt->held = hold; /* Continue even if already held, because this may be a second pause. */
+    nt->probe_until = mono_add(now, PROBE_PERIOD_MS);
+
     for (struct notify_flush *f = nt->all; hold && f; f = f->next) {
-        for (size_t i = 0; i < f->runs_count; i++)
-            hold_run(&f->runs[i]);
-        if (!f->runs && !f->over)
-            begin_again(f);
+        for (size_t i = 0; i < f->deliveries_count; i++)
+            invalidate_delivery(&f->deliveries[i]);
+        if (!f->deliveries && !f->over)
+            restart_flush(f);
     }
     if (!hold)
         wake_all(nt);
 }
 
-/* The next attempt is due a jittered interval after this one began, or when the integration recovers. */
-static void back_off(struct notifier *nt, struct run *r)
+/* Schedules the next attempt for a jittered interval after the start of this one. The circuit
+ * breaker may wake the delivery earlier. */
+static void back_off(struct notifier *nt, struct delivery *r)
 {
-    ASSERT(!r->admitted); /* each attempt asks the outage anew */
+    ASSERT(!r->admitted); /* Each attempt needs its own admission. */
     r->tries++;
-    notify_outage_leave(r);
-    notify_outage_join(nt, r);
+    notify_breaker_leave(r);
+    notify_breaker_join(nt, r);
+
     double jitter = 1 - BACKOFF_JITTER + 2 * BACKOFF_JITTER * rng_unit(nt->rng);
     r->next_at = mono_add(r->attempt_at, (int64_t)(r->backoff_ms * jitter));
     r->backoff_ms *= BACKOFF_FACTOR;
@@ -689,63 +754,72 @@ static void back_off(struct notifier *nt, struct run *r)
         r->backoff_ms = BACKOFF_MAX_MS;
 }
 
-void notify_spare(struct stage_call *c, struct run *r)
+void notify_skip_attempt(struct stage_call *c, struct delivery *r)
 {
     struct notifier *nt = c->nt;
     ASSERT(!r->attempt && !r->serial);
-    notify_turn_spared(c, r);
-    counter_add(&nt->stats.spared, 1);
-    notify_outage_tell(nt, r);
+    notify_lease_attempt_skipped(c, r);
+    counter_add(&nt->stats.skipped, 1);
+    notify_breaker_copy_error(nt, r);
     r->attempt_at = c->now;
     back_off(nt, r);
 }
 
-static void try_again(struct stage_call *c, struct run *r, const struct notify_result *res)
+/* Records the error and returns r to the wait stage. A retry is reported only if the error has
+ * changed. */
+static void queue_retry(struct stage_call *c, struct delivery *r, const struct notify_result *res)
 {
     ASSERT(!r->flush->abandoned); /* E4 */
     if (!r->last_error.n || !str_eq(buf_view(&r->last_error), res->error))
         notify_notice(c->out, NOTIFY_NOTICE_RETRY, r->flush, r, res->error);
+
     buf_reset(&r->last_error);
     buf_str(&r->last_error, res->error);
     r->reason = res->reason;
     r->stage = AT_WAIT;
-    notify_work_push(&c->nt->runs, &r->work);
+    notify_work_push(&c->nt->deliveries, &r->work);
 }
 
-static void result_retry(struct stage_call *c, struct run *r, const struct notify_result *res)
+static void result_retry(struct stage_call *c, struct delivery *r, const struct notify_result *res)
 {
     struct notify_flush *f = r->flush;
-    if (!f->abandoned) /* else of a configuration before, whose integrations are gone */
-        notify_outage_failed(c->nt, r, res->reason, res->error);
+
+    /* An abandoned flush belongs to an old configuration, which has no circuit breakers. */
+    if (!f->abandoned)
+        notify_breaker_failed(c->nt, r, res->reason, res->error);
     if (f->abandoned || !mono_before(c->now, f->deadline)) {
-        run_cancelled(c, r);
+        delivery_cancel(c, r);
         return;
     }
     back_off(c->nt, r);
-    try_again(c, r, res);
+    queue_retry(c, r, res);
 }
 
-static void result_fail(struct stage_call *c, struct run *r, const struct notify_result *res)
+/* Handles a permanent failure. It ends the delivery unless the attempt was an early one. */
+static void result_fail(struct stage_call *c, struct delivery *r, const struct notify_result *res)
 {
-    ASSERT(!r->outage); /* it left the list when it tried */
+    ASSERT(!r->breaker); /* It left the wait list when the attempt began. */
     if (!r->flush->abandoned &&
-        mono_before(r->attempt_at, notify_turn_planned(r))) { /* U5 of lease_protocol.c */
+        mono_before(r->attempt_at, notify_peer_wait_end(r))) { /* U5 of lease_protocol.c */
         r->tries++;
-        r->next_at = notify_turn_planned(r);
-        try_again(c, r, res);
+        r->next_at = notify_peer_wait_end(r);
+        queue_retry(c, r, res);
         return;
     }
+
     flush_error(
         r->flush,
         "%.*s/%s[%u]: notify retry canceled due to unrecoverable error after %u attempts: %.*s",
         STR_ARG(r->flush->receiver->name), r->integration->name, (unsigned)r->integration->idx,
         (unsigned)r->attempts, STR_ARG(res->error));
-    notify_notice(c->out, NOTIFY_NOTICE_REFUSED, r->flush, r, res->error);
+    notify_notice(c->out, NOTIFY_NOTICE_DELIVERY_FAILED, r->flush, r, res->error);
     notify_count_failed(c->nt, r, res->reason);
-    run_over(c, r, false);
+    delivery_finish(c, r, false);
 }
 
-static void tell_event(struct notifier *nt, struct wire_time wall, const struct run *r)
+/* Writes the event for a successful notification. */
+static void record_notification_event(struct notifier *nt, struct wire_time wall,
+                                      const struct delivery *r)
 {
     const struct notify_flush *f = r->flush;
     uint64_t *muted = mem_alloc_array(f->alerts_count, sizeof *muted);
@@ -754,7 +828,8 @@ static void tell_event(struct notifier *nt, struct wire_time wall, const struct 
         if (f->alerts[i].muted)
             muted[n++] = f->alerts[i].slot->value->nflog_hash;
     ASSERT(n + f->left == f->alerts_count);
-    const struct event_told told = {
+
+    const struct event_notification event = {
         .group = { f->group_key, f->receiver->name, f->group_labels, f->matchers },
         .n = r->n,
         .firing = r->hashes->log_firing,
@@ -768,56 +843,62 @@ static void tell_event(struct notifier *nt, struct wire_time wall, const struct 
         .integration = r->integration->name,
         .index = r->integration->idx,
     };
-    events_notification(nt->options.events, wall, &told);
+    events_notification(nt->options.events, wall, &event);
     mem_free(muted);
 }
 
 void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
                      const struct notify_result *res, struct notify_out *out)
 {
-    struct run *r = map64_remove(&nt->by_attempt, res->attempt);
+    struct delivery *r = map64_remove(&nt->by_attempt, res->attempt);
     if (!r)
         return;
+
     ASSERT(r->attempt == res->attempt); /* E3 */
     size_t budget = SIZE_MAX;
     struct stage_call c = { .nt = nt, .now = now, .wall = wall, .budget = &budget, .out = out };
-    uint64_t claim = r->claim;
-    notify_turn_end(&c, r, res);
+    uint64_t key_hash = r->key_hash;
+
+    notify_lease_attempt_end(&c, r, res);
     r->attempt = 0;
     gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
     notify_count_attempt(nt, r, res);
-    if (res->verdict == SEND_DONE) {
+
+    if (res->outcome == SEND_DONE) {
         r->data = notify_data_copy(&r->flush->arena, res->data, res->data_count);
         r->data_count = res->data_count;
         notify_notice(out, r->attempts > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT, r->flush,
                       r, res->error);
         out->v[out->n - 1].notice.seconds = res->seconds;
         if (nt->options.events)
-            tell_event(nt, wall, r);
+            record_notification_event(nt, wall, r);
+
         if (!r->flush->abandoned)
-            notify_outage_succeeded(nt, now, r);
+            notify_breaker_succeeded(nt, now, r);
         r->stage = AT_RECORD;
-        run_step(&c, r);
-    } else if (r->called_off) {
-        run_over(&c, r, true);
-    } else if (res->verdict == SEND_FAIL) {
+        delivery_step(&c, r);
+    } else if (r->superseded) {
+        delivery_finish(&c, r, true);
+    } else if (res->outcome == SEND_FAIL) {
         result_fail(&c, r, res);
     } else {
         result_retry(&c, r, res);
     }
-    notify_wake_twins(nt, claim);
+
+    notify_wake_deliveries(nt, key_hash);
 }
 
 /* ---- Steps ---- */
 
-static void work_off(struct stage_call *c, struct work_queue *q)
+/* Runs the items of q until it is empty or the budget is exhausted. */
+static void run_queue(struct stage_call *c, struct work_queue *q)
 {
     while (*c->budget && q->first) {
         struct work *w = q->first;
         work_remove(q, w);
         arena_reset(&c->nt->scratch);
-        if (q == &c->nt->runs)
-            run_step(c, container_of(w, struct run, work));
+        if (q == &c->nt->deliveries)
+            delivery_step(c, container_of(w, struct delivery, work));
         else
             flush_step(c, container_of(w, struct notify_flush, work));
         *c->budget -= *c->budget > 0;
@@ -828,28 +909,30 @@ void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size
                    struct notify_out *out)
 {
     struct stage_call c = { .nt = nt, .now = now, .wall = wall, .budget = &budget, .out = out };
+
     struct timer_entry *t;
-    while ((t = timer_pop(&nt->overdue_timers, now)) != NULL)
-        notify_work_push(&nt->runs, &container_of(t, struct run, timer)->work);
-    while ((t = timer_pop(&nt->run_timers, now)) != NULL)
-        notify_work_push(&nt->runs, &container_of(t, struct run, timer)->work);
+    while ((t = timer_pop(&nt->stall_timers, now)) != NULL)
+        notify_work_push(&nt->deliveries, &container_of(t, struct delivery, timer)->work);
+    while ((t = timer_pop(&nt->delivery_timers, now)) != NULL)
+        notify_work_push(&nt->deliveries, &container_of(t, struct delivery, timer)->work);
     while ((t = timer_pop(&nt->flush_timers, now)) != NULL)
         notify_work_push(&nt->flushes, &container_of(t, struct notify_flush, timer)->work);
-    work_off(&c,
-             &nt->runs); /* what is nearly through goes first, so that little is held in between */
-    work_off(&c, &nt->flushes);
-    work_off(&c, &nt->runs);
+
+    /* Deliveries run first: they are closer to completion, and finishing them frees memory. */
+    run_queue(&c, &nt->deliveries);
+    run_queue(&c, &nt->flushes);
+    run_queue(&c, &nt->deliveries);
 }
 
-mono_ms notifier_next_turn(const struct notifier *nt)
+mono_ms notifier_next_dedup_time(const struct notifier *nt)
 {
-    return timer_next(&nt->run_timers);
+    return timer_next(&nt->delivery_timers);
 }
 
 mono_ms notifier_deadline(const struct notifier *nt)
 {
-    if (nt->runs.first || nt->flushes.first)
+    if (nt->deliveries.first || nt->flushes.first)
         return (mono_ms){ 0 };
-    return mono_min(timer_next(&nt->overdue_timers),
-                    mono_min(timer_next(&nt->run_timers), timer_next(&nt->flush_timers)));
+    return mono_min(timer_next(&nt->stall_timers),
+                    mono_min(timer_next(&nt->delivery_timers), timer_next(&nt->flush_timers)));
 }

@@ -1,5 +1,6 @@
-/* The engine's own structs: a flush, its runs (one per integration), the notifier. Shared by notifier.c (queues, events,
- * life cycle), stages.c (what a stage does) and metrics.c. */
+/* Internal structures of the notification pipeline, shared by its source files. A flush processes
+ * one aggregation group and creates one delivery per integration of the receiver. A delivery makes
+ * one or more attempts. Everything here belongs to the alert thread. */
 #ifndef TOCSIN_DISPATCH_NOTIFY_NOTIFIER_INT_H
 #define TOCSIN_DISPATCH_NOTIFY_NOTIFIER_INT_H
 
@@ -8,13 +9,13 @@
 #include "dispatch/notify/pipeline.h"
 
 enum stage_result {
-    STAGE_PASS, /* on to the next stage */
-    STAGE_END,  /* nothing is left to say: a success */
-    STAGE_WAIT, /* for a timer, an answer or an event: it has been arranged */
-    STAGE_MORE, /* the slice is used up: again at the next step */
+    STAGE_PASS, /* Continue with the next stage. */
+    STAGE_END,  /* Nothing is left to send; this counts as success. */
+    STAGE_WAIT, /* Wait for a timer, result or event that is arranged. */
+    STAGE_MORE, /* The budget is exhausted; continue in the next step. */
 };
 
-/* A place in a queue of things that can go on. */
+/* Link in a queue of flushes or deliveries that are ready to run. */
 struct work {
     struct work *next;
     bool queued;
@@ -23,80 +24,96 @@ struct work_queue {
     struct work *first, *last;
 };
 
-/* What is to be said, as hashes: in flush order for the log, sorted for the decision. */
+/* Hashes of the alerts to notify. The log_ lists are in flush order, for the log entry, and
+ * log_firing includes unconfirmed alerts. The other lists are sorted, for deduplication. */
 struct hash_lists {
-    uint64_t *log_firing, *log_resolved, *firing, *resolved, *held;
-    size_t log_firing_count, resolved_count, firing_count, held_count;
-    struct wire_time taken; /* when the alerts were looked at */
+    uint64_t *log_firing, *log_resolved, *firing, *resolved, *unconfirmed;
+    size_t log_firing_count, resolved_count, firing_count, unconfirmed_count;
+    struct wire_time taken; /* When the alert states were read. */
 };
 
-#define OVERDUE_ALONE_MS 15000 /* upstream's peer timeout, where there are no peers */
-#define TURNS_MAX                                                                                  \
-    8 /* that are waited for: a stranger can answer for hundreds of members, each with a turn before ours */
+/* Stall timeout if the peer timeout is zero; Alertmanager's default peer timeout. */
+#define STALL_DEFAULT_MS 15000
 
-struct run {
+/* The peer wait counts at most this many positions. An untrusted peer could otherwise announce
+ * hundreds of members and delay every notification. */
+#define PEER_WAIT_POSITIONS_MAX 8
+
+/* The delivery of one flush to one integration. */
+struct delivery {
     struct work work;
     struct timer_entry timer;
     struct notify_flush *flush;
     const struct notify_integration *integration;
-    struct str key; /* of the log entry */
-    uint64_t claim; /* claim_key(key) */
-    uint64_t way;   /* the same without the group: of the integration, over reloads */
-    struct run *same, **same_prev; /* runs with this claim key */
-    size_t stage;                  /* in the table */
-    bool begun;                    /* the wait stage has been entered */
-    bool undecided;   /* a peer's entry came under its key since it was decided, or it never was */
-    bool look;        /* what was seen of the alerts is old: to be looked at again */
-    size_t left;      /* the flush's, when it looked last */
-    mono_ms muted_at; /* when it asked for silences last */
-    size_t place;     /* own position when it began, as upstream counts it */
-    uint32_t serial;  /* of the question to the other replicas that is open; 0: none */
-    uint32_t last_serial;     /* of the last one */
-    bool due;                 /* asked because its own time is near */
-    mono_ms asked_at, ask_at; /* first, again */
-    int64_t ask_gap_ms;
-    mono_ms go_until;      /* it may try, nobody else is at it */
-    mono_ms busy_until;    /* somebody else is */
-    mono_ms offered_until; /* the lender has offered its turn to others first; 0: it has not */
-    mono_ms sent_at;       /* the attempt in flight, or when it last stood in line */
-    bool overdue;          /* the same */
-    bool called_off;       /* the same: somebody else has said it meanwhile, or will */
-    bool cancelled;        /* and it is not waited for, even if its request has left */
-    bool given_up;         /* the same: cancelled for a new one at its own time */
-    bool slept;            /* the same: this process was stopped meanwhile */
-    bool counted;          /* passed dedup once: alertmanager_notifications_total */
+    struct str key;    /* Key of the log entry. */
+    uint64_t key_hash; /* lease_key(key). */
+
+    /* Hash of the key without the group; identifies the integration across reloads. */
+    uint64_t latency_key;
+    struct delivery *same, **same_prev; /* List of deliveries with the same key_hash. */
+    size_t stage;                       /* Index in notify_stages. */
+    bool begun;                         /* The wait stage has been entered. */
+
+    /* Deduplication has not run yet, or a peer's entry has arrived since it ran. */
+    bool undecided;
+    bool needs_refresh;   /* The alert states are stale and must be read again. */
+    size_t left;          /* flush->left when the hashes were computed. */
+    mono_ms muted_at;     /* When silences were last checked. */
+    size_t position;      /* Position of this replica when the delivery began. */
+    uint32_t serial;      /* Serial of the open lease request, or 0. */
+    uint32_t last_serial; /* Serial of the most recent request. */
+    bool due;             /* The request was made because the scheduled time is near. */
+
+    /* When the request was first sent, and when it is repeated. */
+    mono_ms requested_at, resend_at;
+    int64_t resend_gap_ms;
+    mono_ms granted_until; /* This replica may start an attempt until then. */
+    mono_ms busy_until;    /* Another replica is sending until then. */
+
+    /* The coordinator offers the lease to its peers until then; 0 if it has not. */
+    mono_ms offered_until;
+    mono_ms sent_at; /* Start of the attempt, or when it was last seen queued. */
+    bool stalled;    /* The attempt in flight takes much longer than usual. */
+    bool superseded; /* Another delivery has sent, or will send, the same. */
+    bool cancelled;  /* The attempt is aborted even if its request was sent. */
+    bool timed_out;  /* The attempt was aborted in favor of a new one at the scheduled time. */
+    bool suspended;  /* The process was suspended during the attempt. */
+    bool counted;    /* Counted in alertmanager_notifications_total. */
     bool over, ok;
     mono_ms begun_at;
-    uint64_t attempt;      /* in flight; 0: none */
-    uint32_t attempts;     /* made */
-    uint32_t tries;        /* attempts, and those that were spared */
-    bool admitted;         /* no outage stands against the next attempt */
-    bool woken;            /* the next attempt is made before its back-off is over */
-    struct outage *outage; /* in whose list it waits; NULL: none */
-    struct run *outage_prev, *outage_next;
+    uint64_t attempt;                /* ID of the attempt in flight, or 0. */
+    uint32_t attempts;               /* Number of attempts made. */
+    uint32_t tries;                  /* Attempts that failed or that the circuit breaker skipped. */
+    bool admitted;                   /* The circuit breaker allows the next attempt. */
+    bool woken;                      /* The next attempt precedes the end of the backoff. */
+    struct circuit_breaker *breaker; /* The circuit breaker in whose list it waits, or NULL. */
+    struct delivery *breaker_prev, *breaker_next;
     mono_ms attempt_at, next_at;
-    struct wire_time attempt_wall; /* attempt_at */
+    struct wire_time attempt_wall; /* attempt_at as wall clock time. */
     double backoff_ms;
-    enum send_reason reason; /* of last_error */
-    struct buf last_error;   /* of the last attempt that failed in time; empty: none */
+    enum send_reason reason; /* Category of last_error. */
+    struct buf last_error;   /* Last error before the deadline; empty if none. */
     enum notify_reason why;
     const struct hash_lists *hashes;
-    struct wire_time
-        looked_for; /* timestamp of the entry for which the alerts were looked at again */
-    const uint8_t *
-        states; /* enum alert_state of each of the flush's alerts, if looked at again; NULL: as they were */
+
+    /* Timestamp of the log entry that last caused the alert states to be read again. */
+    struct wire_time refreshed_for;
+
+    /* The enum alert_state of each alert of the flush, or NULL if the states were not read again.
+     */
+    const uint8_t *states;
     struct notification *n;
-    struct wire_time n_entry;       /* timestamp of the entry that n was made for */
-    size_t built;                   /* how many of the flush's alerts have been looked at for n */
-    const struct nflog_value *data; /* what the attempt left for the entry: in the flush's arena */
+    struct wire_time n_entry;       /* Timestamp of the entry that n was built for. */
+    size_t built;                   /* Number of the flush's alerts processed for n. */
+    const struct nflog_value *data; /* Receiver data for the log entry, in the flush's arena. */
     size_t data_count;
 };
 
 struct notify_flush {
     struct work work;
-    struct timer_entry timer; /* its deadline */
+    struct timer_entry timer; /* Fires at the deadline. */
     struct notifier *nt;
-    struct notify_flush *next, *prev; /* all flushes */
+    struct notify_flush *next, *prev; /* List of all flushes. */
     struct notify_flush *next_done;
     void *owner;
     bool begun, abandoned, over, ok;
@@ -113,16 +130,16 @@ struct notify_flush {
     mono_ms deadline;
     struct inhibitor *inhibitor;
     struct notify_alert *alerts;
-    size_t alerts_count, left; /* left: not muted */
+    size_t alerts_count, left; /* left counts the alerts that are not muted. */
     size_t stage, cursor;
     struct str *muted_by;
     size_t muted_by_count, muted_by_capacity;
     bool time_ran;
-    struct hash_lists hashes; /* of what is left */
-    struct wire_time taken;   /* when the group was looked at */
-    struct run *runs;
-    size_t runs_count, runs_open;
-    struct buf errors; /* of the runs, one a line */
+    struct hash_lists hashes; /* Hashes of the alerts that are not muted. */
+    struct wire_time taken;   /* When the alert states were read. */
+    struct delivery *deliveries;
+    size_t deliveries_count, deliveries_open;
+    struct buf errors; /* Errors of the deliveries, one per line. */
 };
 
 struct notifier {
@@ -131,30 +148,33 @@ struct notifier {
     struct silencer *silencer;
     struct nflog *log;
     struct rng *rng;
-    struct claims *claims;
-    struct claim_members members; /* names are copies */
-    size_t lender;                /* index of the first that takes part in claims */
-    size_t place;                 /* own position as upstream counts it: who failed has none */
-    bool lender_silent;           /* it did not answer the last question */
-    bool alone;                   /* nobody else takes part in claims */
+    struct lease_table *leases;
+    struct lease_members members;  /* The names are owned copies. */
+    size_t coordinator;            /* Index of the first member that uses leases. */
+    size_t position;               /* Position in the cluster, not counting failed members. */
+    bool coordinator_unresponsive; /* The coordinator did not reply to the last request. */
+    bool alone;                    /* No other member uses leases. */
     bool settled, held;
-    mono_ms back_until; /* the lender is new, or was paused: it asks, too, and lends nothing */
-    struct work_queue flushes, runs;
-    struct timer_heap run_timers, flush_timers,
-        overdue_timers; /* overdue: of runs with an attempt in flight */
+
+    /* Until then, a new or resumed coordinator probes its peers and grants no lease. */
+    mono_ms probe_until;
+    struct work_queue flushes, deliveries;
+
+    /* stall_timers holds the deliveries that have an attempt in flight. */
+    struct timer_heap delivery_timers, flush_timers, stall_timers;
     struct notify_flush *all, *done, **done_last;
-    struct map64 by_attempt; /* struct run */
-    struct map64 by_claim;   /* first of the runs with this key */
-    struct map64 outages;    /* struct outage by the address of its notify_integration */
-    struct map64 ways;       /* struct way by run->way */
+    struct map64 by_attempt;   /* Attempt ID to struct delivery. */
+    struct map64 by_lease_key; /* Lease key to the first delivery with that key. */
+    struct map64 breakers;     /* Address of an integration to struct circuit_breaker. */
+    struct map64 latencies;    /* latency_key to struct receiver_latency. */
     uint64_t last_attempt;
     uint32_t last_serial;
-    struct arena scratch; /* of one step of a flush or run */
+    struct arena scratch; /* Reset before each step of a flush or delivery. */
     struct buf text;
     struct notify_stats stats;
 };
 
-/* What a stage is given. */
+/* Arguments common to all stages. A stage subtracts its work, in alerts, from *budget. */
 struct stage_call {
     struct notifier *nt;
     mono_ms now;
@@ -163,8 +183,8 @@ struct stage_call {
     struct notify_out *out;
 };
 struct stage {
-    enum stage_result (*flush)(struct stage_call *c, struct notify_flush *f); /* once per flush */
-    enum stage_result (*run)(struct stage_call *c, struct run *r); /* once per integration */
+    enum stage_result (*flush)(struct stage_call *c, struct notify_flush *f); /* Runs per flush. */
+    enum stage_result (*run)(struct stage_call *c, struct delivery *r); /* Runs per delivery. */
 };
 enum {
     AT_SETTLE,
@@ -172,70 +192,112 @@ enum {
     AT_TIME,
     AT_SILENCE,
     AT_HASH,
-    AT_WAIT /* the first of a run */,
+    AT_WAIT /* first stage of a delivery */,
     AT_DEDUP,
     AT_SEND,
     AT_RECORD,
     STAGES
 };
 extern const struct stage notify_stages[STAGES];
-/* A copy of a receiver's data, with its texts. */
+
+/* Returns a deep copy of n receiver data values, allocated in a. */
 const struct nflog_value *notify_data_copy(struct arena *a, const struct nflog_value *data,
                                            size_t n);
 
-/* Has a peer said all that the attempt in flight says? */
-bool notify_is_said(struct stage_call *c, struct run *r);
+/* Returns true if the log entry already covers everything that the attempt in flight sends. */
+bool notify_is_superseded(struct stage_call *c, struct delivery *r);
+
+/* Appends a notice about f to out. r may be NULL. The strings are copied. */
 void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
-                   const struct notify_flush *f, const struct run *r, struct str err);
-/* Ascending, duplicates stay. Linear in n: a group may have 100,000 alerts. scratch is used up to n words. */
+                   const struct notify_flush *f, const struct delivery *r, struct str err);
+
+/* Sorts v in ascending order in linear time, keeping duplicates. Allocates up to n words in
+ * scratch. */
 void notify_sort_hashes(struct arena *scratch, uint64_t *v, size_t n);
-/* Of what is logged under the key; WIRE_TIME_ZERO: nothing. */
+
+/* Returns the timestamp of the log entry for key, or WIRE_TIME_ZERO if there is none. */
 static inline struct wire_time notify_entry_time(const struct notifier *nt, struct str key)
 {
     struct wire_time t;
     return nflog_timestamp(nt->log, key, &t) ? t : WIRE_TIME_ZERO;
 }
 
+/* Appends w to q unless it is already queued. */
 void notify_work_push(struct work_queue *q, struct work *w);
-void notify_wake_twins(struct notifier *nt,
-                       uint64_t claim); /* all runs under the key that are not in flight */
 
-/* Turns (lease_protocol.c). When the run wants to act: to try, or to ask whether it may. */
-int64_t notify_turns_ms(const struct notifier *nt,
-                        size_t place); /* how long who stands there waits for those before it */
-mono_ms notify_turn_planned(const struct run *r); /* its first attempt, by upstream's timetable */
-mono_ms notify_turn_due(struct stage_call *c, struct run *r);
-bool notify_turn_asks(const struct stage_call *c, const struct run *r); /* would it have to ask? */
-/* When it may try, as far as is known: now, or when to call again. Asks. */
-mono_ms notify_turn_ask(struct stage_call *c, struct run *r);
-/* Will the others get the lender's turn first, since its way to the receiver hangs? Once in a flush. */
-bool notify_turn_is_offered_first(const struct stage_call *c, const struct run *r);
-void notify_turn_begin(struct stage_call *c, struct run *r);   /* an attempt begins */
-void notify_turn_overdue(struct stage_call *c, struct run *r); /* its time is over */
-void notify_turn_paused(struct notifier *nt, mono_ms now,
-                        struct run *r); /* this process was stopped meanwhile */
-void notify_turn_end(struct stage_call *c, struct run *r, const struct notify_result *res);
-void notify_turn_spared(struct stage_call *c, struct run *r);
-void notify_ways_end(struct notifier *nt);
+/* Queues every unfinished delivery with this lease key that has no attempt in flight. */
+void notify_wake_deliveries(struct notifier *nt, uint64_t key_hash);
 
-/* Integrations that fail (circuit_breaker.c). May an attempt be made now? */
-bool notify_outage_admits(struct notifier *nt, mono_ms now, const struct run *r);
-void notify_outage_failed(struct notifier *nt, const struct run *r, enum send_reason reason,
-                          struct str error);
-void notify_outage_succeeded(struct notifier *nt, mono_ms now,
-                             const struct run *r); /* wakes some of who waits */
-void notify_outage_tell(const struct notifier *nt,
-                        struct run *r); /* its last error becomes that of the integration */
-void notify_outage_join(struct notifier *nt,
-                        struct run *r);  /* it backs off, and would like to be woken */
-void notify_outage_leave(struct run *r); /* fine if it is in no list */
-void notify_outages_end(struct notifier *nt);
-/* The attempt that is due counts as failed although it is not made, since the integration fails. */
-void notify_spare(struct stage_call *c, struct run *r);
+/* ---- Send leases (lease_protocol.c) ---- */
+int64_t notify_peer_wait_ms(
+    const struct notifier *nt,
+    size_t position); /* Returns the peer wait for a position in the cluster. */
 
-void notify_count_notification(struct notifier *nt, const struct run *r);
-void notify_count_failed(struct notifier *nt, const struct run *r, enum send_reason reason);
-void notify_count_attempt(struct notifier *nt, const struct run *r,
+/* Returns when the peer wait of r ends, which is when Alertmanager would make the first attempt. */
+mono_ms notify_peer_wait_end(const struct delivery *r);
+
+/* Returns when r should next act, by making an attempt or requesting the lease. May emit a probe,
+ * or cancel a stalled attempt that predates a reload. */
+mono_ms notify_lease_next_action(struct stage_call *c, struct delivery *r);
+
+/* Returns true if r must request the lease before it makes an attempt. */
+bool notify_lease_needs_request(const struct stage_call *c, const struct delivery *r);
+
+/* Requests the lease if necessary. Returns a time not after now if r may send, and otherwise the
+ * time to call again. */
+mono_ms notify_lease_request(struct stage_call *c, struct delivery *r);
+
+/* Returns true if the coordinator offers the lease to its peers first because its last attempt to
+ * this receiver stalled. This happens once per delivery. */
+bool notify_lease_is_offered_first(const struct stage_call *c, const struct delivery *r);
+
+/* Starts stall detection for a new attempt. */
+void notify_lease_attempt_begin(struct stage_call *c, struct delivery *r);
+
+/* Handles the expiry of the stall timer. */
+void notify_lease_check_stall(struct stage_call *c, struct delivery *r);
+
+/* Extends the stall timer after the process was suspended. */
+void notify_lease_suspended(struct notifier *nt, mono_ms now, struct delivery *r);
+
+/* Updates the latency estimate with the result of an attempt, and releases the lease on failure. */
+void notify_lease_attempt_end(struct stage_call *c, struct delivery *r,
+                              const struct notify_result *res);
+
+/* Offers the lease to the peers if this replica is the coordinator and has skipped an attempt. */
+void notify_lease_attempt_skipped(struct stage_call *c, struct delivery *r);
+
+/* Frees all receiver latency estimates. */
+void notify_latencies_free(struct notifier *nt);
+
+/* Returns true if the circuit breaker allows an attempt now. If the breaker is open, this uses up
+ * its next probe. */
+bool notify_breaker_admits(struct notifier *nt, mono_ms now, const struct delivery *r);
+
+/* Counts a failure of r's integration and keeps a copy of the error. */
+void notify_breaker_failed(struct notifier *nt, const struct delivery *r, enum send_reason reason,
+                           struct str error);
+
+/* Closes the circuit breaker and wakes some of the deliveries that wait for it. */
+void notify_breaker_succeeded(struct notifier *nt, mono_ms now, const struct delivery *r);
+void notify_breaker_copy_error(
+    const struct notifier *nt,
+    struct delivery *r); /* Sets the last error of r to that of its integration. */
+
+/* Adds r, which is backing off, to the deliveries that are woken when the integration recovers. */
+void notify_breaker_join(struct notifier *nt, struct delivery *r);
+
+/* Removes r from the wait list, if it is in one. */
+void notify_breaker_leave(struct delivery *r);
+void notify_breakers_free(struct notifier *nt);
+
+/* Counts the attempt that is due as failed without making it, because the circuit breaker is open.
+ */
+void notify_skip_attempt(struct stage_call *c, struct delivery *r);
+
+void notify_count_notification(struct notifier *nt, const struct delivery *r);
+void notify_count_failed(struct notifier *nt, const struct delivery *r, enum send_reason reason);
+void notify_count_attempt(struct notifier *nt, const struct delivery *r,
                           const struct notify_result *res);
 
 #endif

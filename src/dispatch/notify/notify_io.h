@@ -1,7 +1,9 @@
-/* The edge of notify: attempts are rendered, sent and answered here, on the send loop. One integration's slowness never delays
- * another: an attempt in flight is a call of the HTTP client (or an SMTP job), and what waits stands in its own integration's line.
+/* The I/O driver of the notification pipeline renders and sends attempts on the send thread's event
+ * loop.
  *
- * Thread: the loop's. An attempt is answered exactly once, cancelled or not, by calling `result`. */
+ * A slow integration does not delay the others: requests are asynchronous, and each integration has
+ * its own queue. All functions must be called on the loop's thread. Every attempt, even a cancelled
+ * one, produces exactly one call of `result`. */
 #ifndef TOCSIN_DISPATCH_NOTIFY_NOTIFY_IO_H
 #define TOCSIN_DISPATCH_NOTIFY_NOTIFY_IO_H
 
@@ -14,21 +16,30 @@
 struct notify_io;
 struct notify_io_options {
     struct str user_agent;
-    /* What the rows of these receivers share (their generation's env). */
+
+    /* Returns the environment of the configuration that r belongs to. */
     const struct receiver_env *(*env)(struct notify_receivers *r);
-    void (*result)(void *arg, struct notify_result *r); /* texts are valid during the call */
+
+    /* Reports the end of an attempt. The strings in r are valid only during the call. */
+    void (*result)(void *arg, struct notify_result *r);
     void *arg;
 };
 struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *options);
-void notify_io_free(struct notify_io *io); /* what is in flight is answered as cancelled first */
-struct http_client;
-struct http_client *notify_io_client(struct notify_io *io); /* for its metrics */
 
-void notify_io_attempt(struct notify_io *io,
-                       const struct notify_attempt *a);        /* takes its references over */
-void notify_io_cancel(struct notify_io *io, uint64_t attempt); /* fine if it is over */
-void notify_io_withdraw(
-    struct notify_io *io,
-    uint64_t attempt); /* the same, but an HTTP request that has left gets its answer */
+/* Cancels all attempts, reports their results and frees io. */
+void notify_io_free(struct notify_io *io);
+struct http_client;
+
+/* Returns the HTTP client, which io owns, so that its metrics can be exported. */
+struct http_client *notify_io_client(struct notify_io *io);
+
+/* Queues an attempt and takes over its references. `result` may be called before this returns. */
+void notify_io_attempt(struct notify_io *io, const struct notify_attempt *a);
+
+/* Cancels an attempt. Does nothing if it has already finished. */
+void notify_io_cancel(struct notify_io *io, uint64_t attempt);
+
+/* Like notify_io_cancel(), but waits for the response if an HTTP request has already been sent. */
+void notify_io_withdraw(struct notify_io *io, uint64_t attempt);
 
 #endif

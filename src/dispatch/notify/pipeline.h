@@ -1,16 +1,18 @@
-/* The pipeline: what happens to a group's alerts from the tick of its timer to the entry in the notification log. A flush
- * walks a table of stages; those up to the silence filter run once per flush, the rest once per integration of the
- * receiver, side by side. A stage passes, ends the walk (nothing is left to say), or waits (for a time, a turn, an
- * answer). Sending is somebody else's work: an attempt is an effect, its result an event.
+/* The notification pipeline takes a group's alerts from the expiry of its timer to the entry in the
+ * notification log. It corresponds to Alertmanager's notify package.
  *
- *     settle -> inhibit -> time -> silence -> hash -> [ wait -> dedup -> send -> record ] for each integration
- *                                                         ^________________|  failed, worth another attempt
+ * A flush runs through a table of stages. The stages up to "hash" run once per flush. The others
+ * run concurrently for each integration of the receiver; each such run is a delivery. A stage
+ * passes, ends the work because nothing is left to send, or waits for a timer, a lease or a result.
  *
- * One attempt per log key is in flight at any time on this node, and by claims (dispatch/nflog/lease.h) among tocsin nodes:
- * dedup is decided again before every attempt.
+ *   settle -> inhibit -> time -> silence -> hash -> [ wait -> dedup -> send -> record ]
+ *                                                       ^________________| retry
  *
- * Nothing here reads a clock or blocks. Work is cut into slices: notifier_step() handles about `budget` alerts and
- * notifier_deadline() is then `now`. Thread: the alert thread only. Upstream: alertmanager notify/notify.go. */
+ * A replica has at most one attempt per log key in flight. Send leases (dispatch/nflog/lease.h)
+ * extend this to all tocsin replicas. Deduplication is repeated before every attempt.
+ *
+ * The pipeline never reads a clock, blocks or sends. It emits attempts as effects and receives
+ * their results as events. It must be used on the alert thread. */
 #ifndef TOCSIN_DISPATCH_NOTIFY_PIPELINE_H
 #define TOCSIN_DISPATCH_NOTIFY_PIPELINE_H
 
@@ -34,30 +36,31 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* ---- What of the configuration the pipeline uses ---- */
+/* ---- Configuration ---- */
 
 struct notify_integration {
-    const struct receiver_row *row;
-    const void *config; /* the row's struct */
-    const char *name;   /* row->name: "webhook" */
-    uint32_t idx;       /* within the receiver's list of this kind */
+    const struct receiver_type *type;
+    const void *config; /* The integration's configuration struct. */
+    const char *name;   /* Integration name, for example "webhook". */
+    uint32_t idx;       /* Index among the receiver's integrations of this kind. */
     bool send_resolved;
-    uint64_t alerts_max; /* of a message; 0: all */
+    uint64_t alerts_max; /* Maximum number of alerts per message; 0 means no limit. */
 };
 struct notify_receiver {
     struct str name;
-    const struct notify_integration *v; /* in build order (enum receiver_kind, then idx) */
+    const struct notify_integration *v; /* Ordered by enum receiver_kind, then by idx. */
     size_t n;
 };
-/* The receivers that the routes of one configuration use, immutable and counted: an attempt in flight keeps them over a
- * reload. */
+
+/* The receivers that the routes of one configuration use. They are immutable and reference counted,
+ * so that an attempt in flight can outlive a reload. */
 struct notify_receivers {
     atomic_uint refs;
     const struct notify_receiver *v;
     size_t n;
     struct str external_url;
-    void *context;               /* the maker's: what owns all this */
-    void (*free)(void *context); /* called once, by whoever lets go last, on any thread */
+    void *context;               /* Owns the memory of this struct. */
+    void (*free)(void *context); /* Called at the last release, on any thread. */
 };
 struct notify_receivers *notify_receivers_retain(struct notify_receivers *r);
 void notify_receivers_release(struct notify_receivers *r);
@@ -71,8 +74,9 @@ struct notify_window {
 
 /* ---- Effects ---- */
 
-/* An attempt to be made: render and send n to integration, until deadline. The sender owns one reference of n and of
- * receivers, and answers once with a result, cancelled or not. */
+/* An instruction to render n and send it to the integration before the deadline. The sender owns
+ * one reference to n and one to receivers. It must report exactly one result, even after
+ * cancellation. */
 struct notify_attempt {
     uint64_t id;
     struct notification *n;
@@ -80,23 +84,29 @@ struct notify_attempt {
     const struct notify_receiver *receiver;
     const struct notify_integration *integration;
     mono_ms deadline;
-    mono_ms
-        begin_by; /* one that still stands in line then is given back unsent: its turn among the replicas ends; 0: none */
-    uint32_t number; /* from 1, within this flush */
+
+    /* An attempt that is still queued at this time fails unsent, which releases the lease. 0 means
+     * no limit. */
+    mono_ms begin_by;
+    uint32_t number; /* Attempt number within the delivery, starting at 1. */
 };
+
+/* Events that the caller writes to the log output or to the history. */
 enum notify_notice_kind {
-    NOTIFY_NOTICE_FLUSH_FAILED, /* error "Notify for alerts failed": aggrGroup, num_alerts, err */
-    NOTIFY_NOTICE_FLUSH_CANCELLED, /* debug, the same: a reload or the end */
-    NOTIFY_NOTICE_RETRY, /* warn "Notify attempt failed, will retry later": receiver, integration, aggrGroup,
-                                      attempts, err */
-    NOTIFY_NOTICE_REFUSED, /* for the history; the log has it in the flush's error: receiver, integration, aggrGroup, err */
-    NOTIFY_NOTICE_RECOVERED, /* info "Notify success": receiver, integration, aggrGroup, attempts, duration */
-    NOTIFY_NOTICE_SENT,     /* debug "Notify success" at the first attempt */
-    NOTIFY_NOTICE_FLUSHING, /* debug "flushing": aggrGroup, num_alerts */
-    NOTIFY_NOTICE_HANGS, /* warn: the receiver has not answered an attempt for much longer than usual; once for each
-                                      integration until ... */
-    NOTIFY_NOTICE_ANSWERS_AGAIN, /* info: ... it does: receiver, integration, aggrGroup */
-    NOTIFY_NOTICE_ALERT_REFUSED, /* error "error on set alert": err */
+    NOTIFY_NOTICE_FLUSH_FAILED,    /* Logged as the error "Notify for alerts failed". */
+    NOTIFY_NOTICE_FLUSH_CANCELLED, /* A reload or shutdown cancelled the flush. */
+    NOTIFY_NOTICE_RETRY,           /* An attempt failed and will be retried. */
+
+    /* A delivery failed. This is for the history; the log output has the error of the flush. */
+    NOTIFY_NOTICE_DELIVERY_FAILED,
+    NOTIFY_NOTICE_RECOVERED, /* A retry succeeded. */
+    NOTIFY_NOTICE_SENT,      /* The first attempt succeeded. */
+    NOTIFY_NOTICE_FLUSHING,  /* A flush has started. */
+    /* An attempt takes much longer than usual. Reported once until the integration responds again.
+     */
+    NOTIFY_NOTICE_STALLED,
+    NOTIFY_NOTICE_RESPONSIVE,     /* A stalled integration has responded again. */
+    NOTIFY_NOTICE_ALERT_REJECTED, /* The alert store rejected an alert. */
 };
 #define NOTIFY_LISTED_MAX 128
 struct notify_listed {
@@ -105,35 +115,45 @@ struct notify_listed {
 };
 struct notify_notice {
     enum notify_notice_kind kind;
-    struct str group_key, receiver, integration; /* integration as "webhook[0]" */
+    struct str group_key, receiver, integration; /* integration has the form "webhook[0]". */
+
+    /* Number of alerts, of which `resolved` were sent as resolved and `cut` exceeded alerts_max. */
     size_t alerts;
-    size_t resolved, cut; /* of them: sent as resolved; left out at the end, for alerts_max */
-    const struct notify_listed *listed; /* the first of them, if a notification was made */
+    size_t resolved, cut;
+
+    /* The first alerts of the notification, if one was built. */
+    const struct notify_listed *listed;
     size_t listed_count;
     uint32_t attempts;
     double seconds;
     struct str err;
 };
 enum notify_effect_kind {
-    NOTIFY_ATTEMPT,  /* attempt */
-    NOTIFY_CANCEL,   /* attempt.id: nobody waits for it any more; it is still answered */
-    NOTIFY_WITHDRAW, /* attempt.id: the same, unless its request has left */
-    NOTIFY_RECORD, /* bytes: one record of the notification log with its length: journal, and the mesh under "nfl" */
-    NOTIFY_RECORD_AGAIN, /* bytes: a record that is in the log; the mesh only: somebody has missed it */
-    NOTIFY_CLAIM, /* claim: to the members that take part or, if `to` has a name, to that one, under CLAIMS_MESH_KEY */
-    NOTIFY_HEAR, /* hear: ask peers what was missed, and answer with DISPATCH_HEARD when they have told */
-    NOTIFY_NOTICE, /* notice: to be logged */
+    NOTIFY_ATTEMPT,  /* Perform `attempt`. */
+    NOTIFY_CANCEL,   /* Cancel attempt.id. A result is still required. */
+    NOTIFY_WITHDRAW, /* Cancel attempt.id unless its request has been sent. */
+    NOTIFY_RECORD,   /* Journal and broadcast `bytes`, a length-prefixed notification log record. */
+    /* Broadcast `bytes`, an existing record that a peer has missed, without journaling it. */
+    NOTIFY_RECORD_AGAIN,
+    /* Send `lease` under LEASE_GOSSIP_KEY to the member `to`, or to all participants if `to` is
+     * empty. */
+    NOTIFY_LEASE,
+    /* Fetch missed updates from the peers, then pass sync_id back in a DISPATCH_SYNCED event. */
+    NOTIFY_SYNC,
+    NOTIFY_NOTICE, /* Log `notice`. */
 };
 struct notify_effect {
     enum notify_effect_kind kind;
     struct notify_attempt attempt;
     struct str bytes;
-    struct claim_message claim;
+    struct lease_message lease;
     struct str to;
     struct notify_notice notice;
-    uint64_t hear;
+    uint64_t sync_id;
 };
-/* Appended to by steps; texts live until reset. Attempts hold references that the performer takes over. */
+
+/* The effects that steps have appended. Their strings are valid until notify_out_reset(). The
+ * caller takes over the references in attempts. */
 struct notify_out {
     struct notify_effect *v;
     size_t n, capacity;
@@ -142,40 +162,46 @@ struct notify_out {
 void notify_out_init(struct notify_out *out);
 void notify_out_reset(struct notify_out *out);
 void notify_out_deinit(struct notify_out *out);
-struct notify_effect *notify_out_add(struct notify_out *out,
-                                     enum notify_effect_kind kind); /* valid until the next */
+
+/* Appends a zeroed effect. The pointer is valid until the next call. */
+struct notify_effect *notify_out_add(struct notify_out *out, enum notify_effect_kind kind);
 
 struct notify_result {
     uint64_t attempt;
-    enum send_verdict verdict; /* SEND_DONE, SEND_RETRY, SEND_FAIL */
-    enum send_reason reason;   /* of a failure */
-    struct str
-        error; /* Of a failure, in upstream's words. Of a success, its template error, if any. */
-    const struct nflog_value *data; /* of a success: into the log entry */
+    enum send_outcome outcome; /* SEND_DONE, SEND_RETRY or SEND_FAIL. */
+    enum send_reason reason;   /* Category of a failure. */
+
+    /* On failure, the error in Alertmanager's wording. On success, the template error, if any. */
+    struct str error;
+    const struct nflog_value *data; /* On success, receiver data for the log entry. */
     size_t data_count;
-    double seconds;    /* how long it took */
-    uint32_t requests; /* HTTP requests made in it; 0 counts as one */
+    double seconds;    /* Duration of the attempt. */
+    uint32_t requests; /* Number of HTTP requests made; 0 counts as one. */
 };
 
-/* ---- The decision ---- */
+/* ---- Deduplication ---- */
 
-/* The dedup table. entry NULL: none is stored. Hashes are sets: sorted here, duplicates allowed. `held` are
- * restored alerts nobody has spoken of yet: they count as firing, but start nothing. */
-struct notify_question {
-    const uint64_t *firing, *resolved, *held; /* sorted ascending; held ones are not in firing */
-    size_t firing_count, resolved_count, held_count;
+/* The current alerts of a group and its log entry. Hash lists are sorted in ascending order and may
+ * contain duplicates. Unconfirmed alerts keep a group firing but never trigger a notification. */
+struct notify_dedup_input {
+    const uint64_t *firing, *resolved, *unconfirmed; /* firing excludes unconfirmed alerts. */
+    size_t firing_count, resolved_count, unconfirmed_count;
     bool has_entry;
-    const uint64_t *entry_firing, *entry_resolved; /* sorted ascending */
+    const uint64_t *entry_firing, *entry_resolved;
     size_t entry_firing_count, entry_resolved_count;
     struct wire_time entry_timestamp;
-    bool entry_is_later; /* than the flush: its writer may know of alerts that came since */
+
+    /* The entry is newer than the flush, so its writer may know of newer alerts. */
+    bool entry_is_later;
     bool send_resolved;
-    struct wire_time now; /* the tick */
+    struct wire_time now; /* Scheduled time of the flush. */
     int64_t repeat_interval_ms;
 };
-enum notify_reason notify_decide(const struct notify_question *q);
 
-/* ---- The engine ---- */
+/* Returns why a notification is needed, or NOTIFY_REASON_NONE. This is a pure function. */
+enum notify_reason notify_decide(const struct notify_dedup_input *q);
+
+/* ---- Notifier ---- */
 
 struct notify_stats {
     struct metric_vec *notifications, *failed, *requests, *requests_failed, *latency;
@@ -183,86 +209,118 @@ struct notify_stats {
         suppressed_active_time;
     struct counter repeats_acknowledged;
     struct gauge receivers, integrations;
-    struct counter claims_sent, claims_heard, claims_waited, claims_unanswered;
-    struct gauge in_flight; /* attempts */
-    struct counter
-        spared; /* attempts that were not made because the integration failed time and again */
+    struct counter lease_messages_sent, lease_messages_received, lease_waits, lease_timeouts;
+    struct gauge in_flight; /* Attempts without a result. */
+
+    /* Attempts that the circuit breaker skipped. */
+    struct counter skipped;
 };
-extern const struct metric_desc notify_metrics[]; /* without the receiver_name label */
+extern const struct metric_desc notify_metrics[]; /* Without the receiver_name label. */
 extern const size_t notify_metrics_count;
-extern const struct metric_desc
-    notify_metrics_named[]; /* with it: feature receiver-name-in-metrics */
+
+/* With the receiver_name label, for the feature receiver-name-in-metrics. */
+extern const struct metric_desc notify_metrics_named[];
 extern const size_t notify_metrics_named_count;
 
 struct notify_options {
     int64_t peer_timeout_ms;
     bool receiver_names_in_metrics;
-    struct event_lines *events; /* what happens is written there; NULL: nowhere */
+    struct event_lines *events; /* Destination of recorded events, or NULL. */
 };
 struct notifier;
+
+/* Creates a notifier. It copies options and borrows the other arguments, which must outlive it. */
 struct notifier *notifier_new(const struct notify_options *options, struct alert_store *alerts,
                               struct silencer *silencer, struct nflog *log, struct rng *rng);
-void notifier_free(struct notifier *nt); /* drops what is in flight */
+
+/* Frees nt and all its flushes, without waiting for attempts in flight. */
+void notifier_free(struct notifier *nt);
 struct notify_stats *notifier_stats(struct notifier *nt);
 
-/* One alert of a flush, as the group saw it. */
+/* One alert of a flush, in its state at the start of the flush. */
 struct notify_alert {
-    struct alert_slot *slot; /* the flush holds a reference */
+    struct alert_slot *slot; /* The flush holds a reference. */
     struct wire_time updated_at;
     enum alert_state state;
-    bool muted; /* a stage took it out */
+    bool muted; /* A stage has inhibited or silenced the alert. */
 };
-/* What the group is told when the flush is over. */
 struct notify_flush;
+
+/* Parameters of a flush. */
 struct notify_flush_spec {
-    void *owner;                        /* the group; NULL once nobody waits for the end */
-    struct notify_receivers *receivers; /* retained by the flush */
+    void *owner;                        /* Returned by notify_flush_owner(). */
+    struct notify_receivers *receivers; /* Retained by the flush. */
+
+    /* Index in receivers. */
     size_t receiver;
     struct str group_key;
     struct labels group_labels, route_labels;
-    const struct matchers *matchers; /* of the route; live as long as receivers */
+    const struct matchers *matchers; /* Route matchers; must live as long as receivers. */
     const struct notify_window *active, *mute;
     size_t active_count, mute_count;
-    int64_t repeat_interval_ms, timeout_ms; /* timeout: max(group_interval, 10 s) */
-    struct wire_time tick;                  /* the scheduled instant of the timer */
-    struct wire_time taken;                 /* when the alerts were looked at: now */
+    int64_t repeat_interval_ms, timeout_ms; /* The timeout is max(group_interval, 10 s). */
+    struct wire_time tick;                  /* Scheduled time of the flush. */
+    struct wire_time taken;                 /* When the alert states were read. */
     struct inhibitor *inhibitor;
 };
-/* Starts a flush. Texts are copied; `alerts` (mem_alloc'd, references counted) is taken. */
+
+/* Starts a flush and copies the strings in spec. Takes ownership of `alerts`, which comes from
+ * mem_alloc(), and of its slot references. */
 struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
                                     const struct notify_flush_spec *spec,
                                     struct notify_alert *alerts, size_t alerts_count);
-/* Nobody waits for this flush any more (reload, stop). Attempts in flight are left to end: a success is still
- * recorded, and the same key is not tried again meanwhile. */
+
+/* Gives up a flush on reload or shutdown; the caller must not use f again. Attempts in flight
+ * continue. Their success is still recorded, and no other attempt starts for the same key until
+ * they end. */
 void notifier_abandon(struct notifier *nt, struct notify_flush *f, struct notify_out *out);
 
-/* The receivers from now on: for the metrics. */
+/* Applies a new configuration: updates the metric series and resets the circuit breakers. */
 void notifier_configure(struct notifier *nt, const struct notify_receivers *receivers);
-/* At the end: nobody waits for any attempt any more; each is told so, and still answered. */
+
+/* Emits NOTIFY_CANCEL for every attempt in flight, at shutdown. Their results are still expected.
+ */
 void notifier_cancel_all(struct notifier *nt, struct notify_out *out);
 
-/* This process was stopped, or its machine: that an attempt took so long is not the receiver's doing. */
+/* Reports that the process or its machine was suspended, so that the delay is not attributed to
+ * receivers. */
 void notifier_paused(struct notifier *nt, mono_ms now);
-/* While held, nothing is decided or begun; afterwards what was seen of alerts and silences is looked at again. */
+
+/* Pauses or resumes the pipeline. No decision is made and no attempt starts while it is paused.
+ * Alerts and silences are read again afterwards. */
 void notifier_hold(struct notifier *nt, mono_ms now, bool hold);
-void notifier_set_peers(struct notifier *nt, mono_ms now, const struct claim_members *members,
+
+/* Copies the cluster membership. Flushes wait until `settled` is true. */
+void notifier_set_peers(struct notifier *nt, mono_ms now, const struct lease_members *members,
                         bool settled);
+
+/* Processes the result of an attempt. An unknown attempt ID is ignored. */
 void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
                      const struct notify_result *r, struct notify_out *out);
-void notifier_hear_claim(struct notifier *nt, mono_ms now, const struct claim_message *m,
-                         struct notify_out *out);
 
+/* Processes a lease message. Messages from unknown members are ignored. */
+void notifier_receive_lease(struct notifier *nt, mono_ms now, const struct lease_message *m,
+                            struct notify_out *out);
+
+/* Runs expired timers and queued work for about `budget` alerts, appending effects to out. */
 void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size_t budget,
                    struct notify_out *out);
-mono_ms notifier_deadline(const struct notifier *nt);
-/* When the next of those who wait for their turn, or to try again, looks at the log again; MONO_NEVER: nobody waits. */
-mono_ms notifier_next_turn(const struct notifier *nt);
 
-/* The next flush that is over, or NULL. Its owner reads it, then calls notify_flush_free(). */
+/* Returns when notifier_step() must be called next. The time is in the past while work is queued.
+ */
+mono_ms notifier_deadline(const struct notifier *nt);
+
+/* Returns when a delivery that is in its peer wait or backoff next checks the log, or MONO_NEVER.
+ */
+mono_ms notifier_next_dedup_time(const struct notifier *nt);
+
+/* Returns the next finished flush, or NULL. The caller frees it with notify_flush_free(). */
 struct notify_flush *notifier_done(struct notifier *nt);
 void *notify_flush_owner(const struct notify_flush *f);
 bool notify_flush_ok(const struct notify_flush *f);
-/* Why a time interval muted the group: names, empty if it was not or the stage did not run (*ran says). */
+
+/* Returns the names of the time intervals that muted the group. *ran is false if the time stage did
+ * not run. */
 const struct str *notify_flush_muted_by(const struct notify_flush *f, size_t *count, bool *ran);
 const struct notify_alert *notify_flush_alerts(const struct notify_flush *f, size_t *count);
 void notify_flush_free(struct notifier *nt, struct notify_flush *f);

@@ -1,10 +1,13 @@
-/* Receivers: one file each in receivers/ and one row in dispatch/notify/receivers/registry.h, one engine for all of them (send.h).
+/* The interface between the send thread and the integrations. Each integration has a file in
+ * receivers/ and an entry in receivers/registry.h; send.h has their common helpers.
  *
- * A receiver is a small state machine over responses: step() is called first without a response and names the first
- * request; with each answer it names the next one, or ends the attempt. Most need one step; jira searches, writes and
- * moves; wechat fetches a token first. Rows hold no sockets and no clocks, so that a test drives them with values.
+ * An integration is a small state machine. Its step() is first called without a response and
+ * produces the first request. Each later call receives a response and either produces another
+ * request or ends the attempt. Most integrations need one request; Jira searches, writes and
+ * transitions, and WeChat fetches a token first. Integrations use no sockets or clocks, so tests
+ * can drive them directly.
  *
- * Thread: the send thread. Texts that step() makes live in the attempt's arena, which ends with the attempt. */
+ * step() runs on the send thread and allocates in the attempt's arena. */
 #ifndef TOCSIN_DISPATCH_NOTIFY_RECEIVER_H
 #define TOCSIN_DISPATCH_NOTIFY_RECEIVER_H
 
@@ -20,7 +23,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum send_reason { /* label values of alertmanager_notifications_failed_total */
+enum send_reason { /* Values of the reason label of alertmanager_notifications_failed_total. */
                    SEND_REASON_OTHER,
                    SEND_REASON_CLIENT,
                    SEND_REASON_SERVER,
@@ -31,35 +34,36 @@ enum send_reason { /* label values of alertmanager_notifications_failed_total */
                    SEND_REASONS
 };
 
-enum send_verdict {
-    SEND_REQUEST, /* *next is to be performed, then step() again */
-    SEND_DONE,    /* delivered (or nothing to deliver) */
-    SEND_RETRY,   /* failed; worth another attempt */
-    SEND_FAIL,    /* failed for good */
+enum send_outcome {
+    SEND_REQUEST, /* Perform *next, then call step() with the response. */
+    SEND_DONE,    /* The notification was delivered, or nothing had to be sent. */
+    SEND_RETRY,   /* The attempt failed and should be retried. */
+    SEND_FAIL,    /* The attempt failed permanently. */
 };
 
 struct send_request {
-    struct str method, url; /* absolute */
+    struct str method, url; /* The URL is absolute. */
     struct http_header headers[16];
     size_t headers_count;
     struct str body;
-    const struct http_client_config
-        *http;             /* credentials, TLS, proxies; NULL: none of them, nor the receiver's */
-    int64_t timeout_ms;    /* 0: only the attempt's deadline */
-    struct str secrets[2]; /* that are sent in the body, or in a header other than Authorization */
-    bool secret_url;       /* errors show <redacted> */
-    const struct smtp_job *smtp; /* email only: instead of all the above */
+
+    /* Credentials, TLS and proxy settings. If NULL, none are used, not even the receiver's. */
+    const struct http_client_config *http;
+    int64_t timeout_ms;          /* If 0, only the attempt's deadline applies. */
+    struct str secrets[2];       /* Secrets in the body or in a header other than Authorization. */
+    bool secret_url;             /* Errors show <redacted> in place of the URL. */
+    const struct smtp_job *smtp; /* For email; replaces all fields above. */
 };
 
 struct send_response {
-    bool arrived; /* false: no answer; err says why */
+    bool arrived; /* If false, there was no response and err is set. */
     int status;
     const struct http_header *headers;
     size_t headers_count;
-    struct str body; /* cut at SEND_RESPONSE_BYTES_MAX */
-    struct err err;  /* transport error as Go words it */
-    bool timed_out;  /* request.timeout_ms ran out */
-    bool smtp_retry; /* a failed delivery of mail that another attempt may not have */
+    struct str body; /* Truncated to SEND_RESPONSE_BYTES_MAX. */
+    struct err err;  /* Transport error, in Go's wording. */
+    bool timed_out;  /* The request's timeout_ms expired. */
+    bool smtp_retry; /* An email delivery failed temporarily. */
 };
 
 struct send_error {
@@ -71,68 +75,89 @@ struct send_cache;
 struct template_set;
 struct template_renderer;
 struct zone;
-struct receiver_env { /* what all attempts of a configuration share */
+struct receiver_env { /* The environment that all attempts of a configuration share. */
     struct template_set *templates;
     struct str hostname, user_agent;
-    bool (*read_file)(struct str path, struct buf *out,
-                      struct err *err); /* *_file fields, at each attempt */
-    struct str (*environment)(
-        const char *name); /* of the process, for cloud credentials; NULL: empty */
-    struct zone *(*zone)(void *arg,
-                         struct str name); /* template_hooks.zone, without arg; NULL: UTC only */
+
+    /* Reads the file that a *_file field names. */
+    bool (*read_file)(struct str path, struct buf *out, struct err *err);
+
+    /* Looks up an environment variable, for cloud credentials. If NULL, all variables are empty. */
+    struct str (*environment)(const char *name);
+
+    /* Looks up a time zone, as template_hooks.zone does, with a NULL arg. If NULL, only UTC exists.
+     */
+    struct zone *(*zone)(void *arg, struct str name);
 };
 
 struct send_attempt {
     const struct receiver_env *env;
-    const struct receiver_row *row;
-    const void *config; /* the row's config struct */
+    const struct receiver_type *type;
+    const void *config; /* The integration's configuration struct. */
     const struct notification *n;
-    struct template_renderer
-        *renderer;              /* of env->templates, on the send thread: texts are compiled once */
-    struct labels route_labels; /* rendered (notify_io.c does it once per attempt) */
-    struct send_cache *cache;   /* rows' memory between attempts: tokens (send.h); may be NULL */
-    struct arena *arena;        /* lives as long as the attempt */
-    struct wire_time now;       /* wall clock of the attempt */
-    int state;                  /* the row's own; 0 at first */
-    void *memory;               /* the row's own, in the arena */
-    /* What goes into the nflog entry; starts as the notification's data. */
+
+    /* Caches the compiled form of env->templates on the send thread. */
+    struct template_renderer *renderer;
+    struct labels route_labels; /* Rendered once per attempt. */
+    struct send_cache *cache;   /* Tokens kept between attempts; may be NULL. */
+    struct arena *arena;        /* Freed when the attempt ends. */
+    struct wire_time now;       /* Wall clock time of the current step. */
+    int state;                  /* For use by the integration; initially 0. */
+    void *memory;               /* For use by the integration; points into the arena. */
+
+    /* Receiver data for the log entry, initialized from the notification. */
     struct nflog_value *data;
     size_t data_count;
     /* The first template error of the attempt and the field that caused it, in the arena. Each is empty if there is none. */
     struct str template_error, template_error_field;
 };
 
-struct receiver_defaults; /* receivers_config.h */
-struct receiver_row {
-    struct bind_type bind; /* the table of its configuration; bind.size is that of the struct */
-    const char *name;      /* "webhook": metrics, nflog, logs */
-    bool
-        keeps_paths; /* file names of its http_config are not taken to start at the configuration file */
-    bool
-        reads_success; /* it needs the body of a 2xx; for the others one that breaks off is a success */
-    /* Inherits and checks; `config` is the kind's struct. The arena is the configuration's. */
+struct receiver_defaults; /* Defined in receivers_config.h. */
+
+/* Describes one kind of integration. */
+struct receiver_type {
+    struct bind_type bind; /* Schema of the configuration struct. */
+    const char *name;      /* Name in metrics, the notification log and log messages. */
+
+    /* File names in http_config are not resolved relative to the configuration file. */
+    bool keeps_paths;
+
+    /* The integration needs the body of a 2xx response. Otherwise an incomplete body still counts
+     * as success. */
+    bool reads_success;
+
+    /* Inherits global settings and validates config, allocating in the configuration's arena. */
     bool (*finish)(void *config, const struct receiver_defaults *global, struct arena *a,
                    struct err *err);
-    void (*use)(void *config,
-                struct arena *a); /* after that, if a route names the receiver; may be NULL */
-    enum send_verdict (*step)(struct send_attempt *at, const struct send_response *res,
+
+    /* Called after finish() if a route uses the receiver. May be NULL. */
+    void (*use)(void *config, struct arena *a);
+
+    /* Advances an attempt. res is NULL on the first call. Sets *next for SEND_REQUEST and *why on
+     * failure. */
+    enum send_outcome (*step)(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why);
-    /* Files that are read once, when the configuration is put in force, and not at each attempt. NULL: there are none.
-     * Nobody else has seen the config as yet. */
+
+    /* Reads the files that are needed once per configuration, before config is shared. May be NULL.
+     */
     bool (*load)(void *config, const struct receiver_env *env, struct arena *a, struct err *err);
-    uint64_t (*alerts_max)(
-        const void *config); /* a message has only the first so many; 0, or NULL: all */
+
+    /* Returns the maximum number of alerts per message. A result of 0 or a NULL pointer means no
+     * limit. */
+    uint64_t (*alerts_max)(const void *config);
 };
-/* For load(): the file's text, trimmed, in the arena; errors get the prefix. "" for an empty path. */
+
+/* Reads a file for load() and sets *out to its trimmed contents, allocated in a. An empty path
+ * gives an empty string. An error starts with prefix. */
 MUST_CHECK bool receiver_load_secret(const struct receiver_env *env, struct arena *a,
                                      struct str path, const char *prefix, struct str *out,
                                      struct err *err);
 
 #define SEND_RESPONSE_BYTES_MAX (64 * 1024)
 
-#define RECEIVER_DECLARE(kind, row, ...) extern const struct receiver_row row;
+#define RECEIVER_DECLARE(kind, row, ...) extern const struct receiver_type row;
 RECEIVERS(RECEIVER_DECLARE)
-extern const struct receiver_row *const receiver_rows[RECEIVER_KINDS];
+extern const struct receiver_type *const receiver_types[RECEIVER_KINDS];
 extern const enum receiver_kind receiver_check_order[RECEIVER_KINDS];
 
 #endif

@@ -1,4 +1,5 @@
-/* What all receivers share: the global defaults with their pair rules, and the ways to inherit them. */
+/* Defines the receiver settings of the `global` section, their validation, and the helpers that
+ * inherit them. */
 #include "dispatch/notify/receivers_config.h"
 
 #include "base/url/ip.h"
@@ -13,6 +14,7 @@ static bool smarthost_read(struct binding *b, struct str text, void *out, struct
     (void)b;
     if (text.n == 0)
         return true;
+
     if (!host_port_split(text, &h->host, &h->port, &why))
         return err_set(err, ERR_INVALID, "address %.*s: %s", STR_ARG(text), why);
     return h->port.n ||
@@ -49,58 +51,59 @@ static const struct bind defaults_fields[] = {
     GLOBAL(BIND_POINTER, http_config,
            "HTTP client settings of receivers that have none of their own.",
            &http_client_config_bind, .afresh = true),
-    GLOBAL(BIND_SCALAR, jira_api_url, "API of Jira.", &http_url_scalar),
-    GLOBAL(BIND_STR, smtp_from, "Sender of mails."),
+    GLOBAL(BIND_SCALAR, jira_api_url, "URL of the Jira API.", &http_url_scalar),
+    GLOBAL(BIND_STR, smtp_from, "Sender address of emails."),
     GLOBAL(BIND_STR, smtp_hello, "Name in the SMTP greeting.", .fallback = "localhost"),
-    GLOBAL(BIND_SCALAR, smtp_smarthost, "Mail server, host:port.", &smtp_smarthost_scalar),
-    GLOBAL(BIND_STR, smtp_auth_username, "User of SMTP authentication; none: no authentication."),
-    GLOBAL(BIND_SECRET, smtp_auth_password, "Password of PLAIN and LOGIN."),
-    GLOBAL(BIND_STR, smtp_auth_password_file, "File of the password."),
-    GLOBAL(BIND_SECRET, smtp_auth_secret, "Secret of CRAM-MD5."),
-    GLOBAL(BIND_STR, smtp_auth_secret_file, "File of the secret."),
-    GLOBAL(BIND_STR, smtp_auth_identity, "Identity of PLAIN."),
-    GLOBAL(BIND_BOOL, smtp_require_tls, "Refuse servers that do not offer STARTTLS.",
+    GLOBAL(BIND_SCALAR, smtp_smarthost, "SMTP server, as host:port.", &smtp_smarthost_scalar),
+    GLOBAL(BIND_STR, smtp_auth_username,
+           "User name for SMTP authentication. If empty, authentication is disabled."),
+    GLOBAL(BIND_SECRET, smtp_auth_password, "Password for PLAIN and LOGIN authentication."),
+    GLOBAL(BIND_STR, smtp_auth_password_file, "File that contains the SMTP password."),
+    GLOBAL(BIND_SECRET, smtp_auth_secret, "Secret for CRAM-MD5 authentication."),
+    GLOBAL(BIND_STR, smtp_auth_secret_file, "File that contains the CRAM-MD5 secret."),
+    GLOBAL(BIND_STR, smtp_auth_identity, "Identity for PLAIN authentication."),
+    GLOBAL(BIND_BOOL, smtp_require_tls, "Whether the SMTP server must support STARTTLS.",
            .fallback = "true", .always = true),
     GLOBAL(BIND_OBJECT, smtp_tls_config,
            "TLS settings of mail servers; relative paths are not resolved.", &http_tls_config_bind,
            .always = true),
     GLOBAL(BIND_TRISTATE, smtp_force_implicit_tls,
-           "TLS from the first byte; if absent: on port 465."),
+           "Whether to use implicit TLS. By default it is used on port 465."),
     GLOBAL(BIND_SCALAR, slack_api_url, "Slack webhook.", &http_secret_url_scalar),
-    GLOBAL(BIND_STR, slack_api_url_file, "File of the Slack webhook's URL."),
+    GLOBAL(BIND_STR, slack_api_url_file, "File that contains the Slack webhook URL."),
     GLOBAL(BIND_SECRET, slack_app_token, "Token of a Slack app."),
-    GLOBAL(BIND_STR, slack_app_token_file, "File of the Slack app's token."),
-    GLOBAL(BIND_SCALAR, slack_app_url, "Where messages with an app token go.", &http_url_scalar,
-           .fallback = "https://slack.com/api/chat.postMessage"),
-    GLOBAL(BIND_SCALAR, pagerduty_url, "API of PagerDuty.", &http_url_scalar,
+    GLOBAL(BIND_STR, slack_app_token_file, "File that contains the Slack app token."),
+    GLOBAL(BIND_SCALAR, slack_app_url, "URL for messages that are sent with an app token.",
+           &http_url_scalar, .fallback = "https://slack.com/api/chat.postMessage"),
+    GLOBAL(BIND_SCALAR, pagerduty_url, "URL of the PagerDuty API.", &http_url_scalar,
            .fallback = "https://events.pagerduty.com/v2/enqueue"),
-    GLOBAL(BIND_SCALAR, opsgenie_api_url, "API of Opsgenie.", &http_url_scalar,
+    GLOBAL(BIND_SCALAR, opsgenie_api_url, "URL of the Opsgenie API.", &http_url_scalar,
            .fallback = "https://api.opsgenie.com/"),
-    GLOBAL(BIND_SECRET, opsgenie_api_key, "Key of Opsgenie."),
-    GLOBAL(BIND_STR, opsgenie_api_key_file, "File of the Opsgenie key."),
-    GLOBAL(BIND_SCALAR, wechat_api_url, "API of WeChat.", &http_url_scalar,
+    GLOBAL(BIND_SECRET, opsgenie_api_key, "Opsgenie API key."),
+    GLOBAL(BIND_STR, opsgenie_api_key_file, "File that contains the Opsgenie API key."),
+    GLOBAL(BIND_SCALAR, wechat_api_url, "URL of the WeChat API.", &http_url_scalar,
            .fallback = "https://qyapi.weixin.qq.com/cgi-bin/"),
-    GLOBAL(BIND_SECRET, wechat_api_secret, "Secret of WeChat."),
-    GLOBAL(BIND_STR, wechat_api_secret_file, "File of the WeChat secret."),
+    GLOBAL(BIND_SECRET, wechat_api_secret, "WeChat API secret."),
+    GLOBAL(BIND_STR, wechat_api_secret_file, "File that contains the WeChat API secret."),
     GLOBAL(BIND_STR, wechat_api_corp_id, "Corp identifier of WeChat."),
-    GLOBAL(BIND_SCALAR, victorops_api_url, "API of VictorOps.", &http_url_scalar,
+    GLOBAL(BIND_SCALAR, victorops_api_url, "URL of the VictorOps API.", &http_url_scalar,
            .fallback = "https://alert.victorops.com/integrations/generic/20131114/alert/"),
-    GLOBAL(BIND_SECRET, victorops_api_key, "Key of VictorOps."),
-    GLOBAL(BIND_STR, victorops_api_key_file, "File of the VictorOps key."),
-    GLOBAL(BIND_SCALAR, telegram_api_url, "API of Telegram.", &http_url_scalar,
+    GLOBAL(BIND_SECRET, victorops_api_key, "VictorOps API key."),
+    GLOBAL(BIND_STR, victorops_api_key_file, "File that contains the VictorOps API key."),
+    GLOBAL(BIND_SCALAR, telegram_api_url, "URL of the Telegram API.", &http_url_scalar,
            .fallback = "https://api.telegram.org"),
     GLOBAL(BIND_SECRET, telegram_bot_token, "Token of the Telegram bot."),
-    GLOBAL(BIND_STR, telegram_bot_token_file, "File of the Telegram bot's token."),
-    GLOBAL(BIND_SCALAR, webex_api_url, "API of Webex.", &http_url_scalar,
+    GLOBAL(BIND_STR, telegram_bot_token_file, "File that contains the Telegram bot token."),
+    GLOBAL(BIND_SCALAR, webex_api_url, "URL of the Webex API.", &http_url_scalar,
            .fallback = "https://webexapis.com/v1/messages"),
     GLOBAL(BIND_SCALAR, rocketchat_api_url, "Rocket.Chat server.", &http_url_scalar,
            .fallback = "https://open.rocket.chat/"),
-    GLOBAL(BIND_SECRET, rocketchat_token, "Token of Rocket.Chat."),
-    GLOBAL(BIND_STR, rocketchat_token_file, "File of the Rocket.Chat token."),
+    GLOBAL(BIND_SECRET, rocketchat_token, "Rocket.Chat token."),
+    GLOBAL(BIND_STR, rocketchat_token_file, "File that contains the Rocket.Chat token."),
     GLOBAL(BIND_SECRET, rocketchat_token_id, "User identifier of Rocket.Chat."),
-    GLOBAL(BIND_STR, rocketchat_token_id_file, "File of the Rocket.Chat user identifier."),
+    GLOBAL(BIND_STR, rocketchat_token_id_file, "File that contains the Rocket.Chat user ID."),
     GLOBAL(BIND_SCALAR, mattermost_webhook_url, "Mattermost webhook.", &http_secret_url_scalar),
-    GLOBAL(BIND_STR, mattermost_webhook_url_file, "File of the Mattermost webhook's URL."),
+    GLOBAL(BIND_STR, mattermost_webhook_url_file, "File that contains the Mattermost webhook URL."),
 };
 
 const struct bind_type receiver_defaults_bind =
@@ -109,8 +112,8 @@ const struct bind_type receiver_defaults_bind =
 bool receiver_pair(struct str a, const char *a_name, struct str b, const char *b_name,
                    struct err *err)
 {
-    if (a.n == 0 || b.n == 0 ||
-        str_eq(a, STR(BIND_SECRET_TEXT))) /* a status page shows both where one was inherited */
+    /* A configuration copied from the status page shows both settings if one was inherited. */
+    if (a.n == 0 || b.n == 0 || str_eq(a, STR(BIND_SECRET_TEXT)))
         return true;
     return err_set(err, ERR_INVALID, "at most one of %s & %s must be configured", a_name, b_name);
 }
@@ -121,8 +124,10 @@ static bool check_slack_defaults(const struct receiver_defaults *d, struct err *
 {
     bool token = d->slack_app_token.n || d->slack_app_token_file.n;
     bool url = d->slack_api_url.n || d->slack_api_url_file.n;
-    bool hidden = str_eq(d->slack_api_url,
-                         STR(BIND_SECRET_TEXT)); /* off a status page: what it was cannot be told */
+
+    /* A URL copied from the status page is redacted and cannot be compared. */
+    bool hidden = str_eq(d->slack_api_url, STR(BIND_SECRET_TEXT));
+
     if (!token || !url || hidden || str_eq(d->slack_api_url, d->slack_app_url))
         return true;
     return err_set(err, ERR_INVALID,
@@ -145,7 +150,7 @@ bool receiver_defaults_check(const struct receiver_defaults *d, struct err *err)
            PAIR(d, mattermost_webhook_url, mattermost_webhook_url_file);
 }
 
-/* ---- For the kinds ---- */
+/* ---- Helpers for integrations ---- */
 
 bool receiver_one_of(struct str a, const char *a_name, struct str b, const char *b_name,
                      struct err *err)
@@ -201,6 +206,7 @@ struct str receiver_url_with_slash(struct arena *a, struct str url)
     struct err err = { 0 };
     if (!http_url_parse(a, url, &u, &err) || str_ends(u.path, STR("/")))
         return url;
+
     u.path = arena_printf(a, "%.*s/", STR_ARG(u.path));
     if (u.raw_path.n)
         u.raw_path = arena_printf(a, "%.*s/", STR_ARG(u.raw_path));

@@ -1,9 +1,10 @@
-/* The configuration half of all receivers: what they have in common, and what they inherit from `global`. Each kind's
- * struct and rows are in receivers/<kind>.c, above its sender.
+/* Configuration that all integrations share or inherit from `global`. The settings of each
+ * integration are in receivers/<kind>.c.
  *
- * After decoding, each integration is finished: what it inherits is filled in and what only the whole can decide is
- * checked. A finished struct is complete: a sender never looks at global. Immutable then; in the configuration's arena.
- * Upstream: alertmanager config/config.go (Config.UnmarshalYAML), config/notifiers.go. */
+ * After decoding, the integration's finish() fills in inherited settings and runs the checks that
+ * need the whole configuration. The struct is then complete and immutable, so sending never
+ * consults `global`. It lives in the configuration's arena. The behavior follows Alertmanager's
+ * config package. */
 #ifndef TOCSIN_DISPATCH_NOTIFY_RECEIVERS_CONFIG_H
 #define TOCSIN_DISPATCH_NOTIFY_RECEIVERS_CONFIG_H
 
@@ -17,20 +18,20 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* First member of every receiver's config struct. */
+/* The first member of every integration's configuration struct. */
 struct receiver_common {
     bool send_resolved;
-    bool is_null;                           /* a null list element: the load refuses it */
-    uint32_t line;                          /* in the configuration file */
-    struct http_client_config *http_config; /* finished: own or global; NULL for email */
+    bool is_null;                           /* The list element was null, which is rejected. */
+    uint32_t line;                          /* Line in the configuration file. */
+    struct http_client_config *http_config; /* Own or inherited settings; NULL for email. */
 };
 
 struct smtp_smarthost {
-    struct str host, port; /* host without brackets; both empty: absent */
+    struct str host, port; /* The host has no brackets. Both are empty if unset. */
 };
 extern const struct bind_scalar smtp_smarthost_scalar;
 
-/* What `global` says for receivers. */
+/* The receiver settings in the `global` section. */
 struct receiver_defaults {
     struct http_client_config *http_config;
     struct str jira_api_url;
@@ -53,44 +54,55 @@ struct receiver_defaults {
         rocketchat_token_id_file;
     struct str mattermost_webhook_url, mattermost_webhook_url_file;
 };
-extern const struct bind_type
-    receiver_defaults_bind; /* inlined into global, behind resolve_timeout */
-/* The pair rules, in upstream's order. */
+
+/* The schema, which is inlined into `global` after resolve_timeout. */
+extern const struct bind_type receiver_defaults_bind;
+
+/* Rejects mutually exclusive settings with ERR_INVALID, in the order in which Alertmanager checks
+ * them. */
 MUST_CHECK bool receiver_defaults_check(const struct receiver_defaults *d, struct err *err);
 
-/* ---- For the kinds' files ---- */
+/* ---- Helpers for integrations ---- */
 
-/* The rows that (nearly) every kind begins with. */
+/* Schema entries that nearly every integration starts with. */
 #define RECEIVER_SEND_RESOLVED(struct_, default_)                                                  \
     BIND_BOOL(struct_, common.send_resolved, "send_resolved",                                      \
               "Whether resolved alerts are notified.", .fallback = (default_), .always = true)
 #define RECEIVER_HTTP_CONFIG(struct_)                                                              \
     BIND_POINTER(struct_, common.http_config, "http_config",                                       \
-                 "HTTP client settings; replace the global ones whole.", &http_client_config_bind, \
-                 .inherit = true, .afresh = true)
+                 "HTTP client settings. They replace the global settings entirely.",               \
+                 &http_client_config_bind, .inherit = true, .afresh = true)
 #define RECEIVER_TYPE(name_, struct_, fields_, ...)                                                \
     BIND_TYPE(name_, struct_, fields_, .line_offset = offsetof(struct_, common.line),              \
               .null_offset = offsetof(struct_, common.is_null), __VA_ARGS__)
 
-/* "at most one of A & B must be configured". */
+/* Fails with ERR_INVALID if both a and b are set. The names appear in the error. */
 MUST_CHECK bool receiver_pair(struct str a, const char *a_name, struct str b, const char *b_name,
                               struct err *err);
-/* "one of A or B must be configured", and not both. */
+
+/* Fails with ERR_INVALID unless exactly one of a and b is set. */
 MUST_CHECK bool receiver_one_of(struct str a, const char *a_name, struct str b, const char *b_name,
                                 struct err *err);
-/* The URL with its path ending in '/'. */
+
+/* Returns url with a trailing slash on its path. The result is url itself or is allocated in a. */
 struct str receiver_url_with_slash(struct arena *a, struct str url);
 void receiver_inherit_http(struct receiver_common *c, const struct receiver_defaults *global);
-/* receiver_row.finish of a kind that inherits nothing else. */
+
+/* Implements finish() for an integration that inherits only http_config. */
 MUST_CHECK bool receiver_finish_http(void *config, const struct receiver_defaults *global,
                                      struct arena *a, struct err *err);
-/* The global URL where there is none; ERR_INVALID `missing` if that is absent too. */
+
+/* Sets an empty *url to the global one. If both are empty, fails with ERR_INVALID and the text
+ * `missing`. */
 MUST_CHECK bool receiver_inherit_url(struct str *url, struct str global, const char *missing,
                                      struct err *err);
-/* A credential as text or file: the global pair if neither member is set... */
+
+/* Inherits a credential and its file name together, if neither is set. */
 void receiver_inherit_pair(struct str *inline_, struct str *file, struct str global_inline,
                            struct str global_file);
-/* ...or each member for itself (opsgenie, victorops, rocketchat). */
+
+/* Inherits a credential and its file name independently, as Opsgenie, VictorOps and Rocket.Chat do.
+ */
 void receiver_inherit_members(struct str *inline_, struct str *file, struct str global_inline,
                               struct str global_file);
 

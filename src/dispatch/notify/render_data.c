@@ -1,12 +1,13 @@
-/* Template data from notifications and from JSON, and the classes that show it: Data, Alerts, Alert, KV, Pairs, Pair.
+/* Builds template data from notifications and from JSON, and defines its template classes: Data,
+ * Alerts, Alert, KV, Pairs and Pair.
  *
- * R1: label sets are sorted by name; SortedPairs differs from that order only in putting alertname first. R2: everything
- * made here lives in the arena given or borrows from the notification. */
+ * Label sets are sorted by name; SortedPairs differs only in that alertname comes first. All
+ * results are allocated in the given arena or point into the notification. */
 #include "dispatch/notify/render_data.h"
 
 #include "io/auth/json_members.h"
 
-#define ALERTS_MAX 100000 /* of a JSON file */
+#define ALERTS_MAX 100000 /* Limit for JSON input. */
 #define LABELS_MAX 10000
 
 /* ---- KV, Pairs, Pair ---- */
@@ -62,7 +63,7 @@ static bool kv_get(const struct tval *self, struct str key, struct tval *value)
     return false;
 }
 
-/* Where alertname is among n labels; n if it is not. */
+/* Returns the index of alertname among n labels, or n if it is absent. */
 static size_t alertname_at(const struct label *l, size_t n)
 {
     for (size_t i = 0; i < n; i++)
@@ -71,13 +72,14 @@ static size_t alertname_at(const struct label *l, size_t n)
     return n;
 }
 
-/* The labels with alertname first; the set itself if it is that already. */
+/* Returns the labels with alertname first. Copies them only if the order changes. */
 static const struct label *sorted_pairs(struct arena *a, const struct tval *kv)
 {
     const struct label *l = kv->v.ref.p;
     size_t n = kv->v.ref.n, first = alertname_at(l, n);
     if (first == 0 || first == n)
         return l;
+
     struct label *v = arena_alloc_array(a, n, sizeof *v);
     v[0] = l[first];
     memcpy(v + 1, l, first * sizeof *v);
@@ -85,13 +87,14 @@ static const struct label *sorted_pairs(struct arena *a, const struct tval *kv)
     return v;
 }
 
-/* This and the methods below serve Pairs too, whose order sorted_pairs() leaves as it is. */
+/* Writes the labels as "a=1, b=2". This and the following methods also serve Pairs, which are
+ * already in the order of sorted_pairs(). */
 static void kv_string(const struct tval *self, struct buf *out)
 {
     const struct label *l = self->v.ref.p;
     size_t n = self->v.ref.n, first = alertname_at(l, n);
     for (size_t i = 0; i < n; i++) {
-        /* As sorted_pairs() would have it: `first` leads, the others keep their order. */
+        /* Visit the labels in the order of sorted_pairs(), without allocating. */
         const struct label *p = first == n ? &l[i]
                                 : i == 0   ? &l[first]
                                            : &l[i <= first ? i - 1 : i];
@@ -385,15 +388,17 @@ static struct str quote_regex(struct arena *a, struct str s)
     return arena_str_take(a, &b);
 }
 
-/* Labels of the first alert whose value every other alert has too; a missing one counts as empty. */
-static struct labels common(struct arena *a, const struct render_alert *const *alerts, size_t n,
-                            bool annotations)
+/* Returns the labels or annotations that have the same value in all alerts. A missing label counts
+ * as empty. */
+static struct labels common_labels(struct arena *a, const struct render_alert *const *alerts,
+                                   size_t n, bool annotations)
 {
     const struct labels first = n == 0        ? (struct labels){ NULL, 0 }
                                 : annotations ? alerts[0]->annotations
                                               : alerts[0]->labels;
     struct label *v = arena_alloc_array(a, first.n, sizeof *v);
     size_t count = 0;
+
     for (size_t i = 0; i < first.n; i++) {
         bool same = true;
         for (size_t k = 1; same && k < n; k++) {
@@ -403,11 +408,12 @@ static struct labels common(struct arena *a, const struct render_alert *const *a
         if (same)
             v[count++] = first.v[i];
     }
+
     return (struct labels){ v, count };
 }
 
-/* Not nil, even if empty. */
-static struct labels present(struct labels ls)
+/* Returns ls, replacing a nil set with an empty one. */
+static struct labels non_nil(struct labels ls)
 {
     static const struct label none;
     return ls.v ? ls : (struct labels){ &none, 0 };
@@ -421,13 +427,13 @@ static void alert_from(struct arena *a, const struct notification_alert *na,
     fingerprint_write(&fp, al->fp);
     *out = (struct render_alert){
         .status = na->resolved ? STR("resolved") : STR("firing"),
-        .labels = present(alert_labels(al, a)),
-        .annotations = present(alert_annotations(al, a)),
+        .labels = non_nil(alert_labels(al, a)),
+        .annotations = non_nil(alert_annotations(al, a)),
         .starts_at = al->starts_at,
         .starts_offset_s = al->starts_offset_s,
         .ends_at = na->resolved ? na->ends_at : WIRE_TIME_ZERO,
         .ends_offset_s = na->resolved ? al->ends_offset_s : 0,
-        .generator_url = al->family->generator_url,
+        .generator_url = al->schema->generator_url,
         .fingerprint = arena_str_take(a, &fp),
     };
 }
@@ -440,21 +446,23 @@ void render_data_from(struct arena *a, const struct notification *n, size_t aler
     const struct render_alert **pointers =
         arena_alloc_array(a, count, sizeof(struct render_alert *));
     bool firing = false;
+
     for (size_t i = 0; i < count; i++) {
         alert_from(a, &n->alerts[i], &v[i]);
         pointers[i] = &v[i];
         firing |= !n->alerts[i].resolved;
     }
+
     *out = (struct render_data){
         .receiver = quote_regex(a, n->receiver),
         .status = firing ? STR("firing") : STR("resolved"),
         .alerts = pointers,
         .alerts_count = count,
         .notification_reason = notify_reason_text(n->reason),
-        .group_labels = present(n->group_labels),
-        .common_labels = common(a, pointers, count, false),
-        .common_annotations = common(a, pointers, count, true),
-        .route_labels = present(n->route_labels),
+        .group_labels = non_nil(n->group_labels),
+        .common_labels = common_labels(a, pointers, count, false),
+        .common_annotations = common_labels(a, pointers, count, true),
+        .route_labels = non_nil(n->route_labels),
         .external_url = n->external_url,
     };
 }
@@ -467,7 +475,8 @@ struct labels render_route_labels(struct template_renderer *r, struct arena *a,
 {
     struct labels raw = n->route_labels;
     if (raw.n == 0)
-        return present(raw);
+        return non_nil(raw);
+
     struct render_data data;
     render_data_from(a, n, 0, &data);
     data.notification_reason = notify_reason_text(NOTIFY_REASON_UNKNOWN);
@@ -475,6 +484,7 @@ struct labels render_route_labels(struct template_renderer *r, struct arena *a,
     struct template_run run = {
         .data = render_data_value(&data), .now = n->now, .arena = a, .hooks = &hooks
     };
+
     struct label *v = arena_alloc_array(a, raw.n, sizeof *v);
     size_t count = 0;
     for (size_t i = 0; i < raw.n; i++) {
@@ -486,6 +496,7 @@ struct labels render_route_labels(struct template_renderer *r, struct arena *a,
             failed(arg, raw.v[i].name, &err);
         buf_deinit(&b);
     }
+
     return (struct labels){ v, count };
 }
 
@@ -496,7 +507,7 @@ void render_labels_json(struct json_writer *w, struct labels ls)
     struct tval v = kv_value(ls);
     struct err err = { 0 };
     bool ok = tval_write_json(&v, w, &err);
-    ASSERT(ok); /* strings always can */
+    ASSERT(ok); /* Encoding strings cannot fail. */
 }
 
 void render_alerts_json(struct json_writer *w, const struct render_data *d)
@@ -510,16 +521,18 @@ void render_alerts_json(struct json_writer *w, const struct render_data *d)
 
 /* ---- JSON in ---- */
 
-/* Sorts by name; of equal names the last given stays (Go's maps), empty values stay too. */
+/* Sorts by name and returns the new count. The last duplicate wins, as in a Go map. Empty values
+ * are kept. */
 static size_t sort_labels(struct label *v, size_t n)
 {
-    for (size_t i = 1; i < n; i++) { /* stable, and label sets are short */
+    for (size_t i = 1; i < n; i++) { /* Insertion sort is stable, and label sets are short. */
         struct label l = v[i];
         size_t k = i;
         for (; k > 0 && str_cmp(v[k - 1].name, l.name) > 0; k--)
             v[k] = v[k - 1];
         v[k] = l;
     }
+
     size_t kept = 0;
     for (size_t i = 0; i < n; i++)
         if (i + 1 == n || !str_eq(v[i].name, v[i + 1].name))
@@ -535,6 +548,7 @@ static bool read_labels(struct json_reader *r, void *into)
         *out = (struct labels){ 0 };
         return jr_null(r);
     }
+
     size_t n = 0, capacity = 8;
     struct label *v = arena_alloc_array(r->arena, capacity, sizeof *v);
     if (!jr_object(r))
@@ -548,6 +562,7 @@ static bool read_labels(struct json_reader *r, void *into)
         ARENA_RESERVE(r->arena, v, capacity, n + 1);
         v[n++] = (struct label){ key, value };
     }
+
     *out = (struct labels){ v, sort_labels(v, n) };
     return true;
 }
@@ -581,6 +596,7 @@ static bool read_alert(struct json_reader *r, struct render_alert *a)
         { "fingerprint", .text = &a->fingerprint },
         { 0 },
     };
+
     a->starts_at = a->ends_at = WIRE_TIME_ZERO;
     return jr_peek(r) == JR_NULL ? jr_null(r)
                                  : members_read(r, members, MEMBERS_ANY_CASE | MEMBERS_OR_NULL);
@@ -593,6 +609,7 @@ static bool read_alerts(struct json_reader *r, void *into)
     out->alerts_count = 0;
     if (jr_peek(r) == JR_NULL)
         return jr_null(r);
+
     size_t n = 0, capacity = 8;
     const struct render_alert **v =
         arena_alloc_array(r->arena, capacity, sizeof(struct render_alert *));
@@ -607,6 +624,7 @@ static bool read_alerts(struct json_reader *r, void *into)
         ARENA_RESERVE(r->arena, v, capacity, n + 1);
         v[n++] = a;
     }
+
     out->alerts = v;
     out->alerts_count = n;
     return true;
@@ -627,6 +645,7 @@ bool render_data_from_json(struct arena *a, struct str json, struct render_data 
         { "externalURL", .text = &out->external_url },
         { 0 },
     };
+
     *out = (struct render_data){ 0 };
     return members_parse(a, json, members, MEMBERS_ANY_CASE | MEMBERS_OR_NULL, err);
 }
@@ -658,6 +677,7 @@ void render_data_sample(struct arena *a, struct wire_time now, struct render_dat
         "generatorurl.com\","
         "\"labels\":{\"foo\":\"bar\",\"baz\":\"qux\"," COMMON_LABELS "},"
         "\"annotations\":{\"aaa\":\"bbb\",\"ccc\":\"ddd\"," COMMON_ANNOTATIONS "}}]}";
+
     bool ok = render_data_from_json(a, str_c(sample), out, &(struct err){ 0 });
     ASSERT(ok);
     for (size_t i = 0; i < out->alerts_count; i++) {

@@ -1,10 +1,10 @@
-/* The data that Alertmanager's templates see: `.Alerts`, `.CommonLabels` and the rest, as values (model/template/value.h) over
- * structs. Made from a notification for sending, or from JSON for `amtool template render`.
+/* The data that notification templates see (`.Alerts`, `.CommonLabels` and so on), equivalent to
+ * Alertmanager's template.Data. It is built from a notification, or from JSON for `amtool template
+ * render`.
  *
- * Nothing is copied but slices: a render_data is valid as long as what it was made from and the arena. A label set whose
- * `v` is NULL is Go's nil map (JSON null); an empty one points somewhere.
- *
- * Thread: any. Upstream: alertmanager template/template.go. */
+ * A render_data points into its source and an arena, and is valid as long as both are. A label set
+ * whose `v` is NULL represents Go's nil map (JSON null); an empty map has a non-NULL `v`. The
+ * functions may be called on any thread. */
 #ifndef TOCSIN_DISPATCH_NOTIFY_RENDER_DATA_H
 #define TOCSIN_DISPATCH_NOTIFY_RENDER_DATA_H
 
@@ -26,7 +26,7 @@ struct render_alert {
     struct str generator_url, fingerprint;
 };
 struct render_data {
-    struct str receiver; /* with regex characters escaped */
+    struct str receiver; /* Regex metacharacters are escaped. */
     struct str status;   /* "firing" or "resolved" */
     const struct render_alert *const *alerts;
     size_t alerts_count;
@@ -35,26 +35,31 @@ struct render_data {
     struct str external_url;
 };
 
-/* Of the first alerts_max alerts (0: all). The common labels are those of these alerts; route labels stay as they are
- * in the notification: templates, unless somebody rendered them (render_route_labels). */
+/* Builds the data for the first alerts_max alerts of n, or all if it is 0. Common labels are
+ * computed over those alerts. Route labels are not rendered; see render_route_labels(). */
 void render_data_from(struct arena *a, const struct notification *n, size_t alerts_max,
                       struct render_data *out);
-/* Renders the notification's route labels over its own data; one that fails is left out, and reported to `failed` (may
- * be NULL). `zone` is that of template_hooks. */
+
+/* Returns the route labels of n, rendered with n's data and allocated in a. A label that fails is
+ * omitted and reported to `failed`, which may be NULL. `zone` is as in template_hooks. */
 struct labels render_route_labels(struct template_renderer *r, struct arena *a,
                                   const struct notification *n,
                                   struct zone *(*zone)(void *arg, struct str name),
                                   void (*failed)(void *arg, struct str name, const struct err *err),
                                   void *arg);
-/* A JSON object with the webhook's member names, all optional, unknown ones ignored. ERR_INVALID. */
+
+/* Parses a JSON object with the members of the webhook payload. All are optional and unknown ones
+ * are ignored. Fails with ERR_INVALID. */
 MUST_CHECK bool render_data_from_json(struct arena *a, struct str json, struct render_data *out,
                                       struct err *err);
-/* What `amtool template render` uses without a data file. */
+
+/* Builds the sample data that `amtool template render` uses when no data file is given. */
 void render_data_sample(struct arena *a, struct wire_time now, struct render_data *out);
 
-struct tval render_data_value(const struct render_data *d); /* *template.Data */
+/* Returns a template value that refers to d and behaves like Go's *template.Data. */
+struct tval render_data_value(const struct render_data *d);
 
-/* The alerts as the webhook writes them: a JSON array. */
+/* Writes the alerts as the JSON array of the webhook payload. */
 void render_alerts_json(struct json_writer *w, const struct render_data *d);
 void render_labels_json(struct json_writer *w, struct labels ls);
 

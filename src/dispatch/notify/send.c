@@ -1,6 +1,6 @@
-/* Helpers of the receivers. Everything is made in the attempt's arena; templates use the renderer's own memory for what
- * they compute and leave only their output here, so that an attempt's arena is bounded by SEND_TEXT_BYTES_MAX and the
- * bodies made of it. */
+/* Implements the helpers for integrations. Templates keep intermediate values in the renderer, and
+ * only their output goes into the attempt's arena. The arena is therefore bounded by
+ * SEND_TEXT_BYTES_MAX and the request bodies built from that text. */
 #include "dispatch/notify/send.h"
 
 #include "base/crypto/hash.h"
@@ -24,16 +24,19 @@ void send_render_init(struct send_render *r, struct send_attempt *at, size_t ale
                                         .route_labels_rendered = true };
 }
 
-/* Keeps the first alerts that fire, up to a quarter of all, and as many that are resolved: a storm of one kind does not hide a few of
- * the other. False if none went. */
+/* Keeps the first firing alerts, up to a quarter of the total, and likewise the first resolved
+ * ones. Many alerts of one state thus cannot displace a few of the other. Returns false if none was
+ * removed. */
 static bool quarter_alerts(struct arena *a, struct render_data *d)
 {
     const struct render_alert **v =
         arena_alloc_array(a, d->alerts_count, sizeof(struct render_alert *));
     size_t all = d->alerts_count, n = 0, taken[2] = { 0 };
+
     for (size_t i = 0; i < all; i++)
         if (taken[str_eq(d->alerts[i]->status, STR("firing"))]++ <= (all - 1) / 4)
             v[n++] = d->alerts[i];
+
     d->alerts = v;
     d->alerts_count = n;
     return n < all;
@@ -51,7 +54,7 @@ void send_record_template_error(struct send_attempt *at, struct str field, const
  * text is nested in a list, map or object. */
 static struct str field_of(const struct send_attempt *at, struct str text)
 {
-    const struct bind_type *type = &at->row->bind;
+    const struct bind_type *type = &at->type->bind;
     for (const struct bind *f = type->fields; f < type->fields + type->fields_count; f++)
         if (f->kind == BIND_KIND_STR &&
             ((const struct str *)(const void *)((const char *)at->config + f->offset))->p == text.p)
@@ -59,18 +62,20 @@ static struct str field_of(const struct send_attempt *at, struct str text)
     return STR_EMPTY;
 }
 
-/* The larger the storm, the more it matters that somebody hears of it: a text that is past a limit is made again of fewer alerts.
- * What remains is still more than most services take. */
+/* Renders a template. If it exceeds a limit, retries with fewer alerts, because a large alert storm
+ * must still be notified. The result is still longer than most services accept. */
 static struct str render(struct send_render *r, struct str text, bool html)
 {
     if (r->failed || text.n == 0)
         return STR_EMPTY;
+
     struct buf b = { 0 };
     struct render_data data = r->data;
     struct template_run run = { .data = render_data_value(&data),
                                 .now = r->at->now,
                                 .hooks = &r->hooks,
                                 .output_bytes_max = r->bytes_left };
+
     for (;;) {
         r->failed = !(html ? template_render_html : template_render_text)(r->at->renderer, &run,
                                                                           text, &b, &r->err);
@@ -78,12 +83,14 @@ static struct str render(struct send_render *r, struct str text, bool html)
             break;
         buf_reset(&b);
     }
+
     if (r->failed)
         send_record_template_error(r->at, field_of(r->at, text), &r->err);
     if (!r->failed && data.alerts_count < r->data.alerts_count)
-        log_warn("A template was given only the first alerts of a group",
+        log_warn("Rendered template with fewer alerts because it exceeded a limit",
                  LOG_STR("receiver", r->at->n->receiver), LOG_INT("given", data.alerts_count),
                  LOG_INT("num_alerts", r->data.alerts_count), LOG_ERR(&r->err));
+
     r->bytes_left =
         b.n + SEND_FIELD_BYTES_MIN < r->bytes_left ? r->bytes_left - b.n : SEND_FIELD_BYTES_MIN;
     return arena_str_take(r->at->arena, &b);
@@ -121,8 +128,9 @@ struct str send_group_id(struct send_attempt *at)
     return arena_str_take(at->arena, &b);
 }
 
-/* Of what it cuts, upstream makes valid UTF-8. */
-static struct str cut_off(struct arena *a, struct str head, const char *mark)
+/* Returns head followed by mark. Invalid UTF-8 is replaced, as Alertmanager does when it truncates.
+ */
+static struct str append_mark(struct arena *a, struct str head, const char *mark)
 {
     struct buf b = { 0 };
     utf8_append_valid(&b, head);
@@ -132,23 +140,23 @@ static struct str cut_off(struct arena *a, struct str head, const char *mark)
 
 struct str send_cut_runes(struct send_attempt *at, struct str s, size_t n, const char *what)
 {
-    if (s.n <= n || utf8_count(s) <= n) /* no more bytes than runes: nothing to count */
+    if (s.n <= n || utf8_count(s) <= n) /* The byte length test avoids counting in most cases. */
         return s;
     log_warn(arena_printf(at->arena, "Truncated %s", what).p,
-             LOG_CSTR("integration", at->row->name), LOG_STR("group_key", at->n->group_key),
+             LOG_CSTR("integration", at->type->name), LOG_STR("group_key", at->n->group_key),
              LOG_INT("max_runes", n));
-    return cut_off(at->arena, utf8_prefix(s, n - 1), "…");
+    return append_mark(at->arena, utf8_prefix(s, n - 1), "…");
 }
 
 struct str send_cut_bytes(struct arena *a, struct str s, size_t n)
 {
     if (s.n <= n)
         return s;
-    s = cut_off(a, utf8_prefix(s, n), "");
+    s = append_mark(a, utf8_prefix(s, n), "");
     size_t end = n - 3;
-    while ((s.p[end] & 0xC0) == 0x80) /* within a character */
+    while ((s.p[end] & 0xC0) == 0x80) /* Back up to a character boundary. */
         end--;
-    return cut_off(a, str_sub(s, 0, end), "…");
+    return append_mark(a, str_sub(s, 0, end), "…");
 }
 
 bool send_is_firing(const struct send_attempt *at)
@@ -200,10 +208,12 @@ struct str send_url_join(struct arena *a, struct str base, struct str path)
     struct str query = str_sub(base, 0, str_find_byte(base, '#'));
     base = str_sub(query, 0, str_find_byte(query, '?'));
     query = str_from(query, base.n + 1);
+
     while (base.n > 0 && base.p[base.n - 1] == '/')
         base.n--;
     while (path.n > 0 && path.p[0] == '/')
         path = str_from(path, 1);
+
     const char *before_query = query.n == 0 ? "" : str_find_byte(path, '?') == STR_NPOS ? "?" : "&";
     return arena_printf(a, "%.*s/%.*s%s%.*s", STR_ARG(base), STR_ARG(path), before_query,
                         STR_ARG(query));
@@ -225,6 +235,7 @@ void send_data_set(struct send_attempt *at, struct str key, struct str value)
             at->data[i] = v;
             return;
         }
+
     struct nflog_value *grown = arena_alloc_array(at->arena, at->data_count + 1, sizeof v);
     if (at->data_count)
         memcpy(grown, at->data, at->data_count * sizeof v);
@@ -234,7 +245,7 @@ void send_data_set(struct send_attempt *at, struct str key, struct str value)
 
 /* ---- bodies ---- */
 
-#define BODY_BYTES_USUAL 1024 /* of a group of one alert: no growing in steps */
+#define BODY_BYTES_USUAL 1024 /* Initial capacity, enough for a group of one alert. */
 
 struct json_writer *send_json(struct send_attempt *at)
 {
@@ -302,6 +313,7 @@ struct str send_data_body(struct send_render *r, const char *version, size_t tru
     const struct notification *n = r->at->n;
     const struct render_data *d = &r->data;
     struct json_writer *w = send_object(r->at);
+
     jw_kv(w, STR("receiver"), d->receiver);
     jw_kv(w, STR("status"), d->status);
     jw_key(w, STR("alerts"));
@@ -336,28 +348,31 @@ void send_post_json(struct send_attempt *at, struct send_request *next, struct s
     send_header(next, STR("Content-Type"), STR("application/json"));
 }
 
-enum send_verdict send_hook_step(struct send_attempt *at, const struct send_response *res,
+enum send_outcome send_hook_step(struct send_attempt *at, const struct send_response *res,
                                  struct send_request *next, struct send_error *why,
                                  const struct send_hook *hook)
 {
     if (res)
         return send_check_status(res, 0, res->body, why);
+
     struct send_render r;
     struct str url = hook->url;
     send_render_init(&r, at, 0);
     struct str body = hook->build_body(at, &r);
     if (r.failed)
         return send_template_failed(why, &r, "");
+
     if (!send_secret(at, &url, hook->url_file, true, "read webhook_url_file", why))
         return SEND_FAIL;
+
     send_post_json(at, next, url, body);
     next->secret_url = true;
     return SEND_REQUEST;
 }
 
-/* ---- verdicts ---- */
+/* ---- outcomes ---- */
 
-enum send_verdict send_fail(struct send_error *why, enum send_reason reason, const char *fmt, ...)
+enum send_outcome send_fail(struct send_error *why, enum send_reason reason, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
@@ -367,7 +382,7 @@ enum send_verdict send_fail(struct send_error *why, enum send_reason reason, con
     return SEND_FAIL;
 }
 
-enum send_verdict send_retry(struct send_error *why, enum send_reason reason, const char *fmt, ...)
+enum send_outcome send_retry(struct send_error *why, enum send_reason reason, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
@@ -377,7 +392,7 @@ enum send_verdict send_retry(struct send_error *why, enum send_reason reason, co
     return SEND_RETRY;
 }
 
-enum send_verdict send_template_failed(struct send_error *why, const struct send_render *r,
+enum send_outcome send_template_failed(struct send_error *why, const struct send_render *r,
                                        const char *prefix)
 {
     ASSERT(r->failed);
@@ -395,8 +410,8 @@ enum send_reason send_status_reason(int status)
     return status / 100 == 5 ? SEND_REASON_SERVER : SEND_REASON_OTHER;
 }
 
-enum send_verdict send_no_answer(const struct send_response *res, struct send_error *why,
-                                 const char *what, int64_t timeout_ns)
+enum send_outcome send_transport_failed(const struct send_response *res, struct send_error *why,
+                                        const char *what, int64_t timeout_ns)
 {
     ASSERT(!res->arrived);
     why->reason = SEND_REASON_OTHER;
@@ -411,13 +426,14 @@ enum send_verdict send_no_answer(const struct send_response *res, struct send_er
     return SEND_RETRY;
 }
 
-enum send_verdict send_check_status(const struct send_response *res, int retry_code,
+enum send_outcome send_check_status(const struct send_response *res, int retry_code,
                                     struct str detail, struct send_error *why)
 {
     if (!res->arrived)
-        return send_no_answer(res, why, NULL, 0);
+        return send_transport_failed(res, why, NULL, 0);
     if (res->status / 100 == 2)
         return SEND_DONE;
+
     bool retry = res->status / 100 == 5 || (retry_code != 0 && res->status == retry_code);
     why->reason = send_status_reason(res->status);
     err_set(&why->err, ERR_INVALID,
@@ -426,7 +442,7 @@ enum send_verdict send_check_status(const struct send_response *res, int retry_c
     return retry ? SEND_RETRY : SEND_FAIL;
 }
 
-enum send_verdict send_unreadable_json(struct send_error *why, struct str body,
+enum send_outcome send_unreadable_json(struct send_error *why, struct str body,
                                        const struct err *err)
 {
     struct buf q = { .limit_bytes = 512 };
@@ -443,23 +459,23 @@ struct str send_keep_channel(struct send_attempt *at, struct str channel)
     return *kept = channel;
 }
 
-enum send_verdict send_name_channel(struct send_attempt *at, struct send_error *why,
-                                    enum send_verdict verdict)
+enum send_outcome send_name_channel(struct send_attempt *at, struct send_error *why,
+                                    enum send_outcome outcome)
 {
     struct buf b = { .limit_bytes = 256 };
-    if (verdict == SEND_DONE)
-        return verdict;
+    if (outcome == SEND_DONE)
+        return outcome;
     go_quote(&b, *(const struct str *)at->memory);
     err_wrap(&why->err, "channel %s", arena_str_take(at->arena, &b).p);
-    return verdict;
+    return outcome;
 }
 
-/* ---- memory between attempts ---- */
+/* ---- token cache ---- */
 
 struct cached {
     struct buf key, value;
     struct wire_time at;
-    uint64_t order; /* 0: free */
+    uint64_t order; /* Insertion sequence number; 0 if the entry is free. */
 };
 struct send_cache {
     struct cached v[SEND_CACHE_MAX];
@@ -480,7 +496,7 @@ void send_cache_free(struct send_cache *c)
     mem_free(c);
 }
 
-static struct cached *find(struct send_cache *c, struct str key)
+static struct cached *find_cached(struct send_cache *c, struct str key)
 {
     for (size_t i = 0; i < SEND_CACHE_MAX; i++)
         if (c->v[i].order != 0 && str_eq(buf_view(&c->v[i].key), key))
@@ -491,7 +507,7 @@ static struct cached *find(struct send_cache *c, struct str key)
 struct str send_cache_get(struct send_cache *c, struct str key, struct wire_time now,
                           int64_t max_age_ms)
 {
-    const struct cached *e = c ? find(c, key) : NULL;
+    const struct cached *e = c ? find_cached(c, key) : NULL;
     if (!e || wire_time_to_ms(now) - wire_time_to_ms(e->at) > max_age_ms)
         return STR_EMPTY;
     return buf_view(&e->value);
@@ -501,13 +517,14 @@ void send_cache_put(struct send_cache *c, struct str key, struct str value, stru
 {
     if (!c)
         return;
-    struct cached *e = find(c, key);
-    if (!e) { /* a free one, else the oldest */
+    struct cached *e = find_cached(c, key);
+    if (!e) { /* Use a free entry, or else evict the oldest. */
         e = &c->v[0];
         for (size_t i = 1; i < SEND_CACHE_MAX; i++)
             if (c->v[i].order < e->order)
                 e = &c->v[i];
     }
+
     buf_reset(&e->key);
     buf_str(&e->key, key);
     buf_reset(&e->value);
@@ -518,7 +535,7 @@ void send_cache_put(struct send_cache *c, struct str key, struct str value, stru
 
 void send_cache_drop(struct send_cache *c, struct str key)
 {
-    struct cached *e = c ? find(c, key) : NULL;
+    struct cached *e = c ? find_cached(c, key) : NULL;
     if (e)
         e->order = 0;
 }

@@ -1,9 +1,9 @@
-/* The copy-and-decode rule: a YAML tree of the configuration becomes JSON, with its strings rendered as templates. A
- * rendered string that YAML 1.1 takes for something else than a string (a number, a boolean, null, a list, a map) is
- * replaced by that; it is not rendered again. Keys are rendered, never decoded. As Go's maps do it, entries are written
- * sorted and a later equal key wins.
+/* Converts a custom payload from the YAML configuration to JSON, rendering its strings as
+ * templates.
  *
- * Bounds: the configuration's own tree and the YAML parser's limits; depth of both by YAML_DEPTH_MAX. */
+ * If a rendered string parses in YAML 1.1 as a number, boolean, null, list or map, that value
+ * replaces it and is not rendered again. Keys are rendered but never parsed. As with Go maps, keys
+ * are written in sorted order and the last duplicate wins. YAML_DEPTH_MAX bounds the recursion. */
 #include "dispatch/notify/send.h"
 
 #include "base/num.h"
@@ -16,7 +16,7 @@ struct entry {
     size_t order;
 };
 
-/* `rendered`: its texts are templates. Those of what a text decodes to are not. */
+/* Writes n as JSON. If `rendered` is true, its strings are treated as templates. */
 static bool write_value(struct send_render *r, const struct yaml_node *n, bool rendered,
                         struct json_writer *w, struct err *err);
 
@@ -32,7 +32,7 @@ static int entry_order(const void *a, const void *b)
     return order != 0 ? order : x->order < y->order ? -1 : x->order > y->order;
 }
 
-/* Entries with keys that are strings. */
+/* Writes a mapping, omitting entries whose key is not a string. */
 static bool write_map(struct send_render *r, const struct yaml_node *n, bool rendered,
                       struct json_writer *w, struct err *err)
 {
@@ -46,6 +46,7 @@ static bool write_map(struct send_render *r, const struct yaml_node *n, bool ren
         if (r->failed)
             return false;
     }
+
     qsort(v, count, sizeof *v, entry_order);
     jw_object(w);
     for (size_t i = 0; i < count; i++) {
@@ -59,33 +60,39 @@ static bool write_map(struct send_render *r, const struct yaml_node *n, bool ren
     return true;
 }
 
-/* Go's maps take no list or map as a key: "[prod]: disk full" does not decode, and stays a text. */
-static bool decodes(const struct yaml_node *n)
+/* Returns false if n uses a list or map as a key, which Go cannot decode. Text such as "[prod]:
+ * disk full" therefore stays a string. */
+static bool is_decodable(const struct yaml_node *n)
 {
     for (size_t i = 0; n->kind == YAML_SEQUENCE && i < n->n; i++)
-        if (!decodes(n->items[i]))
+        if (!is_decodable(n->items[i]))
             return false;
     for (size_t i = 0; n->kind == YAML_MAPPING && i < n->n; i++) {
         const struct yaml_node *key = n->pairs[i].key;
-        if (key->kind == YAML_SEQUENCE || key->kind == YAML_MAPPING || !decodes(n->pairs[i].value))
+        if (key->kind == YAML_SEQUENCE || key->kind == YAML_MAPPING ||
+            !is_decodable(n->pairs[i].value))
             return false;
     }
     return true;
 }
 
+/* Renders text and writes it as a string or as the YAML value that it represents. */
 static bool write_rendered(struct send_render *r, struct str text, struct json_writer *w,
                            struct err *err)
 {
     struct str s = send_text(r, text);
     if (r->failed)
         return false;
+
     struct yaml_doc doc = { 0 };
     struct err ignored = { 0 };
     bool ok = true;
-    if (!yaml_parse(&doc, s, &ignored) || (doc.root && (is_text(doc.root) || !decodes(doc.root))))
+    if (!yaml_parse(&doc, s, &ignored) ||
+        (doc.root && (is_text(doc.root) || !is_decodable(doc.root))))
         jw_str(w, s);
     else
         ok = write_value(r, doc.root, false, w, err);
+
     yaml_doc_deinit(&doc);
     return ok;
 }

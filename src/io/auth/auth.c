@@ -30,11 +30,12 @@ bool http_basic_parse(struct arena *a, struct str value, struct str *user, struc
                   ? arena_try_alloc(a, plain.n + 1)
                   : NULL;
     struct str pair = p ? str_of(memcpy(p, plain.p, plain.n), plain.n) : STR_EMPTY;
-    explicit_bzero(plain.p, plain.capacity); /* no password is left on the heap */
+    explicit_bzero(plain.p, plain.capacity); /* Erase the password from the heap. */
     buf_deinit(&plain);
     size_t colon = str_find_byte(pair, ':');
     if (colon == STR_NPOS)
         return false;
+
     *user = str_sub(pair, 0, colon);
     *password = str_from(pair, colon + 1);
     return true;
@@ -63,7 +64,7 @@ static void canonical_query(struct arena *a, struct buf *b, struct str query)
     }
 }
 
-/* Trimmed, runs of spaces made one. */
+/* Appends value trimmed, with each run of spaces collapsed to one. */
 static void canonical_value(struct buf *b, struct str value)
 {
     value = str_trim(value);
@@ -77,7 +78,7 @@ static void hmac(const uint8_t key[SHA256_BYTES], struct str text, uint8_t out[S
     hmac_sha256(str_of((const char *)key, SHA256_BYTES), text, out);
 }
 
-/* The host that is signed: the port is left out if it is the scheme's own. */
+/* Returns the host to sign, without the port if that is the scheme's default. */
 static struct str signed_host(struct arena *a, const struct http_url *u)
 {
     struct str port = http_url_port(u);
@@ -90,8 +91,7 @@ size_t sigv4_sign(struct arena *a, const struct sigv4_request *req,
                   const struct sigv4_credentials *cred, struct http_header *out)
 {
     size_t out_count = 0;
-    bool s3 = str_eq(req->service,
-                     STR("s3")); /* announces the body's hash, and encodes paths once, not twice */
+    bool s3 = str_eq(req->service, STR("s3"));
     struct civil t;
     civil_from_unix(req->now.s, 0, 0, &t);
     struct str date = arena_printf(a, "%04d%02d%02d", (int)t.year, t.month, t.day);
@@ -113,6 +113,7 @@ size_t sigv4_sign(struct arena *a, const struct sigv4_request *req,
     size_t n = 0, capacity = req->headers_count + out_count + 1;
     struct str_pair *h = arena_alloc_array(a, capacity, sizeof *h);
     h[n++] = (struct str_pair){ STR("host"), signed_host(a, req->url) };
+
     for (size_t i = 0; i < req->headers_count; i++)
         h[n++] = (struct str_pair){ arena_lower(a, req->headers[i].name), req->headers[i].value };
     for (size_t i = 0; i < out_count; i++)
@@ -132,6 +133,7 @@ size_t sigv4_sign(struct arena *a, const struct sigv4_request *req,
     buf_byte(&canonical, '\n');
     canonical_query(a, &canonical, req->url->raw_query);
     buf_byte(&canonical, '\n');
+
     for (size_t i = 0; i < n; i++) {
         buf_printf(&names, "%s%.*s", i ? ";" : "", STR_ARG(h[i].key));
         buf_str(&canonical, h[i].key);
@@ -139,6 +141,7 @@ size_t sigv4_sign(struct arena *a, const struct sigv4_request *req,
         canonical_value(&canonical, h[i].value);
         buf_byte(&canonical, '\n');
     }
+
     buf_printf(&canonical, "\n%.*s\n%.*s", STR_ARG(buf_view(&names)), STR_ARG(payload));
 
     struct str scope = arena_printf(a, "%.*s/%.*s/%.*s/aws4_request", STR_ARG(date),

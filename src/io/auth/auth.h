@@ -1,6 +1,5 @@
-/* Credentials on requests: basic, and AWS Signature Version 4 as a pure function of the request and the time.
- *
- * Thread: any; pure. */
+/* HTTP basic authentication and AWS Signature Version 4. These functions do no I/O and may be
+ * called on any thread. */
 #ifndef TOCSIN_IO_AUTH_AUTH_H
 #define TOCSIN_IO_AUTH_AUTH_H
 
@@ -14,9 +13,11 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* "Basic <base64 of user:password>". */
+/* Appends "Basic " and the base64 encoding of user:password. */
 void http_basic_write(struct buf *b, struct str user, struct str password);
-/* Go's Request.BasicAuth on an Authorization value; texts in the arena. False if it is none. */
+
+/* Parses an Authorization value like Go's Request.BasicAuth, into strings in the arena. Returns
+ * false if it is not valid basic authentication. */
 MUST_CHECK bool http_basic_parse(struct arena *a, struct str value, struct str *user,
                                  struct str *password);
 
@@ -35,8 +36,10 @@ struct sigv4_request {
     struct wire_time now;
 };
 #define SIGV4_HEADERS_MAX 4
-/* Adds X-Amz-Date, for s3 X-Amz-Content-Sha256, X-Amz-Security-Token if there is one, and Authorization to out (room for
- * SIGV4_HEADERS_MAX); returns how many. Texts in the arena. */
+
+/* Writes the signature headers to out, which must have room for SIGV4_HEADERS_MAX, and returns
+ * their number. They are X-Amz-Date, X-Amz-Content-Sha256 (for S3), X-Amz-Security-Token (with a
+ * session token) and Authorization. Strings are allocated in the arena. */
 size_t sigv4_sign(struct arena *a, const struct sigv4_request *req,
                   const struct sigv4_credentials *cred, struct http_header *out);
 

@@ -1,15 +1,17 @@
-/* Where AWS's credentials come from, in the order of AWS's SDK for Go:
+/* Implements the AWS credential chain in the order of the AWS SDK for Go:
  *
- *     configured keys -> environment -> web identity -> shared credentials file -> container -> EC2 instance
- *                                            |                                         |            |
- *                                      STS, unsigned                              one GET    token, role, keys
+ * 1. Configured keys.
+ * 2. Environment variables, unless a profile is configured.
+ * 3. Web identity, through an unsigned STS request.
+ * 4. The shared credentials file.
+ * 5. The container endpoint, with one GET.
+ * 6. EC2 instance metadata, with requests for a token, the role and its keys.
  *
- * and then, with a role, AssumeRole signed by what was found. A configured profile skips the environment.
+ * If a role is configured, the credentials found then sign one AssumeRole request.
  *
- * K1: after a failure the next attempt begins at the start: nothing but good credentials is remembered. K2: requests to
- * the machine (container, EC2) carry nothing of the caller's HTTP configuration: no proxy, no authorization. K3: a
- * container's URL may be plain HTTP only on this machine or a link-local address of AWS, because it gets a token.
- * Bounds: at most three requests for a source and one for the role. */
+ * Only valid credentials are cached, so the chain restarts after a failure. Requests to the
+ * container and EC2 endpoints use no proxy or configured authorization. A container URL receives a
+ * token, so it may use plain HTTP only for loopback and AWS link-local addresses. */
 #include "io/auth/aws.h"
 
 #include "base/num.h"
@@ -18,9 +20,12 @@
 
 #include <stdio.h>
 
-#define REFRESH_BEFORE_MS      (5 * 60 * 1000)  /* of what has an end */
-#define LIFETIME_DEFAULT_MS    (60 * 60 * 1000) /* of what does not say */
-#define METADATA_TIMEOUT_MS    1000             /* the address answers at once or is not there */
+/* Temporary credentials are refreshed this long before they expire. */
+#define REFRESH_BEFORE_MS (5 * 60 * 1000)
+
+/* The lifetime of credentials without an expiration time. */
+#define LIFETIME_DEFAULT_MS    (60 * 60 * 1000)
+#define METADATA_TIMEOUT_MS    1000 /* The metadata service responds immediately if it exists. */
 #define CONTAINER_TIMEOUT_MS   5000
 #define METADATA_TOKEN_SECONDS "21600"
 
@@ -37,8 +42,8 @@ enum {
     STATE_ROLE,
 };
 
-static enum aws_step none(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
-static enum aws_step none(struct err *err, const char *fmt, ...)
+static enum aws_step fail_chain(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
+static enum aws_step fail_chain(struct err *err, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
@@ -48,35 +53,35 @@ static enum aws_step none(struct err *err, const char *fmt, ...)
     return AWS_FAILED;
 }
 
-struct str aws_environment(const struct aws_world *w, const char *name)
+struct str aws_environment(const struct aws_env *env, const char *name)
 {
-    return w->environment(w->arg, name);
+    return env->environment(env->arg, name);
 }
 
-static bool environment_is_true(const struct aws_world *w, const char *name)
+static bool environment_is_true(const struct aws_env *env, const char *name)
 {
-    return str_eq_nocase(aws_environment(w, name), STR("true"));
+    return str_eq_nocase(aws_environment(env, name), STR("true"));
 }
 
-struct str aws_endpoint(const struct aws_world *w, const char *service)
+struct str aws_endpoint(const struct aws_env *env, const char *service)
 {
     char name[64];
-    if (environment_is_true(w, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"))
+    if (environment_is_true(env, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"))
         return STR_EMPTY;
     snprintf(name, sizeof name, "AWS_ENDPOINT_URL_%s", service);
-    struct str own = aws_environment(w, name);
-    return own.n > 0 ? own : aws_environment(w, "AWS_ENDPOINT_URL");
+    struct str own = aws_environment(env, name);
+    return own.n > 0 ? own : aws_environment(env, "AWS_ENDPOINT_URL");
 }
 
-struct str aws_region(const struct aws_world *w, struct str configured)
+struct str aws_region(const struct aws_env *env, struct str configured)
 {
-    struct str region = configured.n ? configured : aws_environment(w, "AWS_REGION");
-    return region.n ? region : aws_environment(w, "AWS_DEFAULT_REGION");
+    struct str region = configured.n ? configured : aws_environment(env, "AWS_REGION");
+    return region.n ? region : aws_environment(env, "AWS_DEFAULT_REGION");
 }
 
-struct str aws_service_url(const struct aws_world *w, const char *service, struct str region)
+struct str aws_service_url(const struct aws_env *env, const char *service, struct str region)
 {
-    return arena_printf(w->arena, "https://%s.%.*s.amazonaws.com%s/", service, STR_ARG(region),
+    return arena_printf(env->arena, "https://%s.%.*s.amazonaws.com%s/", service, STR_ARG(region),
                         str_starts(region, STR("cn-")) ? ".cn" : "");
 }
 
@@ -107,13 +112,14 @@ static void form_request(struct aws_request *next, const struct http_client_conf
     add_header(next, STR("Content-Type"), STR("application/x-www-form-urlencoded"));
 }
 
-bool aws_sign(const struct aws_world *w, const struct sigv4_credentials *credentials,
+bool aws_sign(const struct aws_env *env, const struct sigv4_credentials *credentials,
               struct str region, const char *service, struct aws_request *q, struct err *err)
 {
     struct http_url parsed;
     ASSERT(q->headers_count + SIGV4_HEADERS_MAX <= AWS_HEADERS_MAX);
-    if (!http_url_parse(w->arena, q->url, &parsed, err))
+    if (!http_url_parse(env->arena, q->url, &parsed, err))
         return false;
+
     const struct sigv4_request r = { .method = q->method,
                                      .url = &parsed,
                                      .headers = q->headers,
@@ -121,20 +127,20 @@ bool aws_sign(const struct aws_world *w, const struct sigv4_credentials *credent
                                      .body = q->body,
                                      .region = region,
                                      .service = str_c(service),
-                                     .now = w->now };
-    q->headers_count += sigv4_sign(w->arena, &r, credentials, q->headers + q->headers_count);
+                                     .now = env->now };
+    q->headers_count += sigv4_sign(env->arena, &r, credentials, q->headers + q->headers_count);
     return true;
 }
 
-bool aws_signed_post(const struct aws_world *w, const struct sigv4_credentials *credentials,
+bool aws_signed_post(const struct aws_env *env, const struct sigv4_credentials *credentials,
                      struct str region, const char *service, const struct http_client_config *http,
                      struct str url, struct str body, struct aws_request *next, struct err *err)
 {
     form_request(next, http, url, body);
-    return aws_sign(w, credentials, region, service, next, err);
+    return aws_sign(env, credentials, region, service, next, err);
 }
 
-/* The path begins with a slash, and base may end with some. */
+/* Joins base, which may end with slashes, and path, which starts with one. */
 static struct str join_url(struct arena *a, struct str base, struct str path)
 {
     while (str_ends(base, STR("/")))
@@ -142,12 +148,12 @@ static struct str join_url(struct arena *a, struct str base, struct str path)
     return arena_printf(a, "%.*s%.*s", STR_ARG(base), STR_ARG(path));
 }
 
-static struct str sts_url(const struct aws_credentials *c, const struct aws_world *w)
+static struct str sts_url(const struct aws_credentials *c, const struct aws_env *env)
 {
-    struct str own = aws_endpoint(w, "STS");
+    struct str own = aws_endpoint(env, "STS");
     if (own.n > 0)
-        return aws_url(w->arena, own);
-    return aws_service_url(w, c->config->use_fips_sts_endpoint ? "sts-fips" : "sts", c->region);
+        return aws_url(env->arena, own);
+    return aws_service_url(env, c->config->use_fips_sts_endpoint ? "sts-fips" : "sts", c->region);
 }
 
 struct str aws_element(struct str xml, const char *name)
@@ -161,29 +167,30 @@ struct str aws_element(struct str xml, const char *name)
     return to == STR_NPOS ? STR_EMPTY : str_sub(s, 0, to);
 }
 
-/* ---- what is remembered ---- */
+/* ---- Cache ---- */
 
-static void remember(struct aws_credentials *c, const struct aws_world *w, struct str expiration)
+static void cache_credentials(struct aws_credentials *c, const struct aws_env *env,
+                              struct str expiration)
 {
     struct wire_time end;
     int32_t offset;
-    int64_t until = wire_time_to_ms(w->now) + LIFETIME_DEFAULT_MS;
+    int64_t until = wire_time_to_ms(env->now) + LIFETIME_DEFAULT_MS;
     if (expiration.n > 0 && rfc3339_parse(expiration, &end, &offset))
         until = wire_time_to_ms(end);
-    struct str s = arena_printf(w->arena, "%.*s\n%.*s\n%.*s\n%lld", STR_ARG(c->value.access_key),
+    struct str s = arena_printf(env->arena, "%.*s\n%.*s\n%.*s\n%lld", STR_ARG(c->value.access_key),
                                 STR_ARG(c->value.secret_key), STR_ARG(c->value.session_token),
                                 (long long)until);
-    w->remember(w->arg, c->cache_key, s);
+    env->remember(env->arg, c->cache_key, s);
 }
 
-static bool recall(struct aws_credentials *c, const struct aws_world *w)
+static bool load_cached_credentials(struct aws_credentials *c, const struct aws_env *env)
 {
-    struct str s = arena_str(w->arena, w->recall(w->arg, c->cache_key)), until;
+    struct str s = arena_str(env->arena, env->recall(env->arg, c->cache_key)), until;
     struct sigv4_credentials v;
     int64_t ms;
     if (!str_split(&s, '\n', &v.access_key) || !str_split(&s, '\n', &v.secret_key) ||
         !str_split(&s, '\n', &v.session_token) || !str_split(&s, '\n', &until) ||
-        !num_parse_i64(until, 10, &ms) || wire_time_to_ms(w->now) >= ms - REFRESH_BEFORE_MS)
+        !num_parse_i64(until, 10, &ms) || wire_time_to_ms(env->now) >= ms - REFRESH_BEFORE_MS)
         return false;
     c->value = v;
     return true;
@@ -191,76 +198,81 @@ static bool recall(struct aws_credentials *c, const struct aws_world *w)
 
 /* ---- the role ---- */
 
-static struct str session_name(const struct aws_world *w)
+static struct str session_name(const struct aws_env *env)
 {
-    return arena_printf(w->arena, "%lld%09d", (long long)w->now.s, (int)w->now.ns);
+    return arena_printf(env->arena, "%lld%09d", (long long)env->now.s, (int)env->now.ns);
 }
 
-/* The source has spoken: value is it, or signs for the role. */
-static enum aws_step have_source(struct aws_credentials *c, const struct aws_world *w,
+/* Continues once a source has provided credentials: they are the result, or they sign the
+ * AssumeRole request. */
+static enum aws_step have_source(struct aws_credentials *c, const struct aws_env *env,
                                  struct aws_request *next, struct err *err)
 {
     const struct sigv4_config *config = c->config;
     struct buf b = { 0 };
     if (config->role_arn.n == 0)
         return AWS_DONE;
-    c->cache_key = arena_printf(w->arena, "aws role\n%.*s\n%.*s\n%.*s\n%.*s", STR_ARG(c->region),
+
+    c->cache_key = arena_printf(env->arena, "aws role\n%.*s\n%.*s\n%.*s\n%.*s", STR_ARG(c->region),
                                 STR_ARG(config->role_arn), STR_ARG(config->external_id),
                                 STR_ARG(c->value.access_key));
-    if (recall(c, w))
+    if (load_cached_credentials(c, env))
         return AWS_DONE;
+
     c->state = STATE_ROLE;
     http_form_add(&b, "Action", STR("AssumeRole"));
     if (config->external_id.n > 0)
         http_form_add(&b, "ExternalId", config->external_id);
     http_form_add(&b, "RoleArn", config->role_arn);
-    http_form_add(&b, "RoleSessionName", session_name(w));
+    http_form_add(&b, "RoleSessionName", session_name(env));
     http_form_add(&b, "Version", STR("2011-06-15"));
-    return aws_signed_post(w, &c->value, c->region, "sts", c->http, sts_url(c, w),
-                           arena_str_take(w->arena, &b), next, err)
-               ? AWS_ASK
+    return aws_signed_post(env, &c->value, c->region, "sts", c->http, sts_url(c, env),
+                           arena_str_take(env->arena, &b), next, err)
+               ? AWS_SEND_REQUEST
                : AWS_FAILED;
 }
 
 /* ---- web identity ---- */
 
-static enum aws_step ask_web_identity(struct aws_credentials *c, const struct aws_world *w,
-                                      struct str path, struct aws_request *next, struct err *err)
+static enum aws_step request_web_identity(struct aws_credentials *c, const struct aws_env *env,
+                                          struct str path, struct aws_request *next,
+                                          struct err *err)
 {
-    struct str token, role = aws_environment(w, "AWS_ROLE_ARN"),
-                      name = aws_environment(w, "AWS_ROLE_SESSION_NAME");
+    struct str token, role = aws_environment(env, "AWS_ROLE_ARN"),
+                      name = aws_environment(env, "AWS_ROLE_SESSION_NAME");
     struct err why = { 0 };
     struct buf b = { 0 };
     if (role.n == 0)
-        return none(err, "role ARN is not set");
-    c->cache_key = arena_printf(w->arena, "aws web identity\n%.*s\n%.*s\n%.*s", STR_ARG(c->region),
-                                STR_ARG(role), STR_ARG(path));
-    if (recall(c, w))
-        return have_source(c, w, next, err);
-    if (!w->read_file(w->arg, path, &token, &why))
-        return none(err,
-                    "failed to retrieve jwt from provide source: unable to read file at %.*s: %s",
-                    STR_ARG(path), why.text);
+        return fail_chain(err, "role ARN is not set");
+
+    c->cache_key = arena_printf(env->arena, "aws web identity\n%.*s\n%.*s\n%.*s",
+                                STR_ARG(c->region), STR_ARG(role), STR_ARG(path));
+    if (load_cached_credentials(c, env))
+        return have_source(c, env, next, err);
+    if (!env->read_file(env->arg, path, &token, &why))
+        return fail_chain(
+            err, "failed to retrieve jwt from provide source: unable to read file at %.*s: %s",
+            STR_ARG(path), why.text);
     c->state = STATE_WEB_IDENTITY;
     http_form_add(&b, "Action", STR("AssumeRoleWithWebIdentity"));
     http_form_add(&b, "RoleArn", role);
-    http_form_add(&b, "RoleSessionName", name.n > 0 ? name : session_name(w));
+    http_form_add(&b, "RoleSessionName", name.n > 0 ? name : session_name(env));
     http_form_add(&b, "Version", STR("2011-06-15"));
     http_form_add(&b, "WebIdentityToken", token);
-    form_request(next, c->http, sts_url(c, w), arena_str_take(w->arena, &b));
-    return AWS_ASK;
+    form_request(next, c->http, sts_url(c, env), arena_str_take(env->arena, &b));
+    return AWS_SEND_REQUEST;
 }
 
 /* ---- shared credentials file ---- */
 
-static struct str credentials_path(const struct aws_world *w)
+static struct str credentials_path(const struct aws_env *env)
 {
-    struct str path = aws_environment(w, "AWS_SHARED_CREDENTIALS_FILE"),
-               home = aws_environment(w, "HOME");
-    return path.n > 0 ? path : arena_printf(w->arena, "%.*s/.aws/credentials", STR_ARG(home));
+    struct str path = aws_environment(env, "AWS_SHARED_CREDENTIALS_FILE"),
+               home = aws_environment(env, "HOME");
+    return path.n > 0 ? path : arena_printf(env->arena, "%.*s/.aws/credentials", STR_ARG(home));
 }
 
-/* One profile of an INI file. */
+/* Reads one profile from an INI file. */
 static void read_profile(struct str text, struct str profile, struct sigv4_credentials *out)
 {
     struct str line;
@@ -284,7 +296,7 @@ static void read_profile(struct str text, struct str profile, struct sigv4_crede
 
 /* ---- container ---- */
 
-/* May this URL be asked over plain HTTP? */
+/* Returns true if host may be contacted over plain HTTP. */
 static bool container_host_is_local(struct str host)
 {
     struct ip ip;
@@ -294,28 +306,29 @@ static bool container_host_is_local(struct str host)
     return ip_parse(host, &ip) && ip_is_loopback(&ip);
 }
 
-static enum aws_step ask_container(struct aws_credentials *c, const struct aws_world *w,
-                                   struct str url, struct aws_request *next, struct err *err)
+static enum aws_step request_container(struct aws_credentials *c, const struct aws_env *env,
+                                       struct str url, struct aws_request *next, struct err *err)
 {
     struct http_url parsed;
     struct err why = { 0 };
-    struct str token = aws_environment(w, "AWS_CONTAINER_AUTHORIZATION_TOKEN");
-    struct str path = aws_environment(w, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-    c->cache_key = arena_printf(w->arena, "aws container\n%.*s", STR_ARG(url));
-    if (recall(c, w))
-        return have_source(c, w, next, err);
-    if (!http_url_parse(w->arena, url, &parsed, &why))
-        return none(err, "invalid URL: %s", why.text);
+    struct str token = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN");
+    struct str path = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+    c->cache_key = arena_printf(env->arena, "aws container\n%.*s", STR_ARG(url));
+    if (load_cached_credentials(c, env))
+        return have_source(c, env, next, err);
+    if (!http_url_parse(env->arena, url, &parsed, &why))
+        return fail_chain(err, "invalid URL: %s", why.text);
     if (!str_eq_nocase(parsed.scheme, STR("https")) &&
         !container_host_is_local(http_url_hostname(&parsed)))
-        return none(err,
-                    "invalid endpoint host, \"%.*s\", only loopback/ecs/eks hosts are allowed.",
-                    STR_ARG(http_url_hostname(&parsed)));
-    if (path.n > 0 && !w->read_file(w->arg, path, &token, &why))
-        return none(err, "failed to read authorization token from %.*s: %s", STR_ARG(path),
-                    why.text);
+        return fail_chain(
+            err, "invalid endpoint host, \"%.*s\", only loopback/ecs/eks hosts are allowed.",
+            STR_ARG(http_url_hostname(&parsed)));
+    if (path.n > 0 && !env->read_file(env->arg, path, &token, &why))
+        return fail_chain(err, "failed to read authorization token from %.*s: %s", STR_ARG(path),
+                          why.text);
     if (str_find_byte(token, '\r') != STR_NPOS || str_find_byte(token, '\n') != STR_NPOS)
-        return none(err, "authorization token contains invalid newline sequence");
+        return fail_chain(err, "authorization token contains invalid newline sequence");
+
     c->state = STATE_CONTAINER;
     *next = (struct aws_request){ .method = STR("GET"),
                                   .url = url,
@@ -323,83 +336,87 @@ static enum aws_step ask_container(struct aws_credentials *c, const struct aws_w
     add_header(next, STR("Accept"), STR("application/json"));
     if (token.n > 0)
         add_header(next, STR("Authorization"), token);
-    return AWS_ASK;
+    return AWS_SEND_REQUEST;
 }
 
 /* ---- EC2 ---- */
 
-static struct str metadata_url(const struct aws_world *w)
+static struct str metadata_url(const struct aws_env *env)
 {
-    struct str url = aws_environment(w, "AWS_EC2_METADATA_SERVICE_ENDPOINT");
+    struct str url = aws_environment(env, "AWS_EC2_METADATA_SERVICE_ENDPOINT");
     if (url.n > 0)
         return url;
-    return str_eq_nocase(aws_environment(w, "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"), STR("IPv6"))
+    return str_eq_nocase(aws_environment(env, "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"),
+                         STR("IPv6"))
                ? STR("http://[fd00:ec2::254]")
                : STR("http://169.254.169.254");
 }
 
-static enum aws_step get_metadata(struct aws_credentials *c, const struct aws_world *w,
+static enum aws_step get_metadata(struct aws_credentials *c, const struct aws_env *env,
                                   struct str path, int state, struct aws_request *next)
 {
     c->state = state;
     *next = (struct aws_request){ .method = STR("GET"),
-                                  .url = join_url(w->arena, c->metadata_url, path),
+                                  .url = join_url(env->arena, c->metadata_url, path),
                                   .timeout_ms = METADATA_TIMEOUT_MS };
     if (c->metadata_token.n > 0)
         add_header(next, STR("X-Aws-Ec2-Metadata-Token"), c->metadata_token);
-    return AWS_ASK;
+    return AWS_SEND_REQUEST;
 }
 
-static enum aws_step ask_metadata(struct aws_credentials *c, const struct aws_world *w,
-                                  struct aws_request *next, struct err *err)
+static enum aws_step request_metadata(struct aws_credentials *c, const struct aws_env *env,
+                                      struct aws_request *next, struct err *err)
 {
-    if (environment_is_true(w, "AWS_EC2_METADATA_DISABLED"))
-        return none(err, "no valid credential sources found");
-    c->metadata_url = metadata_url(w);
-    c->cache_key = arena_printf(w->arena, "aws instance\n%.*s", STR_ARG(c->metadata_url));
-    if (recall(c, w))
-        return have_source(c, w, next, err);
+    if (environment_is_true(env, "AWS_EC2_METADATA_DISABLED"))
+        return fail_chain(err, "no valid credential sources found");
+    c->metadata_url = metadata_url(env);
+    c->cache_key = arena_printf(env->arena, "aws instance\n%.*s", STR_ARG(c->metadata_url));
+    if (load_cached_credentials(c, env))
+        return have_source(c, env, next, err);
+
     c->state = STATE_METADATA_TOKEN;
     *next = (struct aws_request){ .method = STR("PUT"),
                                   .timeout_ms = METADATA_TIMEOUT_MS,
-                                  .url = join_url(w->arena, c->metadata_url,
+                                  .url = join_url(env->arena, c->metadata_url,
                                                   STR("/latest/api/token")) };
     add_header(next, STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR(METADATA_TOKEN_SECONDS));
-    return AWS_ASK;
+    return AWS_SEND_REQUEST;
 }
 
-/* No token is no end: a service of the first version knows none, and behind one hop too many nobody gets one. */
-static enum aws_step got_metadata_token(struct aws_credentials *c, const struct aws_world *w,
-                                        const struct aws_answer *res, struct aws_request *next,
+/* Handles the token response. A missing token is not fatal, because IMDSv1 has none and the hop
+ * limit can block the response. */
+static enum aws_step got_metadata_token(struct aws_credentials *c, const struct aws_env *env,
+                                        const struct aws_response *res, struct aws_request *next,
                                         struct err *err)
 {
     bool got = res->arrived && res->status == 200;
     bool without = !res->arrived || res->status == 403 || res->status == 404 || res->status == 405;
-    if (!got && (!without || environment_is_true(w, "AWS_EC2_METADATA_V1_DISABLED")))
-        return none(err, "no EC2 IMDS token: %s",
-                    res->arrived
-                        ? arena_cstr(w->arena, arena_printf(w->arena, "status %d", res->status))
-                        : res->err.text);
+    if (!got && (!without || environment_is_true(env, "AWS_EC2_METADATA_V1_DISABLED")))
+        return fail_chain(
+            err, "no EC2 IMDS token: %s",
+            res->arrived
+                ? arena_cstr(env->arena, arena_printf(env->arena, "status %d", res->status))
+                : res->err.text);
     c->metadata_token = got ? str_trim(res->body) : STR_EMPTY;
-    return get_metadata(c, w, STR(METADATA_PATH), STATE_METADATA_ROLE, next);
+    return get_metadata(c, env, STR(METADATA_PATH), STATE_METADATA_ROLE, next);
 }
 
-static enum aws_step got_metadata_role(struct aws_credentials *c, const struct aws_world *w,
-                                       const struct aws_answer *res, struct aws_request *next,
+static enum aws_step got_metadata_role(struct aws_credentials *c, const struct aws_env *env,
+                                       const struct aws_response *res, struct aws_request *next,
                                        struct err *err)
 {
     struct str rest = res->body, role;
     if (res->status != 200 || !str_split(&rest, '\n', &role) || str_trim(role).n == 0)
-        return none(err, "no EC2 IMDS role found: status %d", res->status);
-    struct str path = arena_printf(w->arena, METADATA_PATH "%.*s", STR_ARG(str_trim(role)));
-    return get_metadata(c, w, path, STATE_METADATA_KEYS, next);
+        return fail_chain(err, "no EC2 IMDS role found: status %d", res->status);
+    struct str path = arena_printf(env->arena, METADATA_PATH "%.*s", STR_ARG(str_trim(role)));
+    return get_metadata(c, env, path, STATE_METADATA_KEYS, next);
 }
 
-/* ---- answers ---- */
+/* ---- Responses ---- */
 
-/* What containers and instances answer. */
-static enum aws_step got_json(struct aws_credentials *c, const struct aws_world *w,
-                              const struct aws_answer *res, struct aws_request *next,
+/* Parses the credentials from a container or instance metadata response. */
+static enum aws_step got_json(struct aws_credentials *c, const struct aws_env *env,
+                              const struct aws_response *res, struct aws_request *next,
                               struct err *err)
 {
     struct str expiration = STR_EMPTY, code = STR_EMPTY, message = STR_EMPTY;
@@ -412,59 +429,63 @@ static enum aws_step got_json(struct aws_credentials *c, const struct aws_world 
                                            { "Message", .text = &message },
                                            { 0 } };
     if (res->status != 200)
-        return none(err, "status %d", res->status);
+        return fail_chain(err, "status %d", res->status);
+
     c->value = (struct sigv4_credentials){ 0 };
-    if (!members_parse(w->arena, res->body, members, MEMBERS_LENIENT, &why))
-        return none(err, "%s", why.text);
+    if (!members_parse(env->arena, res->body, members, MEMBERS_LENIENT, &why))
+        return fail_chain(err, "%s", why.text);
     if (code.n > 0 && !str_eq_nocase(code, STR("Success")))
-        return none(err, "%.*s: %.*s", STR_ARG(code), STR_ARG(message));
+        return fail_chain(err, "%.*s: %.*s", STR_ARG(code), STR_ARG(message));
     if (c->value.access_key.n == 0 || c->value.secret_key.n == 0)
-        return none(err, "no credentials in the answer");
-    remember(c, w, expiration);
-    return have_source(c, w, next, err);
+        return fail_chain(err, "no credentials in the response");
+
+    cache_credentials(c, env, expiration);
+    return have_source(c, env, next, err);
 }
 
-/* What STS answers. */
-static bool got_xml(struct aws_credentials *c, const struct aws_world *w,
-                    const struct aws_answer *res)
+/* Parses the credentials from an STS response. */
+static bool got_xml(struct aws_credentials *c, const struct aws_env *env,
+                    const struct aws_response *res)
 {
     c->value = (struct sigv4_credentials){ aws_element(res->body, "AccessKeyId"),
                                            aws_element(res->body, "SecretAccessKey"),
                                            aws_element(res->body, "SessionToken") };
     if (c->value.access_key.n == 0 || c->value.secret_key.n == 0)
         return false;
-    remember(c, w, aws_element(res->body, "Expiration"));
+    cache_credentials(c, env, aws_element(res->body, "Expiration"));
     return true;
 }
 
-enum aws_step aws_credentials_answer(struct aws_credentials *c, const struct aws_world *w,
-                                     const struct aws_answer *res, struct aws_request *next,
+enum aws_step aws_credentials_resume(struct aws_credentials *c, const struct aws_env *env,
+                                     const struct aws_response *res, struct aws_request *next,
                                      struct err *err)
 {
     bool sts = c->state == STATE_WEB_IDENTITY || c->state == STATE_ROLE;
     if (c->state == STATE_METADATA_TOKEN)
-        return got_metadata_token(c, w, res, next, err);
+        return got_metadata_token(c, env, res, next, err);
     if (sts && (!res->arrived || res->status / 100 != 2)) {
         if (res->arrived)
             err_set(err, ERR_UNAVAILABLE, "unexpected status code %d: %.*s", res->status,
                     STR_ARG(aws_element(res->body, "Message")));
         else
             *err = res->err;
-        return AWS_REFUSED;
+        return AWS_REJECTED;
     }
+
     if (!res->arrived)
-        return none(err, "%s", res->err.text);
-    if (sts && !got_xml(c, w, res))
-        return none(err, "no credentials in the answer");
+        return fail_chain(err, "%s", res->err.text);
+    if (sts && !got_xml(c, env, res))
+        return fail_chain(err, "no credentials in the response");
     if (sts)
-        return c->state == STATE_ROLE ? AWS_DONE : have_source(c, w, next, err);
-    return c->state == STATE_METADATA_ROLE ? got_metadata_role(c, w, res, next, err)
-                                           : got_json(c, w, res, next, err);
+        return c->state == STATE_ROLE ? AWS_DONE : have_source(c, env, next, err);
+
+    return c->state == STATE_METADATA_ROLE ? got_metadata_role(c, env, res, next, err)
+                                           : got_json(c, env, res, next, err);
 }
 
 /* ---- the chain ---- */
 
-enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_world *w,
+enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_env *env,
                                     struct aws_request *next, struct err *err)
 {
     const struct sigv4_config *config = c->config;
@@ -473,22 +494,27 @@ enum aws_step aws_credentials_start(struct aws_credentials *c, const struct aws_
     c->state = STATE_START;
     c->value = (struct sigv4_credentials){ .access_key = config->access_key,
                                            .secret_key = config->secret_key };
+
     if (c->value.access_key.n == 0 && profile.n == 0) {
-        c->value = (struct sigv4_credentials){ aws_environment(w, "AWS_ACCESS_KEY_ID"),
-                                               aws_environment(w, "AWS_SECRET_ACCESS_KEY"),
-                                               aws_environment(w, "AWS_SESSION_TOKEN") };
-        struct str web = aws_environment(w, "AWS_WEB_IDENTITY_TOKEN_FILE");
+        c->value = (struct sigv4_credentials){ aws_environment(env, "AWS_ACCESS_KEY_ID"),
+                                               aws_environment(env, "AWS_SECRET_ACCESS_KEY"),
+                                               aws_environment(env, "AWS_SESSION_TOKEN") };
+        struct str web = aws_environment(env, "AWS_WEB_IDENTITY_TOKEN_FILE");
         if ((c->value.access_key.n == 0 || c->value.secret_key.n == 0) && web.n > 0)
-            return ask_web_identity(c, w, web, next, err);
-        profile = aws_environment(w, "AWS_PROFILE");
+            return request_web_identity(c, env, web, next, err);
+        profile = aws_environment(env, "AWS_PROFILE");
     }
-    if (c->value.access_key.n == 0 && w->read_file(w->arg, credentials_path(w), &text, &ignored))
+
+    if (c->value.access_key.n == 0 &&
+        env->read_file(env->arg, credentials_path(env), &text, &ignored))
         read_profile(text, profile.n > 0 ? profile : STR("default"), &c->value);
     if (c->value.access_key.n > 0 && c->value.secret_key.n > 0)
-        return have_source(c, w, next, err);
-    struct str relative = aws_environment(w, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
-    struct str full = aws_environment(w, "AWS_CONTAINER_CREDENTIALS_FULL_URI");
+        return have_source(c, env, next, err);
+
+    struct str relative = aws_environment(env, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+    struct str full = aws_environment(env, "AWS_CONTAINER_CREDENTIALS_FULL_URI");
     if (relative.n > 0)
-        full = arena_printf(w->arena, CONTAINER_HOST "%.*s", STR_ARG(relative));
-    return full.n > 0 ? ask_container(c, w, full, next, err) : ask_metadata(c, w, next, err);
+        full = arena_printf(env->arena, CONTAINER_HOST "%.*s", STR_ARG(relative));
+    return full.n > 0 ? request_container(c, env, full, next, err)
+                      : request_metadata(c, env, next, err);
 }

@@ -1,3 +1,4 @@
+/* Selects the credential source for Entra or Google and builds its token request. */
 #include "io/auth/cloud_token.h"
 
 #include "base/base64.h"
@@ -31,9 +32,10 @@ static struct str scope_of(struct arena *a, const struct azuread_config *c,
     return c->scope.n ? c->scope : arena_printf(a, "%.*s/.default", STR_ARG(cloud->audience));
 }
 
-/* The machine's own identity. It is asked for a resource, which is a scope without its ending. */
-static void ask_machine(const struct token_world *w, struct str client_id, struct str scope,
-                        struct token_request *q)
+/* Builds the request for a managed identity. The service expects a resource, which is the scope
+ * without its suffix. */
+static void request_managed_identity(const struct token_env *w, struct str client_id,
+                                     struct str scope, struct token_request *q)
 {
     struct buf query = { 0 };
     struct str ending = STR("/.default");
@@ -52,8 +54,7 @@ struct login { /* secret or assertion */
     struct str tenant, client, secret, assertion;
 };
 
-static struct str login_url(const struct token_world *w, const struct cloud *cloud,
-                            struct str tenant)
+static struct str login_url(const struct token_env *w, const struct cloud *cloud, struct str tenant)
 {
     struct str host = w->environment(w->arg, "AZURE_AUTHORITY_HOST");
     host = host.n ? host : cloud->login;
@@ -61,8 +62,8 @@ static struct str login_url(const struct token_world *w, const struct cloud *clo
                         str_ends(host, STR("/")) ? "" : "/", STR_ARG(tenant));
 }
 
-static void ask_login(const struct token_world *w, const struct cloud *cloud, struct str scope,
-                      const struct login *l, struct token_request *q)
+static void request_login(const struct token_env *w, const struct cloud *cloud, struct str scope,
+                          const struct login *l, struct token_request *q)
 {
     struct buf form = { 0 };
     http_form_add(&form, "client_id", l->client);
@@ -78,7 +79,7 @@ static void ask_login(const struct token_world *w, const struct cloud *cloud, st
                                  .form = arena_str_take(w->arena, &form) };
 }
 
-/* The base64 text of the first certificate of a PEM file. */
+/* Finds the base64 text of the first certificate in pem. */
 static bool first_certificate(struct str pem, struct str *text)
 {
     struct str begin = STR("-----BEGIN CERTIFICATE-----"), end = STR("-----END CERTIFICATE-----");
@@ -91,7 +92,8 @@ static bool first_certificate(struct str pem, struct str *text)
     return at != STR_NPOS;
 }
 
-static void write_head(struct buf *json, struct str certificate, struct str der, bool with_chain)
+static void write_jwt_header(struct buf *json, struct str certificate, struct str der,
+                             bool with_chain)
 {
     struct json_writer jw;
     struct buf print = { 0 }, plain = { 0 };
@@ -103,6 +105,7 @@ static void write_head(struct buf *json, struct str certificate, struct str der,
     jw_kv(&jw, STR("alg"), STR("RS256"));
     jw_kv(&jw, STR("typ"), STR("JWT"));
     jw_kv(&jw, STR("x5t"), buf_view(&print));
+
     if (with_chain) {
         for (size_t i = 0; i < certificate.n; i++)
             if (!ascii_is_space(certificate.p[i]))
@@ -111,12 +114,13 @@ static void write_head(struct buf *json, struct str certificate, struct str der,
         jw_str(&jw, buf_view(&plain));
         jw_array_end(&jw);
     }
+
     jw_object_end(&jw);
     buf_deinit(&print);
     buf_deinit(&plain);
 }
 
-static void write_claims(struct buf *json, const struct token_world *w, struct str client,
+static void write_claims(struct buf *json, const struct token_env *w, struct str client,
                          struct str url)
 {
     struct json_writer jw;
@@ -131,49 +135,55 @@ static void write_claims(struct buf *json, const struct token_world *w, struct s
     jw_object_end(&jw);
 }
 
-/* A JWT that is signed with the key of a certificate that Entra knows. */
-static bool sign_assertion(const struct token_world *w, const struct azuread_identity *i,
+/* Builds a JWT signed with the key of a certificate that is registered in Entra. */
+static bool sign_assertion(const struct token_env *w, const struct azuread_identity *i,
                            struct str url, struct str *assertion, struct err *err)
 {
     struct str pem, key, certificate;
     if (!w->read_file(w->arg, i->certificate_path, &pem, err))
         return err_wrap(err, "failed to read certificate file");
+
     key = pem;
     if (i->certificate_key_path.n && !w->read_file(w->arg, i->certificate_key_path, &key, err))
         return err_wrap(err, "failed to read private key file");
+
     struct buf der = { 0 }, head = { 0 }, claims = { 0 };
     if (!first_certificate(pem, &certificate) || !base64_decode(certificate, BASE64_STD, &der)) {
         buf_deinit(&der);
         return err_set(err, ERR_INVALID, "failed to parse certificate data: no certificate in PEM");
     }
+
     struct arena *a = w->arena;
-    write_head(&head, certificate, arena_str_take(a, &der), i->send_certificate_chain);
+    write_jwt_header(&head, certificate, arena_str_take(a, &der), i->send_certificate_chain);
     write_claims(&claims, w, i->client_id, url);
     return oauth_jwt(a, arena_str_take(a, &head), arena_str_take(a, &claims), key, RSA_SHA256,
                      assertion, err);
 }
 
-/* What Microsoft's libraries look for, in this order: the environment, a projected token, the machine. */
-static bool ask_chain(const struct token_world *w, const struct azuread_identity *i,
-                      const struct cloud *cloud, struct str scope, struct token_request *q,
-                      struct err *err)
+/* Follows the order of Microsoft's libraries: environment variables, a projected token, then the
+ * managed identity. */
+static bool request_default_chain(const struct token_env *w, const struct azuread_identity *i,
+                                  const struct cloud *cloud, struct str scope,
+                                  struct token_request *q, struct err *err)
 {
     struct login l = { .tenant = i->tenant_id,
                        .client = w->environment(w->arg, "AZURE_CLIENT_ID"),
                        .secret = w->environment(w->arg, "AZURE_CLIENT_SECRET") };
     struct str file = w->environment(w->arg, "AZURE_FEDERATED_TOKEN_FILE");
     l.tenant = l.tenant.n ? l.tenant : w->environment(w->arg, "AZURE_TENANT_ID");
+
     if (!l.tenant.n || !l.client.n || !(l.secret.n || file.n)) {
-        ask_machine(w, l.client, scope, q);
+        request_managed_identity(w, l.client, scope, q);
         return true;
     }
+
     if (!l.secret.n && !w->read_file(w->arg, file, &l.assertion, err))
         return false;
-    ask_login(w, cloud, scope, &l, q);
+    request_login(w, cloud, scope, &l, q);
     return true;
 }
 
-bool token_request_azure(const struct token_world *w, const struct azuread_config *c,
+bool token_request_azure(const struct token_env *w, const struct azuread_config *c,
                          struct token_request *q, struct err *err)
 {
     const struct cloud *cloud = &clouds[0];
@@ -182,30 +192,33 @@ bool token_request_azure(const struct token_world *w, const struct azuread_confi
         if (str_eq(c->cloud, clouds[k].name))
             cloud = &clouds[k];
     struct str scope = scope_of(w->arena, c, cloud);
+
     if ((i = c->managed_identity)) {
-        ask_machine(w, i->client_id, scope, q);
+        request_managed_identity(w, i->client_id, scope, q);
         return true;
     }
+
     if ((i = c->sdk))
-        return ask_chain(w, i, cloud, scope, q, err);
+        return request_default_chain(w, i, cloud, scope, q, err);
     i = c->oauth ? c->oauth : c->workload_identity ? c->workload_identity : c->certificate;
     struct login l = { .tenant = i->tenant_id,
                        .client = i->client_id,
                        .secret = c->oauth ? i->client_secret : STR_EMPTY };
+
     bool ok =
         c->oauth || (c->workload_identity
                          ? w->read_file(w->arg, i->token_file_path, &l.assertion, err)
                          : sign_assertion(w, i, login_url(w, cloud, l.tenant), &l.assertion, err));
     if (ok)
-        ask_login(w, cloud, scope, &l, q);
+        request_login(w, cloud, scope, &l, q);
     return ok;
 }
 
 /* ---- Google ---- */
 
-/* The credentials file that is configured, else that of the environment or of gcloud; empty: there is none. */
-static bool find_file(const struct token_world *w, struct str path, struct str *text,
-                      struct err *err)
+/* Reads the configured credentials file, or else that of the environment or gcloud. text is empty
+ * if there is none. */
+static bool find_file(const struct token_env *w, struct str path, struct str *text, struct err *err)
 {
     struct str home = w->environment(w->arg, "HOME");
     struct err missing = { 0 };
@@ -220,8 +233,8 @@ static bool find_file(const struct token_world *w, struct str path, struct str *
     return err_copy(err, &missing);
 }
 
-/* The form that makes a token of what a file of credentials holds. */
-static bool write_form(const struct token_world *w, struct str text, struct str scope,
+/* Builds the token request form from the content of a credentials file. */
+static bool write_form(const struct token_env *w, struct str text, struct str scope,
                        struct token_request *q, struct err *err)
 {
     struct str type = STR_EMPTY, key = STR_EMPTY, client = STR_EMPTY, secret = STR_EMPTY,
@@ -240,6 +253,7 @@ static bool write_form(const struct token_world *w, struct str text, struct str 
                                            { 0 } };
     if (!members_parse(w->arena, text, members, MEMBERS_LENIENT, err))
         return false;
+
     jwt.token_url = q->url =
         q->url.n ? arena_str(w->arena, q->url) : STR("https://oauth2.googleapis.com/token");
     if (str_eq(type, STR("service_account")))
@@ -256,13 +270,14 @@ static bool write_form(const struct token_world *w, struct str text, struct str 
     return true;
 }
 
-bool token_request_google(const struct token_world *w, const struct google_identity *c,
+bool token_request_google(const struct token_env *w, const struct google_identity *c,
                           struct token_request *q, struct err *err)
 {
     struct str text = c->credentials;
     struct buf url = { 0 };
     if (!text.n && !find_file(w, c->credentials_file, &text, err))
         return err_wrap(err, "error finding default Google credentials");
+
     *q = (struct token_request){ 0 };
     if (text.n)
         return write_form(w, text, c->scope, q, err) ||

@@ -1,3 +1,4 @@
+/* Implements table-driven decoding of JSON objects. */
 #include "io/auth/json_members.h"
 
 static bool is_absent(struct json_reader *r, const struct json_member *m, unsigned how)

@@ -13,8 +13,8 @@
 #include "io/http/header.h"
 #include "io/http/message.h"
 
-static const int64_t ASSERTION_LIFE_S =
-    600; /* as upstream: token endpoints refuse one that lives long */
+/* The same lifetime as upstream. Token endpoints reject long-lived assertions. */
+static const int64_t ASSERTION_LIFE_S = 600;
 
 bool oauth_is_jwt(const struct http_oauth2_config *c)
 {
@@ -29,7 +29,8 @@ struct form {
     size_t n;
 };
 
-/* A key stands once, with its last value: `endpoint_params` is how a grant of another type is asked for. */
+/* Sets a parameter and replaces any earlier value, which lets endpoint_params override the grant
+ * type. */
 static void form_set(struct form *f, struct str key, struct str value)
 {
     size_t at = 0;
@@ -39,7 +40,7 @@ static void form_set(struct form *f, struct str key, struct str value)
     f->n += at == f->n;
 }
 
-/* Sorted by key, as Go's url.Values.Encode. */
+/* Encodes the form sorted by key, like Go's url.Values.Encode. */
 static struct str form_encode(struct form *f)
 {
     struct buf b = { 0 };
@@ -63,7 +64,7 @@ static struct str joined_scopes(struct arena *a, const struct http_oauth2_config
     return arena_str_take(a, &b);
 }
 
-/* What both grants have; there is room for two more. */
+/* Returns the parameters common to both grants, with room for two more. */
 static struct form form_of(struct arena *a, const struct http_oauth2_config *c, struct str grant,
                            struct str assertion)
 {
@@ -121,7 +122,7 @@ static void write_node(struct json_writer *w, const struct yaml_node *n)
             jw_i64(w, n->i);
         return;
     case YAML_FLOAT:
-        if (n->f - n->f == 0) /* finite: JSON has no others */
+        if (n->f - n->f == 0) /* JSON can represent only finite numbers. */
             jw_f64(w, n->f);
         else
             jw_str(w, n->text);
@@ -167,7 +168,7 @@ static void claim_time(struct json_writer *w, const struct http_oauth2_config *c
     jw_kv_i64(w, name, unix_s);
 }
 
-/* The configured claims replace ours of the same name. */
+/* Writes the claims. A configured claim replaces a default claim of the same name. */
 static void write_claims(struct buf *b, struct arena *a, const struct http_oauth2_config *c,
                          struct wire_time now, struct str id)
 {
@@ -181,12 +182,14 @@ static void write_claims(struct buf *b, struct arena *a, const struct http_oauth
     claim_str(&w, c, STR("scope"), joined_scopes(a, c));
     claim_time(&w, c, STR("iat"), now.s);
     claim_time(&w, c, STR("exp"), now.s + ASSERTION_LIFE_S);
+
     if (c->claims && c->claims->kind == YAML_MAPPING) {
         for (size_t i = 0; i < c->claims->n; i++) {
             jw_key(&w, c->claims->pairs[i].key->text);
             write_node(&w, c->claims->pairs[i].value);
         }
     }
+
     jw_object_end(&w);
 }
 
@@ -199,11 +202,11 @@ static const struct {
     { STR_INIT("RS512"), RSA_SHA512 },
 };
 
-bool oauth_jwt(struct arena *a, struct str head, struct str claims, struct str key_pem,
+bool oauth_jwt(struct arena *a, struct str header, struct str claims, struct str key_pem,
                enum rsa_hash hash, struct str *jwt, struct err *err)
 {
     struct buf b = { 0 }, signature = { 0 };
-    base64_encode(head, BASE64_URL_RAW, &b);
+    base64_encode(header, BASE64_URL_RAW, &b);
     buf_byte(&b, '.');
     base64_encode(claims, BASE64_URL_RAW, &b);
     bool ok = rsa_sign(key_pem, hash, buf_view(&b), &signature, err);
@@ -220,9 +223,9 @@ bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct 
     for (size_t i = 0; i < ARRAY_LEN(algorithms); i++)
         if (str_eq(algorithms[i].name, c->signature_algorithm))
             alg = i;
-    struct buf head = { 0 }, claims = { 0 };
+    struct buf header = { 0 }, claims = { 0 };
     struct json_writer w;
-    json_writer_init(&w, &head);
+    json_writer_init(&w, &header);
     jw_object(&w);
     jw_kv(&w, STR("alg"), algorithms[alg].name);
     if (c->client_certificate_key_id.n)
@@ -231,22 +234,23 @@ bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct 
     jw_object_end(&w);
     write_claims(&claims, a, c, now, id);
     struct str jwt;
-    if (!oauth_jwt(a, arena_str_take(a, &head), arena_str_take(a, &claims), key_pem,
+    if (!oauth_jwt(a, arena_str_take(a, &header), arena_str_take(a, &claims), key_pem,
                    algorithms[alg].hash, &jwt, err))
         return false;
+
     struct form f = form_of(a, c, STR(HTTP_OAUTH2_GRANT_JWT), jwt);
     *form = form_encode(&f);
     return true;
 }
 
-/* ---- Answers ---- */
+/* ---- Responses ---- */
 
-struct answer {
+struct token_response {
     struct str access_token, token_type, error, description, uri;
     double expires_in_s;
 };
 
-static void answer_set(struct answer *out, struct str key, struct str value)
+static void response_set(struct token_response *out, struct str key, struct str value)
 {
     double v;
     if (str_eq(key, STR("access_token")))
@@ -263,50 +267,54 @@ static void answer_set(struct answer *out, struct str key, struct str value)
         out->expires_in_s = v;
 }
 
-static bool read_json(struct arena *a, struct str body, struct answer *out, struct err *err)
+static bool read_json(struct arena *a, struct str body, struct token_response *out, struct err *err)
 {
     struct json_reader r;
     struct str key, value;
     json_reader_init(&r, body, a);
     jr_object(&r);
+
     while (jr_member(&r, &key)) {
         enum jr_type t = jr_peek(&r);
         if (t == JR_STRING && jr_str(&r, &value))
-            answer_set(out, key, value);
+            response_set(out, key, value);
         else if (t == JR_NUMBER && jr_number(&r, &value))
-            answer_set(out, key, value);
+            response_set(out, key, value);
         else
             jr_skip(&r);
     }
+
     return jr_finish(&r, err);
 }
 
-static void read_form(struct arena *a, struct str body, struct answer *out)
+static void read_form(struct arena *a, struct str body, struct token_response *out)
 {
     struct http_params ps;
     http_params_parse(a, body, &ps);
     for (size_t i = 0; i < ps.n; i++)
-        answer_set(out, ps.v[i].name, ps.v[i].value);
+        response_set(out, ps.v[i].name, ps.v[i].value);
 }
 
-static bool fail_with(const struct answer *ans, int status, struct str body, struct err *err)
+static bool fail_with(const struct token_response *response, int status, struct str body,
+                      struct err *err)
 {
     struct buf b = { 0 };
-    if (ans->error.n) {
+    if (response->error.n) {
         buf_c(&b, "oauth2: ");
-        go_quote(&b, ans->error);
-        if (ans->description.n) {
+        go_quote(&b, response->error);
+        if (response->description.n) {
             buf_byte(&b, ' ');
-            go_quote(&b, ans->description);
+            go_quote(&b, response->description);
         }
-        if (ans->uri.n) {
+        if (response->uri.n) {
             buf_byte(&b, ' ');
-            go_quote(&b, ans->uri);
+            go_quote(&b, response->uri);
         }
     } else {
         buf_printf(&b, "oauth2: cannot fetch token: %d %.*s\nResponse: %.*s", status,
                    STR_ARG(http_status_text(status)), STR_ARG(str_sub(body, 0, 512)));
     }
+
     err_set(err, ERR_IO, "%.*s", STR_ARG(buf_view(&b)));
     buf_deinit(&b);
     return false;
@@ -324,30 +332,33 @@ static struct str type_name(struct str type)
 bool oauth_parse(struct arena *a, int status, struct str content_type, struct str body,
                  struct oauth_token *token, struct err *err)
 {
-    struct answer ans = { 0 };
+    struct token_response response = { 0 };
     struct http_media_type media;
     struct err why;
+
     bool ok = status >= 200 && status <= 299, read = true;
     if (!http_media_type_parse(a, content_type, &media, &why))
         media.type = STR_EMPTY;
     if (str_eq(media.type, STR("application/x-www-form-urlencoded")) ||
         str_eq(media.type, STR("text/plain")))
-        read_form(a, body, &ans);
+        read_form(a, body, &response);
     else
-        read = read_json(a, body, &ans, &why);
-    if (!ok || (read && ans.error.n))
-        return fail_with(&ans, status, body, err);
+        read = read_json(a, body, &response, &why);
+    if (!ok || (read && response.error.n))
+        return fail_with(&response, status, body, err);
     if (!read)
         return err_set(err, ERR_IO, "oauth2: cannot parse json: %s", why.text);
-    if (ans.access_token.n == 0)
+    if (response.access_token.n == 0)
         return err_set(err, ERR_IO, "oauth2: server response missing access_token");
-    if (!http_header_value_valid(ans.access_token) || !http_header_value_valid(ans.token_type))
+    if (!http_header_value_valid(response.access_token) ||
+        !http_header_value_valid(response.token_type))
         return err_set(err, ERR_IO, "oauth2: server response has control characters in its token");
-    token->authorization =
-        arena_printf(a, "%.*s %.*s", STR_ARG(type_name(ans.token_type)), STR_ARG(ans.access_token));
+
+    token->authorization = arena_printf(a, "%.*s %.*s", STR_ARG(type_name(response.token_type)),
+                                        STR_ARG(response.access_token));
     token->lifetime_ms = INT64_MAX;
-    if (ans.expires_in_s > 0 && ans.expires_in_s < 1e12)
-        token->lifetime_ms = (int64_t)(ans.expires_in_s * 1000);
+    if (response.expires_in_s > 0 && response.expires_in_s < 1e12)
+        token->lifetime_ms = (int64_t)(response.expires_in_s * 1000);
     return true;
 }
 
@@ -368,20 +379,24 @@ struct str oauth_cache_key(struct arena *a, const struct http_oauth2_config *c, 
                                  c->iss,
                                  c->audience,
                                  c->token_url };
+
     for (size_t i = 0; i < ARRAY_LEN(parts); i++)
         add_text(&b, parts[i]);
     for (size_t i = 0; i < c->scopes.n; i++)
         add_text(&b, c->scopes.v[i]);
     buf_byte(&b, ';');
+
     for (size_t i = 0; i < c->endpoint_params.n; i++) {
         add_text(&b, c->endpoint_params.v[i].key);
         add_text(&b, c->endpoint_params.v[i].value);
     }
+
     if (c->claims) {
         struct json_writer w;
         json_writer_init(&w, &b);
         write_node(&w, c->claims);
     }
+
     hash_sha256_hex(buf_view(&b), &hex);
     explicit_bzero(b.p, b.n);
     buf_deinit(&b);

@@ -1,7 +1,7 @@
-/* OAuth 2.0 as a client of a token endpoint: forms to send and answers to read, as golang.org/x/oauth2 does for
- * Prometheus's and Alertmanager's http_config.
+/* Builds OAuth 2.0 token requests and parses the responses, with the behaviour of http_config in
+ * Prometheus and Alertmanager.
  *
- * Thread: any; pure. */
+ * These functions do no I/O and may be called on any thread. Results are allocated in the arena. */
 #ifndef TOCSIN_IO_AUTH_OAUTH_H
 #define TOCSIN_IO_AUTH_OAUTH_H
 
@@ -14,40 +14,44 @@
 
 #include <stdbool.h>
 
-/* Tokens are given up this long before they expire. */
+/* Tokens are considered expired this long before their actual expiry. */
 #define OAUTH_EXPIRY_DELTA_MS 10000
-/* What counts of a token endpoint's answer. */
+
+/* The maximum size of a token response that is read. */
 #define OAUTH_RESPONSE_BYTES_MAX (1024 * 1024)
 
-/* Whether a grant is a JWT (the secret is a PEM key) or client credentials. */
+/* Returns true for the JWT bearer grant, whose secret is a PEM key, and false for client
+ * credentials. */
 bool oauth_is_jwt(const struct http_oauth2_config *c);
 
-/* The form of client_credentials; with in_params client_id and client_secret are in it, otherwise they go into the
- * Authorization header (oauth_authorization). */
+/* Returns the client_credentials form. It includes the client ID and secret if in_params is set;
+ * otherwise, send them with oauth_authorization(). */
 struct str oauth_client_form(struct arena *a, const struct http_oauth2_config *c, struct str secret,
                              bool in_params);
 struct str oauth_authorization(struct arena *a, const struct http_oauth2_config *c,
                                struct str secret);
 
-/* The form with a signed assertion. `id` is the assertion's jti. Errors: the key. */
+/* Builds the form with a signed assertion whose jti is id. Fails if the key is invalid. */
 MUST_CHECK bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c,
                                struct str key_pem, struct wire_time now, struct str id,
                                struct str *form, struct err *err);
 
-/* A signed JWT of a header and claims, which are JSON. Errors: the key. */
-MUST_CHECK bool oauth_jwt(struct arena *a, struct str head, struct str claims, struct str key_pem,
+/* Signs a JWT with the given JSON header and claims. Fails if the key is invalid. */
+MUST_CHECK bool oauth_jwt(struct arena *a, struct str header, struct str claims, struct str key_pem,
                           enum rsa_hash hash, struct str *jwt, struct err *err);
 
 struct oauth_token {
     struct str authorization; /* "Bearer xyz", in the arena */
     int64_t lifetime_ms;      /* from now; INT64_MAX: it does not expire */
 };
-/* Errors: `oauth2: "invalid_client"`, `oauth2: cannot fetch token: 500 Internal Server Error\nResponse: …`,
+
+/* Parses a token response. Error texts match Go's, for example `oauth2: "invalid_client"` or
  * `oauth2: server response missing access_token`. */
 MUST_CHECK bool oauth_parse(struct arena *a, int status, struct str content_type, struct str body,
                             struct oauth_token *token, struct err *err);
 
-/* A text that two configurations share if one's tokens are good for the other. Holds a digest, no secret. */
+/* Returns a key that is equal for configurations that can share tokens. It contains a digest and no
+ * secret. */
 struct str oauth_cache_key(struct arena *a, const struct http_oauth2_config *c, struct str secret);
 
 #endif

@@ -1,3 +1,4 @@
+/* Defines and validates the fields of the `sigv4` configuration section. */
 #include "io/auth/sigv4_config.h"
 
 static const struct bind sigv4_fields[] = {

@@ -1,5 +1,5 @@
-/* `sigv4`: how requests are signed for AWS. Used by receivers, remote_write and Alertmanagers; signing itself is in io/auth/auth.h.
- * Upstream: prometheus/sigv4. */
+/* The `sigv4` configuration section, compatible with prometheus/sigv4. Receivers, remote write and
+ * Alertmanager targets use it. See io/auth/auth.h for signing. */
 #ifndef TOCSIN_IO_AUTH_SIGV4_CONFIG_H
 #define TOCSIN_IO_AUTH_SIGV4_CONFIG_H
 
@@ -11,7 +11,7 @@
 struct sigv4_config {
     struct str region, access_key, secret_key, profile, role_arn, external_id;
     bool use_fips_sts_endpoint;
-    struct str service_name; /* empty: the caller's */
+    struct str service_name; /* If this is empty, the caller's default service is used. */
 };
 extern const struct bind_type sigv4_config_bind;
 

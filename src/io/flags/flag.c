@@ -1,8 +1,9 @@
-/* The reader of command lines. One pass over the tokens: a flag is looked up in the tables of all commands on the path so
- * far, innermost first; a word is a subcommand if the current command has subcommands, else the next argument. Where the
- * word is no subcommand and one is marked default, the default is entered and the word becomes its argument.
+/* Parses a command line in one pass. A flag is looked up in all commands on the current path,
+ * innermost first. A word is a subcommand if the current command has any, and otherwise the next
+ * argument. If it matches no subcommand, the default subcommand is entered and receives the word.
  *
- * Bounds: an @FILE is smaller than ARGS_FILE_MAX, and there are ARGS_FILES_MAX, those that files name included. */
+ * An @FILE must be smaller than ARGS_FILE_MAX, and at most ARGS_FILES_MAX files are read, including
+ * nested ones. */
 #include "io/flags/flag.h"
 
 #include "base/num.h"
@@ -27,8 +28,9 @@ struct parse {
     struct command_line *cl;
     struct tokens tokens;
     size_t args_seen; /* of the leaf */
-    bool
-        asks_help; /* the word `help` was the command: further words name commands, all else is skipped */
+
+    /* After the `help` command, further words name commands and everything else is skipped. */
+    bool help_requested;
     struct err *err;
 };
 
@@ -46,13 +48,14 @@ static const struct command *current(const struct command_line *cl)
     return cl->path[cl->depth - 1];
 }
 
-/* Go's ParseFloat as upstream's flags use it: 50_000_000 is a number, too. */
+/* Parses a number like Go's ParseFloat, including underscores as in 50_000_000. */
 static bool parse_decimal(struct str value, double *v)
 {
     char digits[64];
     size_t n = 0;
     if (value.n > sizeof digits || !str_contains(value, STR("_")))
         return num_parse_f64(value, v, NULL);
+
     for (size_t i = 0; i < value.n; i++) {
         bool between = i > 0 && i + 1 < value.n && ascii_is_digit(value.p[i - 1]) &&
                        ascii_is_digit(value.p[i + 1]);
@@ -61,10 +64,12 @@ static bool parse_decimal(struct str value, double *v)
         else if (!between)
             return false;
     }
+
     return num_parse_f64(str_of(digits, n), v, NULL);
 }
 
-static bool choose(const struct flag *f, struct str value, struct str *chosen, struct err *err)
+static bool match_choice(const struct flag *f, struct str value, struct str *chosen,
+                         struct err *err)
 {
     struct str rest = str_c(f->choices);
     while (str_split(&rest, ',', chosen))
@@ -107,8 +112,8 @@ static bool set_value(struct command_line *cl, const struct flag *f, struct str 
         list_add(cl->arena, field, value);
         return true;
     case FLAG_ENUM:
-        return choose(f, value, field, err);
-    case FLAG_I64: /* as a decimal: upstream's own default of a limit is 5e7 */
+        return match_choice(f, value, field, err);
+    case FLAG_I64: /* Parse as a decimal, because upstream writes one default limit as 5e7. */
         if (!parse_decimal(value, &decimal) || isnan(decimal))
             return bad_syntax("Float", value, err);
         *(int64_t *)field = decimal >= 9.2e18    ? INT64_MAX
@@ -126,6 +131,7 @@ static bool set_value(struct command_line *cl, const struct flag *f, struct str 
     case FLAG_HEADING:
         break;
     }
+
     return false;
 }
 
@@ -159,7 +165,7 @@ const struct command *command_default(const struct command *c)
     return NULL;
 }
 
-static bool note_given(struct parse *p, const struct flag *f)
+static bool mark_given(struct parse *p, const struct flag *f)
 {
     if (f->kind != FLAG_STRS && command_line_given(p->cl, str_c(f->name)))
         return err_set(p->err, ERR_INVALID, "flag '%s' cannot be repeated", f->name);
@@ -189,23 +195,23 @@ static bool built_in(struct parse *p, struct str name)
     return what != NULL;
 }
 
-static void enter(struct parse *p, const struct command *c)
+static void enter_command(struct parse *p, const struct command *c)
 {
     ASSERT(p->cl->depth < COMMAND_DEPTH_MAX);
     p->cl->path[p->cl->depth++] = c;
     p->args_seen = 0;
 }
 
-/* A flag that the commands so far do not have may be one of the command that is implied here: then that one is entered. */
+/* Finds a flag. If it belongs to the default subcommand, enters that command. */
 static const struct flag *find_flag_entering(struct parse *p, struct str name, char letter)
 {
     const struct flag *f = command_flag(p->cl->path, p->cl->depth, name, letter);
     const struct command *implied = command_default(current(p->cl));
-    if (f || !implied || p->asks_help)
+    if (f || !implied || p->help_requested)
         return f;
     f = command_flag(&implied, 1, name, letter);
     if (f)
-        enter(p, implied);
+        enter_command(p, implied);
     return f;
 }
 
@@ -219,6 +225,7 @@ static bool parse_long(struct parse *p, struct str token)
         name = str_sub(body, 0, eq);
         value = str_from(body, eq + 1);
     }
+
     const struct flag *f = find_flag_entering(p, name, 0);
     const bool negated = !f && str_starts(name, STR("no-"));
     if (negated)
@@ -226,13 +233,15 @@ static bool parse_long(struct parse *p, struct str token)
     if (!f || (negated && f->kind != FLAG_BOOL))
         return built_in(p, name) ||
                err_set(p->err, ERR_INVALID, "unknown long flag '--%.*s'", STR_ARG(name));
-    if (!note_given(p, f))
+    if (!mark_given(p, f))
         return false;
+
     if (f->kind == FLAG_BOOL) {
-        /* It takes no value: what stands behind a = is a word of its own. */
+        /* A boolean flag has no value, so text after "=" is parsed as a separate word. */
         return set_value(p->cl, f, negated ? STR("false") : STR("true"), p->err) &&
                (eq == STR_NPOS || parse_word(p, value));
     }
+
     return (eq != STR_NPOS || next_value(p, token, &value)) && set_value(p->cl, f, value, p->err);
 }
 
@@ -248,7 +257,7 @@ static bool parse_letters(struct parse *p, struct str token)
             }
             return err_set(p->err, ERR_INVALID, "unknown short flag '-%c'", letter);
         }
-        if (!note_given(p, f))
+        if (!mark_given(p, f))
             return false;
         if (f->kind == FLAG_BOOL) {
             if (!set_value(p->cl, f, STR("true"), p->err))
@@ -259,12 +268,13 @@ static bool parse_letters(struct parse *p, struct str token)
         return (value.n || next_value(p, str_of((char[]){ '-', letter }, 2), &value)) &&
                set_value(p->cl, f, value, p->err);
     }
+
     return true;
 }
 
 static void enter_named(struct parse *p, const struct command *c)
 {
-    enter(p, c);
+    enter_command(p, c);
     p->cl->named_depth = p->cl->depth;
 }
 
@@ -283,7 +293,7 @@ static bool parse_help_word(struct parse *p, struct str word)
 
 static bool parse_word(struct parse *p, struct str word)
 {
-    if (p->asks_help)
+    if (p->help_requested)
         return parse_help_word(p, word);
     for (;;) {
         const struct command *c = current(p->cl), *named = command_child(c, word);
@@ -294,17 +304,19 @@ static bool parse_word(struct parse *p, struct str word)
             return true;
         }
         if (p->cl->depth == 1 && str_eq(word, STR("help"))) {
-            p->asks_help = p->cl->help = true;
+            p->help_requested = p->cl->help = true;
             return true;
         }
         const struct command *fallback = command_default(c);
         if (!fallback)
             return err_set(p->err, ERR_INVALID, "expected command but got \"%.*s\"", STR_ARG(word));
-        enter(p, fallback);
+        enter_command(p, fallback);
     }
+
     const struct command *leaf = current(p->cl);
     if (p->args_seen >= leaf->args_count)
         return err_set(p->err, ERR_INVALID, "unexpected %.*s", STR_ARG(word));
+
     const struct command_arg *arg = &leaf->args[p->args_seen];
     char *field = (char *)p->cl->values + arg->offset;
     if (arg->existing && !check_file(p->cl, word, p->err))
@@ -313,12 +325,14 @@ static bool parse_word(struct parse *p, struct str word)
         list_add(p->cl->arena, (struct str_list *)(void *)field, word);
         return true;
     }
+
     *(struct str *)(void *)field = word;
     p->args_seen++;
     return true;
 }
 
-/* Not by base/fs.h, which reads at offsets: this may be a pipe. */
+/* Reads an @FILE sequentially. base/fs.h is not used, because it reads at offsets and the file may
+ * be a pipe. */
 static bool read_args_file(struct arena *a, const char *path, struct str *text, struct err *err)
 {
     FILE *f = fopen(path, "re");
@@ -347,15 +361,18 @@ static bool expand(struct expansion *e, char *word, struct err *err)
         e->v[e->n++] = word;
         return true;
     }
+
     if (++e->files > ARGS_FILES_MAX)
         return err_set(err, ERR_LIMIT, "more than %d arguments files: does \"%s\" name itself?",
                        ARGS_FILES_MAX, word + 1);
+
     bool ok = read_args_file(e->arena, word + 1, &text, err);
     while (ok && str_split(&text, '\n', &line)) {
         line.n -= str_ends(line, STR("\r"));
         if (str_trim(line).n && line.p[0] != '#')
             ok = expand(e, memcpy(arena_alloc(e->arena, line.n + 1), line.p, line.n), err);
     }
+
     return ok;
 }
 
@@ -370,7 +387,8 @@ bool command_line_expand(struct arena *a, int *argc, char ***argv, struct err *e
     return true;
 }
 
-/* Defaults of every flag on the path that was not given; required flags are missed here. */
+/* Applies defaults to the unset flags on the path. A missing required flag is an error unless
+ * lenient is set. */
 static bool fill_defaults(struct parse *p, bool lenient)
 {
     struct command_line *cl = p->cl;
@@ -395,6 +413,7 @@ static bool fill_defaults(struct parse *p, bool lenient)
                 return false;
         }
     }
+
     return true;
 }
 
@@ -418,6 +437,7 @@ bool command_line_parse(struct command_line *cl, const struct command *program, 
     enter_named(&p, program);
     if (!command_line_expand(cl->arena, &argc, &argv, err))
         return false;
+
     p.tokens = (struct tokens){ .v = argv, .n = (size_t)argc, .at = 1 };
     while (p.tokens.at < p.tokens.n) {
         struct str token = str_c(p.tokens.v[p.tokens.at++]);
@@ -434,15 +454,17 @@ bool command_line_parse(struct command_line *cl, const struct command *program, 
         if (!ok)
             return false;
     }
+
     const struct command *fallback;
     while ((fallback = command_default(current(cl))) != NULL)
-        enter(&p, fallback);
+        enter_command(&p, fallback);
     cl->nothing_named = cl->depth == 1 && program->commands_count;
     bool lenient = cl->help || cl->help_long || cl->help_man || cl->version || cl->nothing_named;
     if (!lenient && current(cl)->commands_count)
         return err_set(err, ERR_INVALID, "must select a subcommand of '%s'", current(cl)->name);
     if (!fill_defaults(&p, lenient))
         return false;
+
     return lenient || check_args(&p);
 }
 

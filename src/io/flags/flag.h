@@ -1,9 +1,12 @@
-/* Command lines as kingpin reads them, because the peers' users know its rules: --name=value and --name value, --no-name
- * for booleans, short flags (-o json, -ojson, -isa), flags before and after commands, `--` ends flags, @FILE expands to the
- * lines of a file, a default subcommand. Errors are worded as kingpin words them.
+/* A command-line parser that follows the rules and error texts of kingpin v2, which Prometheus and
+ * Alertmanager use.
  *
- * Flags and commands are tables; values land in one struct of the program, at the rows' offsets. Texts point into argv or
- * the arena. Upstream: alecthomas/kingpin v2. */
+ * It accepts --name=value, --name value, --no-name for booleans, short flags (-o json, -ojson,
+ * -isa), flags before and after commands, `--` to end the flags, @FILE to insert the lines of a
+ * file, and default subcommands.
+ *
+ * Flags and commands are declared in tables. Each value is stored at its entry's offset in one
+ * struct. Strings point into argv or the arena. */
 #ifndef TOCSIN_IO_FLAGS_FLAG_H
 #define TOCSIN_IO_FLAGS_FLAG_H
 
@@ -39,12 +42,15 @@ struct flag {
     const char *help;
     const char *placeholder; /* for help; NULL: the name in capitals */
     const char *choices;     /* "a,b,c" of FLAG_ENUM */
-    const char
-        *choice; /* what such a one is called when it is refused, "log level"; NULL: "enum value" */
-    bool any_case; /* of FLAG_ENUM: taken in any letter case, kept in that of `choices` */
+
+    /* The name of the value in error messages, such as "log level", or NULL for "enum value". */
+    const char *choice;
+
+    /* A FLAG_ENUM value matches in any case and is stored as spelled in `choices`. */
+    bool any_case;
     bool required, hidden;
-    bool secret;   /* its text may hold passwords: nobody is shown it */
-    bool inactive; /* accepted and checked, has no effect here: one warning when given */
+    bool secret;   /* The value may contain passwords and is never displayed. */
+    bool inactive; /* The flag is validated but has no effect. Using it logs one warning. */
 };
 
 /* A table entry that starts a topic in the help. The topic extends to the next heading. Inactive flags
@@ -74,40 +80,53 @@ struct command {
     int (*run)(struct ctl *c); /* leaf: exit code */
 };
 
-/* A default for a flag from elsewhere (amtool's config file): true and *value if it has one. */
+/* Supplies a default from another source, such as amtool's configuration file. Returns true and
+ * sets *value if it has one. */
 typedef bool flag_source(void *arg, struct str name, struct str *value);
 
 #define COMMAND_DEPTH_MAX 6
 struct command_line {
     struct arena *arena;
     void *values;
-    flag_source *
-        source; /* may be NULL; asked for flags of the program and of the last command that were not given */
+
+    /* Optional. It is queried for unset flags of the program and of the last command. */
+    flag_source *source;
     void *source_arg;
     /* result */
     const struct command *path[COMMAND_DEPTH_MAX];
-    size_t depth;          /* path[0] is the program itself */
-    size_t named_depth;    /* how much of it was named; the rest are defaults */
-    bool nothing_named;    /* no command, though there are some: help is due */
+    size_t depth; /* path[0] is the program itself */
+
+    /* The number of path entries that the user named. The rest are default commands. */
+    size_t named_depth;
+
+    /* The program has commands but none was named, so help should be printed. */
+    bool nothing_named;
     struct str_list given; /* names of the flags that were given */
     bool help, help_long, help_man, version;
 };
 
-/* Puts the lines of each @FILE in its place, in the arena. command_line_parse() does so itself: this is for who parses twice. */
+/* Replaces each @FILE argument by the file's lines, allocated in the arena. command_line_parse()
+ * does this itself; call it directly only if the arguments are parsed twice. */
 MUST_CHECK bool command_line_expand(struct arena *a, int *argc, char ***argv, struct err *err);
-/* Reads argv[1..]. The program itself is a command without a name; --help and --version are built in. On success the
- * defaults are in *values too. When help or version was asked for, required flags are not missed. */
+
+/* Parses argv[1..] into cl->values and fills in defaults. program is the unnamed root command.
+ * --help and --version are built in and suppress the check for required flags. Returns false and
+ * sets err on invalid usage. */
 MUST_CHECK bool command_line_parse(struct command_line *cl, const struct command *program, int argc,
                                    char **argv, struct err *err);
 bool command_line_given(const struct command_line *cl, struct str name);
-const struct command *command_line_leaf(
-    const struct command_line *cl); /* NULL: a group without a default was named */
 
-/* In the tables; NULL: none. */
+/* Returns the selected command, or NULL if a group without a default was named. */
+const struct command *command_line_leaf(const struct command_line *cl);
+
+/* These lookup functions return NULL if there is no match. */
 const struct command *command_child(const struct command *c, struct str name);
 const struct command *command_default(const struct command *c);
+
+/* Finds a flag in the innermost command that has it, by letter if that is not 0 and otherwise by
+ * name. */
 const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name,
-                                char letter); /* innermost; by letter, if not 0 */
+                                char letter);
 
 /* Appends the help that the parsed command line requests: the page of the named command, all commands
  * for --help-long, or a man page for --help-man. name is the program's name. description has the form

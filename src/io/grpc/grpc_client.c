@@ -1,7 +1,9 @@
-/* GC1  A line is a loop with its connections: an asker takes a free one. Between questions nobody runs the loop: what a server did
- *      meanwhile (pings, a close) is seen when the line is taken again.
- * GC2  A kept connection that ends before anything of an answer came says nothing of the server: the question is asked once more, on a
- *      new one. */
+/* Implements the gRPC client with a pool of workers, each an event loop with its own connections.
+ *
+ * A caller borrows a free worker and runs its loop until the calls finish. The loop does not run in
+ * between, so pings and closed connections are noticed only on the next use. If a reused connection
+ * closes before any response data arrives, the request is therefore retried once on a new
+ * connection. */
 #include "io/grpc/grpc_client.h"
 
 #include "base/bytes.h"
@@ -18,17 +20,17 @@
 #include <stdio.h>
 #include <string.h>
 
-#define FRAME_HEAD_BYTES 5
-#define ANSWER_BYTES_MAX ((size_t)8 << 30)
-#define WINDOW_BYTES     (16 << 20)
-#define SOCKET_BYTES_MAX ((size_t)1 << 20)
-#define CONNECT_MS       10000
-#define KEPT_MS          60000
-#define STOP_POLL_MS     50
+#define FRAME_HEAD_BYTES   5
+#define RESPONSE_BYTES_MAX ((size_t)8 << 30)
+#define WINDOW_BYTES       (16 << 20)
+#define SOCKET_BYTES_MAX   ((size_t)1 << 20)
+#define CONNECT_MS         10000
+#define KEPT_MS            60000
+#define STOP_POLL_MS       50
 
-struct line;
+struct worker;
 struct connection {
-    struct line *line;
+    struct worker *worker;
     struct connection *next;
     struct buf target;
     struct tls_client *tls;
@@ -36,35 +38,39 @@ struct connection {
     nghttp2_session *session;
     struct dns_lookup *lookup;
     mono_ms used;
-    bool open, over; /* over: takes no more questions; freed at the end of the run */
+
+    /* A connection that is `over` accepts no more requests and is freed at the end of the batch. */
+    bool open, over;
     struct err why;
 };
-struct line {
-    struct line *next;
+struct worker {
+    struct worker *next;
     struct loop *loop;
     struct dns *dns;
     struct connection *connections;
-    struct grpc_asking *asking; /* of this run */
+    struct client_call *calls; /* The calls of the current batch. */
     size_t left;
     const _Atomic bool *stop;
 };
 struct grpc_client {
-    struct lock lock; /* guards free. Rank: 1 */
-    struct line *free;
+    struct mutex lock; /* guards free. Rank: 1 */
+    struct worker *free;
 };
 
-struct grpc_asking {
-    struct grpc_ask *q;
-    struct line *line;
+struct client_call {
+    struct grpc_request *q;
+    struct worker *worker;
     struct connection *connection; /* NULL: none yet, or it has ended */
-    struct grpc_asking *next;
-    struct loop_timer timer, silence;
+    struct client_call *next;
+    struct loop_timer timer, idle_timer;
     struct buf body, text;
     size_t sent;
     int32_t id;
     int64_t http_status;
-    bool ended, kept,
-        heard; /* kept: on a connection that was there before; heard: something came */
+
+    /* reused means that the connection existed before the call, and received means that response
+     * data has arrived. */
+    bool ended, reused, received;
 };
 
 bool grpc_next(struct str *rest, struct str *message)
@@ -77,7 +83,7 @@ bool grpc_next(struct str *rest, struct str *message)
     return true;
 }
 
-/* ---- the end of a question ---- */
+/* ---- Completing calls ---- */
 
 static enum err_code code_of(int status)
 {
@@ -95,27 +101,28 @@ static enum err_code code_of(int status)
     }
 }
 
-static void end(struct grpc_asking *a)
+static void finish_call(struct client_call *a)
 {
     if (a->ended)
         return;
     a->ended = true;
     a->connection = NULL;
-    loop_timer_stop(a->line->loop, &a->timer);
-    loop_timer_stop(a->line->loop, &a->silence);
-    if (--a->line->left == 0)
-        loop_stop(a->line->loop);
+    loop_timer_stop(a->worker->loop, &a->timer);
+    loop_timer_stop(a->worker->loop, &a->idle_timer);
+    if (--a->worker->left == 0)
+        loop_stop(a->worker->loop);
 }
 
-/* Its stream may still be there, and knows it: the connection does not outlive this run. */
-static void fail(struct grpc_asking *a, const struct err *why)
+/* Fails the call. Its stream may still reference it, so the connection must not outlive this batch.
+ */
+static void fail(struct client_call *a, const struct err *why)
 {
     if (a->ended)
         return;
     if (a->connection)
         a->connection->over = true;
     a->q->err = *why;
-    end(a);
+    finish_call(a);
 }
 
 static bool is_whole(struct str messages)
@@ -126,23 +133,23 @@ static bool is_whole(struct str messages)
     return messages.n == 0;
 }
 
-static void answered(struct grpc_asking *a)
+static void on_response(struct client_call *a)
 {
-    struct grpc_ask *q = a->q;
+    struct grpc_request *q = a->q;
     struct buf plain = { 0 };
     struct err ignored;
     q->ok = q->status == GRPC_OK;
     (void)!http_path_unescape(&plain, buf_view(&a->text), &ignored);
     if (q->status < 0)
-        err_set(&q->err, ERR_UNAVAILABLE, "an answer of HTTP status %d without a gRPC status",
+        err_set(&q->err, ERR_UNAVAILABLE, "the response has HTTP status %d and no gRPC status",
                 (int)a->http_status);
     else if (!q->ok)
         err_set(&q->err, code_of(q->status), "rpc error: code %d: %.*s", q->status,
                 STR_ARG(buf_view(&plain)));
     else if (!is_whole(buf_view(&q->messages)))
-        q->ok = err_set(&q->err, ERR_IO, "the answer has a message that is cut or compressed");
+        q->ok = err_set(&q->err, ERR_IO, "the response contains a truncated or compressed message");
     buf_deinit(&plain);
-    end(a);
+    finish_call(a);
 }
 
 /* ---- HTTP/2 ---- */
@@ -150,7 +157,7 @@ static void answered(struct grpc_asking *a)
 static ssize_t read_body(nghttp2_session *session, int32_t id, uint8_t *into, size_t n,
                          uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
-    struct grpc_asking *a = source->ptr;
+    struct client_call *a = source->ptr;
     (void)session;
     (void)id;
     (void)arg;
@@ -166,7 +173,7 @@ static ssize_t read_body(nghttp2_session *session, int32_t id, uint8_t *into, si
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
                      size_t name_n, const uint8_t *value, size_t value_n, uint8_t flags, void *arg)
 {
-    struct grpc_asking *a = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
+    struct client_call *a = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
     struct str key = str_of((const char *)name, name_n),
                text = str_of((const char *)value, value_n);
     int64_t status;
@@ -174,7 +181,8 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     (void)arg;
     if (!a)
         return 0;
-    a->heard = true;
+
+    a->received = true;
     if (str_eq(key, STR(":status")) && !num_parse_i64(text, 10, &a->http_status))
         a->http_status = 0;
     if (str_eq(key, STR("grpc-status")))
@@ -189,33 +197,35 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
 static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *bytes,
                    size_t n, void *arg)
 {
-    struct grpc_asking *a = nghttp2_session_get_stream_user_data(session, id);
+    struct client_call *a = nghttp2_session_get_stream_user_data(session, id);
     (void)flags;
     (void)arg;
     if (!a || a->ended)
         return 0;
-    size_t max = a->q->bytes_max ? a->q->bytes_max : ANSWER_BYTES_MAX;
+
+    size_t max = a->q->bytes_max ? a->q->bytes_max : RESPONSE_BYTES_MAX;
     if (a->q->messages.n + n > max) {
         nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, id, NGHTTP2_CANCEL);
         struct err why;
-        err_set(&why, ERR_LIMIT, "the answer is longer than %zu bytes", max);
+        err_set(&why, ERR_LIMIT, "the response is longer than %zu bytes", max);
         fail(a, &why);
         return 0;
     }
+
     buf_append(&a->q->messages, bytes, n);
     if (a->q->silence_ms)
-        loop_timer_in(a->line->loop, &a->silence, a->q->silence_ms);
+        loop_timer_in(a->worker->loop, &a->idle_timer, a->q->silence_ms);
     return 0;
 }
 
 static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
 {
-    struct grpc_asking *a = nghttp2_session_get_stream_user_data(session, id);
+    struct client_call *a = nghttp2_session_get_stream_user_data(session, id);
     (void)arg;
     if (!a || a->ended)
         return 0;
     if (code == NGHTTP2_NO_ERROR || a->q->status >= 0) {
-        answered(a);
+        on_response(a);
     } else {
         struct err why;
         err_set(&why, ERR_UNAVAILABLE, "the stream was reset: %s", nghttp2_http2_strerror(code));
@@ -254,31 +264,31 @@ static void make_session(struct connection *c)
 
 /* ---- connections ---- */
 
-static void begin(struct grpc_asking *a, bool may_keep);
+static void begin_call(struct client_call *a, bool may_reuse);
 
-/* Its questions fail, or are asked again on another connection. */
-static void broken(struct connection *c, const struct err *why)
+/* Handles a connection failure by failing or retrying each of its calls. */
+static void fail_connection(struct connection *c, const struct err *why)
 {
     c->over = true;
     c->why = *why;
-    for (struct grpc_asking *a = c->line->asking; a; a = a->next) {
+    for (struct client_call *a = c->worker->calls; a; a = a->next) {
         if (a->connection != c || a->ended)
             continue;
         a->connection = NULL;
-        if (a->kept && !a->heard)
-            begin(a, false);
+        if (a->reused && !a->received)
+            begin_call(a, false);
         else
             fail(a, why);
     }
 }
 
-static void pump(struct connection *c)
+static void flush_session(struct connection *c)
 {
     while (c->open && tcp_write_queued(c->tcp) < SOCKET_BYTES_MAX) {
         const uint8_t *bytes;
         ssize_t n = nghttp2_session_mem_send(c->session, &bytes);
         if (n <= 0 || !tcp_write(c->tcp, str_of((const char *)bytes, (size_t)n)))
-            return; /* the end of a connection is told */
+            return; /* The closed callback reports the failure. */
     }
 }
 
@@ -288,7 +298,7 @@ static nghttp2_nv header(const char *name, struct str value)
                          value.n, NGHTTP2_NV_FLAG_NONE };
 }
 
-static void submit(struct grpc_asking *a)
+static void submit(struct client_call *a)
 {
     struct connection *c = a->connection;
     char timeout[24];
@@ -308,6 +318,7 @@ static void submit(struct grpc_asking *a)
     a->sent = 0;
     a->id = nghttp2_submit_request(c->session, NULL, v, ARRAY_LEN(v) - (a->q->timeout_ms ? 0 : 1),
                                    &data, a);
+
     if (a->id < 0) {
         struct err why;
         err_set(&why, ERR_UNAVAILABLE, "%s", nghttp2_strerror(a->id));
@@ -322,10 +333,10 @@ static void on_opened(void *arg)
     c->open = true;
     tcp_set_deadline(c->tcp, MONO_NEVER);
     make_session(c);
-    for (struct grpc_asking *a = c->line->asking; a; a = a->next)
+    for (struct client_call *a = c->worker->calls; a; a = a->next)
         if (a->connection == c && !a->ended)
             submit(a);
-    pump(c);
+    flush_session(c);
 }
 
 static void on_bytes(void *arg, struct str bytes)
@@ -334,17 +345,18 @@ static void on_bytes(void *arg, struct str bytes)
     ssize_t n = nghttp2_session_mem_recv(c->session, (const uint8_t *)bytes.p, bytes.n);
     if (n < 0) {
         struct err why;
-        err_set(&why, ERR_UNAVAILABLE, "it does not speak HTTP/2: %s", nghttp2_strerror((int)n));
+        err_set(&why, ERR_UNAVAILABLE, "the server does not support HTTP/2: %s",
+                nghttp2_strerror((int)n));
         c->open = false;
-        broken(c, &why);
+        fail_connection(c, &why);
         return;
     }
-    pump(c);
+    flush_session(c);
 }
 
 static void on_drained(void *arg)
 {
-    pump(arg);
+    flush_session(arg);
 }
 
 static void on_closed(void *arg, const struct err *why)
@@ -355,7 +367,7 @@ static void on_closed(void *arg, const struct err *why)
     if (text.code == ERR_NONE)
         err_set(&text, ERR_UNAVAILABLE, "the connection was closed");
     text.code = ERR_UNAVAILABLE;
-    broken(c, &text);
+    fail_connection(c, &text);
 }
 
 static void connect_to(struct connection *c, const struct addr *to)
@@ -369,10 +381,10 @@ static void connect_to(struct connection *c, const struct addr *to)
                                    .http2 = true,
                                    .deadline = mono_add(clock_mono(), CONNECT_MS),
                                    .server_name = host };
-    c->tcp = tcp_connect(c->line->loop, to, &o);
+    c->tcp = tcp_connect(c->worker->loop, to, &o);
 }
 
-static void found(void *arg, const struct addr *addrs, size_t n, const struct err *err)
+static void on_resolved(void *arg, const struct addr *addrs, size_t n, const struct err *err)
 {
     struct connection *c = arg;
     struct err why = { 0 };
@@ -383,30 +395,32 @@ static void found(void *arg, const struct addr *addrs, size_t n, const struct er
     }
     why = *err;
     why.code = ERR_UNAVAILABLE;
-    broken(c, &why);
+    fail_connection(c, &why);
 }
 
-static struct connection *new_connection(struct line *l, const struct grpc_ask *q)
+static struct connection *new_connection(struct worker *l, const struct grpc_request *q)
 {
     struct connection *c = MEM_NEW(struct connection);
     struct str host = q->target, port = STR_EMPTY;
     size_t colon = str_rfind_byte(q->target, ':');
     uint64_t number = 0;
-    c->line = l;
+    c->worker = l;
     c->next = l->connections;
     l->connections = c;
     buf_str(&c->target, q->target);
     c->tls = q->tls ? tls_client_retain(q->tls) : NULL;
+
     if (colon != STR_NPOS) {
         host = str_trim_set(str_sub(q->target, 0, colon), STR("[]"));
         port = str_from(q->target, colon + 1);
     }
+
     if (!num_parse_u64(port, 10, &number) || number == 0 || number > 65535)
         c->over = !err_set(&c->why, ERR_INVALID, "\"%.*s\" is no address with a port",
                            STR_ARG(q->target));
     else
         c->lookup = dns_resolve(l->dns, host, (uint16_t)number, mono_add(clock_mono(), CONNECT_MS),
-                                found, c);
+                                on_resolved, c);
     return c;
 }
 
@@ -423,7 +437,7 @@ static void free_connection(struct connection *c)
     mem_free(c);
 }
 
-static void free_connections(struct line *l, bool all)
+static void free_connections(struct worker *l, bool all)
 {
     for (struct connection **at = &l->connections, *c; (c = *at) != NULL;) {
         if (all || c->over || !c->open || c->used.ms + KEPT_MS < clock_mono().ms) {
@@ -435,7 +449,7 @@ static void free_connections(struct line *l, bool all)
     }
 }
 
-static struct connection *kept_connection(struct line *l, const struct grpc_ask *q)
+static struct connection *find_reusable_connection(struct worker *l, const struct grpc_request *q)
 {
     struct connection *c = l->connections;
     while (c && (c->over || c->tls != q->tls || !str_eq(buf_view(&c->target), q->target)))
@@ -443,67 +457,71 @@ static struct connection *kept_connection(struct line *l, const struct grpc_ask 
     return c;
 }
 
-static void begin(struct grpc_asking *a, bool may_keep)
+static void begin_call(struct client_call *a, bool may_reuse)
 {
-    struct connection *c = may_keep ? kept_connection(a->line, a->q) : NULL;
-    a->kept = c && c->open;
-    a->connection = c ? c : new_connection(a->line, a->q);
+    struct connection *c = may_reuse ? find_reusable_connection(a->worker, a->q) : NULL;
+    a->reused = c && c->open;
+    a->connection = c ? c : new_connection(a->worker, a->q);
     a->connection->used = clock_mono();
     if (a->connection->over) {
         fail(a, &a->connection->why);
-    } else if (a->kept) {
+    } else if (a->reused) {
         submit(a);
-        pump(a->connection);
+        flush_session(a->connection);
     }
 }
 
-/* ---- a run ---- */
+/* ---- Batches ---- */
 
 static void timed_out(void *arg)
 {
-    struct grpc_asking *a = arg;
+    struct client_call *a = arg;
     struct connection *c = a->connection && a->connection->open ? a->connection : NULL;
     struct err why;
     if (c)
         nghttp2_submit_rst_stream(c->session, NGHTTP2_FLAG_NONE, a->id, NGHTTP2_CANCEL);
     err_set(&why, ERR_TIMEOUT, "context deadline exceeded");
-    fail(a, &why); /* before the stream closes, which would be another reason */
+
+    /* Fail the call first, because closing the stream would report a different error. */
+    fail(a, &why);
     if (c)
-        pump(c);
+        flush_session(c);
 }
 
-static void look(void *arg)
+static void poll_stop(void *arg)
 {
-    struct line *l = arg;
+    struct worker *l = arg;
     if (atomic_load(l->stop))
         loop_stop(l->loop);
 }
 
-static struct line *take_line(struct grpc_client *c)
+static struct worker *acquire_worker(struct grpc_client *c)
 {
-    lock_take(&c->lock);
-    struct line *l = c->free;
+    mutex_lock(&c->lock);
+    struct worker *l = c->free;
     if (l)
         c->free = l->next;
-    lock_give(&c->lock);
+    mutex_unlock(&c->lock);
+
     if (!l) {
-        l = MEM_NEW(struct line);
+        l = MEM_NEW(struct worker);
         l->loop = loop_new("grpc-client");
         l->dns = dns_new(l->loop);
     }
-    loop_turn(l->loop, 0);
+
+    loop_run_once(l->loop, 0);
     free_connections(l, false);
     return l;
 }
 
-static void start(struct line *l, struct grpc_asking *a, struct grpc_ask *q)
+static void start_call(struct worker *l, struct client_call *a, struct grpc_request *q)
 {
-    *a = (struct grpc_asking){ .q = q,
-                               .line = l,
-                               .next = l->asking,
+    *a = (struct client_call){ .q = q,
+                               .worker = l,
+                               .next = l->calls,
                                .timer = { .fire = timed_out, .arg = a },
-                               .silence = { .fire = timed_out, .arg = a } };
-    l->asking = a;
+                               .idle_timer = { .fire = timed_out, .arg = a } };
+    l->calls = a;
     buf_byte(&a->body, 0);
     buf_be32(&a->body, u32_from_size(q->message.n));
     buf_str(&a->body, q->message);
@@ -512,21 +530,23 @@ static void start(struct line *l, struct grpc_asking *a, struct grpc_ask *q)
     if (q->timeout_ms)
         loop_timer_in(l->loop, &a->timer, q->timeout_ms);
     if (q->silence_ms)
-        loop_timer_in(l->loop, &a->silence, q->silence_ms);
+        loop_timer_in(l->loop, &a->idle_timer, q->silence_ms);
 }
 
-bool grpc_ask_all(struct grpc_client *c, struct grpc_ask *v, size_t n, const _Atomic bool *stop)
+bool grpc_request_all(struct grpc_client *c, struct grpc_request *v, size_t n,
+                      const _Atomic bool *stop)
 {
-    struct line *l = take_line(c);
-    struct grpc_asking *asking = mem_alloc_array(n, sizeof *asking);
-    struct loop_timer poll = { .fire = look, .arg = l };
+    struct worker *l = acquire_worker(c);
+    struct client_call *asking = mem_alloc_array(n, sizeof *asking);
+    struct loop_timer poll = { .fire = poll_stop, .arg = l };
     struct err stopped = { 0 };
     l->left = n;
     l->stop = stop;
+
     for (size_t i = 0; i < n; i++)
-        start(l, &asking[i], &v[i]);
+        start_call(l, &asking[i], &v[i]);
     for (size_t i = 0; i < n; i++)
-        begin(&asking[i], true);
+        begin_call(&asking[i], true);
     if (stop)
         loop_timer_every(l->loop, &poll, STOP_POLL_MS);
     if (l->left)
@@ -534,25 +554,27 @@ bool grpc_ask_all(struct grpc_client *c, struct grpc_ask *v, size_t n, const _At
     loop_timer_stop(l->loop, &poll);
     bool ended = l->left == 0;
     err_set(&stopped, ERR_CANCELLED, "stopped");
+
     for (size_t i = 0; i < n; i++) {
         fail(&asking[i], &stopped);
         buf_deinit(&asking[i].body);
         buf_deinit(&asking[i].text);
     }
-    l->asking = NULL;
+
+    l->calls = NULL;
     free_connections(l, false);
     mem_free(asking);
-    lock_take(&c->lock);
+    mutex_lock(&c->lock);
     l->next = c->free;
     c->free = l;
-    lock_give(&c->lock);
+    mutex_unlock(&c->lock);
     return ended;
 }
 
 struct grpc_client *grpc_client_new(void)
 {
     struct grpc_client *c = MEM_NEW(struct grpc_client);
-    lock_init(&c->lock);
+    mutex_init(&c->lock);
     return c;
 }
 
@@ -561,14 +583,15 @@ void grpc_client_free(struct grpc_client *c)
     if (!c)
         return;
     while (c->free) {
-        struct line *l = c->free;
+        struct worker *l = c->free;
         c->free = l->next;
         free_connections(l, true);
         dns_free(l->dns);
-        loop_turn(l->loop, 0);
+        loop_run_once(l->loop, 0);
         loop_free(l->loop);
         mem_free(l);
     }
-    lock_deinit(&c->lock);
+
+    mutex_deinit(&c->lock);
     mem_free(c);
 }

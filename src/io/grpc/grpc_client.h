@@ -1,6 +1,5 @@
-/* Asking gRPC servers: one message out, any number back. HTTP/2 by nghttp2 over tcp.h; connections are kept for the next question.
- *
- * Thread: any, in parallel; the asker waits. The protocol is "gRPC over HTTP/2" (grpc/grpc). */
+/* A blocking gRPC client ("gRPC over HTTP/2") built on nghttp2 and tcp.h. A call sends one message
+ * and receives any number. Connections are reused. Several threads may use a client at once. */
 #ifndef TOCSIN_IO_GRPC_GRPC_CLIENT_H
 #define TOCSIN_IO_GRPC_GRPC_CLIENT_H
 
@@ -10,29 +9,40 @@
 
 #include <stdatomic.h>
 
-struct grpc_ask {
+struct grpc_request {
     /* The caller's; zeroed otherwise. */
-    struct str target;      /* "host:port" */
+    struct str target;      /* The caller sets the following input fields and zeroes the rest. */
     struct tls_client *tls; /* NULL: plain */
     struct str method;      /* "/thanos.Store/Series" */
     struct str message;
     int64_t timeout_ms; /* 0: none */
-    int64_t silence_ms; /* how long nothing of the answer may come; 0: any time */
-    size_t bytes_max;   /* of all answers; 0: 8 GiB */
-    /* The answer. */
+    int64_t silence_ms; /* The maximum time without response data, or 0 for no limit. */
+    size_t bytes_max;   /* The limit on the total response size, or 0 for 8 GiB. */
+
+    /* The remaining fields hold the result. */
     bool ok;
-    int status;     /* enum grpc_status; -1: none came */
-    struct err err; /* unless ok: ERR_UNAVAILABLE if it was not reached, else as the status says */
-    struct buf
-        messages; /* those that came, as they came, also if it failed; the caller's to free */
+    int status; /* An enum grpc_status, or -1 if none was received. */
+
+    /* Set on failure: ERR_UNAVAILABLE if the server was unreachable, and otherwise derived from
+     * status. */
+    struct err err;
+
+    /* The framed messages received, even if the call failed. The caller frees the buffer. */
+    struct buf messages;
 };
 struct grpc_client;
 struct grpc_client *grpc_client_new(void);
-void grpc_client_free(struct grpc_client *c); /* nobody waits any more; NULL is fine */
-/* Asks all at once, and returns when each has answered or failed. False: *stop became true (looked at every 50 ms; NULL: never), and
- * those that had not answered have failed. */
-bool grpc_ask_all(struct grpc_client *c, struct grpc_ask *v, size_t n, const _Atomic bool *stop);
-/* The next message off *rest, which begins as a view of `messages`; false at the end, or where the rest is cut. */
+
+/* Frees the client, which may be NULL. No call may be running. */
+void grpc_client_free(struct grpc_client *c);
+
+/* Runs n calls in parallel and waits for all of them. stop may be NULL and is polled every 50 ms.
+ * Returns false if it became true; unfinished calls have then failed. */
+bool grpc_request_all(struct grpc_client *c, struct grpc_request *v, size_t n,
+                      const _Atomic bool *stop);
+
+/* Removes the next message from *rest, which starts as a view of `messages`. Returns false at the
+ * end or at a truncated message. */
 bool grpc_next(struct str *rest, struct str *message);
 
 #endif

@@ -1,13 +1,15 @@
-/* Streams of nghttp2 as calls.
+/* Maps nghttp2 streams to gRPC calls.
  *
- * G1  A call is counted twice: by its stream, and by whoever handles it. Either may end first.
- * G2  Answers wait in `out`, which the handler's thread fills and the loop empties; the lock is held for a copy. The handler waits once
- *     there are more than GRPC_WAITING_BYTES_MAX, until half of that is left. Handlers are few, so it waits PATIENCE_S only: then the
- *     call is stalled, and its answers pile up until the client has caught up.
- * G3  A connection that says nothing for IDLE_MS is closed; clients ping. When there are connections_max, the oldest one without a
- *     call in work gives way to the next, those that never had one first.
- * G4  What a stream makes the server keep is counted: its request, and its answer unless a handler waits with it (there are few of those).
- *     Above held_bytes_max the connection that has most of it is closed. */
+ * - A call has one reference from its stream and one from its handler. Either may be released
+ *   first.
+ * - The handler's thread fills `out` and the loop drains it, holding the lock only to copy. Above
+ *   GRPC_WAITING_BYTES_MAX, the handler waits until half of that remains. Handler threads are
+ *   scarce, so it waits at most STALL_TIMEOUT_S; the call is then stalled and buffers its responses
+ *   until the client catches up.
+ * - A connection that is idle for IDLE_MS is closed; clients send pings. At connections_max, the
+ *   oldest connection without an active call is evicted, preferring those that never made a call.
+ * - The memory of each stream is accounted: its request, and its responses unless a handler is
+ *   waiting on them. Above held_bytes_max, the connection that uses the most is closed. */
 #include "io/grpc/grpc_server.h"
 
 #include "base/bytes.h"
@@ -28,17 +30,21 @@
 #include <sys/queue.h>
 #include <time.h>
 
-#define CONNECTIONS_MAX      1024
-#define STREAMS_MAX          256
-#define PATIENCE_S           2
-#define IDLE_MS              (5 * 60 * 1000)
-#define SOCKET_BYTES_MAX     ((size_t)128 << 10) /* that wait in a connection before more is made */
-#define HELD_BYTES_MAX       ((size_t)512 << 20)
-#define STREAM_BYTES         1024 /* of one that has nothing yet, with nghttp2's */
-#define FRAME_HEAD_BYTES     5
-#define HEALTH_CHECK         "/grpc.health.v1.Health/Check"
-#define REFLECTION           "/grpc.reflection." /* v1 and v1alpha have the same messages */
-#define REFLECTION_BYTES_MAX ((size_t)64 << 10)  /* of its questions and answers that wait */
+#define CONNECTIONS_MAX 1024
+#define STREAMS_MAX     256
+#define STALL_TIMEOUT_S 2
+#define IDLE_MS         (5 * 60 * 1000)
+
+/* No more frames are generated while this much is queued on a connection. */
+#define SOCKET_BYTES_MAX ((size_t)128 << 10)
+#define HELD_BYTES_MAX   ((size_t)512 << 20)
+#define STREAM_BYTES     1024 /* The fixed cost of a stream, including nghttp2's state. */
+#define FRAME_HEAD_BYTES 5
+#define HEALTH_CHECK     "/grpc.health.v1.Health/Check"
+#define REFLECTION       "/grpc.reflection." /* v1 and v1alpha have the same messages */
+
+/* The limit on buffered reflection requests and responses. */
+#define REFLECTION_BYTES_MAX ((size_t)64 << 10)
 
 struct connection {
     struct grpc_server *server;
@@ -46,28 +52,30 @@ struct connection {
     struct tcp *tcp;
     nghttp2_session *session;
     LIST_HEAD(, stream) streams;
-    size_t bytes; /* G4 */
-    size_t calls; /* in work */
-    bool called;  /* had one */
+    size_t bytes; /* The memory accounted to this connection. */
+    size_t calls; /* The number of active calls. */
+    bool called;  /* The connection has made at least one call. */
     bool closing;
 };
 
 struct stream {
     struct grpc_call pub;
-    _Atomic int count; /* G1 */
+    _Atomic int count; /* The reference count. */
     _Atomic bool gone;
     struct grpc_server *server;
-    struct connection *connection; /* the loop's; NULL: the stream has ended */
-    LIST_ENTRY(stream) link;       /* of the connection, the loop's */
+
+    /* Used only by the loop, and NULL after the stream has ended. */
+    struct connection *connection;
+    LIST_ENTRY(stream) link; /* Links the connection's streams. Used only by the loop. */
     int32_t id;
-    size_t bytes; /* G4; the loop's */
+    size_t bytes; /* The memory accounted to this stream. Used only by the loop. */
     struct buf method, request;
     bool handled, began;
     struct loop_call wake;
-    struct lock lock; /* guards what follows. Rank: 60 */
+    struct mutex lock; /* guards what follows. Rank: 60 */
     pthread_cond_t room;
     struct buf out;
-    size_t taken; /* of out */
+    size_t sent_bytes; /* The number of bytes of out that were passed to nghttp2. */
     bool waking, ended, stalled;
     int status;
     struct buf status_text;
@@ -81,14 +89,14 @@ struct grpc_server {
     struct addr address;
     LIST_HEAD(, connection) connections;
     size_t connections_max;
-    size_t bytes; /* G4 */
+    size_t bytes; /* The memory accounted to all connections. */
     struct loop_call stop;
-    struct lock lock; /* guards what follows. Rank: 61 */
+    struct mutex lock; /* guards what follows. Rank: 61 */
     pthread_cond_t changed;
-    size_t held;       /* calls that somebody handles */
-    bool stopped;      /* no call comes any more */
-    bool stopping;     /* the loop's */
-    bool told_to_stop; /* the owner's */
+    size_t held;         /* The number of calls that handlers have not finished. */
+    bool stopped;        /* No further calls are dispatched. */
+    bool stopping;       /* Used only by the loop. */
+    bool stop_requested; /* Used only by the owner's thread. */
 };
 
 /* ---- calls, from any thread ---- */
@@ -107,11 +115,11 @@ static void release(struct stream *st)
     buf_deinit(&st->out);
     buf_deinit(&st->status_text);
     pthread_cond_destroy(&st->room);
-    lock_deinit(&st->lock);
+    mutex_deinit(&st->lock);
     mem_free(st);
 }
 
-/* With the lock held: the loop looks at the stream. The call that is posted holds a count. */
+/* Schedules the stream on the loop; the posted call holds a reference. The lock must be held. */
 static void wake(struct stream *st)
 {
     if (st->waking)
@@ -128,34 +136,34 @@ static void add_message(struct stream *st, struct str message)
     buf_str(&st->out, message);
 }
 
-bool grpc_call_gone(const struct grpc_call *c)
+bool grpc_call_is_cancelled(const struct grpc_call *c)
 {
     return atomic_load(&stream_of(c)->gone);
 }
 
-/* G2; with the lock held. */
+/* Waits until the response buffer has drained or the call stalls. The lock must be held. */
 static void wait_for_room(struct stream *st)
 {
     struct timespec until;
     clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += PATIENCE_S;
+    until.tv_sec += STALL_TIMEOUT_S;
     while (!atomic_load(&st->gone) && !st->stalled &&
-           st->out.n - st->taken > GRPC_WAITING_BYTES_MAX / 2)
+           st->out.n - st->sent_bytes > GRPC_WAITING_BYTES_MAX / 2)
         st->stalled = pthread_cond_clockwait(&st->room, &st->lock.m, CLOCK_MONOTONIC, &until) != 0;
 }
 
 bool grpc_call_send(struct grpc_call *c, struct str message)
 {
     struct stream *st = stream_of(c);
-    lock_take(&st->lock);
-    if (st->out.n - st->taken > GRPC_WAITING_BYTES_MAX)
+    mutex_lock(&st->lock);
+    if (st->out.n - st->sent_bytes > GRPC_WAITING_BYTES_MAX)
         wait_for_room(st);
     bool here = !atomic_load(&st->gone);
     if (here) {
         add_message(st, message);
         wake(st);
     }
-    lock_give(&st->lock);
+    mutex_unlock(&st->lock);
     return here;
 }
 
@@ -163,20 +171,20 @@ void grpc_call_finish(struct grpc_call *c, enum grpc_status status, struct str m
 {
     struct stream *st = stream_of(c);
     struct grpc_server *s = st->server;
-    lock_take(&st->lock);
+    mutex_lock(&st->lock);
     st->ended = true;
     st->status = status;
     buf_str(&st->status_text, message);
     wake(st);
-    lock_give(&st->lock);
+    mutex_unlock(&st->lock);
     release(st);
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     if (--s->held == 0)
         pthread_cond_signal(&s->changed);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
-/* ---- answering, on the loop ---- */
+/* ---- Sending responses on the loop ---- */
 
 static void write_percent(struct buf *b, struct str s)
 {
@@ -205,42 +213,46 @@ static void submit_trailer(struct stream *st, nghttp2_session *session)
     buf_deinit(&text);
 }
 
-static ssize_t read_answer(nghttp2_session *session, int32_t id, uint8_t *into, size_t n,
-                           uint32_t *flags, nghttp2_data_source *source, void *arg)
+static ssize_t read_response(nghttp2_session *session, int32_t id, uint8_t *into, size_t n,
+                             uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
     struct stream *st = source->ptr;
     (void)id;
     (void)arg;
-    lock_take(&st->lock);
-    size_t left = st->out.n - st->taken;
+    mutex_lock(&st->lock);
+    size_t left = st->out.n - st->sent_bytes;
     n = n < left ? n : left;
     if (n)
-        memcpy(into, st->out.p + st->taken, n);
-    st->taken += n;
+        memcpy(into, st->out.p + st->sent_bytes, n);
+    st->sent_bytes += n;
     left -= n;
-    if (left == 0 || (st->taken > GRPC_WAITING_BYTES_MAX && st->taken > left)) {
-        buf_erase_front(&st->out, st->taken);
-        st->taken = 0;
+
+    if (left == 0 || (st->sent_bytes > GRPC_WAITING_BYTES_MAX && st->sent_bytes > left)) {
+        buf_erase_front(&st->out, st->sent_bytes);
+        st->sent_bytes = 0;
     }
+
     if (left <= GRPC_WAITING_BYTES_MAX / 2) {
         st->stalled = false;
         pthread_cond_signal(&st->room);
     }
+
     bool over = left == 0 && st->ended;
     if (over) {
         *flags |= NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
         submit_trailer(st, session);
     }
-    lock_give(&st->lock);
+
+    mutex_unlock(&st->lock);
     return n || over ? (ssize_t)n : NGHTTP2_ERR_DEFERRED;
 }
 
-static void offer_answer(struct stream *st)
+static void submit_response(struct stream *st)
 {
     static const char type[] = "application/grpc";
     const nghttp2_nv v[] = { header(":status", "200", 3),
                              header("content-type", type, strlen(type)) };
-    const nghttp2_data_provider data = { .source = { .ptr = st }, .read_callback = read_answer };
+    const nghttp2_data_provider data = { .source = { .ptr = st }, .read_callback = read_response };
     if (st->began)
         nghttp2_session_resume_data(st->connection->session, st->id);
     else
@@ -250,20 +262,21 @@ static void offer_answer(struct stream *st)
 
 static void close_connection(struct connection *c);
 
-/* G4 */
+/* Updates the memory accounted to the stream, its connection and the server. */
 static void count_bytes(struct stream *st)
 {
-    lock_take(&st->lock);
-    const size_t answer = st->handled && !st->ended && !st->stalled ? 0 : st->out.capacity;
-    lock_give(&st->lock);
-    const size_t bytes = STREAM_BYTES + st->method.capacity + st->request.capacity + answer;
+    mutex_lock(&st->lock);
+    const size_t response = st->handled && !st->ended && !st->stalled ? 0 : st->out.capacity;
+    mutex_unlock(&st->lock);
+    const size_t bytes = STREAM_BYTES + st->method.capacity + st->request.capacity + response;
     st->connection->bytes = st->connection->bytes - st->bytes + bytes;
     st->server->bytes = st->server->bytes - st->bytes + bytes;
     st->bytes = bytes;
 }
 
-/* Not from within a callback of a session. */
-static void shed(struct grpc_server *s)
+/* Closes the largest connections while memory exceeds the limit. Must not be called from an nghttp2
+ * callback. */
+static void enforce_memory_limit(struct grpc_server *s)
 {
     while (s->bytes > s->o.held_bytes_max) {
         struct connection *most = LIST_FIRST(&s->connections);
@@ -273,8 +286,8 @@ static void shed(struct grpc_server *s)
     }
 }
 
-/* What the session has to say goes into the socket, as long as that takes it. */
-static void pump(struct connection *c)
+/* Writes the session's pending frames while the connection has room. */
+static void flush_session(struct connection *c)
 {
     while (!c->closing && tcp_write_queued(c->tcp) < SOCKET_BYTES_MAX) {
         const uint8_t *bytes;
@@ -295,29 +308,29 @@ static void pump(struct connection *c)
 static void on_wake(void *arg)
 {
     struct stream *st = arg;
-    lock_take(&st->lock);
+    mutex_lock(&st->lock);
     st->waking = false;
-    lock_give(&st->lock);
+    mutex_unlock(&st->lock);
     if (st->connection) {
         count_bytes(st);
-        offer_answer(st);
-        pump(st->connection);
-        shed(st->server);
+        submit_response(st);
+        flush_session(st->connection);
+        enforce_memory_limit(st->server);
     }
     release(st);
 }
 
 /* ---- requests ---- */
 
-static void refuse(struct stream *st, enum grpc_status status, const char *why)
+static void reject_call(struct stream *st, enum grpc_status status, const char *why)
 {
     st->ended = true;
     st->status = status;
     buf_c(&st->status_text, why);
-    offer_answer(st);
+    submit_response(st);
 }
 
-/* "5S", "200m": a number and a unit. */
+/* Parses a grpc-timeout value, such as "5S" or "200m". */
 static int64_t read_timeout(struct str s)
 {
     static const struct {
@@ -334,13 +347,15 @@ static int64_t read_timeout(struct str s)
     return 0;
 }
 
-/* Snappy's framing format: pieces of a kind (1 byte) and a length (3); those with data begin with a checksum, which is not compared. */
-static bool unpack(struct buf *request)
+/* Decompresses the Snappy framing format. A chunk has a 1-byte type and a 3-byte length. The
+ * checksums of data chunks are not verified. */
+static bool decompress_request(struct buf *request)
 {
     enum { PIECE_PACKED = 0, PIECE_PLAIN = 1, PIECE_SKIPPED = 0x80, PIECE_BYTES_MAX = 65536 };
     struct str rest = str_from(buf_view(request), FRAME_HEAD_BYTES);
     struct buf plain = { 0 }, piece = { 0 };
     struct err ignored;
+
     bool ok = true;
     buf_append(&plain, request->p, FRAME_HEAD_BYTES);
     while (ok && rest.n >= 4 && get_le32(rest.p) >> 8 <= rest.n - 4 &&
@@ -353,6 +368,7 @@ static bool unpack(struct buf *request)
         buf_str(&plain, kind == PIECE_PLAIN ? data : buf_view(&piece));
         rest = str_from(rest, 4 + n);
     }
+
     buf_deinit(&piece);
     buf_deinit(request);
     *request = plain;
@@ -364,7 +380,8 @@ static bool is_reflection(const struct stream *st)
     return st->server->o.reflect && str_starts(buf_view(&st->method), STR(REFLECTION));
 }
 
-/* Answers the questions that are whole. No other thread knows the stream. False: too much waits. */
+/* Responds to all complete reflection requests. No other thread uses such a stream. Returns false
+ * if too much data is buffered. */
 static bool reflect(struct stream *st)
 {
     while (st->request.n + st->out.n <= REFLECTION_BYTES_MAX) {
@@ -372,13 +389,14 @@ static bool reflect(struct stream *st)
             get_be32(st->request.p + 1) > st->request.n - FRAME_HEAD_BYTES)
             return true;
         const size_t n = get_be32(st->request.p + 1);
-        struct buf answer = { 0 };
-        st->server->o.reflect(str_of(st->request.p + FRAME_HEAD_BYTES, n), &answer);
-        add_message(st, buf_view(&answer));
-        buf_deinit(&answer);
+        struct buf response = { 0 };
+        st->server->o.reflect(str_of(st->request.p + FRAME_HEAD_BYTES, n), &response);
+        add_message(st, buf_view(&response));
+        buf_deinit(&response);
         buf_erase_front(&st->request, FRAME_HEAD_BYTES + n);
-        offer_answer(st);
+        submit_response(st);
     }
+
     return false;
 }
 
@@ -387,29 +405,31 @@ static void handle(struct stream *st)
     struct str body = buf_view(&st->request);
     if (st->handled)
         return;
+
     st->handled = true;
     st->connection->called = true;
     st->connection->calls++;
     if (st->server->stopping) {
-        refuse(st, GRPC_UNAVAILABLE, "the server stops");
+        reject_call(st, GRPC_UNAVAILABLE, "the server is shutting down");
     } else if (st->server->bytes > st->server->o.held_bytes_max) {
-        refuse(st, GRPC_RESOURCE_EXHAUSTED, "the server holds too much");
+        reject_call(st, GRPC_RESOURCE_EXHAUSTED, "the server has reached its memory limit");
     } else if (is_reflection(st)) {
-        refuse(st, GRPC_OK, "");
+        reject_call(st, GRPC_OK, "");
     } else if (body.n < FRAME_HEAD_BYTES || get_be32(body.p + 1) != body.n - FRAME_HEAD_BYTES) {
-        refuse(st, GRPC_INTERNAL, "the request has not exactly one message");
-    } else if (body.p[0] && !unpack(&st->request)) {
-        refuse(st, GRPC_UNIMPLEMENTED, "of compressed requests only whole ones in snappy are read");
+        reject_call(st, GRPC_INTERNAL, "the request must contain exactly one message");
+    } else if (body.p[0] && !decompress_request(&st->request)) {
+        reject_call(st, GRPC_UNIMPLEMENTED,
+                    "a compressed request must be a complete snappy stream");
     } else if (str_eq(buf_view(&st->method), STR(HEALTH_CHECK))) {
         buf_append(&st->out, "\0\0\0\0\2\10\1", 7); /* SERVING */
-        refuse(st, GRPC_OK, "");
+        reject_call(st, GRPC_OK, "");
     } else {
         st->pub.method = buf_view(&st->method);
         st->pub.message = str_from(buf_view(&st->request), FRAME_HEAD_BYTES);
         atomic_fetch_add(&st->count, 1);
-        lock_take(&st->server->lock);
+        mutex_lock(&st->server->lock);
         st->server->held++;
-        lock_give(&st->server->lock);
+        mutex_unlock(&st->server->lock);
         st->server->o.handle(st->server->o.arg, &st->pub);
     }
 }
@@ -419,13 +439,14 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
     struct connection *c = arg;
     if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat != NGHTTP2_HCAT_REQUEST)
         return 0;
+
     struct stream *st = MEM_NEW(struct stream);
     atomic_store(&st->count, 1);
     st->server = c->server;
     st->connection = c;
     st->id = frame->hd.stream_id;
     st->wake = (struct loop_call){ .run = on_wake, .arg = st };
-    lock_init(&st->lock);
+    mutex_init(&st->lock);
     pthread_cond_init(&st->room, NULL);
     LIST_INSERT_HEAD(&c->streams, st, link);
     return nghttp2_session_set_stream_user_data(session, st->id, st);
@@ -458,7 +479,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     if (is_reflection(st) ? !reflect(st) : st->request.n > GRPC_REQUEST_BYTES_MAX) {
         st->handled = true;
         st->connection->calls++;
-        refuse(st, GRPC_RESOURCE_EXHAUSTED, "the request is too long");
+        reject_call(st, GRPC_RESOURCE_EXHAUSTED, "the request is too long");
     }
     return 0;
 }
@@ -476,7 +497,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
     return 0;
 }
 
-/* The client has all, or does not want it any more. */
+/* Detaches a completed or cancelled stream from its connection. */
 static void detach(struct stream *st)
 {
     struct grpc_server *s = st->server;
@@ -485,10 +506,10 @@ static void detach(struct stream *st)
     st->connection->bytes -= st->bytes;
     s->bytes -= st->bytes;
     st->connection = NULL;
-    lock_take(&st->lock);
+    mutex_lock(&st->lock);
     atomic_store(&st->gone, true);
     pthread_cond_broadcast(&st->room);
-    lock_give(&st->lock);
+    mutex_unlock(&st->lock);
     release(st);
 }
 
@@ -525,13 +546,13 @@ static void on_bytes(void *arg, struct str bytes)
     if (nghttp2_session_mem_recv(c->session, (const uint8_t *)bytes.p, bytes.n) < 0)
         close_connection(c);
     else
-        pump(c);
-    shed(s);
+        flush_session(c);
+    enforce_memory_limit(s);
 }
 
 static void on_drained(void *arg)
 {
-    pump(arg);
+    flush_session(arg);
 }
 
 static void on_closed(void *arg, const struct err *why)
@@ -560,7 +581,7 @@ static void make_session(struct connection *c)
     nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, settings, ARRAY_LEN(settings));
 }
 
-static void make_room(struct grpc_server *s)
+static void evict_idle_connection(struct grpc_server *s)
 {
     struct connection *silent = NULL, *idle = NULL;
     size_t n = 0;
@@ -576,7 +597,7 @@ static void make_room(struct grpc_server *s)
 static void accepted(void *arg, struct tcp *tcp)
 {
     struct grpc_server *s = arg;
-    make_room(s);
+    evict_idle_connection(s);
     struct connection *c = MEM_NEW(struct connection);
     c->server = s;
     c->tcp = tcp;
@@ -593,7 +614,7 @@ static struct tls_server *owners_tls(void *arg)
     return s->o.tls(s->o.arg);
 }
 
-/* ---- life ---- */
+/* ---- Lifecycle ---- */
 
 static void run(void *arg)
 {
@@ -609,10 +630,10 @@ static void on_stop(void *arg)
     s->listener = NULL;
     while (!LIST_EMPTY(&s->connections))
         close_connection(LIST_FIRST(&s->connections));
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     s->stopped = true;
     pthread_cond_signal(&s->changed);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
 struct grpc_server *grpc_server_start(const struct grpc_server_options *o, struct err *err)
@@ -622,10 +643,10 @@ struct grpc_server *grpc_server_start(const struct grpc_server_options *o, struc
     s->o.held_bytes_max = o->held_bytes_max ? o->held_bytes_max : HELD_BYTES_MAX;
     s->loop = loop_new_timed("grpc");
     s->stop = (struct loop_call){ .run = on_stop, .arg = s };
-    lock_init(&s->lock);
+    mutex_init(&s->lock);
     pthread_cond_init(&s->changed, NULL);
     const uint64_t share =
-        service_files_limit() / 4; /* the other ports, files and receivers need descriptors, too */
+        fd_limit_get() / 4; /* Leave descriptors for other ports, files and receivers. */
     s->connections_max = share < CONNECTIONS_MAX ? (size_t)share : CONNECTIONS_MAX;
     const struct tcp_listener_options l = { .address = o->address,
                                             .accepted = accepted,
@@ -635,11 +656,13 @@ struct grpc_server *grpc_server_start(const struct grpc_server_options *o, struc
                                             .deadline_ms = IDLE_MS,
                                             .connections_max = s->connections_max + 1 };
     s->listener = tcp_listen(s->loop, NULL, &l, err);
+
     if (s->listener) {
         s->address = *tcp_listener_address(s->listener);
         if (thread_start(&s->thread, "grpc", run, s, err))
             return s;
     }
+
     grpc_server_free(s);
     return NULL;
 }
@@ -651,14 +674,14 @@ const struct addr *grpc_server_address(const struct grpc_server *s)
 
 void grpc_server_stop(struct grpc_server *s)
 {
-    if (!s->thread.started || s->told_to_stop)
+    if (!s->thread.started || s->stop_requested)
         return;
-    s->told_to_stop = true;
+    s->stop_requested = true;
     loop_post(s->loop, &s->stop);
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     while (!s->stopped)
         pthread_cond_wait(&s->changed, &s->lock.m);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
 void grpc_server_free(struct grpc_server *s)
@@ -667,17 +690,18 @@ void grpc_server_free(struct grpc_server *s)
         return;
     if (s->thread.started) {
         grpc_server_stop(s);
-        lock_take(&s->lock);
+        mutex_lock(&s->lock);
         while (s->held)
             pthread_cond_wait(&s->changed, &s->lock.m);
-        lock_give(&s->lock);
+        mutex_unlock(&s->lock);
         loop_stop(s->loop);
         thread_join(&s->thread);
     }
-    loop_turn(s->loop, 0); /* what was still posted */
+
+    loop_run_once(s->loop, 0); /* Run the calls that are still posted. */
     tcp_listener_free(s->listener);
     loop_free(s->loop);
     pthread_cond_destroy(&s->changed);
-    lock_deinit(&s->lock);
+    mutex_deinit(&s->lock);
     mem_free(s);
 }

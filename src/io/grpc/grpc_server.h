@@ -1,12 +1,15 @@
-/* A gRPC server: HTTP/2 by nghttp2 over tcp.h, messages as bytes. Calls have one request message and any number of answers.
+/* A gRPC server ("gRPC over HTTP/2") built on nghttp2 and tcp.h. A call has one request message and
+ * any number of response messages, which are opaque bytes.
  *
- * The handler is called on the loop with the whole request, and hands the call to a thread that may wait. That thread sends answers,
- * and waits while the client is slow to take them; it finishes the call exactly once.
+ * The handler receives the complete request on the server's event loop and passes the call to a
+ * thread that may block. That thread sends the responses, waits if the client is slow, and must
+ * finish the call exactly once.
  *
- * Bounds: connections and calls of each, bytes of a request, bytes of answers that wait for a client. A call whose client has gone, or whose
- * time is over, is told so. Health checks (grpc.health.v1) are answered here. The protocol is "gRPC over HTTP/2" (grpc/grpc).
+ * The numbers of connections and calls, the request size and the buffered responses are limited. A
+ * call is cancelled when its client disconnects or its deadline passes. The server handles
+ * grpc.health.v1 itself.
  *
- * Thread: start and stop on one, which is not the loop's; the rest as said. */
+ * Start and stop the server on the same thread, which must not be the server's own. */
 #ifndef TOCSIN_IO_GRPC_GRPC_SERVER_H
 #define TOCSIN_IO_GRPC_GRPC_SERVER_H
 
@@ -30,39 +33,52 @@ enum grpc_status { /* those that are used here */
 };
 
 #define GRPC_REQUEST_BYTES_MAX ((size_t)16 << 20)
-#define GRPC_WAITING_BYTES_MAX                                                                     \
-    ((size_t)4 << 20) /* of a call's answers; one message may be longer */
+
+/* The limit on a call's buffered responses. A single message may exceed it. */
+#define GRPC_WAITING_BYTES_MAX ((size_t)4 << 20)
 
 struct tls_server;
 struct grpc_call {
     struct str method;  /* "/thanos.Store/Series" */
-    struct str message; /* the request; both live until the call is finished */
-    int64_t timeout_ms; /* that the client asks for; 0: none */
-    void *user;         /* the handler's own */
+    struct str message; /* The request. It and method are valid until the call is finished. */
+    int64_t timeout_ms; /* The client's timeout, or 0 for none. */
+    void *user;         /* Reserved for the handler. */
 };
-/* Any thread, one at a time. False: the client has gone or does not want it any more; the call must still be finished. */
+
+/* Queues a response. Returns false if the call was cancelled; it must still be finished. Any thread
+ * may send, but only one at a time. */
 MUST_CHECK bool grpc_call_send(struct grpc_call *c, struct str message);
-bool grpc_call_gone(const struct grpc_call *c); /* any thread */
-void grpc_call_finish(struct grpc_call *c, enum grpc_status status,
-                      struct str message); /* the call is gone afterwards */
+
+/* Returns true if the call was cancelled. May be called on any thread. */
+bool grpc_call_is_cancelled(const struct grpc_call *c);
+
+/* Ends the call with a status. c is invalid afterwards. */
+void grpc_call_finish(struct grpc_call *c, enum grpc_status status, struct str message);
 
 struct grpc_server_options {
     struct str address;                             /* "host:port" */
     void (*handle)(void *arg, struct grpc_call *c); /* on the loop */
     void *arg;
-    /* May be NULL. Server reflection, the one call with many requests: appends the answer to one of them, on the loop. */
-    void (*reflect)(struct str request, struct buf *answer);
+
+    /* An optional handler for server reflection, the only call with a request stream. It runs on
+     * the loop and appends the response to one request. */
+    void (*reflect)(struct str request, struct buf *response);
     struct tls_server *(*tls)(void *arg); /* as tcp_listener_options.tls; NULL: plain */
-    size_t
-        held_bytes_max; /* of all requests, and of answers that are finished and not taken; 0: 512 MiB */
+
+    /* The limit on the total size of requests and of unsent responses of finished calls, or 0 for
+     * 512 MiB. */
+    size_t held_bytes_max;
 };
 struct grpc_server;
-/* Listens, and serves from a thread of its own. */
+
+/* Listens and serves on a new thread. Returns NULL and sets err on failure. */
 struct grpc_server *grpc_server_start(const struct grpc_server_options *o, struct err *err);
 const struct addr *grpc_server_address(const struct grpc_server *s);
-/* Once it returns no new call comes, and those under way have been told that their clients have gone. grpc_server_free() waits for them to
- * be finished. */
+
+/* Stops accepting calls and cancels the running ones. */
 void grpc_server_stop(struct grpc_server *s);
-void grpc_server_free(struct grpc_server *s); /* NULL is fine */
+
+/* Waits until all calls are finished and frees s, which may be NULL. */
+void grpc_server_free(struct grpc_server *s);
 
 #endif

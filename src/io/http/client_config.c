@@ -1,5 +1,6 @@
-/* The tables and checks of http_config. The order of rows is the order of the dump, the order of checks is upstream's
- * (HTTPClientConfig.Validate, TLSConfig.Validate): the first objection is the one that is shown. */
+/* The YAML bindings and validation of http_config. Fields are listed in the order in which a
+ * configuration is printed. Checks run in the same order as upstream, so that the same error is
+ * reported first. */
 #include "io/http/client_config.h"
 
 #include "base/buf.h"
@@ -38,7 +39,7 @@ static const struct bind tls_fields[] = {
               "unknown TLS version: "),
 };
 
-static size_t given(struct str a, struct str b, struct str c)
+static size_t count_set(struct str a, struct str b, struct str c)
 {
     return (size_t)(a.n != 0) + (b.n != 0) + (c.n != 0);
 }
@@ -47,15 +48,16 @@ static bool tls_check(struct binding *b, void *object, struct err *err)
 {
     const struct http_tls_config *c = object;
     (void)b;
-    if (given(c->ca, c->ca_file, c->ca_ref) > 1)
+    if (count_set(c->ca, c->ca_file, c->ca_ref) > 1)
         return err_set(err, ERR_INVALID, "at most one of ca, ca_file & ca_ref must be configured");
-    if (given(c->cert, c->cert_file, c->cert_ref) > 1)
+    if (count_set(c->cert, c->cert_file, c->cert_ref) > 1)
         return err_set(err, ERR_INVALID,
                        "at most one of cert, cert_file & cert_ref must be configured");
-    if (given(c->key, c->key_file, c->key_ref) > 1)
+    if (count_set(c->key, c->key_file, c->key_ref) > 1)
         return err_set(err, ERR_INVALID, "at most one of key and key_file must be configured");
-    bool cert = given(c->cert, c->cert_file, c->cert_ref) != 0,
-         key = given(c->key, c->key_file, c->key_ref) != 0;
+
+    bool cert = count_set(c->cert, c->cert_file, c->cert_ref) != 0,
+         key = count_set(c->key, c->key_file, c->key_ref) != 0;
     if (cert && !key)
         return err_set(err, ERR_INVALID,
                        "exactly one of key or key_file must be configured when a client "
@@ -88,7 +90,8 @@ static const struct bind_type basic_auth_bind =
 
 static const struct bind authorization_fields[] = {
     BIND_STR(struct http_authorization, type, "type", "Scheme; Bearer if absent."),
-    BIND_SECRET(struct http_authorization, credentials, "credentials", "What follows the scheme."),
+    BIND_SECRET(struct http_authorization, credentials, "credentials",
+                "Credentials that follow the scheme."),
     BIND_STR(struct http_authorization, credentials_file, "credentials_file",
              "File of the credentials; read for each request."),
     BIND_STR(struct http_authorization, credentials_ref, "credentials_ref",
@@ -160,7 +163,7 @@ static const struct bind oauth2_fields[] = {
     BIND_TREE(struct http_oauth2_config, claims, "claims", "Further claims of the JWT.",
               .go_type = "map[string]interface {}"),
     BIND_STRS(struct http_oauth2_config, scopes, "scopes", "Scopes of the token."),
-    BIND_STR(struct http_oauth2_config, token_url, "token_url", "Where tokens come from."),
+    BIND_STR(struct http_oauth2_config, token_url, "token_url", "URL of the token endpoint."),
     BIND_STR_MAP(struct http_oauth2_config, endpoint_params, "endpoint_params",
                  "Further parameters of the token request."),
     BIND_OBJECT(struct http_oauth2_config, tls_config, "tls_config",
@@ -185,8 +188,8 @@ static bool oauth2_check(const struct http_oauth2_config *o, struct err *err)
     if (o->token_url.n == 0)
         return err_set(err, ERR_INVALID, "oauth2 token_url must be configured");
     if (str_eq(o->grant_type, STR(HTTP_OAUTH2_GRANT_JWT))) {
-        if (given(o->client_certificate_key, o->client_certificate_key_file,
-                  o->client_certificate_key_ref) > 1)
+        if (count_set(o->client_certificate_key, o->client_certificate_key_file,
+                      o->client_certificate_key_ref) > 1)
             return err_set(
                 err, ERR_INVALID,
                 "at most one of oauth2 client_certificate_key, client_certificate_key_file & "
@@ -199,7 +202,7 @@ static bool oauth2_check(const struct http_oauth2_config *o, struct err *err)
                            "valid signature algorithms are RS256, RS384 and RS512");
         return true;
     }
-    if (given(o->client_secret, o->client_secret_file, o->client_secret_ref) > 1)
+    if (count_set(o->client_secret, o->client_secret_file, o->client_secret_ref) > 1)
         return err_set(
             err, ERR_INVALID,
             "at most one of oauth2 client_secret, client_secret_file & client_secret_ref must be "
@@ -259,7 +262,7 @@ static bool headers_check(const struct http_client_config *c, struct err *err)
 
 /* ---- http_config ---- */
 
-#define CLIENT_ROWS(redirects_, http2_)                                                            \
+#define CLIENT_FIELDS(redirects_, http2_)                                                          \
     BIND_POINTER(struct http_client_config, basic_auth, "basic_auth",                              \
                  "HTTP basic authentication.", &basic_auth_bind),                                  \
         BIND_POINTER(struct http_client_config, authorization, "authorization",                    \
@@ -273,7 +276,7 @@ static bool headers_check(const struct http_client_config *c, struct err *err)
         BIND_OBJECT(struct http_client_config, tls_config, "tls_config", "TLS settings.",          \
                     &http_tls_config_bind),                                                        \
         BIND_BOOL(struct http_client_config, follow_redirects, "follow_redirects",                 \
-                  "Follow HTTP 3xx answers.", .fallback = (redirects_), .always = true),           \
+                  "Follow HTTP 3xx redirects.", .fallback = (redirects_), .always = true),         \
         BIND_BOOL(struct http_client_config, enable_http2, "enable_http2", "Offer HTTP/2.",        \
                   .fallback = (http2_), .always = true),                                           \
         BIND_INLINE(struct http_client_config, proxy, &proxy_bind),                                \
@@ -281,9 +284,9 @@ static bool headers_check(const struct http_client_config *c, struct err *err)
                  "Further request headers.", &http_header_config_bind,                             \
                  .go_type = "map[string]config.Header")
 
-static const struct bind client_fields[] = { CLIENT_ROWS("true", "true") };
-static const struct bind client_http1_fields[] = { CLIENT_ROWS("true", "false") };
-static const struct bind client_bare_fields[] = { CLIENT_ROWS("false", "false") };
+static const struct bind client_fields[] = { CLIENT_FIELDS("true", "true") };
+static const struct bind client_http1_fields[] = { CLIENT_FIELDS("true", "false") };
+static const struct bind client_bare_fields[] = { CLIENT_FIELDS("false", "false") };
 
 static struct http_authorization *bearer(struct binding *b, struct str token, struct str file)
 {
@@ -303,19 +306,22 @@ static bool authorization_check(struct binding *b, struct http_client_config *c,
         c->bearer_token = c->bearer_token_file = STR_EMPTY;
         return true;
     }
+
     if (c->bearer_token.n || c->bearer_token_file.n)
         return err_set(err, ERR_INVALID,
                        "authorization is not compatible with bearer_token & bearer_token_file");
-    if (given(a->credentials, a->credentials_file, a->credentials_ref) > 1)
+    if (count_set(a->credentials, a->credentials_file, a->credentials_ref) > 1)
         return err_set(
             err, ERR_INVALID,
             "at most one of authorization credentials & credentials_file must be configured");
+
     a->type = str_trim(a->type);
     if (a->type.n == 0)
         a->type = STR("Bearer");
     if (str_eq_nocase(a->type, STR("basic")))
         return err_set(err, ERR_INVALID,
                        "authorization type cannot be set to \"basic\", use \"basic_auth\" instead");
+
     if (c->basic_auth || c->oauth2)
         return err_set(err, ERR_INVALID,
                        "at most one of basic_auth, oauth2 & authorization must be configured");
@@ -326,6 +332,7 @@ bool http_client_config_check(struct binding *b, void *object, struct err *err)
 {
     struct http_client_config *c = object;
     const struct http_basic_auth *basic = c->basic_auth;
+
     if (c->bearer_token.n && c->bearer_token_file.n)
         return err_set(err, ERR_INVALID,
                        "at most one of bearer_token & bearer_token_file must be configured");
@@ -333,14 +340,16 @@ bool http_client_config_check(struct binding *b, void *object, struct err *err)
         return err_set(err, ERR_INVALID,
                        "at most one of basic_auth, oauth2, bearer_token & bearer_token_file must "
                        "be configured");
-    if (basic && given(basic->username, basic->username_file, basic->username_ref) > 1)
+
+    if (basic && count_set(basic->username, basic->username_file, basic->username_ref) > 1)
         return err_set(
             err, ERR_INVALID,
             "at most one of basic_auth username, username_file & username_ref must be configured");
-    if (basic && given(basic->password, basic->password_file, basic->password_ref) > 1)
+    if (basic && count_set(basic->password, basic->password_file, basic->password_ref) > 1)
         return err_set(
             err, ERR_INVALID,
             "at most one of basic_auth password, password_file & password_ref must be configured");
+
     if (!authorization_check(b, c, err))
         return false;
     if (c->oauth2 && basic)
@@ -348,6 +357,7 @@ bool http_client_config_check(struct binding *b, void *object, struct err *err)
                        "at most one of basic_auth, oauth2 & authorization must be configured");
     if (c->oauth2 && !oauth2_check(c->oauth2, err))
         return false;
+
     return proxy_check(&c->proxy, err) && headers_check(c, err);
 }
 
@@ -366,9 +376,9 @@ void http_client_config_init(struct http_client_config *c)
     *c = (struct http_client_config){ .follow_redirects = true, .enable_http2 = true };
 }
 
-/* ---- Building ---- */
+/* ---- Checks when a client is built ---- */
 
-static bool refuse_ref(struct str ref, const char *what, struct err *err)
+static bool reject_secret_ref(struct str ref, const char *what, struct err *err)
 {
     if (ref.n == 0)
         return true;
@@ -382,20 +392,22 @@ static bool tls_check_build(const struct http_tls_config *c, struct err *err)
         return err_set(err, ERR_INVALID,
                        "tls_config.max_version must be greater than or equal to "
                        "tls_config.min_version if both are specified");
-    return refuse_ref(c->ca_ref, "CA", err) && refuse_ref(c->cert_ref, "client certificate", err) &&
-           refuse_ref(c->key_ref, "client key", err);
+    return reject_secret_ref(c->ca_ref, "CA", err) &&
+           reject_secret_ref(c->cert_ref, "client certificate", err) &&
+           reject_secret_ref(c->key_ref, "client key", err);
 }
 
 bool http_client_config_check_build(const struct http_client_config *c, struct err *err)
 {
-    if (c->authorization && !refuse_ref(c->authorization->credentials_ref, "credentials", err))
+    if (c->authorization &&
+        !reject_secret_ref(c->authorization->credentials_ref, "credentials", err))
         return false;
-    if (c->basic_auth && (!refuse_ref(c->basic_auth->username_ref, "username", err) ||
-                          !refuse_ref(c->basic_auth->password_ref, "password", err)))
+    if (c->basic_auth && (!reject_secret_ref(c->basic_auth->username_ref, "username", err) ||
+                          !reject_secret_ref(c->basic_auth->password_ref, "password", err)))
         return false;
     if (c->oauth2 &&
-        (!refuse_ref(c->oauth2->client_secret_ref, "client secret", err) ||
-         !refuse_ref(c->oauth2->client_certificate_key_ref, "client certificate key", err) ||
+        (!reject_secret_ref(c->oauth2->client_secret_ref, "client secret", err) ||
+         !reject_secret_ref(c->oauth2->client_certificate_key_ref, "client certificate key", err) ||
          !tls_check_build(&c->oauth2->tls_config, err)))
         return false;
     return tls_check_build(&c->tls_config, err);
@@ -436,12 +448,14 @@ void http_client_config_resolve(struct http_client_config *c, struct str base, s
         c->basic_auth->username_file = http_join_dir(a, base, c->basic_auth->username_file);
         c->basic_auth->password_file = http_join_dir(a, base, c->basic_auth->password_file);
     }
+
     if (c->oauth2) {
         struct http_oauth2_config *o =
-            c->oauth2; /* not client_certificate_key_file: upstream opens it as it is written */
+            c->oauth2; /* As upstream, client_certificate_key_file is not resolved. */
         o->client_secret_file = http_join_dir(a, base, o->client_secret_file);
         http_tls_config_resolve(&o->tls_config, base, a);
     }
+
     for (size_t i = 0; i < c->http_headers_count; i++)
         c->http_headers[i].files = resolve_list(a, base, c->http_headers[i].files);
 }

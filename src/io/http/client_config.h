@@ -1,8 +1,10 @@
-/* How outgoing HTTP is done: credentials, TLS, proxies, redirects, extra headers. The same block is used by receivers,
- * scrapes, discovery, alert forwarding and remote storage; here are its struct and table, io/http_client/http_client.c acts on it.
+/* The http_config block: credentials, TLS, proxies, redirects and extra headers for outgoing
+ * requests. Receivers, scrapes, service discovery, the notifier and remote storage all use it. This
+ * file defines its structs and YAML bindings; io/http_client applies it.
  *
- * Immutable once bound. Texts live in the configuration's arena. Files are named, not read: they are read for each
- * request (credentials) or when they change (TLS). Upstream: prometheus/common config/http_config.go. */
+ * A configuration is immutable once loaded, and its strings live in the configuration's arena.
+ * Files are not read here. Credential files are read for each request, and TLS files when they
+ * change. The format is that of config/http_config.go in prometheus/common. */
 #ifndef TOCSIN_IO_HTTP_CLIENT_CONFIG_H
 #define TOCSIN_IO_HTTP_CLIENT_CONFIG_H
 
@@ -13,13 +15,16 @@
 #include <stddef.h>
 
 enum http_tls_version { HTTP_TLS_DEFAULT, HTTP_TLS_10, HTTP_TLS_11, HTTP_TLS_12, HTTP_TLS_13 };
-extern const char *const http_tls_version_names[]; /* "", "TLS10", ... NULL */
+
+/* The names of the versions, indexed by the enum and terminated by NULL. */
+extern const char *const http_tls_version_names[];
 
 struct http_tls_config {
-    struct str ca, cert, key; /* PEM, inline; key is secret */
+    struct str ca, cert, key; /* Inline PEM text. key is a secret. */
     struct str ca_file, cert_file, key_file;
-    struct str ca_ref, cert_ref,
-        key_ref; /* no secret manager here: refused when a client is built */
+
+    /* There is no secret manager, so references are rejected when a client is built. */
+    struct str ca_ref, cert_ref, key_ref;
     struct str server_name;
     bool insecure_skip_verify;
     int min_version, max_version; /* enum http_tls_version */
@@ -33,7 +38,7 @@ struct http_authorization {
     struct str credentials, credentials_file, credentials_ref;
 };
 struct http_proxy_config {
-    struct str proxy_url; /* empty: none */
+    struct str proxy_url; /* Empty for no proxy. */
     struct str no_proxy;
     bool proxy_from_environment;
     struct str_lists proxy_connect_header;
@@ -43,9 +48,9 @@ struct http_oauth2_config {
     struct str client_secret, client_secret_file, client_secret_ref;
     struct str client_certificate_key_id;
     struct str client_certificate_key, client_certificate_key_file, client_certificate_key_ref;
-    struct str grant_type; /* empty: client_credentials */
+    struct str grant_type; /* Empty means client_credentials. */
     struct str signature_algorithm, iss, audience;
-    const struct yaml_node *claims; /* map of any; NULL: none */
+    const struct yaml_node *claims; /* A YAML map of additional JWT claims, or NULL. */
     struct str_list scopes;
     struct str token_url;
     struct str_map endpoint_params;
@@ -58,9 +63,11 @@ struct http_header_config {
 };
 struct http_client_config {
     struct http_basic_auth *basic_auth;
-    struct http_authorization *authorization; /* bearer_token(_file) end up here */
+
+    /* Validation moves bearer_token and bearer_token_file here. */
+    struct http_authorization *authorization;
     struct http_oauth2_config *oauth2;
-    struct str bearer_token, bearer_token_file; /* only between decoding and check */
+    struct str bearer_token, bearer_token_file; /* Set only between decoding and validation. */
     struct http_tls_config tls_config;
     bool follow_redirects, enable_http2;
     struct http_proxy_config proxy;
@@ -72,25 +79,32 @@ struct http_client_config {
 
 extern const struct bind_type http_tls_config_bind;
 extern const struct bind_type http_client_config_bind;
-extern const struct bind_type http_header_config_bind; /* an entry of http_headers */
-/* The keys of the block inside another object (jobs, alertmanagers, remote_write), without its checks: the owner calls
- * http_client_config_check() itself. */
+extern const struct bind_type http_header_config_bind; /* Binds one entry of http_headers. */
+
+/* Binds the block's keys inline in another object, such as a scrape job. It does not validate them,
+ * so the owner must call http_client_config_check(). */
 extern const struct bind_type http_client_config_inline_bind;
 extern const struct bind_type
-    http_client_config_inline_http1_bind; /* enable_http2 is off unless it is given */
-extern const struct bind_type
-    http_client_config_inline_bare_bind; /* nor are redirects followed by default */
+    http_client_config_inline_http1_bind; /* The same, with enable_http2 off by default. */
 
-/* The defaults: redirects followed, HTTP/2 on. */
+/* The same, with enable_http2 and follow_redirects off by default. */
+extern const struct bind_type http_client_config_inline_bare_bind;
+
+/* Sets the defaults: redirects are followed and HTTP/2 is enabled. */
 void http_client_config_init(struct http_client_config *c);
+
+/* Validates a decoded struct http_client_config and converts bearer tokens to authorization. */
 MUST_CHECK bool http_client_config_check(struct binding *b, void *object, struct err *err);
-/* What only shows when a client is built: secret references, TLS versions out of order. Upstream fails a start or a
- * reload with it, not the reading of the file. */
+
+/* Rejects secret references and a TLS minimum version above the maximum. Upstream reports these at
+ * startup or reload, not while parsing the file. */
 MUST_CHECK bool http_client_config_check_build(const struct http_client_config *c, struct err *err);
-/* File names relative to `base` become absolute, in the arena. */
+
+/* Resolves relative file names against base. New strings are allocated in the arena. */
 void http_client_config_resolve(struct http_client_config *c, struct str base, struct arena *a);
 void http_tls_config_resolve(struct http_tls_config *c, struct str base, struct arena *a);
-/* `path` below `base` unless it is empty or absolute: what upstream's JoinDir does. */
+
+/* Returns path resolved against base. An empty or absolute path is returned unchanged. */
 struct str http_join_dir(struct arena *a, struct str base, struct str path);
 
 #endif

@@ -1,4 +1,5 @@
-/* Level 1 throughout: JSON that says the same words a thousand times shrinks to a tenth with the least of efforts. */
+/* Response compression. All codings use level 1, which already shrinks repetitive JSON to a tenth
+ * at the lowest CPU cost. */
 #include "io/http/compress.h"
 
 #include "base/wire/gzip.h"
@@ -7,7 +8,7 @@
 
 enum {
     LEVEL = 1,
-    SLICE_BYTES = 64 * 1024, /* of the plain body, packed at a time */
+    SLICE_BYTES = 64 * 1024, /* Uncompressed bytes processed per call. */
 };
 
 enum coding { GZIP, DEFLATE, ZSTD, CODINGS };
@@ -15,20 +16,20 @@ enum coding { GZIP, DEFLATE, ZSTD, CODINGS };
 static const struct str codings[CODINGS] = { STR_INIT("gzip"), STR_INIT("deflate"),
                                              STR_INIT("zstd") };
 
-struct packer { /* one of the two */
+struct compressor { /* Exactly one member is set. */
     struct deflater *deflater;
     struct zstd_packer *zstd;
 };
 
-static struct packer packer_new(enum coding c)
+static struct compressor compressor_new(enum coding c)
 {
     if (c == ZSTD)
-        return (struct packer){ .zstd = zstd_packer_new(LEVEL) };
-    return (struct packer){ .deflater =
-                                deflater_new(c == GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, LEVEL) };
+        return (struct compressor){ .zstd = zstd_packer_new(LEVEL) };
+    return (struct compressor){ .deflater =
+                                    deflater_new(c == GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, LEVEL) };
 }
 
-static void packer_write(struct packer p, struct str in, bool last, struct buf *out)
+static void compressor_write(struct compressor p, struct str in, bool last, struct buf *out)
 {
     if (p.zstd)
         zstd_packer_write(p.zstd, in, last, out);
@@ -36,7 +37,7 @@ static void packer_write(struct packer p, struct str in, bool last, struct buf *
         deflater_write(p.deflater, in, last, out);
 }
 
-static void packer_free(struct packer p)
+static void compressor_free(struct compressor p)
 {
     if (p.zstd)
         zstd_packer_free(p.zstd);
@@ -44,40 +45,40 @@ static void packer_free(struct packer p)
         deflater_free(p.deflater);
 }
 
-/* A pulled body on its way; in the arena of the request. */
-struct packed_body {
-    struct packer packer;
+/* Wraps a streamed body. It is allocated in the request's arena. */
+struct compressed_body {
+    struct compressor packer;
     struct buf plain;
     http_body_pull *pull;
     void *pull_arg;
     void (*pull_end)(void *pull_arg);
 };
 
-/* Each slice comes out, however small it has become: the connections of a worker take turns, and one that had to fill its piece
- * with what shrinks to a hundredth would keep the others waiting for megabytes of work. */
-static bool pull_packed(void *arg, struct buf *out, bool *done)
+/* Compresses one slice and returns the result, however small. Filling a whole output chunk could
+ * take megabytes of input and would delay the worker's other connections. */
+static bool pull_compressed(void *arg, struct buf *out, bool *done)
 {
-    struct packed_body *b = arg;
+    struct compressed_body *b = arg;
     buf_reset(&b->plain);
     for (size_t before = SIZE_MAX; !*done && b->plain.n < SLICE_BYTES && b->plain.n != before;) {
-        before = b->plain.n; /* who thinks that a piece is full adds nothing to it */
+        before = b->plain.n; /* A producer adds nothing once it considers the chunk full. */
         if (!b->pull(b->pull_arg, &b->plain, done))
             return false;
     }
-    packer_write(b->packer, buf_view(&b->plain), *done, out);
+    compressor_write(b->packer, buf_view(&b->plain), *done, out);
     return true;
 }
 
-static void end_packed(void *arg)
+static void end_compressed(void *arg)
 {
-    struct packed_body *b = arg;
-    packer_free(b->packer);
+    struct compressed_body *b = arg;
+    compressor_free(b->packer);
     buf_deinit(&b->plain);
     if (b->pull_end)
         b->pull_end(b->pull_arg);
 }
 
-static enum coding choose(struct str accepted)
+static enum coding choose_coding(struct str accepted)
 {
     struct str rest = accepted, one;
     while (str_split(&rest, ',', &one)) {
@@ -90,7 +91,7 @@ static enum coding choose(struct str accepted)
     return CODINGS;
 }
 
-static bool may_shrink(const struct http_response *res)
+static bool is_compressible(const struct http_response *res)
 {
     for (size_t i = 0; i < res->headers_count; i++)
         if (str_eq_nocase(res->headers[i].name, STR("Content-Encoding")) ||
@@ -100,7 +101,8 @@ static bool may_shrink(const struct http_response *res)
     return res->pull || res->body.n;
 }
 
-/* Before the handler's own Vary: clients that look at one of them look at the last, as upstream writes them. */
+/* Inserts Vary: Accept-Encoding before the handler's Vary headers. Some clients read only the last
+ * one, so the order matches upstream. */
 static void vary_by_encoding(struct http_response *res)
 {
     struct str value = STR("Accept-Encoding");
@@ -118,22 +120,24 @@ static void vary_by_encoding(struct http_response *res)
 void http_response_compress(const struct http_request *req, struct http_response *res)
 {
     vary_by_encoding(res);
-    enum coding c = choose(http_request_header(req, STR("Accept-Encoding")));
-    if (c == CODINGS || !may_shrink(res))
+    enum coding c = choose_coding(http_request_header(req, STR("Accept-Encoding")));
+    if (c == CODINGS || !is_compressible(res))
         return;
+
     http_response_header(res, STR("Content-Encoding"), codings[c]);
-    struct packer packer = packer_new(c);
+    struct compressor packer = compressor_new(c);
     if (res->pull) {
-        struct packed_body *b = ARENA_NEW(req->arena, struct packed_body);
-        *b = (struct packed_body){ packer, { 0 }, res->pull, res->pull_arg, res->pull_end };
-        res->pull = pull_packed;
+        struct compressed_body *b = ARENA_NEW(req->arena, struct compressed_body);
+        *b = (struct compressed_body){ packer, { 0 }, res->pull, res->pull_arg, res->pull_end };
+        res->pull = pull_compressed;
         res->pull_arg = b;
-        res->pull_end = end_packed;
+        res->pull_end = end_compressed;
         return;
     }
-    struct buf packed = { 0 };
-    packer_write(packer, buf_view(&res->body), true, &packed);
-    packer_free(packer);
+
+    struct buf compressed = { 0 };
+    compressor_write(packer, buf_view(&res->body), true, &compressed);
+    compressor_free(packer);
     buf_deinit(&res->body);
-    res->body = packed;
+    res->body = compressed;
 }

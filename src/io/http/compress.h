@@ -1,12 +1,13 @@
-/* Answers in fewer bytes, for clients that ask: of gzip, deflate and zstd the one that stands first in Accept-Encoding. A body
- * that is pulled is compressed piece by piece. Left alone: what is encoded already, streams of events, and nothing at all.
- *
- * Thread: any; a pulled body on the thread that pulls it. */
+/* Compresses HTTP responses with gzip, deflate or zstd. The functions may be called on any thread.
+ */
 #ifndef TOCSIN_IO_HTTP_COMPRESS_H
 #define TOCSIN_IO_HTTP_COMPRESS_H
 
 #include "io/http/message.h"
 
+/* Compresses res with the first supported encoding in the request's Accept-Encoding, and always
+ * adds a Vary header. Empty bodies, already encoded bodies and event streams stay unchanged. A
+ * streamed body is compressed chunk by chunk on the thread that pulls it. */
 void http_response_compress(const struct http_request *req, struct http_response *res);
 
 #endif

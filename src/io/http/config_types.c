@@ -1,4 +1,5 @@
-/* URL fields. The normalised text is what is kept: it is what upstream would print and send to. */
+/* YAML bindings for URL fields. They store the normalized URL, because that is what upstream prints
+ * and connects to. */
 #include "io/http/config_types.h"
 
 #include "base/url/url.h"
@@ -10,7 +11,7 @@ static bool text_is_zero(const void *value)
     return ((const struct str *)value)->n == 0;
 }
 
-/* Upstream's URLs are pointers: an absent one that is shown is null. */
+/* Prints an absent URL as null, as upstream does. */
 static void text_emit(struct yaml_emitter *e, const void *value)
 {
     if (text_is_zero(value))

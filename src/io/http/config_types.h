@@ -1,4 +1,5 @@
-/* URLs as fields of configuration objects: a struct str that holds the URL as Go's URL.String() writes it. Empty: absent. */
+/* YAML bindings for URL fields. The field is a struct str that holds the URL as Go's URL.String()
+ * formats it. An empty string means that the field is absent. */
 #ifndef TOCSIN_IO_HTTP_CONFIG_TYPES_H
 #define TOCSIN_IO_HTTP_CONFIG_TYPES_H
 
@@ -8,14 +9,17 @@
 
 #include <stdbool.h>
 
-/* Alertmanager's URL: scheme http or https, a host. "unsupported scheme \"x\" for URL", "missing host for URL". */
+/* Alertmanager's URL type, which requires a host and the scheme http or https. */
 extern const struct bind_scalar http_url_scalar;
-/* The same; printed as <secret>, and the text <secret> itself is taken (a dump can be read again). */
+
+/* The same, but printed as <secret>. That text is also accepted, so a dump can be parsed again. */
 extern const struct bind_scalar http_secret_url_scalar;
-/* prometheus/common's URL: whatever parses, "" too (absent: p is NULL); printed with the password as xxxxx. */
+
+/* The URL type of prometheus/common, which accepts anything that parses, including "". p is NULL if
+ * the field is absent. A password is printed as xxxxx. */
 extern const struct bind_scalar http_any_url_scalar;
 
-/* The check of http_url_scalar alone; *out is the normalised text in the arena. */
+/* Validates text as http_url_scalar does, and sets *out to the normalized URL in the arena. */
 MUST_CHECK bool http_url_check(struct arena *a, struct str text, struct str *out, struct err *err);
 
 #endif

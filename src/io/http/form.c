@@ -1,8 +1,10 @@
-/* What a request asks for, wherever it says it: Go's Request.Form after ParseMultipartForm. Of a name that is given more than
- * once, a urlencoded form comes before the query string, a multipart one behind it.
+/* Collects request parameters from the query string and the body, as Go's Request.Form has them
+ * after ParseMultipartForm. Values from a URL-encoded form come first, then those from the query
+ * string, then those from a multipart form.
  *
- * A form is read if its type says that it is one, in any letter case; a urlencoded one of POST, PUT and PATCH only. Bounds: PARTS_MAX, and those
- * of http_params_parse(); nothing is copied that is not escaped. */
+ * The Content-Type selects the form type, ignoring case. A URL-encoded form is read only for POST,
+ * PUT and PATCH. A multipart form is limited to PARTS_MAX values. Values are copied only if they
+ * need decoding. */
 #include "io/http/header.h"
 #include "io/http/message.h"
 
@@ -14,22 +16,22 @@ static bool may_be_urlencoded(struct str method)
            str_eq(method, STR("PATCH"));
 }
 
-/* The line at the start of *rest, without its end. */
-static struct str take_line(struct str *rest)
+/* Removes the first line from *rest and returns it without its line ending. */
+static struct str next_line(struct str *rest)
 {
     struct str line = str_sub(*rest, 0, str_find_byte(*rest, '\n'));
     *rest = str_from(*rest, line.n + 1);
     return str_ends(line, STR("\r")) ? str_sub(line, 0, line.n - 1) : line;
 }
 
-/* A part that is a value, not a file: its name. */
+/* Parses one part into *out. Returns true if it is a named value and not a file. */
 static bool read_part(struct arena *a, struct str part, struct http_param *out)
 {
     struct str line;
     struct http_media_type disposition;
     struct err ignored = { 0 };
     bool named = false;
-    while ((line = take_line(&part)).n) {
+    while ((line = next_line(&part)).n) {
         size_t colon = str_find_byte(line, ':');
         if (colon == STR_NPOS ||
             !str_eq_nocase(str_sub(line, 0, colon), STR("Content-Disposition")) ||
@@ -43,7 +45,7 @@ static bool read_part(struct arena *a, struct str part, struct http_param *out)
     return named;
 }
 
-/* Where `line` begins a boundary, and not a longer word. */
+/* Returns the offset of the next boundary line, ignoring longer words that start with it. */
 static size_t find_boundary(struct str s, struct str line)
 {
     for (size_t at = 0, found; (found = str_find(str_from(s, at), line)) != STR_NPOS;
@@ -61,18 +63,19 @@ static void read_multipart(struct arena *a, struct str body, struct str boundary
     struct str line = arena_printf(a, "\n--%.*s", STR_ARG(boundary));
     struct str rest = body;
     out->v = arena_alloc_array(a, PARTS_MAX, sizeof *out->v);
-    if (!str_starts(rest, str_from(line, 1))) { /* a preamble */
+    if (!str_starts(rest, str_from(line, 1))) { /* Skip the preamble. */
         size_t first = find_boundary(rest, line);
         if (first == STR_NPOS)
             return;
         rest = str_from(rest, first + 1);
     }
+
     rest = str_from(rest, line.n - 1);
     while (!str_starts(rest, STR("--")) && out->n < PARTS_MAX) {
-        take_line(&rest);
+        next_line(&rest);
         size_t end = find_boundary(rest, line);
         if (end == STR_NPOS) {
-            out->fault = STR("multipart: NextPart: EOF");
+            out->error = STR("multipart: NextPart: EOF");
             return;
         }
         struct str part = str_sub(rest, 0, end);
@@ -87,8 +90,8 @@ static void append(struct http_params *out, const struct http_params *more)
     if (more->n)
         memcpy(out->v + out->n, more->v, more->n * sizeof *more->v);
     out->n += more->n;
-    if (out->fault.n == 0)
-        out->fault = more->fault;
+    if (out->error.n == 0)
+        out->error = more->error;
 }
 
 void http_request_params(const struct http_request *req, struct http_params *out)
@@ -96,22 +99,26 @@ void http_request_params(const struct http_request *req, struct http_params *out
     struct http_media_type type = { 0 };
     struct http_params query, form = { 0 }, parts = { 0 };
     http_params_parse(req->arena, req->query, &query);
-    struct str said = http_request_header(req, STR("Content-Type"));
+
+    struct str content_type = http_request_header(req, STR("Content-Type"));
     struct err err = { 0 };
-    bool is_faulty = said.n && !http_media_type_parse(req->arena, said, &type, &err);
+    bool invalid_type =
+        content_type.n && !http_media_type_parse(req->arena, content_type, &type, &err);
     if (str_eq(type.type, STR("application/x-www-form-urlencoded")) &&
         may_be_urlencoded(req->method))
         http_params_parse(req->arena, req->body, &form);
     else if (req->body.n && str_eq(type.type, STR("multipart/form-data")) &&
              http_media_param(&type, STR("boundary")).n)
         read_multipart(req->arena, req->body, http_media_param(&type, STR("boundary")), &parts);
-    if (is_faulty && may_be_urlencoded(req->method))
-        form.fault = arena_str(req->arena, err_text(&err));
+    if (invalid_type && may_be_urlencoded(req->method))
+        form.error = arena_str(req->arena, err_text(&err));
+
     if (form.n + parts.n == 0) {
-        query.fault = form.fault.n ? form.fault : query.fault.n ? query.fault : parts.fault;
+        query.error = form.error.n ? form.error : query.error.n ? query.error : parts.error;
         *out = query;
         return;
     }
+
     *out = (struct http_params){ .v = arena_alloc_array(req->arena, form.n + query.n + parts.n,
                                                         sizeof *out->v) };
     append(out, &form);

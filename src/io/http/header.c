@@ -1,4 +1,4 @@
-/* Header texts: canonical names, tokens, Accept, media types. */
+/* Parses header names, Accept headers and media types, following RFC 9110 and Go's mime package. */
 #include "io/http/header.h"
 
 #include "base/num.h"
@@ -43,7 +43,7 @@ void http_header_canonical(struct buf *b, struct str name)
     }
 }
 
-/* Cuts at the first `sep` outside quotes; false when *rest is exhausted. */
+/* Splits *rest at the first sep outside quotes. Returns false when *rest is exhausted. */
 static bool split_quoted(struct str *rest, char sep, struct str *head)
 {
     if (!rest->p)
@@ -66,7 +66,8 @@ static bool split_quoted(struct str *rest, char sep, struct str *head)
     return true;
 }
 
-/* "q=0.8" among the parameters of a range; 1000 if absent, 0 if it makes no sense. */
+/* Returns the q parameter of a range in thousandths: 1000 if it is absent, and 0 if it is invalid.
+ */
 static unsigned quality(struct str params)
 {
     struct str p;
@@ -82,7 +83,8 @@ static unsigned quality(struct str params)
     return 1000;
 }
 
-/* 3: the type itself, 2: its family, 1: anything, 0: no match. */
+/* Ranks a match: 3 for the exact type, 2 for a subtype wildcard, 1 for a full wildcard, 0 for none.
+ */
 static unsigned specificity(struct str range, struct str type)
 {
     if (str_eq_nocase(range, type))
@@ -100,6 +102,7 @@ unsigned http_accept_quality(struct str accept, struct str type)
 {
     if (str_trim(accept).n == 0)
         return 1000;
+
     unsigned best = 0, best_quality = 0;
     struct str item, range;
     while (split_quoted(&accept, ',', &item)) {
@@ -156,6 +159,7 @@ bool http_media_type_parse(struct arena *a, struct str s, struct http_media_type
     head = str_trim(head);
     size_t slash = str_find_byte(head, '/');
     *m = (struct http_media_type){ 0 };
+
     if (head.n == 0 || slash == 0)
         return err_set(err, ERR_INVALID, "mime: no media type");
     if (slash == STR_NPOS ? !is_token(head) : !is_token(str_sub(head, 0, slash)))
@@ -164,16 +168,19 @@ bool http_media_type_parse(struct arena *a, struct str s, struct http_media_type
         return err_set(err, ERR_INVALID, "mime: expected token after slash");
     if (slash != STR_NPOS && !is_token(str_from(head, slash + 1)))
         return err_set(err, ERR_INVALID, "mime: unexpected content after media subtype");
+
     m->type = arena_lower(a, head);
     while (rest.p && split_quoted(&rest, ';', &param)) {
         param = str_trim(param);
         if (param.n == 0 && !rest.p)
-            break; /* one semicolon may be too many */
+            break; /* One trailing semicolon is allowed. */
+
         size_t eq = str_find_byte(param, '=');
         struct str name = str_trim(str_sub(param, 0, eq == STR_NPOS ? param.n : eq));
         struct str value = eq == STR_NPOS ? STR_EMPTY : str_trim(str_from(param, eq + 1));
         if (eq == STR_NPOS || !is_token(name) || !quoted_or_token(value))
             return err_set(err, ERR_INVALID, "mime: invalid media parameter");
+
         name = arena_lower(a, name);
         value = unquote(a, value);
         struct str before = http_media_param(m, name);
@@ -181,6 +188,7 @@ bool http_media_type_parse(struct arena *a, struct str s, struct http_media_type
             continue;
         if (before.p)
             return err_set(err, ERR_INVALID, "mime: duplicate parameter name");
+
         if (m->params_count == HTTP_MEDIA_PARAMS_MAX)
             return err_set(err, ERR_LIMIT, "mime: more than %d parameters", HTTP_MEDIA_PARAMS_MAX);
         m->params[m->params_count++] = (struct http_header){ name, value };

@@ -1,6 +1,5 @@
-/* Header names and values: canonical form, checks, Accept and Content-Type.
- *
- * Thread: any; pure. */
+/* Validates and parses HTTP header names and values, including Accept and Content-Type. The
+ * functions keep no state and may be called on any thread. */
 #ifndef TOCSIN_IO_HTTP_HEADER_H
 #define TOCSIN_IO_HTTP_HEADER_H
 
@@ -13,27 +12,39 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Go's CanonicalMIMEHeaderKey: "user-agent" -> "User-Agent"; names with odd bytes unchanged. */
+/* Appends the canonical form of a name, such as "User-Agent" for "user-agent". As in Go, an invalid
+ * name is appended unchanged. */
 void http_header_canonical(struct buf *b, struct str name);
-bool http_header_name_valid(struct str name);   /* RFC 9110 token */
-bool http_header_value_valid(struct str value); /* no control bytes but tab */
 
-/* Quality that `accept` gives to `type` ("application/json"), 0 .. 1000; the most specific range counts. An empty or
- * missing header accepts everything. */
+/* Returns whether name is an RFC 9110 token. */
+bool http_header_name_valid(struct str name);
+
+/* Returns whether value has no control characters other than tab. */
+bool http_header_value_valid(struct str value);
+
+/* Returns the quality, from 0 to 1000, that an Accept header gives to a media type. The most
+ * specific range applies. An empty header accepts everything. */
 unsigned http_accept_quality(struct str accept, struct str type);
-/* Quality of an encoding in Accept-Encoding; absent ones 0, `*` considered. */
+
+/* Returns the quality, from 0 to 1000, of a coding in Accept-Encoding. An unlisted coding has the
+ * quality of "*", or else 0. */
 unsigned http_accept_encoding_quality(struct str accept_encoding, struct str coding);
 
 #define HTTP_MEDIA_PARAMS_MAX 16
 struct http_media_type {
-    struct str type;                                  /* lower case: "text/plain" */
-    struct http_header params[HTTP_MEDIA_PARAMS_MAX]; /* names in lower case, values unquoted */
+    struct str type; /* In lower case, such as "text/plain". */
+
+    /* Names are in lower case, and values are unquoted. */
+    struct http_header params[HTTP_MEDIA_PARAMS_MAX];
     size_t params_count;
 };
-/* Go's mime.ParseMediaType without RFC 2231 continuations. Errors: "mime: no media type", …; after one in a parameter
- * m->type is set. */
+
+/* Parses a media type as Go's mime.ParseMediaType does, without RFC 2231 continuations. The result
+ * is in the arena or borrowed from s. m->type is set even if a parameter is invalid. */
 MUST_CHECK bool http_media_type_parse(struct arena *a, struct str s, struct http_media_type *m,
                                       struct err *err);
+
+/* Returns the value of a parameter. p is NULL if it is absent. */
 struct str http_media_param(const struct http_media_type *m, struct str name);
 
 #endif

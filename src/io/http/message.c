@@ -1,11 +1,10 @@
-/* Requests and responses as values: look-ups, the answers' header list, and query strings.
- *
- * Headers are few (a request has ten, a response HTTP_RESPONSE_HEADERS_MAX at most), so they are searched in order. */
+/* Header lookup, response construction and query string parsing. Messages have few headers, so they
+ * are searched linearly. */
 #include "io/http/message.h"
 
 #include <stdint.h>
 
-/* As Go's net/url since 1.26: a query with more pairs than this is an error as a whole. */
+/* A query with more pairs is rejected entirely, as in Go 1.26. */
 static const size_t PARAMS_MAX = 10000;
 
 static const struct http_header *find(const struct http_header *headers, size_t count,
@@ -59,12 +58,13 @@ void http_response_text(struct http_response *res, int status, struct str conten
     buf_str(&res->body, body);
 }
 
-/* A decoded piece: the slice itself if nothing in it is escaped. */
-static bool decode(struct arena *a, struct str s, struct str *out, struct str *fault)
+/* Decodes a name or value. If it has no escapes, *out is s itself. */
+static bool decode(struct arena *a, struct str s, struct str *out, struct str *error)
 {
     *out = s;
     if (str_find_byte(s, '%') == STR_NPOS && str_find_byte(s, '+') == STR_NPOS)
         return true;
+
     char *p = arena_alloc(a, s.n + 1);
     size_t n = 0;
     for (size_t i = 0; i < s.n; i++) {
@@ -73,7 +73,7 @@ static bool decode(struct arena *a, struct str s, struct str *out, struct str *f
             continue;
         }
         if (i + 2 >= s.n || !ascii_is_xdigit(s.p[i + 1]) || !ascii_is_xdigit(s.p[i + 2])) {
-            *fault = arena_printf(a, "invalid URL escape \"%.*s\"", STR_ARG(str_sub(s, i, 3)));
+            *error = arena_printf(a, "invalid URL escape \"%.*s\"", STR_ARG(str_sub(s, i, 3)));
             return false;
         }
         p[n++] = (char)(ascii_xdigit_value(s.p[i + 1]) << 4 | ascii_xdigit_value(s.p[i + 2]));
@@ -88,13 +88,15 @@ void http_params_parse(struct arena *a, struct str query, struct http_params *ou
     *out = (struct http_params){ 0 };
     if (query.n == 0)
         return;
+
     size_t pairs = 1;
     for (size_t i = 0; i < query.n; i++)
         pairs += query.p[i] == '&';
     if (pairs > PARAMS_MAX) {
-        out->fault = STR("number of URL query parameters exceeded limit");
+        out->error = STR("number of URL query parameters exceeded limit");
         return;
     }
+
     out->v = arena_alloc_array(a, pairs, sizeof *out->v);
     struct str rest = query, pair;
     while (str_split(&rest, '&', &pair)) {
@@ -103,13 +105,14 @@ void http_params_parse(struct arena *a, struct str query, struct http_params *ou
         size_t eq = str_find_byte(pair, '=');
         struct http_param p;
         if (str_find_byte(pair, ';') != STR_NPOS) {
-            out->fault = STR("invalid semicolon separator in query");
+            out->error = STR("invalid semicolon separator in query");
             continue;
         }
-        struct str fault = STR_EMPTY;
-        if (!decode(a, str_sub(pair, 0, eq == STR_NPOS ? pair.n : eq), &p.name, &fault) ||
-            !decode(a, eq == STR_NPOS ? STR_EMPTY : str_from(pair, eq + 1), &p.value, &fault)) {
-            out->fault = out->fault.n ? out->fault : fault;
+
+        struct str error = STR_EMPTY;
+        if (!decode(a, str_sub(pair, 0, eq == STR_NPOS ? pair.n : eq), &p.name, &error) ||
+            !decode(a, eq == STR_NPOS ? STR_EMPTY : str_from(pair, eq + 1), &p.value, &error)) {
+            out->error = out->error.n ? out->error : error;
             continue;
         }
         ASSERT(out->n < pairs);
@@ -155,7 +158,7 @@ static const struct {
     int status;
     struct str text;
 } status_texts[] = {
-    /* Go's http.StatusText */
+    /* The reason phrases match Go's http.StatusText. */
     { 100, STR_INIT("Continue") },
     { 101, STR_INIT("Switching Protocols") },
     { 102, STR_INIT("Processing") },

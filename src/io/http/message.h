@@ -1,8 +1,9 @@
-/* HTTP requests and responses as values: what api/ and web/ are written against. io/http_server/http_server.c makes a request from
- * the wire, hands it to a handler, and writes the response; tests make and read them directly.
+/* HTTP requests and responses as plain structs, which is all that the API and web UI handlers see.
+ * The server builds a request, calls a handler and sends its response. Tests use the structs
+ * directly.
  *
- * Everything in a request lives until its exchange ends. A response is either a body that is complete, or a pull
- * function: no handler builds a body over 64 KiB that it could produce in pieces. */
+ * A request's data is valid until its exchange ends. A response has either a complete body or a
+ * pull function that streams it. Handlers stream bodies above 64 KiB where they can. */
 #ifndef TOCSIN_IO_HTTP_MESSAGE_H
 #define TOCSIN_IO_HTTP_MESSAGE_H
 
@@ -18,66 +19,79 @@ struct http_header {
 };
 
 struct http_request {
-    struct str method; /* "GET"; upper case as sent */
-    struct str target; /* path?query, raw as sent */
-    struct str path;   /* raw: %2F is still %2F */
-    struct str query;  /* raw, without the ? */
+    struct str method; /* As sent, such as "GET". */
+    struct str target; /* The path and query, as sent. */
+    struct str path;   /* Not decoded, so %2F is still %2F. */
+    struct str query;  /* Not decoded, and without the question mark. */
     const struct http_header *headers;
     size_t headers_count;
     struct str body;
     struct str peer; /* "ip:port" */
     struct str host; /* Host header */
     bool tls;
-    struct arena *arena; /* of the exchange; for whatever the handler makes */
+    struct arena *arena; /* The exchange's arena, which the handler may allocate from. */
 };
 
-/* Appends the next piece (at most about 64 KiB) to out; sets *done with the last one. False: the body is cut off. */
+/* Appends the next chunk, of up to about 64 KiB, to out and sets *done with the last one. Returning
+ * false aborts the response. */
 typedef bool http_body_pull(void *arg, struct buf *out, bool *done);
 
 #define HTTP_RESPONSE_HEADERS_MAX 24
 struct http_response {
-    int status; /* 0: not answered yet */
+    int status; /* 0 until the handler sets it. */
     struct http_header headers[HTTP_RESPONSE_HEADERS_MAX];
     size_t headers_count;
-    struct buf body; /* used if pull is NULL; freed by the server */
+    struct buf body; /* Used if pull is NULL. The server frees it. */
     http_body_pull *pull;
     void *pull_arg;
-    void (*pull_end)(
-        void *pull_arg); /* called once when the body is over or given up; may be NULL */
+
+    /* If not NULL, called once when the streamed body is complete or aborted. */
+    void (*pull_end)(void *pull_arg);
 };
 
-struct str http_header_get(const struct http_header *v, size_t n,
-                           struct str name); /* first, any case; empty if absent */
+/* Returns the value of the first header with this name, ignoring case, or an empty string. */
+struct str http_header_get(const struct http_header *v, size_t n, struct str name);
 struct str http_request_header(const struct http_request *req, struct str name);
 bool http_request_has_header(const struct http_request *req, struct str name);
-/* Header texts are borrowed: literals, or arena of the request. */
+
+/* Adds a header. Both strings are borrowed, so they must be literals or in the request's arena. */
 void http_response_header(struct http_response *res, struct str name, struct str value);
-void http_response_set_header(struct http_response *res, struct str name,
-                              struct str value); /* replaces */
-/* Status, Content-Type and a complete body (copied). */
+
+/* Replaces all headers with this name. */
+void http_response_set_header(struct http_response *res, struct str name, struct str value);
+
+/* Sets the status, the Content-Type and a complete body, which is copied. */
 void http_response_text(struct http_response *res, int status, struct str content_type,
                         struct str body);
 
-/* Query strings and forms as Go's url.ParseQuery: pairs in order, + is space, bad escapes make the pair an error
- * (left out, and `fault` says why). The pairs live in the arena. */
+/* A decoded parameter of a query string or form. */
 struct http_param {
     struct str name, value;
 };
 struct http_params {
     struct http_param *v;
     size_t n;
-    struct str fault; /* why a pair was left out, in Go's words; empty: none was */
+    struct str error; /* Go's error text for a pair that was skipped, or empty. */
 };
+
+/* Parses a query string as Go's url.ParseQuery does. Pairs keep their order, "+" is a space, and an
+ * invalid pair is skipped and reported in *out. The result is in the arena or borrowed from query.
+ */
 void http_params_parse(struct arena *a, struct str query, struct http_params *out);
-/* Those of the query string and of a form in the body, urlencoded or multipart, as Go's Request.Form. */
+
+/* Collects the parameters of the query string and of a URL-encoded or multipart form, as in Go's
+ * Request.Form. */
 void http_request_params(const struct http_request *req, struct http_params *out);
-struct str http_param_get(const struct http_params *ps,
-                          struct str name); /* the first; empty if absent */
+
+/* Returns the first value of a parameter, or an empty string. */
+struct str http_param_get(const struct http_params *ps, struct str name);
 struct str http_param_last(const struct http_params *ps, struct str name);
-struct str_list http_param_all(struct arena *a, const struct http_params *ps,
-                               struct str name); /* in order */
+
+/* Returns all values of a parameter, in order. */
+struct str_list http_param_all(struct arena *a, const struct http_params *ps, struct str name);
 bool http_param_has(const struct http_params *ps, struct str name);
 
-struct str http_status_text(int status); /* "Not Found"; empty if unknown */
+/* Returns the reason phrase, such as "Not Found", or an empty string for an unknown status. */
+struct str http_status_text(int status);
 
 #endif

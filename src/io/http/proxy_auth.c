@@ -1,3 +1,4 @@
+/* Parses the trusted proxy networks and extracts the user name from a request. */
 #include "io/http/proxy_auth.h"
 
 #include "base/utf8.h"
@@ -13,31 +14,33 @@ static bool parse_network(struct str text, struct ip_prefix *p)
     return ok;
 }
 
-bool http_login_init(struct http_login *l, struct str header, struct str from, struct err *err)
+bool proxy_auth_init(struct proxy_auth *auth, struct str header, struct str from, struct err *err)
 {
     struct str rest = from, one;
-    *l = (struct http_login){ .header = header };
+    *auth = (struct proxy_auth){ .header = header };
     if (header.n == 0)
         return from.n == 0 ||
-               err_set(err, ERR_INVALID, "--web.user-header-from: --web.user-header is not given");
+               err_set(err, ERR_INVALID, "--web.trusted-proxies: --web.user-header is not given");
+
     while (str_split(&rest, ',', &one)) {
         one = str_trim(one);
-        if (l->from_count == HTTP_LOGIN_NETWORKS_MAX)
-            return err_set(err, ERR_LIMIT, "--web.user-header-from: more than %d networks",
-                           HTTP_LOGIN_NETWORKS_MAX);
-        if (!parse_network(one, &l->from[l->from_count]))
+        if (auth->from_count == PROXY_AUTH_NETWORKS_MAX)
+            return err_set(err, ERR_LIMIT, "--web.trusted-proxies: more than %d networks",
+                           PROXY_AUTH_NETWORKS_MAX);
+        if (!parse_network(one, &auth->from[auth->from_count]))
             return err_set(err, ERR_INVALID,
-                           "--web.user-header-from: \"%.*s\" is no address or network",
+                           "--web.trusted-proxies: \"%.*s\" is not an IP address or network",
                            STR_ARG(one));
-        l->from_count++;
+        auth->from_count++;
     }
-    return l->from_count > 0 || err_set(err, ERR_INVALID,
-                                        "--web.user-header needs --web.user-header-from: whoever "
-                                        "else sends the header is not believed");
+    return auth->from_count > 0 || err_set(err, ERR_INVALID,
+                                           "--web.user-header requires --web.trusted-proxies: the "
+                                           "header is accepted only from trusted proxies");
 }
 
-/* A proxy that adds the header to one that came leaves both: neither counts. */
-static struct str only_header(const struct http_request *req, struct str name)
+/* Returns the header's value if it occurs exactly once. A proxy may append its header to one that
+ * the client sent, and then neither can be trusted. */
+static struct str single_header_value(const struct http_request *req, struct str name)
 {
     struct str value = STR_EMPTY;
     size_t n = 0;
@@ -49,8 +52,9 @@ static struct str only_header(const struct http_request *req, struct str name)
     return n == 1 && value.n <= USER_BYTES_MAX ? value : STR_EMPTY;
 }
 
-/* A header may hold any bytes, Latin-1 for one; an author is UTF-8. */
-static struct str as_text(struct arena *a, struct str name)
+/* Replaces invalid bytes. A header may use any encoding, such as Latin-1, but a silence's author
+ * must be UTF-8. */
+static struct str to_valid_utf8(struct arena *a, struct str name)
 {
     struct buf text = { 0 };
     if (utf8_valid(name))
@@ -59,16 +63,18 @@ static struct str as_text(struct arena *a, struct str name)
     return arena_str_take(a, &text);
 }
 
-struct str http_login_user(const struct http_login *l, const struct http_request *req)
+struct str proxy_auth_user(const struct proxy_auth *auth, const struct http_request *req)
 {
     struct str host, port;
     const char *why;
     struct ip ip;
-    if (l->header.n == 0 || !host_port_split(req->peer, &host, &port, &why) || !ip_parse(host, &ip))
+    if (auth->header.n == 0 || !host_port_split(req->peer, &host, &port, &why) ||
+        !ip_parse(host, &ip))
         return STR_EMPTY;
+
     ip = ip_unmap(&ip);
-    for (size_t i = 0; i < l->from_count; i++)
-        if (ip_prefix_contains(&l->from[i], &ip))
-            return as_text(req->arena, only_header(req, l->header));
+    for (size_t i = 0; i < auth->from_count; i++)
+        if (ip_prefix_contains(&auth->from[i], &ip))
+            return to_valid_utf8(req->arena, single_header_value(req, auth->header));
     return STR_EMPTY;
 }

@@ -1,7 +1,7 @@
-/* Who asks, as a login proxy in front of the server says in a header: --web.user-header. It is believed from the addresses of
- * --web.user-header-from only; who goes past the proxy cannot say that he is somebody else.
- *
- * Thread: any, once it is made. */
+/* Reads the user name that an authenticating reverse proxy sends in the header named by
+ * --web.user-header. The header is accepted only from the trusted proxy networks, so a client that
+ * bypasses the proxy cannot impersonate a user. Once initialized, the struct may be read on any
+ * thread. */
 #ifndef TOCSIN_IO_HTTP_PROXY_AUTH_H
 #define TOCSIN_IO_HTTP_PROXY_AUTH_H
 
@@ -9,18 +9,22 @@
 #include "base/url/ip.h"
 #include "io/http/message.h"
 
-#define HTTP_LOGIN_NETWORKS_MAX 32
+#define PROXY_AUTH_NETWORKS_MAX 32
 
-struct http_login { /* all zero: there is no such proxy */
+struct proxy_auth { /* A zeroed struct disables proxy authentication. */
     struct str header;
-    struct ip_prefix from[HTTP_LOGIN_NETWORKS_MAX];
+    struct ip_prefix from[PROXY_AUTH_NETWORKS_MAX];
     size_t from_count;
 };
-/* `from`: addresses or networks, with commas. `header` is borrowed. ERR_INVALID: one cannot be read, or none is named. */
-MUST_CHECK bool http_login_init(struct http_login *l, struct str header, struct str from,
+
+/* Initializes *auth. from is a comma-separated list of addresses or networks, and header is
+ * borrowed. Fails if an entry is invalid, if there are too many, or if only one of header and from
+ * is given. */
+MUST_CHECK bool proxy_auth_init(struct proxy_auth *auth, struct str header, struct str from,
                                 struct err *err);
-struct str http_login_user(const struct http_login *l,
-                           const struct http_request *req); /* borrowed; empty: unknown, or
-                                                                                            told twice */
+
+/* Returns the user name, which lives as long as the request. It is empty if the peer is not trusted
+ * or the header is missing, repeated or too long. */
+struct str proxy_auth_user(const struct proxy_auth *auth, const struct http_request *req);
 
 #endif

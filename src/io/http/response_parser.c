@@ -1,88 +1,89 @@
-/*   HEAD --> LENGTH -------------------------------> OVER
- *      \--> TO_END --(end of the connection)---------^
- *      \--> CHUNK_SIZE --> CHUNK --> CHUNK_END --.   |
- *               ^  \--(0)--> TRAILER ------------+---'
- *               '--------------------------------'
- * A 1xx head is read over. */
+/* The response parser is a state machine. It skips 1xx responses.
+ *
+ *   HEADERS --> LENGTH -------------------------------> DONE
+ *         \---> UNTIL_EOF --(connection closes)---------^
+ *         \---> CHUNK_SIZE --> CHUNK --> CHUNK_END --.  |
+ *                   ^  \--(0)--> TRAILER ------------+--'
+ *                   '--------------------------------' */
 #include "io/http/response_parser.h"
 
 #include "base/num.h"
 #include "base/utf8.h"
 
-void http_answer_begin(struct http_answer *a)
+void http_parser_begin(struct http_response_parser *parser)
 {
-    buf_reset(&a->head);
-    buf_reset(&a->line);
-    a->status = 0;
-    a->keep_alive = false;
-    a->part = ANSWER_HEAD;
-    a->left = a->passed_over = 0;
+    buf_reset(&parser->headers);
+    buf_reset(&parser->line);
+    parser->status = 0;
+    parser->keep_alive = false;
+    parser->part = RESPONSE_PART_HEADERS;
+    parser->left = parser->skipped_bytes = 0;
 }
 
-void http_answer_deinit(struct http_answer *a)
+void http_parser_deinit(struct http_response_parser *parser)
 {
-    buf_deinit(&a->head);
-    buf_deinit(&a->line);
-    *a = (struct http_answer){ 0 };
+    buf_deinit(&parser->headers);
+    buf_deinit(&parser->line);
+    *parser = (struct http_response_parser){ 0 };
 }
 
-/* ---- the head ---- */
+/* ---- Headers ---- */
 
-static struct str take_line(struct str *rest)
+static struct str next_line(struct str *rest)
 {
     struct str line = { 0 };
-    str_split(rest, '\n', &line); /* nothing left: an empty line */
+    str_split(rest, '\n', &line); /* At the end of the input, the line stays empty. */
     if (line.n && line.p[line.n - 1] == '\r')
         line.n--;
     return line;
 }
 
-static bool broken(struct err *err, const char *what, struct str line)
+static bool protocol_error(struct err *err, const char *what, struct str line)
 {
     return err_set(err, ERR_IO, "net/http: HTTP/1.x transport connection broken: %s %s", what,
                    go_quoted(str_sub(line, 0, 128)).text);
 }
 
-static bool too_long(struct err *err)
+static bool headers_too_long(struct err *err)
 {
     return err_set(err, ERR_LIMIT, "net/http: server response headers exceeded %u bytes; aborted",
-                   HTTP_HEAD_BYTES_MAX);
+                   HTTP_HEADERS_BYTES_MAX);
 }
 
-/* Heads of 1xx and trailers are not kept, and yet must have an end. */
-static bool pass_over(struct http_answer *a, size_t n, struct err *err)
+/* Applies the size limit to 1xx responses and trailers, which are discarded. */
+static bool count_skipped(struct http_response_parser *parser, size_t n, struct err *err)
 {
-    a->passed_over += n;
-    return a->passed_over <= HTTP_HEAD_BYTES_MAX || too_long(err);
+    parser->skipped_bytes += n;
+    return parser->skipped_bytes <= HTTP_HEADERS_BYTES_MAX || headers_too_long(err);
 }
 
-struct str http_answer_status_text(struct str head)
+struct str http_parser_status_text(struct str headers)
 {
-    struct str line = take_line(&head), version;
+    struct str line = next_line(&headers), version;
     str_split(&line, ' ', &version);
     while (line.n && line.p[0] == ' ')
         line = str_from(line, 1);
     return line;
 }
 
-static bool is_http_1_0(const struct http_answer *a)
+static bool is_http_1_0(const struct http_response_parser *parser)
 {
-    return str_starts(buf_view(&a->head), STR("HTTP/1.0"));
+    return str_starts(buf_view(&parser->headers), STR("HTTP/1.0"));
 }
 
-static bool read_status(struct http_answer *a, struct str line, struct err *err)
+static bool read_status(struct http_response_parser *parser, struct str line, struct err *err)
 {
     int64_t status;
-    struct str digits = str_sub(http_answer_status_text(line), 0, 3);
+    struct str digits = str_sub(http_parser_status_text(line), 0, 3);
     if (!str_starts(line, STR("HTTP/")) || line.n < 12 || line.p[8] != ' ' ||
         !num_parse_i64(digits, 10, &status) || status < 100)
-        return broken(err, "malformed HTTP response", line);
-    a->status = (int)status;
-    a->keep_alive = !is_http_1_0(a);
+        return protocol_error(err, "malformed HTTP response", line);
+    parser->status = (int)status;
+    parser->keep_alive = !is_http_1_0(parser);
     return true;
 }
 
-/* A line that begins with a blank goes on with the header before it. */
+/* Joins continuation lines, which begin with whitespace, to the preceding header. */
 static void unfold(char *headers, size_t n)
 {
     for (size_t i = 1; i + 1 < n; i++) {
@@ -94,10 +95,10 @@ static void unfold(char *headers, size_t n)
     }
 }
 
-struct str http_answer_header(const struct http_answer *a, struct str name)
+struct str http_parser_header(const struct http_response_parser *parser, struct str name)
 {
-    struct str rest = buf_view(&a->head), line = take_line(&rest);
-    while ((line = take_line(&rest)).n) {
+    struct str rest = buf_view(&parser->headers), line = next_line(&rest);
+    while ((line = next_line(&rest)).n) {
         size_t colon = str_find_byte(line, ':');
         if (colon == name.n && str_eq_nocase(str_sub(line, 0, colon), name))
             return str_trim(str_from(line, colon + 1));
@@ -105,55 +106,62 @@ struct str http_answer_header(const struct http_answer *a, struct str name)
     return (struct str){ 0 };
 }
 
-/* Where the body ends. */
-static bool choose_framing(struct http_answer *a, struct err *err)
+/* Determines from the headers how the body ends and whether the connection can be reused. */
+static bool choose_framing(struct http_response_parser *parser, struct err *err)
 {
-    struct str connection = http_answer_header(a, STR("Connection")),
-               length = http_answer_header(a, STR("Content-Length"));
-    struct str coding = http_answer_header(a, STR("Transfer-Encoding"));
+    struct str connection = http_parser_header(parser, STR("Connection")),
+               length = http_parser_header(parser, STR("Content-Length"));
+    struct str coding = http_parser_header(parser, STR("Transfer-Encoding"));
+
     if (str_eq_nocase(connection, STR("close")))
-        a->keep_alive = false;
+        parser->keep_alive = false;
     else if (str_eq_nocase(connection, STR("keep-alive")))
-        a->keep_alive = true;
-    a->part = ANSWER_OVER;
-    if (a->status == 204 || a->status == 304)
+        parser->keep_alive = true;
+
+    parser->part = RESPONSE_PART_DONE;
+    if (parser->status == 204 || parser->status == 304)
         return true;
-    if (coding.p &&
-        !is_http_1_0(a)) { /* which has no chunks: a proxy has passed the header on, and not them */
+
+    /* HTTP/1.0 has no chunked encoding. A proxy may have forwarded the header with a decoded body.
+     */
+    if (coding.p && !is_http_1_0(parser)) {
         if (!str_eq_nocase(coding, STR("chunked")))
-            return broken(err, "unsupported transfer encoding:", coding);
-        a->part = ANSWER_CHUNK_SIZE;
+            return protocol_error(err, "unsupported transfer encoding:", coding);
+        parser->part = RESPONSE_PART_CHUNK_SIZE;
     } else if (length.p) {
-        if (!num_parse_u64(length, 10, &a->left))
-            return broken(err, "bad Content-Length", length);
-        a->part = a->left ? ANSWER_LENGTH : ANSWER_OVER;
+        if (!num_parse_u64(length, 10, &parser->left))
+            return protocol_error(err, "bad Content-Length", length);
+        parser->part = parser->left ? RESPONSE_PART_LENGTH : RESPONSE_PART_DONE;
     } else {
-        a->part = ANSWER_TO_END;
-        a->keep_alive = false;
+        parser->part = RESPONSE_PART_UNTIL_EOF;
+        parser->keep_alive = false;
     }
     return true;
 }
 
-static bool read_head(struct http_answer *a, struct err *err)
+static bool read_headers(struct http_response_parser *parser, struct err *err)
 {
-    struct str rest = buf_view(&a->head), line = take_line(&rest);
-    if (!read_status(a, line, err))
+    struct str rest = buf_view(&parser->headers), line = next_line(&rest);
+    if (!read_status(parser, line, err))
         return false;
-    unfold(a->head.p + (a->head.n - rest.n), rest.n);
-    while ((line = take_line(&rest)).n) {
+
+    unfold(parser->headers.p + (parser->headers.n - rest.n), rest.n);
+    while ((line = next_line(&rest)).n) {
         if (str_find_byte(line, ':') == STR_NPOS)
-            return broken(err, "malformed MIME header: missing colon:", line);
+            return protocol_error(err, "malformed MIME header: missing colon:", line);
     }
-    if (a->status >= 200)
-        return choose_framing(a, err);
-    a->status = 0; /* the answer proper is yet to come */
-    const size_t n = a->head.n;
-    buf_reset(&a->head);
-    return pass_over(a, n, err);
+
+    if (parser->status >= 200)
+        return choose_framing(parser, err);
+    parser->status = 0; /* The final response is still to come. */
+    const size_t n = parser->headers.n;
+    buf_reset(&parser->headers);
+    return count_skipped(parser, n, err);
 }
 
-/* Moves bytes to `to` until it ends with a line, or with an empty line. False: there were too few. */
-static bool gather(struct buf *to, struct str *bytes, bool to_empty_line)
+/* Moves input to the buffer until a line ends, or until an empty line if to_empty_line is set.
+ * Returns false if the input runs out or the size limit is exceeded. */
+static bool accumulate_line(struct buf *to, struct str *bytes, bool to_empty_line)
 {
     while (bytes->n) {
         size_t end = str_find_byte(*bytes, '\n'), n = end == STR_NPOS ? bytes->n : end + 1;
@@ -163,103 +171,108 @@ static bool gather(struct buf *to, struct str *bytes, bool to_empty_line)
         if (end != STR_NPOS &&
             (!to_empty_line || str_ends(text, STR("\n\r\n")) || str_ends(text, STR("\n\n"))))
             return true;
-        if (text.n > HTTP_HEAD_BYTES_MAX)
+        if (text.n > HTTP_HEADERS_BYTES_MAX)
             return false;
     }
     return false;
 }
 
-/* ---- chunks ---- */
+/* ---- Chunked encoding ---- */
 
-static bool read_chunk_size(struct http_answer *a, struct str line, struct err *err)
+static bool read_chunk_size(struct http_response_parser *parser, struct str line, struct err *err)
 {
     struct str digits;
     str_split(&line, ';', &digits);
     digits = str_trim(digits);
-    if (digits.n > 16 || !num_parse_u64(digits, 16, &a->left))
+    if (digits.n > 16 || !num_parse_u64(digits, 16, &parser->left))
         return err_set(err, ERR_IO, "invalid byte in chunk length");
-    a->part = a->left ? ANSWER_CHUNK : ANSWER_TRAILER;
+    parser->part = parser->left ? RESPONSE_PART_CHUNK : RESPONSE_PART_TRAILER;
     return true;
 }
 
-/* A line between chunks is there: a size, the end of a chunk, or a trailer. */
-static bool read_framing(struct http_answer *a, struct err *err)
+/* Processes a complete framing line: a chunk size, the end of a chunk, or a trailer. */
+static bool read_framing(struct http_response_parser *parser, struct err *err)
 {
-    struct str rest = buf_view(&a->line), line = take_line(&rest);
+    struct str rest = buf_view(&parser->line), line = next_line(&rest);
     bool ok = true;
-    if (a->part == ANSWER_CHUNK_SIZE) {
-        ok = read_chunk_size(a, line, err);
-    } else if (a->part == ANSWER_CHUNK_END) {
+    if (parser->part == RESPONSE_PART_CHUNK_SIZE) {
+        ok = read_chunk_size(parser, line, err);
+    } else if (parser->part == RESPONSE_PART_CHUNK_END) {
         ok = line.n == 0 || err_set(err, ERR_IO, "malformed chunked encoding");
-        a->part = ANSWER_CHUNK_SIZE;
+        parser->part = RESPONSE_PART_CHUNK_SIZE;
     } else if (line.n == 0) {
-        a->part = ANSWER_OVER;
+        parser->part = RESPONSE_PART_DONE;
     } else {
-        ok = pass_over(a, a->line.n, err);
+        ok = count_skipped(parser, parser->line.n, err);
     }
-    buf_reset(&a->line);
+    buf_reset(&parser->line);
     return ok;
 }
 
-/* ---- all of it ---- */
+/* ---- Input ---- */
 
-static void take_body(struct http_answer *a, struct str *bytes, struct str *piece)
+static void consume_body(struct http_response_parser *parser, struct str *bytes, struct str *chunk)
 {
-    size_t n = a->part == ANSWER_TO_END || a->left > bytes->n ? bytes->n : (size_t)a->left;
-    *piece = str_sub(*bytes, 0, n);
+    size_t n = parser->part == RESPONSE_PART_UNTIL_EOF || parser->left > bytes->n
+                   ? bytes->n
+                   : (size_t)parser->left;
+    *chunk = str_sub(*bytes, 0, n);
     *bytes = str_from(*bytes, n);
-    if (a->part == ANSWER_TO_END)
+    if (parser->part == RESPONSE_PART_UNTIL_EOF)
         return;
-    a->left -= n;
-    if (a->left == 0)
-        a->part = a->part == ANSWER_LENGTH ? ANSWER_OVER : ANSWER_CHUNK_END;
+    parser->left -= n;
+    if (parser->left == 0)
+        parser->part =
+            parser->part == RESPONSE_PART_LENGTH ? RESPONSE_PART_DONE : RESPONSE_PART_CHUNK_END;
 }
 
-static bool take_lines(struct http_answer *a, struct str *bytes, struct err *err)
+static bool consume_lines(struct http_response_parser *parser, struct str *bytes, struct err *err)
 {
-    bool is_head = a->part == ANSWER_HEAD;
-    struct buf *to = is_head ? &a->head : &a->line;
-    if (!gather(to, bytes, is_head))
-        return to->n <= HTTP_HEAD_BYTES_MAX || too_long(err);
-    const bool ok = is_head ? read_head(a, err) : read_framing(a, err);
-    if (is_head && !ok)
-        a->status = 0; /* a faulty head says nothing */
+    bool is_headers = parser->part == RESPONSE_PART_HEADERS;
+    struct buf *to = is_headers ? &parser->headers : &parser->line;
+    if (!accumulate_line(to, bytes, is_headers))
+        return to->n <= HTTP_HEADERS_BYTES_MAX || headers_too_long(err);
+    const bool ok = is_headers ? read_headers(parser, err) : read_framing(parser, err);
+    if (is_headers && !ok)
+        parser->status = 0; /* The status of a malformed response is not reported. */
     return ok;
 }
 
-enum http_answer_state http_answer_take(struct http_answer *a, struct str *bytes, struct str *piece,
-                                        struct err *err)
+enum http_parser_state http_parser_feed(struct http_response_parser *parser, struct str *bytes,
+                                        struct str *chunk, struct err *err)
 {
-    while (a->part != ANSWER_OVER) {
+    while (parser->part != RESPONSE_PART_DONE) {
         if (bytes->n == 0)
-            return HTTP_ANSWER_MORE;
-        if (a->part == ANSWER_LENGTH || a->part == ANSWER_TO_END || a->part == ANSWER_CHUNK) {
-            take_body(a, bytes, piece);
-            return HTTP_ANSWER_PIECE;
+            return HTTP_PARSER_MORE;
+        if (parser->part == RESPONSE_PART_LENGTH || parser->part == RESPONSE_PART_UNTIL_EOF ||
+            parser->part == RESPONSE_PART_CHUNK) {
+            consume_body(parser, bytes, chunk);
+            return HTTP_PARSER_BODY;
         }
-        if (!take_lines(a, bytes, err))
-            return HTTP_ANSWER_FAILED;
+        if (!consume_lines(parser, bytes, err))
+            return HTTP_PARSER_FAILED;
     }
-    return HTTP_ANSWER_DONE;
+    return HTTP_PARSER_DONE;
 }
 
-bool http_answer_end(struct http_answer *a, struct err *err)
+bool http_parser_eof(struct http_response_parser *parser, struct err *err)
 {
-    struct str rest = buf_view(&a->head), line;
-    if (a->part == ANSWER_OVER || a->part == ANSWER_TO_END)
+    struct str rest = buf_view(&parser->headers), line;
+    if (parser->part == RESPONSE_PART_DONE || parser->part == RESPONSE_PART_UNTIL_EOF)
         return true;
-    if (a->part != ANSWER_HEAD)
+    if (parser->part != RESPONSE_PART_HEADERS)
         return err_set(err, ERR_IO, "unexpected EOF");
     if (rest.n == 0)
         return err_set(err, ERR_IO, "EOF");
-    line = take_line(&rest);
-    if (!read_status(a, line, err))
+
+    line = next_line(&rest);
+    if (!read_status(parser, line, err))
         return false;
-    a->status = 0;
-    while (rest.n) { /* what Go stumbles over when the head breaks off */
-        line = take_line(&rest);
+    parser->status = 0;
+    while (rest.n) { /* Report the same error as Go for truncated headers. */
+        line = next_line(&rest);
         if (line.n && str_find_byte(line, ':') == STR_NPOS)
-            return broken(err, "malformed MIME header: missing colon:", line);
+            return protocol_error(err, "malformed MIME header: missing colon:", line);
     }
     return err_set(err, ERR_IO, "unexpected EOF");
 }

@@ -1,11 +1,11 @@
-/* The bytes of an HTTP/1.x answer, taken as they come: head, then the body without its framing.
+/* An incremental parser for HTTP/1.x responses to GET requests. It stores the headers and returns
+ * the body without its framing.
  *
- *     http_answer_begin(&a)
- *     while (bytes.n && (state = http_answer_take(&a, &bytes, &piece, &err)) != HTTP_ANSWER_DONE) ... piece ...
- *     http_answer_end(&a, &err)                  the connection has ended: was that the end of the answer?
+ * Call http_parser_begin(), then pass received bytes to http_parser_feed() until it reports the end
+ * of the response. If the connection closes first, call http_parser_eof().
  *
- * Bounds: a head of HTTP_HEAD_BYTES_MAX, and as much in heads of 1xx and trailers together.
- * Pure; errors read as Go's net/http. For answers to GET. */
+ * The headers are limited to HTTP_HEADERS_BYTES_MAX. The same limit applies to 1xx responses and
+ * trailers together. The parser does no I/O, and its errors have the text of Go's net/http. */
 #ifndef TOCSIN_IO_HTTP_RESPONSE_PARSER_H
 #define TOCSIN_IO_HTTP_RESPONSE_PARSER_H
 
@@ -16,40 +16,53 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define HTTP_HEAD_BYTES_MAX (1u << 20)
+#define HTTP_HEADERS_BYTES_MAX (1u << 20)
 
-enum http_answer_state {
-    HTTP_ANSWER_MORE,  /* all bytes were taken */
-    HTTP_ANSWER_PIECE, /* *piece is body; there may be more in *bytes */
-    HTTP_ANSWER_DONE,  /* bytes that are left belong to nothing that was asked for */
-    HTTP_ANSWER_FAILED,
+enum http_parser_state {
+    HTTP_PARSER_MORE, /* All input was consumed, and more is needed. */
+    HTTP_PARSER_BODY, /* Body bytes were returned. More input may remain. */
+    HTTP_PARSER_DONE, /* The response is complete. Remaining input does not belong to it. */
+    HTTP_PARSER_FAILED,
 };
-struct http_answer {
-    int status;      /* 0: the head is not there yet, or is faulty */
-    bool keep_alive; /* the connection can be used again when the answer is done */
-    /* inside */
-    struct buf head, line; /* line: of the framing between chunks */
-    enum http_answer_part {
-        ANSWER_HEAD,
-        ANSWER_LENGTH,
-        ANSWER_TO_END,
-        ANSWER_CHUNK_SIZE,
-        ANSWER_CHUNK,
-        ANSWER_CHUNK_END,
-        ANSWER_TRAILER,
-        ANSWER_OVER
+struct http_response_parser {
+    int status;      /* 0 until valid headers have been parsed. */
+    bool keep_alive; /* The connection can be reused after this response. */
+
+    /* The remaining fields are the parser's own state. */
+
+    /* The status line and headers, and the current line of chunk framing. */
+    struct buf headers, line;
+    enum http_response_part {
+        RESPONSE_PART_HEADERS,
+        RESPONSE_PART_LENGTH,
+        RESPONSE_PART_UNTIL_EOF,
+        RESPONSE_PART_CHUNK_SIZE,
+        RESPONSE_PART_CHUNK,
+        RESPONSE_PART_CHUNK_END,
+        RESPONSE_PART_TRAILER,
+        RESPONSE_PART_DONE
     } part;
-    uint64_t left; /* of the body or the chunk */
-    size_t passed_over;
+    uint64_t left; /* Bytes remaining in the body or the current chunk. */
+    size_t skipped_bytes;
 };
-void http_answer_begin(struct http_answer *a); /* *a zeroed or used before */
-void http_answer_deinit(struct http_answer *a);
-enum http_answer_state http_answer_take(struct http_answer *a, struct str *bytes, struct str *piece,
-                                        struct err *err);
-/* A header of the head that is there, the first of its name; p is NULL if there is none. Valid until the next begin. */
-struct str http_answer_header(const struct http_answer *a, struct str name);
-/* What stands behind the version in the first line of a head: "404 Not Found", or whatever the server calls it. */
-struct str http_answer_status_text(struct str head);
-MUST_CHECK bool http_answer_end(struct http_answer *a, struct err *err);
+
+/* Starts a new response. The parser must be zeroed or previously used. */
+void http_parser_begin(struct http_response_parser *parser);
+void http_parser_deinit(struct http_response_parser *parser);
+
+/* Consumes input from the front of *bytes. With HTTP_PARSER_BODY, *chunk is a slice of that input.
+ */
+enum http_parser_state http_parser_feed(struct http_response_parser *parser, struct str *bytes,
+                                        struct str *chunk, struct err *err);
+
+/* Returns the first header with this name; p is NULL if there is none. It is valid until the next
+ * response begins. */
+struct str http_parser_header(const struct http_response_parser *parser, struct str name);
+
+/* Returns the text after the version in a status line, such as "404 Not Found". */
+struct str http_parser_status_text(struct str headers);
+
+/* Reports that the connection has closed. Returns true if the response is complete. */
+MUST_CHECK bool http_parser_eof(struct http_response_parser *parser, struct err *err);
 
 #endif

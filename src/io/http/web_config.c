@@ -1,13 +1,14 @@
-/* The tables and checks of the web configuration and of the mesh's TLS file. Objections come in exporter-toolkit's order:
- * what does not decode, headers, hashes of users, then TLS. Nothing is read from disk here: that a certificate exists
- * and fits its key shows when a TLS context is built from this. */
+/* The YAML bindings and validation of the web and cluster TLS configurations. Errors are reported
+ * in the same order as by exporter-toolkit: decoding, headers, password hashes, then TLS. No files
+ * are read here, so a missing or mismatched certificate is detected only when a TLS context is
+ * built. */
 #include "io/http/web_config.h"
 
 #include "base/num.h"
 
 /* ---- TLS ---- */
 
-/* What Go's crypto/tls calls its suites; those of TLS 1.3 cannot be chosen, but are known. */
+/* The cipher suite names of Go's crypto/tls. TLS 1.3 suites are accepted but cannot be selected. */
 static const struct str cipher_suites[] = {
     STR_INIT("TLS_RSA_WITH_AES_128_CBC_SHA"),
     STR_INIT("TLS_RSA_WITH_AES_256_CBC_SHA"),
@@ -34,7 +35,7 @@ static const struct str curves[] = {
     STR_INIT("X25519"),
 };
 
-/* Names are refused while the list is read, as upstream does. */
+/* Reads a list of names and rejects unknown ones during decoding, as upstream does. */
 static enum bind_result read_names(struct binding *b, const struct yaml_node *node,
                                    struct str_list *out, const struct str *known,
                                    size_t known_count, const char *what)
@@ -86,12 +87,12 @@ static const struct bind_scalar curves_scalar = {
     .is_zero = names_is_zero,
 };
 
-#define VERSION_ROWS(low_, high_)                                                                  \
+#define VERSION_FIELDS(low_, high_)                                                                \
     BIND_ENUM(struct web_tls_config, min_version, "min_version", "Lowest TLS version.",            \
               http_tls_version_names, "unknown TLS version: ", .fallback = low_),                  \
         BIND_ENUM(struct web_tls_config, max_version, "max_version", "Highest TLS version.",       \
                   http_tls_version_names, "unknown TLS version: ", .fallback = high_)
-#define TLS_ROWS                                                                                   \
+#define TLS_FIELDS                                                                                 \
     BIND_STR(struct web_tls_config, cert, "cert", "Certificate (PEM)."),                           \
         BIND_SECRET(struct web_tls_config, key, "key", "Key of the certificate (PEM)."),           \
         BIND_STR(struct web_tls_config, cert_file, "cert_file",                                    \
@@ -114,8 +115,8 @@ static const struct bind_scalar curves_scalar = {
         BIND_SCALAR(struct web_tls_config, curve_preferences, "curve_preferences",                 \
                     "Elliptic curves, best first.", &curves_scalar)
 
-static const struct bind web_tls_fields[] = { TLS_ROWS, VERSION_ROWS("TLS12", "TLS13") };
-static const struct bind cluster_tls_fields[] = { TLS_ROWS, VERSION_ROWS(NULL, NULL) };
+static const struct bind web_tls_fields[] = { TLS_FIELDS, VERSION_FIELDS("TLS12", "TLS13") };
+static const struct bind cluster_tls_fields[] = { TLS_FIELDS, VERSION_FIELDS(NULL, NULL) };
 static const struct bind_type web_tls_bind =
     BIND_TYPE("web.TLSConfig", struct web_tls_config, web_tls_fields, .title = "tls_server_config");
 static const struct bind_type cluster_server_bind = BIND_TYPE(
@@ -130,7 +131,7 @@ static bool client_auth_of(struct web_tls_config *c, struct err *err)
         { STR_INIT(""), WEB_CLIENT_AUTH_NONE },
         { STR_INIT("NoClientCert"), WEB_CLIENT_AUTH_NONE },
         { STR_INIT("RequestClientCert"), WEB_CLIENT_AUTH_REQUEST },
-        { STR_INIT("RequireClientCert"), WEB_CLIENT_AUTH_REQUIRE_ANY }, /* old name */
+        { STR_INIT("RequireClientCert"), WEB_CLIENT_AUTH_REQUIRE_ANY }, /* A deprecated alias. */
         { STR_INIT("RequireAnyClientCert"), WEB_CLIENT_AUTH_REQUIRE_ANY },
         { STR_INIT("VerifyClientCertIfGiven"), WEB_CLIENT_AUTH_VERIFY_IF_GIVEN },
         { STR_INIT("RequireAndVerifyClientCert"), WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY },
@@ -143,8 +144,8 @@ static bool client_auth_of(struct web_tls_config *c, struct err *err)
     return err_set(err, ERR_INVALID, "Invalid ClientAuth: %.*s", STR_ARG(c->client_auth_type));
 }
 
-static bool one_form(struct str text, const char *name, struct str file, const char *file_name,
-                     struct err *err)
+static bool require_text_or_file(struct str text, const char *name, struct str file,
+                                 const char *file_name, struct err *err)
 {
     if (text.n == 0 && file.n == 0)
         return err_set(err, ERR_INVALID, "missing one of %s or %s", name, file_name);
@@ -162,9 +163,11 @@ static bool tls_is_configured(const struct web_tls_config *c)
 
 static bool tls_check(struct web_tls_config *c, struct err *err)
 {
-    if (!one_form(c->cert, "cert", c->cert_file, "cert_file", err) ||
-        !one_form(c->key, "key", c->key_file, "key_file", err) || !client_auth_of(c, err))
+    if (!require_text_or_file(c->cert, "cert", c->cert_file, "cert_file", err) ||
+        !require_text_or_file(c->key, "key", c->key_file, "key_file", err) ||
+        !client_auth_of(c, err))
         return false;
+
     bool ca = c->client_ca.n || c->client_ca_file.n;
     if (c->client_ca.n && c->client_ca_file.n)
         return err_set(err, ERR_INVALID,
@@ -188,7 +191,7 @@ static void tls_resolve(struct web_tls_config *c, struct str base, struct arena 
     c->client_ca_file = http_join_dir(a, base, c->client_ca_file);
 }
 
-/* ---- HTTP, users, rates ---- */
+/* ---- Headers, users and rate limit ---- */
 
 static const struct bind web_http_fields[] = {
     BIND_BOOL(struct web_http_config, http2, "http2", "HTTP/2 with TLS.", .fallback = "true",
@@ -201,7 +204,7 @@ static const struct bind_type web_http_bind = BIND_TYPE(
 static const struct bind rate_fields[] = {
     BIND_GO_NS(struct web_rate_limit, interval_ns, "interval",
                "Time between requests; 0: no limit."),
-    BIND_I64(struct web_rate_limit, burst, "burst", "Requests that may come at once."),
+    BIND_I64(struct web_rate_limit, burst, "burst", "Maximum number of requests in a burst."),
 };
 static const struct bind_type rate_bind =
     BIND_TYPE("web.RateLimiterConfig", struct web_rate_limit, rate_fields, .title = "rate_limit");
@@ -225,7 +228,7 @@ static bool headers_check(const struct str_map *headers, struct err *err)
 {
     static const struct {
         struct str name;
-        struct str values[HEADER_VALUES_MAX]; /* empty: any */
+        struct str values[HEADER_VALUES_MAX]; /* If empty, any value is allowed. */
     } known[] = {
         { STR_INIT("Strict-Transport-Security"), { { 0 } } },
         { STR_INIT("X-Content-Type-Options"), { STR_INIT("nosniff") } },
@@ -241,6 +244,7 @@ static bool headers_check(const struct str_map *headers, struct err *err)
         if (k == ARRAY_LEN(known))
             return err_set(err, ERR_INVALID, "HTTP header %s can not be configured",
                            bind_quote(name).text);
+
         const struct str *values = known[k].values;
         if (values[0].n == 0 || str_eq(values[0], value) ||
             (values[1].n && str_eq(values[1], value)))
@@ -258,7 +262,7 @@ static bool headers_check(const struct str_map *headers, struct err *err)
 #define BCRYPT_COST_MIN  4
 #define BCRYPT_COST_MAX  31
 
-/* Is it a bcrypt hash, and if not, why, in the words of Go's library. */
+/* Checks the format of a bcrypt hash. Errors match Go's bcrypt package. */
 static bool hash_check(struct str hash, struct err *err)
 {
     int64_t cost;
@@ -275,6 +279,7 @@ static bool hash_check(struct str hash, struct err *err)
                        "crypto/bcrypt: bcrypt algorithm version '%c' requested is newer than "
                        "current version '2'",
                        hash.p[1]);
+
     struct str digits = str_sub(hash, hash.p[2] == '$' ? 3 : 4, 2);
     if (!num_parse_i64(digits, 10, &cost))
         return err_set(err, ERR_INVALID, "strconv.Atoi: parsing %s: invalid syntax",
@@ -296,7 +301,8 @@ static bool users_check(const struct str_map *users, struct err *err)
 
 /* ---- Files ---- */
 
-/* Strings are borrowed from the document, which is given up here: everything moves into the caller's arena. */
+/* Parses and binds a file. The result borrows strings from *doc, so the caller must copy them
+ * before freeing it. */
 static bool parse_file(struct arena *a, struct str text, struct notices *notices,
                        const struct bind_type *type, void *out, const struct yaml_node **root,
                        struct yaml_doc *doc, struct err *err)
@@ -311,13 +317,13 @@ static bool parse_file(struct arena *a, struct str text, struct notices *notices
     return bind_document(&b, type, doc->root, out, err);
 }
 
-static void keep(struct arena *a, struct str *s)
+static void copy_str(struct arena *a, struct str *s)
 {
     if (s->p)
         *s = arena_str(a, *s);
 }
 
-static void keep_list(struct arena *a, struct str_list *list)
+static void copy_list(struct arena *a, struct str_list *list)
 {
     struct str *v = arena_alloc_array(a, list->n, sizeof *v);
     for (size_t i = 0; i < list->n; i++)
@@ -325,7 +331,7 @@ static void keep_list(struct arena *a, struct str_list *list)
     list->v = list->v ? v : NULL;
 }
 
-static void keep_map(struct arena *a, struct str_map *m)
+static void copy_map(struct arena *a, struct str_map *m)
 {
     struct str_pair *v = arena_alloc_array(a, m->n, sizeof *v);
     for (size_t i = 0; i < m->n; i++)
@@ -333,17 +339,17 @@ static void keep_map(struct arena *a, struct str_map *m)
     m->v = m->v ? v : NULL;
 }
 
-static void keep_tls(struct arena *a, struct web_tls_config *c)
+static void copy_server_tls(struct arena *a, struct web_tls_config *c)
 {
     struct str *texts[] = {
         &c->cert,      &c->key,           &c->cert_file, &c->key_file, &c->client_auth_type,
         &c->client_ca, &c->client_ca_file
     };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        keep(a, texts[i]);
-    keep_list(a, &c->client_allowed_sans);
-    keep_list(a, &c->cipher_suites);
-    keep_list(a, &c->curve_preferences);
+        copy_str(a, texts[i]);
+    copy_list(a, &c->client_allowed_sans);
+    copy_list(a, &c->cipher_suites);
+    copy_list(a, &c->curve_preferences);
 }
 
 bool web_config_parse(struct arena *a, struct str text, struct str base, struct notices *notices,
@@ -352,14 +358,16 @@ bool web_config_parse(struct arena *a, struct str text, struct str base, struct 
     struct yaml_doc doc = { 0 };
     const struct yaml_node *root = NULL;
     *out = (struct web_config){ 0 };
+
     bool ok = parse_file(a, text, notices, &web_config_bind, out, &root, &doc, err) &&
               headers_check(&out->http.headers, err) && users_check(&out->users, err);
     out->tls_enabled = ok && tls_is_configured(&out->tls);
     ok = ok && (!out->tls_enabled || tls_check(&out->tls, err));
+
     if (ok) {
-        keep_tls(a, &out->tls);
-        keep_map(a, &out->http.headers);
-        keep_map(a, &out->users);
+        copy_server_tls(a, &out->tls);
+        copy_map(a, &out->http.headers);
+        copy_map(a, &out->users);
         tls_resolve(&out->tls, base, a);
     }
     yaml_doc_deinit(&doc);
@@ -372,19 +380,19 @@ struct cluster_file {
 };
 static const struct bind cluster_fields[] = {
     BIND_POINTER(struct cluster_file, server, "tls_server_config",
-                 "TLS toward members that connect here.", &cluster_server_bind),
+                 "TLS settings for incoming connections from peers.", &cluster_server_bind),
     BIND_POINTER(struct cluster_file, client, "tls_client_config",
-                 "TLS toward members that this one connects to.", &http_tls_config_bind),
+                 "TLS settings for outgoing connections to peers.", &http_tls_config_bind),
 };
 const struct bind_type cluster_tls_config_bind = BIND_TYPE(
     "cluster.TLSTransportConfig", struct cluster_file, cluster_fields, .title = "cluster TLS file");
 
-static void keep_client(struct arena *a, struct http_tls_config *c)
+static void copy_client_tls(struct arena *a, struct http_tls_config *c)
 {
     struct str *texts[] = { &c->ca,       &c->cert,   &c->key,      &c->ca_file, &c->cert_file,
                             &c->key_file, &c->ca_ref, &c->cert_ref, &c->key_ref, &c->server_name };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        keep(a, texts[i]);
+        copy_str(a, texts[i]);
 }
 
 static bool cluster_check(const struct cluster_file *f, const struct yaml_node *root,
@@ -411,11 +419,12 @@ bool cluster_tls_config_parse(struct arena *a, struct str text, struct str base,
     const struct yaml_node *root = NULL;
     struct cluster_file file = { 0 };
     *out = (struct cluster_tls_config){ 0 };
+
     bool ok = parse_file(a, text, notices, &cluster_tls_config_bind, &file, &root, &doc, err) &&
               cluster_check(&file, root, out, err);
     if (ok) {
-        keep_tls(a, &out->server);
-        keep_client(a, &out->client);
+        copy_server_tls(a, &out->server);
+        copy_client_tls(a, &out->client);
         tls_resolve(&out->server, base, a);
         http_tls_config_resolve(&out->client, base, a);
     }

@@ -1,7 +1,6 @@
-/* Files that say who may talk to this server: the web configuration (`--web.config.file`) and
- * the mesh's TLS file (`--cluster.tls-config`). Structs, tables, checks; enforcing is io/'s and process/'s.
- *
- * Each load owns an arena; file names are resolved against the directory of the file. */
+/* Parses and validates the web configuration (--web.config.file) and the cluster TLS configuration
+ * (--cluster.tls-config). The servers enforce them elsewhere. Results live in the caller's arena,
+ * and file names are resolved against the directory of the configuration file. */
 #ifndef TOCSIN_IO_HTTP_WEB_CONFIG_H
 #define TOCSIN_IO_HTTP_WEB_CONFIG_H
 
@@ -32,28 +31,31 @@ struct web_tls_config {
     enum web_client_auth client_auth;
     struct str client_ca, client_ca_file;
     struct str_list client_allowed_sans;
-    struct str_list cipher_suites;     /* Go's names, checked */
+    struct str_list cipher_suites;     /* Validated names, as Go spells them. */
     struct str_list curve_preferences; /* CurveP256 CurveP384 CurveP521 X25519 */
-    int min_version, max_version;      /* enum http_tls_version; 1.2 and 1.3 by default */
+
+    /* Values of enum http_tls_version. The web defaults are TLS 1.2 and 1.3. */
+    int min_version, max_version;
     bool prefer_server_cipher_suites;
 };
 struct web_http_config {
     bool http2;
-    struct str_map headers; /* names and values are checked */
+    struct str_map headers; /* Only certain security headers are accepted. */
 };
 struct web_rate_limit {
-    int64_t interval_ns; /* 0: off */
+    int64_t interval_ns; /* 0 disables the rate limit. */
     int64_t burst;
 };
 struct web_config {
     struct web_tls_config tls;
-    bool tls_enabled; /* a certificate is configured */
+    bool tls_enabled; /* A certificate is configured. */
     struct web_http_config http;
-    struct str_map users; /* name -> bcrypt hash */
+    struct str_map users; /* Maps user names to bcrypt hashes. */
     struct web_rate_limit rate_limit;
 };
-/* The file's text; `base` is its directory. *out lives in the arena. Empty text: everything off. Errors are those of
- * exporter-toolkit. */
+
+/* Parses a web configuration. base is the file's directory, and *out is allocated in the arena. An
+ * empty text disables all features. Errors match those of exporter-toolkit. */
 MUST_CHECK bool web_config_parse(struct arena *a, struct str text, struct str base,
                                  struct notices *notices, struct web_config *out, struct err *err);
 
@@ -61,6 +63,8 @@ struct cluster_tls_config {
     struct web_tls_config server;
     struct http_tls_config client;
 };
+
+/* Parses a cluster TLS configuration in the same way. tls_server_config is required. */
 MUST_CHECK bool cluster_tls_config_parse(struct arena *a, struct str text, struct str base,
                                          struct notices *notices, struct cluster_tls_config *out,
                                          struct err *err);

@@ -1,6 +1,6 @@
-/* Which hosts answered when they were last asked: what the client knows of a host for which it has no calls any more. One
- * place per hash, the newest stays: a forgotten host is a stranger again, that is all. Fixed in size, allocates nothing.
- * Thread: its client's. */
+/* Remembers which hosts responded to their last request, even after their calls have ended. It is a
+ * fixed-size, direct-mapped table of hashes in which a newer host replaces an older one. A replaced
+ * host merely counts as unknown again. The table belongs to its client's thread. */
 #ifndef TOCSIN_IO_HTTP_CLIENT_HOST_HEALTH_INT_H
 #define TOCSIN_IO_HTTP_CLIENT_HOST_HEALTH_INT_H
 
@@ -9,29 +9,29 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define HOST_MEMORY_PLACES 2048
+#define HOST_HEALTH_SLOTS 2048
 
-struct host_memory {
-    uint64_t places[HOST_MEMORY_PLACES]; /* hashes; 0: none */
+struct host_health {
+    uint64_t slots[HOST_HEALTH_SLOTS]; /* Hashes of healthy hosts. 0 marks a free slot. */
 };
 
-static inline uint64_t host_memory_hash(struct str host)
+static inline uint64_t host_health_hash(struct str host)
 {
-    return str_hash(host, HOST_MEMORY_PLACES) | 1;
+    return str_hash(host, HOST_HEALTH_SLOTS) | 1;
 }
 
-static inline bool host_memory_has(const struct host_memory *m, uint64_t hash)
+static inline bool host_health_is_healthy(const struct host_health *m, uint64_t hash)
 {
-    return m->places[hash / 2 % HOST_MEMORY_PLACES] == hash;
+    return m->slots[hash / 2 % HOST_HEALTH_SLOTS] == hash;
 }
 
-static inline void host_memory_set(struct host_memory *m, uint64_t hash, bool answered)
+static inline void host_health_set(struct host_health *m, uint64_t hash, bool responded)
 {
-    uint64_t *place = &m->places[hash / 2 % HOST_MEMORY_PLACES];
-    if (answered)
-        *place = hash;
-    else if (*place == hash)
-        *place = 0;
+    uint64_t *slot = &m->slots[hash / 2 % HOST_HEALTH_SLOTS];
+    if (responded)
+        *slot = hash;
+    else if (*slot == hash)
+        *slot = 0;
 }
 
 #endif

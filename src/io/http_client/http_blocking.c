@@ -1,3 +1,5 @@
+/* Implements blocking calls by running a pooled event loop on the calling thread until the calls
+ * have ended. */
 #include "io/http_client/http_blocking.h"
 
 #include "base/lock.h"
@@ -5,122 +7,129 @@
 
 #define STOP_POLL_MS 50
 
-struct line {
-    struct line *next;
+struct pooled_client {
+    struct pooled_client *next;
     struct loop *loop;
     struct http_client *client;
 };
 struct http_blocking {
-    struct lock lock; /* guards free. Rank: 1 */
-    struct line *free;
+    struct mutex lock; /* Protects the free list. Lock rank: 1. */
+    struct pooled_client *free;
     struct buf name, user_agent;
 };
 
-/* One run, and of each call what its owner had put there. */
+/* The state of one blocking wait. */
 struct run {
-    struct line *line;
+    struct pooled_client *pooled;
     const _Atomic bool *stop;
-    size_t left;
+    size_t remaining;
 };
-struct wrapped {
+
+/* Saves the caller's callbacks, which are replaced while the call runs. */
+struct wrapped_call {
     struct run *run;
     struct http_call own;
     bool ended;
 };
 
-static struct line *take_line(struct http_blocking *b)
+static struct pooled_client *acquire_client(struct http_blocking *b)
 {
-    lock_take(&b->lock);
-    struct line *l = b->free;
+    mutex_lock(&b->lock);
+    struct pooled_client *l = b->free;
     if (l)
         b->free = l->next;
-    lock_give(&b->lock);
+    mutex_unlock(&b->lock);
+
     if (!l) {
-        l = MEM_NEW(struct line);
+        l = MEM_NEW(struct pooled_client);
         l->loop = loop_new(b->name.p);
         l->client = http_client_new(
             l->loop, &(struct http_client_options){ .user_agent = buf_view(&b->user_agent) });
     }
-    loop_turn(l->loop, 0); /* it belongs to this thread now */
+    loop_run_once(l->loop, 0); /* Running one iteration makes this thread the loop's owner. */
     return l;
 }
 
-static void give_line(struct http_blocking *b, struct line *l)
+static void release_client(struct http_blocking *b, struct pooled_client *l)
 {
-    lock_take(&b->lock);
+    mutex_lock(&b->lock);
     l->next = b->free;
     b->free = l;
-    lock_give(&b->lock);
+    mutex_unlock(&b->lock);
 }
 
-static void ended(void *arg, const struct http_result *r)
+static void on_call_done(void *arg, const struct http_result *r)
 {
-    struct wrapped *w = arg;
+    struct wrapped_call *w = arg;
     struct http_result whole = *r;
     whole.arrived &= r->err.code == ERR_NONE;
     w->ended = true;
-    if (--w->run->left == 0)
-        loop_stop(w->run->line->loop);
+    if (--w->run->remaining == 0)
+        loop_stop(w->run->pooled->loop);
     w->own.done(w->own.arg, &whole);
 }
 
-static bool piece(void *arg, struct str bytes)
+static bool forward_body_chunk(void *arg, struct str bytes)
 {
-    const struct wrapped *w = arg;
-    return w->own.piece(w->own.arg, bytes);
+    const struct wrapped_call *w = arg;
+    return w->own.on_body_chunk(w->own.arg, bytes);
 }
 
-static void sent(void *arg, size_t n)
+static void forward_progress(void *arg, size_t n)
 {
-    const struct wrapped *w = arg;
+    const struct wrapped_call *w = arg;
     w->own.sent(w->own.arg, n);
 }
 
-static void look(void *arg)
+static void poll_stop_flag(void *arg)
 {
     struct run *run = arg;
     if (atomic_load(run->stop))
-        loop_stop(run->line->loop);
+        loop_stop(run->pooled->loop);
 }
 
 bool http_blocking_run(struct http_blocking *b, struct http_call *const *calls, size_t n,
                        const _Atomic bool *stop)
 {
-    struct run run = { .line = take_line(b), .stop = stop, .left = n };
-    struct loop_timer timer = { .fire = look, .arg = &run };
-    struct wrapped *v = mem_alloc_array(n, sizeof *v);
+    struct run run = { .pooled = acquire_client(b), .stop = stop, .remaining = n };
+    struct loop_timer timer = { .fire = poll_stop_flag, .arg = &run };
+    struct wrapped_call *v = mem_alloc_array(n, sizeof *v);
+
     for (size_t i = 0; i < n; i++) {
-        v[i] = (struct wrapped){ .run = &run, .own = *calls[i] };
-        calls[i]->piece = calls[i]->piece ? piece : NULL;
-        calls[i]->sent = calls[i]->sent ? sent : NULL;
-        calls[i]->done = ended;
+        v[i] = (struct wrapped_call){ .run = &run, .own = *calls[i] };
+        calls[i]->on_body_chunk = calls[i]->on_body_chunk ? forward_body_chunk : NULL;
+        calls[i]->sent = calls[i]->sent ? forward_progress : NULL;
+        calls[i]->done = on_call_done;
         calls[i]->arg = &v[i];
-        http_client_send(run.line->client, calls[i]);
+        http_client_send(run.pooled->client, calls[i]);
     }
+
     if (stop)
-        loop_timer_every(run.line->loop, &timer, STOP_POLL_MS);
+        loop_timer_every(run.pooled->loop, &timer, STOP_POLL_MS);
     if (n)
-        loop_run(run.line->loop);
-    loop_timer_stop(run.line->loop, &timer);
+        loop_run(run.pooled->loop);
+    loop_timer_stop(run.pooled->loop, &timer);
+
     for (size_t i = 0; i < n; i++)
         if (!v[i].ended)
-            http_client_cancel(run.line->client, calls[i]);
+            http_client_cancel(run.pooled->client, calls[i]);
     mem_free(v);
-    give_line(b, run.line);
-    return run.left == 0;
+    release_client(b, run.pooled);
+    return run.remaining == 0;
 }
 
-static void keep_ending(void *arg, const struct http_result *r)
+static void store_result(void *arg, const struct http_result *r)
 {
-    *(struct http_ending *)arg = (struct http_ending){ r->arrived, r->status, r->err };
+    *(struct http_blocking_result *)arg =
+        (struct http_blocking_result){ r->arrived, r->status, r->err };
 }
 
-bool http_blocking_ask(struct http_blocking *b, struct http_call *call, const _Atomic bool *stop,
-                       struct http_ending *out)
+bool http_blocking_request(struct http_blocking *b, struct http_call *call,
+                           const _Atomic bool *stop, struct http_blocking_result *out)
 {
     struct http_call *const calls[] = { call };
-    *out = (struct http_ending){ 0 };
-    call->done = keep_ending;
+    *out = (struct http_blocking_result){ 0 };
+    call->done = store_result;
     call->arg = out;
     return http_blocking_run(b, calls, 1, stop);
 }
@@ -132,23 +141,23 @@ static void stop_loop(void *arg)
 
 bool http_blocking_pause(struct http_blocking *b, int64_t ms, const _Atomic bool *stop)
 {
-    struct line *l = take_line(b);
-    struct run run = { .line = l, .stop = stop };
+    struct pooled_client *l = acquire_client(b);
+    struct run run = { .pooled = l, .stop = stop };
     struct loop_timer end = { .fire = stop_loop, .arg = l->loop },
-                      poll = { .fire = look, .arg = &run };
+                      poll = { .fire = poll_stop_flag, .arg = &run };
     loop_timer_in(l->loop, &end, ms);
     loop_timer_every(l->loop, &poll, STOP_POLL_MS);
     loop_run(l->loop);
     loop_timer_stop(l->loop, &end);
     loop_timer_stop(l->loop, &poll);
-    give_line(b, l);
+    release_client(b, l);
     return !atomic_load(stop);
 }
 
 struct http_blocking *http_blocking_new(const char *name, struct str user_agent)
 {
     struct http_blocking *b = MEM_NEW(struct http_blocking);
-    lock_init(&b->lock);
+    mutex_init(&b->lock);
     buf_c(&b->name, name);
     buf_str(&b->user_agent, user_agent);
     return b;
@@ -159,13 +168,13 @@ void http_blocking_free(struct http_blocking *b)
     if (!b)
         return;
     while (b->free) {
-        struct line *l = b->free;
+        struct pooled_client *l = b->free;
         b->free = l->next;
         http_client_free(l->client);
         loop_free(l->loop);
         mem_free(l);
     }
-    lock_deinit(&b->lock);
+    mutex_deinit(&b->lock);
     buf_deinit(&b->name);
     buf_deinit(&b->user_agent);
     mem_free(b);

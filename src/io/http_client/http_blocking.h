@@ -1,7 +1,6 @@
-/* HTTP calls for threads that have no loop: they send, and wait. Each such thread borrows a loop with its client, and with it the
- * connections that it kept.
- *
- * Thread: any, in parallel. */
+/* Blocking HTTP calls for threads that have no event loop. A calling thread borrows an event loop
+ * and an HTTP client, with its idle connections, from a pool. Several threads may call these
+ * functions concurrently. */
 #ifndef TOCSIN_IO_HTTP_CLIENT_HTTP_BLOCKING_H
 #define TOCSIN_IO_HTTP_CLIENT_HTTP_BLOCKING_H
 
@@ -10,25 +9,35 @@
 #include <stdatomic.h>
 
 struct http_blocking;
-struct http_blocking *http_blocking_new(const char *name,
-                                        struct str user_agent); /* both are copied */
-void http_blocking_free(struct http_blocking *b); /* nobody waits any more; NULL is fine */
 
-/* Sends all and returns when each has ended: their `done` is called in between, on this thread. False: *stop became true (looked at
- * every 50 ms; NULL: never), and those that had not ended were cancelled, without `done`. An answer that broke off has not `arrived`. */
+/* Creates an empty pool. Both strings are copied. */
+struct http_blocking *http_blocking_new(const char *name, struct str user_agent);
+
+/* Frees the pool. No call may be in progress. Accepts NULL. */
+void http_blocking_free(struct http_blocking *b);
+
+/* Sends all calls and returns when each has ended. Their done callbacks run on this thread, and a
+ * truncated response is reported as not arrived.
+ *
+ * stop may be NULL and is polled every 50 ms. If it becomes true, the remaining calls are cancelled
+ * without a callback and the function returns false. */
 bool http_blocking_run(struct http_blocking *b, struct http_call *const *calls, size_t n,
                        const _Atomic bool *stop);
 
-/* One call whose body is kept elsewhere (`body_into`) or not wanted; what it sets as `done` counts for nothing. False: as above. */
-struct http_ending {
+/* The outcome of http_blocking_request(). */
+struct http_blocking_result {
     bool arrived;
     int status;
-    struct err err; /* if it did not arrive */
+    struct err err; /* The reason if no complete response arrived. */
 };
-bool http_blocking_ask(struct http_blocking *b, struct http_call *call, const _Atomic bool *stop,
-                       struct http_ending *out);
 
-/* Waits so long. False: *stop became true. */
+/* Runs one call whose body is either discarded or collected through body_into. It replaces the
+ * call's done callback and arg. Returns false if *stop became true first. */
+bool http_blocking_request(struct http_blocking *b, struct http_call *call,
+                           const _Atomic bool *stop, struct http_blocking_result *out);
+
+/* Sleeps for ms milliseconds, or until *stop becomes true, in which case it returns false. stop
+ * must not be NULL. */
 bool http_blocking_pause(struct http_blocking *b, int64_t ms, const _Atomic bool *stop);
 
 #endif

@@ -1,25 +1,29 @@
-/* Calls: from send to done. Slots, turns, redirects, deadlines, and libcurl on a libuv loop.
+/* Runs HTTP calls from send to completion: connection slots, fair queueing, redirects and
+ * deadlines.
  *
- *   NEW --> TOKEN --(token there)--> QUEUED --(slot)--> RUNNING --> done
+ *   NEW --> TOKEN --(token ready)--> QUEUED --(slot)--> RUNNING --> done
  *      \________________________________^    (redirects stay RUNNING and keep their slot)
- *   any --> FAILED --(next turn)--> done     cancelled inside libcurl --> ZOMBIE --> freed
+ *   any --> FAILED --(next loop iteration)--> done
+ *   RUNNING --(cancelled inside libcurl)--> ZOMBIE --> freed
  *
- * C1  done is called from the loop's timers or after libcurl has returned, never from within http_client_send() and never
- *     from inside libcurl, so a done callback may send, cancel and free as it likes.
- * C2  A call that is not RUNNING holds no socket, no libcurl handle, and (unless its URL has escapes, or it is one of the
- *     SPARES_MAX that took over what another left) no arena block: thousands of them may wait.
- * C3  Turns: hosts with waiting calls stand in a ring; a free slot goes to the next host in it. A host may take a slot
- *     only while it has fewer of them than are free: so one dead host ends up with half of all, the second with half of
- *     the rest, and a host that has none always gets in.
- *     A quarter of all slots is kept for hosts that answered when they were last asked (host_health_int.h): thousands of
- *     dead hosts, one slot each, do not shut out those that work.
- * C4  At most START_PER_TURN transfers are started per turn of the loop, and one over TLS, which may cost milliseconds of
- *     CPU to open, counts for TLS_WEIGHT of them.
- * C5  A burst for one host does not open a connection for each call: a host has a window of calls under way, and those
- *     behind it find warm connections. A window that is full is looked at every WINDOW_LOOK_MS while calls wait. It
- *     grows fourfold if nothing came back, and doubles if the last growth let half as many more come back: so a host that
- *     is slow to answer has thousands of calls under way within a fraction of a second, and one that is busy is not given
- *     more than it can do. A host without calls is forgotten, its window too. */
+ * - C1: done is called from a timer or after libcurl has returned, never from http_client_send() or
+ *   from inside libcurl. The callback may therefore send, cancel and free calls.
+ * - C2: A call that is not RUNNING holds no socket and no libcurl handle. It holds no arena block
+ *   either, unless its URL has escapes or its state was reused. Thousands of calls can therefore
+ *   wait cheaply.
+ * - C3: Hosts with queued calls form a ring, and a free slot goes to the next one. A host gets a
+ *   slot only while it has fewer than are free. One dead host thus ends up with half of the slots,
+ *   a second with half of the rest, and a host with none is not starved. A quarter of the slots is
+ *   reserved for hosts that responded to their last request, so thousands of dead hosts cannot
+ *   exclude working ones.
+ * - C4: At most STARTS_PER_ITERATION transfers start per loop iteration. A TLS transfer can cost
+ *   milliseconds of CPU to open and counts as TLS_WEIGHT transfers.
+ * - C5: Each host has a window of concurrent calls, so a burst reuses connections instead of
+ *   opening one per call. While calls are queued, a full window is checked every WINDOW_CHECK_MS.
+ *   It quadruples if no call completed, and doubles if the last increase raised completions by
+ *   half. A high-latency host thus gets thousands of concurrent calls within a fraction of a
+ *   second, while a saturated host gets no more than it can handle. The window is discarded when
+ *   the host has no calls. */
 #include "io/http_client/http_client.h"
 
 #include "base/mem.h"
@@ -35,37 +39,40 @@
 #include <unistd.h>
 
 enum {
-    START_PER_TURN = 32,
+    STARTS_PER_ITERATION = 32,
     TLS_WEIGHT = 4,
+    /* The last of these redirects is not followed. */
     REDIRECTS_MAX = 10
-}; /* of redirects the last is not followed */
+};
 enum { CONNECTIONS_MAX = 16384, IDLE_CONNECTIONS_MAX = 256 };
 enum {
+    /* This many simultaneous calls count as a burst. */
     TRIM_CALLS = 256,
+    /* The number of spares kept after a burst. */
     SPARES_IDLE = 8
-}; /* that make a storm; that are kept when nothing is under way */
-enum { WINDOW_START = 64, WINDOW_LOOK_MS = 50, PROXY_LOOKUP_MS = 30000 };
+};
+enum { WINDOW_START = 64, WINDOW_CHECK_MS = 50, PROXY_LOOKUP_MS = 30000 };
 
 const struct metric_desc http_client_metric_descs[] = {
-    METRIC(GAUGE, struct http_client_stats, waiting, "tocsin_send_waiting",
+    METRIC(GAUGE, struct http_client_stats, waiting, "tocsin_http_client_requests_queued",
            "Outgoing HTTP requests waiting for a connection slot."),
-    METRIC(GAUGE, struct http_client_stats, connections, "tocsin_send_connections",
+    METRIC(GAUGE, struct http_client_stats, connections, "tocsin_http_client_requests_in_flight",
            "Outgoing HTTP requests in flight."),
 };
 const size_t http_client_metric_descs_count = ARRAY_LEN(http_client_metric_descs);
 
-static void start_some(void *arg);
-static bool redirect(struct http_call_state *s, long status, struct str where, struct err *err);
-static void look_at_windows(void *arg);
+static void start_queued_calls(void *arg);
+static bool redirect(struct http_call_state *s, long status, struct str location, struct err *err);
+static void adjust_windows(void *arg);
 static void schedule_start(struct http_client *c);
 
 /* ---- libcurl on the loop ---- */
 
-static void finish(struct http_call_state *s);
-static void complete(struct http_call_state *s, CURLcode code);
+static void deliver_result(struct http_call_state *s);
+static void complete_transfer(struct http_call_state *s, CURLcode code);
 static void state_free(struct http_call_state *s);
 
-static void bury_zombies(struct http_client *c)
+static void free_zombies(struct http_client *c)
 {
     for (struct http_call_state *s; (s = LIST_FIRST(&c->zombies)) != NULL;) {
         LIST_REMOVE(s, link);
@@ -73,10 +80,11 @@ static void bury_zombies(struct http_client *c)
     }
 }
 
-/* What libcurl has finished. Each completion may start others, or end them. */
+/* Completes the transfers that libcurl has finished. A completion may start or cancel other calls.
+ */
 static void read_messages(struct http_client *c)
 {
-    bury_zombies(c);
+    free_zombies(c);
     CURLMsg *m;
     int left;
     while ((m = curl_multi_info_read(c->multi, &left)) != NULL) {
@@ -85,8 +93,8 @@ static void read_messages(struct http_client *c)
         struct http_call_state *s = NULL;
         CURLcode code = m->data.result;
         curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &s);
-        complete(s, code);
-        bury_zombies(c);
+        complete_transfer(s, code);
+        free_zombies(c);
     }
 }
 
@@ -120,6 +128,7 @@ struct http_client *http_client_new(struct loop *l, const struct http_client_opt
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, http_client_library_start);
+
     struct http_client *c = MEM_NEW(struct http_client);
     c->loop = l;
     arena_init(&c->arena, ARENA_NO_LIMIT);
@@ -129,17 +138,20 @@ struct http_client *http_client_new(struct loop *l, const struct http_client_opt
     c->env_proxy.http_proxy = arena_str(&c->arena, c->env_proxy.http_proxy);
     c->env_proxy.https_proxy = arena_str(&c->arena, c->env_proxy.https_proxy);
     c->env_proxy.no_proxy = arena_str(&c->arena, c->env_proxy.no_proxy);
+
     c->connections_max = options->connections_max;
     if (c->connections_max == 0) {
-        uint64_t half = service_files_limit() / 2;
+        uint64_t half = fd_limit_get() / 2;
         c->connections_max = half > CONNECTIONS_MAX ? CONNECTIONS_MAX
                              : half < 8             ? 8
                                                     : (unsigned)half;
     }
+
     c->curl_timer = (struct loop_timer){ .fire = on_curl_timer, .arg = c };
-    c->start_timer = (struct loop_timer){ .fire = start_some, .arg = c };
-    c->window_timer = (struct loop_timer){ .fire = look_at_windows, .arg = c };
+    c->start_timer = (struct loop_timer){ .fire = start_queued_calls, .arg = c };
+    c->window_timer = (struct loop_timer){ .fire = adjust_windows, .arg = c };
     c->materials = material_cache_new(fs_posix());
+
     c->multi = curl_multi_init();
     ASSERT(c->multi != NULL);
     curl_multi_setopt(c->multi, CURLMOPT_SOCKETFUNCTION, http_watch_change);
@@ -159,7 +171,7 @@ struct http_client_stats *http_client_stats(struct http_client *c)
     return &c->stats;
 }
 
-/* ---- Slots and turns ---- */
+/* ---- Slots and queues ---- */
 
 static void ring_add(struct http_client *c, struct host_queue *h)
 {
@@ -170,7 +182,7 @@ static void ring_add(struct http_client *c, struct host_queue *h)
         c->ring = h;
         return;
     }
-    h->next = c->ring; /* last in turn */
+    h->next = c->ring; /* Insert the host at the end of the round. */
     h->prev = c->ring->prev;
     h->prev->next = h;
     h->next->prev = h;
@@ -187,7 +199,7 @@ static void ring_remove(struct http_client *c, struct host_queue *h)
     h->prev = h->next = NULL;
 }
 
-static void show(struct http_client *c)
+static void update_gauges(struct http_client *c)
 {
     gauge_set(&c->stats.waiting, (double)(c->waiting + c->held_back));
     gauge_set(&c->stats.connections, (double)c->active);
@@ -196,10 +208,10 @@ static void show(struct http_client *c)
 void http_client_held_back(struct http_client *c, size_t n)
 {
     c->held_back = n;
-    show(c);
+    update_gauges(c);
 }
 
-static void host_leave(struct http_client *c, struct host_queue *h)
+static void free_host_if_idle(struct http_client *c, struct host_queue *h)
 {
     if (h->active || h->waiting)
         return;
@@ -213,27 +225,29 @@ static void enqueue(struct http_call_state *s)
 {
     struct http_client *c = s->client;
     struct buf *key =
-        &c->key; /* not in the arena: a call that waits has not touched its own (C2) */
+        &c->key; /* A shared buffer keeps the arena of a queued call untouched (C2). */
     buf_reset(key);
     buf_str(key, s->url.scheme);
     buf_c(key, "://");
     buf_str(key, s->url.host);
+
     struct host_queue *h = map_get(&c->hosts, buf_view(key));
     if (!h) {
         h = MEM_NEW(struct host_queue);
         h->key = mem_dup(key->p, key->n + 1);
         TAILQ_INIT(&h->queue);
         h->window = WINDOW_START;
-        h->hash = host_memory_hash(buf_view(key));
+        h->hash = host_health_hash(buf_view(key));
         map_put(&c->hosts, str_c(h->key), h);
     }
+
     s->host = h;
     s->stage = CALL_QUEUED;
     TAILQ_INSERT_TAIL(&h->queue, s, in_queue);
     h->waiting++;
     c->waiting++;
     ring_add(c, h);
-    show(c);
+    update_gauges(c);
     schedule_start(c);
 }
 
@@ -254,11 +268,11 @@ static void leave_queue(struct http_call_state *s)
     struct host_queue *h = s->host;
     unlink_queued(s);
     s->host = NULL;
-    host_leave(c, h);
-    show(c);
+    free_host_if_idle(c, h);
+    update_gauges(c);
 }
 
-static CURL *take_easy(struct http_client *c)
+static CURL *acquire_easy(struct http_client *c)
 {
     if (c->spare.easy_count)
         return c->spare.easy[--c->spare.easy_count];
@@ -267,7 +281,7 @@ static CURL *take_easy(struct http_client *c)
     return e;
 }
 
-/* Out of libcurl; the handle is spare. */
+/* Removes the call's handle from libcurl and keeps it for reuse if there is room. */
 static void release_easy(struct http_call_state *s)
 {
     struct http_client *c = s->client;
@@ -290,13 +304,13 @@ static void release_slot(struct http_call_state *s)
     h->active--;
     h->finished++;
     s->host = NULL;
-    host_leave(c, h);
-    show(c);
+    free_host_if_idle(c, h);
+    update_gauges(c);
     if (c->waiting)
         schedule_start(c);
 }
 
-/* Ends the call in the next turn: done is not called from here (C1). */
+/* Fails the call in the next loop iteration, because done must not be called from here (C1). */
 static void fail_later(struct http_call_state *s)
 {
     if (s->stage == CALL_QUEUED)
@@ -323,28 +337,30 @@ static void proxy_found(void *arg, const struct addr *addrs, size_t count, const
         fail_later(s);
         return;
     }
-    call_place_proxy(s, addrs, count);
+    call_set_proxy_addresses(s, addrs, count);
     add_to_curl(s);
 }
 
-static void transfer(struct http_call_state *s)
+static void start_transfer(struct http_call_state *s)
 {
     struct http_client *c = s->client;
     if (!call_setup(s, &s->err)) {
         fail_later(s);
         return;
     }
+
     if (s->proxy_host.n == 0) {
         add_to_curl(s);
         return;
     }
+
     if (!c->dns)
         c->dns = dns_new(c->loop);
     s->lookup = dns_resolve(c->dns, s->proxy_host, s->proxy_port,
                             (mono_ms){ clock_mono().ms + PROXY_LOOKUP_MS }, proxy_found, s);
 }
 
-static void start(struct http_call_state *s)
+static void start_call(struct http_call_state *s)
 {
     struct http_client *c = s->client;
     struct host_queue *h = s->host;
@@ -352,14 +368,14 @@ static void start(struct http_call_state *s)
     s->stage = CALL_RUNNING;
     h->active++;
     c->active++;
-    s->easy = take_easy(c);
-    show(c);
+    s->easy = acquire_easy(c);
+    update_gauges(c);
     if (s->call->started)
         s->call->started(s->call->arg);
-    transfer(s);
+    start_transfer(s);
 }
 
-/* The next host whose turn it is and that may take a slot (C3, C5). */
+/* Returns the next host in the ring that may take a slot (C3, C5), or NULL. */
 static struct host_queue *next_host(struct http_client *c)
 {
     size_t free_slots = c->connections_max - c->active;
@@ -367,45 +383,51 @@ static struct host_queue *next_host(struct http_client *c)
     struct host_queue *h = c->ring;
     do {
         if (h->active < free_slots && h->active < h->window &&
-            (for_all || host_memory_has(&c->memory, h->hash)))
+            (for_all || host_health_is_healthy(&c->host_health, h->hash)))
             return h;
         h = h->next;
     } while (h != c->ring);
     return NULL;
 }
 
-static void start_some(void *arg)
+static void start_queued_calls(void *arg)
 {
     struct http_client *c = arg;
     unsigned started = 0;
     while (c->ring && c->active < c->connections_max) {
-        if (started >= START_PER_TURN) {
+        if (started >= STARTS_PER_ITERATION) {
             schedule_start(c);
             return;
         }
+
         struct host_queue *h = next_host(c);
         if (!h)
-            break; /* a slot that comes free looks again */
+            break; /* Releasing a slot schedules another attempt. */
         c->ring = h->next;
         started += str_eq(TAILQ_FIRST(&h->queue)->url.scheme, STR("https")) ? TLS_WEIGHT : 1;
-        start(TAILQ_FIRST(&h->queue));
+        start_call(TAILQ_FIRST(&h->queue));
     }
+
     if (c->ring && !timer_is_armed(&c->window_timer.entry))
-        loop_timer_in(c->loop, &c->window_timer, WINDOW_LOOK_MS);
+        loop_timer_in(c->loop, &c->window_timer, WINDOW_CHECK_MS);
 }
 
-static void look_at_windows(void *arg)
+/* Grows the windows of hosts that would benefit (C5). */
+static void adjust_windows(void *arg)
 {
     struct http_client *c = arg;
     struct host_queue *h = c->ring;
     if (!h)
         return;
-    /* On a busy machine the answers may be there, and only we have not been: they are read before we judge. */
-    c->look_due = !c->look_due;
-    if (c->look_due) {
+
+    /* On a busy machine, responses may be waiting unread. Run one more loop iteration before
+     * counting completions. */
+    c->window_check_due = !c->window_check_due;
+    if (c->window_check_due) {
         loop_timer_in(c->loop, &c->window_timer, 0);
         return;
     }
+
     do {
         if (h->active >= h->window && (h->finished == 0 || h->finished >= h->best + h->best / 2)) {
             h->best = h->finished;
@@ -414,7 +436,7 @@ static void look_at_windows(void *arg)
         h->finished = 0;
         h = h->next;
     } while (h != c->ring);
-    start_some(c);
+    start_queued_calls(c);
 }
 
 static void schedule_start(struct http_client *c)
@@ -423,27 +445,27 @@ static void schedule_start(struct http_client *c)
         loop_timer_in(c->loop, &c->start_timer, 0);
 }
 
-/* ---- The life of a call ---- */
+/* ---- Call lifecycle ---- */
 
-static void keep_spares(struct http_client *c, size_t most)
+static void limit_spares(struct http_client *c, size_t limit)
 {
     struct spares *s = &c->spare;
-    while (s->easy_count > most)
+    while (s->easy_count > limit)
         curl_easy_cleanup(s->easy[--s->easy_count]);
-    while (s->states_count > most) {
+    while (s->states_count > limit) {
         struct http_call_state *state = s->states[--s->states_count];
         arena_deinit(&state->arena);
         mem_free(state);
     }
 }
 
-/* After a storm of calls the heap is given back: idle again is small again. */
-static void trim_after_storm(struct http_client *c)
+/* Returns heap memory to the operating system once a burst of calls has ended. */
+static void trim_after_burst(struct http_client *c)
 {
     if (c->open > 0 || c->open_peak < TRIM_CALLS)
         return;
     c->open_peak = 0;
-    keep_spares(c, SPARES_IDLE);
+    limit_spares(c, SPARES_IDLE);
     malloc_trim(0);
 }
 
@@ -473,11 +495,12 @@ static void state_free(struct http_call_state *s)
         leave_queue(s);
     else if (s->stage == CALL_RUNNING || s->stage == CALL_ZOMBIE)
         release_slot(s);
-    token_forget_waiter(s);
+    token_remove_waiter(s);
     loop_timer_stop(c->loop, &s->deadline);
     loop_timer_stop(c->loop, &s->later);
-    mem_free(s->answer_headers);
+    mem_free(s->response_headers);
     buf_deinit(&s->body_own);
+
     if (c->spare.states_count == SPARES_MAX) {
         arena_deinit(&s->arena);
         mem_free(s);
@@ -489,7 +512,7 @@ static void state_free(struct http_call_state *s)
     c->spare.states[c->spare.states_count++] = s;
 }
 
-/* Go's stripPassword: "http://user:***@host/". */
+/* Writes a URL with its password masked as in Go's errors: "http://user:***@host/". */
 static void write_without_password(struct buf *b, const struct http_url *u)
 {
     if (!u->has_password) {
@@ -497,7 +520,7 @@ static void write_without_password(struct buf *b, const struct http_url *u)
         return;
     }
     struct buf redacted = { 0 };
-    http_url_write_redacted(&redacted, u); /* ":xxxxx@" is the first of its kind in it */
+    http_url_write_redacted(&redacted, u); /* The first ":xxxxx@" in the result is the password. */
     struct str text = buf_view(&redacted);
     size_t at = str_find(text, STR(":xxxxx@"));
     ASSERT(at != STR_NPOS);
@@ -507,8 +530,9 @@ static void write_without_password(struct buf *b, const struct http_url *u)
     buf_deinit(&redacted);
 }
 
-/* `Post "http://x": ` in front, as Go's url.Error. Returns what was there before; in the arena. */
-static struct str name_error(struct http_call_state *s)
+/* Prefixes the error with the method and URL, as Go's url.Error does. Returns the previous text, in
+ * the arena. */
+static struct str add_request_context(struct http_call_state *s)
 {
     struct str cause = arena_str(&s->arena, err_text(&s->err));
     struct buf b = { 0 };
@@ -516,6 +540,7 @@ static struct str name_error(struct http_call_state *s)
     for (size_t i = 0; i < m.n; i++)
         buf_byte(&b, i == 0 ? m.p[i] : ascii_lower(m.p[i]));
     buf_byte(&b, ' ');
+
     struct buf url = { 0 };
     if (s->call->secret_url)
         buf_c(&url, "<redacted>");
@@ -523,6 +548,7 @@ static struct str name_error(struct http_call_state *s)
         buf_str(&url, s->failed_url);
     else
         write_without_password(&url, &s->url);
+
     go_quote(&b, buf_view(&url));
     err_wrap(&s->err, "%.*s", STR_ARG(buf_view(&b)));
     buf_deinit(&url);
@@ -543,8 +569,9 @@ static struct addr address_reached(struct http_call_state *s)
                : (struct addr){ 0 };
 }
 
-/* A refusal likes to quote what was asked for, "Cannot POST /T0KEN", and ends up in logs and events. What is short is no secret. */
-static void blot_out(struct buf *body, struct str secret)
+/* Overwrites a secret in a response body. Error responses often quote the request, as in "Cannot
+ * POST /T0KEN", and end up in logs and events. Very short strings are not treated as secrets. */
+static void mask_secret(struct buf *body, struct str secret)
 {
     enum { SECRET_BYTES_MIN = 7 };
     for (size_t from = 0, at; secret.n >= SECRET_BYTES_MIN &&
@@ -553,40 +580,45 @@ static void blot_out(struct buf *body, struct str secret)
         memset(body->p + from + at, 'x', secret.n);
 }
 
-/* Gives the result to the caller and is gone. */
-static void finish(struct http_call_state *s)
+/* Passes the result to the done callback and frees the call state. */
+static void deliver_result(struct http_call_state *s)
 {
     struct http_call *call = s->call;
     long status = 0;
     if (s->easy)
         curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &status);
-    if (call->secret_url && s->body_own.n) { /* whatever the status: Slack refuses with 200 */
+
+    /* This applies to any status, because Slack reports errors with 200. */
+    if (call->secret_url && s->body_own.n) {
         struct buf sent = { 0 };
         http_url_escaped_path(&sent, &s->url);
-        blot_out(&s->body_own, arena_str_take(&s->arena, &sent));
-        blot_out(&s->body_own, s->url.path);
-        blot_out(&s->body_own, s->url.raw_query);
+        mask_secret(&s->body_own, arena_str_take(&s->arena, &sent));
+        mask_secret(&s->body_own, s->url.path);
+        mask_secret(&s->body_own, s->url.raw_query);
     }
-    if (status >= 400) { /* other answers are data, in which a password may be a word */
+
+    /* Other responses are data, which may contain the password by coincidence. */
+    if (status >= 400) {
         for (size_t i = 0; i < ARRAY_LEN(call->secrets); i++) {
             struct buf in_form = { 0 };
             http_query_escape(&in_form, call->secrets[i]);
-            blot_out(&s->body_own, arena_str_take(&s->arena, &in_form));
-            blot_out(&s->body_own, call->secrets[i]);
+            mask_secret(&s->body_own, arena_str_take(&s->arena, &in_form));
+            mask_secret(&s->body_own, call->secrets[i]);
         }
         for (const struct curl_slist *secret = s->secrets; secret; secret = secret->next)
-            blot_out(&s->body_own, str_c(secret->data));
+            mask_secret(&s->body_own, str_c(secret->data));
     }
+
     bool failed = s->err.code != ERR_NONE;
-    struct str cause = failed && s->has_url ? name_error(s) : err_text(&s->err);
+    struct str cause = failed && s->has_url ? add_request_context(s) : err_text(&s->err);
     struct http_result r = {
         .arrived = status >= 200 && (!failed || (s->body_bytes && !s->timed_out)),
         .status = (int)status,
         .status_text = s->status_text,
-        .headers = s->answer_headers,
-        .headers_count = s->answer_headers_count,
+        .headers = s->response_headers,
+        .headers_count = s->response_headers_count,
         .body = buf_view(call->body_into ? call->body_into : &s->body_own),
-        .body_cut = s->cut,
+        .body_truncated = s->truncated,
         .url = s->url_text,
         .timed_out = s->timed_out,
         .err = s->err,
@@ -595,6 +627,7 @@ static void finish(struct http_call_state *s)
     };
     if (call->reached)
         *call->reached = r.arrived && s->redirects == 0 ? address_reached(s) : (struct addr){ 0 };
+
     if (s->stage == CALL_RUNNING) {
         release_slot(s);
         s->stage = CALL_FAILED;
@@ -602,15 +635,16 @@ static void finish(struct http_call_state *s)
     loop_timer_stop(s->client->loop, &s->deadline);
     state_unlink(s);
     struct http_client *c = s->client;
+
     call->state = NULL;
     call->done(call->arg, &r);
     state_free(s);
-    trim_after_storm(c);
+    trim_after_burst(c);
 }
 
 static void on_later(void *arg)
 {
-    finish(arg);
+    deliver_result(arg);
 }
 
 static void on_deadline(void *arg)
@@ -619,7 +653,7 @@ static void on_deadline(void *arg)
     err_set(&s->err, ERR_TIMEOUT, "context deadline exceeded");
     s->timed_out = true;
     if (s->stage == CALL_TOKEN)
-        token_forget_waiter(s);
+        token_remove_waiter(s);
     if (s->stage != CALL_FAILED)
         fail_later(s);
 }
@@ -638,14 +672,14 @@ static bool parse_target(struct http_call_state *s, struct str text, struct err 
     return s->url.host.n > 0 || err_set(err, ERR_INVALID, "http: no Host in request URL");
 }
 
-static void proceed(struct http_call_state *s)
+static void authorize_and_enqueue(struct http_call_state *s)
 {
     s->stage = CALL_TOKEN;
-    enum token_answer answer =
+    enum token_result token_state =
         s->call->config && s->call->config->oauth2 ? token_get(s, &s->err) : TOKEN_READY;
-    if (answer == TOKEN_READY)
+    if (token_state == TOKEN_READY)
         enqueue(s);
-    else if (answer == TOKEN_FAIL)
+    else if (token_state == TOKEN_FAIL)
         fail_later(s);
 }
 
@@ -672,27 +706,30 @@ void http_client_send(struct http_client *c, struct http_call *call)
     LIST_INSERT_HEAD(&c->calls, s, link);
     if (++c->open > c->open_peak)
         c->open_peak = c->open;
+
     s->method = call->method.n ? call->method : STR("GET");
     s->body = call->body;
     s->url_text = call->url;
     if (call->timeout_ms > 0)
         loop_timer_in(c->loop, &s->deadline, call->timeout_ms);
+
     if (!parse_target(s, s->url_text, &s->err)) {
         fail_later(s);
         return;
     }
     s->first_url = s->url;
+
     if (call->redirected_to.n &&
         !redirect(s, call->redirect_status, call->redirected_to, &s->err)) {
         fail_later(s);
         return;
     }
-    proceed(s);
+    authorize_and_enqueue(s);
 }
 
-bool http_call_has_left(const struct http_call *call)
+bool http_call_was_sent(const struct http_call *call)
 {
-    return call->state && call->state->left;
+    return call->state && call->state->request_sent;
 }
 
 void http_client_cancel(struct http_client *c, struct http_call *call)
@@ -703,8 +740,9 @@ void http_client_cancel(struct http_client *c, struct http_call *call)
     ASSERT(s->client == c);
     call->state = NULL;
     state_unlink(s);
-    if (c->in_curl &&
-        s->stage == CALL_RUNNING) { /* libcurl does not like to lose a handle while it works */
+
+    /* libcurl does not allow removing a handle from inside a callback. */
+    if (c->in_curl && s->stage == CALL_RUNNING) {
         s->call = NULL;
         s->stage = CALL_ZOMBIE;
         loop_timer_stop(c->loop, &s->deadline);
@@ -720,20 +758,22 @@ void http_client_free(struct http_client *c)
         return;
     for (struct http_call_state *s; (s = LIST_FIRST(&c->calls)) != NULL;) {
         err_set(&s->err, ERR_CANCELLED, "context canceled");
-        token_forget_waiter(s);
+        token_remove_waiter(s);
         if (s->stage == CALL_QUEUED) {
             leave_queue(s);
             s->stage = CALL_FAILED;
         }
-        finish(s);
+        deliver_result(s);
     }
-    bury_zombies(c);
+
+    free_zombies(c);
     tokens_free(c);
     dns_free(c->dns);
     loop_timer_stop(c->loop, &c->start_timer);
     loop_timer_stop(c->loop, &c->window_timer);
-    keep_spares(c, 0);
+    limit_spares(c, 0);
     buf_deinit(&c->key);
+
     curl_multi_cleanup(c->multi);
     http_watches_free(c);
     loop_timer_stop(c->loop, &c->curl_timer);
@@ -743,7 +783,7 @@ void http_client_free(struct http_client *c)
     mem_free(c);
 }
 
-/* ---- Ends and redirects ---- */
+/* ---- Completion and redirects ---- */
 
 static bool same_or_subdomain(struct str host, struct str of)
 {
@@ -752,7 +792,8 @@ static bool same_or_subdomain(struct str host, struct str of)
                                        str_eq_nocase(str_from(host, host.n - of.n), of));
 }
 
-/* Go's refererForURL: not from https to http, and without credentials. */
+/* Returns the Referer for a redirect. As in Go, it omits credentials and is empty from https to
+ * http. */
 static struct str referer_of(struct http_call_state *s, const struct http_url *from,
                              const struct http_url *to)
 {
@@ -764,31 +805,36 @@ static struct str referer_of(struct http_call_state *s, const struct http_url *f
     return http_url_text(&s->arena, &u);
 }
 
-/* 307 and 308 repeat method and body; the others become GET, as browsers and Go do. */
-static bool redirect(struct http_call_state *s, long status, struct str where, struct err *err)
+/* Points the call at a redirect's location. 307 and 308 keep the method and body. Other statuses
+ * switch to GET, as browsers and Go do. */
+static bool redirect(struct http_call_state *s, long status, struct str location, struct err *err)
 {
     struct http_url to, from = s->url;
     if (++s->redirects == REDIRECTS_MAX) {
-        s->failed_url = where;
+        s->failed_url = location;
         return err_set(err, ERR_IO, "stopped after %d redirects", REDIRECTS_MAX);
     }
+
     struct err why;
-    if (!http_url_parse(&s->arena, where, &to, &why))
+
+    /* The location may repeat the secret URL. */
+    if (!http_url_parse(&s->arena, location, &to, &why))
         return s->call->secret_url
-                   ? err_set(
-                         err, ERR_IO,
-                         "failed to parse Location header") /* it may repeat what was asked for */
+                   ? err_set(err, ERR_IO, "failed to parse Location header")
                    : err_set(err, ERR_IO, "failed to parse Location header \"%.*s\": %s",
-                             STR_ARG(where), why.text);
+                             STR_ARG(location), why.text);
+
     http_url_resolve(&s->arena, &from, &to, &to);
     s->url_text = http_url_text(&s->arena, &to);
     bool downgrade = str_eq(from.scheme, STR("https")) && str_eq(to.scheme, STR("http"));
     if (!parse_target(s, s->url_text, err))
         return false;
     s->referer = referer_of(s, &from, &s->url);
+
     if (downgrade ||
         !same_or_subdomain(http_url_hostname(&s->url), http_url_hostname(&s->first_url)))
-        s->cross_host = true; /* once away, never trusted again */
+        /* Credentials stay withheld even if a later redirect returns to the first host. */
+        s->cross_host = true;
     if (status != 307 && status != 308) {
         if (!str_eq(s->method, STR("HEAD")))
             s->method = STR("GET");
@@ -797,16 +843,18 @@ static bool redirect(struct http_call_state *s, long status, struct str where, s
     return true;
 }
 
-/* A GET that got no answer on a connection that was kept alive, or something that was not meant for it: the server had
- * ended it, or had said more than it was asked. Go's Transport asks again, too. Any request that met a 408 there: on_header(). */
+/* Returns whether to retry on a new connection, as Go's Transport does. This applies to a GET that
+ * got no valid response on a reused connection, which the server had closed or left extra data on.
+ * It also applies to any request that found a 408 there (see on_header()). */
 static bool was_stale(struct http_call_state *s, long status)
 {
     return call_may_be_stale(s) && s->head_status == 0 && s->err.code == ERR_NONE &&
            (status == 408 || str_eq(s->method, STR("GET")));
 }
 
-/* Many servers end a TLS connection without close_notify. To libcurl that is a failure; to Go it is the end of the connection. */
-static CURLcode without_farewell(struct http_call_state *s, CURLcode code)
+/* Many servers close a TLS connection without close_notify. libcurl reports an error, whereas Go
+ * treats it as the end of the connection. */
+static CURLcode tolerate_missing_close_notify(struct http_call_state *s, CURLcode code)
 {
     long version = 0;
     if (code != CURLE_RECV_ERROR || s->head_status < 200 ||
@@ -814,49 +862,57 @@ static CURLcode without_farewell(struct http_call_state *s, CURLcode code)
         return code;
     curl_easy_getinfo(s->easy, CURLINFO_HTTP_VERSION, &version);
     bool framed = version >= CURL_HTTP_VERSION_2 ||
-                  call_answer_header(s, STR("Content-Length")).p ||
-                  call_answer_header(s, STR("Transfer-Encoding")).p;
+                  call_response_header(s, STR("Content-Length")).p ||
+                  call_response_header(s, STR("Transfer-Encoding")).p;
     return framed ? CURLE_PARTIAL_FILE : CURLE_OK;
 }
 
-static void complete(struct http_call_state *s, CURLcode code)
+/* Retries, redirects or finishes a call whose transfer has ended. */
+static void complete_transfer(struct http_call_state *s, CURLcode code)
 {
     long status = 0;
     if (s->stage == CALL_ZOMBIE)
-        return; /* buried with the others */
+        return; /* free_zombies() frees it. */
     ASSERT(s->stage == CALL_RUNNING);
     curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &status);
-    host_memory_set(&s->client->memory, s->host->hash, status != 0);
-    code = without_farewell(s, code);
-    if (code == CURLE_OUT_OF_MEMORY &&
-        status >=
-            200) /* libcurl's word for a header of 100 KB, which Go takes: the status counts */
+    host_health_set(&s->client->host_health, s->host->hash, status != 0);
+
+    code = tolerate_missing_close_notify(s, code);
+
+    /* libcurl reports a 100 KB header in this way. Go accepts such a header, so the status is kept.
+     */
+    if (code == CURLE_OUT_OF_MEMORY && status >= 200)
         s->head_status = status;
-    bool ours = code == CURLE_WRITE_ERROR && s->cut; /* we had enough */
+
+    /* The body callback aborted the transfer at the size limit. */
+    bool size_limit_hit = code == CURLE_WRITE_ERROR && s->truncated;
+
     if (code != CURLE_OK && was_stale(s, status)) {
         call_teardown(s);
-        s->again = true;
-        transfer(s);
+        s->retried = true;
+        start_transfer(s);
         return;
     }
+
     bool moved = status == 301 || status == 302 || status == 303 || status == 307 || status == 308;
     bool follow = !s->call->config || s->call->config->follow_redirects;
-    struct str where = call_answer_header(s, STR("Location"));
-    if ((code == CURLE_OK || ours) && moved && follow && where.n) {
+    struct str location = call_response_header(s, STR("Location"));
+    if ((code == CURLE_OK || size_limit_hit) && moved && follow && location.n) {
         call_teardown(s);
         s->head_status = 0;
-        if (redirect(s, status, where, &s->err))
-            transfer(s);
+        if (redirect(s, status, location, &s->err))
+            start_transfer(s);
         else
             fail_later(s);
         return;
     }
-    if (ours && s->call->fail_if_cut)
+
+    if (size_limit_hit && s->call->fail_if_truncated)
         err_set(&s->err, ERR_LIMIT, "body size limit exceeded");
-    else if (code != CURLE_OK && !ours && s->err.code == ERR_NONE)
+    else if (code != CURLE_OK && !size_limit_hit && s->err.code == ERR_NONE)
         call_explain(s, code, &s->err);
-    else if (code == CURLE_OK && status != 0 &&
-             s->head_status == 0) /* libcurl takes that for an answer without a body */
+    /* libcurl treats truncated headers as a response without a body. */
+    else if (code == CURLE_OK && status != 0 && s->head_status == 0)
         err_set(&s->err, ERR_IO, "net/http: HTTP/1.x transport connection broken: unexpected EOF");
-    finish(s);
+    deliver_result(s);
 }

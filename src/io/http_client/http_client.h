@@ -1,17 +1,17 @@
-/* The HTTP client: libcurl's multi interface on one loop. Requests and answers are values; credentials, TLS, proxies,
- * OAuth and redirects are done here once, by `struct http_client_config`.
+/* The asynchronous HTTP client, built on libcurl's multi interface. It implements the credentials,
+ * TLS, proxy, OAuth and redirect settings of struct http_client_config. All functions and callbacks
+ * run on the thread of its event loop.
  *
- * Bounds: at most `connections_max` sockets in all, and for each host a window of them that grows while it helps; a call
- * that has to wait for a slot holds none. Waiting calls take turns by host, so that one dead host with a thousand calls delays its own, not the others'. A waiting call's timeout
- * runs. Bodies are cut or refused at response_bytes_max.
+ * The client uses at most connections_max sockets. Each host has a concurrency window that grows as
+ * long as that improves throughput. Queued calls hold no socket and are served round robin by host,
+ * so a dead host with a thousand calls delays only its own. The timeout of a call includes its time
+ * in the queue. Bodies are truncated or rejected at response_bytes_max.
  *
- * Errors read as Go's: `Post "http://x": dial tcp 127.0.0.1:1: connect: connection refused`, `Get "…": context deadline
- * exceeded`. Secrets never appear in them (set secret_url for URLs that are secrets).
+ * Errors have the same text as in Go, for example `Post "http://x": dial tcp 127.0.0.1:1: connect:
+ * connection refused`. They never contain secrets; set secret_url if the URL itself is one.
  *
- * Files (credentials, certificates) are read for each call; TLS material is loaded again when its content changes.
- * Tokens of OAuth are shared by equal configurations and live as long as the client.
- *
- * Thread: the loop's. */
+ * Credential files are read for each call, and TLS files are reloaded when they change. Equal
+ * configurations share their OAuth tokens, which the client caches. */
 #ifndef TOCSIN_IO_HTTP_CLIENT_HTTP_CLIENT_H
 #define TOCSIN_IO_HTTP_CLIENT_HTTP_CLIENT_H
 
@@ -30,100 +30,140 @@
 #include <stdint.h>
 
 struct http_client;
-enum {
-    FILES_SHARE_KEPT = 128,
-    FILES_SHARE_UNPROVEN = 160,
-    FILES_SHARE_MAX = 192
-}; /* service_files_free(); the rest is for paging */
+
+/* Shares of the file descriptor limit, for files_share below. The remainder is reserved for alerts
+ * and notifications. */
+enum { FILES_SHARE_KEPT = 128, FILES_SHARE_UNPROVEN = 160, FILES_SHARE_MAX = 192 };
 
 struct http_client_stats {
-    struct gauge waiting;     /* tocsin_send_waiting */
-    struct gauge connections; /* calls that hold a slot */
+    struct gauge waiting;     /* Calls that are waiting for a slot. */
+    struct gauge connections; /* Calls that hold a slot. */
 };
 extern const struct metric_desc http_client_metric_descs[];
 extern const size_t http_client_metric_descs_count;
 
 struct http_client_options {
-    unsigned connections_max; /* 0: half of the fd limit */
-    /* It will call thousands of hosts again and again: it keeps a connection to each, and remembers no addresses, because
-     * libcurl looks through all of them after each call. */
+    unsigned connections_max; /* 0 means half of the file descriptor limit. */
+
+    /* Tunes the client for repeated calls to thousands of hosts. It keeps a connection to each and
+     * disables the DNS cache, which libcurl would scan after every call. */
     bool many_hosts;
-    struct str user_agent;      /* sent unless a call has its own; copied */
-    const char *const *environ; /* of proxy_from_environment; NULL: the process's */
+    struct str user_agent; /* Sent unless a call has its own User-Agent header. It is copied. */
+
+    /* The environment for proxy_from_environment. NULL means that of the process. */
+    const char *const *environ;
 };
+
+/* Creates a client on the loop, which must outlive it. */
 struct http_client *http_client_new(struct loop *l, const struct http_client_options *options);
-void http_client_free(
-    struct http_client *c); /* calls that are under way end with ERR_CANCELLED, done is called */
+
+/* Frees the client. Unfinished calls get their done callback with ERR_CANCELLED. Accepts NULL. */
+void http_client_free(struct http_client *c);
 struct http_client_stats *http_client_stats(struct http_client *c);
 
 struct http_result {
-    bool arrived; /* an answer came: status is set */
+    bool arrived; /* A response was received, and status is set. */
     int status;
-    struct str status_text; /* "404 Not Found", in the server's words; also with head_status */
-    const struct http_header *headers; /* of the final answer */
+
+    /* The server's status text, such as "404 Not Found". It is also set with head_status. */
+    struct str status_text;
+    const struct http_header *headers; /* The headers of the final response. */
     size_t headers_count;
     struct str body;
-    bool body_cut;  /* more came than response_bytes_max */
-    struct str url; /* the last one asked, after redirects */
+    bool body_truncated; /* The body was longer than response_bytes_max. */
+    struct str url;      /* The last URL requested, after redirects. */
     bool timed_out;
-    struct err err;  /* if not arrived, or the body broke off */
-    int head_status; /* of an answer whose body broke off, or with a header that is too long; 0: the head had not come whole */
-    struct str cause; /* err's text without the request in front of it */
+    struct err err; /* Set if no response arrived or its body was incomplete. */
+
+    /* The status of a response that failed in its body or had an oversized header. 0 if the headers
+     * were incomplete. */
+    int head_status;
+    struct str cause; /* The text of err without the method and URL. */
 };
 
-/* The caller's storage; zeroed, filled, sent. It and all that it points at are left alone until done is called or the
- * call is cancelled. */
+/* One request. The caller owns this struct, zeroes it and fills it in. The struct and everything it
+ * points to must stay unchanged until done is called or the call is cancelled. */
 struct http_call {
     struct str method, url;
     const struct http_header *headers;
     size_t headers_count;
     struct str body;
-    struct str unix_socket; /* path of one to connect to, whatever the URL says; empty: none */
-    const struct http_client_config
-        *config;        /* NULL: the defaults (follow redirects, system's CAs, no proxy) */
-    int64_t timeout_ms; /* for the whole call, waiting included; 0: none */
-    int64_t
-        answer_ms; /* a request that goes out just before the timeout still gets so long for its answer */
-    size_t response_bytes_max; /* 0: 64 KiB */
-    /* Not empty: `url` was asked already (keepalive_client.h), and answered with this Location; it is gone on from there. */
+
+    /* If not empty, the path of a Unix socket to connect to instead of the URL's host. */
+    struct str unix_socket;
+
+    /* NULL selects the defaults: follow redirects, use the system CAs, and use no proxy. */
+    const struct http_client_config *config;
+
+    /* Covers the whole call, including time in the queue. 0 means no timeout. */
+    int64_t timeout_ms;
+
+    /* A request that is sent just before the timeout still gets this long for its response. */
+    int64_t response_grace_ms;
+    size_t response_bytes_max; /* 0 means 64 KiB. */
+
+    /* If not empty, the keep-alive client has already requested url and received this Location. The
+     * call continues with that redirect. */
     struct str redirected_to;
     int redirect_status;
-    unsigned
-        files_share; /* not 0: it opens nothing beyond that (ERR_LIMIT), and keeps nothing beyond FILES_SHARE_KEPT */
-    struct str secrets
-        [2]; /* in the body or in `headers`: a refusal that quotes one has x there, as for credentials */
-    bool
-        secret_url; /* errors show <redacted>; a refusal that quotes its path or query has x there */
-    bool endless; /* silence is no failure, but a machine that is gone is noticed within a minute */
-    bool any_address; /* new connections go to any of the host's addresses, by turns */
-    bool
-        new_connection; /* not one that was kept: libcurl repeats by itself what such a one swallowed */
-    bool last_on_connection; /* it is not kept afterwards */
-    bool fail_if_cut;        /* a longer body is an error (ERR_LIMIT), not cut */
-    struct addr *
-        reached; /* may be NULL; where a call that was not redirected was answered. Else it is zeroed */
-    struct buf *
-        body_into; /* may be NULL; the body is appended there instead of to the call's own memory */
-    /* May be NULL. Called with each piece of the body, which is then not kept; false ends the call (ERR_CANCELLED). */
-    bool (*piece)(void *arg, struct str bytes);
-    /* May be NULL. Called now and then with how many bytes of the request's body have gone out. */
+
+    /* If not 0, the call fails with ERR_LIMIT instead of opening a descriptor beyond this share. It
+     * also keeps no connection beyond FILES_SHARE_KEPT. */
+    unsigned files_share;
+
+    /* Secrets in the body or headers. Like credentials, they are masked if an error response quotes
+     * them. */
+    struct str secrets[2];
+
+    /* Errors show the URL as <redacted>, and its path and query are masked in the response body. */
+    bool secret_url;
+
+    /* Marks a long-lived stream. It may be idle, but a dead peer is detected within a minute. */
+    bool endless;
+    bool any_address; /* New connections use a random one of the host's addresses. */
+
+    /* Avoids reusing a connection, because libcurl resends a request that fails on a reused one. */
+    bool new_connection;
+    bool last_on_connection; /* Closes the connection after this call. */
+    bool fail_if_truncated;  /* Makes an oversized body fail with ERR_LIMIT. */
+
+    /* If not NULL, receives the address that responded. It is zeroed after a redirect or a failure.
+     */
+    struct addr *reached;
+
+    /* If not NULL, the body is appended here instead of to the call's own buffer. */
+    struct buf *body_into;
+
+    /* If not NULL, receives each chunk of the body, which is then not stored. Returning false ends
+     * the call with ERR_CANCELLED. */
+    bool (*on_body_chunk)(void *arg, struct str bytes);
+
+    /* If not NULL, periodically receives the number of request body bytes sent so far. */
     void (*sent)(void *arg, size_t n);
-    /* May be NULL. It waits no longer: called once, before done, when the call gets its slot. It may send others, but
-     * neither cancel nor free this one. */
+
+    /* If not NULL, called once when the call gets a slot. It may send other calls but must not
+     * cancel or free this one. */
     void (*started)(void *arg);
-    /* The result is valid during the call. The storage may be reused or freed in it. */
+
+    /* Called when the call ends. The result is valid only during the callback, which may reuse or
+     * free this struct. */
     void (*done)(void *arg, const struct http_result *r);
     void *arg;
-    struct http_call_state *state; /* the client's */
+    struct http_call_state *state; /* Private to the client. */
 };
-void http_client_send(struct http_client *c,
-                      struct http_call *call); /* done is never called from within */
-/* Requests that their owner holds back because others of his still wait here: counted as waiting, that is all. */
+
+/* Starts a call. done is never called before this function returns. */
+void http_client_send(struct http_client *c, struct http_call *call);
+
+/* Reports how many requests the owner is holding back behind its queued ones. They affect only the
+ * gauge of waiting calls. */
 void http_client_held_back(struct http_client *c, size_t n);
-bool http_call_has_left(
-    const struct http_call
-        *call); /* it is under way, and may reach the server even if it is cancelled */
-void http_client_cancel(struct http_client *c,
-                        struct http_call *call); /* done is not called; fine if not under way */
+
+/* Returns whether sending has begun, so that the request may reach the server even if it is
+ * cancelled. */
+bool http_call_was_sent(const struct http_call *call);
+
+/* Cancels a call without calling done. Does nothing if the call is not in progress. */
+void http_client_cancel(struct http_client *c, struct http_call *call);
 
 #endif

@@ -1,4 +1,5 @@
-/* libcurl's failures in the words of Go's net/http: users know them, and search for them. */
+/* Translates libcurl's errors into the error texts of Go's net/http, which Prometheus users
+ * recognize and search for. */
 #include "io/http_client/http_client_int.h"
 
 #include "base/log.h"
@@ -21,7 +22,7 @@ static int os_errno(struct http_call_state *s)
     return (int)e;
 }
 
-static bool has(struct http_call_state *s, const char *text)
+static bool error_contains(struct http_call_state *s, const char *text)
 {
     return strstr(s->error_text, text) != NULL;
 }
@@ -51,19 +52,19 @@ static void explain_timeout(struct http_call_state *s, struct err *err)
 
 static void explain_handshake(struct http_call_state *s, struct err *err)
 {
-    if (has(s, "unexpected TLS packet"))
+    if (error_contains(s, "unexpected TLS packet"))
         err_set(err, ERR_IO, "http: server gave HTTP response to HTTPS client");
-    else if (has(s, "non-properly terminated") || has(s, "in the pull function") ||
-             has(s, "connection reset"))
+    else if (error_contains(s, "non-properly terminated") ||
+             error_contains(s, "in the pull function") || error_contains(s, "connection reset"))
         err_set(err, ERR_IO, "EOF");
-    else if (has(s, "fatal alert"))
+    else if (error_contains(s, "fatal alert"))
         err_set(err, ERR_IO, "remote error: tls: handshake failure");
     else
         err_set(err, ERR_IO, "tls: %s", s->error_text[0] ? s->error_text : "handshake failure");
 }
 
-static void write_end(struct http_call_state *s, CURLINFO ip_info, CURLINFO port_info,
-                      struct buf *out)
+static void write_endpoint(struct http_call_state *s, CURLINFO ip_info, CURLINFO port_info,
+                           struct buf *out)
 {
     char *ip = NULL;
     long port = 0;
@@ -76,23 +77,24 @@ static void write_end(struct http_call_state *s, CURLINFO ip_info, CURLINFO port
     addr_write(out, &a);
 }
 
-/* "read tcp 127.0.0.1:50312->127.0.0.1:80: read: connection reset by peer". The call may have dialed nothing itself: a
- * connection that was kept alive. */
-static void explain_stream(struct http_call_state *s, const char *verb, int fallback,
+/* Produces an error such as "read tcp 127.0.0.1:50312->127.0.0.1:80: read: connection reset by
+ * peer". The addresses come from libcurl, because the connection may have been reused. */
+static void explain_stream(struct http_call_state *s, const char *operation, int fallback,
                            struct err *err)
 {
     struct buf b = { 0 };
-    write_end(s, CURLINFO_LOCAL_IP, CURLINFO_LOCAL_PORT, &b);
+    write_endpoint(s, CURLINFO_LOCAL_IP, CURLINFO_LOCAL_PORT, &b);
     buf_c(&b, "->");
-    write_end(s, CURLINFO_PRIMARY_IP, CURLINFO_PRIMARY_PORT, &b);
+    write_endpoint(s, CURLINFO_PRIMARY_IP, CURLINFO_PRIMARY_PORT, &b);
     int e = os_errno(s);
-    err_errno(err, e ? e : fallback, "%s tcp %.*s: %s", verb, STR_ARG(buf_view(&b)), verb);
+    err_errno(err, e ? e : fallback, "%s tcp %.*s: %s", operation, STR_ARG(buf_view(&b)),
+              operation);
     err->code = ERR_IO;
     buf_deinit(&b);
 }
 
-/* A proxy that refused CONNECT: Go says the text of its status. */
-static bool explain_proxy_refusal(struct http_call_state *s, struct err *err)
+/* If a proxy rejected CONNECT, sets err to the status text, as Go does, and returns true. */
+static bool explain_proxy_rejection(struct http_call_state *s, struct err *err)
 {
     long code = 0;
     curl_easy_getinfo(s->easy, CURLINFO_HTTP_CONNECTCODE, &code);
@@ -106,16 +108,18 @@ static bool explain_proxy_refusal(struct http_call_state *s, struct err *err)
 void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
 {
     bool connect = false;
-    if (s->proxied && explain_proxy_refusal(s, err))
+    if (s->proxied && explain_proxy_rejection(s, err))
         return;
-    if (s->no_place) {
-        static atomic_bool told;
+
+    if (s->out_of_descriptors) {
+        static atomic_bool logged;
         err_set(err, ERR_LIMIT,
                 "too many open files: the rest of the limit (ulimit -n) is kept for alerts and "
                 "notifications");
-        if (!atomic_exchange(&told, true))
-            log_warn("Descriptors run short: scrapes, discovery and remote write give way",
-                     LOG_ERR(err));
+        if (!atomic_exchange(&logged, true))
+            log_warn(
+                "File descriptors are running out, limiting scrapes, discovery and remote write",
+                LOG_ERR(err));
     } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
         err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host",
                 STR_ARG(http_url_hostname(&s->url)));
@@ -127,8 +131,8 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
         connect = true;
     } else if (code == CURLE_OPERATION_TIMEDOUT) {
         explain_timeout(s, err);
-    } else if (code == CURLE_PEER_FAILED_VERIFICATION ||
-               code == CURLE_SSL_ISSUER_ERROR) { /* an HTTPS proxy's */
+        /* Only the certificate of an HTTPS proxy is verified by libcurl. */
+    } else if (code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_ISSUER_ERROR) {
         err_set(err, ERR_IO,
                 "tls: failed to verify certificate: x509: certificate signed by unknown authority");
     } else if (code == CURLE_SSL_CONNECT_ERROR) {
@@ -137,9 +141,9 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
         err_set(err, ERR_INVALID, "unable to use specified client cert and key");
     } else if (code == CURLE_GOT_NOTHING) {
         err_set(err, ERR_IO, "EOF");
-    } else if (code == CURLE_RECV_ERROR && has(s, "Too large response headers")) {
+    } else if (code == CURLE_RECV_ERROR && error_contains(s, "Too large response headers")) {
         err_set(err, ERR_LIMIT, "net/http: server response headers exceeded the limit; aborted");
-    } else if (code == CURLE_RECV_ERROR && has(s, "TLS")) {
+    } else if (code == CURLE_RECV_ERROR && error_contains(s, "TLS")) {
         explain_handshake(s, err);
     } else if (code == CURLE_RECV_ERROR) {
         explain_stream(s, "read", ECONNRESET, err);
@@ -155,6 +159,7 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
     } else {
         err_set(err, ERR_IO, "%s", s->error_text[0] ? s->error_text : curl_easy_strerror(code));
     }
+
     if (connect && s->proxied)
         err_wrap(err, "proxyconnect tcp");
 }

@@ -1,5 +1,5 @@
-/* The HTTP client from the inside: calls under way, their queues, tokens and TLS material; shared by the http_client*.c
- * files. */
+/* Internal state of the HTTP client, shared by the http_client*.c files: calls, host queues, OAuth
+ * tokens and TLS material. Everything belongs to the thread of the client's event loop. */
 #ifndef TOCSIN_IO_HTTP_CLIENT_HTTP_CLIENT_INT_H
 #define TOCSIN_IO_HTTP_CLIENT_HTTP_CLIENT_INT_H
 
@@ -16,25 +16,34 @@
 #include <curl/curl.h>
 #include <sys/queue.h>
 
-/* ---- TLS material: PEM texts and files as paths that libcurl can open (http_client_tls.c) ---- */
+/* ---- TLS material (http_client_tls.c) ---- */
 
-struct material; /* counted */
+struct material; /* Reference-counted PEM data that libcurl can open by path. */
 struct material_cache;
 struct material_cache *material_cache_new(struct fs *fs);
 void material_cache_free(struct material_cache *c);
-/* A reference to the content of `text`, or of the file; *out stays NULL if both are empty. */
+
+/* Sets *out to a reference to the contents of text, or else of file. Leaves *out unchanged if both
+ * are empty. */
 MUST_CHECK bool material_get(struct material_cache *c, struct str text, struct str file,
                              struct material **out, struct err *err);
-const char *material_path(const struct material *m); /* "/proc/self/fd/7" */
+
+/* Returns a path such as "/proc/self/fd/7". */
+const char *material_path(const struct material *m);
 void material_release(struct material_cache *c, struct material *m);
 
-/* Authorities of `text`, of the file, or of the system if both are empty; a reference. */
+/* A reference-counted list of trusted CAs. */
 struct trust;
+
+/* Sets *out to a reference to the CAs in text, or else in file, or else those of the system. */
 MUST_CHECK bool trust_get(struct material_cache *c, struct str text, struct str file,
                           struct trust **out, struct err *err);
+
+/* Returns a string that identifies the list by its contents. */
 const char *trust_label(const struct trust *t);
 void trust_release(struct trust *t);
-/* Is the session's peer one that may be called `name`? Errors as Go's, "tls: failed to verify certificate: …". */
+
+/* Verifies the certificate chain of the session's peer for the host name. Errors have Go's text. */
 MUST_CHECK bool trust_verify(const struct trust *t, gnutls_session_t session, struct str name,
                              struct err *err);
 
@@ -42,73 +51,83 @@ MUST_CHECK bool trust_verify(const struct trust *t, gnutls_session_t session, st
 
 enum call_stage { CALL_NEW, CALL_TOKEN, CALL_QUEUED, CALL_RUNNING, CALL_FAILED, CALL_ZOMBIE };
 
-struct host_queue { /* calls for one host; lives while it has any */
+struct host_queue { /* The calls to one host. It exists only while there are any. */
     char *key;
     TAILQ_HEAD(, http_call_state) queue;
     size_t active, waiting;
-    uint64_t hash; /* for the client's memory of hosts */
-    size_t window; /* calls it may have at once */
-    size_t finished,
-        best; /* calls that ended since the last look, and before the window last grew */
-    struct host_queue *prev, *next; /* ring of those with waiting calls */
+    uint64_t hash; /* The key in the host health table. */
+    size_t window; /* The maximum number of concurrent calls. */
+
+    /* Calls completed since the last window check, and in the period before the window last grew.
+     */
+    size_t finished, best;
+    struct host_queue *prev, *next; /* Links the ring of hosts that have queued calls. */
 };
 
 enum call_material { CALL_CERTIFICATE, CALL_KEY, CALL_PROXY_AUTHORITIES, CALL_MATERIALS };
 
 struct http_call_state {
     struct http_client *client;
-    struct http_call *call; /* NULL once cancelled inside libcurl */
+    struct http_call *call; /* NULL after the call was cancelled from inside a libcurl callback. */
     enum call_stage stage;
-    LIST_ENTRY(http_call_state) link;      /* among all calls of the client, or its zombies */
-    TAILQ_ENTRY(http_call_state) in_queue; /* of its host, or of a token */
-    struct token *token;                   /* CALL_TOKEN: waited for */
+    LIST_ENTRY(http_call_state) link; /* Links the client's calls or its zombies. */
+
+    /* Links the queue of a host or the waiters of a token. */
+    TAILQ_ENTRY(http_call_state) in_queue;
+    struct token *token; /* The token that the call is waiting for in CALL_TOKEN. */
     struct host_queue *host;
     struct loop_timer deadline, later;
     struct arena arena;
 
-    /* The request as it is now, after redirects. */
+    /* The current request, which changes with each redirect. */
     struct str method, body;
     struct http_url url, first_url;
     struct str url_text, referer;
-    struct str failed_url; /* named in the error instead of url; empty: none */
+    struct str failed_url; /* If not empty, errors show this instead of url. */
     bool has_url;
-    bool cross_host; /* redirected away from where the credentials belong */
+    bool cross_host; /* A redirect has left the host that the credentials belong to. */
     unsigned redirects;
-    bool left;  /* a request of it has begun to go out */
-    bool again; /* asked a second time: the connection that was kept alive had ended */
-    struct str authorization;   /* OAuth's */
-    struct curl_slist *secrets; /* that were sent in headers; in the arena */
+    bool request_sent; /* Sending of a request has begun. */
+    bool retried;      /* The request was repeated because a reused connection had been closed. */
+    struct str authorization;   /* The Authorization header from OAuth. */
+    struct curl_slist *secrets; /* Secrets that were sent in headers. The list is in the arena. */
 
     /* The transfer. */
     CURL *easy;
     struct curl_slist *headers, *proxy_headers, *connect_to;
     struct material *materials[CALL_MATERIALS];
-    struct trust *trust; /* NULL: plain, or nobody looks */
+    struct trust *trust; /* NULL for plain HTTP or if verification is disabled. */
     bool proxied;
-    /* A proxy over TLS that is to be called by another name: libcurl is given that name, and where it is in truth. */
-    struct str proxy_name, proxy_host; /* empty: no such thing */
+
+    /* Set for an HTTPS proxy that is verified under another name. libcurl gets proxy_name together
+     * with the addresses of proxy_host. */
+    struct str proxy_name, proxy_host;
     uint16_t proxy_port;
-    struct dns_lookup *lookup; /* of proxy_host, while it is under way */
+    struct dns_lookup *lookup; /* The lookup of proxy_host while it is in progress. */
     struct curl_slist *resolve;
-    CURLSH *share; /* a DNS cache of its own: what is told to this call is nobody else's business */
-    struct str proxy_label; /* of what a tunnel was asked for with; empty: none */
-    struct addr dialed;     /* the first address that was tried */
+
+    /* A private DNS cache, so that the proxy's addresses do not affect other calls. */
+    CURLSH *share;
+
+    /* A hash of the proxy URL and CONNECT headers, or empty without a tunnel. */
+    struct str proxy_label;
+    struct addr dialed; /* the first address that was tried */
     bool has_dialed;
     char error_text[CURL_ERROR_SIZE];
 
-    /* The answer. */
+    /* The response. */
     struct str status_text;
-    struct http_header *answer_headers;
-    size_t answer_headers_count, answer_headers_capacity, answer_headers_bytes;
+    struct http_header *response_headers;
+    size_t response_headers_count, response_headers_capacity, response_headers_bytes;
     struct buf body_own;
     size_t body_bytes;
-    long head_status;  /* once all headers of the answer are there; else 0 */
-    bool cut, stopped; /* stopped: piece() wants no more */
+    long head_status;        /* The status once all response headers have arrived, otherwise 0. */
+    bool truncated, stopped; /* stopped means that the body callback returned false. */
     struct err err;
-    bool timed_out, no_place;
+    bool timed_out, out_of_descriptors;
 };
 
-#define SPARES_MAX 64 /* of each kind, while calls are under way */
+#define SPARES_MAX 64 /* The number of handles and call states that are kept for reuse. */
 struct spares {
     CURL *easy[SPARES_MAX];
     struct http_call_state *states[SPARES_MAX];
@@ -119,71 +138,87 @@ struct http_client {
     struct loop *loop;
     CURLM *multi;
     struct loop_timer curl_timer, start_timer, window_timer;
-    bool
-        look_due; /* the windows are looked at when the timer comes again, a turn of the loop later */
+
+    /* The windows are checked when the timer fires again, in the next loop iteration. */
+    bool window_check_due;
     bool in_curl;
-    bool
-        gives_up; /* a transfer is being taken from libcurl: a connection that is closed now is that of one cut short */
-    struct map64 watches; /* of libcurl's sockets, by descriptor */
-    size_t held_back;     /* by their owner */
+
+    /* A transfer is being removed from libcurl, so a connection that closes now was aborted. */
+    bool removing_transfer;
+    struct map64 watches; /* libcurl's sockets, by descriptor. */
+    size_t held_back;     /* Requests that the owner has not submitted yet. */
     struct http_client_stats stats;
     unsigned connections_max;
     bool many_hosts;
     struct str user_agent;
     struct http_proxy_rules env_proxy;
-    struct arena arena; /* texts of the options */
+    struct arena arena; /* Owns the strings copied from the options. */
 
-    struct buf key; /* scratch of enqueue() */
+    struct buf key; /* Scratch buffer for enqueue(). */
 
-    LIST_HEAD(, http_call_state) calls, zombies; /* zombies: cancelled inside libcurl */
+    /* Zombies are calls that were cancelled from inside a libcurl callback. */
+    LIST_HEAD(, http_call_state) calls, zombies;
     struct map hosts;
-    struct host_memory memory; /* who answered when last asked */
-    struct host_queue *ring;   /* whose turn is next */
+    struct host_health host_health; /* The hosts that responded to their last request. */
+    struct host_queue *ring;        /* The host that is served next. */
     size_t active, waiting, open, open_peak;
-    struct spares spare; /* what calls that are over left for the next */
+    struct spares spare; /* Objects from finished calls, kept for reuse. */
 
     struct material_cache *materials;
     struct map tokens; /* key -> struct token */
-    struct dns *dns;   /* NULL until a proxy has to be looked up here */
+    struct dns *dns;   /* Created when a proxy first has to be resolved. */
 };
 
-/* Tells libcurl what became of a socket, or that time went by (CURL_SOCKET_TIMEOUT), and ends the calls that it has finished. */
+/* Reports socket events or CURL_SOCKET_TIMEOUT to libcurl, and completes the finished calls. */
 void http_client_socket_action(struct http_client *c, curl_socket_t fd, int events);
 
-/* http_client_watch.c: libcurl's sockets on the loop. For CURLMOPT_SOCKETFUNCTION, CURLOPT_OPENSOCKETFUNCTION and
- * CURLOPT_CLOSESOCKETFUNCTION. */
+/* libcurl's CURLMOPT_SOCKETFUNCTION (http_client_watch.c). */
 int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *client, void *socket_arg);
+
+/* Registers a socket that was just opened for a connection. */
 void http_watch_open(struct http_client *c, curl_socket_t fd);
-int http_watch_close(void *client, curl_socket_t fd); /* closes fd */
-void http_watches_free(struct http_client *c);        /* after libcurl has closed what it had */
 
-void http_client_library_start(void); /* http_client_setup.c; once in a process */
+/* libcurl's CURLOPT_CLOSESOCKETFUNCTION. It closes fd. */
+int http_watch_close(void *client, curl_socket_t fd);
 
-/* http_client_setup.c: the call's request on state->easy. Errors are what the user sees, without the prefix. */
+/* Frees the remaining watches after libcurl has closed its sockets. */
+void http_watches_free(struct http_client *c);
+
+/* Initializes libcurl. Must be called once per process. */
+void http_client_library_start(void);
+
+/* Configures s->easy for the current request. Errors lack the method and URL prefix. */
 MUST_CHECK bool call_setup(struct http_call_state *s, struct err *err);
-/* Tells libcurl where the proxy of another name is. After call_setup() if proxy_host is set. */
-void call_place_proxy(struct http_call_state *s, const struct addr *addrs, size_t count);
-bool call_may_be_stale(
-    struct http_call_state
-        *s); /* its connection was a kept one, and it has not been repeated for that */
-/* Of one transfer: the handle is out of libcurl and reset, lists and materials go. */
+
+/* Gives libcurl the addresses of a renamed proxy. Call it after call_setup() if proxy_host is set.
+ */
+void call_set_proxy_addresses(struct http_call_state *s, const struct addr *addrs, size_t count);
+
+/* Returns whether the transfer used a reused connection and has not been retried yet. */
+bool call_may_be_stale(struct http_call_state *s);
+
+/* Ends one transfer: removes and resets the handle, and releases its lists and TLS material. */
 void call_teardown(struct http_call_state *s);
+
+/* Sets *out to inline_text, or if that is empty to the trimmed contents of file, in the arena. */
 MUST_CHECK bool read_credential(struct arena *a, struct str inline_text, struct str file,
                                 struct str *out, struct err *err);
 
-struct str call_answer_header(const struct http_call_state *s,
-                              struct str name); /* the first; p is NULL if there is none */
+/* Returns the first response header with this name. p is NULL if there is none. */
+struct str call_response_header(const struct http_call_state *s, struct str name);
 
-/* http_client_error.c: the reason of a failed transfer in Go's words. */
+/* Sets err to Go's error text for a failed transfer. */
 void call_explain(struct http_call_state *s, CURLcode code, struct err *err);
 
 /* http_client_token.c */
-enum token_answer { TOKEN_READY, TOKEN_WAIT, TOKEN_FAIL };
-/* Sets state->authorization, or queues the call until the token is there (call_token_done). */
-enum token_answer token_get(struct http_call_state *s, struct err *err);
-void token_forget_waiter(struct http_call_state *s);
+enum token_result { TOKEN_READY, TOKEN_WAIT, TOKEN_FAIL };
+
+/* Sets s->authorization, or returns TOKEN_WAIT and later calls call_token_done(). */
+enum token_result token_get(struct http_call_state *s, struct err *err);
+void token_remove_waiter(struct http_call_state *s);
 void tokens_free(struct http_client *c);
-/* http_client.c: the token is there, or err says why not. */
+
+/* Continues a call that was waiting for a token. err is NULL on success. */
 void call_token_done(struct http_call_state *s, const struct err *err);
 
 #endif

@@ -1,7 +1,8 @@
-/* One request as options of a libcurl handle: method, headers, credentials, TLS, proxy.
+/* Configures a libcurl handle for one request: method, headers, credentials, TLS and proxy. It also
+ * contains the callbacks that receive the response.
  *
- * libcurl is left no habits of its own: no Accept, Expect or default Content-Type, no look at the environment, no
- * following of redirects, no signals. */
+ * libcurl's implicit behaviour is disabled. It adds no Accept, Expect or default Content-Type
+ * header, reads no proxy variables, follows no redirects and uses no signals. */
 #include "base/mem.h"
 #include "base/num.h"
 #include "io/auth/auth.h"
@@ -21,20 +22,23 @@
 
 enum {
     CREDENTIAL_BYTES_MAX = 64 * 1024,
-    HEADERS_BYTES_MAX = 1024 * 1024, /* of an answer, as Go's Transport */
-    DISCARD_BYTES_MAX = 64 * 1024,   /* of the body of a redirect */
+    HEADERS_BYTES_MAX = 1024 * 1024, /* The limit for response headers. */
+    DISCARD_BYTES_MAX = 64 * 1024,   /* The limit for the discarded body of a redirect. */
     CONNECT_TIMEOUT_S = 30,
     SMALL_BYTES_MAX = 64 * 1024,
-    SMALL_BUFFER_BYTES = 4096,      /* short answers need no 16 KiB of buffer a call */
-    LARGE_BUFFER_BYTES = 64 * 1024, /* long ones are read in fewer pieces */
-    ENDLESS_PROBE_S = 10,           /* of silence */
-    ENDLESS_GONE_MS = 30000,        /* without an answer to probes or data */
+    /* Short responses do not need libcurl's default of 16 KiB per call. */
+    SMALL_BUFFER_BYTES = 4096,
+    LARGE_BUFFER_BYTES = 64 * 1024, /* Streamed responses are read in larger chunks. */
+    ENDLESS_PROBE_S = 10,           /* Idle time before and between TCP keepalive probes. */
+    /* Time without an acknowledgement after which the peer counts as dead. */
+    ENDLESS_DEAD_PEER_MS = 30000,
 };
 
-/* curl_global_init() starts libssh2, and that all of OpenSSL: 1.7 MiB resident and half a millisecond for protocols that no
- * call here may use. libssh2 leaves its crypto alone if whoever starts it first asks for that. It is looked up by name,
- * because it comes with libcurl or not at all. */
-static void leave_ssh_alone(void)
+/* curl_global_init() initializes libssh2, which initializes OpenSSL. That costs 1.7 MiB of resident
+ * memory and half a millisecond for protocols that are never used. libssh2 skips this if its first
+ * initialization requests so. The symbol is looked up at run time because only libcurl links the
+ * library. */
+static void skip_ssh_crypto_init(void)
 {
     enum { LIBSSH2_INIT_NO_CRYPTO = 1 };
     int (*start)(int flags) = NULL;
@@ -46,7 +50,7 @@ static void leave_ssh_alone(void)
 
 void http_client_library_start(void)
 {
-    leave_ssh_alone();
+    skip_ssh_crypto_init();
     CURLcode rc = curl_global_init(CURL_GLOBAL_DEFAULT);
     ASSERT(rc == CURLE_OK);
 }
@@ -72,8 +76,9 @@ bool read_credential(struct arena *a, struct str inline_text, struct str file, s
 
 /* ---- Headers ---- */
 
-/* A list like curl_slist_append()'s, in the call's arena; so is `line`, or it is a literal. libcurl only reads them. */
-static void append(struct http_call_state *s, struct curl_slist **list, const char *line)
+/* Like curl_slist_append(), but allocates in the call's arena and does not copy line. libcurl only
+ * reads the list. */
+static void list_append(struct http_call_state *s, struct curl_slist **list, const char *line)
 {
     struct curl_slist *more = ARENA_NEW(&s->arena, struct curl_slist);
     more->data = (char *)(uintptr_t)line;
@@ -82,9 +87,10 @@ static void append(struct http_call_state *s, struct curl_slist **list, const ch
     *list = more;
 }
 
-static struct str as_secret(struct http_call_state *s, struct str text)
+/* Records text for masking in error responses, and returns it. */
+static struct str register_secret(struct http_call_state *s, struct str text)
 {
-    append(s, &s->secrets, arena_str(&s->arena, text).p);
+    list_append(s, &s->secrets, arena_str(&s->arena, text).p);
     return text;
 }
 
@@ -97,15 +103,16 @@ static bool add_header(struct http_call_state *s, struct curl_slist **list, stru
     if (!http_header_value_valid(value))
         return err_set(err, ERR_INVALID, "net/http: invalid header field value for \"%.*s\"",
                        STR_ARG(name));
-    if (str_eq_nocase(name,
-                      STR("Authorization"))) /* what follows the scheme; all, if there is none */
-        as_secret(s, str_from(value, str_find_byte(value, ' ') + 1));
+
+    /* The secret follows the scheme. Without a scheme it is the whole value. */
+    if (str_eq_nocase(name, STR("Authorization")))
+        register_secret(s, str_from(value, str_find_byte(value, ' ') + 1));
     struct str separator = value.n ? STR(": ") : STR(";");
-    append(s, list, arena_concat(&s->arena, (struct str[]){ name, separator, value }, 3).p);
+    list_append(s, list, arena_concat(&s->arena, (struct str[]){ name, separator, value }, 3).p);
     return true;
 }
 
-static bool given(const struct http_call *call, struct str name)
+static bool call_has_header(const struct http_call *call, struct str name)
 {
     for (size_t i = 0; i < call->headers_count; i++)
         if (str_eq_nocase(call->headers[i].name, name))
@@ -124,7 +131,7 @@ static bool is_body_header(struct str name)
     return name.n > 8 && str_eq_nocase(str_sub(name, 0, 8), STR("Content-"));
 }
 
-/* The caller's own, less what a redirect takes away. */
+/* Adds the caller's headers, except those that a redirect removes. */
 static bool add_own_headers(struct http_call_state *s, struct err *err)
 {
     const struct http_call *call = s->call;
@@ -148,6 +155,7 @@ static bool add_configured_headers(struct http_call_state *s, const struct http_
         const struct http_header_config *h = &c->http_headers[i];
         if (s->cross_host && is_secret_header(h->name))
             continue;
+
         struct buf canonical = { 0 };
         http_header_canonical(&canonical, h->name);
         struct str name = arena_str_take(&s->arena, &canonical);
@@ -155,13 +163,13 @@ static bool add_configured_headers(struct http_call_state *s, const struct http_
             if (!add_header(s, &s->headers, name, h->values.v[j], err))
                 return false;
         for (size_t j = 0; j < h->secrets.n && !s->cross_host; j++)
-            if (!add_header(s, &s->headers, name, as_secret(s, h->secrets.v[j]), err))
+            if (!add_header(s, &s->headers, name, register_secret(s, h->secrets.v[j]), err))
                 return false;
         for (size_t j = 0; j < h->files.n && !s->cross_host; j++) {
             struct str value;
             if (!read_credential(&s->arena, STR_EMPTY, h->files.v[j], &value, err))
                 return err_wrap(err, "unable to read headers file");
-            if (!add_header(s, &s->headers, name, as_secret(s, value), err))
+            if (!add_header(s, &s->headers, name, register_secret(s, value), err))
                 return false;
         }
     }
@@ -172,7 +180,7 @@ static bool add_basic(struct http_call_state *s, struct str user, struct str pas
                       struct err *err)
 {
     struct buf b = { 0 };
-    http_basic_write(&b, user, as_secret(s, password));
+    http_basic_write(&b, user, register_secret(s, password));
     bool ok = add_header(s, &s->headers, STR("Authorization"), buf_view(&b), err);
     explicit_bzero(b.p, b.n);
     buf_deinit(&b);
@@ -185,10 +193,12 @@ static bool add_authorization(struct http_call_state *s, const struct http_clien
     struct str user, secret;
     if (s->authorization.n && !s->cross_host)
         return add_header(s, &s->headers, STR("Authorization"), s->authorization, err);
-    if (given(s->call, STR("Authorization")))
+    if (call_has_header(s->call, STR("Authorization")))
         return true;
-    if (s->url
-            .has_user) /* before what is configured, which may be the global block that is meant for other hosts */
+
+    /* Credentials in the URL take precedence, because the configured ones may be global defaults
+     * meant for other hosts. */
+    if (s->url.has_user)
         return add_basic(s, s->url.user, s->url.password, err);
     if (c && c->authorization && !s->cross_host) {
         if (!read_credential(&s->arena, c->authorization->credentials,
@@ -199,6 +209,7 @@ static bool add_authorization(struct http_call_state *s, const struct http_clien
                           arena_printf(&s->arena, "%.*s %.*s", STR_ARG(type), STR_ARG(secret)),
                           err);
     }
+
     if (c && c->basic_auth && !s->cross_host) {
         const struct http_basic_auth *b = c->basic_auth;
         if (!read_credential(&s->arena, b->username, b->username_file, &user, err))
@@ -217,17 +228,19 @@ static bool add_headers(struct http_call_state *s, const struct http_client_conf
     if (!add_own_headers(s, err) || !add_authorization(s, c, err) ||
         (c && !add_configured_headers(s, c, err)))
         return false;
-    if (!given(call, STR("User-Agent")) && s->client->user_agent.n &&
+
+    if (!call_has_header(call, STR("User-Agent")) && s->client->user_agent.n &&
         !add_header(s, &s->headers, STR("User-Agent"), s->client->user_agent, err))
         return false;
-    if (s->referer.n && !given(call, STR("Referer")) &&
+    if (s->referer.n && !call_has_header(call, STR("Referer")) &&
         !add_header(s, &s->headers, STR("Referer"), s->referer, err))
         return false;
-    if (!given(call, STR("Accept")))
-        append(s, &s->headers, "Accept:");
-    if (!given(call, STR("Content-Type")) || s->body.n == 0)
-        append(s, &s->headers, "Content-Type:");
-    append(s, &s->headers, "Expect:");
+
+    if (!call_has_header(call, STR("Accept")))
+        list_append(s, &s->headers, "Accept:");
+    if (!call_has_header(call, STR("Content-Type")) || s->body.n == 0)
+        list_append(s, &s->headers, "Content-Type:");
+    list_append(s, &s->headers, "Expect:");
     return true;
 }
 
@@ -257,14 +270,15 @@ static long max_version(int v)
     return versions[v];
 }
 
-/* A port alone, ":9100", is one of this machine. */
+/* Returns the host to connect to. A bare port such as ":9100" means localhost. */
 static struct str host_to_dial(const struct http_call_state *s)
 {
     struct str host = http_url_hostname(&s->url);
     return host.n ? host : STR("localhost");
 }
 
-/* Any text may be configured as a server's name, "*.example" for one. What cannot stand in a URL is verified, and not sent. */
+/* Returns whether a server name can be used as a URL's host. Other names, such as "*.example", are
+ * verified but not sent as SNI. */
 static bool fits_url(struct str name)
 {
     for (size_t i = 0; i < name.n; i++)
@@ -273,8 +287,8 @@ static bool fits_url(struct str name)
     return name.n > 0;
 }
 
-/* libcurl takes the name for SNI and verification from the URL: so the URL gets the configured name, CONNECT_TO the real
- * host, and the Host header the original text. */
+/* Applies tls_config.server_name. libcurl takes the SNI name from the URL, so the URL gets the
+ * configured name, CONNECT_TO the real host, and the Host header the original text. */
 static bool rename_host(struct http_call_state *s, struct str name, struct http_url *u,
                         struct err *err)
 {
@@ -285,9 +299,10 @@ static bool rename_host(struct http_call_state *s, struct str name, struct http_
     struct str where =
         arena_printf(&s->arena, "%.*s:%.*s:%s%.*s%s:%.*s", STR_ARG(name), STR_ARG(port),
                      v6 ? "[" : "", STR_ARG(host), v6 ? "]" : "", STR_ARG(port));
-    append(s, &s->connect_to, where.p);
+    list_append(s, &s->connect_to, where.p);
     u->host = arena_printf(&s->arena, "%.*s:%.*s", STR_ARG(name), STR_ARG(port));
-    return given(s->call, STR("Host")) || add_header(s, &s->headers, STR("Host"), s->url.host, err);
+    return call_has_header(s->call, STR("Host")) ||
+           add_header(s, &s->headers, STR("Host"), s->url.host, err);
 }
 
 static struct str certificate_name(const struct http_call_state *s)
@@ -296,34 +311,38 @@ static struct str certificate_name(const struct http_call_state *s)
     return c && c->tls_config.server_name.n ? c->tls_config.server_name : host_to_dial(s);
 }
 
-/* Connected, and nothing of the request sent yet. */
+/* Called after connecting and before sending. Extends the deadline to the response grace period if
+ * necessary. */
 static int before_request(void *arg, char *remote, char *local, int remote_port, int local_port)
 {
     struct http_call_state *s = arg;
     (void)remote, (void)local, (void)remote_port, (void)local_port;
     if (!s->call)
         return CURL_PREREQFUNC_ABORT;
-    s->left = true;
-    mono_ms answered_by = mono_add(loop_now(s->client->loop), s->call->answer_ms);
-    if (s->call->answer_ms && timer_is_armed(&s->deadline.entry) &&
-        mono_before(s->deadline.entry.deadline, answered_by))
-        loop_timer_at(s->client->loop, &s->deadline, answered_by);
+
+    s->request_sent = true;
+    mono_ms response_deadline = mono_add(loop_now(s->client->loop), s->call->response_grace_ms);
+    if (s->call->response_grace_ms && timer_is_armed(&s->deadline.entry) &&
+        mono_before(s->deadline.entry.deadline, response_deadline))
+        loop_timer_at(s->client->loop, &s->deadline, response_deadline);
     return CURL_PREREQFUNC_OK;
 }
 
-/* The same with TLS: is it the right server? */
+/* Like before_request(), but first verifies the server's certificate. */
 static int before_tls_request(void *arg, char *remote, char *local, int remote_port, int local_port)
 {
     struct http_call_state *s = arg;
     struct curl_tlssessioninfo *info = NULL;
     if (!s->call)
         return CURL_PREREQFUNC_ABORT;
+
     curl_easy_getinfo(s->easy, CURLINFO_TLS_SSL_PTR, &info);
     bool ok = info && info->backend == CURLSSLBACKEND_GNUTLS && info->internals;
     if (!ok)
         err_set(&s->err, ERR_IO, "tls: failed to verify certificate: no session");
     else
         ok = trust_verify(s->trust, info->internals, certificate_name(s), &s->err);
+
     if (ok)
         return before_request(s, remote, local, remote_port, local_port);
     curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
@@ -335,7 +354,7 @@ static bool get_client_certificate(struct http_call_state *s, const struct http_
 {
     struct material_cache *cache = s->client->materials;
     if (s->materials[CALL_CERTIFICATE] || s->materials[CALL_KEY])
-        return true; /* the proxy has them already */
+        return true; /* They were already loaded for the proxy. */
     if (!material_get(cache, t->cert, t->cert_file, &s->materials[CALL_CERTIFICATE], err))
         return err_wrap(err, "unable to read specified client cert (%.*s)", STR_ARG(t->cert_file));
     return material_get(cache, t->key, t->key_file, &s->materials[CALL_KEY], err) ||
@@ -351,15 +370,18 @@ static bool set_tls(struct http_call_state *s, const struct http_tls_config *t, 
             err, ERR_INVALID,
             "tls_config.max_version must be greater than or equal to tls_config.min_version "
             "if both are specified");
+
     if (!t->insecure_skip_verify && !trust_get(cache, t->ca, t->ca_file, &s->trust, err))
         return t->ca_file.n && err->code != ERR_INVALID ? err_wrap(err, "unable to read CA cert")
                                                         : false;
     if (!get_client_certificate(s, t, err))
         return false;
-    curl_easy_setopt(e, CURLOPT_SSL_VERIFYPEER, 0L); /* before_tls_request() does that */
+
+    /* before_tls_request() verifies the certificate instead. */
+    curl_easy_setopt(e, CURLOPT_SSL_VERIFYPEER, 0L);
     curl_easy_setopt(e, CURLOPT_SSL_VERIFYHOST, 0L);
     curl_easy_setopt(e, CURLOPT_SSL_SESSIONID_CACHE,
-                     0L); /* a resumed session would show no chain */
+                     0L); /* A resumed session would have no certificate chain to verify. */
     curl_easy_setopt(e, CURLOPT_CAINFO, NULL);
     curl_easy_setopt(e, CURLOPT_CAPATH,
                      arena_printf(&s->arena, "%s%.*s/%.*s",
@@ -368,6 +390,7 @@ static bool set_tls(struct http_call_state *s, const struct http_tls_config *t, 
                          .p);
     if (s->trust)
         curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_tls_request);
+
     if (s->materials[CALL_CERTIFICATE]) {
         curl_easy_setopt(e, CURLOPT_SSLCERT, material_path(s->materials[CALL_CERTIFICATE]));
         curl_easy_setopt(e, CURLOPT_SSLCERTTYPE, "PEM");
@@ -386,7 +409,8 @@ static const char *material_name(const struct http_call_state *s, enum call_mate
     return s->materials[which] ? material_path(s->materials[which]) : "-";
 }
 
-/* TLS to the proxy itself: by the same block as TLS to the server, as Go's Transport does. libcurl verifies this one. */
+/* Configures TLS to the proxy with the same settings as for the server, as Go's Transport does.
+ * libcurl verifies this connection itself. */
 static bool set_proxy_tls(struct http_call_state *s, const struct http_tls_config *t,
                           struct err *err)
 {
@@ -395,6 +419,7 @@ static bool set_proxy_tls(struct http_call_state *s, const struct http_tls_confi
     curl_easy_setopt(e, CURLOPT_PROXY_SSL_VERIFYHOST, t->insecure_skip_verify ? 0L : 2L);
     curl_easy_setopt(e, CURLOPT_PROXY_SSLVERSION,
                      min_version(t->min_version) | max_version(t->max_version));
+
     if (!material_get(s->client->materials, t->ca, t->ca_file,
                       &s->materials[CALL_PROXY_AUTHORITIES], err))
         return err_wrap(err, "unable to read CA cert");
@@ -403,14 +428,17 @@ static bool set_proxy_tls(struct http_call_state *s, const struct http_tls_confi
                          material_path(s->materials[CALL_PROXY_AUTHORITIES]));
         curl_easy_setopt(e, CURLOPT_PROXY_CAPATH, NULL);
     }
+
     if (!get_client_certificate(s, t, err))
         return false;
     if (s->materials[CALL_CERTIFICATE])
         curl_easy_setopt(e, CURLOPT_PROXY_SSLCERT, material_path(s->materials[CALL_CERTIFICATE]));
     if (s->materials[CALL_KEY])
         curl_easy_setopt(e, CURLOPT_PROXY_SSLKEY, material_path(s->materials[CALL_KEY]));
-    /* Looking for a connection to reuse for a plain URL, libcurl 7.88 compares what is set for the server's TLS instead of
-     * the proxy's: so that tells the difference. For https:// set_tls() replaces it, and both are compared. */
+
+    /* When it reuses a connection for an http:// URL, libcurl 7.88 compares the server's TLS
+     * options instead of the proxy's. Encoding the proxy's settings in CAPATH keeps such
+     * connections apart. For https://, set_tls() replaces this value and libcurl compares both. */
     curl_easy_setopt(e, CURLOPT_CAPATH,
                      arena_printf(&s->arena, "/proxy/%.*s/%d/%d/%d/%s/%s/%s",
                                   STR_ARG(s->proxy_host), t->insecure_skip_verify, t->min_version,
@@ -420,8 +448,9 @@ static bool set_proxy_tls(struct http_call_state *s, const struct http_tls_confi
     return true;
 }
 
-/* Go's Transport calls a proxy over TLS by tls_config.server_name, too, if there is one: SNI and certificate. libcurl knows
- * one name for that and for the address: it is given the configured one, and later (call_place_proxy()) where that is. */
+/* Applies tls_config.server_name to an HTTPS proxy, for SNI and verification, as Go's Transport
+ * does. libcurl also uses that name to find the address, so call_set_proxy_addresses() later
+ * supplies the real addresses. */
 static bool rename_proxy(struct http_call_state *s, struct str name, struct str *proxy,
                          struct err *err)
 {
@@ -434,6 +463,7 @@ static bool rename_proxy(struct http_call_state *s, struct str name, struct str 
     if (port.n > 0 && (!num_parse_u64(port, 10, &number) || number > UINT16_MAX))
         return err_set(err, ERR_INVALID, "proxyconnect tcp: dial tcp: address %.*s: invalid port",
                        STR_ARG(port));
+
     s->proxy_host = http_url_hostname(&u);
     s->proxy_port = (uint16_t)number;
     s->proxy_name = name;
@@ -444,7 +474,7 @@ static bool rename_proxy(struct http_call_state *s, struct str name, struct str 
     return true;
 }
 
-void call_place_proxy(struct http_call_state *s, const struct addr *addrs, size_t count)
+void call_set_proxy_addresses(struct http_call_state *s, const struct addr *addrs, size_t count)
 {
     struct buf b = { 0 };
     bool v6 = str_find_byte(s->proxy_name, ':') != STR_NPOS;
@@ -456,7 +486,8 @@ void call_place_proxy(struct http_call_state *s, const struct addr *addrs, size_
         ip_write(&b, &addrs[i].ip);
         buf_c(&b, six ? "]" : "");
     }
-    append(s, &s->resolve, arena_cstr(&s->arena, buf_view(&b)));
+
+    list_append(s, &s->resolve, arena_cstr(&s->arena, buf_view(&b)));
     buf_deinit(&b);
     s->share = curl_share_init();
     ASSERT(s->share != NULL);
@@ -465,7 +496,8 @@ void call_place_proxy(struct http_call_state *s, const struct addr *addrs, size_
     curl_easy_setopt(s->easy, CURLOPT_RESOLVE, s->resolve);
 }
 
-/* libcurl lends a tunnel to anyone who goes the same way. Who asked with other words must have asked himself. */
+/* libcurl reuses a tunnel for any call with the same route. This label prevents reuse by calls with
+ * different proxy credentials or CONNECT headers. */
 static void label_tunnel(struct http_call_state *s, struct str proxy)
 {
     uint8_t digest[SHA256_BYTES];
@@ -475,6 +507,7 @@ static void label_tunnel(struct http_call_state *s, struct str proxy)
         buf_byte(&b, '\n');
         buf_c(&b, h->data);
     }
+
     hash_sha256(buf_view(&b), digest);
     explicit_bzero(b.p, b.n);
     buf_deinit(&b);
@@ -495,22 +528,25 @@ static bool set_proxy(struct http_call_state *s, const struct http_proxy_config 
                                                 .https_proxy = p->proxy_url,
                                                 .no_proxy = p->no_proxy };
         if (p->no_proxy.n == 0)
-            proxy = p->proxy_url; /* without exceptions localhost goes through it as well */
+            proxy = p->proxy_url; /* Without no_proxy, even requests to localhost use the proxy. */
         else if (!http_proxy_for(&s->arena, &rules, &s->url, &proxy, err))
             return false;
     }
-    const struct str asked = proxy;
+
+    const struct str configured_proxy = proxy;
     s->proxied = proxy.n > 0;
     s->proxy_label = s->proxy_host = STR_EMPTY;
     if (str_starts(proxy, STR("https://")) && tls->server_name.n &&
         !rename_proxy(s, tls->server_name, &proxy, err))
         return false;
-    if (str_starts(proxy, STR("socks5://"))) /* names are resolved by the proxy, as Go does */
+    if (str_starts(proxy, STR("socks5://"))) /* The proxy resolves host names, as in Go. */
         proxy = arena_printf(&s->arena, "socks5h%.*s", STR_ARG(str_from(proxy, 6)));
+
     curl_easy_setopt(s->easy, CURLOPT_PROXY, s->proxied ? arena_cstr(&s->arena, proxy) : "");
     curl_easy_setopt(s->easy, CURLOPT_NOPROXY, "");
     if (str_starts(proxy, STR("https://")) && !set_proxy_tls(s, tls, err))
         return false;
+
     if (!s->proxied || !p || !str_eq(s->url.scheme, STR("https")))
         return true;
     for (size_t i = 0; i < p->proxy_connect_header.n; i++)
@@ -519,20 +555,22 @@ static bool set_proxy(struct http_call_state *s, const struct http_proxy_config 
                             p->proxy_connect_header.v[i].values.v[j], err))
                 return false;
     curl_easy_setopt(s->easy, CURLOPT_PROXYHEADER, s->proxy_headers);
-    label_tunnel(s, asked);
+    label_tunnel(s, configured_proxy);
     return true;
 }
 
 /* ---- Callbacks ---- */
 
-/* A look-up is a thread with a pair of sockets and one to the name server. It outlives a call that gives up. */
+/* Checks that three descriptors are available for a DNS lookup. Its thread needs a socket pair and
+ * a socket to the name server, and can outlive a cancelled call. */
 static int before_lookup(void *resolver, void *reserved, void *arg)
 {
     struct http_call_state *s = arg;
     (void)resolver;
     (void)reserved;
-    s->no_place = s->call && s->call->files_share && !service_files_free(3, s->call->files_share);
-    return s->no_place;
+    s->out_of_descriptors =
+        s->call && s->call->files_share && !fd_limit_has_room(3, s->call->files_share);
+    return s->out_of_descriptors;
 }
 
 static int open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *a)
@@ -541,14 +579,17 @@ static int open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *a)
     (void)purpose;
     if (!s->has_dialed)
         s->has_dialed = addr_from_sockaddr(&s->dialed, &a->addr);
-    s->no_place = s->call && s->call->files_share && !service_files_free(1, s->call->files_share);
-    if (!s->call || s->no_place)
+
+    s->out_of_descriptors =
+        s->call && s->call->files_share && !fd_limit_has_room(1, s->call->files_share);
+    if (!s->call || s->out_of_descriptors)
         return CURL_SOCKET_BAD;
-    if (s->call->files_share && !service_files_free(1, FILES_SHARE_KEPT))
+    if (s->call->files_share && !fd_limit_has_room(1, FILES_SHARE_KEPT))
         curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
+
     int fd = socket(a->family, a->socktype | SOCK_CLOEXEC, a->protocol);
     if (fd >= 0 && s->call->endless) {
-        const unsigned gone_ms = ENDLESS_GONE_MS;
+        const unsigned gone_ms = ENDLESS_DEAD_PEER_MS;
         setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &gone_ms, sizeof gone_ms);
     }
     if (fd >= 0)
@@ -556,10 +597,11 @@ static int open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *a)
     return fd;
 }
 
-/* HTTP/2 has no words for a status: it gets the usual ones, as in Go. */
+/* Returns the status text of a status line. HTTP/2 has no reason phrase, so it gets the standard
+ * one, as in Go. */
 static struct str status_text_of(struct http_call_state *s, struct str line)
 {
-    struct str text = http_answer_status_text(line);
+    struct str text = http_parser_status_text(line);
     int64_t status;
     if (str_starts(line, STR("HTTP/1")) || !num_parse_i64(str_trim(text), 10, &status) ||
         status < 100 || status > 999)
@@ -572,46 +614,53 @@ static size_t on_header(char *p, size_t size, size_t count, void *arg)
     struct http_call_state *s = arg;
     struct str line = str_of(p, size * count);
     size_t all = line.n;
-    s->answer_headers_bytes += all;
-    if (s->answer_headers_bytes > HEADERS_BYTES_MAX)
+    s->response_headers_bytes += all;
+    if (s->response_headers_bytes > HEADERS_BYTES_MAX)
         return 0;
-    if (str_starts(line, STR("HTTP/"))) { /* of the final answer, or of a 1xx before it */
+
+    /* A status line starts either the final response or a 1xx response. */
+    if (str_starts(line, STR("HTTP/"))) {
         s->status_text = status_text_of(s, line);
-        s->answer_headers_count = 0;
+        s->response_headers_count = 0;
         s->head_status = 0;
         return all;
     }
+
     if (str_trim(line).n == 0) {
         curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &s->head_status);
         if (s->head_status != 408 || !call_may_be_stale(s))
             return all;
-        s->head_status =
-            0; /* what some servers say before they end an idle connection; libcurl leaves it there for the next call */
+
+        /* Some servers send 408 before closing an idle connection, and libcurl leaves it for the
+         * next call to read. */
+        s->head_status = 0;
         return 0;
     }
+
     if (ascii_is_space(line.p[0]) &&
-        s->answer_headers_count) { /* goes on with the header before it */
-        struct str *value = &s->answer_headers[s->answer_headers_count - 1].value;
-        s->answer_headers_bytes += value->n;
+        s->response_headers_count) { /* This line continues the previous header. */
+        struct str *value = &s->response_headers[s->response_headers_count - 1].value;
+        s->response_headers_bytes += value->n;
         *value = str_trim(
             arena_concat(&s->arena, (struct str[]){ *value, STR(" "), str_trim(line) }, 3));
         return all;
     }
+
     size_t colon = str_find_byte(line, ':');
     if (colon == STR_NPOS || colon == 0)
         return all;
-    MEM_RESERVE(s->answer_headers, s->answer_headers_capacity, s->answer_headers_count + 1);
-    s->answer_headers[s->answer_headers_count++] =
+    MEM_RESERVE(s->response_headers, s->response_headers_capacity, s->response_headers_count + 1);
+    s->response_headers[s->response_headers_count++] =
         (struct http_header){ arena_str(&s->arena, str_sub(line, 0, colon)),
                               arena_str(&s->arena, str_trim(str_from(line, colon + 1))) };
     return all;
 }
 
-struct str call_answer_header(const struct http_call_state *s, struct str name)
+struct str call_response_header(const struct http_call_state *s, struct str name)
 {
-    for (size_t i = 0; i < s->answer_headers_count; i++)
-        if (str_eq_nocase(s->answer_headers[i].name, name))
-            return s->answer_headers[i].value;
+    for (size_t i = 0; i < s->response_headers_count; i++)
+        if (str_eq_nocase(s->response_headers[i].name, name))
+            return s->response_headers[i].value;
     return (struct str){ 0 };
 }
 
@@ -622,7 +671,7 @@ static bool is_redirect(struct http_call_state *s)
     if (status != 301 && status != 302 && status != 303 && status != 307 && status != 308)
         return false;
     const struct http_client_config *c = s->call->config;
-    return (!c || c->follow_redirects) && call_answer_header(s, STR("Location")).p;
+    return (!c || c->follow_redirects) && call_response_header(s, STR("Location")).p;
 }
 
 static size_t on_body(char *p, size_t size, size_t count, void *arg)
@@ -633,19 +682,21 @@ static size_t on_body(char *p, size_t size, size_t count, void *arg)
         return 0;
     if (is_redirect(s)) {
         s->body_bytes += n;
-        s->cut = s->body_bytes > DISCARD_BYTES_MAX;
-        return s->cut ? 0 : n;
+        s->truncated = s->body_bytes > DISCARD_BYTES_MAX;
+        return s->truncated ? 0 : n;
     }
-    if (s->call->piece) {
-        s->stopped = !s->call->piece(s->call->arg, str_of(p, n));
+
+    if (s->call->on_body_chunk) {
+        s->stopped = !s->call->on_body_chunk(s->call->arg, str_of(p, n));
         return s->stopped ? 0 : n;
     }
+
     size_t limit = s->call->response_bytes_max ? s->call->response_bytes_max : 64 * 1024;
-    size_t room = limit - s->body_bytes, take = n < room ? n : room;
-    buf_append(s->call->body_into ? s->call->body_into : &s->body_own, p, take);
-    s->body_bytes += take;
-    s->cut = take < n;
-    return s->cut ? 0 : n;
+    size_t room = limit - s->body_bytes, accepted = n < room ? n : room;
+    buf_append(s->call->body_into ? s->call->body_into : &s->body_own, p, accepted);
+    s->body_bytes += accepted;
+    s->truncated = accepted < n;
+    return s->truncated ? 0 : n;
 }
 
 static int on_progress(void *arg, curl_off_t down_all, curl_off_t down, curl_off_t up_all,
@@ -658,7 +709,7 @@ static int on_progress(void *arg, curl_off_t down_all, curl_off_t down, curl_off
     return 0;
 }
 
-/* ---- All of it ---- */
+/* ---- Request setup ---- */
 
 static void set_method(struct http_call_state *s)
 {
@@ -672,6 +723,7 @@ static void set_method(struct http_call_state *s)
         curl_easy_setopt(e, CURLOPT_NOBODY, 1L);
         return;
     }
+
     if (s->body.n || str_eq(s->method, STR("POST")) || str_eq(s->method, STR("PUT")) ||
         str_eq(s->method, STR("PATCH"))) {
         curl_easy_setopt(e, CURLOPT_POST, 1L);
@@ -692,13 +744,15 @@ bool call_setup(struct http_call_state *s, struct err *err)
     static const struct http_tls_config no_tls;
     CURL *e = s->easy;
     struct http_url u = s->url;
+
     s->has_dialed = false;
     s->error_text[0] = 0;
-    s->answer_headers_count = s->answer_headers_bytes = 0;
+    s->response_headers_count = s->response_headers_bytes = 0;
     s->body_bytes = 0;
-    s->cut = s->stopped = false;
+    s->truncated = s->stopped = false;
+
     curl_easy_setopt(e, CURLOPT_PRIVATE, s);
-    if (s->call->piece)
+    if (s->call->on_body_chunk)
         curl_easy_setopt(e, CURLOPT_BUFFERSIZE, (long)LARGE_BUFFER_BYTES);
     else if (s->call->response_bytes_max <= SMALL_BYTES_MAX)
         curl_easy_setopt(e, CURLOPT_BUFFERSIZE, (long)SMALL_BUFFER_BYTES);
@@ -706,11 +760,12 @@ bool call_setup(struct http_call_state *s, struct err *err)
         curl_easy_setopt(e, CURLOPT_TCP_KEEPIDLE, (long)ENDLESS_PROBE_S);
         curl_easy_setopt(e, CURLOPT_TCP_KEEPINTVL, (long)ENDLESS_PROBE_S);
     }
+
     curl_easy_setopt(e, CURLOPT_ERRORBUFFER, s->error_text);
     curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(
-        e, CURLOPT_QUICK_EXIT,
-        1L); /* else ending a call waits for its name's look-up, and the whole loop with it */
+
+    /* Otherwise ending a call would block the event loop until its DNS lookup finishes. */
+    curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L);
     curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https");
     curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L);
     curl_easy_setopt(e, CURLOPT_TCP_KEEPALIVE, 1L);
@@ -721,29 +776,35 @@ bool call_setup(struct http_call_state *s, struct err *err)
     curl_easy_setopt(
         e, CURLOPT_HTTP_VERSION,
         (long)(!c || c->enable_http2 ? CURL_HTTP_VERSION_2TLS : CURL_HTTP_VERSION_1_1));
+
     curl_easy_setopt(e, CURLOPT_RESOLVER_START_FUNCTION, before_lookup);
     curl_easy_setopt(e, CURLOPT_RESOLVER_START_DATA, s);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, s);
     curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, http_watch_close);
-    curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, s->client); /* the connection outlives the call */
+
+    /* The connection can outlive the call. */
+    curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, s->client);
     curl_easy_setopt(e, CURLOPT_HEADERFUNCTION, on_header);
     curl_easy_setopt(e, CURLOPT_HEADERDATA, s);
     curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(e, CURLOPT_WRITEDATA, s);
+
     if (s->client->many_hosts)
         curl_easy_setopt(e, CURLOPT_DNS_CACHE_TIMEOUT, 0L);
     if (s->call->any_address)
         curl_easy_setopt(e, CURLOPT_DNS_SHUFFLE_ADDRESSES, 1L);
-    if (s->again || s->call->new_connection)
+    if (s->retried || s->call->new_connection)
         curl_easy_setopt(e, CURLOPT_FRESH_CONNECT, 1L);
     curl_easy_setopt(e, CURLOPT_FORBID_REUSE, (long)s->call->last_on_connection);
+
     set_method(s);
     if (http_url_hostname(&u).n == 0)
         u.host = arena_printf(&s->arena, "%.*s%.*s", STR_ARG(host_to_dial(s)), STR_ARG(u.host));
     const struct http_tls_config *tls = c ? &c->tls_config : &no_tls;
     if (!add_headers(s, c, err) || !set_proxy(s, c ? &c->proxy : NULL, tls, err))
         return false;
+
     curl_easy_setopt(e, CURLOPT_PREREQDATA, s);
     curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request);
     if (str_eq(u.scheme, STR("https")) && !set_tls(s, tls, err))
@@ -751,6 +812,7 @@ bool call_setup(struct http_call_state *s, struct err *err)
     if (str_eq(u.scheme, STR("https")) && fits_url(tls->server_name) &&
         !rename_host(s, tls->server_name, &u, err))
         return false;
+
     curl_easy_setopt(e, CURLOPT_HTTPHEADER, s->headers);
     if (s->connect_to)
         curl_easy_setopt(e, CURLOPT_CONNECT_TO, s->connect_to);
@@ -760,7 +822,9 @@ bool call_setup(struct http_call_state *s, struct err *err)
     }
 
     struct buf text = { 0 };
-    u.has_user = u.has_password = false; /* already in the Authorization header */
+
+    /* The credentials are already in the Authorization header. */
+    u.has_user = u.has_password = false;
     u.fragment = u.raw_fragment = STR_EMPTY;
     http_url_write(&text, &u);
     CURLcode rc = curl_easy_setopt(e, CURLOPT_URL, text.p);
@@ -772,17 +836,18 @@ bool call_may_be_stale(struct http_call_state *s)
 {
     long connects = 1;
     curl_easy_getinfo(s->easy, CURLINFO_NUM_CONNECTS, &connects);
-    return connects == 0 && !s->again;
+    return connects == 0 && !s->retried;
 }
 
 void call_teardown(struct http_call_state *s)
 {
-    s->client->gives_up = true;
+    s->client->removing_transfer = true;
     curl_multi_remove_handle(s->client->multi, s->easy);
-    s->client->gives_up = false;
+    s->client->removing_transfer = false;
     if (s->share)
         curl_easy_setopt(s->easy, CURLOPT_SHARE, NULL);
     curl_easy_reset(s->easy);
+
     s->headers = s->proxy_headers = s->connect_to = s->resolve = NULL;
     if (s->lookup)
         dns_cancel(s->lookup);
@@ -790,6 +855,7 @@ void call_teardown(struct http_call_state *s)
     if (s->share)
         curl_share_cleanup(s->share);
     s->share = NULL;
+
     trust_release(s->trust);
     s->trust = NULL;
     for (size_t i = 0; i < CALL_MATERIALS; i++) {

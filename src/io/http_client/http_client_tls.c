@@ -1,19 +1,22 @@
-/* TLS for libcurl: client certificates as files, and the verification of servers, which is ours.
+/* Provides client certificates to libcurl and verifies server certificates.
  *
- * libcurl opens files: its *_BLOB options are refused or ignored in the GnuTLS flavour. Each content gets a memfd,
- * reachable as /proc/self/fd/N.
+ * libcurl's GnuTLS backend rejects or ignores the _BLOB options, so it needs files. Each distinct
+ * PEM text is written to a memfd and passed as /proc/self/fd/N.
  *
- * libcurl 7.88 parses the authorities anew for each connection and keeps them with it: 5 to 8 ms and 4 MiB a piece for
- * the system's. So it is told to verify nothing, and before each request is sent (CURLOPT_PREREQFUNCTION) the chain of
- * its session is checked against a list that all connections share.
+ * libcurl 7.88 parses the CA list for every connection and keeps a copy with it, which costs 5 to 8
+ * ms and 4 MiB for the system's list. Its verification is therefore disabled. Instead, the
+ * session's chain is checked against a shared list before each request is sent
+ * (CURLOPT_PREREQFUNCTION).
  *
- * H1  One content, one path, as long as anyone uses it: libcurl compares paths when it looks for a connection to
- *     reuse, so a changed certificate never travels on an old connection.
- * H2  A descriptor number that is used again gets another path: "./" in it counts the generations.
- * H3  A session that was checked carries the address of its trust. A connection is only reused by calls with the same
- *     trust: CURLOPT_CAPATH, of no other use here, holds a label of it that libcurl compares. So a call that verifies
- *     never rides on a connection of one that does not, nor on one that failed. The label of a call through a tunnel also
- *     tells what the tunnel was asked for with: libcurl does not compare that. It has the configured name, too, which the URL may lack. */
+ * - H1: A PEM text keeps the same path while it is in use. libcurl compares paths when it reuses
+ *   connections, so a changed certificate is never used with an old connection.
+ * - H2: A reused descriptor number gets a different path. The number of "./" components counts the
+ *   generations.
+ * - H3: A verified session stores the address of its CA list. CURLOPT_CAPATH holds a label for that
+ *   list, which libcurl compares, so only calls with the same list reuse a connection. A verifying
+ *   call never reuses an unverified or failed connection. The label also covers the tunnel's
+ *   CONNECT parameters and the configured server name, which libcurl would not otherwise compare.
+ */
 #include "base/mem.h"
 #include "io/http_client/http_client_int.h"
 
@@ -25,40 +28,42 @@
 
 enum { IDLE_MAX = 64, GENERATIONS = 32, FILES_MAX = 256, TRUSTS_MAX = 64 };
 
-/* What materials and trusts begin with: both are kept by their content, and counted. */
-struct item {
+/* The first member of materials and CA lists. Both are keyed by content and reference-counted. */
+struct lru_item {
     uint8_t digest[SHA256_BYTES];
     unsigned refs;
-    struct item *next;
+    struct lru_item *next;
 };
 
-struct shelf {
-    struct item *first; /* most recently used first */
+struct lru_list {
+    struct lru_item *first; /* most recently used first */
     size_t count;
-    void (*destroy)(struct item *item);
+    void (*destroy)(struct lru_item *item);
 };
 
 struct material {
-    struct item item;
+    struct lru_item item;
     int fd;
     char path[128];
 };
 
-/* Authorities, parsed. */
+/* A parsed list of CAs. */
 struct trust {
-    struct item item; /* the digest is of the PEM text; zero: the system's */
+    struct lru_item item; /* The digest is that of the PEM text, or zero for the system's CAs. */
     gnutls_x509_trust_list_t list;
     char label[16 + 2 * SHA256_BYTES];
 };
 
 struct material_cache {
     struct fs *fs;
-    struct shelf materials, trusts;
+    struct lru_list materials, trusts;
     unsigned generation;
-    struct map files; /* path -> struct watched_file: what it held when it was last looked at */
+
+    /* Maps a path to its struct watched_file, which has the digest of the last read. */
+    struct map files;
 };
 
-static void *shelve(struct shelf *s, struct item *item)
+static void *lru_insert(struct lru_list *s, struct lru_item *item)
 {
     item->refs++;
     item->next = s->first;
@@ -67,47 +72,47 @@ static void *shelve(struct shelf *s, struct item *item)
     return item;
 }
 
-static struct item *unshelve(struct shelf *s, struct item **at)
+static struct lru_item *lru_remove(struct lru_list *s, struct lru_item **at)
 {
-    struct item *item = *at;
+    struct lru_item *item = *at;
     *at = item->next;
     s->count--;
     return item;
 }
 
-/* A reference; NULL if it is not there. */
-static void *find(struct shelf *s, const uint8_t digest[SHA256_BYTES])
+/* Returns a new reference to the item and moves it to the front, or returns NULL. */
+static void *lru_find(struct lru_list *s, const uint8_t digest[SHA256_BYTES])
 {
-    for (struct item **at = &s->first; *at; at = &(*at)->next)
+    for (struct lru_item **at = &s->first; *at; at = &(*at)->next)
         if (memcmp((*at)->digest, digest, SHA256_BYTES) == 0)
-            return shelve(s, unshelve(s, at));
+            return lru_insert(s, lru_remove(s, at));
     return NULL;
 }
 
-/* Drops the longest unused one; false if all are in use. */
-static bool evict(struct shelf *s)
+/* Destroys the least recently used item without references. Returns false if there is none. */
+static bool lru_evict(struct lru_list *s)
 {
-    struct item **oldest = NULL;
-    for (struct item **at = &s->first; *at; at = &(*at)->next)
+    struct lru_item **oldest = NULL;
+    for (struct lru_item **at = &s->first; *at; at = &(*at)->next)
         if ((*at)->refs == 0)
             oldest = at;
     if (oldest)
-        s->destroy(unshelve(s, oldest));
+        s->destroy(lru_remove(s, oldest));
     return oldest != NULL;
 }
 
 static void evict_material(struct material_cache *c)
 {
-    c->generation = (c->generation + evict(&c->materials)) % GENERATIONS;
+    c->generation = (c->generation + lru_evict(&c->materials)) % GENERATIONS;
 }
 
-static void destroy_material(struct item *item)
+static void destroy_material(struct lru_item *item)
 {
     close(((struct material *)item)->fd);
     mem_free(item);
 }
 
-static void destroy_trust(struct item *item)
+static void destroy_trust(struct lru_item *item)
 {
     gnutls_x509_trust_list_deinit(((struct trust *)item)->list, 1);
     mem_free(item);
@@ -128,7 +133,7 @@ static void free_file(struct watched_file *f)
     mem_free(f);
 }
 
-static void forget_files(struct material_cache *c)
+static void clear_files(struct material_cache *c)
 {
     struct watched_file *f;
     for (size_t i = 0; (f = map_next(&c->files, &i)) != NULL;)
@@ -138,15 +143,15 @@ static void forget_files(struct material_cache *c)
 
 void material_cache_free(struct material_cache *c)
 {
-    while (evict(&c->materials) || evict(&c->trusts))
+    while (lru_evict(&c->materials) || lru_evict(&c->trusts))
         continue;
     ASSERT(c->materials.count == 0 && c->trusts.count == 0);
-    forget_files(c);
+    clear_files(c);
     mem_free(c);
 }
 
-static struct material *add(struct material_cache *c, struct str text,
-                            const uint8_t digest[SHA256_BYTES], struct err *err)
+static struct material *add_material(struct material_cache *c, struct str text,
+                                     const uint8_t digest[SHA256_BYTES], struct err *err)
 {
     if (c->materials.count >= IDLE_MAX)
         evict_material(c);
@@ -157,6 +162,7 @@ static struct material *add(struct material_cache *c, struct str text,
         err_set(err, ERR_IO, "cannot keep TLS material in memory");
         return NULL;
     }
+
     struct material *m = MEM_NEW(struct material);
     memcpy(m->item.digest, digest, SHA256_BYTES);
     m->fd = fd;
@@ -164,7 +170,7 @@ static struct material *add(struct material_cache *c, struct str text,
     for (unsigned i = 0; i < c->generation; i++, n += 2)
         memcpy(m->path + n, "./", 2);
     snprintf(m->path + n, sizeof m->path - n, "%d", fd);
-    return shelve(&c->materials, &m->item);
+    return lru_insert(&c->materials, &m->item);
 }
 
 static bool get_text(struct material_cache *c, struct str text, struct material **out,
@@ -172,18 +178,18 @@ static bool get_text(struct material_cache *c, struct str text, struct material 
 {
     uint8_t digest[SHA256_BYTES];
     hash_sha256(text, digest);
-    *out = find(&c->materials, digest);
+    *out = lru_find(&c->materials, digest);
     if (!*out)
-        *out = add(c, text, digest, err);
+        *out = add_material(c, text, digest, err);
     return *out != NULL;
 }
 
-/* What the file held when it was last read, if that is still so and on the shelf. */
-static void *find_file(struct material_cache *c, struct shelf *s, struct str path)
+/* Returns a reference to the cached item for a file if the file is unchanged, otherwise NULL. */
+static void *find_file(struct material_cache *c, struct lru_list *s, struct str path)
 {
     struct watched_file *known = map_get(&c->files, path);
     if (known && !watched_file_changed(known))
-        return find(s, known->digest);
+        return lru_find(s, known->digest);
     free_file(map_remove(&c->files, path));
     return NULL;
 }
@@ -196,7 +202,7 @@ static bool read_file(struct material_cache *c, struct str path, struct buf *out
         return false;
     }
     if (c->files.count >= FILES_MAX)
-        forget_files(c);
+        clear_files(c);
     free_file(map_remove(&c->files, path));
     map_put(&c->files, known->path, known);
     return true;
@@ -231,22 +237,24 @@ void material_release(struct material_cache *c, struct material *m)
 
 /* ---- Key usage ---- */
 
-/* libcurl gives nobody its session before the handshake, and takes no priority string. This is what it calls with both, once for each
- * connection; the program's definition goes before the library's, and does the same and a little more. */
+/* Replaces the GnuTLS function of the same name, in order to relax the key usage checks. libcurl
+ * offers no access to the session before the handshake and accepts no priority string, but it calls
+ * this function once per connection. */
 int gnutls_priority_set_direct(gnutls_session_t session, const char *priorities,
                                const char **err_pos)
 {
     gnutls_priority_t parsed;
     struct buf text = { 0 };
-    if (priorities) /* else GnuTLS itself asks, for its defaults */
-        buf_printf(&text, "%s%s", priorities, TLS_OVERLOOK_OWN_KEY_USAGE);
+    if (priorities) /* GnuTLS itself passes NULL to get its defaults. */
+        buf_printf(&text, "%s%s", priorities, TLS_IGNORE_OWN_KEY_USAGE);
     int rc = gnutls_priority_init(&parsed, text.p, NULL);
     buf_deinit(&text);
     if (err_pos)
         *err_pos = priorities;
     if (rc != 0)
         return rc;
-    tls_overlook_peers_key_usage(session);
+
+    tls_ignore_peer_key_usage(session);
     rc = gnutls_priority_set(session, parsed);
     gnutls_priority_deinit(parsed);
     return rc;
@@ -266,13 +274,14 @@ static struct trust *add_trust(struct material_cache *c, struct str pem,
         destroy_trust(&t->item);
         return NULL;
     }
+
     if (c->trusts.count >= TRUSTS_MAX)
-        evict(&c->trusts);
+        lru_evict(&c->trusts);
     memcpy(t->item.digest, digest, SHA256_BYTES);
     size_t n = (size_t)snprintf(t->label, sizeof t->label, "/verify/");
     for (size_t i = 0; i < SHA256_BYTES; i++, n += 2)
         snprintf(t->label + n, sizeof t->label - n, "%02x", digest[i]);
-    return shelve(&c->trusts, &t->item);
+    return lru_insert(&c->trusts, &t->item);
 }
 
 bool trust_get(struct material_cache *c, struct str text, struct str file, struct trust **out,
@@ -284,11 +293,12 @@ bool trust_get(struct material_cache *c, struct str text, struct str file, struc
         return true;
     if (text.n == 0 && file.n && !read_file(c, file, &b, err))
         return false;
+
     if (b.p)
         text = buf_view(&b);
     if (text.n || file.n)
         hash_sha256(text, digest);
-    *out = find(&c->trusts, digest);
+    *out = lru_find(&c->trusts, digest);
     if (!*out && file.n && text.n == 0)
         err_set(err, ERR_INVALID, "unable to use specified CA cert");
     else if (!*out)
@@ -321,6 +331,7 @@ static bool verify_chain(const struct trust *t, gnutls_session_t session, struct
     char purpose[] = GNUTLS_KP_TLS_WWW_SERVER;
     gnutls_typed_vdata_st data = { .type = GNUTLS_DT_KEY_PURPOSE_OID,
                                    .data = (unsigned char *)purpose };
+
     bool ok = chain && count > 0 && count <= CHAIN_MAX;
     for (; ok && imported < count; imported++) {
         ok = gnutls_x509_crt_init(&crts[imported]) == 0;
@@ -331,18 +342,21 @@ static bool verify_chain(const struct trust *t, gnutls_session_t session, struct
             break;
         }
     }
+
     ok = ok && gnutls_x509_trust_list_verify_crt2(t->list, crts, imported, &data, 1, 0, &status,
                                                   NULL) == 0;
     while (imported > 0)
         gnutls_x509_crt_deinit(crts[--imported]);
+
     if (!ok)
         return err_set(err, ERR_IO,
                        "tls: failed to verify certificate: x509: certificate is not valid");
-    return tls_judge_server(session, status, name, err);
+    return tls_verify_server(session, status, name, err);
 }
 
-/* A connection is verified once. The mark is in the pointer meant for a server's store of sessions, which a client does not have:
- * the session's own pointer is libcurl's, whose version 8 follows it when a ticket arrives. */
+/* Verifies each connection once. The result is recorded in the session database pointer, which
+ * clients do not use. The session's user pointer is not available, because libcurl 8 dereferences
+ * it when a ticket arrives. */
 bool trust_verify(const struct trust *t, gnutls_session_t session, struct str name, struct err *err)
 {
     if (gnutls_db_get_ptr(session) == t)

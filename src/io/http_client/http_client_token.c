@@ -1,11 +1,12 @@
-/* OAuth tokens: fetched once per configuration, shared by the calls that need them, kept until shortly before they
- * expire.
+/* Fetches OAuth tokens. A token is shared by all calls with the same configuration and is cached
+ * until shortly before it expires.
  *
- * O1  A token is found by a digest over everything that went into asking for it, the secret included: a changed secret
- *     is another token.
- * O2  While one is being fetched, further calls that need it queue behind the same fetch. A failed fetch fails them all
- *     and is forgotten; the next call tries again.
- * O3  The fetch has copies of all it uses: configurations may be replaced while it is under way. */
+ * - O1: The cache key is a digest of all inputs to the token request, including the secret. A
+ *   changed secret therefore gets a new token.
+ * - O2: Calls that need a token wait for the same fetch. If it fails, they all fail, and the next
+ *   call tries again.
+ * - O3: A fetch copies all settings that it uses, because the configuration may be reloaded while
+ *   it runs. */
 #include "base/crypto/ids.h"
 #include "base/mem.h"
 #include "io/auth/oauth.h"
@@ -19,14 +20,16 @@ enum { TOKENS_MAX = 1024, FETCH_TIMEOUT_MS = 30 * 1000 };
 
 struct token {
     struct http_client *client;
-    struct arena arena; /* of all texts */
+    struct arena arena; /* Owns all strings. */
     struct str key, secret, authorization;
-    mono_ms expires; /* when it is given up */
+    mono_ms expires; /* When the token is no longer used. */
     bool fetching;
     TAILQ_HEAD(, http_call_state) waiters;
 
     struct http_call call;
-    struct http_client_config config; /* of the fetch: TLS and proxy of the oauth2 block */
+
+    /* The TLS and proxy settings of the oauth2 block, for the fetch. */
+    struct http_client_config config;
     struct http_oauth2_config oauth;
     struct http_header headers[2];
     bool in_params;
@@ -67,7 +70,7 @@ static void copy_proxy(struct arena *a, struct http_proxy_config *p)
     p->proxy_connect_header.v = v;
 }
 
-/* What the second form needs again; the rest of the block is used at once. */
+/* Copies the fields that a retry needs. The other fields are used only before the first request. */
 static void copy_oauth(struct arena *a, struct http_oauth2_config *o)
 {
     copy_str(a, &o->client_id);
@@ -82,7 +85,7 @@ static void copy_oauth(struct arena *a, struct http_oauth2_config *o)
     o->claims = NULL;
 }
 
-/* ---- Life ---- */
+/* ---- Cache ---- */
 
 static void token_free(struct token *t)
 {
@@ -103,7 +106,7 @@ void tokens_free(struct http_client *c)
     map_deinit(&c->tokens);
 }
 
-static void forget_expired(struct http_client *c, mono_ms now)
+static void evict_one_token(struct http_client *c, mono_ms now)
 {
     struct token *oldest = NULL, *t;
     for (size_t i = 0; (t = map_next(&c->tokens, &i)) != NULL;)
@@ -115,17 +118,17 @@ static void forget_expired(struct http_client *c, mono_ms now)
 
 /* ---- Fetching ---- */
 
-static void hand_out(struct token *t, const struct err *err)
+static void complete_waiters(struct token *t, const struct err *err)
 {
     for (struct http_call_state *s; (s = TAILQ_FIRST(&t->waiters)) != NULL;) {
-        token_forget_waiter(s);
+        token_remove_waiter(s);
         if (!err)
             s->authorization = arena_str(&s->arena, t->authorization);
         call_token_done(s, err);
     }
 }
 
-static void fetched(void *arg, const struct http_result *r);
+static void on_token_response(void *arg, const struct http_result *r);
 
 static void fetch(struct token *t, struct str form)
 {
@@ -136,6 +139,7 @@ static void fetch(struct token *t, struct str form)
         t->headers[n++] =
             (struct http_header){ STR("Authorization"),
                                   oauth_authorization(&t->arena, &t->oauth, t->secret) };
+
     t->call = (struct http_call){
         .method = STR("POST"),
         .url = t->oauth.token_url,
@@ -146,14 +150,14 @@ static void fetch(struct token *t, struct str form)
         .config = &t->config,
         .timeout_ms = FETCH_TIMEOUT_MS,
         .response_bytes_max = OAUTH_RESPONSE_BYTES_MAX,
-        .done = fetched,
+        .done = on_token_response,
         .arg = t,
     };
     t->fetching = true;
     http_client_send(t->client, &t->call);
 }
 
-static void fetched(void *arg, const struct http_result *r)
+static void on_token_response(void *arg, const struct http_result *r)
 {
     struct token *t = arg;
     struct oauth_token token;
@@ -163,22 +167,26 @@ static void fetched(void *arg, const struct http_result *r)
               oauth_parse(&t->arena, r->status,
                           http_header_get(r->headers, r->headers_count, STR("Content-Type")),
                           r->body, &token, &err);
-    if (!ok && r->arrived && !t->in_params &&
-        !oauth_is_jwt(&t->oauth)) { /* servers differ: try the other way once */
+
+    /* Some servers expect the credentials in the form instead of the header, so retry once that
+     * way. */
+    if (!ok && r->arrived && !t->in_params && !oauth_is_jwt(&t->oauth)) {
         t->in_params = true;
         fetch(t, oauth_client_form(&t->arena, &t->oauth, t->secret, true));
         return;
     }
+
     if (!ok) {
-        hand_out(t, &err);
+        complete_waiters(t, &err);
         token_free(t);
         return;
     }
+
     t->authorization = token.authorization;
     t->expires = MONO_NEVER;
     if (token.lifetime_ms != INT64_MAX)
         t->expires = mono_add(clock_mono(), token.lifetime_ms - OAUTH_EXPIRY_DELTA_MS);
-    hand_out(t, NULL);
+    complete_waiters(t, NULL);
 }
 
 static bool make_form(struct token *t, const struct http_oauth2_config *o, struct str *form,
@@ -188,6 +196,7 @@ static bool make_form(struct token *t, const struct http_oauth2_config *o, struc
         *form = oauth_client_form(&t->arena, o, t->secret, false);
         return true;
     }
+
     uint8_t random[16];
     char id[UUID_TEXT_BYTES + 1];
     ssize_t got = getrandom(random, sizeof random, 0);
@@ -206,6 +215,7 @@ static struct token *token_new(struct http_client *c, const struct http_oauth2_c
     t->key = arena_str(&t->arena, key);
     t->secret = arena_str(&t->arena, secret);
     TAILQ_INIT(&t->waiters);
+
     t->oauth = *o;
     t->config = (struct http_client_config){ .follow_redirects = true,
                                              .enable_http2 = true,
@@ -213,6 +223,7 @@ static struct token *token_new(struct http_client *c, const struct http_oauth2_c
                                              .proxy = o->proxy };
     copy_tls(&t->arena, &t->config.tls_config);
     copy_proxy(&t->arena, &t->config.proxy);
+
     bool ok = make_form(t, o, &form, err);
     copy_oauth(&t->arena, &t->oauth);
     if (!ok) {
@@ -225,7 +236,7 @@ static struct token *token_new(struct http_client *c, const struct http_oauth2_c
     return t;
 }
 
-enum token_answer token_get(struct http_call_state *s, struct err *err)
+enum token_result token_get(struct http_call_state *s, struct err *err)
 {
     struct http_client *c = s->client;
     const struct http_oauth2_config *o = s->call->config->oauth2;
@@ -240,11 +251,14 @@ enum token_answer token_get(struct http_call_state *s, struct err *err)
         err_wrap(err, "unable to read oauth2 client secret");
         return TOKEN_FAIL;
     }
-    if (jwt && secret.n ==
-                   0) { /* a client without a secret is a public one, or known by its certificate */
+
+    /* Only the JWT grant needs a secret. Other clients may be public or identified by a
+     * certificate. */
+    if (jwt && secret.n == 0) {
         err_set(err, ERR_INVALID, "oauth2 client certificate key is required");
         return TOKEN_FAIL;
     }
+
     struct str key = oauth_cache_key(&s->arena, o, secret);
     mono_ms now = clock_mono();
     struct token *t = map_get(&c->tokens, key);
@@ -252,22 +266,24 @@ enum token_answer token_get(struct http_call_state *s, struct err *err)
         s->authorization = arena_str(&s->arena, t->authorization);
         return TOKEN_READY;
     }
+
     if (t && !t->fetching) {
         token_free(t);
         t = NULL;
     }
     if (!t) {
-        forget_expired(c, now);
+        evict_one_token(c, now);
         t = token_new(c, o, key, secret, err);
         if (!t)
             return TOKEN_FAIL;
     }
+
     s->token = t;
     TAILQ_INSERT_TAIL(&t->waiters, s, in_queue);
     return TOKEN_WAIT;
 }
 
-void token_forget_waiter(struct http_call_state *s)
+void token_remove_waiter(struct http_call_state *s)
 {
     if (s->token)
         TAILQ_REMOVE(&s->token->waiters, s, in_queue);

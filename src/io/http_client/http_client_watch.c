@@ -1,18 +1,20 @@
-/* libcurl's sockets on the loop.
+/* Polls libcurl's sockets on the event loop.
  *
- * libcurl lets go of a socket when its request has been answered, and asks for it again with the next one. Taking it out of
- * epoll and putting it in again is six system calls per request, so a connection's socket stays where it is:
+ * libcurl stops watching a socket after each response and watches it again for the next request.
+ * Removing it from epoll and adding it back would cost six system calls per request, so a
+ * connection's socket stays registered.
  *
  *   OPENED --IN, OUT--> WANTED --REMOVE--> IDLE --IN, OUT--> WANTED
- *                                           |  it is ready: the server closed it, or spoke out of turn
+ *                                           |  readable: closed, or unexpected data
  *                                           v
- *                                        OPENED        libcurl sees what happened when it looks at the connection again
- *   any --closed--> (forgotten)
+ *                                        OPENED  (libcurl notices before it reuses it)
+ *   any --closed--> (removed)
  *
- * W1  A descriptor is forgotten before it is closed, or libuv would watch whatever gets its number next. libcurl closes some
- *     by itself and tells us later (the address that lost a race) or was never told how to open them (its resolver's pipe):
- *     only what is still the socket that was opened, by the kernel's cookie, becomes IDLE. Once it has been, it belongs to
- *     a connection, which libcurl closes through us. */
+ * W1: A watch must be removed before its descriptor is closed, or libuv would poll whatever reuses
+ * the number. libcurl closes some descriptors itself, such as the loser of a connection race or its
+ * resolver's pipe. A descriptor therefore becomes IDLE only if its SO_COOKIE shows that it is still
+ * the socket that was opened. From then on it belongs to a connection, which libcurl closes through
+ * http_watch_close(). */
 #include "io/http_client/http_client_int.h"
 
 #include "base/mem.h"
@@ -24,10 +26,14 @@
 struct watch {
     struct http_client *client;
     curl_socket_t fd;
-    uint64_t cookie; /* of the socket that was opened for a connection; 0: another descriptor */
-    bool connected;  /* it was looked at: libcurl will not close it without telling */
-    struct loop_poll *poll; /* NULL: OPENED */
-    unsigned events;        /* that the loop looks for */
+
+    /* The SO_COOKIE of a socket opened for a connection, or 0 for other descriptors. */
+    uint64_t cookie;
+
+    /* The cookie was verified, so libcurl closes this socket through the callback. */
+    bool connected;
+    struct loop_poll *poll; /* NULL in the OPENED state. */
+    unsigned events;        /* The events being polled for. */
     bool idle;
 };
 
@@ -52,30 +58,30 @@ static struct watch *watch_new(struct http_client *c, curl_socket_t fd)
     return w;
 }
 
-static void stop_looking(struct watch *w)
+static void stop_polling(struct watch *w)
 {
     loop_poll_free(w->poll);
     w->poll = NULL;
     w->events = 0;
 }
 
-static void forget(struct http_client *c, curl_socket_t fd)
+static void remove_watch(struct http_client *c, curl_socket_t fd)
 {
     struct watch *w = map64_remove(&c->watches, key_of(fd));
     if (!w)
         return;
-    stop_looking(w);
+    stop_polling(w);
     mem_free(w);
 }
 
 void http_watch_open(struct http_client *c, curl_socket_t fd)
 {
-    forget(c, fd); /* what had its number before */
+    remove_watch(c, fd); /* Remove the watch of an earlier descriptor with this number. */
     watch_new(c, fd)->cookie = cookie_of(fd);
 }
 
-/* After close() the kernel goes on sending for minutes: a request that was given up would arrive when the network is back, after
- * whatever has been said since. */
+/* Makes close() reset the connection if data is unacknowledged. Otherwise the kernel would
+ * retransmit for minutes, and an aborted request could arrive after newer ones. */
 static void drop_unsent(int fd)
 {
     int unacknowledged = 0;
@@ -87,9 +93,9 @@ static void drop_unsent(int fd)
 int http_watch_close(void *client, curl_socket_t fd)
 {
     const struct http_client *c = client;
-    if (c->gives_up)
+    if (c->removing_transfer)
         drop_unsent(fd);
-    forget(client, fd);
+    remove_watch(client, fd);
     return close(fd);
 }
 
@@ -98,9 +104,10 @@ static void on_ready(void *arg, unsigned events)
     struct watch *w = arg;
     int e = 0;
     if (w->idle) {
-        stop_looking(w);
+        stop_polling(w);
         return;
     }
+
     if (events & LOOP_READ)
         e |= CURL_CSELECT_IN;
     if (events & LOOP_WRITE)
@@ -110,7 +117,7 @@ static void on_ready(void *arg, unsigned events)
     http_client_socket_action(w->client, w->fd, e);
 }
 
-static void look_for(struct watch *w, unsigned events)
+static void poll_for(struct watch *w, unsigned events)
 {
     if (!w->poll)
         w->poll = loop_poll_new(w->client->loop, w->fd, on_ready, w);
@@ -129,12 +136,13 @@ int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *client, void
     if (what == CURL_POLL_REMOVE) {
         if (w && (w->connected || (w->cookie && w->cookie == cookie_of(fd)))) {
             w->connected = w->idle = true;
-            look_for(w, LOOP_READ);
+            poll_for(w, LOOP_READ);
         } else {
-            forget(c, fd);
+            remove_watch(c, fd);
         }
         return 0;
     }
+
     if (!w)
         w = watch_new(c, fd);
     unsigned events = 0;
@@ -142,8 +150,9 @@ int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *client, void
         events |= LOOP_READ;
     if (what == CURL_POLL_OUT || what == CURL_POLL_INOUT)
         events |= LOOP_WRITE;
+
     w->idle = false;
-    look_for(w, events);
+    poll_for(w, events);
     return 0;
 }
 
@@ -152,8 +161,8 @@ void http_watches_free(struct http_client *c)
     size_t cursor = 0;
     struct watch *w;
     while ((w = map64_next(&c->watches, &cursor)) !=
-           NULL) { /* of sockets that libcurl closed by itself */
-        stop_looking(w);
+           NULL) { /* These belong to sockets that libcurl closed itself. */
+        stop_polling(w);
         mem_free(w);
     }
     map64_deinit(&c->watches);

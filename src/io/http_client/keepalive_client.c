@@ -1,8 +1,9 @@
-/*   IDLE --(ask)--> ASKING --(done)--> IDLE      with a connection or without one in each
+/* The keep-alive client. It is either idle or has one request in flight, and in both states it may
+ * or may not have a connection.
  *
- * L1  `tcp` is NULL or belongs to the line; it is given up when the server wants no more on it, and when it says something that
- *     it was not asked for.
- * L2  done is called last: the owner may ask or free from within. */
+ * - L1: The client owns tcp, which may be NULL. It closes the connection if the server does not
+ *   allow reuse or sends unsolicited data.
+ * - L2: done is called last, so the callback may send another request or free the client. */
 #include "io/http_client/keepalive_client.h"
 
 #include "base/mem.h"
@@ -10,44 +11,46 @@
 #include "io/net/tcp.h"
 #include "io/os/clock_io.h"
 
-#define KEEP_HEAD_BYTES 1024
+#define KEEP_HEADER_BYTES 1024
 
-struct http_line {
+struct keepalive_client {
     struct loop *loop;
     struct addr to;
-    const struct http_line_events *events;
+    const struct keepalive_client_events *events;
     void *arg;
     struct tcp *tcp;
-    struct http_answer answer;
-    bool asking, opened, reused;
+    struct http_response_parser parser;
+    bool in_flight, opened, reused;
 };
 
 #define SCHEME STR("http://")
 
-bool http_line_serves(struct str url, const struct http_client_config *c)
+bool keepalive_client_supports(struct str url, const struct http_client_config *c)
 {
     for (size_t i = 0; i < url.n; i++)
         if (!ascii_is_alnum(url.p[i]) &&
             str_find_byte(STR("/.:-_~?&=%+,;*[]"), url.p[i]) == STR_NPOS)
             return false;
+
     if (!str_starts(url, SCHEME) || c->basic_auth || c->authorization || c->oauth2 ||
         c->http_headers_count || c->proxy.proxy_url.n || c->proxy.proxy_from_environment)
         return false;
-    const struct str host = http_line_host(url);
+
+    const struct str host = keepalive_client_host(url);
     return SCHEME.n + host.n < url.n && str_find_byte(host, '?') == STR_NPOS &&
            str_find_byte(host, '%') == STR_NPOS;
 }
 
-struct str http_line_host(struct str url)
+struct str keepalive_client_host(struct str url)
 {
     const struct str rest = str_from(url, SCHEME.n);
     return str_sub(rest, 0, str_find_byte(rest, '/'));
 }
 
-void http_line_head(struct buf *out, struct str method, struct str url, const struct http_header *v,
-                    size_t n)
+void keepalive_client_write_headers(struct buf *out, struct str method, struct str url,
+                                    const struct http_header *v, size_t n)
 {
-    const struct str host = http_line_host(url);
+    const struct str host = keepalive_client_host(url);
     buf_reset(out);
     buf_printf(out, "%.*s %.*s HTTP/1.1\r\nHost: %.*s\r\n", STR_ARG(method),
                STR_ARG(str_from(url, SCHEME.n + host.n)), STR_ARG(host));
@@ -60,120 +63,130 @@ void http_line_head(struct buf *out, struct str method, struct str url, const st
     buf_c(out, "\r\n");
 }
 
-bool http_line_is_open(const struct http_line *line)
+bool keepalive_client_is_open(const struct keepalive_client *client)
 {
-    return line->tcp != NULL;
+    return client->tcp != NULL;
 }
 
-static void drop_connection(struct http_line *line)
+static void drop_connection(struct keepalive_client *client)
 {
-    tcp_free(line->tcp);
-    line->tcp = NULL;
-    line->opened = false;
+    tcp_free(client->tcp);
+    client->tcp = NULL;
+    client->opened = false;
 }
 
-static void finish(struct http_line *line, enum http_line_end end, const struct err *why)
+static void finish(struct keepalive_client *client, enum keepalive_result end,
+                   const struct err *why)
 {
-    line->asking = false;
-    if (end != HTTP_LINE_ANSWERED || !line->answer.keep_alive)
-        drop_connection(line);
+    client->in_flight = false;
+    if (end != KEEPALIVE_OK || !client->parser.keep_alive)
+        drop_connection(client);
     else
-        tcp_set_deadline(line->tcp, MONO_NEVER);
-    line->events->done(line->arg, end, &line->answer, why);
+        tcp_set_deadline(client->tcp, MONO_NEVER);
+    client->events->done(client->arg, end, &client->parser, why);
 }
 
 static void on_opened(void *arg)
 {
-    ((struct http_line *)arg)->opened = true;
+    ((struct keepalive_client *)arg)->opened = true;
 }
 
 static void on_data(void *arg, struct str bytes)
 {
-    struct http_line *line = arg;
+    struct keepalive_client *client = arg;
     struct err err = { 0 };
-    struct str piece;
-    enum http_answer_state state;
-    if (!line->asking) {
-        drop_connection(line);
+    struct str chunk;
+    enum http_parser_state state;
+    if (!client->in_flight) {
+        drop_connection(client);
         return;
     }
-    while ((state = http_answer_take(&line->answer, &bytes, &piece, &err)) == HTTP_ANSWER_PIECE) {
-        if (!line->events->piece(line->arg, piece)) {
-            err_set(&err, ERR_CANCELLED, "the answer was not wanted to its end");
-            state = HTTP_ANSWER_FAILED;
+
+    while ((state = http_parser_feed(&client->parser, &bytes, &chunk, &err)) == HTTP_PARSER_BODY) {
+        if (!client->events->on_body_chunk(client->arg, chunk)) {
+            err_set(&err, ERR_CANCELLED, "response body was cancelled by the caller");
+            state = HTTP_PARSER_FAILED;
             break;
         }
     }
-    if (state == HTTP_ANSWER_DONE && bytes.n) /* more than was asked for */
-        line->answer.keep_alive = false;
-    if (state == HTTP_ANSWER_DONE)
-        finish(line, HTTP_LINE_ANSWERED, &err);
-    else if (state == HTTP_ANSWER_FAILED)
-        finish(line, HTTP_LINE_BROKEN, &err);
+
+    if (state == HTTP_PARSER_DONE && bytes.n) /* The server sent data beyond the response. */
+        client->parser.keep_alive = false;
+    if (state == HTTP_PARSER_DONE)
+        finish(client, KEEPALIVE_OK, &err);
+    else if (state == HTTP_PARSER_FAILED)
+        finish(client, KEEPALIVE_FAILED, &err);
 }
 
 static void on_closed(void *arg, const struct err *why)
 {
-    struct http_line *line = arg;
+    struct keepalive_client *client = arg;
     struct err err = *why;
     bool timed_out = why->code == ERR_TIMEOUT,
-         nothing_came = line->answer.status == 0 && line->answer.head.n == 0;
-    if (!line->asking) {
-        drop_connection(line);
+         no_response = client->parser.status == 0 && client->parser.headers.n == 0;
+
+    if (!client->in_flight) {
+        drop_connection(client);
     } else if (timed_out) {
         err_set(&err, ERR_TIMEOUT, "context deadline exceeded");
-        finish(line, HTTP_LINE_BROKEN, &err);
-    } else if (!line->opened) {
-        finish(line, HTTP_LINE_UNREACHABLE, &err);
-    } else if (line->reused && nothing_came) {
-        finish(line, HTTP_LINE_STALE, &err);
+        finish(client, KEEPALIVE_FAILED, &err);
+    } else if (!client->opened) {
+        finish(client, KEEPALIVE_UNREACHABLE, &err);
+    } else if (client->reused && no_response) {
+        finish(client, KEEPALIVE_STALE, &err);
     } else if (why->code) {
-        finish(line, HTTP_LINE_BROKEN, &err);
+        finish(client, KEEPALIVE_FAILED, &err);
     } else {
-        bool ok = http_answer_end(&line->answer, &err);
-        finish(line, ok ? HTTP_LINE_ANSWERED : HTTP_LINE_BROKEN, &err);
+        bool ok = http_parser_eof(&client->parser, &err);
+        finish(client, ok ? KEEPALIVE_OK : KEEPALIVE_FAILED, &err);
     }
 }
 
-struct http_line *http_line_new(struct loop *l, const struct addr *to,
-                                const struct http_line_events *events, void *arg)
+struct keepalive_client *keepalive_client_new(struct loop *l, const struct addr *to,
+                                              const struct keepalive_client_events *events,
+                                              void *arg)
 {
-    struct http_line *line = MEM_NEW(struct http_line);
-    line->loop = l;
-    line->to = *to;
-    line->events = events;
-    line->arg = arg;
-    return line;
+    struct keepalive_client *client = MEM_NEW(struct keepalive_client);
+    client->loop = l;
+    client->to = *to;
+    client->events = events;
+    client->arg = arg;
+    return client;
 }
 
-void http_line_ask(struct http_line *line, struct str request, int64_t timeout_ms)
+void keepalive_client_send(struct keepalive_client *client, struct str request, int64_t timeout_ms)
 {
     const mono_ms deadline = mono_add(clock_mono(), timeout_ms);
-    ASSERT(!line->asking);
-    line->asking = true;
-    line->reused = line->tcp != NULL;
-    if (line->answer.head.capacity > KEEP_HEAD_BYTES)
-        buf_deinit(&line->answer.head);
-    http_answer_begin(&line->answer);
-    if (line->tcp) {
-        tcp_set_deadline(line->tcp, deadline);
+    ASSERT(!client->in_flight);
+    client->in_flight = true;
+    client->reused = client->tcp != NULL;
+
+    if (client->parser.headers.capacity > KEEP_HEADER_BYTES)
+        buf_deinit(&client->parser.headers);
+    http_parser_begin(&client->parser);
+
+    if (client->tcp) {
+        tcp_set_deadline(client->tcp, deadline);
     } else {
         const struct tcp_options options = {
             .events = { .opened = on_opened, .data = on_data, .closed = on_closed },
-            .arg = line,
+            .arg = client,
             .deadline = deadline
         };
-        line->tcp = tcp_connect(line->loop, &line->to, &options);
+        client->tcp = tcp_connect(client->loop, &client->to, &options);
     }
-    bool ok = tcp_write(line->tcp, request);
-    ASSERT(ok || line->reused); /* closed() has yet to come */
+
+    bool ok = tcp_write(client->tcp, request);
+
+    /* A write fails only on a reused connection whose close callback is still pending. */
+    ASSERT(ok || client->reused);
 }
 
-void http_line_free(struct http_line *line)
+void keepalive_client_free(struct keepalive_client *client)
 {
-    if (!line)
+    if (!client)
         return;
-    drop_connection(line);
-    http_answer_deinit(&line->answer);
-    mem_free(line);
+    drop_connection(client);
+    http_parser_deinit(&client->parser);
+    mem_free(client);
 }

@@ -1,11 +1,10 @@
-/* A line to one HTTP server: a plain connection that is kept, and one request at a time on it. For whoever asks the same of
- * a server again and again, and can do without what http_client.h knows of proxies, TLS, credentials and redirects:
- * it takes a third of the CPU.
+/* A minimal HTTP/1.1 client with one keep-alive connection and one request at a time. It suits
+ * callers that repeatedly request the same server and need no proxy, TLS, credentials or redirects,
+ * and it uses a third of the CPU time of http_client.h.
  *
- * An end that is not HTTP_LINE_ANSWERED says what to do: ask again (the server had ended the connection while nobody used it),
- * ask by http_client.h (nobody there: it may know another way, and has the words for it), or give up.
- *
- * Thread: the loop's. */
+ * After KEEPALIVE_STALE the caller should repeat the request. After KEEPALIVE_UNREACHABLE it should
+ * use http_client.h, which may find another route and produces Go's error texts. All functions and
+ * callbacks run on the thread of the event loop. */
 #ifndef TOCSIN_IO_HTTP_CLIENT_KEEPALIVE_CLIENT_H
 #define TOCSIN_IO_HTTP_CLIENT_KEEPALIVE_CLIENT_H
 
@@ -16,32 +15,47 @@
 #include "io/net/addr.h"
 #include "io/os/loop.h"
 
-enum http_line_end {
-    HTTP_LINE_ANSWERED,
-    HTTP_LINE_STALE,       /* nothing came on a connection that was kept: ask again */
-    HTTP_LINE_UNREACHABLE, /* nothing was sent */
-    HTTP_LINE_BROKEN,      /* the answer broke off, or is none, or took too long */
+enum keepalive_result {
+    KEEPALIVE_OK,
+    KEEPALIVE_STALE,       /* A reused connection closed without any response. */
+    KEEPALIVE_UNREACHABLE, /* Connecting failed, so nothing was sent. */
+    KEEPALIVE_FAILED,      /* The response was incomplete, malformed or too slow. */
 };
-struct http_line;
-struct http_line_events {
-    bool (*piece)(void *arg,
-                  struct str bytes); /* of the body; false: HTTP_LINE_BROKEN with ERR_CANCELLED */
-    void (*done)(void *arg, enum http_line_end end, const struct http_answer *a,
+struct keepalive_client;
+struct keepalive_client_events {
+    /* Receives each chunk of the body. Returning false gives KEEPALIVE_FAILED with ERR_CANCELLED.
+     */
+    bool (*on_body_chunk)(void *arg, struct str bytes);
+    void (*done)(void *arg, enum keepalive_result end, const struct http_response_parser *a,
                  const struct err *why);
 };
-struct http_line *http_line_new(struct loop *l, const struct addr *to,
-                                const struct http_line_events *events, void *arg);
-/* Can such a request go on a line? Its URL is http:// and needs no escaping, and nothing is configured that a line does not know. */
-bool http_line_serves(struct str url, const struct http_client_config *c);
-struct str http_line_host(struct str url); /* of one that it serves, with the port if it has one */
-/* A request's head and the empty line, into `out`, which is emptied before. The headers are valid ones; Host is added. */
-void http_line_head(struct buf *out, struct str method, struct str url, const struct http_header *v,
-                    size_t n);
 
-bool http_line_is_open(const struct http_line *line); /* else the next request connects */
-/* `request` is all of it, 64 MiB at most; it is copied. One of the events follows, never from within. */
-void http_line_ask(struct http_line *line, struct str request, int64_t timeout_ms);
-void http_line_free(
-    struct http_line *line); /* also in done; what is under way ends without a word. NULL is fine */
+/* Creates a client without connecting. It copies *to and borrows events. */
+struct keepalive_client *keepalive_client_new(struct loop *l, const struct addr *to,
+                                              const struct keepalive_client_events *events,
+                                              void *arg);
+
+/* Returns whether this client can send such a request. The URL must be http:// and need no
+ * escaping, and the configuration must have no credentials, extra headers or proxy. */
+bool keepalive_client_supports(struct str url, const struct http_client_config *c);
+
+/* Returns the host of a supported URL, including any port. */
+struct str keepalive_client_host(struct str url);
+
+/* Replaces the contents of out with the request line, a Host header, the given headers and the
+ * empty line. The headers must be valid. */
+void keepalive_client_write_headers(struct buf *out, struct str method, struct str url,
+                                    const struct http_header *v, size_t n);
+
+/* Returns whether there is a connection. If not, the next request opens one. */
+bool keepalive_client_is_open(const struct keepalive_client *client);
+
+/* Sends a complete request of at most 64 MiB, which is copied. No callback runs before this
+ * function returns. */
+void keepalive_client_send(struct keepalive_client *client, struct str request, int64_t timeout_ms);
+
+/* Frees the client and cancels any request without a callback. May be called from done. Accepts
+ * NULL. */
+void keepalive_client_free(struct keepalive_client *client);
 
 #endif

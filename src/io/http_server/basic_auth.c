@@ -1,13 +1,14 @@
-/* Basic authentication, rate limit and extra headers of the web configuration.
+/* Basic authentication, the rate limit and the extra headers of the web configuration.
  *
- * G1  A guard never changes but for its rate limiter and its memory of good passwords, each behind its own lock (rank:
- *     leaves, nothing is taken inside).
- * G2  What is remembered of a good password is SHA-256 over a random salt, the user's hash and the password: the
- *     process keeps no password and no digest that could be looked up.
- * G3  The comparer works on one ticket at a time, so that guessing costs the guesser time; and not on two of one address
- *     while another one waits, so that it costs nobody else much.
- * G4  A remembered password is answered at once, which tells it from a wrong one. So while an address has to wait for the comparer,
- *     only those passwords are taken from memory that it has been let in with itself. */
+ * - G1: A snapshot is immutable except for its rate limiter and its password cache. Each has its
+ *   own lock, under which no other lock is acquired.
+ * - G2: The cache stores SHA-256 over a random salt, the user's hash and the password. It holds no
+ *   password and no digest that could be found in a precomputed table.
+ * - G3: The password worker runs one check at a time, which slows guessing down. It alternates
+ *   between addresses, so that an attacker delays other clients very little.
+ * - G4: A cached password gets an immediate response, which distinguishes it from a wrong one.
+ *   While an address has to wait for the worker, the cache therefore accepts only passwords with
+ *   which that address has already authenticated. */
 #include "io/http_server/basic_auth.h"
 
 #include "base/arena.h"
@@ -23,126 +24,131 @@
 #include <string.h>
 #include <sys/random.h>
 
-/* bcrypt of "fakepassword", cost 10: what an unknown user's password is compared with, so that it takes as long. It is
- * the exporter toolkit's. */
+/* The bcrypt hash of "fakepassword" at cost 10, as in exporter-toolkit. The password of an unknown
+ * user is checked against it, so that the response takes equally long. */
 static const struct str FAKE_HASH =
     STR_INIT("$2y$10$QOauhQNbBCuQDKes6eFzPeMqBSjb7Mr5DUmpZ/VcEd00UAV/LDeSi");
 
 enum { SALT_BYTES = 16 };
 
-struct digests { /* the latest */
-    uint8_t v[HTTP_GUARD_CACHE_MAX][SHA256_BYTES];
+struct digests { /* A ring buffer of the most recent digests. */
+    uint8_t v[HTTP_AUTH_CACHE_MAX][SHA256_BYTES];
     size_t count, next;
 };
 
-struct http_guard {
+struct http_auth {
     atomic_uint refs;
-    struct arena arena; /* of all texts */
-    struct http_guard_user *users;
+    struct arena arena; /* Owns all strings. */
+    struct http_auth_user *users;
     size_t users_count;
     struct http_header *headers;
     size_t headers_count;
     struct str broken;
 
-    struct lock rate_lock; /* guards the two below */
+    struct mutex rate_lock; /* Protects rate_tokens and rate_at_ns. */
     double rate_tokens;
     int64_t rate_at_ns;
     int64_t rate_interval_ns;
     uint64_t rate_burst;
 
-    struct lock cache_lock; /* guards the two below */
-    struct digests good;    /* passwords */
-    struct digests good_at; /* passwords with the address that had them */
+    struct mutex cache_lock; /* Protects good and good_at. */
+    struct digests good;     /* Verified passwords. */
+    struct digests good_at;  /* Verified passwords combined with the address that sent them. */
     uint8_t salt[SALT_BYTES];
 };
 
-struct http_guard *http_guard_new(const struct http_guard_spec *spec)
+struct http_auth *http_auth_new(const struct http_auth_spec *spec)
 {
-    struct http_guard *g = MEM_NEW(struct http_guard);
-    atomic_init(&g->refs, 1);
-    arena_init(&g->arena, ARENA_NO_LIMIT);
-    lock_init(&g->rate_lock);
-    lock_init(&g->cache_lock);
-    g->users = arena_alloc_array(&g->arena, spec->users_count, sizeof *g->users);
-    g->users_count = spec->users_count;
+    struct http_auth *auth = MEM_NEW(struct http_auth);
+    atomic_init(&auth->refs, 1);
+    arena_init(&auth->arena, ARENA_NO_LIMIT);
+    mutex_init(&auth->rate_lock);
+    mutex_init(&auth->cache_lock);
+
+    auth->users = arena_alloc_array(&auth->arena, spec->users_count, sizeof *auth->users);
+    auth->users_count = spec->users_count;
     for (size_t i = 0; i < spec->users_count; i++)
-        g->users[i] = (struct http_guard_user){ arena_str(&g->arena, spec->users[i].name),
-                                                arena_str(&g->arena, spec->users[i].hash) };
-    g->headers = arena_alloc_array(&g->arena, spec->headers_count, sizeof *g->headers);
-    g->headers_count = spec->headers_count;
+        auth->users[i] = (struct http_auth_user){ arena_str(&auth->arena, spec->users[i].name),
+                                                  arena_str(&auth->arena, spec->users[i].hash) };
+    auth->headers = arena_alloc_array(&auth->arena, spec->headers_count, sizeof *auth->headers);
+    auth->headers_count = spec->headers_count;
     for (size_t i = 0; i < spec->headers_count; i++)
-        g->headers[i] = (struct http_header){ arena_str(&g->arena, spec->headers[i].name),
-                                              arena_str(&g->arena, spec->headers[i].value) };
-    g->broken = arena_str(&g->arena, spec->broken);
-    g->rate_interval_ns = spec->rate_interval_ns;
-    g->rate_burst = spec->rate_burst;
-    g->rate_tokens = (double)spec->rate_burst;
-    g->rate_at_ns = INT64_MIN;
-    ssize_t got = getrandom(g->salt, sizeof g->salt, 0);
+        auth->headers[i] = (struct http_header){ arena_str(&auth->arena, spec->headers[i].name),
+                                                 arena_str(&auth->arena, spec->headers[i].value) };
+
+    auth->broken = arena_str(&auth->arena, spec->broken);
+    auth->rate_interval_ns = spec->rate_interval_ns;
+    auth->rate_burst = spec->rate_burst;
+    auth->rate_tokens = (double)spec->rate_burst;
+    auth->rate_at_ns = INT64_MIN;
+
+    ssize_t got = getrandom(auth->salt, sizeof auth->salt, 0);
     ASSERT(got == SALT_BYTES);
-    return g;
+    return auth;
 }
 
-struct http_guard *http_guard_retain(struct http_guard *g)
+struct http_auth *http_auth_retain(struct http_auth *auth)
 {
-    atomic_fetch_add_explicit(&g->refs, 1, memory_order_relaxed);
-    return g;
+    atomic_fetch_add_explicit(&auth->refs, 1, memory_order_relaxed);
+    return auth;
 }
 
-void http_guard_release(struct http_guard *g)
+void http_auth_release(struct http_auth *auth)
 {
-    if (!g || atomic_fetch_sub_explicit(&g->refs, 1, memory_order_acq_rel) != 1)
+    if (!auth || atomic_fetch_sub_explicit(&auth->refs, 1, memory_order_acq_rel) != 1)
         return;
-    arena_deinit(&g->arena);
-    lock_deinit(&g->rate_lock);
-    lock_deinit(&g->cache_lock);
-    mem_free(g);
+    arena_deinit(&auth->arena);
+    mutex_deinit(&auth->rate_lock);
+    mutex_deinit(&auth->cache_lock);
+    mem_free(auth);
 }
 
-/* A token bucket as golang.org/x/time/rate: one token per interval, at most `burst` of them. */
-static bool rate_allows(struct http_guard *g, int64_t now_ns)
+/* Implements a token bucket that gains one token per interval and holds at most rate_burst. */
+static bool rate_allows(struct http_auth *auth, int64_t now_ns)
 {
-    if (g->rate_interval_ns <= 0)
+    if (auth->rate_interval_ns <= 0)
         return true;
-    lock_take(&g->rate_lock);
-    if (g->rate_at_ns != INT64_MIN && now_ns > g->rate_at_ns)
-        g->rate_tokens += (double)(now_ns - g->rate_at_ns) / (double)g->rate_interval_ns;
-    if (g->rate_tokens > (double)g->rate_burst)
-        g->rate_tokens = (double)g->rate_burst;
-    g->rate_at_ns = now_ns;
-    bool allowed = g->rate_tokens >= 1;
+
+    mutex_lock(&auth->rate_lock);
+    if (auth->rate_at_ns != INT64_MIN && now_ns > auth->rate_at_ns)
+        auth->rate_tokens += (double)(now_ns - auth->rate_at_ns) / (double)auth->rate_interval_ns;
+    if (auth->rate_tokens > (double)auth->rate_burst)
+        auth->rate_tokens = (double)auth->rate_burst;
+    auth->rate_at_ns = now_ns;
+
+    bool allowed = auth->rate_tokens >= 1;
     if (allowed)
-        g->rate_tokens -= 1;
-    lock_give(&g->rate_lock);
+        auth->rate_tokens -= 1;
+    mutex_unlock(&auth->rate_lock);
     return allowed;
 }
 
-static bool cache_has(struct http_guard *g, const struct digests *d,
+static bool cache_has(struct http_auth *auth, const struct digests *d,
                       const uint8_t digest[SHA256_BYTES])
 {
     bool found = false;
-    lock_take(&g->cache_lock);
+    mutex_lock(&auth->cache_lock);
     for (size_t i = 0; i < d->count && !found; i++)
         found = memcmp(d->v[i], digest, SHA256_BYTES) == 0;
-    lock_give(&g->cache_lock);
+    mutex_unlock(&auth->cache_lock);
     return found;
 }
 
-static void cache_put(struct http_guard *g, struct digests *d, const uint8_t digest[SHA256_BYTES])
+static void cache_put(struct http_auth *auth, struct digests *d, const uint8_t digest[SHA256_BYTES])
 {
-    lock_take(&g->cache_lock);
+    mutex_lock(&auth->cache_lock);
     memcpy(d->v[d->next], digest, SHA256_BYTES);
-    d->next = (d->next + 1) % HTTP_GUARD_CACHE_MAX;
-    if (d->count < HTTP_GUARD_CACHE_MAX)
+    d->next = (d->next + 1) % HTTP_AUTH_CACHE_MAX;
+    if (d->count < HTTP_AUTH_CACHE_MAX)
         d->count++;
-    lock_give(&g->cache_lock);
+    mutex_unlock(&auth->cache_lock);
 }
 
-static void salted_digest(struct http_guard *g, struct str hash, struct str password,
+static void salted_digest(struct http_auth *auth, struct str hash, struct str password,
                           uint8_t out[SHA256_BYTES])
 {
     struct buf b = { 0 };
-    buf_append(&b, g->salt, sizeof g->salt);
+    buf_append(&b, auth->salt, sizeof auth->salt);
     buf_str(&b, hash);
     buf_byte(&b, 0);
     buf_str(&b, password);
@@ -151,136 +157,149 @@ static void salted_digest(struct http_guard *g, struct str hash, struct str pass
     buf_deinit(&b);
 }
 
-enum guard_verdict guard_check(struct http_guard *g, const struct http_request *req, int64_t now_ns,
-                               struct guard_ticket *t)
+enum basic_auth_result basic_auth_check(struct http_auth *auth, const struct http_request *req,
+                                        int64_t now_ns, struct password_check *t)
 {
-    if (g->broken.n)
-        return GUARD_BROKEN;
-    if (!rate_allows(g, now_ns))
-        return GUARD_LIMITED;
-    if (g->users_count == 0)
-        return GUARD_PASS;
+    if (auth->broken.n)
+        return BASIC_AUTH_CONFIG_ERROR;
+    if (!rate_allows(auth, now_ns))
+        return BASIC_AUTH_RATE_LIMITED;
+    if (auth->users_count == 0)
+        return BASIC_AUTH_PASS;
+
     struct str user, password;
     if (!http_basic_parse(req->arena, http_request_header(req, STR("Authorization")), &user,
                           &password))
-        return GUARD_UNAUTHORIZED;
-    *t = (struct guard_ticket){ .guard = g, .hash = FAKE_HASH, .password = password };
-    for (size_t i = 0; i < g->users_count; i++) {
-        if (str_eq(g->users[i].name, user)) {
+        return BASIC_AUTH_UNAUTHORIZED;
+
+    *t = (struct password_check){ .auth = auth, .hash = FAKE_HASH, .password = password };
+    for (size_t i = 0; i < auth->users_count; i++) {
+        if (str_eq(auth->users[i].name, user)) {
             t->known_user = true;
-            t->hash = g->users[i].hash;
+            t->hash = auth->users[i].hash;
         }
     }
-    salted_digest(g, t->hash, password, t->digest);
-    return t->known_user && cache_has(g, &g->good, t->digest) ? GUARD_PASS : GUARD_COMPARE;
+
+    salted_digest(auth, t->hash, password, t->digest);
+    return t->known_user && cache_has(auth, &auth->good, t->digest) ? BASIC_AUTH_PASS
+                                                                    : BASIC_AUTH_VERIFY_PASSWORD;
 }
 
-void guard_add_headers(const struct http_guard *g, struct http_response *res)
+void basic_auth_add_headers(const struct http_auth *auth, struct http_response *res)
 {
-    for (size_t i = 0; i < g->headers_count && res->headers_count < HTTP_RESPONSE_HEADERS_MAX; i++)
-        http_response_header(res, g->headers[i].name, g->headers[i].value);
+    for (size_t i = 0; i < auth->headers_count && res->headers_count < HTTP_RESPONSE_HEADERS_MAX;
+         i++)
+        http_response_header(res, auth->headers[i].name, auth->headers[i].value);
 }
 
-/* ---- The comparing thread ---- */
+/* ---- Password worker ---- */
 
-struct guard_comparer {
-    pthread_mutex_t m; /* guards all below; rank: leaf */
+struct password_worker {
+    pthread_mutex_t m; /* Protects all fields below. No other lock is acquired under it. */
     pthread_cond_t more;
-    struct guard_ticket *head, **tail;
+    struct password_check *head, **tail;
     size_t waiting;
-    struct ip last; /* whose turn it was */
+    struct ip last; /* The address that was served last. */
     bool stop;
     struct thread thread;
 };
 
-/* Takes the first ticket of another address than the last one's, or else the first. */
-static struct guard_ticket *next_ticket(struct guard_comparer *c)
+/* Removes the first check from an address other than the one served last, or else the first check.
+ */
+static struct password_check *dequeue_check(struct password_worker *c)
 {
-    struct guard_ticket **at = &c->head;
-    while (*at && ip_eq(&(*at)->holder, &c->last))
+    struct password_check **at = &c->head;
+    while (*at && ip_eq(&(*at)->client_ip, &c->last))
         at = &(*at)->next;
     if (!*at)
         at = &c->head;
-    struct guard_ticket *t = *at;
+
+    struct password_check *t = *at;
     if (!t)
         return NULL;
+
     *at = t->next;
     if (!t->next)
         c->tail = at;
     c->waiting--;
-    c->last = t->holder;
+    c->last = t->client_ip;
     return t;
 }
 
-static size_t waiting_of(const struct guard_comparer *c, const struct ip *holder)
+static size_t count_queued_for(const struct password_worker *c, const struct ip *client_ip)
 {
     size_t n = 0;
-    for (const struct guard_ticket *t = c->head; t; t = t->next)
-        n += ip_eq(&t->holder, holder);
+    for (const struct password_check *t = c->head; t; t = t->next)
+        n += ip_eq(&t->client_ip, client_ip);
     return n;
 }
 
-static void digest_at(const struct guard_ticket *t, uint8_t out[SHA256_BYTES])
+static void digest_with_address(const struct password_check *t, uint8_t out[SHA256_BYTES])
 {
-    salted_digest(t->guard, str_of((const char *)t->digest, SHA256_BYTES),
-                  str_of((const char *)t->holder.b, t->holder.n), out);
+    salted_digest(t->auth, str_of((const char *)t->digest, SHA256_BYTES),
+                  str_of((const char *)t->client_ip.b, t->client_ip.n), out);
 }
 
-bool guard_may_skip(struct guard_comparer *c, const struct guard_ticket *t)
+bool password_worker_may_use_cache(struct password_worker *c, const struct password_check *t)
 {
     uint8_t at[SHA256_BYTES];
-    digest_at(t, at);
-    if (cache_has(t->guard, &t->guard->good_at, at))
+    digest_with_address(t, at);
+    if (cache_has(t->auth, &t->auth->good_at, at))
         return true;
+
     pthread_mutex_lock(&c->m);
-    bool calm = c->waiting < HTTP_GUARD_QUEUE_MAX && waiting_of(c, &t->holder) == 0;
+    bool uncontended = c->waiting < HTTP_AUTH_QUEUE_MAX && count_queued_for(c, &t->client_ip) == 0;
     pthread_mutex_unlock(&c->m);
-    if (calm)
-        cache_put(t->guard, &t->guard->good_at, at);
-    return calm;
+    if (uncontended)
+        cache_put(t->auth, &t->auth->good_at, at);
+    return uncontended;
 }
 
-static void compare_all(void *arg)
+static void password_worker_main(void *arg)
 {
-    struct guard_comparer *c = arg;
+    struct password_worker *c = arg;
     pthread_mutex_lock(&c->m);
     while (!c->stop) {
-        struct guard_ticket *t = next_ticket(c);
+        struct password_check *t = dequeue_check(c);
         if (!t) {
             pthread_cond_wait(&c->more, &c->m);
             continue;
         }
+
         pthread_mutex_unlock(&c->m);
         bool same = bcrypt_check(t->hash, t->password);
         t->matched = same && t->known_user;
         if (t->matched) {
             uint8_t at[SHA256_BYTES];
-            digest_at(t, at);
-            cache_put(t->guard, &t->guard->good, t->digest);
-            cache_put(t->guard, &t->guard->good_at, at);
+            digest_with_address(t, at);
+            cache_put(t->auth, &t->auth->good, t->digest);
+            cache_put(t->auth, &t->auth->good_at, at);
         }
         t->done(t);
+
         pthread_mutex_lock(&c->m);
     }
     pthread_mutex_unlock(&c->m);
 }
 
-struct guard_comparer *guard_comparer_new(void)
+struct password_worker *password_worker_new(void)
 {
-    struct guard_comparer *c = MEM_NEW(struct guard_comparer);
+    struct password_worker *c = MEM_NEW(struct password_worker);
     int rc = pthread_mutex_init(&c->m, NULL) | pthread_cond_init(&c->more, NULL);
     ASSERT(rc == 0);
     c->tail = &c->head;
     return c;
 }
 
-bool guard_compare(struct guard_comparer *c, struct guard_ticket *t)
+bool password_worker_submit(struct password_worker *c, struct password_check *t)
 {
     struct err err;
     pthread_mutex_lock(&c->m);
-    bool ok = !c->stop && c->waiting < HTTP_GUARD_QUEUE_MAX &&
-              waiting_of(c, &t->holder) < HTTP_GUARD_QUEUE_MAX / 4 &&
-              (c->thread.started || thread_start(&c->thread, "http-auth", compare_all, c, &err));
+    bool ok =
+        !c->stop && c->waiting < HTTP_AUTH_QUEUE_MAX &&
+        count_queued_for(c, &t->client_ip) < HTTP_AUTH_QUEUE_MAX / 4 &&
+        (c->thread.started || thread_start(&c->thread, "http-auth", password_worker_main, c, &err));
+
     if (ok) {
         t->next = NULL;
         *c->tail = t;
@@ -292,21 +311,24 @@ bool guard_compare(struct guard_comparer *c, struct guard_ticket *t)
     return ok;
 }
 
-void guard_comparer_free(struct guard_comparer *c)
+void password_worker_free(struct password_worker *c)
 {
     if (!c)
         return;
+
     pthread_mutex_lock(&c->m);
     c->stop = true;
     pthread_cond_signal(&c->more);
     pthread_mutex_unlock(&c->m);
     thread_join(&c->thread);
+
     while (c->head) {
-        struct guard_ticket *t = c->head;
+        struct password_check *t = c->head;
         c->head = t->next;
         t->matched = false;
         t->done(t);
     }
+
     pthread_mutex_destroy(&c->m);
     pthread_cond_destroy(&c->more);
     mem_free(c);

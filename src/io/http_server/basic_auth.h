@@ -1,13 +1,15 @@
-/* Who may talk to the HTTP server: an immutable, counted snapshot of the request half of the web configuration.
+/* Access control for the HTTP server: basic authentication, the rate limit and the extra response
+ * headers of the web configuration. struct http_auth is an immutable, reference-counted snapshot of
+ * those settings. The functions may be called on any thread.
  *
- * Basic authentication: users with bcrypt hashes. A successful comparison is remembered (as a salted hash, at most
- * HTTP_GUARD_CACHE_MAX of them); an unknown user costs one comparison as well. Comparisons run one at a time on a
- * thread of their own, so that neither a brute force nor a slow cost factor holds up the other connections; at most
- * HTTP_GUARD_QUEUE_MAX requests wait for theirs, of one address a quarter of that; further ones get 503. Addresses take turns.
- * Failure: 401, `WWW-Authenticate: Basic`, "Unauthorized\n". Rate limit: 429, "Too Many Requests\n". A snapshot that
- * is broken (its file went bad): 500 for everybody, with its text.
+ * Passwords are checked against bcrypt hashes. Up to HTTP_AUTH_CACHE_MAX successful checks are
+ * cached as salted hashes. An unknown user also costs one check. Checks run one at a time on a
+ * dedicated thread, so that neither a brute-force attack nor a high cost factor delays other
+ * connections. Client addresses are served round robin. At most HTTP_AUTH_QUEUE_MAX requests wait
+ * for a check, and one address may use a quarter of the queue; further requests get status 503.
  *
- * Thread: any. */
+ * Failed authentication gets status 401 with "WWW-Authenticate: Basic". A request above the rate
+ * limit gets 429. If the configuration file has become invalid, every request gets 500. */
 #ifndef TOCSIN_IO_HTTP_SERVER_BASIC_AUTH_H
 #define TOCSIN_IO_HTTP_SERVER_BASIC_AUTH_H
 
@@ -17,25 +19,31 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define HTTP_GUARD_CACHE_MAX 100
-#define HTTP_GUARD_QUEUE_MAX 64
+#define HTTP_AUTH_CACHE_MAX 100
+#define HTTP_AUTH_QUEUE_MAX 64
 
-struct http_guard;
+struct http_auth;
 
-struct http_guard_user {
+struct http_auth_user {
     struct str name, hash; /* "$2y$10$..." */
 };
-struct http_guard_spec { /* borrowed for the call */
-    const struct http_guard_user *users;
+struct http_auth_spec { /* The settings from which a snapshot is built. */
+    const struct http_auth_user *users;
     size_t users_count;
     const struct http_header *headers; /* added to every response */
     size_t headers_count;
     int64_t rate_interval_ns; /* 0: no rate limit */
     uint64_t rate_burst;
-    struct str broken; /* not empty: every request gets 500 with this text and a newline */
+    struct str broken; /* If this error text is not empty, every request gets status 500. */
 };
-struct http_guard *http_guard_new(const struct http_guard_spec *spec);
-struct http_guard *http_guard_retain(struct http_guard *g);
-void http_guard_release(struct http_guard *g);
+
+/* Creates a snapshot with one reference. It copies everything in spec. */
+struct http_auth *http_auth_new(const struct http_auth_spec *spec);
+
+/* Adds a reference and returns the snapshot. */
+struct http_auth *http_auth_retain(struct http_auth *g);
+
+/* Drops a reference and frees the snapshot with the last one. Accepts NULL. */
+void http_auth_release(struct http_auth *g);
 
 #endif

@@ -1,4 +1,5 @@
-/* The guard as the server sees it, and the thread that compares passwords. */
+/* The server's internal interface to access control, and the password worker, which is the thread
+ * that runs bcrypt. The functions may be called on any thread. */
 #ifndef TOCSIN_IO_HTTP_SERVER_BASIC_AUTH_INT_H
 #define TOCSIN_IO_HTTP_SERVER_BASIC_AUTH_INT_H
 
@@ -12,37 +13,48 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum guard_verdict {
-    GUARD_PASS,
-    GUARD_BROKEN,
-    GUARD_LIMITED,
-    GUARD_UNAUTHORIZED,
-    GUARD_BUSY,    /* too many comparisons wait */
-    GUARD_COMPARE, /* hand the ticket to guard_compare() */
+enum basic_auth_result {
+    BASIC_AUTH_PASS,
+    BASIC_AUTH_CONFIG_ERROR,
+    BASIC_AUTH_RATE_LIMITED,
+    BASIC_AUTH_UNAUTHORIZED,
+    BASIC_AUTH_BUSY,            /* Too many password checks are queued. */
+    BASIC_AUTH_VERIFY_PASSWORD, /* The caller must submit the check to the password worker. */
 };
 
-struct guard_ticket { /* in the exchange's memory */
-    struct guard_ticket *next;
-    struct http_guard *guard;  /* borrowed: the exchange holds a reference */
-    struct str hash, password; /* arena of the exchange, and the guard */
-    struct ip holder;          /* whom it is for: its client's address */
+struct password_check { /* One password check. It is embedded in the exchange that needs it. */
+    struct password_check *next;
+    struct http_auth *auth; /* Borrowed from the exchange, which holds a reference. */
+
+    /* The snapshot owns hash, and the exchange's arena owns password. */
+    struct str hash, password;
+    struct ip client_ip; /* The address of the client. */
     bool known_user, matched;
     uint8_t digest[SHA256_BYTES];
-    void (*done)(struct guard_ticket *t);
+    void (*done)(struct password_check *t);
 };
 
-/* Looks at a request whose headers are there. With GUARD_COMPARE the ticket is filled in. */
-enum guard_verdict guard_check(struct http_guard *g, const struct http_request *req, int64_t now_ns,
-                               struct guard_ticket *t);
-void guard_add_headers(const struct http_guard *g, struct http_response *res);
+/* Applies the rate limit and authentication to a request whose headers are complete. now_ns is
+ * monotonic time. Fills in *t if the request has credentials to check. */
+enum basic_auth_result basic_auth_check(struct http_auth *g, const struct http_request *req,
+                                        int64_t now_ns, struct password_check *t);
 
-/* One comparing thread per server, started by the first comparison. */
-struct guard_comparer;
-struct guard_comparer *guard_comparer_new(void);
-void guard_comparer_free(struct guard_comparer *c); /* what waits is done with matched = false */
-/* Of a known user who has passed by a remembered password. False: it has to be compared after all. */
-bool guard_may_skip(struct guard_comparer *c, const struct guard_ticket *t);
-/* False: too many wait. done is called on the comparer's thread. */
-MUST_CHECK bool guard_compare(struct guard_comparer *c, struct guard_ticket *t);
+/* Adds the configured response headers, as far as res has room for them. */
+void basic_auth_add_headers(const struct http_auth *g, struct http_response *res);
+
+/* Each server has one password worker. The first check starts its thread. */
+struct password_worker;
+struct password_worker *password_worker_new(void);
+
+/* Stops the thread and frees the worker. Queued checks complete with matched = false. */
+void password_worker_free(struct password_worker *c);
+
+/* Returns whether a password that was found in the cache may be accepted without running bcrypt.
+ * See invariant G4 in basic_auth.c. */
+bool password_worker_may_use_cache(struct password_worker *c, const struct password_check *t);
+
+/* Queues a check. t->done is later called on the worker's thread. Returns false if the queue or the
+ * client's share of it is full, or if the thread is not available. */
+MUST_CHECK bool password_worker_submit(struct password_worker *c, struct password_check *t);
 
 #endif

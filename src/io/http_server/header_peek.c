@@ -1,13 +1,16 @@
-/* How long is the head of a connection's first request? libmicrohttpd reads a head into memory that it takes per connection and
- * clears after each request, so nearly all connections have little of it (http_server.c, S2). Those that begin with a long head, a
- * browser with the cookies of a login proxy or a query of a thousand names, go to a worker that has room for LONG_HEAD_BYTES and
- * serves one request a connection.
+/* Measures the headers of a connection's first request, in order to choose a worker for it.
  *
- * A newcomer waits here until its first bytes have come, which it would have to do elsewhere, but WAIT_MS at most; who says nothing
- * is taken for one with short heads, and nobody waits when places are scarce: who gives way is decided among those who have one.
- * What comes over TLS cannot be looked at, and has short heads, too.
+ * libmicrohttpd reads headers into a per-connection buffer that it clears after each request, so
+ * that buffer is kept small (S2 in http_server.c). Some requests have long headers, for example
+ * from the cookies of an authenticating proxy or from a long query. A connection that begins with
+ * such a request goes to a worker that has room for LONG_HEADERS_BYTES and serves one request per
+ * connection.
  *
- * Thread: accept. */
+ * A new connection waits here for its first bytes, but for at most WAIT_MS. After that its headers
+ * are assumed to be short. No connection waits at the connection limit, because eviction considers
+ * only assigned connections. TLS connections cannot be inspected and are treated as short.
+ *
+ * All functions run on the accept thread. */
 #include "base/mem.h"
 #include "io/http_server/http_server_int.h"
 
@@ -17,78 +20,83 @@
 
 enum { WAIT_MS = 100 };
 
-/* The bytes that have come, up to size, and whether a head ends in them. */
-static size_t look(int fd, char *bytes, size_t size, bool *ends)
+/* Peeks at up to size bytes and returns their number. Sets *ends if the headers or the connection
+ * have ended. */
+static size_t peek_headers(int fd, char *bytes, size_t size, bool *ends)
 {
     ssize_t n = recv(fd, bytes, size, MSG_PEEK | MSG_DONTWAIT);
-    struct str come = str_of(bytes, n > 0 ? (size_t)n : 0);
-    *ends = n == 0 || (n < 0 && errno != EAGAIN) || str_contains(come, STR("\r\n\r\n")) ||
-            str_contains(come, STR("\n\n"));
-    return come.n;
+    struct str received = str_of(bytes, n > 0 ? (size_t)n : 0);
+    *ends = n == 0 || (n < 0 && errno != EAGAIN) || str_contains(received, STR("\r\n\r\n")) ||
+            str_contains(received, STR("\n\n"));
+    return received.n;
 }
 
-/* True if it has been handed over. */
-static bool try_to_place(struct http_server *s, struct newcomer *c, bool in_time)
+/* Assigns the connection to a worker unless it should wait for more bytes. Returns true if it was
+ * assigned. */
+static bool try_to_assign(struct http_server *s, struct pending_conn *c, bool may_wait)
 {
-    char bytes[SHORT_HEAD_BYTES];
+    char bytes[SHORT_HEADERS_BYTES];
     bool ends;
-    size_t n = look(c->fd, bytes, sizeof bytes, &ends);
+    size_t n = peek_headers(c->fd, bytes, sizeof bytes, &ends);
     bool is_long = !ends && n == sizeof bytes;
-    if (!ends && !is_long && in_time) {
-        int more = (int)n + 1; /* poll(2) is silent until there is more than this */
+
+    if (!ends && !is_long && may_wait) {
+        int more = (int)n + 1; /* Makes poll(2) wait until additional bytes arrive. */
         setsockopt(c->fd, SOL_SOCKET, SO_RCVLOWAT, &more, sizeof more);
         return false;
     }
+
     int any = 1;
     setsockopt(c->fd, SOL_SOCKET, SO_RCVLOWAT, &any, sizeof any);
-    give_place(s, c->fd, &c->arrival, is_long);
+    assign_to_worker(s, c->fd, &c->arrival, is_long);
     return true;
 }
 
-void arrivals_take(struct http_server *s, int fd, const struct arrival *a, int64_t now)
+void header_peek_add(struct http_server *s, int fd, const struct accepted_conn *a, int64_t now)
 {
-    struct newcomer c = { .fd = fd, .arrival = *a, .since_ms = now };
-    bool in_time = !a->hurried && !s->config.hooks.tls && s->newcomers_count < NEWCOMERS_MAX;
-    if (try_to_place(s, &c, in_time))
+    struct pending_conn c = { .fd = fd, .arrival = *a, .since_ms = now };
+    bool may_wait = !a->reserved && !s->config.hooks.tls && s->pending_count < PENDING_CONNS_MAX;
+    if (try_to_assign(s, &c, may_wait))
         return;
-    if (!s->newcomers)
-        s->newcomers = mem_alloc_array(NEWCOMERS_MAX, sizeof *s->newcomers);
-    s->newcomers[s->newcomers_count] = c;
-    atomic_fetch_add(&s->newcomers_count, 1);
+
+    if (!s->pending)
+        s->pending = mem_alloc_array(PENDING_CONNS_MAX, sizeof *s->pending);
+    s->pending[s->pending_count] = c;
+    atomic_fetch_add(&s->pending_count, 1);
 }
 
-size_t arrivals_poll(const struct http_server *s, struct pollfd *fds)
+size_t header_peek_fill_pollfds(const struct http_server *s, struct pollfd *fds)
 {
-    for (size_t i = 0; i < s->newcomers_count; i++)
-        fds[i] = (struct pollfd){ .fd = s->newcomers[i].fd, .events = POLLIN };
-    return s->newcomers_count;
+    for (size_t i = 0; i < s->pending_count; i++)
+        fds[i] = (struct pollfd){ .fd = s->pending[i].fd, .events = POLLIN };
+    return s->pending_count;
 }
 
-void arrivals_look(struct http_server *s, const struct pollfd *fds, size_t n, int64_t now)
+void header_peek_process(struct http_server *s, const struct pollfd *fds, size_t n, int64_t now)
 {
     size_t kept = 0;
-    ASSERT(n <= s->newcomers_count);
-    for (size_t i = 0; i < s->newcomers_count; i++) {
-        struct newcomer *c = &s->newcomers[i];
-        bool in_time = now - c->since_ms < WAIT_MS, changed = i < n && fds[i].revents;
-        if ((in_time && !changed) || !try_to_place(s, c, in_time))
-            s->newcomers[kept++] = *c;
+    ASSERT(n <= s->pending_count);
+    for (size_t i = 0; i < s->pending_count; i++) {
+        struct pending_conn *c = &s->pending[i];
+        bool may_wait = now - c->since_ms < WAIT_MS, changed = i < n && fds[i].revents;
+        if ((may_wait && !changed) || !try_to_assign(s, c, may_wait))
+            s->pending[kept++] = *c;
     }
-    atomic_store(&s->newcomers_count, kept);
+    atomic_store(&s->pending_count, kept);
 }
 
-void arrivals_hurry(struct http_server *s)
+void header_peek_flush(struct http_server *s)
 {
-    for (size_t i = 0; i < s->newcomers_count; i++)
-        try_to_place(s, &s->newcomers[i], false);
-    atomic_store(&s->newcomers_count, 0);
+    for (size_t i = 0; i < s->pending_count; i++)
+        try_to_assign(s, &s->pending[i], false);
+    atomic_store(&s->pending_count, 0);
 }
 
-void arrivals_free(struct http_server *s)
+void header_peek_free(struct http_server *s)
 {
-    for (size_t i = 0; i < s->newcomers_count; i++)
-        close(s->newcomers[i].fd);
-    atomic_store(&s->newcomers_count, 0);
-    mem_free(s->newcomers);
-    s->newcomers = NULL;
+    for (size_t i = 0; i < s->pending_count; i++)
+        close(s->pending[i].fd);
+    atomic_store(&s->pending_count, 0);
+    mem_free(s->pending);
+    s->pending = NULL;
 }

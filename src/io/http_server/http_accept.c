@@ -1,15 +1,20 @@
-/* Who gets a connection, and whether the workers still turn.
+/* Accepts connections, enforces the connection limit and detects unresponsive workers.
  *
- * A1  Connections are counted here, from accept(2) on, and libmicrohttpd is told of a limit that it cannot reach: past its
- *     own one 0.9.75 returns with its mutex held, and that worker never answers again.
- * A2  When `connections_max` are open, the address that holds most of them gives way: those of its connections that wait for
- *     their client are cut, the slowest kind first, and the newcomer has their place. Nobody is refused for what others hold.
- * A3  A newcomer for which nobody can give way gets a place of the reserve: HURRY_MS (http_server_int.h) to say what it wants, and nothing but
- *     config.vital requests (health) are answered. When the reserve is full, its oldest silent connection gives way.
- * A4  Each worker is a daemon of its own with one thread. While connections are open, it is handed a dead one every PULSE_MS,
- *     and a worker that takes up nothing, handles no request and computes nothing for stuck_timeout_ms has hung. It holds connections that nobody can serve, and cannot be
- *     stopped: the process says so and ends, for its supervisor to start anew. Only time in which this thread itself was
- *     running counts, so that a machine that was stopped does not look like a worker that was. */
+ * - A1: Connections are counted here, starting at accept(2). libmicrohttpd gets a limit that it
+ *   cannot reach, because at its own limit version 0.9.75 returns with a mutex held and the worker
+ *   hangs.
+ * - A2: When connections_max connections are open, the address that has the most loses connections
+ *   that are waiting for the client, slowest kind first. A client is not rejected because of the
+ *   connections of other addresses.
+ * - A3: If nothing can be evicted, the new connection gets a reserved slot. It has
+ *   RESERVED_TIMEOUT_MS to send its headers, and only health checks are served. When the reserve is
+ *   full, its oldest connection that has not sent a request is evicted.
+ * - A4: Each worker is a separate daemon with one thread. While connections are open, each worker
+ *   receives an already closed connection as a probe every PROBE_INTERVAL_MS. A worker that picks
+ *   up no connection, handles no request and uses no CPU for stuck_timeout_ms is hung. Its
+ *   connections cannot be served and it cannot be stopped, so the process logs an error and aborts
+ *   for its supervisor to restart it. Only time during which the accept thread ran is counted, so a
+ *   suspended machine does not look like a hung worker. */
 #include "base/log.h"
 #include "base/metric_global.h"
 #include "io/http_server/http_server_int.h"
@@ -25,23 +30,24 @@
 #include <unistd.h>
 
 enum {
-    ACCEPTS_PER_TURN = 64,
-    GIVE_WAY_MAX =
-        32, /* connections cut at once, so that not each newcomer has to look through all */
-    PATIENCE_MS = 1000, /* what a client may keep us waiting before it is the first to give way */
-    PULSE_MS = 2500,
-    COMPUTING_TIMES = 6, /* as long a worker may compute */
-    TURN_MS_MAX = 1000,  /* of the time between two looks, what counts */
-    HOLDERS = 8,
+    ACCEPTS_PER_ITERATION = 64,
+    /* Connections are evicted in batches, so that not every new connection scans the list. */
+    EVICTIONS_MAX = 32,
+    SLOW_CLIENT_MS =
+        1000, /* Clients that have delayed the server for this long are evicted first. */
+    PROBE_INTERVAL_MS = 2500,
+    BUSY_TIMEOUT_FACTOR = 6, /* A worker that uses CPU gets this multiple of stuck_timeout_ms. */
+    ELAPSED_MS_MAX = 1000,   /* At most this much of the time between two checks is counted. */
+    ADDRESS_COUNTERS = 8,
 };
 
 static struct counter displaced;
-METRIC_OF_PROCESS(
-    COUNTER, displaced, "tocsin_http_server_connections_displaced_total",
+METRIC_GLOBAL(
+    COUNTER, displaced, "tocsin_http_server_connections_evicted_total",
     "Connections evicted at the connection limit because their client address held the most.");
 
-/* IPv6 clients have a /64 each, and may use all of it. */
-static struct ip holder_of(const struct addr *a)
+/* Returns the address under which a client is counted. An IPv6 client can use a whole /64. */
+static struct ip client_ip_of(const struct addr *a)
 {
     struct ip ip = ip_unmap(&a->ip);
     if (ip.n == 16)
@@ -49,7 +55,7 @@ static struct ip holder_of(const struct addr *a)
     return ip;
 }
 
-static size_t reserve_places(const struct http_server *s)
+static size_t reserved_slots(const struct http_server *s)
 {
     unsigned eighth = s->config.limits.connections_max / 8;
     return eighth < 4 ? 4 : eighth > 64 ? 64 : eighth;
@@ -60,43 +66,47 @@ size_t open_connections(const struct http_server *s)
     uint64_t n = 0;
     for (size_t i = 0; i < s->workers_count; i++) {
         const struct worker *w = &s->workers[i];
-        n += w->given - w->left - w->pulses_open - (w->pulse > w->taken);
+        n += w->given - w->left - w->probes_open - (w->last_probe > w->taken);
     }
-    return (size_t)n + s->newcomers_count;
+    return (size_t)n + s->pending_count;
 }
 
-/* ---- Giving way ---- */
+/* ---- Eviction ---- */
 
-/* The address that holds most connections. By Misra and Gries: whoever holds more than a ninth of them is found. */
+/* Estimates which address has the most connections, using the Misra-Gries algorithm. Any address
+ * with more than a ninth of them is among the candidates. */
 static struct ip heaviest(const struct http_server *s)
 {
-    struct holder {
+    struct address_count {
         struct ip ip;
         size_t n;
-    } top[HOLDERS] = { 0 }, most = { 0 };
+    } top[ADDRESS_COUNTERS] = { 0 }, most = { 0 };
+
     for (const struct conn *c = s->conns; c; c = c->next) {
-        struct holder *free = NULL, *own = NULL;
-        for (size_t i = 0; i < HOLDERS && !own; i++) {
-            if (top[i].n && ip_eq(&top[i].ip, &c->holder))
+        struct address_count *free = NULL, *own = NULL;
+        for (size_t i = 0; i < ADDRESS_COUNTERS && !own; i++) {
+            if (top[i].n && ip_eq(&top[i].ip, &c->client_ip))
                 own = &top[i];
             else if (!top[i].n)
                 free = &top[i];
         }
         if (!own && free)
-            *(own = free) = (struct holder){ .ip = c->holder };
+            *(own = free) = (struct address_count){ .ip = c->client_ip };
         if (own)
             own->n++;
-        for (size_t i = 0; i < HOLDERS && !own; i++)
+        for (size_t i = 0; i < ADDRESS_COUNTERS && !own; i++)
             top[i].n--;
     }
-    for (size_t i = 0; i < HOLDERS; i++)
+
+    for (size_t i = 0; i < ADDRESS_COUNTERS; i++)
         if (top[i].n > most.n)
             most = top[i];
     return most.ip;
 }
 
-/* For how long the client has had its turn to speak or to read; -1: it is not its turn. */
-static int64_t keeps_us_waiting_ms(const struct conn *c, int64_t now)
+/* Returns how long the server has been waiting for the client to send or read, or -1 if it is not
+ * waiting. */
+static int64_t client_delay_ms(const struct conn *c, int64_t now)
 {
     int64_t since = atomic_load_explicit(&c->since_ms, memory_order_relaxed);
     switch ((enum conn_phase)atomic_load_explicit(&c->phase, memory_order_relaxed)) {
@@ -105,173 +115,187 @@ static int64_t keeps_us_waiting_ms(const struct conn *c, int64_t now)
     case CONN_BODY:
         return now - atomic_load_explicit(&c->moved_ms, memory_order_relaxed);
     case CONN_IDLE:
-        return now - since + PATIENCE_MS; /* it has been served */
+        /* An idle connection has been served and can be evicted at once. */
+        return now - since + SLOW_CLIENT_MS;
     case CONN_WRITING:
-        return now - since < PATIENCE_MS ? -1 : now - since;
+        return now - since < SLOW_CLIENT_MS ? -1 : now - since;
     case CONN_HEADERS:
         break;
     }
     return now - since;
 }
 
-static size_t cut_waiting(struct http_server *s, const struct ip *holder, int64_t patience_ms,
-                          int64_t now)
+static size_t evict_slow_connections(struct http_server *s, const struct ip *holder,
+                                     int64_t min_delay_ms, int64_t now)
 {
     size_t n = 0;
-    for (struct conn *c = s->conns_oldest; c && n < GIVE_WAY_MAX; c = c->prev) {
-        if (c->cut || c->hurried || (holder->n && !ip_eq(&c->holder, holder)) ||
-            keeps_us_waiting_ms(c, now) < patience_ms)
+    for (struct conn *c = s->conns_oldest; c && n < EVICTIONS_MAX; c = c->prev) {
+        if (c->shut_down || c->reserved || (holder->n && !ip_eq(&c->client_ip, holder)) ||
+            client_delay_ms(c, now) < min_delay_ms)
             continue;
-        conn_cut(c);
+        conn_shutdown(c);
         n++;
     }
     return n;
 }
 
-/* Room for a newcomer, when all places are taken. Lock held. What one look has found stands for its moment: who holds
- * everything and comes for more costs no further looks. */
-static bool make_room(struct http_server *s, const struct ip *newcomer, int64_t now)
+/* Evicts connections at the connection limit and returns whether any were evicted. The result of a
+ * scan is reused within the same millisecond, so a flood from one address causes no further scans.
+ * The caller holds the server lock. */
+static bool make_room(struct http_server *s, const struct ip *new_client, int64_t now)
 {
     if (now != s->heaviest_ms)
         s->heaviest = heaviest(s);
-    else if (s->heaviest_stays && ip_eq(&s->heaviest, newcomer))
+    else if (s->heaviest_stays && ip_eq(&s->heaviest, new_client))
         return false;
-    bool own = ip_eq(&s->heaviest, newcomer);
-    size_t n = cut_waiting(s, &s->heaviest, PATIENCE_MS, now);
+
+    bool own = ip_eq(&s->heaviest, new_client);
+    size_t n = evict_slow_connections(s, &s->heaviest, SLOW_CLIENT_MS, now);
     if (n == 0 && !own)
-        n = cut_waiting(s, &s->heaviest, 0, now);
+        n = evict_slow_connections(s, &s->heaviest, 0, now);
+
     s->heaviest_ms = now;
     s->heaviest_stays = n == 0;
     counter_add_shared(&displaced, n);
     return n > 0;
 }
 
-/* The reserve never stays full of clients that say nothing. Lock held. */
+/* If the reserve is full, evicts its oldest connection that is still sending headers. The caller
+ * holds the server lock. */
 static void make_room_in_reserve(struct http_server *s)
 {
-    if (s->hurried_count < reserve_places(s))
+    if (s->reserved_count < reserved_slots(s))
         return;
     for (struct conn *c = s->conns_oldest; c; c = c->prev) {
-        if (c->hurried && !c->cut &&
+        if (c->reserved && !c->shut_down &&
             atomic_load_explicit(&c->phase, memory_order_relaxed) == CONN_HEADERS) {
-            conn_cut(c);
+            conn_shutdown(c);
             return;
         }
     }
 }
 
-/* For one that is not counted yet, or (own: 1) for one that is. */
-static bool place_is_free(const struct http_server *s, size_t own)
+/* own is 1 if the connection in question is already counted, and 0 otherwise. */
+static bool slot_is_free(const struct http_server *s, size_t own)
 {
     return open_connections(s) - own < s->config.limits.connections_max + s->leaving;
 }
 
-bool conn_is_hurried(struct conn *c)
+bool conn_is_reserved(struct conn *c)
 {
     struct http_server *s = c->server;
-    if (!c->hurried)
+    if (!c->reserved)
         return false;
+
     int64_t now = clock_mono().ms;
-    lock_take(&s->lock);
-    /* Those who should give way may only just have come themselves. */
-    c->hurried = !place_is_free(s, 1) && !make_room(s, &c->holder, now);
-    s->hurried_count -= !c->hurried;
-    lock_give(&s->lock);
-    return c->hurried;
+    mutex_lock(&s->lock);
+
+    /* Connections that were too new to evict at accept time may be evictable now. */
+    c->reserved = !slot_is_free(s, 1) && !make_room(s, &c->client_ip, now);
+    s->reserved_count -= !c->reserved;
+    mutex_unlock(&s->lock);
+    return c->reserved;
 }
 
 /* ---- Workers ---- */
 
-static struct worker *least_burdened(struct http_server *s, bool long_heads)
+static struct worker *least_loaded_worker(struct http_server *s, bool long_heads)
 {
     struct worker *best = NULL;
     for (size_t i = 0; i < s->workers_count; i++) {
-        struct worker *w = &s->workers[(s->turn + i) % s->workers_count];
-        if (w->long_heads != long_heads)
+        struct worker *w = &s->workers[(s->next_worker + i) % s->workers_count];
+        if (w->long_headers != long_heads)
             continue;
         if (!best || w->given - w->left < best->given - best->left)
             best = w;
     }
-    s->turn++;
+    s->next_worker++;
     return best;
 }
 
-/* libmicrohttpd keeps a copy of the "address" for us and never looks at it: this is how what we know of a connection comes
- * along. It takes the descriptor over, and closes it if it does not want it. */
-static void hand_over(struct worker *w, int fd, struct arrival *a)
+/* Passes fd to a worker, which closes it on failure. libmicrohttpd copies the address argument
+ * without interpreting it, so that argument carries the whole of *a. */
+static void sd_fixture_over(struct worker *w, int fd, struct accepted_conn *a)
 {
-    lock_take(&w->server->lock);
+    mutex_lock(&w->server->lock);
     a->number = ++w->given;
-    if (a->pulse)
-        w->pulse = a->number;
-    lock_give(&w->server->lock);
+    if (a->is_probe)
+        w->last_probe = a->number;
+    mutex_unlock(&w->server->lock);
     MHD_add_connection(w->daemon, fd, (struct sockaddr *)&a->from, sizeof *a);
 }
 
-static void pulse(struct worker *w)
+static void send_probe(struct worker *w)
 {
     int ends[2];
-    struct arrival a = { .pulse = true };
+    struct accepted_conn a = { .is_probe = true };
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) != 0)
         return;
     close(ends[1]);
-    hand_over(w, ends[0], &a);
+    sd_fixture_over(w, ends[0], &a);
 }
 
-static void die_of(struct worker *w)
+static void abort_for_hung_worker(struct worker *w)
 {
-    log_error(
-        "HTTP worker does not turn: ending the process, so that its supervisor starts it anew",
-        LOG_INT("worker", w - w->server->workers), LOG_DUR("for", w->still_ms));
+    log_error("HTTP worker thread is unresponsive, exiting",
+              LOG_INT("worker", w - w->server->workers), LOG_DUR("for", w->still_ms));
     abort();
 }
 
-/* A worker that computes is slow, which a machine with too little time can make of anything; one that does not has hung. */
-static bool computes(struct worker *w, bool known, pthread_t thread)
+/* Returns whether the worker has used CPU since the last call. Such a worker is slow, perhaps on an
+ * overloaded machine, but not hung. */
+static bool is_using_cpu(struct worker *w, bool known, pthread_t thread)
 {
     clockid_t clock;
     struct timespec t;
     if (!known || pthread_getcpuclockid(thread, &clock) != 0 || clock_gettime(clock, &t) != 0)
         return false;
+
     int64_t ns = (int64_t)t.tv_sec * 1000000000 + t.tv_nsec, before = w->cpu_ns;
     w->cpu_ns = ns;
     return ns > before;
 }
 
-void watch_workers(struct http_server *s, int64_t now)
+void check_worker_liveness(struct http_server *s, int64_t now)
 {
-    int64_t passed = now - s->looked_ms < TURN_MS_MAX ? now - s->looked_ms : TURN_MS_MAX;
-    bool all_turn = true;
-    s->looked_ms = now;
+    int64_t passed =
+        now - s->workers_checked_ms < ELAPSED_MS_MAX ? now - s->workers_checked_ms : ELAPSED_MS_MAX;
+    bool all_responsive = true;
+    s->workers_checked_ms = now;
+
     for (size_t i = 0; i < s->workers_count; i++) {
         struct worker *w = &s->workers[i];
-        lock_take(&s->lock);
+        mutex_lock(&s->lock);
         uint64_t done = w->taken + atomic_load_explicit(&w->handled, memory_order_relaxed);
         bool waits = w->given > w->taken, moved = done != w->done_before;
         w->done_before = done;
         pthread_t thread = w->thread;
         bool known = w->taken > 0;
-        lock_give(&s->lock);
+        mutex_unlock(&s->lock);
+
         w->still_ms = waits && !moved ? w->still_ms + passed : 0;
-        w->waited_ms = w->still_ms && !computes(w, known, thread) ? w->waited_ms + passed : 0;
-        all_turn = all_turn && w->waited_ms < PULSE_MS;
+        w->waited_ms = w->still_ms && !is_using_cpu(w, known, thread) ? w->waited_ms + passed : 0;
+        all_responsive = all_responsive && w->waited_ms < PROBE_INTERVAL_MS;
         if (w->waited_ms >= s->config.limits.stuck_timeout_ms ||
-            w->still_ms >= COMPUTING_TIMES * s->config.limits.stuck_timeout_ms)
-            die_of(w);
-        if (!waits && now - w->pulsed_ms >= PULSE_MS) {
-            w->pulsed_ms = now;
-            pulse(w);
+            w->still_ms >= BUSY_TIMEOUT_FACTOR * s->config.limits.stuck_timeout_ms)
+            abort_for_hung_worker(w);
+
+        if (!waits && now - w->probed_ms >= PROBE_INTERVAL_MS) {
+            w->probed_ms = now;
+            send_probe(w);
         }
     }
-    if (s->beat_ms && all_turn && now - s->beaten_ms >= s->beat_ms) {
-        s->beaten_ms = now;
-        (void)service_notify(STR("WATCHDOG=1"));
+
+    if (s->watchdog_interval_ms && all_responsive &&
+        now - s->watchdog_sent_ms >= s->watchdog_interval_ms) {
+        s->watchdog_sent_ms = now;
+        (void)systemd_notify(STR("WATCHDOG=1"));
     }
 }
 
 /* ---- Accepting ---- */
 
-static void admit(struct http_server *s, int fd, struct arrival *a, int64_t now)
+static void admit(struct http_server *s, int fd, struct accepted_conn *a, int64_t now)
 {
     struct addr from;
     int on = 1;
@@ -279,34 +303,37 @@ static void admit(struct http_server *s, int fd, struct arrival *a, int64_t now)
         close(fd);
         return;
     }
-    a->holder = holder_of(&from);
+
+    a->client_ip = client_ip_of(&from);
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    lock_take(&s->lock);
-    bool scarce = !place_is_free(s, 0);
-    a->hurried = scarce && !make_room(s, &a->holder, now);
-    if (a->hurried)
+
+    mutex_lock(&s->lock);
+    bool scarce = !slot_is_free(s, 0);
+    a->reserved = scarce && !make_room(s, &a->client_ip, now);
+    if (a->reserved)
         make_room_in_reserve(s);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
+
     if (scarce)
-        arrivals_hurry(s);
-    arrivals_take(s, fd, a, now);
+        header_peek_flush(s);
+    header_peek_add(s, fd, a, now);
 }
 
-void give_place(struct http_server *s, int fd, struct arrival *a, bool long_head)
+void assign_to_worker(struct http_server *s, int fd, struct accepted_conn *a, bool long_head)
 {
-    lock_take(&s->lock);
-    struct worker *w = least_burdened(s, long_head);
-    lock_give(&s->lock);
-    hand_over(w, fd, a);
+    mutex_lock(&s->lock);
+    struct worker *w = least_loaded_worker(s, long_head);
+    mutex_unlock(&s->lock);
+    sd_fixture_over(w, fd, a);
 }
 
 size_t accept_some(struct http_server *s, const struct listener *l)
 {
     size_t taken = 0;
     int64_t now = clock_mono().ms;
-    while (taken < ACCEPTS_PER_TURN && !is_full(s)) {
-        struct arrival a = { .pulse = false };
+    while (taken < ACCEPTS_PER_ITERATION && !is_full(s)) {
+        struct accepted_conn a = { .is_probe = false };
         socklen_t n = sizeof a.from;
         int fd = accept4(l->fd, (struct sockaddr *)&a.from, &n, SOCK_CLOEXEC | SOCK_NONBLOCK);
         if (fd < 0 && (errno == EINTR || errno == ECONNABORTED))
@@ -316,6 +343,7 @@ size_t accept_some(struct http_server *s, const struct listener *l)
                 errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM;
             return taken;
         }
+
         setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){ UNSENT_BYTES }, sizeof(int));
         admit(s, fd, &a, now);
         taken++;
@@ -325,9 +353,9 @@ size_t accept_some(struct http_server *s, const struct listener *l)
 
 bool is_full(struct http_server *s)
 {
-    lock_take(&s->lock);
-    bool full = open_connections(s) >= s->config.limits.connections_max + 2 * reserve_places(s);
+    mutex_lock(&s->lock);
+    bool full = open_connections(s) >= s->config.limits.connections_max + 2 * reserved_slots(s);
     s->waiting_for_room = full;
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
     return full;
 }

@@ -1,22 +1,29 @@
-/* The HTTP server: several listeners, one pool of epoll threads (libmicrohttpd), requests and responses as values.
+/* The HTTP server. Any number of listeners share one pool of libmicrohttpd epoll threads. A request
+ * together with its response is called an exchange.
  *
- * A handler runs on a pool thread when the whole request is there; for one with a body of 256 KiB or more on a thread of their
- * own, where they take turns. It fills x->response and calls
- * http_exchange_finish(), then or later, from any thread: an exchange that is not finished when the handler returns
- * is kept (its connection sleeps) until it is. Every exchange must be finished exactly once. An exchange that nobody
- * has finished after `timeout_ms` is answered 503 by the server; its owner may still use and must still finish it,
- * the response is then dropped.
+ * The handler runs on a pool thread once the whole request has arrived. Requests with a body of 256
+ * KiB or more are handled one at a time on a separate thread. The handler fills in x->response and
+ * calls http_exchange_finish() exactly once, either immediately or later from any thread. The
+ * connection is suspended until then. If an exchange is not finished within timeout_ms, the server
+ * responds with 503. The owner may still use that exchange and must still finish it; its response
+ * is discarded.
  *
- * Bounds (server_limits below): connections, bytes of URL and headers (414, 431), of the body (413), time to send a request,
- * time without progress. When all connections are taken, the address that holds most of them gives way to a newcomer; if
- * that is the newcomer's own, it is heard for `vital` requests only, for which there is a reserve (503 for others). A head
- * that two HTTP programs could read differently is refused (400), and nothing after it is read. A client that does not read holds one pull buffer, not a body.
- * A client that has closed its side with a request unfinished, or after its last one, is let go within two seconds.
+ * The server limits the number of connections, the size of the URL and headers (414, 431), the size
+ * of the body (413), the time to send a request, and the time without progress. At the connection
+ * limit, it evicts connections of the address that has the most. If it cannot evict any, the new
+ * client gets a reserved connection that serves only health checks and returns 503 for other
+ * requests.
  *
- * Stop: listeners close, idle connections are closed, running exchanges get until the deadline, the rest is answered
- * 503 and cut. Exchanges whose owner has not finished them by then stay valid until it does.
+ * A request that two HTTP implementations could parse differently is rejected with 400, and nothing
+ * after it is read. A client that does not read a streamed response occupies one chunk buffer, not
+ * a whole body. A half-closed connection is closed within two seconds if its request is incomplete
+ * or its last request has been served.
  *
- * Thread: start, stop and set on one thread; handlers on the pool's; finish on any. */
+ * On shutdown, listeners and idle connections are closed first. Running exchanges have until the
+ * deadline, and the remaining ones get 503 and are disconnected. An exchange stays valid until its
+ * owner finishes it.
+ *
+ * A single thread creates, starts and stops the server. */
 #ifndef TOCSIN_IO_HTTP_SERVER_HTTP_SERVER_H
 #define TOCSIN_IO_HTTP_SERVER_HTTP_SERVER_H
 
@@ -30,73 +37,102 @@
 #include <stdint.h>
 
 struct http_server;
-struct http_guard;
+struct http_auth;
 struct tls_server;
 
 struct http_exchange {
-    struct http_request request;   /* read by the handler; lives until finish */
+    /* The handler reads it. It is valid until the exchange is finished. */
+    struct http_request request;
     struct http_response response; /* written by the handler */
-    void *user;                    /* the handler's own */
+    void *user;                    /* The handler may store anything here. */
 };
-/* Hands the response over; the exchange is gone afterwards. Any thread. */
+
+/* Submits the response. The caller must not use x afterwards. May be called on any thread. */
 void http_exchange_finish(struct http_exchange *x);
-/* The client has closed its side, or the server has given up on it: work for it may stop. Any thread, before finish. */
-bool http_exchange_gone(struct http_exchange *x);
+
+/* Returns true if the client has closed its side or the server has abandoned the exchange, so that
+ * work on it can stop. May be called on any thread before the exchange is finished. */
+bool http_exchange_client_gone(struct http_exchange *x);
 
 struct http_listener {
-    struct str
-        address; /* ":9093" (both families), "127.0.0.1:0", "[::1]:9093", "host:port"; as Go's net.Listen tcp */
-    int fd; /* >= 0: an inherited listening socket instead of the address; the server takes it over */
+    /* For example ":9093" (IPv4 and IPv6), "127.0.0.1:0", "[::1]:9093" or "host:port". */
+    struct str address;
+
+    /* If >= 0, an inherited listening socket that replaces address. The server takes ownership. */
+    int fd;
 };
 
-struct http_server_limits {   /* 0: the default in parentheses */
-    unsigned threads;         /* of the pool (2 .. 4 by CPUs) */
+struct http_server_limits {   /* A field that is 0 selects the default given in parentheses. */
+    unsigned threads;         /* Pool threads (2 to 4, depending on the CPU count). */
     unsigned connections_max; /* a third of the fd limit, at most 8192 */
     size_t body_bytes_max;    /* 32 MiB */
-    size_t bodies_bytes_max;  /* of all requests together (256 MiB); short ones are always read */
-    int64_t
-        header_timeout_ms; /* from the accept, or a request's first line, to the end of the headers (10 s) */
+
+    /* Total for all request bodies (256 MiB). Short bodies are always accepted. */
+    size_t bodies_bytes_max;
+
+    /* Time from accept, or from the request line, to the end of the headers (10 s). */
+    int64_t header_timeout_ms;
     int64_t body_timeout_ms;  /* for the whole body of a request (5 min) */
-    int64_t stall_timeout_ms; /* without a byte of that body (10 s) */
-    int64_t
-        idle_timeout_ms; /* kept alive without a request (5 min; less when connections are short) */
-    int64_t write_timeout_ms; /* without a byte of the answer being taken by the client (15 s) */
-    int64_t timeout_ms;       /* of an exchange in the handler's hands (none) */
-    int64_t
-        stuck_timeout_ms; /* for a thread of the pool to turn; then the process is ended (10 s) */
+    int64_t stall_timeout_ms; /* Time without receiving any bytes of the body (10 s). */
+
+    /* Idle time of a keep-alive connection (5 min; less near the connection limit). */
+    int64_t idle_timeout_ms;
+
+    /* Time during which the client reads no bytes of the response (15 s). */
+    int64_t write_timeout_ms;
+    int64_t timeout_ms; /* Time for the handler to finish an exchange (unlimited). */
+
+    /* The process aborts if a pool thread is unresponsive for this long (10 s). */
+    int64_t stuck_timeout_ms;
 };
 
-/* Who may come in (web configuration). The app keeps the snapshot fresh: both callbacks are asked for each request and
- * each handshake, on pool threads, and return a reference that the server releases. */
-struct http_guard_hooks {
+/* Supplies the current web configuration. The callbacks run on pool threads for each request and
+ * each TLS handshake. Each returns a reference, which the server releases. */
+struct http_auth_hooks {
     void *arg;
-    struct http_guard *(*guard)(void *arg); /* may be NULL; NULL result: everybody, no headers */
-    struct tls_server *(*tls)(
-        void *arg); /* NULL member: plain HTTP. NULL result: the handshake fails */
+
+    /* If the callback or its result is NULL, all requests are allowed and no headers are added. */
+    struct http_auth *(*auth)(void *arg);
+
+    /* If the callback is NULL, the server uses plain HTTP. A NULL result fails the handshake. */
+    struct tls_server *(*tls)(void *arg);
 };
 
 struct http_server_config {
     const struct http_listener *listeners;
     size_t listeners_count;
     struct http_server_limits limits;
-    struct http_guard_hooks hooks;
+    struct http_auth_hooks hooks;
     void (*handle)(void *arg, struct http_exchange *x);
     void *arg;
-    bool (*vital)(
-        const struct http_request *req); /* answered even if all places are taken; NULL: none is */
-    struct str
-        timeout_text; /* what a timed-out exchange is told; empty: "Exceeded configured timeout.\n" */
+
+    /* Identifies the requests that are served even at the connection limit. May be NULL. */
+    bool (*is_health_check)(const struct http_request *req);
+
+    /* The response body after a timeout. The default is "Exceeded configured timeout.\n". */
+    struct str timeout_text;
 };
-/* Binds all listeners; nothing is accepted before http_server_start(). Errors as Go words them:
- * "listen tcp 127.0.0.1:80: bind: permission denied". */
+
+/* Creates a server and binds all listeners. No connection is accepted before http_server_start().
+ * On failure, returns NULL with a Go-style error such as "listen tcp 127.0.0.1:80: bind: permission
+ * denied". */
 struct http_server *http_server_new(const struct http_server_config *config, struct err *err);
-/* The real address of a listener, "127.0.0.1:36211", "[::]:9093". Valid until free. */
+
+/* Returns the bound address of a listener, such as "127.0.0.1:36211". The server owns the string.
+ */
 struct str http_server_address(const struct http_server *s, size_t listener);
 uint16_t http_server_port(const struct http_server *s, size_t listener);
+
+/* Starts the pool threads and the accept thread. After a failure the caller still frees the server.
+ */
 MUST_CHECK bool http_server_start(struct http_server *s, struct err *err);
-/* Waits at most grace_ms for running exchanges. False if some had to be cut. */
+
+/* Stops the server and waits up to grace_ms for running exchanges. Returns false if some did not
+ * complete in time. */
 bool http_server_stop(struct http_server *s, int64_t grace_ms);
-/* Stops (at once) if still running. Exchanges that are still held keep a remainder alive until they are finished. */
+
+/* Stops the server without a grace period if it is running, and frees it. Unfinished exchanges keep
+ * part of it allocated until they are finished. Accepts NULL. */
 void http_server_free(struct http_server *s);
 
 #endif

@@ -1,6 +1,11 @@
-/* The server's inside: connections and exchanges, shared by http_server.c (listening, watching, stopping), http_accept.c
- * (who gets a place, whether workers turn), header_peek.c (how long a first head is), request_validation.c (what a request may look like) and http_exchange.c (what
- * libmicrohttpd calls for one connection). */
+/* Internal state of the HTTP server, shared by these files:
+ *
+ * - http_server.c listens, enforces timeouts and shuts down.
+ * - http_accept.c enforces the connection limit and detects unresponsive workers.
+ * - header_peek.c measures the headers of a connection's first request.
+ * - request_validation.c rejects ambiguous requests.
+ * - http_exchange.c implements libmicrohttpd's callbacks.
+ * - worker_queue.c moves slow work off the pool threads. */
 #ifndef TOCSIN_IO_HTTP_SERVER_HTTP_SERVER_INT_H
 #define TOCSIN_IO_HTTP_SERVER_HTTP_SERVER_INT_H
 
@@ -20,87 +25,120 @@
 enum conn_phase { CONN_HEADERS, CONN_BODY, CONN_HANDLED, CONN_WRITING, CONN_IDLE };
 
 enum {
+    /* Limits the unsent data in a socket. Otherwise the server would generate megabytes for a
+     * client that reads nothing. */
     UNSENT_BYTES = 16 * 1024
-}; /* made for a client beyond what it has room for: else who reads nothing has megabytes written for it */
-enum { HURRY_MS = 2000 }; /* for a client in the reserve to say what it wants */
-
-/* What is known of a connection when it is accepted; libmicrohttpd carries it along as the client's address. */
-struct arrival {
-    struct sockaddr_storage from; /* first */
-    struct ip holder;
-    uint64_t number; /* of the worker's connections, in the order of their coming */
-    bool hurried, pulse;
 };
 
-/* A connection whose first request has not shown yet how long its head is (header_peek.c). */
-struct newcomer {
+/* The time that a reserved connection has to send its request headers. */
+enum { RESERVED_TIMEOUT_MS = 2000 };
+
+/* What the accept thread knows about a connection. libmicrohttpd passes it to the worker as if it
+ * were the client's address. */
+struct accepted_conn {
+    struct sockaddr_storage from; /* Must be the first member. */
+    struct ip client_ip;
+    uint64_t number; /* The sequence number among the connections assigned to the worker. */
+    bool reserved, is_probe;
+};
+
+/* A connection whose first request has not yet revealed the size of its headers. */
+struct pending_conn {
     int fd;
-    struct arrival arrival;
+    struct accepted_conn arrival;
     int64_t since_ms;
 };
 enum {
-    NEWCOMERS_MAX = 64,
-    SHORT_HEAD_BYTES = 8 * 1024,
-    LONG_HEAD_BYTES = 1024 * 1024, /* as Go's server */
+    PENDING_CONNS_MAX = 64,
+    SHORT_HEADERS_BYTES = 8 * 1024,
+    LONG_HEADERS_BYTES = 1024 * 1024, /* The same limit as in Go's server. */
 };
 
-/* One thread of libmicrohttpd. All but the last line: server lock; connections that it lost are counted as taken and left
- * when the next one arrives. */
+/* One libmicrohttpd daemon with its thread. The server lock protects the fields unless noted
+ * otherwise. Connections that libmicrohttpd lost are counted as taken and left when the next one
+ * arrives. */
 struct worker {
     struct http_server *server;
     struct MHD_Daemon *daemon;
-    bool long_heads;             /* has room for them, and closes after each answer */
-    uint64_t given, taken, left; /* connections, pulses included */
-    uint64_t pulse,
-        pulses_open; /* the number of the last pulse; those taken and not left. They hold nobody's place */
-    _Atomic uint64_t handled;               /* requests; its own thread writes */
-    uint64_t done_before;                   /* taken + handled, at the last look */
-    pthread_t thread;                       /* known once it has taken something */
-    int64_t cpu_ns;                         /* it had used; accept thread */
-    int64_t waited_ms, still_ms, pulsed_ms; /* accept thread */
+
+    /* The worker accepts long headers and closes each connection after one response. */
+    bool long_headers;
+
+    /* Connections assigned, picked up and closed, including watchdog probes. */
+    uint64_t given, taken, left;
+
+    /* The number of the last watchdog probe, and the probes still open. Probes do not count towards
+     * the connection limit. */
+    uint64_t last_probe, probes_open;
+    _Atomic uint64_t handled; /* Requests handled. Only the worker's thread writes it. */
+    uint64_t done_before;     /* taken + handled at the last liveness check. */
+    pthread_t thread;         /* Valid once the worker has picked up a connection. */
+    int64_t cpu_ns;           /* CPU time at the last liveness check. Accept thread only. */
+
+    /* Time blocked, time without progress, and the time of the last probe. Accept thread only. */
+    int64_t waited_ms, still_ms, probed_ms;
 };
 
-extern _Thread_local struct worker *worker_here; /* whose thread this is; NULL: not a pool thread */
+/* The worker that runs on this thread, or NULL outside the pool. */
+extern _Thread_local struct worker *current_worker;
 
-/* One connection: the server's shadow of libmicrohttpd's. Born and buried on a pool thread. */
+/* The server's state for one libmicrohttpd connection. A pool thread creates and frees it. */
 struct conn {
-    struct conn *prev, *next; /* server's list, the newest first; server lock */
+    struct conn *prev, *next; /* The server's list, newest first. Protected by the server lock. */
     struct http_server *server;
-    struct ip holder; /* its client's address, as far as places are shared by it */
+
+    /* The client's address for fair sharing. An IPv6 address is reduced to its /64. */
+    struct ip client_ip;
     struct worker *worker;
-    bool once; /* closes after its answer */
-    bool
-        head_due; /* pool thread: the request line is there, and we have not been shown the rest of the head */
-    uint64_t
-        heard_bytes; /* pool thread: of the requests whose heads were taken, with their bodies */
-    bool hurried; /* has a place of the reserve; written on the pool thread under the server lock */
+    bool once; /* The connection closes after the next response. */
+
+    /* The request line has arrived, but libmicrohttpd has not delivered the headers. Pool thread
+     * only. */
+    bool headers_pending;
+
+    /* Total size of the requests whose headers were accepted, with their bodies. Pool thread only.
+     */
+    uint64_t received_bytes;
+
+    /* The connection uses a reserved slot. The pool thread writes this under the server lock. */
+    bool reserved;
     struct MHD_Connection *mhd;
     int fd;
     atomic_int phase;         /* enum conn_phase; written by the pool thread */
-    _Atomic int64_t since_ms; /* of the phase, or of the last piece written */
-    _Atomic int64_t moved_ms; /* the last piece of a body read; CONN_BODY only */
-    int64_t looked_ms; /* the since_ms for which the watch has looked for a hang-up; server lock */
-    uint64_t taken_bytes;  /* by the client, when the watch last looked; server lock */
-    struct exchange *held; /* while it sleeps; server lock */
-    bool abandoned;        /* the exchange was taken from it: answer 503; server lock */
-    bool cut;              /* its socket was shut down by the watch; server lock */
-    bool slept;            /* pool thread: went to sleep and has not been seen awake since */
+    _Atomic int64_t since_ms; /* When the phase began, or when the last chunk was written. */
+    _Atomic int64_t moved_ms; /* When body bytes last arrived. Used in CONN_BODY only. */
+
+    /* The since_ms value for which a hang-up was already checked. Protected by the server lock. */
+    int64_t hangup_checked_ms;
+
+    /* Bytes that the client had acknowledged at the last check. Protected by the server lock. */
+    uint64_t acked_bytes;
+
+    /* The exchange while the connection is suspended. Protected by the server lock. */
+    struct exchange *held;
+
+    /* The exchange was detached, so the response is 503. Protected by the server lock. */
+    bool abandoned;
+    bool shut_down; /* The server has shut the socket down. Protected by the server lock. */
+
+    /* The connection was suspended and has had no callback since. Pool thread only. */
+    bool was_suspended;
     struct tls_server *tls;
     char peer[ADDR_TEXT_MAX];
 };
 
-/* Who may touch an exchange, and when it ends:
+/* The state determines which thread owns an exchange and which one frees it.
  *
- *   READING --(headers, body)--> HANDLING --finish--> DONE           the pool thread answers when handle() returns
+ *   READING --(headers, body)--> HANDLING --finish--> DONE
  *                                    |                  ^
- *                          handle() returned first      | finish: wakes the connection
+ *                          handle() returned first      | finish resumes the connection
  *                                    v                  |
  *                                SUSPENDED -------------+
- *                                    | the watch gives up (timeout, stop)
+ *                                    | timeout or shutdown
  *                                    v
- *                                ABANDONED --finish--> freed by whoever finishes
+ *                                ABANDONED --finish--> freed by the finishing thread
  *
- * Before DONE and in it, the pool thread frees it when the request is over. */
+ * Unless the exchange is abandoned, the pool thread frees it when the request ends. */
 enum exchange_state {
     EXCHANGE_READING,
     EXCHANGE_HANDLING,
@@ -109,35 +147,38 @@ enum exchange_state {
     EXCHANGE_ABANDONED
 };
 
+/* Tells exchange_access() how far the request has progressed. */
 enum exchange_stage {
     STAGE_HEADERS,
-    STAGE_COMPARE,
+    STAGE_VERIFY_PASSWORD,
     STAGE_BODY,
     STAGE_LINGER,
     STAGE_HANDLE,
-    STAGE_ANSWERED
+    STAGE_RESPONDED
 };
 
 struct exchange {
-    struct http_exchange pub; /* first */
+    struct http_exchange pub; /* Must be the first member. */
     struct http_server *server;
     struct conn *conn;
     struct MHD_Connection *mhd;
-    atomic_int state; /* enum exchange_state */
+    atomic_int state; /* An enum exchange_state. */
     enum exchange_stage stage;
     struct arena arena;
     struct buf body;
-    size_t body_counted; /* in server->bodies_bytes */
+    size_t body_counted; /* The bytes that this exchange has added to server->bodies_bytes. */
     bool head, reject, add_headers;
     uint64_t discarded;
-    struct http_guard *guard;
-    struct guard_ticket ticket;
-    struct ip holder;     /* its client's address, as conn.holder */
-    bool heavy;           /* a long request: the next one waits for it */
-    bool pulled, pull_ok; /* the first piece of the answer is made */
-    struct buf piece;     /* of a pulled body */
-    size_t piece_at;
-    bool piece_last, corked;
+    struct http_auth *auth;
+    struct password_check password_check;
+    struct ip client_ip; /* A copy of the connection's client address. */
+    bool heavy;          /* The body is large, so the next large request waits for this one. */
+
+    /* Whether the first chunk of the response was pulled, and whether that succeeded. */
+    bool pulled, pull_ok;
+    struct buf chunk; /* The current chunk of a streamed response. */
+    size_t chunk_offset;
+    bool chunk_is_last, corked;
     struct exchange *next_free;
 };
 
@@ -147,16 +188,20 @@ struct listener {
     char text[ADDR_TEXT_MAX];
 };
 
-/* A thread for work that would hold up the workers, and what waits for it (worker_queue.c). */
-struct lane {
+/* A queue with its own thread, for work that would block a pool thread. */
+struct worker_queue {
     struct http_server *server;
     const char *name;
     void (*work)(struct exchange *x);
-    bool until_finished;             /* the next exchange waits until the one before is finished */
-    _Atomic int64_t needed_until_ms; /* its kind of work has taken long of late */
-    struct lock lock;                /* guards the rest; rank: above the server's */
+    bool until_finished; /* The next exchange starts only after the previous one is finished. */
+
+    /* Work of this kind was recently slow, so it uses the queue until this monotonic time. */
+    _Atomic int64_t needed_until_ms;
+
+    /* Protects the fields below. It may be acquired while the server lock is held. */
+    struct mutex lock;
     pthread_cond_t changed;
-    struct exchange *first; /* waiting, by next_free */
+    struct exchange *first; /* The queued exchanges, linked through next_free. */
     struct ip last;
     bool busy, stop;
     struct thread thread;
@@ -166,52 +211,58 @@ enum { HEAVY_BYTES = 256 * 1024 };
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 #define HTTP_STACK_BYTES ((size_t)32 << 20)
 #else
-/* Handlers parse expressions, which nest deeply; a stack is memory only where it is touched. */
+/* Handlers parse deeply nested expressions. Only the touched part of a stack uses memory. */
 #define HTTP_STACK_BYTES ((size_t)8 << 20)
 #endif
 
 struct http_server {
-    atomic_uint refs; /* the owner, and one per abandoned exchange */
+    atomic_uint refs; /* One for the owner and one for each abandoned exchange. */
     struct http_server_config config;
     struct str timeout_text;
     struct listener *listeners;
     size_t listeners_count;
     struct worker *workers;
     size_t workers_count;
-    struct guard_comparer *comparer;
-    struct lane heavy, slow, answers;
+    struct password_worker *password_worker;
+    struct worker_queue heavy, slow, responses;
 
     struct thread watch;
     int wake_fd;
-    bool accept_paused; /* these and the next: accept thread */
-    size_t turn;
-    struct newcomer *newcomers;
-    atomic_size_t newcomers_count; /* written by the accept thread */
-    int64_t looked_ms, beat_ms,
-        beaten_ms; /* beat: of the service manager's watchdog, 0: it has none */
+    bool accept_paused; /* Only the accept thread writes the fields from here to the lock. */
+    size_t next_worker;
+    struct pending_conn *pending;
+    atomic_size_t pending_count; /* written by the accept thread */
+    int64_t workers_checked_ms, watchdog_interval_ms,
+        watchdog_sent_ms; /* The interval of the systemd watchdog is 0 if there is no watchdog. */
 
-    /* Guards the lists and what a connection's comment names. Rank: before libmicrohttpd's own locks. */
-    struct lock lock;
-    pthread_cond_t quiet; /* running or connections went down */
+    /* Protects the lists and the marked fields of each connection. It is acquired before
+     * libmicrohttpd's own locks. */
+    struct mutex lock;
+
+    /* Signalled when a connection closes or resumes, or when the last exchange ends. */
+    pthread_cond_t quiet;
     struct conn *conns, *conns_oldest;
-    size_t conns_count, hurried_count;
-    size_t leaving;        /* cut, and not yet gone */
+    size_t conns_count, reserved_count;
+    size_t leaving;        /* Connections that were shut down but are not closed yet. */
     bool waiting_for_room; /* wake the accept thread when a connection goes */
-    struct ip heaviest;    /* the address that holds most, at heaviest_ms */
+    struct ip heaviest;    /* The address that had the most connections at heaviest_ms. */
     int64_t heaviest_ms;
-    bool heaviest_stays; /* and none of its connections can give way */
+    bool heaviest_stays; /* None of that address's connections could be evicted. */
     struct exchange *free_list;
-    size_t free_count, sleeping; /* sleeping: suspended and not yet back on their pool thread */
-    bool cutting;                /* no connection may go to sleep any more */
-    _Atomic size_t bodies_bytes; /* of all requests, as far as they have come */
+
+    /* sleeping counts the suspended connections that their pool thread has not seen again. */
+    size_t free_count, sleeping;
+    bool cutting; /* The grace period is over, so no connection may be suspended any more. */
+    _Atomic size_t bodies_bytes; /* Memory accounted to all request bodies. */
     atomic_uint running;         /* exchanges between their request line and their end */
-    atomic_bool stopping;        /* answers close their connections */
+    atomic_bool stopping;        /* Every response closes its connection. */
 };
 
 struct http_server *server_retain(struct http_server *s);
 void server_release(struct http_server *s);
 
-/* Callbacks of libmicrohttpd; arg is the server, conn_notify's the worker. */
+/* libmicrohttpd's callbacks. arg is the server, except for conn_notify(), where it is the worker.
+ */
 void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd);
 enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const char *url,
                                 const char *method, const char *version, const char *upload,
@@ -221,48 +272,87 @@ void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
 void conn_notify(void *arg, struct MHD_Connection *mhd, void **context,
                  enum MHD_ConnectionNotificationCode code);
 
-/* Shuts the socket down; libmicrohttpd sees an end of file and cleans up. Server lock held. */
-void conn_cut(struct conn *c);
-void server_wake(struct http_server *s); /* the accept thread */
+/* Shuts the socket down, so that libmicrohttpd sees end of file and cleans up. The caller holds the
+ * server lock. */
+void conn_shutdown(struct conn *c);
 
-/* http_accept.c. How many connections there are; server lock held. The rest takes it. */
+/* Wakes the accept thread. */
+void server_wake(struct http_server *s);
+
+/* Returns the number of open connections. The caller holds the server lock. The functions below
+ * acquire it themselves. */
 size_t open_connections(const struct http_server *s);
-/* Accept thread: takes what waits at a listener, a bounded number at a time. */
+
+/* Accepts a bounded number of connections and returns how many. Accept thread only. */
 size_t accept_some(struct http_server *s, const struct listener *l);
+
+/* Returns whether both the normal and the reserved slots are exhausted. */
 bool is_full(struct http_server *s);
-/* Hands it to a worker, which takes the descriptor over. */
-void give_place(struct http_server *s, int fd, struct arrival *a, bool long_head);
-void watch_workers(struct http_server *s, int64_t now);
-/* Pool thread: whether it still has a place of the reserve only. */
-bool conn_is_hurried(struct conn *c);
 
-/* header_peek.c. Accept thread: takes the descriptor over; what to poll; looks at those that have something to say. */
-void arrivals_take(struct http_server *s, int fd, const struct arrival *a, int64_t now);
-size_t arrivals_poll(const struct http_server *s, struct pollfd *fds);
-void arrivals_look(struct http_server *s, const struct pollfd *fds, size_t n, int64_t now);
-void arrivals_hurry(struct http_server *s); /* hands all of them over */
-void arrivals_free(struct http_server *s);
+/* Passes a connection to the least loaded worker, which takes ownership of fd. */
+void assign_to_worker(struct http_server *s, int fd, struct accepted_conn *a, bool long_head);
 
-/* worker_queue.c */
-void lane_init(struct lane *l, struct http_server *s, const char *name,
-               void (*work)(struct exchange *x), bool until_finished);
-void lane_deinit(struct lane *l);
-bool lane_take(struct lane *l, struct exchange *x); /* false: the caller has to do it */
-void lane_go_on(struct lane *l); /* an exchange that others waited for is finished */
-void lane_stop(struct lane *l);  /* once what waits is done */
-bool lane_is_needed(struct lane *l);
+/* Probes the workers and aborts the process if one is unresponsive. now is monotonic milliseconds.
+ */
+void check_worker_liveness(struct http_server *s, int64_t now);
+
+/* Tries to move a reserved connection to a normal slot. Returns true if it remains reserved. Pool
+ * thread only. */
+bool conn_is_reserved(struct conn *c);
+
+/* Takes ownership of fd and assigns it to a worker, either now or once its headers can be measured.
+ * The header_peek functions run on the accept thread. */
+void header_peek_add(struct http_server *s, int fd, const struct accepted_conn *a, int64_t now);
+
+/* Fills fds with the pending connections and returns their number. */
+size_t header_peek_fill_pollfds(const struct http_server *s, struct pollfd *fds);
+
+/* Examines the pending connections that are readable or have waited too long. */
+void header_peek_process(struct http_server *s, const struct pollfd *fds, size_t n, int64_t now);
+
+/* Assigns all pending connections to workers immediately. */
+void header_peek_flush(struct http_server *s);
+void header_peek_free(struct http_server *s);
+
+/* Initializes a zeroed queue. The first submitted exchange starts its thread. */
+void worker_queue_init(struct worker_queue *l, struct http_server *s, const char *name,
+                       void (*work)(struct exchange *x), bool until_finished);
+void worker_queue_deinit(struct worker_queue *l);
+
+/* Queues x. Returns false if the queue is unavailable; the caller then does the work itself. */
+bool worker_queue_submit(struct worker_queue *l, struct exchange *x);
+
+/* Reports that the exchange for which the queue was waiting is finished. */
+void worker_queue_resume(struct worker_queue *l);
+
+/* Processes the queued exchanges and joins the thread. */
+void worker_queue_stop(struct worker_queue *l);
+
+/* Returns whether work of this kind has recently been slow. */
+bool worker_queue_is_needed(struct worker_queue *l);
+
+/* Calls the handler and records whether it was slow. */
 void handle_timed(struct exchange *x);
+
+/* Calls the handler from a queue, or responds with 503 if the exchange is no longer needed. */
 void handle_work(struct exchange *x);
-bool first_piece(struct exchange *x); /* of a pulled answer, into x->piece; false: it broke */
-void answer_work(struct exchange *x); /* http_exchange.c */
 
-/* request_validation.c. What is wrong with a head that two HTTP programs might read differently, or that Go's server refuses; empty
- * if nothing. `version` as sent: "HTTP/1.1". Pure. */
-struct str head_fault(const struct http_request *req, struct str version);
-/* libmicrohttpd refuses a request by itself, with this status. If it is for its head, the client is dealt with here. */
-void head_complaint(struct worker *w, unsigned status);
+/* Pulls the first chunk of a streamed response, once. Returns false if the producer failed. */
+bool pull_first_chunk(struct exchange *x);
 
-/* Takes a sleeping exchange from its connection, which is woken to answer 503. Server lock held. */
+/* Pulls the first chunk on a queue thread and returns the exchange to its connection. */
+void prepare_response_work(struct exchange *x);
+
+/* Returns why the request is ambiguous or would be rejected by Go's server, or an empty string if
+ * it is valid. version is as sent, such as "HTTP/1.1". */
+struct str request_validation_error(const struct http_request *req, struct str version);
+
+/* Called when libmicrohttpd rejects a request itself with this status. If the headers caused that,
+ * this function responds to the client or closes the connection. */
+void handle_library_rejection(struct worker *w, unsigned status);
+
+/* Detaches a suspended exchange and resumes its connection to respond with 503. Returns false if
+ * the exchange is not suspended. The caller holds the server lock. */
 bool conn_abandon(struct conn *c);
 void exchange_free_all(struct http_server *s);
 

@@ -1,5 +1,7 @@
-/* What Go's server refuses in a head, as far as it decides where a request ends and for whom it is: if a proxy before us and
- * we read these differently, one client's bytes become another's request. Upstream: net/http readRequest, readTransfer. */
+/* Rejects requests whose framing or destination is ambiguous, as Go's net/http server does. If a
+ * proxy and this server parsed such a request differently, bytes from one client could become
+ * another client's request (request smuggling). This file also works around the way libmicrohttpd
+ * rejects requests itself. */
 #include "io/http/header.h"
 #include "io/http_server/http_server_int.h"
 
@@ -10,7 +12,7 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
-/* golang.org/x/net/http/httpguts.ValidHostHeader. */
+/* Accepts the same characters in a Host header as Go's server. */
 static bool host_valid(struct str host)
 {
     for (size_t i = 0; i < host.n; i++)
@@ -31,8 +33,9 @@ static void note_header(struct framing *f, const struct http_header *h)
         f->hosts++;
     } else if (str_eq_nocase(h->name, STR("Transfer-Encoding"))) {
         f->encodings++;
-        f->chunked = str_eq_nocase(str_trim(h->value),
-                                   STR("chunked")); /* others are refused as not supported */
+
+        /* Other encodings are rejected later as unsupported. */
+        f->chunked = str_eq_nocase(str_trim(h->value), STR("chunked"));
     } else if (str_eq_nocase(h->name, STR("Content-Length"))) {
         struct str value = str_trim(h->value);
         f->lengths_differ = f->lengths_differ || (f->length.n && !str_eq(f->length, value));
@@ -40,7 +43,7 @@ static void note_header(struct framing *f, const struct http_header *h)
     }
 }
 
-struct str head_fault(const struct http_request *req, struct str version)
+struct str request_validation_error(const struct http_request *req, struct str version)
 {
     struct framing f = { 0 };
     if (!http_header_name_valid(req->method))
@@ -53,6 +56,7 @@ struct str head_fault(const struct http_request *req, struct str version)
             return STR("invalid header value");
         note_header(&f, h);
     }
+
     if (f.hosts > 1)
         return STR("too many Host headers");
     if (!host_valid(req->host))
@@ -68,21 +72,23 @@ struct str head_fault(const struct http_request *req, struct str version)
     return STR_EMPTY;
 }
 
-/* The connection whose head libmicrohttpd has whole and does not show us. Among those of one worker there is at most one. */
-static struct conn *refused_by_library(struct worker *w)
+/* Finds the connection whose headers libmicrohttpd has read completely but not delivered. Each
+ * worker has at most one. */
+static struct conn *find_rejected_conn(struct worker *w)
 {
     struct http_server *s = w->server;
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     struct conn *c = s->conns;
-    while (c && !(c->worker == w && c->head_due &&
+    while (c && !(c->worker == w && c->headers_pending &&
                   MHD_get_connection_info(c->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)))
         c = c->next;
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
     return c;
 }
 
-/* Of a head that is not whole yet; 0: it is in none. Not for TLS. */
-static uint64_t head_bytes_read(const struct conn *c)
+/* Returns how many bytes of incomplete headers the library has read, or 0 in other phases. The
+ * result is not valid for TLS. */
+static uint64_t header_bytes_read(const struct conn *c)
 {
     const int phase = atomic_load_explicit(&c->phase, memory_order_relaxed);
     struct tcp_info info;
@@ -92,51 +98,59 @@ static uint64_t head_bytes_read(const struct conn *c)
         getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &n) != 0 ||
         ioctl(c->fd, FIONREAD, &unread) != 0)
         return 0;
-    const uint64_t others = c->heard_bytes + (uint64_t)unread;
+
+    const uint64_t others = c->received_bytes + (uint64_t)unread;
     return info.tcpi_bytes_received > others ? info.tcpi_bytes_received - others : 0;
 }
 
-/* The library does not say whose head has filled its memory: it is the one that it has read most of. */
-static struct conn *longest_head(struct worker *w)
+/* Finds the connection whose headers filled the library's buffer. The library does not identify it,
+ * so this picks the one with the most header bytes read. */
+static struct conn *find_longest_headers(struct worker *w)
 {
     struct conn *found = NULL;
     uint64_t most = 0;
-    lock_take(&w->server->lock);
+    mutex_lock(&w->server->lock);
     for (struct conn *c = w->server->conns; c; c = c->next) {
-        const uint64_t n = c->worker == w ? head_bytes_read(c) : 0;
+        const uint64_t n = c->worker == w ? header_bytes_read(c) : 0;
         if (n > most) {
             most = n;
             found = c;
         }
     }
-    lock_give(&w->server->lock);
+    mutex_unlock(&w->server->lock);
     return found;
 }
 
-/* A kept connection that ends without a word makes browsers, proxies, curl and Go's client ask again on a new one, which then begins
- * with a long head and is given room for it (header_peek.c). */
-static bool send_back(struct conn *c)
+/* Closes a reused keep-alive connection without a response and returns true if it did. Browsers,
+ * proxies, curl and Go then retry on a new connection, which begins with long headers and gets room
+ * for them (see header_peek.c). */
+static bool close_for_retry(struct conn *c)
 {
     if (!c)
         return false;
-    atomic_store_explicit(&c->phase, CONN_WRITING,
-                          memory_order_relaxed); /* the library's refusal: it is not found again */
-    return c->heard_bytes && shutdown(c->fd, SHUT_RDWR) == 0;
+
+    /* The library is writing its rejection. The new phase keeps this connection from being selected
+     * again. */
+    atomic_store_explicit(&c->phase, CONN_WRITING, memory_order_relaxed);
+    return c->received_bytes && shutdown(c->fd, SHUT_RDWR) == 0;
 }
 
-/* 0.9.75 refuses a head without Host or with a Content-Length that is no number by an answer whose head it sends twice, which a
- * proxy could take for two answers. So the client gets ours, and then the connection is over before the library writes. */
-void head_complaint(struct worker *w, unsigned status)
+/* When Host is missing or Content-Length is not a number, libmicrohttpd 0.9.75 sends the response
+ * headers twice, which a proxy could read as two responses. This function sends its own response
+ * and closes the connection before the library writes. */
+void handle_library_rejection(struct worker *w, unsigned status)
 {
     static const char text[] = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; "
                                "charset=utf-8\r\nConnection: close\r\n"
                                "Content-Length: 15\r\n\r\n400 Bad Request";
-    struct conn *c = refused_by_library(w);
+    struct conn *c = find_rejected_conn(w);
     if (c)
-        c->head_due = false;
+        c->headers_pending = false;
+
     const bool room_elsewhere = (status == 414 || status == 431) && !w->server->config.hooks.tls;
-    if ((room_elsewhere && send_back(c ? c : longest_head(w))) || !c)
+    if ((room_elsewhere && close_for_retry(c ? c : find_longest_headers(w))) || !c)
         return;
+
     if (c->tls) {
         gnutls_session_t session =
             MHD_get_connection_info(c->mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION)->tls_session;

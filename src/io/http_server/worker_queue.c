@@ -1,132 +1,139 @@
-/* Work that would hold up everybody else's requests if a worker did it, on threads of their own:
+/* Threads for work that would delay other requests if it ran on a pool thread. Each queue
+ * alternates between client addresses.
  *
- *   "http-heavy"   handles requests with a long body, one at a time until each is finished: reading one can take seconds, and
- *                  many times its size in memory.
- *   "http-answer"  makes the first piece of answers that are pulled, where the whole answer is often prepared. Only while that
- *                  takes long: a list of a few alerts is not worth the way to another thread and back.
- *   "http-slow"    handles all other requests but vital ones, only while some take long: a few kilobytes of regular expressions do,
- *                  and hundreds of them in one turn would keep everybody waiting.
- *
- * In all addresses take turns. */
+ * - "http-heavy" handles requests with a large body, and starts one only after the previous one is
+ *   finished. Decoding such a body can take seconds and many times its size in memory.
+ * - "http-answer" produces the first chunk of streamed responses, which often prepares the whole
+ *   response. It is used only while that is slow, because a short response is not worth two thread
+ *   switches.
+ * - "http-slow" handles all other requests except health checks, but only while some handlers are
+ *   slow. For example, hundreds of requests with large regular expressions would otherwise block a
+ *   pool thread. */
 #include "io/http_server/http_server_int.h"
 #include "io/os/clock_io.h"
 
 enum {
-    SLOW_MS = 3,          /* a first piece that takes so long, */
-    SLOW_HANDLER_MS = 20, /* or a handler so long, makes the next ones go by their own thread, */
-    SLOW_KEPT_MS = 10000, /* for so long */
+    SLOW_MS = 3,          /* A first chunk that takes this long activates its queue. */
+    SLOW_HANDLER_MS = 20, /* A handler that takes this long activates its queue. */
+    SLOW_KEPT_MS = 10000, /* An activated queue stays in use for this long. */
 };
 
-void lane_init(struct lane *l, struct http_server *s, const char *name,
-               void (*work)(struct exchange *x), bool until_finished)
+void worker_queue_init(struct worker_queue *queue, struct http_server *s, const char *name,
+                       void (*work)(struct exchange *x), bool until_finished)
 {
-    lock_init(&l->lock);
-    pthread_cond_init(&l->changed, NULL);
-    l->server = s;
-    l->name = name;
-    l->work = work;
-    l->until_finished = until_finished;
+    mutex_init(&queue->lock);
+    pthread_cond_init(&queue->changed, NULL);
+    queue->server = s;
+    queue->name = name;
+    queue->work = work;
+    queue->until_finished = until_finished;
 }
 
-void lane_deinit(struct lane *l)
+void worker_queue_deinit(struct worker_queue *queue)
 {
-    lock_deinit(&l->lock);
-    pthread_cond_destroy(&l->changed);
+    mutex_deinit(&queue->lock);
+    pthread_cond_destroy(&queue->changed);
 }
 
-static struct exchange *next_exchange(struct lane *l)
+/* Removes the first exchange from an address other than the one served last, or else the first
+ * exchange. */
+static struct exchange *next_exchange(struct worker_queue *queue)
 {
-    struct exchange **at = &l->first;
-    while (*at && ip_eq(&(*at)->holder, &l->last))
+    struct exchange **at = &queue->first;
+    while (*at && ip_eq(&(*at)->client_ip, &queue->last))
         at = &(*at)->next_free;
     if (!*at)
-        at = &l->first;
+        at = &queue->first;
+
     struct exchange *x = *at;
     if (x) {
         *at = x->next_free;
-        l->last = x->holder;
+        queue->last = x->client_ip;
     }
     return x;
 }
 
-static void run(void *arg)
+static void queue_main(void *arg)
 {
-    struct lane *l = arg;
+    struct worker_queue *queue = arg;
     struct exchange *x;
-    lock_take(&l->lock);
-    while ((x = next_exchange(l)) || !l->stop) {
+    mutex_lock(&queue->lock);
+    while ((x = next_exchange(queue)) || !queue->stop) {
         if (!x) {
-            pthread_cond_wait(&l->changed, &l->lock.m);
+            pthread_cond_wait(&queue->changed, &queue->lock.m);
             continue;
         }
-        l->busy = l->until_finished;
-        lock_give(&l->lock);
-        l->work(x); /* it is gone */
-        lock_take(&l->lock);
-        while (l->busy && !l->stop)
-            pthread_cond_wait(&l->changed, &l->lock.m);
+
+        queue->busy = queue->until_finished;
+        mutex_unlock(&queue->lock);
+        queue->work(x); /* x must not be used after this call. */
+        mutex_lock(&queue->lock);
+        while (queue->busy && !queue->stop)
+            pthread_cond_wait(&queue->changed, &queue->lock.m);
     }
-    lock_give(&l->lock);
+
+    mutex_unlock(&queue->lock);
 }
 
-bool lane_take(struct lane *l, struct exchange *x)
+bool worker_queue_submit(struct worker_queue *queue, struct exchange *x)
 {
     struct err err;
-    lock_take(&l->lock);
-    bool taken =
-        !l->stop && (l->thread.started ||
-                     thread_start_deep(&l->thread, l->name, HTTP_STACK_BYTES, run, l, &err));
-    if (taken) {
-        struct exchange **at = &l->first;
+    mutex_lock(&queue->lock);
+    bool accepted = !queue->stop && (queue->thread.started ||
+                                     thread_start_deep(&queue->thread, queue->name,
+                                                       HTTP_STACK_BYTES, queue_main, queue, &err));
+
+    if (accepted) {
+        struct exchange **at = &queue->first;
         while (*at)
             at = &(*at)->next_free;
         x->next_free = NULL;
         *at = x;
-        pthread_cond_broadcast(&l->changed);
+        pthread_cond_broadcast(&queue->changed);
     }
-    lock_give(&l->lock);
-    return taken;
+    mutex_unlock(&queue->lock);
+    return accepted;
 }
 
-void lane_go_on(struct lane *l)
+void worker_queue_resume(struct worker_queue *queue)
 {
-    lock_take(&l->lock);
-    l->busy = false;
-    pthread_cond_broadcast(&l->changed);
-    lock_give(&l->lock);
+    mutex_lock(&queue->lock);
+    queue->busy = false;
+    pthread_cond_broadcast(&queue->changed);
+    mutex_unlock(&queue->lock);
 }
 
-void lane_stop(struct lane *l)
+void worker_queue_stop(struct worker_queue *queue)
 {
-    lock_take(&l->lock);
-    l->stop = true;
-    pthread_cond_broadcast(&l->changed);
-    lock_give(&l->lock);
-    thread_join(&l->thread);
+    mutex_lock(&queue->lock);
+    queue->stop = true;
+    pthread_cond_broadcast(&queue->changed);
+    mutex_unlock(&queue->lock);
+    thread_join(&queue->thread);
 }
 
-/* ---- what they do ---- */
+/* ---- Work functions ---- */
 
-static void note_time(struct lane *l, int64_t began, int64_t slow_ms)
+static void record_duration(struct worker_queue *queue, int64_t began, int64_t slow_ms)
 {
     int64_t now = clock_mono().ms;
     if (now - began >= slow_ms)
-        atomic_store_explicit(&l->needed_until_ms, now + SLOW_KEPT_MS, memory_order_relaxed);
+        atomic_store_explicit(&queue->needed_until_ms, now + SLOW_KEPT_MS, memory_order_relaxed);
 }
 
-bool lane_is_needed(struct lane *l)
+bool worker_queue_is_needed(struct worker_queue *queue)
 {
-    int64_t until = atomic_load_explicit(&l->needed_until_ms, memory_order_relaxed);
+    int64_t until = atomic_load_explicit(&queue->needed_until_ms, memory_order_relaxed);
     return until && clock_mono().ms < until;
 }
 
 void handle_timed(struct exchange *x)
 {
     struct http_server *s = x->server;
-    struct lane *l = x->heavy ? &s->heavy : &s->slow;
+    struct worker_queue *queue = x->heavy ? &s->heavy : &s->slow;
     int64_t began = clock_mono().ms;
-    s->config.handle(s->config.arg, &x->pub); /* x may be gone */
-    note_time(l, began, SLOW_HANDLER_MS);
+    s->config.handle(s->config.arg, &x->pub); /* The handler may have freed x. */
+    record_duration(queue, began, SLOW_HANDLER_MS);
 }
 
 void handle_work(struct exchange *x)
@@ -137,16 +144,17 @@ void handle_work(struct exchange *x)
         http_exchange_finish(&x->pub);
         return;
     }
+
     handle_timed(x);
 }
 
-bool first_piece(struct exchange *x)
+bool pull_first_chunk(struct exchange *x)
 {
     struct http_response *res = &x->pub.response;
     int64_t began = clock_mono().ms;
     if (!x->pulled)
-        x->pull_ok = res->pull(res->pull_arg, &x->piece, &x->piece_last);
+        x->pull_ok = res->pull(res->pull_arg, &x->chunk, &x->chunk_is_last);
     x->pulled = true;
-    note_time(&x->server->answers, began, SLOW_MS);
+    record_duration(&x->server->responses, began, SLOW_MS);
     return x->pull_ok;
 }

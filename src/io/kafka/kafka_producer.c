@@ -1,3 +1,4 @@
+/* Loads librdkafka at run time and translates the producer options into its configuration. */
 #include "io/kafka/kafka_producer.h"
 
 #include "base/buf.h"
@@ -13,10 +14,12 @@
 #define FUNCTIONS(X)                                                                               \
     X(conf_new)                                                                                    \
     X(conf_destroy)                                                                                \
-    X(conf_set) X(conf_set_opaque) X(conf_set_events) X(conf_set_background_event_cb) X(new)       \
-        X(destroy) X(topic_new) X(topic_destroy) X(produce) X(flush) X(purge) X(err2str)           \
-            X(event_type) X(event_error) X(event_message_next) X(event_destroy) X(queue_get_main)  \
-                X(queue_get_background) X(queue_forward) X(queue_destroy)
+    X(conf_set)                                                                                    \
+    X(conf_set_opaque)                                                                             \
+    X(conf_set_events) X(conf_set_background_event_cb) X(new) X(destroy) X(topic_new)              \
+        X(topic_destroy) X(produce) X(flush) X(purge) X(err2str) X(event_type) X(event_error)      \
+            X(event_message_next) X(event_destroy) X(queue_get_main) X(queue_get_background)       \
+                X(queue_forward) X(queue_destroy)
 
 static struct {
 #define X(name) __typeof__(rd_kafka_##name) *name;
@@ -25,7 +28,7 @@ static struct {
 } rd;
 static char load_error[256];
 
-static void load(void)
+static void load_library(void)
 {
     void *lib = dlopen("librdkafka.so.1", RTLD_NOW | RTLD_LOCAL);
     const char *why = lib ? NULL : dlerror();
@@ -46,7 +49,7 @@ struct setup {
     bool ok;
 };
 
-static void set(struct setup *s, const char *key, struct str value)
+static void set_option(struct setup *s, const char *key, struct str value)
 {
     char why[256];
     struct buf z = { 0 };
@@ -59,19 +62,20 @@ static void set(struct setup *s, const char *key, struct str value)
 
 static void set_tls(struct setup *s, const struct http_tls_config *tls)
 {
-    set(s, "security.protocol", tls ? STR("ssl") : STR("plaintext"));
+    set_option(s, "security.protocol", tls ? STR("ssl") : STR("plaintext"));
     if (!tls)
         return;
-    set(s, "ssl.ca.location", tls->ca_file);
-    set(s, "ssl.ca.pem", tls->ca);
-    set(s, "ssl.certificate.location", tls->cert_file);
-    set(s, "ssl.certificate.pem", tls->cert);
-    set(s, "ssl.key.location", tls->key_file);
-    set(s, "ssl.key.pem", tls->key);
-    set(s, "ssl.endpoint.identification.algorithm",
-        tls->insecure_skip_verify ? STR("none") : STR("https"));
-    set(s, "enable.ssl.certificate.verification",
-        tls->insecure_skip_verify ? STR("false") : STR("true"));
+
+    set_option(s, "ssl.ca.location", tls->ca_file);
+    set_option(s, "ssl.ca.pem", tls->ca);
+    set_option(s, "ssl.certificate.location", tls->cert_file);
+    set_option(s, "ssl.certificate.pem", tls->cert);
+    set_option(s, "ssl.key.location", tls->key_file);
+    set_option(s, "ssl.key.pem", tls->key);
+    set_option(s, "ssl.endpoint.identification.algorithm",
+               tls->insecure_skip_verify ? STR("none") : STR("https"));
+    set_option(s, "enable.ssl.certificate.verification",
+               tls->insecure_skip_verify ? STR("false") : STR("true"));
 }
 
 static void set_all(struct setup *s, const struct kafka_producer_options *o)
@@ -79,18 +83,18 @@ static void set_all(struct setup *s, const struct kafka_producer_options *o)
     struct buf text = { 0 };
     for (size_t i = 0; i < o->brokers.n; i++)
         buf_printf(&text, "%s%.*s", i ? "," : "", STR_ARG(o->brokers.v[i]));
-    set(s, "bootstrap.servers", buf_view(&text));
+    set_option(s, "bootstrap.servers", buf_view(&text));
     buf_reset(&text);
     buf_i64(&text, o->messages_max > 0 ? o->messages_max : 1024);
-    set(s, "queue.buffering.max.messages", buf_view(&text));
+    set_option(s, "queue.buffering.max.messages", buf_view(&text));
     buf_deinit(&text);
-    set(s, "client.id", o->client_id.n ? o->client_id : STR("alertmanager"));
-    set(s, "acks",
-        str_eq(o->acks, STR("all"))    ? STR("all")
-        : str_eq(o->acks, STR("none")) ? STR("0")
-                                       : STR("1"));
-    set(s, "compression.codec", o->compression);
-    set(s, "log_level", STR("0"));
+    set_option(s, "client.id", o->client_id.n ? o->client_id : STR("alertmanager"));
+    set_option(s, "acks",
+               str_eq(o->acks, STR("all"))    ? STR("all")
+               : str_eq(o->acks, STR("none")) ? STR("0")
+                                              : STR("1"));
+    set_option(s, "compression.codec", o->compression);
+    set_option(s, "log_level", STR("0"));
     set_tls(s, o->tls);
 }
 
@@ -112,7 +116,7 @@ static struct str category_of(rd_kafka_resp_err_t e)
     if (e == RD_KAFKA_RESP_ERR__TRANSPORT || e == RD_KAFKA_RESP_ERR__ALL_BROKERS_DOWN ||
         e == RD_KAFKA_RESP_ERR__RESOLVE)
         return STR("network");
-    return e > 0 ? STR("broker") : STR("unknown"); /* what brokers answer is positive */
+    return e > 0 ? STR("broker") : STR("unknown"); /* Error codes from brokers are positive. */
 }
 
 static void on_event(rd_kafka_t *client, rd_kafka_event_t *event, void *opaque)
@@ -122,7 +126,7 @@ static void on_event(rd_kafka_t *client, rd_kafka_event_t *event, void *opaque)
     (void)client;
     if (rd.event_type(event) == RD_KAFKA_EVENT_ERROR &&
         rd.event_error(event) == RD_KAFKA_RESP_ERR__ALL_BROKERS_DOWN)
-        log_warn("No broker of Kafka can be reached; messages wait",
+        log_warn("All Kafka brokers are unreachable, queueing messages",
                  LOG_STR("topic", str_c(p->topic_name.p)));
     while (rd.event_type(event) == RD_KAFKA_EVENT_DR && (m = rd.event_message_next(event)) != NULL)
         if (m->err)
@@ -130,8 +134,8 @@ static void on_event(rd_kafka_t *client, rd_kafka_event_t *event, void *opaque)
     rd.event_destroy(event);
 }
 
-/* What became of messages is told on the library's own thread: nobody has to poll. */
-static void hear_in_background(rd_kafka_t *client)
+/* Routes delivery reports to librdkafka's background thread, so that no polling is needed. */
+static void use_background_queue(rd_kafka_t *client)
 {
     rd_kafka_queue_t *events = rd.queue_get_main(client),
                      *background = rd.queue_get_background(client);
@@ -146,19 +150,20 @@ bool kafka_producer_send(struct kafka_producer *p, struct str key, struct str va
                       (void *)(uintptr_t)value.p, value.n, key.p, key.n, NULL) == 0;
 }
 
-/* ---- life ---- */
+/* ---- Lifecycle ---- */
 
 struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *o, struct err *err)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     char why[256] = "";
-    pthread_once(&once, load);
+    pthread_once(&once, load_library);
     if (load_error[0]) {
         (void)err_set(err, ERR_IO,
                       "kafka: librdkafka (Debian's package librdkafka1) can't be loaded: %s",
                       load_error);
         return NULL;
     }
+
     struct setup s = { rd.conf_new(), err, true };
     struct kafka_producer *p = MEM_NEW(struct kafka_producer);
     *p = (struct kafka_producer){ .failed = o->failed, .arg = o->arg };
@@ -169,6 +174,7 @@ struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *
     rd.conf_set_events(s.conf, RD_KAFKA_EVENT_DR | RD_KAFKA_EVENT_ERROR);
     rd.conf_set_background_event_cb(s.conf, on_event);
     p->client = s.ok ? rd.new(RD_KAFKA_PRODUCER, s.conf, why, sizeof why) : NULL;
+
     if (!p->client) {
         rd.conf_destroy(s.conf);
         buf_deinit(&p->topic_name);
@@ -177,7 +183,8 @@ struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *
             (void)err_set(err, ERR_INVALID, "kafka: %s", why);
         return NULL;
     }
-    hear_in_background(p->client);
+
+    use_background_queue(p->client);
     p->topic = rd.topic_new(p->client, p->topic_name.p, NULL);
     return p;
 }

@@ -1,7 +1,8 @@
-/* Messages to one topic of Kafka. librdkafka does the work; it is loaded when the first producer opens, so that who has no Kafka
- * needs no library for it.
+/* Produces messages to one Kafka topic with librdkafka. The library is loaded when the first
+ * producer opens, so it is not needed otherwise. Its options are documented in its
+ * CONFIGURATION.md.
  *
- * Thread: the opener's; `failed` is called on a thread of librdkafka. Options: github.com/confluentinc/librdkafka CONFIGURATION.md. */
+ * Use a producer on the thread that opened it. */
 #ifndef TOCSIN_IO_KAFKA_KAFKA_PRODUCER_H
 #define TOCSIN_IO_KAFKA_KAFKA_PRODUCER_H
 
@@ -18,20 +19,25 @@ struct kafka_producer_options {
     struct str client_id;              /* empty: "alertmanager" */
     struct str acks;                   /* "none", "leader", "all"; empty: "leader" */
     struct str compression;            /* "none", "gzip", "snappy", "lz4", "zstd"; empty: "none" */
-    int64_t messages_max;              /* that may wait; 0: 1024 */
+    int64_t messages_max;              /* The queue limit, or 0 for 1024. */
     const struct http_tls_config *tls; /* NULL: plain text */
-    void (*failed)(
-        void *arg, struct str category,
-        struct str why); /* a message was not taken: "timeout", "network", "broker", "unknown" */
+
+    /* Called on a librdkafka thread for a message that was not delivered. category is "timeout",
+     * "network", "broker" or "unknown". */
+    void (*failed)(void *arg, struct str category, struct str why);
     void *arg;
 };
 struct kafka_producer;
-/* NULL: the library is not there, or refuses an option. Brokers that do not answer are no error. Copies what it needs. */
+
+/* Creates a producer and copies the options. Returns NULL and sets err if the library is missing or
+ * rejects an option. Unreachable brokers are not an error. */
 MUST_CHECK struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *o,
                                                       struct err *err);
-/* Queues a copy; false: too many wait. */
+
+/* Queues a copy of the message. Returns false if the queue is full. */
 bool kafka_producer_send(struct kafka_producer *p, struct str key, struct str value);
-/* Waits so long for what is queued, then gives the rest up. NULL is fine. */
+
+/* Waits up to wait_ms for queued messages, discards the rest and frees p, which may be NULL. */
 void kafka_producer_close(struct kafka_producer *p, int wait_ms);
 
 #endif

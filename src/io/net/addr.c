@@ -1,4 +1,4 @@
-/* Addresses: struct addr to sockaddr and back, and their text. */
+/* Converts socket addresses to and from struct sockaddr and text. */
 #include "io/net/addr.h"
 
 #include "base/num.h"
@@ -17,6 +17,7 @@ unsigned addr_to_sockaddr(const struct addr *a, void *storage)
         memcpy(&in->sin_addr, a->ip.b, 4);
         return sizeof *in;
     }
+
     ASSERT(a->ip.n == 16);
     struct sockaddr_in6 *in6 = storage;
     in6->sin6_family = AF_INET6;
@@ -37,6 +38,7 @@ bool addr_from_sockaddr(struct addr *a, const struct sockaddr *sa)
         a->port = ntohs(in.sin_port);
         return true;
     }
+
     if (sa->sa_family == AF_INET6) {
         struct sockaddr_in6 in6;
         memcpy(&in6, sa, sizeof in6);
@@ -47,6 +49,7 @@ bool addr_from_sockaddr(struct addr *a, const struct sockaddr *sa)
         a->scope = in6.sin6_scope_id;
         return true;
     }
+
     return false;
 }
 

@@ -1,6 +1,5 @@
-/* Addresses of sockets: an IP and a port, and their text. Host names are dns.h's.
- *
- * Thread: any. */
+/* Socket addresses, consisting of an IP address and a port. See dns.h for host names. These
+ * functions may be called on any thread. */
 #ifndef TOCSIN_IO_NET_ADDR_H
 #define TOCSIN_IO_NET_ADDR_H
 
@@ -20,12 +19,17 @@ struct addr {
 #define ADDR_TEXT_MAX 80
 
 struct sockaddr;
-unsigned addr_to_sockaddr(const struct addr *a,
-                          void *storage); /* a sockaddr_storage; returns its length */
+
+/* Writes a to storage, which must be a struct sockaddr_storage, and returns the length. */
+unsigned addr_to_sockaddr(const struct addr *a, void *storage);
+
+/* Converts sa. Returns false if it is neither IPv4 nor IPv6. */
 bool addr_from_sockaddr(struct addr *a, const struct sockaddr *sa);
 bool addr_eq(const struct addr *a, const struct addr *b);
 void addr_write(struct buf *b, const struct addr *a); /* "1.2.3.4:80", "[::1]:80" */
-/* An IP literal with a port: "1.2.3.4:80", "[::1]:80". False if it is none. */
+
+/* Parses an IP literal with a port, such as "1.2.3.4:80" or "[::1]:80". Returns false for any other
+ * input. */
 MUST_CHECK bool addr_parse(struct addr *a, struct str s);
 
 #endif

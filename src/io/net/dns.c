@@ -1,10 +1,8 @@
-/* Look-ups by getaddrinfo.
+/* Queues DNS lookups and runs them with getaddrinfo.
  *
- *   WAITING --(a slot)--> RUNNING --> done
- *
- * D1  A look-up whose deadline has passed, or that was cancelled, leaves its request behind: the pool thread cannot be
- *     called back. The request keeps its slot until it ends and then frees itself (`lookup` is NULL).
- * D2  done is called from timers or from libuv's callback, never from within dns_resolve(). */
+ * A running getaddrinfo call cannot be interrupted. When a lookup times out or is cancelled, its
+ * request is detached, keeps its slot until the call returns, and then frees itself. Callbacks run
+ * only from timers or libuv's completion callback. */
 #include "io/net/dns.h"
 
 #include "base/mem.h"
@@ -14,15 +12,15 @@
 #include <sys/queue.h>
 #include <uv.h>
 
-struct request {         /* what libuv holds */
+struct request {         /* The part of a lookup that libuv references. */
     uv_getaddrinfo_t uv; /* first */
     struct dns *dns;
-    struct dns_lookup *lookup; /* NULL: nobody waits any more */
+    struct dns_lookup *lookup; /* This is NULL after a timeout or cancellation. */
 };
 
 struct dns_lookup {
     struct dns *dns;
-    LIST_ENTRY(dns_lookup) link; /* all of the resolver's */
+    LIST_ENTRY(dns_lookup) link; /* Links all lookups of the resolver. */
     TAILQ_ENTRY(dns_lookup) in_queue;
     bool queued;
     struct request *request;
@@ -62,7 +60,7 @@ static void unqueue(struct dns_lookup *l)
     l->queued = false;
 }
 
-static void forget(struct dns_lookup *l)
+static void free_lookup(struct dns_lookup *l)
 {
     struct dns *d = l->dns;
     unqueue(l);
@@ -75,16 +73,16 @@ static void forget(struct dns_lookup *l)
     mem_free(l);
 }
 
-static void answer(struct dns_lookup *l, const struct addr *addrs, size_t count)
+static void complete_lookup(struct dns_lookup *l, const struct addr *addrs, size_t count)
 {
     void (*done)(void *, const struct addr *, size_t, const struct err *) = l->done;
     void *arg = l->arg;
     struct err err = l->err;
-    forget(l);
+    free_lookup(l);
     done(arg, addrs, count, &err);
 }
 
-static size_t collect(const struct addrinfo *list, uint16_t port, struct addr *out)
+static size_t collect_addresses(const struct addrinfo *list, uint16_t port, struct addr *out)
 {
     size_t n = 0;
     for (const struct addrinfo *i = list; i && n < DNS_ADDRESSES_MAX; i = i->ai_next) {
@@ -98,40 +96,44 @@ static size_t collect(const struct addrinfo *list, uint16_t port, struct addr *o
         if (!known)
             out[n++] = a;
     }
+
     return n;
 }
 
 static void start_waiting(struct dns *d);
 
-static void resolved(uv_getaddrinfo_t *uv, int status, struct addrinfo *list)
+static void on_resolved(uv_getaddrinfo_t *uv, int status, struct addrinfo *list)
 {
     struct request *r = (struct request *)uv;
     struct dns *d = r->dns;
     struct dns_lookup *l = r->lookup;
     struct addr addrs[DNS_ADDRESSES_MAX];
     size_t n = 0;
-    loop_turn_begin(d->loop);
+    loop_iteration_begin(d->loop);
     d->running--;
     mem_free(r);
+
     if (l) {
         l->request = NULL;
         if (status == 0)
-            n = collect(list, l->port, addrs);
+            n = collect_addresses(list, l->port, addrs);
         if (n == 0 && (status == 0 || status == UV_EAI_NONAME || status == UV_EAI_NODATA))
             err_set(&l->err, ERR_NOT_FOUND, "lookup %s: no such host", l->host);
         else if (n == 0)
             err_set(&l->err, ERR_IO, "lookup %s: %s", l->host,
                     status == UV_EAI_AGAIN ? "server misbehaving" : uv_strerror(status));
     }
+
     uv_freeaddrinfo(list);
     if (d->freed && d->running == 0) {
         mem_free(d);
         return;
     }
+
     if (!d->freed)
         start_waiting(d);
     if (l)
-        answer(l, addrs, n);
+        complete_lookup(l, addrs, n);
 }
 
 static void start_waiting(struct dns *d)
@@ -145,7 +147,7 @@ static void start_waiting(struct dns *d)
         r->lookup = l;
         l->request = r;
         d->running++;
-        int rc = uv_getaddrinfo(loop_uv(d->loop), &r->uv, resolved, l->host, NULL, &hints);
+        int rc = uv_getaddrinfo(loop_uv(d->loop), &r->uv, on_resolved, l->host, NULL, &hints);
         if (rc == 0)
             continue;
         d->running--;
@@ -159,15 +161,17 @@ static void start_waiting(struct dns *d)
 static void on_later(void *arg)
 {
     struct dns_lookup *l = arg;
-    struct addr literal = l->literal; /* answer() frees the look-up before it tells */
-    answer(l, &literal, l->is_literal ? 1 : 0);
+
+    /* Copy the address, because the lookup is freed before its callback runs. */
+    struct addr literal = l->literal;
+    complete_lookup(l, &literal, l->is_literal ? 1 : 0);
 }
 
 static void on_deadline(void *arg)
 {
     struct dns_lookup *l = arg;
     err_set(&l->err, ERR_TIMEOUT, "lookup %s: i/o timeout", l->host);
-    answer(l, NULL, 0);
+    complete_lookup(l, NULL, 0);
 }
 
 struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mono_ms deadline,
@@ -186,12 +190,14 @@ struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mo
     l->later = (struct loop_timer){ .fire = on_later, .arg = l };
     LIST_INSERT_HEAD(&d->all, l, link);
     l->is_literal = ip_parse(host, &l->literal.ip);
+
     if (l->is_literal) {
         l->literal.ip = ip_unmap(&l->literal.ip);
         l->literal.port = port;
         loop_timer_in(d->loop, &l->later, 0);
         return l;
     }
+
     bool nul = host.n && memchr(host.p, 0, host.n) != NULL;
     if (host.n == 0 || host.n > 253 || nul) {
         err_set(&l->err, ERR_NOT_FOUND, "lookup %.*s: no such host",
@@ -199,11 +205,13 @@ struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mo
         loop_timer_in(d->loop, &l->later, 0);
         return l;
     }
+
     if (d->waiting >= DNS_WAITING_MAX) {
-        err_set(&l->err, ERR_LIMIT, "lookup %s: too many look-ups wait", l->host);
+        err_set(&l->err, ERR_LIMIT, "lookup %s: too many pending lookups", l->host);
         loop_timer_in(d->loop, &l->later, 0);
         return l;
     }
+
     if (deadline.ms != INT64_MAX)
         loop_timer_at(d->loop, &l->deadline, deadline);
     l->queued = true;
@@ -215,7 +223,7 @@ struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mo
 
 void dns_cancel(struct dns_lookup *l)
 {
-    forget(l);
+    free_lookup(l);
 }
 
 void dns_free(struct dns *d)
@@ -224,10 +232,14 @@ void dns_free(struct dns *d)
         return;
     for (struct dns_lookup *l; (l = LIST_FIRST(&d->all)) != NULL;) {
         if (l->request)
-            uv_cancel((uv_req_t *)&l->request->uv); /* works if it has not begun */
-        forget(l);
+            /* This succeeds only if the request has not started. */
+            uv_cancel((uv_req_t *)&l->request->uv);
+        free_lookup(l);
     }
+
     d->freed = true;
+
+    /* If requests are running, the last one frees the resolver. loop_free() waits for them. */
     if (d->running == 0)
-        mem_free(d); /* else the last request does it: loop_free() waits for them */
+        mem_free(d);
 }

@@ -1,10 +1,10 @@
-/* Host names to addresses, by the system's resolver (getaddrinfo on libuv's thread pool).
+/* Resolves host names asynchronously, with getaddrinfo on libuv's thread pool.
  *
- * A resolver that does not answer can hold a pool thread for half a minute. So at most DNS_RUNNING_MAX look-ups run at
- * once per resolver, others wait; a look-up whose deadline passes is answered with ERR_TIMEOUT while its thread is
- * still out. A queue longer than DNS_WAITING_MAX refuses.
+ * An unresponsive DNS server can block a pool thread for half a minute. Each resolver therefore
+ * runs at most DNS_RUNNING_MAX lookups, queues up to DNS_WAITING_MAX and rejects the rest. At its
+ * deadline, a lookup fails with ERR_TIMEOUT even if its thread is still blocked.
  *
- * Thread: the loop's. */
+ * Call these functions on the loop's thread. */
 #ifndef TOCSIN_IO_NET_DNS_H
 #define TOCSIN_IO_NET_DNS_H
 
@@ -21,15 +21,21 @@
 
 struct dns;
 struct dns *dns_new(struct loop *l);
-void dns_free(struct dns *d); /* open look-ups are dropped without a callback */
+
+/* Frees the resolver and drops pending lookups without calling their callbacks. */
+void dns_free(struct dns *d);
 
 struct dns_lookup; /* a handle to cancel */
-/* `done` gets the addresses with `port` filled in, or err ("lookup nope.example: no such host"). It is never called
- * from within, and exactly once unless cancelled. An IP literal is answered without the resolver. */
+
+/* Starts a lookup. done receives the addresses with port filled in, or an error such as "lookup
+ * nope.example: no such host". It is called exactly once unless the lookup is cancelled, and never
+ * synchronously. IP literals bypass the system resolver. */
 struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mono_ms deadline,
                                void (*done)(void *arg, const struct addr *addrs, size_t count,
                                             const struct err *err),
                                void *arg);
-void dns_cancel(struct dns_lookup *l); /* before done */
+
+/* Cancels and frees a lookup whose callback has not been called yet. */
+void dns_cancel(struct dns_lookup *l);
 
 #endif

@@ -1,4 +1,5 @@
-/* Listening sockets by Go's network addresses. */
+/* Creates listening sockets from Go-style network addresses. The caller owns the returned
+ * descriptors. */
 #ifndef TOCSIN_IO_NET_LISTEN_BACKEND_H
 #define TOCSIN_IO_NET_LISTEN_BACKEND_H
 
@@ -6,10 +7,11 @@
 #include "base/str.h"
 #include "io/net/addr.h"
 
-/* A listening TCP socket for "host:port" as net.Listen("tcp", …): an empty host listens on both families. -1 on error:
- * "listen tcp <address>: bind: address already in use". */
+/* Listens on "host:port"; an empty host means both IP families. Returns -1 on failure, with an
+ * error such as "listen tcp <address>: bind: address already in use". */
 int listen_tcp(struct str address, struct err *err);
-/* The same for a known address. */
+
+/* Works like listen_tcp() for a resolved address. */
 int listen_tcp_addr(const struct addr *a, struct err *err);
 
 #endif

@@ -1,7 +1,6 @@
-/* Addresses of the machine's interfaces: getifaddrs and the kernel's routing tables, by go-sockaddr's rules.
- *
- * GetPrivateIP: of the addresses of all interfaces that are up, forwardable and private, the first by rank().
- * GetPublicIP: the same of those that are not private. */
+/* Selects an interface address using getifaddrs and the kernel's routing tables. The candidates are
+ * the forwardable addresses of interfaces that are up, and the one with the lowest rank() is
+ * chosen. */
 #include "io/net/netif.h"
 
 #include "io/net/addr.h"
@@ -14,7 +13,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-/* The interface of the default route in /proc/net/route: destination and mask are zero. */
+/* Finds the interface of the IPv4 default route, whose destination and mask are zero. */
 static bool default_interface_v4(char name[IF_NAMESIZE])
 {
     FILE *f = fopen("/proc/net/route", "re");
@@ -22,6 +21,7 @@ static bool default_interface_v4(char name[IF_NAMESIZE])
     bool found = false;
     if (!f)
         return false;
+
     while (!found && fgets(line, sizeof line, f)) {
         char device[IF_NAMESIZE + 1], destination[16], gateway[16], flags[8], refs[16], use[16],
             metric[16], mask[16];
@@ -31,11 +31,12 @@ static bool default_interface_v4(char name[IF_NAMESIZE])
         if (found)
             snprintf(name, IF_NAMESIZE, "%.15s", device);
     }
+
     fclose(f);
     return found;
 }
 
-/* In /proc/net/ipv6_route: prefix ::/0 on something that is not the loopback interface. */
+/* Finds a non-loopback interface with a route for ::/0. */
 static bool default_interface_v6(char name[IF_NAMESIZE])
 {
     FILE *f = fopen("/proc/net/ipv6_route", "re");
@@ -43,6 +44,7 @@ static bool default_interface_v6(char name[IF_NAMESIZE])
     bool found = false;
     if (!f)
         return false;
+
     while (!found && fgets(line, sizeof line, f)) {
         char destination[33], length[3], device[IF_NAMESIZE + 1];
         found = sscanf(line, "%32s %2s %*s %*s %*s %*s %*s %*s %*s %16s", destination, length,
@@ -52,6 +54,7 @@ static bool default_interface_v6(char name[IF_NAMESIZE])
         if (found)
             snprintf(name, IF_NAMESIZE, "%.15s", device);
     }
+
     fclose(f);
     return found;
 }
@@ -62,13 +65,14 @@ static bool forwardable(const struct ip *ip)
            !(ip->n == 4 ? ip->b[0] >= 224 : ip->b[0] == 0xff);
 }
 
-/* RFC 6890's private blocks: 1918 and 4193, and the shared address space of carriers. */
+/* Returns true for the private ranges of RFC 1918 and RFC 4193, and for 100.64.0.0/10. */
 static bool is_private(const struct ip *ip)
 {
     return ip_is_private(ip) || (ip->n == 4 && ip->b[0] == 100 && (ip->b[1] & 0xc0) == 64);
 }
 
-/* Lower is better: on the default route's interface, then IPv4, then the larger network. */
+/* Ranks an address; lower is better. The default route's interface is preferred, then IPv4, then
+ * the larger network. */
 static unsigned rank(const struct ifaddrs *i, const struct ip *ip, const char *default_interface)
 {
     struct addr mask;
@@ -79,7 +83,7 @@ static unsigned rank(const struct ifaddrs *i, const struct ip *ip, const char *d
     return (strcmp(i->ifa_name, default_interface) ? 512U : 0U) + (ip->n == 4 ? 0U : 256U) + prefix;
 }
 
-static bool pick(bool private_one, struct ip *out)
+static bool select_address(bool want_private, struct ip *out)
 {
     char name[IF_NAMESIZE] = "";
     struct ifaddrs *list;
@@ -88,26 +92,29 @@ static bool pick(bool private_one, struct ip *out)
         (void)default_interface_v6(name);
     if (getifaddrs(&list) != 0)
         return false;
+
     for (const struct ifaddrs *i = list; i; i = i->ifa_next) {
         struct addr a;
         if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) || !addr_from_sockaddr(&a, i->ifa_addr) ||
-            !forwardable(&a.ip) || is_private(&a.ip) != private_one || rank(i, &a.ip, name) >= best)
+            !forwardable(&a.ip) || is_private(&a.ip) != want_private ||
+            rank(i, &a.ip, name) >= best)
             continue;
         best = rank(i, &a.ip, name);
         *out = a.ip;
     }
+
     freeifaddrs(list);
     return best != UINT_MAX;
 }
 
 bool netif_private_ip(struct ip *ip)
 {
-    return pick(true, ip);
+    return select_address(true, ip);
 }
 
 bool netif_public_ip(struct ip *ip)
 {
-    return pick(false, ip);
+    return select_address(false, ip);
 }
 
 bool netif_has_ip(const struct ip *ip)

@@ -1,6 +1,5 @@
-/* The addresses of this machine, as HashiCorp's go-sockaddr picks them for Alertmanager's advertise address.
- *
- * Thread: any; reads the kernel's tables at each call. */
+/* Selects an address of this machine as HashiCorp's go-sockaddr does for Alertmanager's advertise
+ * address. Each call reads the kernel's tables and may be made on any thread. */
 #ifndef TOCSIN_IO_NET_NETIF_H
 #define TOCSIN_IO_NET_NETIF_H
 
@@ -9,9 +8,11 @@
 
 #include <stdbool.h>
 
-/* A private (RFC 6890) address, if possible of the interface that has the default route; GetPrivateIP(). False: none. */
+/* Finds a private (RFC 6890) address, preferring the interface of the default route, like
+ * GetPrivateIP(). Returns false if there is none. */
 MUST_CHECK bool netif_private_ip(struct ip *ip);
-/* The same for addresses that are not private; GetPublicIP(). */
+
+/* Finds a public address in the same way, like GetPublicIP(). */
 MUST_CHECK bool netif_public_ip(struct ip *ip);
 /* Returns true if `ip` is assigned to one of the machine's interfaces. */
 bool netif_has_ip(const struct ip *ip);

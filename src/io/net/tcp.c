@@ -1,13 +1,13 @@
-/* TCP connections on a loop.
+/* Implements non-blocking TCP connections and listeners.
  *
  *   CONNECTING --> HANDSHAKE (TLS only) --> OPEN --> CLOSED
  *
- * W1  The write queue is a list of chunks; over TLS a chunk is a record and is written whole, in order, never joined.
- *     A plain connection writes chunks as the socket takes them.
- * W2  `closed` is told once, as the last thing. The owner frees the connection; what is freed from within a callback
- *     of ours is kept until that callback has returned (`depth`, `freed`).
- * W3  Over TLS what is already decrypted is delivered before the socket is looked at again.
- * W4  closed from within tcp_connect(), tcp_end() and tcp_write() is put off to the next turn (`later`). */
+ * - The write queue is a list of chunks. Over TLS, each chunk is written as one record. A plain
+ *   connection writes as much as the socket accepts.
+ * - `closed` is called once, as the last callback. If the owner frees the connection in a callback,
+ *   the memory is kept until that callback returns (`depth`, `freed`).
+ * - Data that TLS has already decrypted is delivered without waiting for the socket.
+ * - A failure detected in a call by the owner is reported in the next loop iteration (`later`). */
 #include "io/net/tcp.h"
 
 #include "base/mem.h"
@@ -21,7 +21,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { READS_PER_TURN = 16, READ_BYTES = 64 * 1024, CONNECTIONS_MAX = 128, ACCEPTS_PER_TURN = 64 };
+enum {
+    READS_PER_ITERATION = 16,
+    READ_BYTES = 64 * 1024,
+    CONNECTIONS_MAX = 128,
+    ACCEPTS_PER_ITERATION = 64
+};
 static const size_t WRITE_BYTES_MAX = 64 * 1024 * 1024;
 
 enum tcp_state { TCP_CONNECTING, TCP_HANDSHAKE, TCP_OPEN, TCP_CLOSED };
@@ -41,21 +46,25 @@ struct tcp {
     void *arg;
     struct addr local, remote;
     struct loop_timer timer; /* the deadline */
-    struct loop_timer
-        later; /* in the next turn: a failure to be told, or decrypted bytes to be read */
+
+    /* Fires in the next iteration to report a failure or to read buffered TLS data. */
+    struct loop_timer later;
     struct chunk *head, **tail;
     size_t queued, queued_max;
-    bool ending, ended; /* our side is to be closed when the queue is empty; is closed */
+
+    /* ending requests a shutdown once the queue is empty, and ended records that it has happened.
+     */
+    bool ending, ended;
     bool tls_wants_write, freed;
-    bool failed;     /* `later` closes with `why` */
-    bool peer_ended; /* nothing more comes; what is queued is still written */
+    bool failed;     /* The `later` timer must close the connection with `why`. */
+    bool peer_ended; /* The peer has finished sending. Queued data is still written. */
     int depth;
     struct tls_client *tls_client;
     struct str server_name; /* owned */
     bool http2;
     struct tls_session *tls;
     struct err why;
-    struct tcp_listener *listener; /* counted there; NULL: none */
+    struct tcp_listener *listener; /* The listener that counts this connection, or NULL. */
 };
 
 struct tcp_listener {
@@ -65,12 +74,12 @@ struct tcp_listener {
     struct addr local;
     struct tcp_listener_options options;
     size_t open; /* its connections */
-    bool freed;  /* waits for its connections to let go */
+    bool freed;  /* The struct is freed when its last connection closes. */
 };
 
-static void listener_let_go(struct tcp_listener *t);
+static void listener_release(struct tcp_listener *t);
 
-/* ---- Ends ---- */
+/* ---- Closing ---- */
 
 static void release(struct tcp *c)
 {
@@ -84,7 +93,7 @@ static void release(struct tcp *c)
     mem_free(c);
 }
 
-static void shut(struct tcp *c)
+static void close_socket(struct tcp *c)
 {
     loop_poll_free(c->poll);
     c->poll = NULL;
@@ -96,20 +105,21 @@ static void shut(struct tcp *c)
     loop_timer_stop(c->loop, &c->timer);
     loop_timer_stop(c->loop, &c->later);
     c->state = TCP_CLOSED;
+
     if (c->listener) {
         struct tcp_listener *t = c->listener;
         c->listener = NULL;
-        listener_let_go(t);
+        listener_release(t);
     }
 }
 
-/* Tells the owner; the connection may be gone afterwards. */
+/* Closes the connection and calls the owner, which may free it. */
 static void close_with(struct tcp *c, const struct err *why)
 {
     if (c->state == TCP_CLOSED)
         return;
     struct err reason = *why;
-    shut(c);
+    close_socket(c);
     if (c->events.closed)
         c->events.closed(c->arg, &reason);
 }
@@ -125,31 +135,32 @@ static void leave(struct tcp *c)
         release(c);
 }
 
-static void come_back(struct tcp *c)
+static void schedule_later(struct tcp *c)
 {
     if (!timer_is_armed(&c->later.entry))
         loop_timer_in(c->loop, &c->later, 0);
 }
 
-/* For failures found while the owner is calling us (W4); c->why is set. */
+/* Schedules the report of a failure that was detected in a call by the owner. c->why must be set.
+ */
 static void fail_later(struct tcp *c)
 {
     c->failed = true;
-    come_back(c);
+    schedule_later(c);
 }
 
-static void name_ends(struct tcp *c, struct buf *b)
+static void write_endpoints(struct tcp *c, struct buf *b)
 {
     addr_write(b, &c->local);
     buf_c(b, "->");
     addr_write(b, &c->remote);
 }
 
-static void stream_error(struct tcp *c, const char *verb, int errnum, struct err *err)
+static void stream_error(struct tcp *c, const char *operation, int errnum, struct err *err)
 {
     struct buf b = { 0 };
-    name_ends(c, &b);
-    err_errno(err, errnum, "%s tcp %.*s: %s", verb, STR_ARG(buf_view(&b)), verb);
+    write_endpoints(c, &b);
+    err_errno(err, errnum, "%s tcp %.*s: %s", operation, STR_ARG(buf_view(&b)), operation);
     buf_deinit(&b);
 }
 
@@ -162,18 +173,19 @@ static void on_deadline(void *arg)
         addr_write(&b, &c->remote);
         err_set(&why, ERR_TIMEOUT, "dial tcp %.*s: i/o timeout", STR_ARG(buf_view(&b)));
     } else {
-        name_ends(c, &b);
+        write_endpoints(c, &b);
         err_set(&why, ERR_TIMEOUT, "read tcp %.*s: i/o timeout", STR_ARG(buf_view(&b)));
     }
+
     buf_deinit(&b);
     enter(c);
     close_with(c, &why);
     leave(c);
 }
 
-/* ---- What the socket is asked for ---- */
+/* ---- Polling ---- */
 
-static void watch(struct tcp *c)
+static void update_poll(struct tcp *c)
 {
     unsigned events = 0;
     switch (c->state) {
@@ -192,6 +204,7 @@ static void watch(struct tcp *c)
     case TCP_CLOSED:
         return;
     }
+
     loop_poll_set(c->poll, events);
 }
 
@@ -205,6 +218,7 @@ static enum tls_result write_chunk(struct tcp *c, struct chunk *k, struct err *e
             k->done = k->n;
         return r;
     }
+
     while (k->done < k->n) {
         ssize_t n = send(c->fd, k->bytes + k->done, k->n - k->done, MSG_NOSIGNAL);
         if (n < 0 && errno == EINTR)
@@ -217,10 +231,11 @@ static enum tls_result write_chunk(struct tcp *c, struct chunk *k, struct err *e
         }
         k->done += (size_t)n;
     }
+
     return TLS_DONE;
 }
 
-/* Our side ends: FIN, after close_notify over TLS. */
+/* Shuts down the sending side, after close_notify if TLS is used. */
 static void end_now(struct tcp *c)
 {
     if (c->ended)
@@ -234,7 +249,8 @@ static void end_now(struct tcp *c)
     shutdown(c->fd, SHUT_WR);
 }
 
-/* False: the connection failed, err says why. */
+/* Writes queued chunks until the socket is full. Returns false and sets err if the connection
+ * failed. */
 static bool flush(struct tcp *c, struct err *err)
 {
     while (c->head) {
@@ -255,6 +271,7 @@ static bool flush(struct tcp *c, struct err *err)
             c->tail = &c->head;
         mem_free(k);
     }
+
     if (c->ending)
         end_now(c);
     return true;
@@ -275,8 +292,9 @@ bool tcp_write(struct tcp *c, struct str bytes)
     if (c->state == TCP_CLOSED || c->ending || bytes.n > c->queued_max - c->queued)
         return false;
     bool was_empty = c->head == NULL;
-    if (was_empty && c->state == TCP_OPEN && !c->tls &&
-        bytes.n > 0) { /* what the socket takes at once is not copied */
+
+    /* Try to send directly, to avoid copying into the queue. */
+    if (was_empty && c->state == TCP_OPEN && !c->tls && bytes.n > 0) {
         ssize_t n = send(c->fd, bytes.p, bytes.n, MSG_NOSIGNAL);
         if (n < 0 && errno != EAGAIN && errno != EINTR) {
             stream_error(c, "write", errno, &c->why);
@@ -285,17 +303,20 @@ bool tcp_write(struct tcp *c, struct str bytes)
         }
         bytes = str_from(bytes, n > 0 ? (size_t)n : 0);
     }
-    while (bytes.n > 0) { /* by records, so that a later change to TLS finds none too long */
-        struct str piece = str_sub(bytes, 0, TLS_RECORD_BYTES_MAX);
-        append(c, piece);
-        bytes = str_from(bytes, piece.n);
+
+    /* Split the data at the record size, so that every chunk is also valid for TLS. */
+    while (bytes.n > 0) {
+        struct str chunk_bytes = str_sub(bytes, 0, TLS_RECORD_BYTES_MAX);
+        append(c, chunk_bytes);
+        bytes = str_from(bytes, chunk_bytes.n);
     }
+
     if (c->state != TCP_OPEN || !was_empty)
         return true;
     if (!flush(c, &c->why))
         fail_later(c);
     else
-        watch(c);
+        update_poll(c);
     return true;
 }
 
@@ -312,7 +333,7 @@ void tcp_end(struct tcp *c)
     if (c->state != TCP_OPEN || c->head)
         return;
     end_now(c);
-    watch(c);
+    update_poll(c);
 }
 
 /* ---- Reading ---- */
@@ -322,15 +343,18 @@ static enum tls_result read_some(struct tcp *c, char *p, size_t n, size_t *got, 
     if (c->tls)
         return tls_session_read(c->tls, p, n, got, err);
     ssize_t r;
+
     do
         r = recv(c->fd, p, n, 0);
     while (r < 0 && errno == EINTR);
     if (r < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
         return TLS_WANT_READ;
+
     if (r < 0) {
         stream_error(c, "read", errno, err);
         return TLS_FAILED;
     }
+
     *got = (size_t)r;
     return r == 0 ? TLS_CLOSED : TLS_DONE;
 }
@@ -338,15 +362,17 @@ static enum tls_result read_some(struct tcp *c, char *p, size_t n, size_t *got, 
 static void read_all(struct tcp *c)
 {
     static _Thread_local char buffer[READ_BYTES];
-    for (int i = 0; i < READS_PER_TURN && c->state == TCP_OPEN && !c->peer_ended && !c->freed;
+    for (int i = 0; i < READS_PER_ITERATION && c->state == TCP_OPEN && !c->peer_ended && !c->freed;
          i++) {
         struct err why = { 0 };
         size_t got = 0;
         switch (read_some(c, buffer, sizeof buffer, &got, &why)) {
         case TLS_DONE:
             c->events.data(c->arg, str_of(buffer, got));
+
+            /* A short read has emptied the socket, so skip the read that would return EAGAIN. */
             if (got < sizeof buffer && !c->tls)
-                return; /* that was all there is; a read to be told so costs as much as one that gives something */
+                return;
             break;
         case TLS_WANT_READ:
             return;
@@ -363,8 +389,9 @@ static void read_all(struct tcp *c)
             return;
         }
     }
+
     if (c->tls && c->state == TCP_OPEN && !c->freed && tls_session_pending(c->tls))
-        come_back(c);
+        schedule_later(c);
 }
 
 static void on_later(void *arg)
@@ -376,7 +403,7 @@ static void on_later(void *arg)
     else
         read_all(c);
     if (c->state != TCP_CLOSED && !c->freed)
-        watch(c);
+        update_poll(c);
     leave(c);
 }
 
@@ -393,7 +420,7 @@ static void opened(struct tcp *c)
         close_with(c, &why);
 }
 
-static void shake_hands(struct tcp *c)
+static void continue_handshake(struct tcp *c)
 {
     struct err why = { 0 };
     switch (tls_session_handshake(c->tls, &why)) {
@@ -413,7 +440,7 @@ static void shake_hands(struct tcp *c)
     }
 }
 
-static void learn_local(struct tcp *c)
+static void read_local_address(struct tcp *c)
 {
     struct sockaddr_storage sa;
     socklen_t n = sizeof sa;
@@ -421,7 +448,7 @@ static void learn_local(struct tcp *c)
         addr_from_sockaddr(&c->local, (struct sockaddr *)&sa);
 }
 
-static void begin(struct tcp *c)
+static void start_session(struct tcp *c)
 {
     if (c->tls_client && !c->tls) {
         c->tls = tls_session_client(c->tls_client, c->fd, c->server_name);
@@ -430,7 +457,7 @@ static void begin(struct tcp *c)
     }
     if (c->tls) {
         c->state = TCP_HANDSHAKE;
-        shake_hands(c);
+        continue_handshake(c);
     } else {
         opened(c);
     }
@@ -442,7 +469,7 @@ static void dial_error(struct tcp *c, int errnum, struct err *err)
     addr_write(&b, &c->remote);
     err_errno(err, errnum, "dial tcp %.*s: connect", STR_ARG(buf_view(&b)));
     if (errnum == ECONNREFUSED)
-        err->code = ERR_UNAVAILABLE; /* somebody is there, and nobody listens */
+        err->code = ERR_UNAVAILABLE; /* The host is reachable, but the port is closed. */
     buf_deinit(&b);
 }
 
@@ -457,8 +484,8 @@ static void connected(struct tcp *c)
         close_with(c, &why);
         return;
     }
-    learn_local(c);
-    begin(c);
+    read_local_address(c);
+    start_session(c);
 }
 
 static void on_ready(void *arg, unsigned events)
@@ -466,12 +493,13 @@ static void on_ready(void *arg, unsigned events)
     struct tcp *c = arg;
     struct err why = { 0 };
     enter(c);
+
     switch (c->state) {
     case TCP_CONNECTING:
         connected(c);
         break;
     case TCP_HANDSHAKE:
-        shake_hands(c);
+        continue_handshake(c);
         break;
     case TCP_OPEN:
         if (events & LOOP_WRITE) {
@@ -482,19 +510,21 @@ static void on_ready(void *arg, unsigned events)
             else if (had && !c->head && c->events.drained)
                 c->events.drained(c->arg);
         }
+
+        /* The socket is no longer being read, so the error must be reported here. */
         if ((events & LOOP_HANGUP) && c->state == TCP_OPEN && c->peer_ended) {
-            stream_error(c, "read", ECONNRESET,
-                         &why); /* nobody would read the error off the socket */
+            stream_error(c, "read", ECONNRESET, &why);
             close_with(c, &why);
         }
         break;
     case TCP_CLOSED:
         break;
     }
+
     if (c->state == TCP_OPEN && !c->freed)
         read_all(c);
     if (c->state != TCP_CLOSED && !c->freed)
-        watch(c);
+        update_poll(c);
     leave(c);
 }
 
@@ -517,7 +547,7 @@ static void set_socket_options(int fd)
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
 }
 
-static struct str own(struct str s)
+static struct str copy_str(struct str s)
 {
     return str_of(s.n ? mem_dup(s.p, s.n) : NULL, s.n);
 }
@@ -530,17 +560,19 @@ struct tcp *tcp_connect(struct loop *l, const struct addr *to, const struct tcp_
     c->events = o->events;
     c->arg = o->arg;
     c->remote = *to;
-    c->server_name = own(o->server_name);
+    c->server_name = copy_str(o->server_name);
     c->http2 = o->http2;
     if (o->write_bytes_max)
         c->queued_max = o->write_bytes_max;
     if (o->tls)
         c->tls_client = tls_client_retain(o->tls);
+
     if (c->fd < 0) {
         dial_error(c, errno, &c->why);
         fail_later(c);
         return c;
     }
+
     set_socket_options(c->fd);
     tcp_set_deadline(c, o->deadline);
     if (connect(c->fd, (struct sockaddr *)&sa, n) != 0 && errno != EINPROGRESS) {
@@ -548,8 +580,9 @@ struct tcp *tcp_connect(struct loop *l, const struct addr *to, const struct tcp_
         fail_later(c);
         return c;
     }
+
     c->poll = loop_poll_new(l, c->fd, on_ready, c);
-    watch(c);
+    update_poll(c);
     return c;
 }
 
@@ -571,7 +604,7 @@ void tcp_free(struct tcp *c)
 {
     if (!c || c->freed)
         return;
-    shut(c);
+    close_socket(c);
     c->freed = true;
     if (c->depth == 0)
         release(c);
@@ -582,13 +615,13 @@ void tcp_start_tls(struct tcp *c, struct tls_client *tls, struct str server_name
     ASSERT(c->state == TCP_OPEN);
     ASSERT(!c->tls && !c->head);
     mem_free((void *)(uintptr_t)c->server_name.p);
-    c->server_name = own(server_name);
+    c->server_name = copy_str(server_name);
     tls_client_release(c->tls_client);
     c->tls_client = tls_client_retain(tls);
     c->tls = tls_session_client(tls, c->fd, c->server_name);
     c->state = TCP_HANDSHAKE;
-    c->tls_wants_write = true; /* the first move is ours */
-    watch(c);
+    c->tls_wants_write = true; /* The client sends the first handshake message. */
+    update_poll(c);
 }
 
 const struct addr *tcp_remote(const struct tcp *c)
@@ -604,7 +637,7 @@ static void watch_listener(struct tcp_listener *t)
         loop_poll_set(t->poll, t->open < t->options.connections_max ? LOOP_READ : 0);
 }
 
-static void listener_let_go(struct tcp_listener *t)
+static void listener_release(struct tcp_listener *t)
 {
     ASSERT(t->open > 0);
     t->open--;
@@ -614,7 +647,7 @@ static void listener_let_go(struct tcp_listener *t)
         mem_free(t);
 }
 
-static void adopt(struct tcp_listener *t, int fd, const struct sockaddr *sa)
+static void accept_connection(struct tcp_listener *t, int fd, const struct sockaddr *sa)
 {
     struct tls_server *tls = NULL;
     if (t->options.tls) {
@@ -624,21 +657,24 @@ static void adopt(struct tcp_listener *t, int fd, const struct sockaddr *sa)
             return;
         }
     }
+
     struct tcp *c = tcp_new(t->loop, fd);
     set_socket_options(fd);
     addr_from_sockaddr(&c->remote, sa);
-    learn_local(c);
+    read_local_address(c);
     c->listener = t;
     t->open++;
+
     if (tls) {
         c->tls = tls_session_server(tls, fd);
         if (t->options.http2)
             tls_session_http2(c->tls);
-        tls_server_release(tls); /* the session holds its own */
+        tls_server_release(tls); /* The session holds its own reference. */
         c->state = TCP_HANDSHAKE;
     } else {
         c->state = TCP_OPEN;
     }
+
     if (t->options.deadline_ms > 0)
         tcp_set_deadline(c, mono_add(clock_mono(), t->options.deadline_ms));
     c->poll = loop_poll_new(t->loop, fd, on_ready, c);
@@ -646,7 +682,7 @@ static void adopt(struct tcp_listener *t, int fd, const struct sockaddr *sa)
     t->options.accepted(t->options.arg, c);
     ASSERT(c->freed || c->events.data != NULL);
     if (!c->freed)
-        watch(c);
+        update_poll(c);
     leave(c);
 }
 
@@ -654,8 +690,8 @@ static void on_accept(void *arg, unsigned events)
 {
     struct tcp_listener *t = arg;
     (void)events;
-    t->open++; /* hold on to it: a callback may free it */
-    for (int i = 0; i < ACCEPTS_PER_TURN && !t->freed && t->open <= t->options.connections_max;
+    t->open++; /* Hold a reference, because a callback may free the listener. */
+    for (int i = 0; i < ACCEPTS_PER_ITERATION && !t->freed && t->open <= t->options.connections_max;
          i++) {
         struct sockaddr_storage sa;
         socklen_t n = sizeof sa;
@@ -664,9 +700,10 @@ static void on_accept(void *arg, unsigned events)
             continue;
         if (fd < 0)
             break;
-        adopt(t, fd, (struct sockaddr *)&sa);
+        accept_connection(t, fd, (struct sockaddr *)&sa);
     }
-    listener_let_go(t);
+
+    listener_release(t);
 }
 
 struct tcp_listener *tcp_listen(struct loop *l, const struct addr *bind_to,
@@ -676,6 +713,7 @@ struct tcp_listener *tcp_listen(struct loop *l, const struct addr *bind_to,
                                             : listen_tcp_addr(bind_to, err);
     if (fd < 0)
         return NULL;
+
     struct tcp_listener *t = MEM_NEW(struct tcp_listener);
     struct sockaddr_storage sa;
     socklen_t n = sizeof sa;

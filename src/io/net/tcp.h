@@ -1,18 +1,18 @@
-/* TCP connections on a loop, plain or TLS, with deadlines and bounded buffers.
+/* Plain and TLS connections on an event loop, with deadlines and bounded write queues.
  *
- * A connection tells its owner by callbacks: opened (connected, and the TLS handshake done), data, closed. After closed
- * (with the reason; ERR_NONE: the peer ended in order) nothing follows, and the owner frees the connection, in the
- * callback or later. tcp_free() may be called at any time, from any callback, and nothing follows it.
+ * A connection reports events through callbacks. opened follows the connect and the TLS handshake.
+ * closed is the last callback; its error code is ERR_NONE if the peer closed normally. The owner
+ * must call tcp_free(), which is allowed at any time, including in a callback, and suppresses all
+ * further callbacks.
  *
- * Writes are queued, at most write_bytes_max of them. Over TLS each tcp_write() of at most TLS_RECORD_BYTES_MAX is
- * exactly one record, never joined with another: the mesh's TLS transport needs one frame = one record.
+ * Over TLS, each tcp_write() of up to TLS_RECORD_BYTES_MAX produces exactly one record. The gossip
+ * TLS transport depends on this.
  *
- * The deadline covers whatever is going on (connecting, shaking hands, waiting for data or for room); when it passes
- * the connection is closed with ERR_TIMEOUT ("i/o timeout").
+ * The deadline applies to connecting, the handshake, reading and writing. When it passes, the
+ * connection closes with ERR_TIMEOUT. Error texts follow Go's, for example "dial tcp 127.0.0.1:1:
+ * connect: connection refused".
  *
- * Errors read as Go's: "dial tcp 127.0.0.1:1: connect: connection refused", "read tcp …: connection reset by peer".
- *
- * Thread: the loop's. */
+ * Call these functions on the loop's thread. */
 #ifndef TOCSIN_IO_NET_TCP_H
 #define TOCSIN_IO_NET_TCP_H
 
@@ -45,39 +45,58 @@ struct tcp_options {
         server_name; /* for SNI and verification, unless the TLS configuration names another */
     bool http2;      /* offered over TLS, by ALPN */
 };
-/* Starts to connect; opened or closed follows, never from within. */
+
+/* Starts connecting. opened or closed is called later, never synchronously. */
 struct tcp *tcp_connect(struct loop *l, const struct addr *to, const struct tcp_options *options);
-/* False: more than write_bytes_max would be queued, or the connection is closed. */
+
+/* Copies bytes to the write queue. Returns false if write_bytes_max would be exceeded or the
+ * connection is closed. */
 MUST_CHECK bool tcp_write(struct tcp *c, struct str bytes);
 size_t tcp_write_queued(const struct tcp *c);
 void tcp_set_deadline(struct tcp *c, mono_ms deadline);
-void tcp_set_events(struct tcp *c, const struct tcp_events *events,
-                    void *arg); /* another owner takes over */
-/* After what is queued has been written, ends our side (TLS: close_notify). Data may still come until closed. */
+
+/* Replaces the callbacks, to pass the connection to another owner. */
+void tcp_set_events(struct tcp *c, const struct tcp_events *events, void *arg);
+
+/* Shuts down the sending side (with close_notify for TLS) after the queue has been written. Data
+ * can still arrive until closed is called. */
 void tcp_end(struct tcp *c);
-void tcp_free(struct tcp *c); /* at once, what is queued is lost; NULL is fine */
-/* From plain to TLS on an open connection (STARTTLS): opened is called again when the handshake is done. */
+
+/* Closes the connection immediately and discards queued data. c may be NULL. */
+void tcp_free(struct tcp *c);
+
+/* Upgrades an open connection to TLS, as for STARTTLS. opened is called again after the handshake.
+ */
 void tcp_start_tls(struct tcp *c, struct tls_client *tls, struct str server_name);
 const struct addr *tcp_remote(const struct tcp *c);
 
 struct tcp_listener;
 struct tcp_listener_options {
-    struct str
-        address; /* "host:port" as Go's net.Listen has it, instead of `bind`; empty: `bind` counts */
-    /* A new connection (before its handshake); the callee owns it and sets its events at once. */
+    /* A "host:port" as for Go's net.Listen. If it is not empty, it overrides the bind argument. */
+    struct str address;
+
+    /* Receives each new connection before its handshake. The callback owns the connection and must
+     * set its events immediately. */
     void (*accepted)(void *arg, struct tcp *c);
     void *arg;
-    struct tls_server *(*tls)(
-        void *
-            arg); /* NULL: plain. Asked for each connection; returns a reference, or NULL: refuse */
-    int64_t deadline_ms;    /* of each new connection, from its accept; 0: none */
-    bool http2;             /* taken over TLS, by ALPN */
-    size_t connections_max; /* 0: 128; further ones wait in the kernel's queue */
+
+    /* Returns a new reference to the TLS context for each connection, or NULL to reject the
+     * connection. Leave it unset for plain TCP. */
+    struct tls_server *(*tls)(void *arg);
+    int64_t deadline_ms; /* The deadline of each connection, counted from accept, or 0 for none. */
+    bool http2;          /* Accept HTTP/2 through ALPN. */
+
+    /* The default is 128. Further connections wait in the kernel's backlog. */
+    size_t connections_max;
 };
-/* Binds and listens (port 0: any free one). Errors: "listen tcp 127.0.0.1:9094: bind: address already in use". */
+
+/* Binds and listens; port 0 selects a free port. Returns NULL on failure, with an error such as
+ * "listen tcp 127.0.0.1:9094: bind: address already in use". */
 struct tcp_listener *tcp_listen(struct loop *l, const struct addr *bind,
                                 const struct tcp_listener_options *options, struct err *err);
 const struct addr *tcp_listener_address(const struct tcp_listener *t);
-void tcp_listener_free(struct tcp_listener *t); /* its connections live on; NULL is fine */
+
+/* Stops listening. Accepted connections stay open. t may be NULL. */
+void tcp_listener_free(struct tcp_listener *t);
 
 #endif

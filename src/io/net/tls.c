@@ -1,8 +1,8 @@
-/* TLS contexts: credentials, versions and ciphers in GnuTLS's terms.
+/* Builds TLS contexts by translating credentials, versions and cipher suites for GnuTLS. After a
+ * successful load, a context's settings never change.
  *
- * T1  A context is built completely or not at all; afterwards only its count changes.
- * T2  Go names cipher suites whole, GnuTLS takes sets of key exchanges, ciphers and MACs. The set of a list of suites can
- *     admit a combination that was not listed; none of them is weaker than the weakest that was. */
+ * Go names complete cipher suites, whereas GnuTLS accepts sets of key exchanges, ciphers and MACs.
+ * The sets can allow a combination that was not listed, but only from the listed components. */
 #include "io/net/tls.h"
 
 #include "base/map.h"
@@ -17,7 +17,8 @@
 
 /* ---- Files ---- */
 
-static const size_t BUNDLE_BYTES_MAX = (size_t)16 << 20; /* a distribution's has 0.2 MB */
+/* A typical distribution's CA bundle is 0.2 MB. */
+static const size_t BUNDLE_BYTES_MAX = (size_t)16 << 20;
 static const int64_t READ_EVERY_MS = 1000;
 
 bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path, struct buf *out,
@@ -45,10 +46,12 @@ bool watched_file_changed(struct watched_file *w)
         return false;
     if (!w->fs->stat(w->fs, w->path, &st, &ignored))
         return true;
+
     int64_t now = clock_mono().ms;
     if (st.size_bytes == w->size_bytes && st.mtime_ms == w->mtime_ms &&
         now - atomic_load(&w->read_at_ms) < READ_EVERY_MS)
         return false;
+
     atomic_store(&w->read_at_ms, now);
     struct buf b = { 0 };
     uint8_t digest[SHA256_BYTES];
@@ -57,6 +60,7 @@ bool watched_file_changed(struct watched_file *w)
         hash_sha256(buf_view(&b), digest);
         same = memcmp(digest, w->digest, sizeof digest) == 0;
     }
+
     buf_deinit(&b);
     return !same;
 }
@@ -67,8 +71,9 @@ void watched_file_deinit(struct watched_file *w)
     *w = (struct watched_file){ 0 };
 }
 
-/* The text itself, or the file's content. */
-static bool material(struct str inline_text, struct str path, struct fs *fs, struct watched_file *w,
+/* Appends inline_text to out if it is set, and otherwise the content of the file, if there is one.
+ */
+static bool load_pem(struct str inline_text, struct str path, struct fs *fs, struct watched_file *w,
                      struct buf *out, struct err *err)
 {
     if (inline_text.n) {
@@ -116,7 +121,7 @@ static const struct name suites[] = {
     { "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "+ECDHE-RSA:+AES-256-GCM:+AEAD" },
     { "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", "+ECDHE-RSA:+CHACHA20-POLY1305:+AEAD" },
     { "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256", "+ECDHE-RSA:+CHACHA20-POLY1305:+AEAD" },
-    /* Those of TLS 1.3 are always on, as in Go. */
+    /* TLS 1.3 suites are always enabled, as in Go. */
     { "TLS_AES_128_GCM_SHA256", "+AES-128-GCM:+AEAD" },
     { "TLS_AES_256_GCM_SHA384", "+AES-256-GCM:+AEAD" },
     { "TLS_CHACHA20_POLY1305_SHA256", "+CHACHA20-POLY1305:+AEAD" },
@@ -156,28 +161,33 @@ static bool add_choices(struct buf *b, const struct tls_server_spec *spec, bool 
     return add_names(b, groups, curves, ARRAY_LEN(curves), "curve", err);
 }
 
-/* A priority string from versions (defaults filled in), suites and curves. */
+/* Builds the GnuTLS priorities from the version range and, if spec is set, its cipher suites and
+ * curves. */
 static bool make_priority(gnutls_priority_t *out, int min, int max,
                           const struct tls_server_spec *spec, struct err *err)
 {
     struct buf b = { 0 };
     min = min == HTTP_TLS_DEFAULT ? HTTP_TLS_12 : min;
     max = max == HTTP_TLS_DEFAULT ? HTTP_TLS_13 : max;
-    buf_c(&b, "NORMAL" TLS_OVERLOOK_OWN_KEY_USAGE ":-VERS-ALL");
+    buf_c(&b, "NORMAL" TLS_IGNORE_OWN_KEY_USAGE ":-VERS-ALL");
+
     for (int v = HTTP_TLS_13; v >= HTTP_TLS_10; v--)
         if (v >= min && v <= max)
             buf_printf(&b, ":+%s", version_names[v]);
+
     bool ok = !spec || add_choices(&b, spec, max == HTTP_TLS_13, err);
     if (ok && min > max)
         ok = err_set(err, ERR_INVALID,
                      "tls_config.max_version must be greater than or equal to "
                      "tls_config.min_version if both are specified");
+
     if (ok) {
         const char *at;
         int rc = gnutls_priority_init(out, b.p, &at);
         if (rc != 0)
             ok = err_set(err, ERR_INVALID, "TLS versions or ciphers: %s", gnutls_strerror(rc));
     }
+
     buf_deinit(&b);
     return ok;
 }
@@ -205,12 +215,14 @@ static bool set_pair(gnutls_certificate_credentials_t cred, const struct buf *ce
     return rc >= 0 || err_set(err, ERR_INVALID, "tls: %s", gnutls_strerror(rc));
 }
 
-/* A machine has each certificate three times, in its bundle and by two links, and parsing is what takes the time. */
+/* Adds the certificates in pem that are not in seen. A system typically has each certificate three
+ * times (in the bundle and through two links), and parsing is expensive. */
 static bool add_unseen(gnutls_x509_trust_list_t list, struct str pem, struct map64 *seen)
 {
     const struct str end = STR("-----END CERTIFICATE-----");
     struct buf one = { 0 };
     bool any = false;
+
     for (size_t at; (at = str_find(pem, end)) != STR_NPOS; pem = str_from(pem, one.n)) {
         buf_reset(&one);
         buf_str(&one, str_sub(pem, 0, at + end.n));
@@ -220,6 +232,7 @@ static bool add_unseen(gnutls_x509_trust_list_t list, struct str pem, struct map
                                                        GNUTLS_TL_USE_IN_TLS, 0) > 0 ||
                   any;
     }
+
     buf_deinit(&one);
     return any;
 }
@@ -232,12 +245,13 @@ bool tls_add_authorities(gnutls_x509_trust_list_t list, struct str pem, struct e
     return any || err_set(err, ERR_INVALID, "unable to use specified CA cert");
 }
 
-/* The first that can be read counts. Debian's, Fedora's, SUSE's, OpenELEC's, CentOS's, Alpine's. */
+/* Bundle paths of Debian, Fedora, SUSE, OpenELEC, CentOS and Alpine. The first readable one is
+ * used. */
 #define SYSTEM_BUNDLES                                                                             \
     "/etc/ssl/certs/ca-certificates.crt:/etc/pki/tls/certs/ca-bundle.crt:/etc/ssl/ca-bundle.pem:/" \
     "etc/pki/tls/cacert.pem:"                                                                      \
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem:/etc/ssl/cert.pem"
-#define SYSTEM_FOLDERS "/etc/ssl/certs:/etc/pki/tls/certs"
+#define SYSTEM_CERT_DIRS "/etc/ssl/certs:/etc/pki/tls/certs"
 
 static bool add_file(gnutls_x509_trust_list_t list, struct str path, struct map64 *seen)
 {
@@ -250,15 +264,15 @@ static bool add_file(gnutls_x509_trust_list_t list, struct str path, struct map6
     return read;
 }
 
-static void add_folder(gnutls_x509_trust_list_t list, struct str folder, struct map64 *seen)
+static void add_dir(gnutls_x509_trust_list_t list, struct str dir, struct map64 *seen)
 {
     struct fs *fs = fs_posix();
     struct buf names = { 0 }, path = { 0 };
     struct err ignored = { 0 };
-    struct str rest = fs->list(fs, folder, &names, &ignored) ? buf_view(&names) : STR_EMPTY, name;
+    struct str rest = fs->list(fs, dir, &names, &ignored) ? buf_view(&names) : STR_EMPTY, name;
     while (rest.n && str_split(&rest, 0, &name)) {
         buf_reset(&path);
-        buf_printf(&path, "%.*s/%.*s", STR_ARG(folder), STR_ARG(name));
+        buf_printf(&path, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
         add_file(list, buf_view(&path), seen);
     }
     buf_deinit(&path);
@@ -267,19 +281,19 @@ static void add_folder(gnutls_x509_trust_list_t list, struct str folder, struct 
 
 void tls_add_system_authorities(gnutls_x509_trust_list_t list)
 {
-    struct str file = env_get("SSL_CERT_FILE"), folders = env_get("SSL_CERT_DIR"), one;
+    struct str file = env_get("SSL_CERT_FILE"), dirs = env_get("SSL_CERT_DIR"), one;
     struct map64 seen = { 0 };
     if (file.n)
         add_file(list, file, &seen);
     for (struct str rest = STR(SYSTEM_BUNDLES); file.n == 0 && str_split(&rest, ':', &one);)
         if (add_file(list, one, &seen))
             break;
-    for (struct str rest = folders.n ? folders : STR(SYSTEM_FOLDERS); str_split(&rest, ':', &one);)
-        add_folder(list, one, &seen);
+    for (struct str rest = dirs.n ? dirs : STR(SYSTEM_CERT_DIRS); str_split(&rest, ':', &one);)
+        add_dir(list, one, &seen);
     map64_deinit(&seen);
 }
 
-static gnutls_x509_trust_list_t trusted_by(gnutls_certificate_credentials_t cred)
+static gnutls_x509_trust_list_t trust_list_of(gnutls_certificate_credentials_t cred)
 {
     gnutls_x509_trust_list_t list;
     gnutls_certificate_get_trust_list(cred, &list);
@@ -288,7 +302,7 @@ static gnutls_x509_trust_list_t trusted_by(gnutls_certificate_credentials_t cred
 
 static bool set_trust(gnutls_certificate_credentials_t cred, const struct buf *ca, struct err *err)
 {
-    return tls_add_authorities(trusted_by(cred), buf_view(ca), err);
+    return tls_add_authorities(trust_list_of(cred), buf_view(ca), err);
 }
 
 static void digest_clients(struct tls_server *s, struct str ca)
@@ -324,11 +338,13 @@ struct tls_server *tls_server_load(const struct tls_server_spec *spec, struct fs
     s->client_auth = spec->client_auth;
     int rc = gnutls_certificate_allocate_credentials(&s->cred);
     ASSERT(rc == 0);
-    bool ok = material(spec->client_ca, spec->client_ca_file, fs, &s->files[0], &ca, err) &&
-              material(spec->cert, spec->cert_file, fs, &s->files[1], &cert, err) &&
-              material(spec->key, spec->key_file, fs, &s->files[2], &key, err) &&
+
+    bool ok = load_pem(spec->client_ca, spec->client_ca_file, fs, &s->files[0], &ca, err) &&
+              load_pem(spec->cert, spec->cert_file, fs, &s->files[1], &cert, err) &&
+              load_pem(spec->key, spec->key_file, fs, &s->files[2], &key, err) &&
               set_pair(s->cred, &cert, &key, err) && (ca.n == 0 || set_trust(s->cred, &ca, err)) &&
               make_priority(&s->priority, spec->min_version, spec->max_version, spec, err);
+
     if (ok && spec->allowed_sans_count) {
         struct str *sans = arena_alloc_array(&s->arena, spec->allowed_sans_count, sizeof *sans);
         for (size_t i = 0; i < spec->allowed_sans_count; i++)
@@ -336,12 +352,14 @@ struct tls_server *tls_server_load(const struct tls_server_spec *spec, struct fs
         s->allowed_sans = sans;
         s->allowed_sans_count = spec->allowed_sans_count;
     }
+
     digest_clients(s, buf_view(&ca));
     tls_wipe(&key);
     buf_deinit(&cert);
     buf_deinit(&ca);
     if (ok)
         return s;
+
     tls_server_release(s);
     return NULL;
 }
@@ -383,9 +401,10 @@ bool tls_server_changed(struct tls_server *s)
     return files_changed(s->files);
 }
 
-static int give_own(gnutls_session_t session, const gnutls_datum_t *req_ca_dn, int nreqs,
-                    const gnutls_pk_algorithm_t *pk_algos, int pk_algos_length,
-                    gnutls_pcert_st **pcert, unsigned int *pcert_length, gnutls_privkey_t *privkey)
+static int retrieve_client_cert(gnutls_session_t session, const gnutls_datum_t *req_ca_dn,
+                                int nreqs, const gnutls_pk_algorithm_t *pk_algos,
+                                int pk_algos_length, gnutls_pcert_st **pcert,
+                                unsigned int *pcert_length, gnutls_privkey_t *privkey)
 {
     (void)req_ca_dn, (void)nreqs, (void)pk_algos, (void)pk_algos_length;
     struct tls_client *c = tls_client_of(session);
@@ -395,14 +414,16 @@ static int give_own(gnutls_session_t session, const gnutls_datum_t *req_ca_dn, i
     return 0;
 }
 
-/* Takes the pair out of the credentials again, in the form in which a session can be given it. */
-static void keep_own(struct tls_client *c)
+/* Extracts the certificate chain and key from the credentials, in the form that the retrieve
+ * callback must return. */
+static void extract_client_cert(struct tls_client *c)
 {
     gnutls_x509_crt_t *crts;
     gnutls_x509_privkey_t key;
     unsigned count;
     if (gnutls_certificate_get_x509_crt(c->cred, 0, &crts, &count) != 0)
         return;
+
     c->own = mem_alloc_array(count, sizeof *c->own);
     bool ok = gnutls_certificate_get_x509_key(c->cred, 0, &key) == 0;
     if (ok) {
@@ -410,14 +431,16 @@ static void keep_own(struct tls_client *c)
              gnutls_privkey_import_x509(c->own_key, key, GNUTLS_PRIVKEY_IMPORT_COPY) == 0;
         gnutls_x509_privkey_deinit(key);
     }
+
     for (unsigned i = 0; i < count; i++) {
         ok = ok && gnutls_pcert_import_x509(&c->own[i], crts[i], 0) == 0;
         c->own_count += ok;
         gnutls_x509_crt_deinit(crts[i]);
     }
+
     gnutls_free(crts);
     if (ok)
-        gnutls_certificate_set_retrieve_function2(c->cred, give_own);
+        gnutls_certificate_set_retrieve_function2(c->cred, retrieve_client_cert);
 }
 
 struct tls_client *tls_client_load(const struct http_tls_config *config, struct fs *fs,
@@ -431,21 +454,23 @@ struct tls_client *tls_client_load(const struct http_tls_config *config, struct 
         str_of(mem_dup(config->server_name.p, config->server_name.n), config->server_name.n);
     int rc = gnutls_certificate_allocate_credentials(&c->cred);
     ASSERT(rc == 0);
-    bool ok = material(config->ca, config->ca_file, fs, &c->files[0], &ca, err) &&
-              material(config->cert, config->cert_file, fs, &c->files[1], &cert, err) &&
-              material(config->key, config->key_file, fs, &c->files[2], &key, err) &&
+
+    bool ok = load_pem(config->ca, config->ca_file, fs, &c->files[0], &ca, err) &&
+              load_pem(config->cert, config->cert_file, fs, &c->files[1], &cert, err) &&
+              load_pem(config->key, config->key_file, fs, &c->files[2], &key, err) &&
               set_pair(c->cred, &cert, &key, err) &&
               ((ca.n == 0 && config->ca_file.n == 0) || set_trust(c->cred, &ca, err)) &&
               make_priority(&c->priority, config->min_version, config->max_version, NULL, err);
     if (ok && cert.n)
-        keep_own(c);
+        extract_client_cert(c);
     if (ok && ca.n == 0 && !c->insecure)
-        tls_add_system_authorities(trusted_by(c->cred));
+        tls_add_system_authorities(trust_list_of(c->cred));
     tls_wipe(&key);
     buf_deinit(&cert);
     buf_deinit(&ca);
     if (ok)
         return c;
+
     tls_client_release(c);
     return NULL;
 }
@@ -458,8 +483,9 @@ bool tls_check_client_config(const struct http_client_config *config, struct fs 
         return false;
     if (own.ca.n + own.ca_file.n + own.cert.n + own.cert_file.n + own.key.n + own.key_file.n == 0)
         return true;
-    own.insecure_skip_verify =
-        true; /* the system's authorities are nobody's mistake, and take their time */
+
+    /* Skip loading the system CAs, which is slow and cannot reveal a configuration error. */
+    own.insecure_skip_verify = true;
     struct tls_client *c = tls_client_load(&own, fs, err);
     tls_client_release(c);
     return c != NULL;
@@ -476,6 +502,7 @@ void tls_client_release(struct tls_client *c)
     if (!c || atomic_fetch_sub_explicit(&c->refs, 1, memory_order_acq_rel) != 1)
         return;
     gnutls_certificate_free_credentials(c->cred);
+
     for (unsigned i = 0; i < c->own_count; i++)
         gnutls_pcert_deinit(&c->own[i]);
     mem_free(c->own);

@@ -1,4 +1,4 @@
-/* TLS contexts from the inside: what tls_session.c needs of them, and the files they came from. */
+/* Internals of TLS contexts that are shared with the code that uses GnuTLS directly. */
 #ifndef TOCSIN_IO_NET_TLS_BACKEND_H
 #define TOCSIN_IO_NET_TLS_BACKEND_H
 
@@ -13,10 +13,10 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
-/* A file as it was when it was read. Change is told by size and time, and once a second by content: what puts files in place
- * may set their times, too. */
+/* The state of a file when it was read. Changes are detected by size and modification time, and by
+ * content once per second, because deployment tools can set the modification time. */
 struct watched_file {
-    struct str path; /* owned; empty: none */
+    struct str path; /* The owned path, or empty if no file is watched. */
     struct fs *fs;
     uint64_t size_bytes;
     int64_t mtime_ms;
@@ -24,12 +24,16 @@ struct watched_file {
     uint8_t digest[SHA256_BYTES];
 };
 #define WATCHED_FILE_BYTES_MAX (1024 * 1024)
+
+/* Appends the file's content to out and records its state in w. Returns false and sets err on
+ * failure. */
 MUST_CHECK bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path,
                                   struct buf *out, struct err *err);
 bool watched_file_changed(struct watched_file *w);
 void watched_file_deinit(struct watched_file *w);
 
-void tls_wipe(struct buf *key); /* and frees */
+/* Zeroes and frees a buffer that holds key material. */
+void tls_wipe(struct buf *key);
 
 enum { TLS_FILES = 3 }; /* ca, cert, key */
 
@@ -41,7 +45,9 @@ struct tls_server {
     struct arena arena;
     const struct str *allowed_sans;
     size_t allowed_sans_count;
-    uint8_t clients[SHA256_BYTES]; /* of all that decides who may come in */
+
+    /* A digest of all settings that determine which clients are accepted. */
+    uint8_t clients[SHA256_BYTES];
     struct watched_file files[TLS_FILES];
 };
 
@@ -49,33 +55,44 @@ struct tls_client {
     atomic_uint refs;
     gnutls_certificate_credentials_t cred;
     gnutls_priority_t priority;
-    struct str server_name; /* owned; empty: the caller's */
+
+    /* An owned name that overrides the caller's server name if it is not empty. */
+    struct str server_name;
     bool insecure;
-    /* Its own certificate, sent to whoever asks, as Go does: GnuTLS alone would keep it back from servers that do not
-     * name its issuer. */
+
+    /* The client certificate chain. As in Go, it is sent to every server that requests one; by
+     * default GnuTLS sends it only if the server lists its issuer. */
     gnutls_pcert_st *own;
     unsigned own_count;
     gnutls_privkey_t own_key;
     struct watched_file files[TLS_FILES];
 };
 
-/* What a session of a client answers to a request for its certificate. */
+/* Returns the borrowed context of a client session. */
 struct tls_client *tls_client_of(gnutls_session_t session);
 
-/* Go does not look at the key usage of a certificate, and many that are in use have one that forbids signing, which is all that TLS
- * does with them today. The first is for priority strings, and about the own certificate. */
-#define TLS_OVERLOOK_OWN_KEY_USAGE ":%DEBUG_ALLOW_KEY_USAGE_VIOLATIONS"
-void tls_overlook_peers_key_usage(gnutls_session_t session);
+/* Go ignores the key usage of certificates, and many deployed certificates lack the signing usage
+ * that modern TLS needs. This priority string suffix disables the check for the local certificate.
+ */
+#define TLS_IGNORE_OWN_KEY_USAGE ":%DEBUG_ALLOW_KEY_USAGE_VIOLATIONS"
 
-/* Adds the certificates of `pem` that can be read, as Go does. An error if there is none. */
+/* Disables the key usage check for the peer's certificate. */
+void tls_ignore_peer_key_usage(gnutls_session_t session);
+
+/* Adds the valid certificates in pem and skips the others, as Go does. Fails if none is valid. */
 MUST_CHECK bool tls_add_authorities(gnutls_x509_trust_list_t list, struct str pem, struct err *err);
-/* Those of the machine, as Go finds them: its bundle, or SSL_CERT_FILE, and every file of its folders, or of SSL_CERT_DIR. With none at
- * all nothing verifies, and each handshake says so. */
+
+/* Adds the system CA certificates from the locations that Go uses: the bundle (or SSL_CERT_FILE)
+ * and all files in the certificate directories (or SSL_CERT_DIR). If there are none, each verifying
+ * handshake fails with an error. */
 void tls_add_system_authorities(gnutls_x509_trust_list_t list);
 
-/* Is the session's peer one that may be called `name`? `status` is what GnuTLS found of its chain. Errors in Go's words. */
-MUST_CHECK bool tls_judge_server(gnutls_session_t session, unsigned status, struct str name,
-                                 struct err *err);
+/* Checks that the server's certificate is valid for name. status is the result of GnuTLS's chain
+ * verification. Error texts match Go's. */
+MUST_CHECK bool tls_verify_server(gnutls_session_t session, unsigned status, struct str name,
+                                  struct err *err);
+
+/* Sets err to the Go-style text for a GnuTLS error code and returns false. */
 bool tls_explain_error(gnutls_session_t session, int code, struct err *err);
 
 #endif

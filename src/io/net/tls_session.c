@@ -1,9 +1,10 @@
-/* TLS sessions over a non-blocking descriptor, and what went wrong with them in Go's words.
+/* TLS sessions on non-blocking descriptors, peer verification, and error texts that match Go's.
  *
- * T3  A session of ours finds its context through gnutls_db_get_ptr(): the session pointer belongs to libmicrohttpd in
- *     sessions that it made, and we use no session database.
- * T4  One call of tls_session_write() is one record. A record that did not fit the socket is kept by GnuTLS and must be
- *     pushed on with the same bytes. */
+ * A session finds its context through gnutls_db_get_ptr(). No session database is used, and
+ * libmicrohttpd occupies the ordinary session pointer in the sessions that it creates.
+ *
+ * Each tls_session_write() produces one record. If the socket is full, GnuTLS keeps the record, and
+ * the call must be repeated with the same bytes. */
 #include "base/mem.h"
 #include "base/url/ip.h"
 #include "io/net/tls_backend.h"
@@ -14,18 +15,21 @@
 
 struct tls_session {
     gnutls_session_t gnutls;
-    struct tls_client *client; /* one of the two, retained */
+
+    /* Exactly one of client and server is set, and the session holds a reference to it. */
+    struct tls_client *client;
     struct tls_server *server;
-    struct str name; /* what the certificate must be for; owned */
+    struct str name; /* An owned copy of the name that the server certificate must match. */
     struct err refused;
     bool handshake_done;
 };
 
 /* ---- Certificates ---- */
 
-/* The names of a certificate: DNS, IP, e-mail, URI; calls visit with each until it returns true. */
-static bool any_name(gnutls_x509_crt_t crt, bool (*visit)(void *arg, int type, struct str name),
-                     void *arg)
+/* Calls visit for each subject alternative name (DNS, IP, email or URI). Returns true as soon as
+ * visit does. */
+static bool visit_sans(gnutls_x509_crt_t crt, bool (*visit)(void *arg, int type, struct str name),
+                       void *arg)
 {
     for (unsigned i = 0;; i++) {
         char text[1024];
@@ -72,28 +76,31 @@ static bool san_allowed(void *arg, int type, struct str name)
     return str_among(s->allowed_sans, s->allowed_sans_count, name);
 }
 
-/* The server's verdict on a client: 0 is good. */
+/* Verifies the client certificate. Returns 0 to accept the client. */
 static int verify_client(gnutls_session_t session)
 {
     struct tls_server *s = gnutls_db_get_ptr(session);
     gnutls_x509_crt_t crt;
     ASSERT(s != NULL);
-    if (!peer_certificate(session, &crt)) /* required ones are GnuTLS's to refuse */
+
+    /* A missing certificate is an error only if one is required or SANs are restricted. */
+    if (!peer_certificate(session, &crt))
         return s->allowed_sans_count || s->client_auth == TLS_CLIENT_AUTH_REQUIRE_ANY ||
                s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
-    int refused = 0;
+    int rejected = 0;
     if (s->client_auth == TLS_CLIENT_AUTH_VERIFY_IF_GIVEN ||
         s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY) {
         char purpose[] = GNUTLS_KP_TLS_WWW_CLIENT;
         gnutls_typed_vdata_st data = { .type = GNUTLS_DT_KEY_PURPOSE_OID,
                                        .data = (unsigned char *)purpose };
         unsigned status = 0;
-        refused = gnutls_certificate_verify_peers(session, &data, 1, &status) != 0 || status != 0;
+        rejected = gnutls_certificate_verify_peers(session, &data, 1, &status) != 0 || status != 0;
     }
-    if (!refused && s->allowed_sans_count)
-        refused = !any_name(crt, san_allowed, s);
+
+    if (!rejected && s->allowed_sans_count)
+        rejected = !visit_sans(crt, san_allowed, s);
     gnutls_x509_crt_deinit(crt);
-    return refused;
+    return rejected;
 }
 
 static int before_certificate(gnutls_session_t session, unsigned type, unsigned when,
@@ -105,9 +112,10 @@ static int before_certificate(gnutls_session_t session, unsigned type, unsigned 
     return 0;
 }
 
-/* GnuTLS overlooks the peer's key usage in its mode of compatibility only, which would also give up the extended master secret and
- * encrypt-then-MAC: so that begins when they have been agreed on. */
-void tls_overlook_peers_key_usage(gnutls_session_t session)
+/* GnuTLS ignores the peer's key usage only in compatibility mode, which also disables the extended
+ * master secret and encrypt-then-MAC. The mode is therefore enabled after those have been
+ * negotiated. */
+void tls_ignore_peer_key_usage(gnutls_session_t session)
 {
     gnutls_handshake_set_hook_function(session, GNUTLS_HANDSHAKE_CERTIFICATE_PKT, GNUTLS_HOOK_PRE,
                                        before_certificate);
@@ -115,32 +123,34 @@ void tls_overlook_peers_key_usage(gnutls_session_t session)
 
 bool tls_server_apply(struct tls_server *s, struct gnutls_session_int *session)
 {
-    bool asks = s->client_auth != TLS_CLIENT_AUTH_NONE;
+    bool requests_cert = s->client_auth != TLS_CLIENT_AUTH_NONE;
     bool
         requires
     = s->client_auth == TLS_CLIENT_AUTH_REQUIRE_ANY ||
       s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
     gnutls_db_set_ptr(session, s);
-    gnutls_certificate_server_set_request(session, !asks      ? GNUTLS_CERT_IGNORE
-                                                   : requires ? GNUTLS_CERT_REQUIRE
-                                                              : GNUTLS_CERT_REQUEST);
-    tls_overlook_peers_key_usage(session);
-    gnutls_session_set_verify_function(session, asks ? verify_client : NULL);
+    gnutls_certificate_server_set_request(session, !requests_cert ? GNUTLS_CERT_IGNORE
+                                                   : requires     ? GNUTLS_CERT_REQUIRE
+                                                                  : GNUTLS_CERT_REQUEST);
+    tls_ignore_peer_key_usage(session);
+    gnutls_session_set_verify_function(session, requests_cert ? verify_client : NULL);
     return gnutls_priority_set(session, s->priority) == 0 &&
            gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, s->cred) == 0;
 }
 
-/* ---- The verdict on a server ---- */
+/* ---- Server verification ---- */
 
 #define NOT_VERIFIED "tls: failed to verify certificate: x509: "
 
 struct wanted_name {
-    int type; /* an address is looked for among addresses only, a host among hosts */
+    /* An IP address is compared only with IP SANs, and a host name only with DNS SANs. */
+    int type;
     struct str name;
     struct buf others;
 };
 
-/* A star stands for the first label, however few follow: GnuTLS would want two. */
+/* Matches host against a certificate name. A wildcard covers the first label, even if only one
+ * label follows; GnuTLS would require two. */
 static bool host_matches(struct str pattern, struct str host)
 {
     struct str first;
@@ -150,7 +160,7 @@ static bool host_matches(struct str pattern, struct str host)
            str_eq_nocase(str_from(pattern, 2), host);
 }
 
-static bool is_wanted(void *arg, int type, struct str name)
+static bool san_matches(void *arg, int type, struct str name)
 {
     struct wanted_name *w = arg;
     if (type != w->type)
@@ -161,7 +171,7 @@ static bool is_wanted(void *arg, int type, struct str name)
     return host_matches(name, w->name);
 }
 
-static bool refuse_name(gnutls_x509_crt_t crt, const struct wanted_name *w, struct err *err)
+static bool name_mismatch_error(gnutls_x509_crt_t crt, const struct wanted_name *w, struct err *err)
 {
     char common[256];
     size_t n = sizeof common;
@@ -194,19 +204,21 @@ static bool has_name(gnutls_session_t session, struct str name, struct err *err)
     gnutls_x509_crt_t crt;
     if (!peer_certificate(session, &crt))
         return err_set(err, ERR_IO, NOT_VERIFIED "certificate is not valid");
+
     if (ip_parse(str_trim_set(name, STR("[]")), &ip)) {
         ip = ip_unmap(&ip);
         ip_write(&address, &ip);
         w = (struct wanted_name){ .type = GNUTLS_SAN_IPADDRESS, .name = buf_view(&address) };
     }
-    bool ok = any_name(crt, is_wanted, &w) || refuse_name(crt, &w, err);
+
+    bool ok = visit_sans(crt, san_matches, &w) || name_mismatch_error(crt, &w, err);
     gnutls_x509_crt_deinit(crt);
     buf_deinit(&w.others);
     buf_deinit(&address);
     return ok;
 }
 
-bool tls_judge_server(gnutls_session_t session, unsigned status, struct str name, struct err *err)
+bool tls_verify_server(gnutls_session_t session, unsigned status, struct str name, struct err *err)
 {
     if (status & (GNUTLS_CERT_EXPIRED | GNUTLS_CERT_NOT_ACTIVATED))
         return err_set(err, ERR_IO, NOT_VERIFIED "certificate has expired or is not yet valid");
@@ -218,16 +230,18 @@ bool tls_judge_server(gnutls_session_t session, unsigned status, struct str name
         return err_set(err, ERR_IO, NOT_VERIFIED "certificate signed by unknown authority");
     if (status & GNUTLS_CERT_PURPOSE_MISMATCH)
         return err_set(err, ERR_IO, NOT_VERIFIED "certificate specifies an incompatible key usage");
+
     gnutls_datum_t text = { 0 };
     if (gnutls_certificate_verification_status_print(status, GNUTLS_CRT_X509, &text, 0) == 0) {
         err_set(err, ERR_IO, NOT_VERIFIED "%.*s", (int)text.size, text.data);
         gnutls_free(text.data);
         return false;
     }
+
     return err_set(err, ERR_IO, NOT_VERIFIED "certificate is not valid");
 }
 
-/* ---- What went wrong ---- */
+/* ---- Error texts ---- */
 
 static const struct {
     gnutls_alert_description_t alert;
@@ -267,6 +281,7 @@ bool tls_explain_error(gnutls_session_t session, int code, struct err *err)
                 return err_set(err, ERR_IO, "remote error: tls: %s", alert_texts[i].text);
         return err_set(err, ERR_IO, "remote error: tls: alert(%d)", (int)alert);
     }
+
     if (code == GNUTLS_E_PREMATURE_TERMINATION)
         return err_set(err, ERR_IO, "unexpected EOF");
     if (code == GNUTLS_E_PULL_ERROR || code == GNUTLS_E_PUSH_ERROR)
@@ -274,6 +289,7 @@ bool tls_explain_error(gnutls_session_t session, int code, struct err *err)
                          code == GNUTLS_E_PULL_ERROR ? "read" : "write");
     if (code == GNUTLS_E_UNSUPPORTED_VERSION_PACKET || code == GNUTLS_E_UNEXPECTED_PACKET_LENGTH)
         return err_set(err, ERR_IO, "tls: first record does not look like a TLS handshake");
+
     return err_set(err, ERR_IO, "tls: %s", gnutls_strerror(code));
 }
 
@@ -285,8 +301,9 @@ static struct tls_session *session_new(int fd, unsigned flags)
     int rc = gnutls_init(&s->gnutls, flags | GNUTLS_NONBLOCK | GNUTLS_NO_SIGNAL);
     ASSERT(rc == 0);
     gnutls_transport_set_int(s->gnutls, fd);
-    gnutls_handshake_set_timeout(s->gnutls,
-                                 GNUTLS_INDEFINITE_TIMEOUT); /* deadlines are the owner's */
+
+    /* The owner of the session enforces deadlines. */
+    gnutls_handshake_set_timeout(s->gnutls, GNUTLS_INDEFINITE_TIMEOUT);
     return s;
 }
 
@@ -297,7 +314,8 @@ struct tls_client *tls_client_of(gnutls_session_t session)
     return s->client;
 }
 
-/* A client's verdict on the server. */
+/* Verifies the server certificate. Returns 0 to accept it; otherwise stores the reason in the
+ * session. */
 static int verify_server(gnutls_session_t gnutls)
 {
     struct tls_session *s = gnutls_db_get_ptr(gnutls);
@@ -308,7 +326,7 @@ static int verify_server(gnutls_session_t gnutls)
     gnutls_typed_vdata_st data = { .type = GNUTLS_DT_KEY_PURPOSE_OID,
                                    .data = (unsigned char *)purpose };
     int rc = gnutls_certificate_verify_peers(gnutls, &data, 1, &status);
-    return !(rc == 0 ? tls_judge_server(gnutls, status, s->name, &s->refused)
+    return !(rc == 0 ? tls_verify_server(gnutls, status, s->name, &s->refused)
                      : tls_explain_error(gnutls, rc, &s->refused));
 }
 
@@ -325,7 +343,7 @@ struct tls_session *tls_session_client(struct tls_client *c, int fd, struct str 
         gnutls_server_name_set(s->gnutls, GNUTLS_NAME_DNS, copy, name.n);
     gnutls_db_set_ptr(s->gnutls, s);
     gnutls_session_set_verify_function(s->gnutls, verify_server);
-    tls_overlook_peers_key_usage(s->gnutls);
+    tls_ignore_peer_key_usage(s->gnutls);
     int rc = gnutls_priority_set(s->gnutls, c->priority);
     ASSERT(rc == 0);
     rc = gnutls_credentials_set(s->gnutls, GNUTLS_CRD_CERTIFICATE, c->cred);
@@ -360,7 +378,7 @@ void tls_session_free(struct tls_session *s)
     mem_free(s);
 }
 
-static enum tls_result wanted(struct tls_session *s)
+static enum tls_result blocked_direction(struct tls_session *s)
 {
     return gnutls_record_get_direction(s->gnutls) ? TLS_WANT_WRITE : TLS_WANT_READ;
 }
@@ -374,7 +392,7 @@ enum tls_result tls_session_handshake(struct tls_session *s, struct err *err)
             return TLS_DONE;
         }
         if (rc == GNUTLS_E_AGAIN)
-            return wanted(s);
+            return blocked_direction(s);
         if (!gnutls_error_is_fatal(rc))
             continue;
         if (s->refused.code != ERR_NONE)
@@ -399,9 +417,11 @@ enum tls_result tls_session_read(struct tls_session *s, void *p, size_t n, size_
             return TLS_DONE;
         }
         if (rc == 0 || rc == GNUTLS_E_PREMATURE_TERMINATION)
-            return TLS_CLOSED; /* many peers end without close_notify; framing above notices a cut */
+            /* Many peers close without close_notify. The application protocol detects truncation.
+             */
+            return TLS_CLOSED;
         if (rc == GNUTLS_E_AGAIN)
-            return wanted(s);
+            return blocked_direction(s);
         if (!gnutls_error_is_fatal((int)rc))
             continue;
         tls_explain_error(s->gnutls, (int)rc, err);
@@ -416,10 +436,12 @@ enum tls_result tls_session_write(struct tls_session *s, const void *p, size_t n
     do
         rc = gnutls_record_send(s->gnutls, p, n);
     while (rc == GNUTLS_E_INTERRUPTED);
+
     if (rc >= 0) {
-        ASSERT((size_t)rc == n); /* whole records (T4) */
+        ASSERT((size_t)rc == n); /* A record is always written completely. */
         return TLS_DONE;
     }
+
     if (rc == GNUTLS_E_AGAIN)
         return TLS_WANT_WRITE;
     tls_explain_error(s->gnutls, (int)rc, err);

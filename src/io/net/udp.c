@@ -1,4 +1,4 @@
-/* UDP on a loop: non-blocking, many datagrams per wake-up, none of them twice the loop's patience. */
+/* Implements non-blocking UDP sockets, reading a bounded number of datagrams per loop iteration. */
 #include "io/net/udp.h"
 
 #include "base/mem.h"
@@ -8,8 +8,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-/* Datagrams read before the loop's other events get their turn. */
-enum { PACKETS_PER_TURN = 128 };
+/* The number of datagrams read before the loop handles other events. */
+enum { PACKETS_PER_ITERATION = 128 };
 
 struct udp {
     struct loop *loop;
@@ -18,7 +18,9 @@ struct udp {
     struct addr local;
     void (*packet)(void *arg, const struct addr *from, struct str bytes);
     void *arg;
-    bool reading, closed; /* closed from within packet(): freed when it returns */
+
+    /* If the packet callback closes the socket, the struct is freed after the callback returns. */
+    bool reading, closed;
     char buffer[UDP_PACKET_BYTES_MAX];
 };
 
@@ -27,7 +29,8 @@ static void on_ready(void *arg, unsigned events)
     struct udp *u = arg;
     (void)events;
     u->reading = true;
-    for (int i = 0; i < PACKETS_PER_TURN && !u->closed; i++) {
+
+    for (int i = 0; i < PACKETS_PER_ITERATION && !u->closed; i++) {
         struct sockaddr_storage sa;
         socklen_t sa_n = sizeof sa;
         ssize_t n = recvfrom(u->fd, u->buffer, sizeof u->buffer, MSG_DONTWAIT,
@@ -39,7 +42,8 @@ static void on_ready(void *arg, unsigned events)
         struct addr from;
         if (n > 0 && addr_from_sockaddr(&from, (struct sockaddr *)&sa))
             u->packet(u->arg, &from, str_of(u->buffer, (size_t)n));
-        /* Other errors are ICMP's answers to what we sent: nothing to do with the next datagram. */
+
+        /* Other errors are ICMP responses to earlier sends and do not affect the next datagram. */
     }
     u->reading = false;
     if (u->closed)
@@ -53,6 +57,7 @@ static bool bind_socket(struct udp *u, const struct addr *bind_to, struct err *e
     int v6only = !ip_is_unspecified(&bind_to->ip);
     u->fd = socket(sa.ss_family, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     const char *step = "socket";
+
     bool ok = u->fd >= 0;
     if (ok && sa.ss_family == AF_INET6)
         setsockopt(u->fd, IPPROTO_IPV6, IPV6_V6ONLY, &v6only, sizeof v6only);
@@ -60,6 +65,7 @@ static bool bind_socket(struct udp *u, const struct addr *bind_to, struct err *e
         step = "bind";
         ok = bind(u->fd, (struct sockaddr *)&sa, n) == 0;
     }
+
     if (!ok) {
         int saved = errno;
         struct buf b = { 0 };
@@ -68,6 +74,7 @@ static bool bind_socket(struct udp *u, const struct addr *bind_to, struct err *e
         buf_deinit(&b);
         return false;
     }
+
     n = sizeof sa;
     return getsockname(u->fd, (struct sockaddr *)&sa, &n) == 0 &&
            addr_from_sockaddr(&u->local, (struct sockaddr *)&sa);
@@ -98,6 +105,7 @@ struct udp *udp_open(struct loop *l, const struct addr *bind_to, int receive_byt
         mem_free(u);
         return NULL;
     }
+
     raise_buffer(u->fd, receive_bytes);
     u->poll = loop_poll_new(l, u->fd, on_ready, u);
     loop_poll_set(u->poll, LOOP_READ);
@@ -125,11 +133,12 @@ bool udp_send(struct udp *u, const struct addr *to, struct str bytes, struct err
     struct sockaddr_storage sa;
     struct addr target = *to;
     bool v6_socket = u->local.ip.n == 16;
-    if (v6_socket && to->ip.n == 4) { /* a dual-stack socket speaks IPv4 in mapped form */
+    if (v6_socket && to->ip.n == 4) { /* A dual-stack socket needs IPv4-mapped addresses. */
         target.ip = (struct ip){ .b = { [10] = 0xff, [11] = 0xff }, .n = 16 };
         for (size_t i = 0; i < 4; i++)
             target.ip.b[12 + i] = to->ip.b[i];
     }
+
     socklen_t n = addr_to_sockaddr(&target, &sa);
     ssize_t sent;
     do
@@ -138,6 +147,7 @@ bool udp_send(struct udp *u, const struct addr *to, struct str bytes, struct err
     while (sent < 0 && errno == EINTR);
     if (sent == (ssize_t)bytes.n)
         return true;
+
     int saved = errno;
     struct buf b = { 0 };
     addr_write(&b, &u->local);

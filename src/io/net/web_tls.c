@@ -1,3 +1,4 @@
+/* Maps the web TLS configuration to struct tls_server_spec. */
 #include "io/net/web_tls.h"
 
 struct tls_server *web_tls_load(struct fs *fs, const struct web_tls_config *c, struct err *err)
@@ -10,9 +11,12 @@ struct tls_server *web_tls_load(struct fs *fs, const struct web_tls_config *c, s
         [WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY] = TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY,
     };
     static const struct str no_name = STR_INIT("");
+
+    /* An explicitly empty list of SANs must reject all clients, so it is replaced by one empty
+     * name. */
     const struct str_list *given = &c->client_allowed_sans,
-                          sans = given->v && given->n == 0 ? (struct str_list){ &no_name, 1 }
-                                                           : *given; /* []: nobody */
+                          sans =
+                              given->v && given->n == 0 ? (struct str_list){ &no_name, 1 } : *given;
     const struct tls_server_spec spec = {
         .cert = c->cert,
         .key = c->key,

@@ -1,4 +1,5 @@
-/* The server side of a TLS section: of the web configuration, and of the mesh's file. */
+/* Builds a TLS server context from a section of the web configuration or the cluster TLS
+ * configuration. */
 #ifndef TOCSIN_IO_NET_WEB_TLS_H
 #define TOCSIN_IO_NET_WEB_TLS_H
 
@@ -7,7 +8,7 @@
 #include "io/http/web_config.h"
 #include "io/net/tls.h"
 
-/* As tls_server_load(). */
+/* Converts c and calls tls_server_load(), with the same ownership and errors. */
 MUST_CHECK struct tls_server *web_tls_load(struct fs *fs, const struct web_tls_config *c,
                                            struct err *err);
 

@@ -1,4 +1,4 @@
-/* The only place that reads a clock. */
+/* Reads the system clocks and applies the corrections derived from cluster time. */
 #include "io/os/clock_io.h"
 
 #include "base/compiler.h"
@@ -21,7 +21,7 @@ mono_ms clock_mono(void)
     return (mono_ms){ clock_mono_ns() / 1000000 };
 }
 
-struct wire_time clock_machine(void)
+struct wire_time clock_system(void)
 {
     struct timespec t;
     int rc = clock_gettime(CLOCK_REALTIME, &t);
@@ -29,17 +29,19 @@ struct wire_time clock_machine(void)
     return (struct wire_time){ .s = t.tv_sec, .ns = (int32_t)t.tv_nsec };
 }
 
-/* Both as of clock_mono() 0: most replicas' time, and this machine's when it last was theirs, for as long as that is theirs. */
-static _Atomic int64_t agreed_at_zero_ms = CLOCK_UNKNOWN, kept_at_zero_ms = CLOCK_UNKNOWN;
+/* Both values are times at monotonic time 0. The first is cluster time. The second is the system
+ * time when it last matched cluster time, and is kept for as long as it still matches. */
+static _Atomic int64_t cluster_at_zero_ms = CLOCK_UNKNOWN, kept_at_zero_ms = CLOCK_UNKNOWN;
 
 static bool is_near(int64_t a_ms, int64_t b_ms)
 {
     return a_ms != CLOCK_UNKNOWN && b_ms != CLOCK_UNKNOWN && llabs(a_ms - b_ms) < CLOCK_DIFFERS_MS;
 }
 
-/* The time by such a clock where it differs from `own`, and may be taken; else `own`. */
-static struct wire_time instead_of(struct wire_time own, struct wire_time machine,
-                                   int64_t at_zero_ms)
+/* Returns the time of the clock based on at_zero_ms if it differs from own and is not too far ahead
+ * of the system time. Otherwise returns own. */
+static struct wire_time corrected_time(struct wire_time own, struct wire_time machine,
+                                       int64_t at_zero_ms)
 {
     if (at_zero_ms == CLOCK_UNKNOWN)
         return own;
@@ -52,8 +54,8 @@ static struct wire_time instead_of(struct wire_time own, struct wire_time machin
 
 struct wire_time clock_wall(void)
 {
-    struct wire_time machine = clock_machine();
-    return instead_of(machine, machine, kept_at_zero_ms);
+    struct wire_time machine = clock_system();
+    return corrected_time(machine, machine, kept_at_zero_ms);
 }
 
 wall_ms clock_wall_ms(void)
@@ -61,35 +63,37 @@ wall_ms clock_wall_ms(void)
     return wire_time_to_ms(clock_wall());
 }
 
-void clock_agree(int64_t wall_at_zero_ms)
+void clock_cluster_set(int64_t wall_at_zero_ms)
 {
-    int64_t own = wire_time_to_ms(clock_machine()) - clock_mono().ms;
+    int64_t own = wire_time_to_ms(clock_system()) - clock_mono().ms;
     if (is_near(wall_at_zero_ms, own))
         kept_at_zero_ms = own;
     else if (!is_near(wall_at_zero_ms, kept_at_zero_ms))
         kept_at_zero_ms = CLOCK_UNKNOWN;
-    agreed_at_zero_ms = wall_at_zero_ms;
+    cluster_at_zero_ms = wall_at_zero_ms;
 }
 
-int64_t clock_off_ms(void)
+int64_t clock_cluster_offset_ms(void)
 {
-    struct wire_time machine = clock_machine(),
-                     wall = instead_of(machine, machine, kept_at_zero_ms);
-    return wire_time_to_ms(instead_of(wall, machine, agreed_at_zero_ms)) - wire_time_to_ms(wall);
+    struct wire_time machine = clock_system(),
+                     wall = corrected_time(machine, machine, kept_at_zero_ms);
+    return wire_time_to_ms(corrected_time(wall, machine, cluster_at_zero_ms)) -
+           wire_time_to_ms(wall);
 }
 
-struct wire_time clock_agreed(void)
+struct wire_time clock_cluster(void)
 {
-    struct wire_time machine = clock_machine();
-    return instead_of(instead_of(machine, machine, kept_at_zero_ms), machine, agreed_at_zero_ms);
+    struct wire_time machine = clock_system();
+    return corrected_time(corrected_time(machine, machine, kept_at_zero_ms), machine,
+                          cluster_at_zero_ms);
 }
 
-wall_ms clock_agreed_ms(void)
+wall_ms clock_cluster_ms(void)
 {
-    return wire_time_to_ms(clock_agreed());
+    return wire_time_to_ms(clock_cluster());
 }
 
 void clock_install_log(void)
 {
-    log_set_clock(clock_machine);
+    log_set_clock(clock_system);
 }

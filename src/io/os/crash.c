@@ -1,4 +1,5 @@
-/* PR_SET_DUMPABLE would forbid dumps, too, but takes /proc/PID away from the owner's tools. */
+/* Installs crash handlers and disables core dumps. PR_SET_DUMPABLE is not used, because it would
+ * also make /proc/PID inaccessible to the owner's tools. */
 #include "io/os/crash.h"
 
 #include "base/compiler.h"
@@ -16,7 +17,8 @@ static struct {
 
 void crash_forbid_dumps(void)
 {
-    /* A dump into a pipe heeds no limit but this one. It fails only where the limit is 0 for good. */
+    /* A limit of 1 is the only value that also disables dumps to a pipe. The call fails only if the
+     * hard limit is already 0. */
     setrlimit(RLIMIT_CORE, &(const struct rlimit){ 1, 1 });
     FILE *filter = fopen("/proc/self/coredump_filter", "we");
     if (filter) {
@@ -30,15 +32,17 @@ static void on_crash(int signo, siginfo_t *info, void *context)
     (void)context;
     watch.last_word(watch.arg);
     crash_unwatch();
-    if (info->si_code <= 0) /* it was sent; a fault comes again by itself, with its address */
+
+    /* A sent signal must be raised again. A fault recurs on return, with its original address. */
+    if (info->si_code <= 0)
         raise(signo);
 }
 
-void crash_watch(void (*last_word)(void *arg), void *arg)
+void crash_watch(void (*handler)(void *arg), void *arg)
 {
     const struct sigaction action = { .sa_sigaction = on_crash,
                                       .sa_flags = SA_SIGINFO | SA_ONSTACK };
-    watch.last_word = last_word;
+    watch.last_word = handler;
     watch.arg = arg;
     for (size_t i = 0; i < ARRAY_LEN(fatal); i++)
         sigaction(fatal[i], &action, &watch.before[i]);
@@ -50,7 +54,7 @@ void crash_unwatch(void)
         sigaction(fatal[i], &watch.before[i], NULL);
 }
 
-void crash_let_through(sigset_t *blocked)
+void crash_unblock_signals(sigset_t *blocked)
 {
     for (size_t i = 0; i < ARRAY_LEN(fatal); i++)
         sigdelset(blocked, fatal[i]);

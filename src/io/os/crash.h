@@ -1,18 +1,23 @@
-/* What a crash leaves behind: a last word, and no memory on the disk.
- *
- * Thread: main; crash_let_through() on any. */
+/* Runs a callback when the process crashes, and disables core dumps. Call these functions on the
+ * main thread unless stated otherwise. */
 #ifndef TOCSIN_IO_OS_CRASH_H
 #define TOCSIN_IO_OS_CRASH_H
 
 #include <signal.h>
 
-/* Secrets are all over the heap, libraries' copies included: no core is dumped, and one that is taken regardless has no memory in it. */
+/* Disables core dumps and excludes memory from any dump that is forced. The heap contains secrets,
+ * including copies made by libraries. */
 void crash_forbid_dumps(void);
 
-/* `last_word` runs in the handler of abort() or of a fault, unless the stack has overflown; then the process dies as it would have. */
-void crash_watch(void (*last_word)(void *arg), void *arg);
+/* Calls handler from the signal handler for abort() and faults, except after a stack overflow. The
+ * process then terminates as usual. */
+void crash_watch(void (*handler)(void *arg), void *arg);
+
+/* Restores the previous signal handlers. */
 void crash_unwatch(void);
-/* Takes these signals out of a mask: a fault that is blocked kills without a handler. */
-void crash_let_through(sigset_t *blocked);
+
+/* Removes the crash signals from a mask, because a blocked fault kills the process without running
+ * the handler. May be called on any thread. */
+void crash_unblock_signals(sigset_t *blocked);
 
 #endif

@@ -1,4 +1,5 @@
-/* Told of every change in a folder: files made, written, renamed, removed. Not of those below its folders. Thread: the loop's. */
+/* Reports when files in a directory are created, written, renamed or removed. Subdirectories are
+ * not watched. Call these functions on the loop's thread. */
 #ifndef TOCSIN_IO_OS_DIR_WATCH_H
 #define TOCSIN_IO_OS_DIR_WATCH_H
 
@@ -6,10 +7,14 @@
 #include "base/str.h"
 #include "io/os/loop.h"
 
-struct folder_watch;
-/* NULL with err: the folder is not there, or the system watches too many already. `changed` is never called from within. */
-struct folder_watch *folder_watch_new(struct loop *l, struct str folder, void (*changed)(void *arg),
-                                      void *arg, struct err *err);
-void folder_watch_free(struct folder_watch *w); /* `changed` is not called again; NULL is fine */
+struct dir_watch;
+
+/* Starts watching dir. changed is never called synchronously. Returns NULL and sets err if the
+ * directory is missing or the system's watch limit is reached. */
+struct dir_watch *dir_watch_new(struct loop *l, struct str dir, void (*changed)(void *arg),
+                                void *arg, struct err *err);
+
+/* Stops watching; changed is not called again. w may be NULL. */
+void dir_watch_free(struct dir_watch *w);
 
 #endif

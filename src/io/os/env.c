@@ -1,3 +1,4 @@
+/* Wraps getenv(3). */
 #include "io/os/env.h"
 
 #include <stdlib.h>

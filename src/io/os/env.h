@@ -1,10 +1,11 @@
-/* The environment of the process, for cores that are given a function. */
+/* Access to environment variables. Modules that do no I/O receive this function as a callback. */
 #ifndef TOCSIN_IO_OS_ENV_H
 #define TOCSIN_IO_OS_ENV_H
 
 #include "base/str.h"
 
-struct str env_get(
-    const char *name); /* empty, with p NULL, if it is not set; lives as long as the process */
+/* Returns the value, which is valid for the life of the process. If the variable is not set, the
+ * result is empty and its p is NULL. */
+struct str env_get(const char *name);
 
 #endif

@@ -1,7 +1,8 @@
-/* The posix file system. A file remembers its path for the texts of its errors, as Go's os.File does.
+/* Implements the file system interface with POSIX calls. An open file keeps its path for error
+ * messages.
  *
- * P1  Reads and writes are positional and complete: short results of the system are continued, EINTR is repeated.
- * P2  A name is turned into a C string on the stack; names with a NUL, or longer than PATH_MAX, are refused. */
+ * Reads and writes are positional, and are retried after a short transfer or EINTR. Paths are
+ * copied to the stack; those that contain NUL or exceed PATH_MAX are rejected. */
 #include "io/os/fs_posix.h"
 
 #include "base/mem.h"
@@ -30,12 +31,12 @@ struct name {
     char z[PATH_MAX];
 };
 
-static bool name_of(struct name *out, struct str path, const char *verb, struct err *err)
+static bool path_to_cstr(struct name *out, struct str path, const char *operation, struct err *err)
 {
     if (path.n >= sizeof out->z)
-        return err_errno(err, ENAMETOOLONG, "%s %.*s…", verb, 128, path.p);
+        return err_errno(err, ENAMETOOLONG, "%s %.*s…", operation, 128, path.p);
     if (path.n && memchr(path.p, 0, path.n))
-        return err_errno(err, EINVAL, "%s %.*s", verb, STR_ARG(path));
+        return err_errno(err, EINVAL, "%s %.*s", operation, STR_ARG(path));
     if (path.n)
         memcpy(out->z, path.p, path.n);
     out->z[path.n] = 0;
@@ -47,8 +48,9 @@ static bool posix_open(struct fs *fs, struct str path, unsigned flags, struct fs
 {
     (void)fs;
     struct name name;
-    if (!name_of(&name, path, "open", err))
+    if (!path_to_cstr(&name, path, "open", err))
         return false;
+
     ASSERT(flags & (FS_READ | FS_WRITE));
     int mode = O_CLOEXEC | O_NOCTTY;
     if ((flags & FS_READ) && (flags & FS_WRITE))
@@ -64,15 +66,17 @@ static bool posix_open(struct fs *fs, struct str path, unsigned flags, struct fs
     if (flags & FS_APPEND)
         mode |= O_APPEND;
     int fd;
+
     do
         fd = open(name.z, mode, 0666);
     while (fd < 0 && errno == EINTR);
-    if (fd < 0 && errno == EACCES &&
-        flags ==
-            (FS_WRITE | FS_CREATE | FS_APPEND)) /* a log outside of the sandbox, if there is one */
-        fd = porter_open(name.z);
+
+    /* A log file may be outside the sandbox, in which case the file broker can open it. */
+    if (fd < 0 && errno == EACCES && flags == (FS_WRITE | FS_CREATE | FS_APPEND))
+        fd = file_broker_open(name.z);
     if (fd < 0)
         return err_errno(err, errno, "open %s", name.z);
+
     *f = mem_alloc(sizeof **f + path.n + 1);
     (*f)->fd = fd;
     (*f)->append = (flags & FS_APPEND) != 0;
@@ -96,9 +100,9 @@ static bool posix_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, s
     size_t done = 0;
     while (done < n) {
         ssize_t r = pread(f->fd, (char *)p + done, n - done, (off_t)(at + done));
-        if (r < 0 &&
-            errno ==
-                ESPIPE) /* a pipe, as --config.file=/dev/stdin may be: read once, from front to back */
+
+        /* A pipe, such as --config.file=/dev/stdin, can only be read once and sequentially. */
+        if (r < 0 && errno == ESPIPE)
             r = read(f->fd, (char *)p + done, n - done);
         if (r < 0 && errno == EINTR)
             continue;
@@ -108,6 +112,7 @@ static bool posix_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, s
             break;
         done += (size_t)r;
     }
+
     *got = done;
     return true;
 }
@@ -127,6 +132,7 @@ static bool posix_write(struct fs *fs, struct fs_file *f, uint64_t at, const voi
             return err_errno(err, errno, "write %s", f->path);
         done += (size_t)r;
     }
+
     return true;
 }
 
@@ -181,7 +187,7 @@ static void posix_unmap(struct fs *fs, struct fs_map *m)
     if (m->n) {
         const void *p = m->p;
         void *start;
-        memcpy(&start, &p, sizeof start); /* munmap wants the page back without its const */
+        memcpy(&start, &p, sizeof start); /* Drop the const qualifier for munmap. */
         munmap(start, m->n);
     }
     *m = (struct fs_map){ 0 };
@@ -194,7 +200,8 @@ static void posix_forget(struct fs *fs, const struct fs_map *m, size_t from, siz
            end = (from + n) / page * page;
     ASSERT(from <= m->n && n <= m->n - from);
     if (first < end)
-        madvise((void *)(uintptr_t)(m->p + first), end - first, MADV_DONTNEED); /* a wish */
+        /* This is only advice, so errors are ignored. */
+        madvise((void *)(uintptr_t)(m->p + first), end - first, MADV_DONTNEED);
 }
 
 static bool posix_stat(struct fs *fs, struct str path, struct fs_stat *out, struct err *err)
@@ -202,10 +209,11 @@ static bool posix_stat(struct fs *fs, struct str path, struct fs_stat *out, stru
     (void)fs;
     struct name name;
     struct stat st;
-    if (!name_of(&name, path, "stat", err))
+    if (!path_to_cstr(&name, path, "stat", err))
         return false;
     if (stat(name.z, &st) != 0)
         return err_errno(err, errno, "stat %s", name.z);
+
     *out = (struct fs_stat){
         .size_bytes = (uint64_t)st.st_size,
         .is_dir = S_ISDIR(st.st_mode),
@@ -218,7 +226,7 @@ static bool posix_rename(struct fs *fs, struct str from, struct str to, struct e
 {
     (void)fs;
     struct name a, b;
-    return name_of(&a, from, "rename", err) && name_of(&b, to, "rename", err) &&
+    return path_to_cstr(&a, from, "rename", err) && path_to_cstr(&b, to, "rename", err) &&
            (rename(a.z, b.z) == 0 || err_errno(err, errno, "rename %s %s", a.z, b.z));
 }
 
@@ -226,14 +234,15 @@ static bool posix_remove(struct fs *fs, struct str path, struct err *err)
 {
     (void)fs;
     struct name name;
-    if (!name_of(&name, path, "remove", err))
+    if (!path_to_cstr(&name, path, "remove", err))
         return false;
     if (unlink(name.z) == 0)
         return true;
     int unlink_errno = errno;
     if (rmdir(name.z) == 0)
         return true;
-    /* As Go: of the two answers the one that says more. */
+
+    /* Report the more informative of the two errors, as Go does. */
     return err_errno(err, errno == ENOTDIR ? unlink_errno : errno, "remove %s", name.z);
 }
 
@@ -242,16 +251,18 @@ static bool posix_mkdir(struct fs *fs, struct str path, struct err *err)
     (void)fs;
     struct name name;
     struct stat st;
-    if (!name_of(&name, path, "mkdir", err))
+    if (!path_to_cstr(&name, path, "mkdir", err))
         return false;
     if (mkdir(name.z, 0777) == 0)
         return true;
+
     int mkdir_errno = errno;
     if (mkdir_errno == EEXIST && stat(name.z, &st) == 0) {
         if (S_ISDIR(st.st_mode))
             return true;
         mkdir_errno = ENOTDIR;
     }
+
     return err_errno(err, mkdir_errno, "mkdir %s", name.z);
 }
 
@@ -259,18 +270,22 @@ static bool posix_sync_dir(struct fs *fs, struct str path, struct err *err)
 {
     (void)fs;
     struct name name;
-    if (!name_of(&name, path, "open", err))
+    if (!path_to_cstr(&name, path, "open", err))
         return false;
+
     int fd = open(name.z, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return err_errno(err, errno, "open %s", name.z);
+
     int rc;
     do
         rc = fsync(fd);
     while (rc != 0 && errno == EINTR);
     int sync_errno = errno;
     close(fd);
-    /* EINVAL: the file system has no such thing (shares of SMB and of virtual machines), and keeps names as well as it can. */
+
+    /* EINVAL means that the file system cannot sync directories, as with SMB and virtual machine
+     * shares. Nothing more can be done there. */
     return rc == 0 || sync_errno == EINVAL || err_errno(err, sync_errno, "sync %s", name.z);
 }
 
@@ -278,7 +293,7 @@ static bool posix_link(struct fs *fs, struct str from, struct str to, struct err
 {
     (void)fs;
     struct name a, b;
-    return name_of(&a, from, "link", err) && name_of(&b, to, "link", err) &&
+    return path_to_cstr(&a, from, "link", err) && path_to_cstr(&b, to, "link", err) &&
            (link(a.z, b.z) == 0 || err_errno(err, errno, "link %s %s", a.z, b.z));
 }
 
@@ -291,34 +306,41 @@ static bool posix_list(struct fs *fs, struct str path, struct buf *out, struct e
 {
     (void)fs;
     struct name name;
-    if (!name_of(&name, path, "open", err))
+    if (!path_to_cstr(&name, path, "open", err))
         return false;
+
     DIR *d = opendir(name.z);
     if (!d)
         return err_errno(err, errno, "open %s", name.z);
+
     char **names = NULL;
     size_t count = 0, capacity = 0;
     struct dirent *e;
     errno = 0;
+
     while ((e = readdir(d)) != NULL) {
         if (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0)
             continue;
         MEM_RESERVE(names, capacity, count + 1);
         names[count++] = mem_dup(e->d_name, strlen(e->d_name) + 1);
     }
+
     int read_errno = errno;
     closedir(d);
     mem_sort(names, count, sizeof *names, compare_names);
+
     for (size_t i = 0; i < count; i++) {
         if (read_errno == 0)
             buf_append(out, names[i], strlen(names[i]) + 1);
         mem_free(names[i]);
     }
+
     mem_free(names);
     return read_errno == 0 || err_errno(err, read_errno, "readdirent %s", name.z);
 }
 
-/* There flock(2) is a POSIX lock in disguise, with an owner of its own: the two of one process would refuse each other. */
+/* Returns true on network file systems that emulate flock(2) with a POSIX lock of a separate owner.
+ * There, the two locks of posix_lock() would conflict with each other. */
 static bool flock_is_emulated(int fd)
 {
     static const unsigned long kinds[] = { NFS_SUPER_MAGIC, SMB_SUPER_MAGIC, CIFS_SUPER_MAGIC,
@@ -330,7 +352,8 @@ static bool flock_is_emulated(int fd)
     return false;
 }
 
-/* A POSIX record lock, which Prometheus holds on its lock file and which reaches other machines over NFS, and flock beside it. */
+/* Acquires both flock and a POSIX record lock. The record lock excludes Prometheus and other
+ * machines on NFS. */
 static bool posix_lock(struct fs *fs, struct fs_file *f, struct err *err)
 {
     (void)fs;
@@ -343,6 +366,7 @@ static bool posix_lock(struct fs *fs, struct fs_file *f, struct err *err)
         while (rc != 0 && errno == EINTR);
     if (!held && rc == 0)
         return true;
+
     held = held || errno == EWOULDBLOCK;
     err_errno(err, held ? EWOULDBLOCK : errno, "lock %s", f->path);
     if (held)

@@ -1,13 +1,17 @@
-/* The real side of base/fs.h: open(2) and friends with O_CLOEXEC, mmap, flock. Errors carry the path in Go's words
- * ("open data/x: no such file or directory"); ENOENT gives ERR_NOT_FOUND, ENOSPC and EDQUOT ERR_LIMIT, a lock that
- * another process holds ERR_CONFLICT. New files 0666, directories 0777, less the umask.
+/* The POSIX implementation of base/fs.h.
  *
- * Thread: any; one writer per file. */
+ * Errors name the path in Go's format, for example "open data/x: no such file or directory". ENOENT
+ * maps to ERR_NOT_FOUND, ENOSPC and EDQUOT to ERR_LIMIT, and a lock held by another process to
+ * ERR_CONFLICT. Files are opened with O_CLOEXEC. New files have mode 0666 and directories 0777,
+ * less the umask.
+ *
+ * Any thread may use it, with one writer per file. */
 #ifndef TOCSIN_IO_OS_FS_POSIX_H
 #define TOCSIN_IO_OS_FS_POSIX_H
 
 #include "base/fs.h"
 
-struct fs *fs_posix(void); /* lives for ever */
+/* Returns the static instance, which must not be freed. */
+struct fs *fs_posix(void);
 
 #endif

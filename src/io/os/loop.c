@@ -1,14 +1,14 @@
-/* The loop: libuv for waiting, our own heap for timers.
+/* Implements the event loop. libuv waits for I/O, and timers are kept in a separate heap.
  *
- * L1  One timerfd is armed for the heap's first deadline whenever the loop goes to sleep, and for nothing else. libuv's own
- *     timers count whole milliseconds from the moment of falling asleep, and so wake up to one late; a receiver would
- *     notice. While a timer is due already the loop does not sleep, which is what libuv has idle handles for.
- * L2  A posted call is in `posted` (a stack that many push to) until the owner takes the whole stack; it runs in the
- *     order of posting.
- * L3  What a callback frees or disarms is not touched after it returns: timers are popped one by one, and a poll
- *     handle is a struct of ours that outlives the callback until libuv has closed it.
- * L4  lag: the first callback after a sleep marks where the turn begins (loop_turn_begin), the prepare phase where the
- *     next sleep does. Timers run in the check phase, so they count too. */
+ * - Before the loop sleeps, one timerfd is armed for the earliest deadline. libuv's timers count
+ *   whole milliseconds from the start of the sleep and can fire a millisecond late, which a
+ *   receiver could observe. While a timer is already due, an idle handle prevents sleeping.
+ * - Other threads push calls onto the lock-free stack `posted`. The owner detaches the whole stack
+ *   and runs the calls in posting order.
+ * - A callback may free or disarm any timer or poll. Timers are popped one at a time, and a poll
+ *   stays allocated until libuv has closed its handle.
+ * - Lag is measured from the first callback after a sleep to the next prepare phase. Timers run in
+ *   the check phase and are included. */
 #include "io/os/loop.h"
 
 #include "base/log.h"
@@ -27,16 +27,15 @@
 static const double lag_bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.02, 0.025,
                                      0.05,   0.1,   0.25,   0.5,   1,    2.5,  5 };
 static struct metric_vec *lag;
-METRIC_OF_PROCESS(HISTOGRAM, lag, "tocsin_loop_lag_seconds",
-                  "Duration of one iteration of a thread's event loop. Events on that thread can "
-                  "be delayed by this much.",
-                  .vec_labels = "loop", .bounds = lag_bounds,
-                  .bounds_count = ARRAY_LEN(lag_bounds));
+METRIC_GLOBAL(HISTOGRAM, lag, "tocsin_loop_lag_seconds",
+              "Duration of one iteration of a thread's event loop. Events on that thread can "
+              "be delayed by this much.",
+              .vec_labels = "loop", .bounds = lag_bounds, .bounds_count = ARRAY_LEN(lag_bounds));
 
 /* How long loop_free() waits for requests on libuv's pool. */
 static const int64_t CLOSE_WAIT_NS = 1000000000;
 
-struct calls { /* in order */
+struct calls { /* A FIFO queue of calls. */
     struct loop_call *head, *last;
 };
 
@@ -44,7 +43,7 @@ struct loop {
     uv_loop_t uv;
     uv_poll_t timer;
     int timer_fd;
-    mono_ms armed; /* what timer_fd is set to; INT64_MAX: nothing */
+    mono_ms armed; /* The deadline of timer_fd, or MONO_NEVER if it is disarmed. */
     uv_async_t wake;
     uv_prepare_t prepare;
     uv_check_t check;
@@ -54,15 +53,15 @@ struct loop {
     _Atomic(struct loop_call *) posted;
     atomic_bool stop;
     pthread_t owner;
-    int64_t turn_start_ns; /* 0: asleep */
+    int64_t iteration_start_ns; /* This is 0 while the loop sleeps. */
     mono_ms now;
     bool now_valid;
     struct histogram *lag; /* may be NULL */
 };
 
 struct loop_poll {
-    uv_poll_t uv; /* first: libuv gives it back by address */
-    int events;   /* libuv's; what is watched */
+    uv_poll_t uv; /* Must be first, because callbacks cast the handle to this struct. */
+    int events;   /* The libuv events being watched. */
     void (*ready)(void *arg, unsigned events);
     void *arg;
 };
@@ -106,12 +105,13 @@ static void run_posted(struct loop *l)
 {
     struct loop_call *stack = atomic_exchange_explicit(&l->posted, NULL, memory_order_acquire),
                      *list = NULL;
-    while (stack) { /* newest first: turn it round */
+    while (stack) { /* Reverse the stack to get posting order. */
         struct loop_call *next = stack->next;
         stack->next = list;
         list = stack;
         stack = next;
     }
+
     while (list) {
         struct loop_call *c = list;
         list = c->next;
@@ -122,12 +122,14 @@ static void run_posted(struct loop *l)
     }
 }
 
-/* Timers that were due when the round began: one that re-arms itself for now waits for the next turn. */
+/* Fires the timers that were due on entry. A timer armed during this call waits for the next
+ * iteration. */
 static void run_timers(struct loop *l)
 {
     mono_ms now = clock_mono();
     uint64_t order_end = l->timers.next_order;
     struct timer_entry *e;
+
     while ((e = timer_pop(&l->timers, now)) != NULL) {
         struct loop_timer *t = container_of(e, struct loop_timer, entry);
         if (e->order >= order_end) {
@@ -144,17 +146,17 @@ static void run_timers(struct loop *l)
     }
 }
 
-void loop_turn_begin(struct loop *l)
+void loop_iteration_begin(struct loop *l)
 {
     l->now_valid = false;
-    if (l->turn_start_ns == 0)
-        l->turn_start_ns = clock_mono_ns();
+    if (l->iteration_start_ns == 0)
+        l->iteration_start_ns = clock_mono_ns();
 }
 
 static void on_wake(uv_async_t *h)
 {
     struct loop *l = h->data;
-    loop_turn_begin(l);
+    loop_iteration_begin(l);
     run_posted(l);
     if (atomic_load_explicit(&l->stop, memory_order_acquire))
         uv_stop(&l->uv);
@@ -162,7 +164,8 @@ static void on_wake(uv_async_t *h)
 
 static void on_timer(uv_poll_t *h, int status, int events)
 {
-    struct loop *l = h->data; /* waking up is enough: the check phase runs what is due */
+    /* Only the wake-up is needed here. The check phase fires the timers. */
+    struct loop *l = h->data;
     uint64_t times;
     (void)status;
     (void)events;
@@ -171,7 +174,7 @@ static void on_timer(uv_poll_t *h, int status, int events)
     l->armed = MONO_NEVER;
 }
 
-static void arm(struct loop *l, mono_ms deadline)
+static void arm_timer_fd(struct loop *l, mono_ms deadline)
 {
     if (deadline.ms == l->armed.ms)
         return;
@@ -179,27 +182,30 @@ static void arm(struct loop *l, mono_ms deadline)
     if (deadline.ms != MONO_NEVER.ms) {
         const int64_t ms = deadline.ms > 0 ? deadline.ms : 0;
         at.it_value.tv_sec = ms / 1000;
-        at.it_value.tv_nsec = ms % 1000 * 1000000 + 1; /* never 0, which would disarm */
+
+        /* Add a nanosecond, because a zero value would disarm the timer. */
+        at.it_value.tv_nsec = ms % 1000 * 1000000 + 1;
     }
+
     int rc = timerfd_settime(l->timer_fd, TFD_TIMER_ABSTIME, &at, NULL);
     ASSERT(rc == 0);
     l->armed = deadline;
 }
 
-static void turn_end(struct loop *l)
+static void iteration_end(struct loop *l)
 {
-    if (l->turn_start_ns == 0)
+    if (l->iteration_start_ns == 0)
         return;
     if (l->lag)
-        histogram_observe(l->lag, (double)(clock_mono_ns() - l->turn_start_ns) / 1e9);
-    l->turn_start_ns = 0;
+        histogram_observe(l->lag, (double)(clock_mono_ns() - l->iteration_start_ns) / 1e9);
+    l->iteration_start_ns = 0;
 }
 
-/* After libuv's I/O callbacks, before it sleeps again. */
+/* Runs after libuv's I/O callbacks in each iteration. */
 static void on_check(uv_check_t *h)
 {
     struct loop *l = h->data;
-    loop_turn_begin(l);
+    loop_iteration_begin(l);
     run_deferred(l);
     run_timers(l);
 }
@@ -209,6 +215,7 @@ static void stay_awake(uv_idle_t *h)
     (void)h;
 }
 
+/* Runs the remaining queued calls and arms the timer before libuv sleeps. */
 static void on_prepare(uv_prepare_t *h)
 {
     struct loop *l = h->data;
@@ -217,14 +224,16 @@ static void on_prepare(uv_prepare_t *h)
         run_calls(l, &l->at_end);
         run_deferred(l);
     }
+
     mono_ms next = timer_next(&l->timers);
     if (next.ms != MONO_NEVER.ms && next.ms <= clock_mono().ms) {
         uv_idle_start(&l->awake, stay_awake);
     } else {
         uv_idle_stop(&l->awake);
-        arm(l, next);
+        arm_timer_fd(l, next);
     }
-    turn_end(l);
+
+    iteration_end(l);
     l->now_valid = false;
 }
 
@@ -234,12 +243,15 @@ struct loop *loop_new(const char *name)
     l->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
     l->armed = MONO_NEVER;
     int rc = l->timer_fd < 0 ? -errno : uv_loop_init(&l->uv);
-    if (rc != 0) { /* the operator's to mend, and no flaw */
+
+    /* A lack of resources is an operational error, so it is logged and not asserted. */
+    if (rc != 0) {
         struct err err = { 0 };
         err_errno(&err, -rc, "event loop %s", name);
-        log_error("The process cannot go on", LOG_ERR(&err));
+        log_error("Failed to create event loop, exiting", LOG_ERR(&err));
         _exit(1);
     }
+
     rc = uv_poll_init(&l->uv, &l->timer, l->timer_fd) | uv_async_init(&l->uv, &l->wake, on_wake) |
          uv_prepare_init(&l->uv, &l->prepare) | uv_check_init(&l->uv, &l->check) |
          uv_idle_init(&l->uv, &l->awake);
@@ -262,7 +274,7 @@ struct loop *loop_new_timed(const char *name)
 static void assert_closing(uv_handle_t *h, void *arg)
 {
     (void)arg;
-    ASSERT(uv_is_closing(h)); /* else a poll or a mailbox is still open */
+    ASSERT(uv_is_closing(h)); /* This fails if a poll or a mailbox is still open. */
 }
 
 void loop_free(struct loop *l)
@@ -276,13 +288,16 @@ void loop_free(struct loop *l)
     uv_close((uv_handle_t *)&l->awake, NULL);
     uv_walk(&l->uv, assert_closing, NULL);
     int64_t end = clock_mono_ns() + CLOSE_WAIT_NS;
+
     while (uv_run(&l->uv, UV_RUN_NOWAIT) != 0 && clock_mono_ns() < end)
         sched_yield();
     timer_heap_deinit(&l->timers);
     close(l->timer_fd);
+
+    /* Closing fails if a DNS lookup is blocked on a pool thread. It cannot be interrupted, so the
+     * loop is leaked in that case. */
     if (uv_loop_close(&l->uv) == 0)
         mem_free(l);
-    /* Else a look-up hangs on a pool thread that nothing can interrupt: its loop is left to the end of the process. */
 }
 
 void loop_run(struct loop *l)
@@ -290,7 +305,7 @@ void loop_run(struct loop *l)
     l->owner = pthread_self();
     while (!atomic_load_explicit(&l->stop, memory_order_acquire))
         uv_run(&l->uv, UV_RUN_DEFAULT);
-    turn_end(l);
+    iteration_end(l);
     atomic_store_explicit(&l->stop, false, memory_order_relaxed);
 }
 
@@ -300,19 +315,19 @@ void loop_stop(struct loop *l)
     uv_async_send(&l->wake);
 }
 
-static void wait_over(void *arg)
+static void on_wait_timeout(void *arg)
 {
     (void)arg;
 }
 
-void loop_turn(struct loop *l, int64_t timeout_ms)
+void loop_run_once(struct loop *l, int64_t timeout_ms)
 {
     l->owner = pthread_self();
     if (timeout_ms == 0) {
         uv_run(&l->uv, UV_RUN_NOWAIT);
         return;
     }
-    struct loop_timer limit = { .fire = wait_over };
+    struct loop_timer limit = { .fire = on_wait_timeout };
     if (timeout_ms > 0)
         loop_timer_in(l, &limit, timeout_ms);
     uv_run(&l->uv, UV_RUN_ONCE);
@@ -353,7 +368,7 @@ void loop_defer(struct loop *l, struct loop_call *c)
     calls_add(&l->deferred, c);
 }
 
-void loop_at_turn_end(struct loop *l, struct loop_call *c)
+void loop_at_iteration_end(struct loop *l, struct loop_call *c)
 {
     calls_add(&l->at_end, c);
 }
@@ -374,10 +389,12 @@ static void on_poll(uv_poll_t *h, int status, int events)
 {
     struct loop_poll *p = (struct loop_poll *)h;
     struct loop *l = h->data;
-    loop_turn_begin(l);
+    loop_iteration_begin(l);
     unsigned e = 0;
-    if (status < 0 &&
-        p->events) /* libuv stops watching a socket in error; its owner has yet to read the error */
+
+    /* libuv stops watching a socket that has an error. Resume, because the owner has yet to read
+     * the error. */
+    if (status < 0 && p->events)
         uv_poll_start(h, p->events, on_poll);
     if (status < 0 || (events & UV_DISCONNECT))
         e |= LOOP_HANGUP;
@@ -410,8 +427,11 @@ void loop_poll_set(struct loop_poll *p, unsigned events)
         e |= UV_WRITABLE;
     if (events & LOOP_HANGUP)
         e |= UV_DISCONNECT;
+
+    /* Avoid removing the descriptor from epoll and adding it again. */
     if (e == p->events)
-        return; /* libuv would take the socket out of epoll and put it back */
+        return;
+
     p->events = e;
     int rc = e ? uv_poll_start(&p->uv, e, on_poll) : uv_poll_stop(&p->uv);
     ASSERT(rc == 0);

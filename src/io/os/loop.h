@@ -1,13 +1,14 @@
-/* An event loop (libuv) with one owner thread: timers, file descriptors, calls from elsewhere.
+/* A single-threaded event loop on libuv, with timers, file descriptor polling and queued calls.
  *
- * Timers live in one heap (base/heap.h), so arming is cheap, equal deadlines fire in the order of arming, and a timer
- * may be freed as soon as it is disarmed. Nothing here wakes an idle process.
+ * Timers are kept in one heap (base/heap.h). Arming is cheap, timers with equal deadlines fire in
+ * the order in which they were armed, and a timer may be freed as soon as it is stopped. An idle
+ * loop causes no wake-ups.
  *
- * Lag: how long the callbacks of one turn of the loop took, that is, how long an event may have waited for its turn.
- * It is observed once per turn in tocsin_loop_lag_seconds{loop}.
+ * Loop lag is the time spent in the callbacks of one iteration, which is how long an event may have
+ * waited.
  *
- * Thread: the owner (the one inside loop_run(), or whoever builds the loop before it runs), except where a function
- * says "any thread". */
+ * Unless stated otherwise, call these functions on the owner thread: the thread in loop_run(), or
+ * the thread that sets the loop up before it runs. */
 #ifndef TOCSIN_IO_OS_LOOP_H
 #define TOCSIN_IO_OS_LOOP_H
 
@@ -22,50 +23,80 @@
 struct loop;
 struct uv_loop_s;
 
-struct loop *loop_new(const char *name); /* the name is copied */
-struct loop *loop_new_timed(
-    const char *name); /* one that must never block: its turns are in tocsin_loop_lag_seconds */
-void loop_free(struct loop *l); /* not running; polls and mailboxes closed before */
-void loop_run(struct loop *l);  /* until loop_stop(); may be run again */
-void loop_stop(struct loop *l); /* any thread; the current turn is finished first */
-/* One turn: waits for an event at most timeout_ms (-1: as long as it takes, 0: not at all). For tests and start-up. */
-void loop_turn(struct loop *l, int64_t timeout_ms);
-mono_ms loop_now(struct loop *l); /* the clock, read at most once per callback turn */
-/* For the files of io/ only: the libuv loop, and what each of their callbacks calls first (lag is measured from there). */
-struct uv_loop_s *loop_uv(struct loop *l);
-void loop_turn_begin(struct loop *l);
+/* Creates a loop. If the system cannot provide the descriptors, logs an error with name and exits
+ * the process. */
+struct loop *loop_new(const char *name);
 
-/* Timers. Zero-initialised and given fire, then armed; the struct belongs to the caller. A periodic timer re-arms
- * before it fires; late turns are not made up for. */
+/* Creates a loop that must never block, and records its lag in tocsin_loop_lag_seconds. */
+struct loop *loop_new_timed(const char *name);
+
+/* Frees a loop that is not running. Its polls and mailboxes must already be freed. l may be NULL.
+ */
+void loop_free(struct loop *l);
+
+/* Runs the loop until loop_stop() is called. The loop may be run again afterwards. */
+void loop_run(struct loop *l);
+
+/* Stops the loop after the current iteration. May be called on any thread. */
+void loop_stop(struct loop *l);
+
+/* Runs one iteration, for tests and startup. Waits up to timeout_ms for an event, or indefinitely
+ * if it is -1. */
+void loop_run_once(struct loop *l, int64_t timeout_ms);
+
+/* Returns the monotonic time, which is cached for the duration of a callback. */
+mono_ms loop_now(struct loop *l);
+
+/* Returns the libuv loop. Only code in io/ may use it. */
+struct uv_loop_s *loop_uv(struct loop *l);
+
+/* Marks the start of an iteration for the lag metric. Every libuv callback in io/ calls this first.
+ */
+void loop_iteration_begin(struct loop *l);
+
+/* A caller-owned timer. Initialize it to zero and set fire before arming it. A periodic timer is
+ * rearmed before it fires, and missed periods are skipped. */
 struct loop_timer {
     struct timer_entry entry;
     void (*fire)(void *arg);
     void *arg;
-    int64_t period_ms; /* 0: one shot */
+    int64_t period_ms; /* This is 0 for a one-shot timer. */
 };
 void loop_timer_at(struct loop *l, struct loop_timer *t, mono_ms deadline);
 void loop_timer_in(struct loop *l, struct loop_timer *t, int64_t delay_ms);
 void loop_timer_every(struct loop *l, struct loop_timer *t, int64_t period_ms);
-void loop_timer_stop(struct loop *l, struct loop_timer *t); /* fine if not armed */
 
-/* Calls. The struct belongs to the caller and must stay until it has run; posting one that is still queued is an
- * error. loop_defer: in this turn, after the current callback. loop_at_turn_end: when all else of this turn has been done,
- * before the loop sleeps. loop_post: any thread. */
+/* Disarms the timer if it is armed. */
+void loop_timer_stop(struct loop *l, struct loop_timer *t);
+
+/* A caller-owned queued call. It must stay valid, and must not be queued again, until it has run.
+ */
 struct loop_call {
     struct loop_call *next;
     void (*run)(void *arg);
     void *arg;
 };
+
+/* Runs c in this iteration, after the current callback. */
 void loop_defer(struct loop *l, struct loop_call *c);
-void loop_at_turn_end(struct loop *l, struct loop_call *c);
+
+/* Runs c after all other work of this iteration, before the loop sleeps. */
+void loop_at_iteration_end(struct loop *l, struct loop_call *c);
+
+/* Runs c on the loop's thread. May be called on any thread. */
 void loop_post(struct loop *l, struct loop_call *c);
 
-/* File descriptors. The loop does not own the fd; stop before closing it. */
+/* Events for polling a file descriptor. The caller owns the descriptor and must free the poll
+ * before closing it. */
 enum { LOOP_READ = 1, LOOP_WRITE = 2, LOOP_HANGUP = 4 };
 struct loop_poll;
 struct loop_poll *loop_poll_new(struct loop *l, int fd, void (*ready)(void *arg, unsigned events),
                                 void *arg);
-void loop_poll_set(struct loop_poll *p, unsigned events); /* 0: none */
-void loop_poll_free(struct loop_poll *p); /* ready is not called again; NULL is fine */
+
+/* Sets the events to watch. 0 pauses polling. */
+void loop_poll_set(struct loop_poll *p, unsigned events);
+
+/* Frees the poll; ready is not called again. p may be NULL. */
+void loop_poll_free(struct loop_poll *p);
 
 #endif

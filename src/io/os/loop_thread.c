@@ -1,10 +1,11 @@
+/* Runs an event loop on its own thread, and stops it by posting a final call. */
 #include "io/os/loop_thread.h"
 
 #include "io/os/clock_io.h"
 
 #define DRAIN_POLL_MS 10
 
-static void run(void *loop)
+static void run_loop(void *loop)
 {
     loop_run(loop);
 }
@@ -12,7 +13,7 @@ static void run(void *loop)
 bool loop_thread_start(struct loop_thread *t, const char *name, struct loop *loop, struct err *err)
 {
     t->loop = loop;
-    return thread_start(&t->thread, name, run, loop, err);
+    return thread_start(&t->thread, name, run_loop, loop, err);
 }
 
 void loop_thread_stop_by(struct loop_thread *t, void (*end)(void *arg), void *arg)
@@ -24,14 +25,14 @@ void loop_thread_stop_by(struct loop_thread *t, void (*end)(void *arg), void *ar
     thread_join(&t->thread);
 }
 
-static void stop(void *loop)
+static void stop_loop(void *loop)
 {
     loop_stop(loop);
 }
 
 void loop_thread_stop(struct loop_thread *t)
 {
-    loop_thread_stop_by(t, stop, t->loop);
+    loop_thread_stop_by(t, stop_loop, t->loop);
 }
 
 struct drain {
@@ -42,7 +43,7 @@ struct drain {
     void *arg;
 };
 
-static void look(void *arg)
+static void check_drained(void *arg)
 {
     struct drain *d = arg;
     if (d->is_through(d->arg) || !mono_before(loop_now(d->loop), d->until))
@@ -51,11 +52,13 @@ static void look(void *arg)
         loop_timer_in(d->loop, &d->timer, DRAIN_POLL_MS);
 }
 
-void loop_thread_drain(struct loop_thread *t, int64_t most_ms, bool (*is_through)(void *arg),
+void loop_thread_drain(struct loop_thread *t, int64_t timeout_ms, bool (*is_drained)(void *arg),
                        void *arg)
 {
-    struct drain d = {
-        t->loop, { .fire = look, .arg = &d }, mono_add(clock_mono(), most_ms), is_through, arg
-    };
-    loop_thread_stop_by(t, look, &d);
+    struct drain d = { t->loop,
+                       { .fire = check_drained, .arg = &d },
+                       mono_add(clock_mono(), timeout_ms),
+                       is_drained,
+                       arg };
+    loop_thread_stop_by(t, check_drained, &d);
 }

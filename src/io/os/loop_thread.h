@@ -1,6 +1,9 @@
-/* A thread that does nothing but run a loop. The loop stays its maker's, who has it to himself before the start and after the stop.
+/* A thread that runs an event loop. The caller owns the loop and may use it directly before the
+ * thread starts and after it stops.
  *
- * Thread: start and stop by the same owner. Zeroed is one that was never started, and stopping that does nothing. */
+ * The same owner must start and stop the thread. Stopping a zero-initialized loop_thread does
+ * nothing. Each stop function runs after the calls already posted to the loop, and then joins the
+ * thread. */
 #ifndef TOCSIN_IO_OS_LOOP_THREAD_H
 #define TOCSIN_IO_OS_LOOP_THREAD_H
 
@@ -13,14 +16,19 @@ struct loop_thread {
     struct loop_call last;
 };
 
+/* Runs loop on a new thread. Returns false and sets err if the thread cannot be created. */
 MUST_CHECK bool loop_thread_start(struct loop_thread *t, const char *name, struct loop *loop,
                                   struct err *err);
 
-/* Each takes its turn behind what was posted before, and joins. */
+/* Stops the loop. */
 void loop_thread_stop(struct loop_thread *t);
-void loop_thread_stop_by(struct loop_thread *t, void (*end)(void *arg),
-                         void *arg); /* `end` sees to it that the loop stops */
-void loop_thread_drain(struct loop_thread *t, int64_t most_ms, bool (*is_through)(void *arg),
-                       void *arg); /* asked on the loop */
+
+/* Calls end on the loop's thread. end must arrange for the loop to stop. */
+void loop_thread_stop_by(struct loop_thread *t, void (*end)(void *arg), void *arg);
+
+/* Polls is_drained on the loop's thread, and stops the loop when it returns true or timeout_ms has
+ * passed. */
+void loop_thread_drain(struct loop_thread *t, int64_t timeout_ms, bool (*is_drained)(void *arg),
+                       void *arg);
 
 #endif

@@ -1,13 +1,15 @@
-/* Mailboxes.
+/* Implements mailboxes with a lock-free stack.
  *
- * M1  Posting pushes onto a lock-free stack; the reader takes the whole stack at once and turns it round, so that each
- *     sender's messages come out in its order.
- * M2  `count` is what was accepted and not yet given to deliver; it is raised before the push and lowered before
- *     the delivery, so it never wraps. A post is accepted if the raised count is at most `capacity`.
- * M3  Whoever pushes onto an empty stack wakes the loop. The reader takes the stack again until it finds it empty, or
- *     wakes itself when its slice of time is over: no message waits without a wake-up on its way.
- * M4  `closed` is read after the count was raised; close() drains until the count is zero, so that a post that was
- *     accepted is delivered, and none is lost. */
+ * - Senders push onto the stack. The reader detaches the whole stack and reverses it, which
+ *   restores each sender's order.
+ * - `count` is the number of accepted but undelivered messages. It is incremented before the push
+ *   and decremented before delivery, so it never underflows. A post is accepted if the previous
+ *   count is below the capacity.
+ * - A sender that pushes onto an empty stack wakes the loop. The reader continues until the stack
+ *   is empty, or wakes itself when its time slice ends. Every queued message therefore has a
+ *   wake-up pending.
+ * - Senders read `closed` after incrementing the count, and mailbox_close() drains until the count
+ *   is zero. An accepted message is therefore never lost. */
 #include "io/os/mailbox.h"
 
 #include "base/mem.h"
@@ -18,23 +20,22 @@
 #include <stdatomic.h>
 #include <uv.h>
 
-static struct metric_vec *delivered, *refused, *queued;
-METRIC_OF_PROCESS(COUNTER, delivered, "tocsin_mailbox_messages_total",
-                  "Messages delivered to a thread through its mailbox.", .vec_labels = "mailbox");
-METRIC_OF_PROCESS(COUNTER, refused, "tocsin_mailbox_refused_total",
-                  "Messages rejected because a mailbox was full or closed.",
-                  .vec_labels = "mailbox");
-METRIC_OF_PROCESS(GAUGE, queued, "tocsin_mailbox_queued",
-                  "Messages that were waiting when a thread last read its mailbox.",
-                  .vec_labels = "mailbox");
+static struct metric_vec *delivered, *rejected, *queued;
+METRIC_GLOBAL(COUNTER, delivered, "tocsin_mailbox_messages_total",
+              "Messages delivered to a thread through its mailbox.", .vec_labels = "mailbox");
+METRIC_GLOBAL(COUNTER, rejected, "tocsin_mailbox_rejected_total",
+              "Messages rejected because a mailbox was full or closed.", .vec_labels = "mailbox");
+METRIC_GLOBAL(GAUGE, queued, "tocsin_mailbox_queued",
+              "Messages that were waiting when a thread last read its mailbox.",
+              .vec_labels = "mailbox");
 
 struct mailbox {
-    uv_async_t wake; /* first: freed with it */
+    uv_async_t wake; /* Closing this handle frees the mailbox. */
     _Atomic(struct mail *) stack;
     atomic_size_t count;
     atomic_bool closed;
     size_t capacity;
-    struct mail *list; /* taken off the stack, in order */
+    struct mail *list; /* Messages detached from the stack, oldest first. */
     void (*deliver)(void *arg, struct mail *m);
     void *arg;
     struct counter *delivered, *refused;
@@ -42,8 +43,8 @@ struct mailbox {
     struct loop *loop;
 };
 
-/* Appends newly posted messages to the list. Returns false if the list is still empty. */
-static bool take(struct mailbox *mb)
+/* Refills an empty list from the stack. Returns false if there are no messages. */
+static bool refill_list(struct mailbox *mb)
 {
     if (mb->list)
         return true;
@@ -71,14 +72,17 @@ static void deliver_one(struct mailbox *mb)
 static void on_wake(uv_async_t *h)
 {
     struct mailbox *mb = h->data;
-    loop_turn_begin(mb->loop);
+    loop_iteration_begin(mb->loop);
     int64_t end = clock_mono_ns() + (int64_t)MAILBOX_SLICE_MS * 1000000;
     gauge_set(mb->queued, (double)mailbox_count(mb));
-    while (take(mb)) {
+
+    while (refill_list(mb)) {
         deliver_one(mb);
         if (atomic_load_explicit(&mb->closed, memory_order_relaxed))
-            return;                   /* close() has delivered the rest */
-        if (clock_mono_ns() >= end) { /* after each: one may have been a thousand alerts */
+            return; /* mailbox_close() has delivered the remaining messages. */
+
+        /* Check after every message, because one message can carry thousands of alerts. */
+        if (clock_mono_ns() >= end) {
             uv_async_send(&mb->wake);
             return;
         }
@@ -99,12 +103,12 @@ struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity,
     mb->loop = l;
     struct str label = str_c(name);
     mb->delivered = metric_vec_counter(delivered, &label);
-    mb->refused = metric_vec_counter(refused, &label);
+    mb->refused = metric_vec_counter(rejected, &label);
     mb->queued = metric_vec_gauge(queued, &label);
     return mb;
 }
 
-static bool refuse(struct mailbox *mb, size_t n)
+static bool reject_post(struct mailbox *mb, size_t n)
 {
     atomic_fetch_sub_explicit(&mb->count, n, memory_order_seq_cst);
     counter_add_shared(mb->refused, n);
@@ -115,7 +119,7 @@ static bool post(struct mailbox *mb, const struct mail_bundle *b, size_t capacit
 {
     size_t before = atomic_fetch_add_explicit(&mb->count, b->n, memory_order_seq_cst);
     if (before >= capacity || atomic_load_explicit(&mb->closed, memory_order_seq_cst))
-        return refuse(mb, b->n);
+        return reject_post(mb, b->n);
     struct mail *head = atomic_load_explicit(&mb->stack, memory_order_relaxed);
     do {
         b->oldest->next = head;
@@ -131,7 +135,7 @@ bool mailbox_post(struct mailbox *mb, struct mail *m)
     return post(mb, &(struct mail_bundle){ m, m, 1 }, mb->capacity);
 }
 
-bool mailbox_post_answer(struct mailbox *mb, struct mail *m)
+bool mailbox_post_response(struct mailbox *mb, struct mail *m)
 {
     return post(mb, &(struct mail_bundle){ m, m, 1 }, SIZE_MAX);
 }
@@ -163,10 +167,10 @@ void mailbox_close(struct mailbox *mb)
     if (atomic_exchange_explicit(&mb->closed, true, memory_order_seq_cst))
         return;
     while (atomic_load_explicit(&mb->count, memory_order_seq_cst) > 0) {
-        if (take(mb))
+        if (refill_list(mb))
             deliver_one(mb);
         else
-            sched_yield(); /* a sender is between its count and its push */
+            sched_yield(); /* A sender has incremented the count but has not pushed yet. */
     }
 }
 

@@ -1,11 +1,12 @@
-/* Mailboxes: how threads talk. A bounded queue with many senders and one reader, bound to the reader's loop.
+/* A mailbox is a bounded message queue with many senders and one reader, which runs on an event
+ * loop.
  *
- * Messages are intrusive: the sender puts a `struct mail` first in its own struct and gives the whole away; who holds
- * the message owns it. A full mailbox refuses (the sender keeps the message and must answer for it), and the refusal
- * is counted. Delivery is in the order of posting per sender, in slices of at most MAILBOX_SLICE_MS, between which the
- * loop's other events get their turn.
+ * The sender embeds struct mail as the first member of its message, and a successful post transfers
+ * ownership. A full mailbox rejects the message and counts the rejection. Each sender's messages
+ * are delivered in order. After MAILBOX_SLICE_MS of deliveries, the loop handles its other events.
  *
- * Thread: post from any thread; everything else on the loop's. */
+ * Any thread may post or read the count. The other mailbox functions must be called on the loop's
+ * thread. */
 #ifndef TOCSIN_IO_OS_MAILBOX_H
 #define TOCSIN_IO_OS_MAILBOX_H
 
@@ -14,36 +15,44 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#define MAILBOX_SLICE_MS                                                                           \
-    2 /* a thread that shares its core with four others is through with that in 10 ms */
+/* A slice takes 10 ms of real time if the thread shares its core with four others. */
+#define MAILBOX_SLICE_MS 2
 
 struct mail {
     struct mail *next;
 };
 struct mailbox;
 
-/* Mail that one thread has gathered, to be posted at once: its reader is woken once. Zero-initialised. */
+/* A batch of messages that is posted with a single wake-up of the reader. Initialize it to zero. */
 struct mail_bundle {
     struct mail *newest, *oldest;
     size_t n;
 };
 void mail_bundle_add(struct mail_bundle *b, struct mail *m);
 
-/* deliver takes over the message. The name, which is copied, labels the tocsin_mailbox_* metrics. */
+/* Creates a mailbox for up to capacity messages. deliver receives ownership of each message. name
+ * is copied and labels the tocsin_mailbox_* metrics. */
 struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity,
                             void (*deliver)(void *arg, struct mail *m), void *arg);
-/* From now on posts are refused; what is queued goes to deliver at once. */
+
+/* Rejects all further posts and delivers the queued messages before returning. */
 void mailbox_close(struct mailbox *mb);
-/* After close and when no thread can post any more. NULL is fine. */
+
+/* Closes and frees the mailbox. No thread may post any more. mb may be NULL. */
 void mailbox_free(struct mailbox *mb);
 
-/* False: full or closed, and the message is still the caller's. Any thread. */
+/* Queues m. Returns false if the mailbox is full or closed; the caller then still owns m. */
 MUST_CHECK bool mailbox_post(struct mailbox *mb, struct mail *m);
-/* For answers: their number is bounded by the requests that were accepted, so they are never refused for being too
- * many. False only after close. Any thread. */
-MUST_CHECK bool mailbox_post_answer(struct mailbox *mb, struct mail *m);
-/* Answers too; the bundle is empty then. False only after close: its mail, newest first, is still the caller's. Any thread. */
+
+/* Queues a response regardless of the capacity, because the number of accepted requests bounds the
+ * responses. Returns false only if the mailbox is closed. */
+MUST_CHECK bool mailbox_post_response(struct mailbox *mb, struct mail *m);
+
+/* Queues a batch of responses and empties b. Returns false only if the mailbox is closed; the
+ * caller then still owns the messages, linked newest first. */
 MUST_CHECK bool mailbox_post_bundle(struct mailbox *mb, struct mail_bundle *b);
-size_t mailbox_count(const struct mailbox *mb); /* any thread; a moment's truth */
+
+/* Returns the number of queued messages. Other threads can change it at any time. */
+size_t mailbox_count(const struct mailbox *mb);
 
 #endif

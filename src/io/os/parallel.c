@@ -1,3 +1,4 @@
+/* Implements a parallel loop. Temporary threads fetch task indexes from a shared atomic counter. */
 #include "io/os/parallel.h"
 
 #include "io/os/thread.h"
@@ -11,7 +12,7 @@ struct jobs {
     void *job;
 };
 
-static void work(void *arg)
+static void run_tasks(void *arg)
 {
     struct jobs *j = arg;
     for (size_t i; (i = atomic_fetch_add(&j->next, 1)) < j->n;)
@@ -21,16 +22,16 @@ static void work(void *arg)
 void parallel_run(const char *name, size_t threads, size_t n, void (*one)(void *job, size_t i),
                   void *job)
 {
-    struct thread helpers[PARALLEL_THREADS_MAX] = { 0 };
+    struct thread workers[PARALLEL_THREADS_MAX] = { 0 };
     struct jobs j = { .n = n, .one = one, .job = job };
     struct err ignored;
     size_t count = threads < PARALLEL_THREADS_MAX ? threads : PARALLEL_THREADS_MAX;
     if (count >= n)
         count = n ? n - 1 : 0;
     for (size_t i = 0; i < count; i++)
-        if (!thread_start(&helpers[i], name, work, &j, &ignored))
-            break; /* fewer do it, too */
-    work(&j);
+        if (!thread_start(&workers[i], name, run_tasks, &j, &ignored))
+            break; /* The threads that did start complete all tasks. */
+    run_tasks(&j);
     for (size_t i = 0; i < count; i++)
-        thread_join(&helpers[i]);
+        thread_join(&workers[i]);
 }

@@ -1,4 +1,5 @@
-/* Many things at once that wait for something outside, or take long: reads of a bucket, blocks to be compacted. Thread: any, which waits for all. */
+/* Runs slow or blocking tasks, such as bucket reads and compactions, in parallel. May be called on
+ * any thread. */
 #ifndef TOCSIN_IO_OS_PARALLEL_H
 #define TOCSIN_IO_OS_PARALLEL_H
 
@@ -6,7 +7,8 @@
 
 #define PARALLEL_THREADS_MAX 64
 
-/* Runs one(job, i) for each i < n, on this thread and up to `threads` others, and returns when all have returned. */
+/* Calls one(job, i) for each i < n, on the calling thread and up to `threads` additional threads.
+ * Returns when all calls have finished. */
 void parallel_run(const char *name, size_t threads, size_t n, void (*one)(void *job, size_t i),
                   void *job);
 

@@ -1,4 +1,5 @@
-/* /proc read when metrics are collected: the Go client's process collector. What cannot be read keeps its last value. */
+/* Collects process metrics from /proc. A metric keeps its last value if its source cannot be read.
+ */
 #include "io/os/process_metrics.h"
 
 #include "base/metric_global.h"
@@ -55,8 +56,9 @@ static struct str read_text(const char *path, char buffer[TEXT_MAX])
     return str_of(buffer, n);
 }
 
-/* The nth (from 0) field of white space separated text as a number; 0 if it is none. */
-static double field(struct str text, size_t nth)
+/* Parses field nth (counted from 0) of space-separated text as a number. Returns 0 if it is missing
+ * or invalid. */
+static double parse_field(struct str text, size_t nth)
 {
     struct str word;
     double v = 0;
@@ -77,14 +79,14 @@ static void set_total(struct fcounter *c, double v)
         fcounter_add(c, v - before);
 }
 
-/* The number behind `key` in a file with a line for each. */
+/* Returns the number on the line that starts with key, or 0. */
 static double keyed_number(const char *path, struct str key)
 {
     char buffer[TEXT_MAX];
     struct str text = read_text(path, buffer), line;
     while (str_split(&text, '\n', &line))
         if (str_starts(line, key))
-            return field(line, 1);
+            return parse_field(line, 1);
     return 0;
 }
 
@@ -105,10 +107,12 @@ uint64_t process_own_memory_bytes(void)
 {
     char buffer[TEXT_MAX];
     struct str text = read_text("/proc/self/statm", buffer);
-    return (uint64_t)(field(text, 1) - field(text, 2)) * (uint64_t)sysconf(_SC_PAGESIZE);
+    return (uint64_t)(parse_field(text, 1) - parse_field(text, 2)) *
+           (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-/* Fields of /proc/self/stat after the name in parentheses; numbers as in proc(5), less three. */
+/* Parses /proc/self/stat. Fields are counted from after the command name, so each index is the
+ * proc(5) number minus three. */
 static void read_stat(struct process_stats *s)
 {
     char buffer[TEXT_MAX];
@@ -118,10 +122,10 @@ static void read_stat(struct process_stats *s)
         return;
     text = str_from(text, end + 2);
     double ticks = (double)sysconf(_SC_CLK_TCK);
-    set_total(&s->cpu_seconds, (field(text, 11) + field(text, 12)) / ticks);
-    gauge_set(&s->start_time_seconds, boot_time() + field(text, 19) / ticks);
-    gauge_set(&s->virtual_memory_bytes, field(text, 20));
-    gauge_set(&s->resident_memory_bytes, field(text, 21) * (double)sysconf(_SC_PAGESIZE));
+    set_total(&s->cpu_seconds, (parse_field(text, 11) + parse_field(text, 12)) / ticks);
+    gauge_set(&s->start_time_seconds, boot_time() + parse_field(text, 19) / ticks);
+    gauge_set(&s->virtual_memory_bytes, parse_field(text, 20));
+    gauge_set(&s->resident_memory_bytes, parse_field(text, 21) * (double)sysconf(_SC_PAGESIZE));
 }
 
 static void count_fds(struct process_stats *s)
@@ -134,10 +138,12 @@ static void count_fds(struct process_stats *s)
     while ((e = readdir(d)) != NULL)
         n += e->d_name[0] != '.';
     closedir(d);
-    gauge_set(&s->open_fds, n - 1); /* less the one we read with */
+
+    /* Exclude the descriptor that was used to read the directory. */
+    gauge_set(&s->open_fds, n - 1);
 }
 
-static double limit_of(int resource)
+static double soft_limit(int resource)
 {
     struct rlimit r;
     if (getrlimit((__rlimit_resource_t)resource, &r) != 0)
@@ -145,7 +151,8 @@ static double limit_of(int resource)
     return r.rlim_cur == RLIM_INFINITY ? 18446744073709551615.0 : (double)r.rlim_cur;
 }
 
-/* The IpExt line of numbers in /proc/self/net/netstat, by the names of the line before. */
+/* Parses the two IpExt lines of /proc/self/net/netstat: the first has the names and the second the
+ * values. */
 static void read_network(struct process_stats *s)
 {
     char buffer[TEXT_MAX];
@@ -159,9 +166,9 @@ static void read_network(struct process_stats *s)
         }
         for (size_t at = 0; str_split(&names, ' ', &word); at++) {
             if (str_eq(word, STR("InOctets")))
-                set_total(&s->network_receive_bytes, field(line, at));
+                set_total(&s->network_receive_bytes, parse_field(line, at));
             else if (str_eq(word, STR("OutOctets")))
-                set_total(&s->network_transmit_bytes, field(line, at));
+                set_total(&s->network_transmit_bytes, parse_field(line, at));
         }
     }
 }
@@ -173,13 +180,13 @@ static void collect(void *stats, void *arg)
     read_stat(s);
     count_fds(s);
     read_network(s);
-    gauge_set(&s->max_fds, limit_of(RLIMIT_NOFILE));
-    gauge_set(&s->virtual_memory_max_bytes, limit_of(RLIMIT_AS));
+    gauge_set(&s->max_fds, soft_limit(RLIMIT_NOFILE));
+    gauge_set(&s->virtual_memory_max_bytes, soft_limit(RLIMIT_AS));
 }
 
 void process_metrics_register(struct metric_registry *r)
 {
     static struct process_stats stats;
     metric_registry_add(r, descs, ARRAY_LEN(descs), &stats, collect, NULL);
-    metric_registry_add_process(r);
+    metric_registry_add_globals(r);
 }

@@ -1,6 +1,5 @@
-/* The process's own figures, named as the Go client names them; read from /proc when metrics are collected.
- *
- * Thread: the registry's caller. */
+/* Process metrics with the names that the Prometheus Go client uses. The values are read from /proc
+ * on the thread that collects the registry. */
 #ifndef TOCSIN_IO_OS_PROCESS_METRICS_H
 #define TOCSIN_IO_OS_PROCESS_METRICS_H
 
@@ -8,12 +7,16 @@
 
 #include <stdint.h>
 
-/* Adds these, and those of base/metric_global.h. Once in a process. */
+/* Registers the process metrics and the global metrics of base/metric_global.h. Call it once per
+ * process. */
 void process_metrics_register(struct metric_registry *r);
 
-/* Both on any thread; 0 if /proc does not say. */
-uint64_t process_own_memory_bytes(
-    void); /* resident, less the pages of files, which the kernel can take back */
-uint64_t machine_oom_kills(void); /* since it booted, those in containers included */
+/* Returns resident memory excluding file-backed pages, which the kernel can reclaim, or 0 if
+ * unknown. May be called on any thread. */
+uint64_t process_own_memory_bytes(void);
+
+/* Returns the number of OOM kills since boot, including those in containers, or 0 if unknown. May
+ * be called on any thread. */
+uint64_t machine_oom_kills(void);
 
 #endif

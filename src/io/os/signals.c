@@ -1,4 +1,5 @@
-/* Signals through a signalfd: they are blocked everywhere, so the only way they show is this descriptor. */
+/* Receives signals through a signalfd. They are blocked in every thread, so no asynchronous handler
+ * runs. */
 #include "io/os/signals.h"
 
 #include "base/mem.h"
@@ -16,7 +17,7 @@ struct signals {
     void *arg;
 };
 
-static void ours(sigset_t *set)
+static void fill_handled_set(sigset_t *set)
 {
     sigemptyset(set);
     sigaddset(set, SIGHUP);
@@ -28,7 +29,7 @@ static void ours(sigset_t *set)
 void signals_block(void)
 {
     sigset_t set;
-    ours(&set);
+    fill_handled_set(&set);
     pthread_sigmask(SIG_BLOCK, &set, NULL);
 }
 
@@ -45,12 +46,13 @@ struct signals *signals_new(struct loop *l, void (*caught)(void *arg, int signo)
                             struct err *err)
 {
     sigset_t set;
-    ours(&set);
+    fill_handled_set(&set);
     int fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
     if (fd < 0) {
         err_errno(err, errno, "signalfd");
         return NULL;
     }
+
     struct signals *s = MEM_NEW(struct signals);
     s->fd = fd;
     s->caught = caught;

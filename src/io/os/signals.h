@@ -1,6 +1,5 @@
-/* Signals as events of a loop. The named ones are delivered to one callback.
- *
- * Thread: call signals_block() first thing in main, before any other thread starts; the rest on the loop's. */
+/* Delivers SIGHUP, SIGINT, SIGTERM and SIGQUIT to a callback on an event loop. Except for
+ * signals_block(), call these functions on the loop's thread. */
 #ifndef TOCSIN_IO_OS_SIGNALS_H
 #define TOCSIN_IO_OS_SIGNALS_H
 
@@ -9,8 +8,12 @@
 
 #include <stdbool.h>
 
-void signals_block(void); /* SIGHUP, SIGINT, SIGTERM, SIGQUIT blocked (threads inherit that) */
+/* Blocks the four signals. Call it in main() before any thread starts, so that all threads inherit
+ * the mask. */
+void signals_block(void);
 struct signals;
+
+/* Calls caught for each signal until signals_free(). Returns NULL and sets err on failure. */
 struct signals *signals_new(struct loop *l, void (*caught)(void *arg, int signo), void *arg,
                             struct err *err);
 void signals_free(struct signals *s);

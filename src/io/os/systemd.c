@@ -1,4 +1,5 @@
-/* The service manager's side of the process: sd_notify and socket activation without libsystemd, and file limits. */
+/* Implements the sd_notify and socket activation protocols without libsystemd, and the file
+ * descriptor limit checks. */
 #include "io/os/systemd.h"
 
 #include "base/num.h"
@@ -16,46 +17,52 @@
 
 enum { LISTEN_FDS_START = 3, LISTEN_FDS_MAX = 64, FILES_SPARE = 8 };
 
-void service_begin(void)
+void systemd_process_init(void)
 {
-    /* Else the first files that are opened get these numbers, and the log is written into them. */
+    /* Occupy closed standard descriptors. Otherwise data files would get these numbers and receive
+     * log output. */
     for (int fd = 0; fd <= STDERR_FILENO; fd++)
         if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDWR) < 0)
             break;
-    /* Without SIGPIPE and SIGXFSZ the write fails, and who made it says so. */
+
+    /* With SIGPIPE and SIGXFSZ ignored, the write returns an error that its caller reports. */
     static const int ignored[] = { SIGPIPE, SIGXFSZ,   SIGXCPU, SIGUSR1, SIGUSR2,
                                    SIGALRM, SIGVTALRM, SIGIO,   SIGPWR };
+
     for (size_t i = 0; i < ARRAY_LEN(ignored); i++)
         signal(ignored[i], SIG_IGN);
     for (int signo = SIGRTMIN; signo <= SIGRTMAX; signo++)
         signal(signo, SIG_IGN);
     struct rlimit r;
+
     if (getrlimit(RLIMIT_NOFILE, &r) == 0) {
         r.rlim_cur = r.rlim_max;
         setrlimit(RLIMIT_NOFILE, &r);
     }
 }
 
-bool service_notify(struct str message)
+bool systemd_notify(struct str message)
 {
     const char *path = getenv("NOTIFY_SOCKET");
     struct sockaddr_un sa = { .sun_family = AF_UNIX };
     if (!path || (path[0] != '/' && path[0] != '@') || strlen(path) >= sizeof sa.sun_path)
         return false;
+
     size_t n = strlen(path);
     memcpy(sa.sun_path, path, n);
     if (path[0] == '@')
-        sa.sun_path[0] = 0; /* the abstract name space */
+        sa.sun_path[0] = 0; /* A leading NUL selects the abstract socket namespace. */
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return false;
+
     ssize_t sent = sendto(fd, message.p, message.n, MSG_NOSIGNAL, (struct sockaddr *)&sa,
                           (socklen_t)(offsetof(struct sockaddr_un, sun_path) + n));
     close(fd);
     return sent == (ssize_t)message.n;
 }
 
-int64_t service_watchdog_ms(void)
+int64_t systemd_watchdog_ms(void)
 {
     uint64_t pid, us;
     const char *of = getenv("WATCHDOG_PID"), *text = getenv("WATCHDOG_USEC");
@@ -66,7 +73,7 @@ int64_t service_watchdog_ms(void)
                : 0;
 }
 
-size_t service_listen_fds(int *fd)
+size_t systemd_listen_fds(int *fd)
 {
     uint64_t pid, count;
     *fd = LISTEN_FDS_START;
@@ -79,26 +86,26 @@ size_t service_listen_fds(int *fd)
     return (size_t)count;
 }
 
-uint64_t service_files_limit(void)
+uint64_t fd_limit_get(void)
 {
     struct rlimit r;
     return getrlimit(RLIMIT_NOFILE, &r) == 0 ? (uint64_t)r.rlim_cur : 1024;
 }
 
-bool service_files_free(unsigned n, unsigned share)
+bool fd_limit_has_room(unsigned n, unsigned share)
 {
     int fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
     if (fd < 0)
         return false;
-    bool ok = (uint64_t)fd < service_files_limit() * share / 256 &&
-              (n == 1 || service_files_free(n - 1, share));
+    bool ok =
+        (uint64_t)fd < fd_limit_get() * share / 256 && (n == 1 || fd_limit_has_room(n - 1, share));
     close(fd);
     return ok;
 }
 
-bool service_has_files_left(struct err *err)
+bool fd_limit_check_spare(struct err *err)
 {
-    uint64_t limit = service_files_limit(), spare = 0;
+    uint64_t limit = fd_limit_get(), spare = 0;
     for (uint64_t fd = 0; fd < limit && spare < FILES_SPARE; fd++)
         spare += fcntl((int)fd, F_GETFD) < 0;
     return spare == FILES_SPARE ||

@@ -1,6 +1,7 @@
-/* What a service manager and the system's limits offer: readiness messages, inherited sockets, file descriptors.
+/* Integration with systemd (readiness, watchdog and socket activation) and checks of the file
+ * descriptor limit.
  *
- * Thread: main. */
+ * Call these functions on the main thread unless stated otherwise. */
 #ifndef TOCSIN_IO_OS_SYSTEMD_H
 #define TOCSIN_IO_OS_SYSTEMD_H
 
@@ -11,20 +12,33 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* First thing in a program, what Go's runtime does for upstream: a standard descriptor that is closed becomes /dev/null, signals
- * that mean nothing here are ignored, and the soft limit of open files is raised to the hard one. */
-void service_begin(void);
-/* One datagram to $NOTIFY_SOCKET ("READY=1", "STOPPING=1", "RELOADING=1\nMONOTONIC_USEC=…"). False if there is no manager. */
-bool service_notify(struct str message);
-/* Within what time the service manager wants to hear "WATCHDOG=1" (WatchdogSec); 0: it does not. */
-int64_t service_watchdog_ms(void);
-/* Sockets handed over by LISTEN_FDS/LISTEN_PID: the first descriptor in *fd, their number returned (0: none). They get
- * O_CLOEXEC. */
-size_t service_listen_fds(int *fd);
-uint64_t service_files_limit(void);
-/* Are `n` descriptors free among the lowest `share` 256ths of the limit? The kernel gives the lowest: who asks first holds no more. Any thread. */
-bool service_files_free(unsigned n, unsigned share);
-/* Error: the limit of open files leaves too few to answer a request. For the end of a start. */
-MUST_CHECK bool service_has_files_left(struct err *err);
+/* Prepares the process as the Go runtime does: opens /dev/null on closed standard descriptors,
+ * ignores unused signals and raises the soft limit on open files to the hard limit. Call it first
+ * in main(). */
+void systemd_process_init(void);
+
+/* Sends a message such as "READY=1" to $NOTIFY_SOCKET. Returns false if there is no service manager
+ * or sending fails. */
+bool systemd_notify(struct str message);
+
+/* Returns the interval within which systemd expects "WATCHDOG=1" (WatchdogSec), or 0 if the
+ * watchdog is disabled. */
+int64_t systemd_watchdog_ms(void);
+
+/* Returns the number of sockets passed through LISTEN_FDS and LISTEN_PID, and sets *fd to the
+ * first. The descriptors are consecutive and are marked close-on-exec. */
+size_t systemd_listen_fds(int *fd);
+
+/* Returns the soft limit on open files. */
+uint64_t fd_limit_get(void);
+
+/* Returns true if n descriptors are free below share/256 of the limit. The kernel assigns the
+ * lowest free descriptor, so callers that check first stay within that share. May be called on any
+ * thread. */
+bool fd_limit_has_room(unsigned n, unsigned share);
+
+/* Returns false and sets err if too few descriptors remain to serve a request. Call it at the end
+ * of startup. */
+MUST_CHECK bool fd_limit_check_spare(struct err *err);
 
 #endif

@@ -1,4 +1,4 @@
-/* Threads: a small stack, a name for top(1), and no signals. */
+/* Creates POSIX threads with a fixed stack size, a name for top(1) and blocked signals. */
 #include "io/os/thread.h"
 
 #include "base/mem.h"
@@ -20,7 +20,7 @@ struct start {
     char name[16];
 };
 
-static void *run(void *p)
+static void *thread_main(void *p)
 {
     struct start start = *(struct start *)p;
     mem_free(p);
@@ -52,15 +52,17 @@ bool thread_start_deep(struct thread *t, const char *name, size_t stack_bytes,
     /* The new thread inherits this mask. */
     sigset_t all, before;
     sigfillset(&all);
-    crash_let_through(&all);
+    crash_unblock_signals(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    rc = pthread_create(&t->id, &attr, run, start);
+    rc = pthread_create(&t->id, &attr, thread_main, start);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     pthread_attr_destroy(&attr);
+
     if (rc != 0) {
         mem_free(start);
         return err_errno(err, rc, "start thread %s", name);
     }
+
     t->started = true;
     return true;
 }

@@ -1,7 +1,7 @@
-/* Named threads with small stacks. A thread starts with all signals but a crash's blocked: they belong to the main thread's loop
- * (signals.h).
+/* Named threads with small stacks. A new thread blocks all signals except crash signals, because
+ * the main thread's event loop handles them (see signals.h).
  *
- * Thread: start and join by the same owner. */
+ * A thread must be started and joined by the same owner. */
 #ifndef TOCSIN_IO_OS_THREAD_H
 #define TOCSIN_IO_OS_THREAD_H
 
@@ -11,19 +11,26 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#define THREAD_STACK_BYTES                                                                         \
-    (256 * 1024) /* touched lazily; sanitizer builds take four times as much */
+/* The default stack size. Pages are committed on first use. Sanitizer builds use four times the
+ * requested size. */
+#define THREAD_STACK_BYTES (256 * 1024)
 
 struct thread {
     pthread_t id;
     bool started;
 };
-/* `name` (at most 15 bytes are shown) is copied; main runs on the new thread. */
+
+/* Runs main(arg) on a new thread. The first 15 bytes of name are copied. Returns false and sets err
+ * if the thread cannot be created. */
 MUST_CHECK bool thread_start(struct thread *t, const char *name, void (*main)(void *arg), void *arg,
                              struct err *err);
-/* With a stack of so many bytes (sanitizer builds take four times as much): for work that recurses over input. */
+
+/* Works like thread_start() with a stack of stack_bytes. Use it for code that recurses over its
+ * input. */
 MUST_CHECK bool thread_start_deep(struct thread *t, const char *name, size_t stack_bytes,
                                   void (*main)(void *arg), void *arg, struct err *err);
-void thread_join(struct thread *t); /* fine if it was never started */
+
+/* Waits for the thread to exit. Does nothing if it was never started. */
+void thread_join(struct thread *t);
 
 #endif

@@ -1,13 +1,13 @@
-/* Whether this process could write somewhere: asked at the start, not when there is something to keep. Nothing is made.
- *
- * Thread: any. */
+/* Checks that a directory is writable, so that a problem is reported at startup and not at the
+ * first write. May be called on any thread. */
 #ifndef TOCSIN_IO_OS_WRITABLE_H
 #define TOCSIN_IO_OS_WRITABLE_H
 
 #include "base/err.h"
 #include "base/str.h"
 
-/* Could it make files in the folder? If that is missing: could it make it, and those above? */
-MUST_CHECK bool writable_folder(struct str path, struct err *err);
+/* Returns true if the process can create files in path or, if path is missing, in its nearest
+ * existing ancestor. Otherwise sets err. Nothing is left on disk. */
+MUST_CHECK bool writable_dir(struct str path, struct err *err);
 
 #endif

@@ -1,5 +1,5 @@
-/* A map under a lock; entries are never removed. Names that do not exist are not kept, so that a template cannot fill it with
- * inventions. Rank of the lock: leaf. */
+/* Implements the time zone cache as a map protected by a leaf lock. Entries are never removed.
+ * Failed lookups are not cached, so a template cannot fill the map with invalid names. */
 #include "io/os/zones.h"
 
 #include "base/lock.h"
@@ -9,10 +9,10 @@
 
 #include <stdlib.h>
 
-static struct lock zones_lock = LOCK_INIT;
+static struct mutex zones_lock = MUTEX_INIT;
 static struct map zones;
 
-static struct zone *load(struct str name)
+static struct zone *load_zone(struct str name)
 {
     struct err err = { 0 };
     if (str_eq(name, STR("Local"))) {
@@ -24,11 +24,11 @@ static struct zone *load(struct str name)
 
 struct zone *zones_get(struct str name)
 {
-    lock_take(&zones_lock);
+    mutex_lock(&zones_lock);
     struct zone *z = map_get(&zones, name);
-    if (!z && zones.count < ZONES_MAX && (z = load(name)) != NULL)
+    if (!z && zones.count < ZONES_MAX && (z = load_zone(name)) != NULL)
         map_put(&zones, str_of(mem_dup(name.p, name.n), name.n), z);
-    lock_give(&zones_lock);
+    mutex_unlock(&zones_lock);
     return z;
 }
 

@@ -1,7 +1,7 @@
-/* The time zones of the process: each is read from the system once and kept, so that a rendering can borrow it. "Local" is the
- * zone of the process by Go's rules (TZ, else /etc/localtime).
+/* A process-wide cache of time zones. Each zone is loaded once and never freed, so templates can
+ * borrow it. As in Go, "Local" is the zone named by TZ, or else /etc/localtime.
  *
- * Thread: any. Bounds: ZONES_MAX names; further ones are unknown. */
+ * These functions may be called on any thread. */
 #ifndef TOCSIN_IO_OS_ZONES_H
 #define TOCSIN_IO_OS_ZONES_H
 
@@ -10,8 +10,11 @@
 
 #define ZONES_MAX 1024
 
-struct zone *zones_get(struct str name); /* borrowed for ever; NULL: unknown */
-struct zone *zones_hook(void *arg,
-                        struct str name); /* the same as a template hook; arg is not used */
+/* Returns the named zone. Returns NULL if it does not exist, or if it is not cached and the cache
+ * already holds ZONES_MAX zones. */
+struct zone *zones_get(struct str name);
+
+/* Wraps zones_get() for use as a template hook. arg is ignored. */
+struct zone *zones_hook(void *arg, struct str name);
 
 #endif

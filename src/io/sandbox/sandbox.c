@@ -1,5 +1,7 @@
-/* Calls are refused by a list, not allowed by one: what the C library, its resolver's plug-ins and TLS call differs from machine to
- * machine, and a pager must not fall silent over an upgrade of theirs. */
+/* Builds the Landlock ruleset and the seccomp filter.
+ *
+ * The filter is a denylist. The system calls used by the C library, NSS modules and the TLS library
+ * vary between machines, so with an allowlist a library upgrade could stop notifications. */
 #include "io/sandbox/sandbox.h"
 
 #include "base/buf.h"
@@ -27,16 +29,16 @@ static bool no_new_privileges(struct err *err)
 #define LANDLOCK_ACCESS_FS_TRUNCATE (1ULL << 14)
 #endif
 #define MAY(what) LANDLOCK_ACCESS_FS_##what
-#define AT_HOME                                                                                    \
+#define ALLOWED_IN_DIRS                                                                            \
     (MAY(WRITE_FILE) | MAY(MAKE_REG) | MAY(MAKE_DIR) | MAY(REMOVE_FILE) | MAY(REMOVE_DIR) |        \
      MAY(REFER))
-#define NOWHERE                                                                                    \
+#define ALWAYS_DENIED                                                                              \
     (MAY(EXECUTE) | MAY(MAKE_SYM) | MAY(MAKE_CHAR) | MAY(MAKE_BLOCK) | MAY(MAKE_SOCK) |            \
      MAY(MAKE_FIFO))
 
 enum { ABI_REFER = 2, ABI_TRUNCATE = 3 };
 
-static bool allow(int rules, int dir, const char *name, uint64_t rights, struct err *err)
+static bool add_path_rule(int rules, int dir, const char *name, uint64_t rights, struct err *err)
 {
     int fd = openat(dir, name, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
@@ -48,24 +50,25 @@ static bool allow(int rules, int dir, const char *name, uint64_t rights, struct 
     return ok;
 }
 
-/* With what links in it point to: a log on a disk of its own, say. */
-static bool allow_folder(int rules, struct str folder, uint64_t rights, struct err *err)
+/* Grants rights below the directory and below the targets of symbolic links in it, such as a WAL on
+ * a separate disk. */
+static bool allow_dir(int rules, struct str dir_path, uint64_t rights, struct err *err)
 {
     struct buf name = { 0 };
-    buf_printf(&name, "%.*s", STR_ARG(folder));
-    DIR *d = folder.n ? opendir(name.p) : NULL;
+    buf_printf(&name, "%.*s", STR_ARG(dir_path));
+    DIR *d = dir_path.n ? opendir(name.p) : NULL;
     buf_deinit(&name);
     if (!d)
         return true;
-    bool ok = allow(rules, dirfd(d), ".", rights, err);
+    bool ok = add_path_rule(rules, dirfd(d), ".", rights, err);
     for (const struct dirent *e; ok && (e = readdir(d)) != NULL;)
         if (e->d_type != DT_DIR && e->d_name[0] != '.')
-            ok = allow(rules, dirfd(d), e->d_name, rights, err);
+            ok = add_path_rule(rules, dirfd(d), e->d_name, rights, err);
     closedir(d);
     return ok;
 }
 
-bool sandbox_files(const struct str *folders, size_t n, struct err *err)
+bool sandbox_files(const struct str *dirs, size_t n, struct err *err)
 {
     long abi = syscall(SYS_landlock_create_ruleset, NULL, 0L, LANDLOCK_CREATE_RULESET_VERSION);
     if (abi < 0)
@@ -74,14 +77,15 @@ bool sandbox_files(const struct str *folders, size_t n, struct err *err)
         return err_set(
             err, ERR_UNAVAILABLE,
             "this kernel's Landlock would forbid the hard links that snapshots are made of");
-    uint64_t rights = AT_HOME | (abi >= ABI_TRUNCATE ? MAY(TRUNCATE) : 0);
-    const struct landlock_ruleset_attr handled = { .handled_access_fs = rights | NOWHERE };
+    uint64_t rights = ALLOWED_IN_DIRS | (abi >= ABI_TRUNCATE ? MAY(TRUNCATE) : 0);
+    const struct landlock_ruleset_attr handled = { .handled_access_fs = rights | ALWAYS_DENIED };
     int rules = (int)syscall(SYS_landlock_create_ruleset, &handled, sizeof handled, 0);
     if (rules < 0)
         return err_errno(err, errno, "landlock_create_ruleset");
+
     bool ok = true;
     for (size_t i = 0; ok && i < n; i++)
-        ok = allow_folder(rules, folders[i], rights, err);
+        ok = allow_dir(rules, dirs[i], rights, err);
     ok = ok && no_new_privileges(err) &&
          (syscall(SYS_landlock_restrict_self, rules, 0) == 0 ||
           err_errno(err, errno, "landlock_restrict_self"));
@@ -102,8 +106,10 @@ bool sandbox_files(const struct str *folders, size_t n, struct err *err)
 #ifndef SYS_fchmodat2
 #define SYS_fchmodat2 452
 #endif
-#define LAST_KNOWN                                                                                 \
-    SYS_fchmodat2 /* later calls do old things by new numbers (setxattrat, open_tree_attr), and so do those of x32 */
+
+/* Higher system call numbers are rejected. Newer calls (setxattrat, open_tree_attr) and the x32 ABI
+ * would provide blocked operations under other numbers. */
+#define LAST_KNOWN SYS_fchmodat2
 
 #define LOAD(field)           BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, field))
 #define IF(test, k, then)     BPF_JUMP(BPF_JMP | (test) | BPF_K, k, 0, 1), then
@@ -111,7 +117,9 @@ bool sandbox_files(const struct str *folders, size_t n, struct err *err)
 #define FAIL(code)            BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | (code))
 #define PASS                  BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)
 #define NO(call)              IF(BPF_JEQ, SYS_##call, FAIL(EPERM))
-/* A file is not made set-user-ID either. The mode, which follows the flags, counts only with some of those. */
+
+/* Rejects the creation of set-user-ID and set-group-ID files. The mode argument follows the flags
+ * argument and applies only with O_CREAT or O_TMPFILE. */
 #define NO_SET_ID(call, flags)                                                                     \
     BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_##call, 0, 7), LOAD(args[flags]),                      \
         UNLESS(BPF_JSET, O_CREAT | (O_TMPFILE & ~O_DIRECTORY), PASS), LOAD(args[(flags) + 1]),     \
@@ -158,7 +166,7 @@ bool sandbox_calls(struct err *err)
         NO(add_key),
         NO(request_key),
         NO(keyctl),
-        /* Landlock does not look at these. */
+        /* Landlock does not restrict the following calls. */
         NO(fchmod),
         NO(fchmodat),
         NO(fchmodat2),
@@ -186,7 +194,9 @@ bool sandbox_calls(struct err *err)
         NO(creat),
         NO_SET_ID(open, 1),
 #endif
-        /* Threads only. The flags of clone3 cannot be seen from here; without it the C library takes clone. */
+
+        /* Allow clone only for threads. A filter cannot read the flags of clone3, so ENOSYS makes
+         * the C library fall back to clone. */
         IF(BPF_JEQ, SYS_clone3, FAIL(ENOSYS)),
         UNLESS(BPF_JEQ, SYS_clone, PASS),
         LOAD(args[0]),

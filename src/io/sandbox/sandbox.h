@@ -1,17 +1,22 @@
-/* What the process gives up for good, by the kernel's means. Each fails, and changes nothing, where the kernel does not offer it.
+/* Irreversibly restricts the process with Landlock and seccomp. Each function returns false and
+ * sets err if the kernel lacks the feature.
  *
- * Thread: main, before there is another: only threads that start later are bound. */
+ * Call these functions on the main thread before any other thread starts, because existing threads
+ * are not restricted. */
 #ifndef TOCSIN_IO_SANDBOX_SANDBOX_H
 #define TOCSIN_IO_SANDBOX_SANDBOX_H
 
 #include "base/err.h"
 #include "base/str.h"
 
-/* Landlock (Linux 5.19): nothing is written, made or removed but files and folders below `folders` and below what links directly in them
- * point to. A folder that is not there is left out. Reading stays free. */
-MUST_CHECK bool sandbox_files(const struct str *folders, size_t n, struct err *err);
-/* seccomp (amd64, arm64): no programs, processes, tracing, mounts, namespaces, modules, BPF, keyrings, changes of owners and modes.
- * Such calls fail with EPERM. */
+/* Uses Landlock (Linux 5.19) to allow writing, creating and removing only regular files and
+ * directories below the n given directories, and below the targets of symbolic links directly in
+ * them. Missing directories are skipped. Reading is not restricted. */
+MUST_CHECK bool sandbox_files(const struct str *dirs, size_t n, struct err *err);
+
+/* Installs a seccomp filter (amd64 and arm64) that blocks program execution, process creation,
+ * tracing, mounts, namespaces, kernel modules, BPF, keyrings and changes of file owner or mode.
+ * These system calls fail with EPERM. */
 MUST_CHECK bool sandbox_calls(struct err *err);
 
 #endif

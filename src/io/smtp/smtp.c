@@ -1,10 +1,12 @@
-/* The SMTP client of Alertmanager's email receiver: Go's net/smtp with its own LOGIN.
+/* Implements the SMTP client state machine, with the behaviour of Alertmanager's email integration.
  *
- *   CONNECT > GREETING > EHLO (> HELO) > [STARTTLS > HANDSHAKE > EHLO_TLS] > [AUTH] > MAIL > RCPT.. > DATA > BODY > QUIT > DONE
+ *   CONNECT > GREETING > EHLO (> HELO) > [STARTTLS > HANDSHAKE > EHLO_TLS] > [AUTH]
+ *           > MAIL > RCPT.. > DATA > BODY > QUIT > DONE
  *
- * E1  The result is set once, on the way into QUIT (or DONE); what happens to QUIT changes nothing.
- * E2  What the server sent in clear text after its 220 to STARTTLS is thrown away: it would be taken for its word.
- * E3  Commands are built from texts without CR and LF only. */
+ * - The result is set once. A failure of QUIT does not change it.
+ * - Plaintext received after the 220 reply to STARTTLS is discarded, because it could have been
+ *   injected.
+ * - Command arguments never contain CR or LF. */
 #include "io/smtp/smtp.h"
 
 #include "base/base64.h"
@@ -14,7 +16,7 @@
 #include <stdio.h>
 #include <string.h>
 
-/* What a failure in a state is called. */
+/* The error prefix for each state. */
 static const char *const prefixes[SMTP_DONE + 1] = {
     [SMTP_CONNECT] = "establish connection to server",
     [SMTP_GREETING] = "create SMTP client",
@@ -30,7 +32,7 @@ static const char *const prefixes[SMTP_DONE + 1] = {
 };
 
 static const char *const auth_prefixes[] = {
-    /* with Go's %T, which Alertmanager prints */
+    /* The prefixes include the Go type names that Alertmanager prints. */
     [SMTP_AUTH_NONE] = "find auth mechanism",
     [SMTP_AUTH_CRAM_MD5] = "*smtp.cramMD5Auth auth",
     [SMTP_AUTH_PLAIN] = "*smtp.plainAuth auth",
@@ -53,7 +55,7 @@ void smtp_dialogue_deinit(struct smtp_dialogue *d)
     buf_deinit(&d->mechanisms);
 }
 
-/* ---- Ends ---- */
+/* ---- Termination ---- */
 
 static void quit(struct smtp_dialogue *d)
 {
@@ -72,7 +74,7 @@ static void set_failure(struct smtp_dialogue *d, const char *text)
     const char *prefix = d->state == SMTP_AUTH ? auth_prefixes[d->auth] : prefixes[d->state];
     if (d->state == SMTP_CONNECT && d->job->implicit_tls)
         prefix = "establish TLS connection to server";
-    ASSERT(prefix != NULL); /* E1 */
+    ASSERT(prefix != NULL); /* States in which the result is final have no prefix. */
     d->result = (struct smtp_result){ .retry = true };
     err_set(&d->result.err, ERR_IO, "%s: %s", prefix, text);
 }
@@ -92,23 +94,23 @@ static void abort_auth(struct smtp_dialogue *d, const char *text)
 
 /* ---- Commands ---- */
 
-static bool clean(struct str s)
+static bool is_single_line(struct str s)
 {
     return str_find_byte(s, '\r') == STR_NPOS && str_find_byte(s, '\n') == STR_NPOS;
 }
 
-/* VERB<text>TAIL; it fails if the text could break out of its line. */
+/* Sends the command formed by verb, text and tail. Fails the delivery if text contains CR or LF. */
 static void command(struct smtp_dialogue *d, enum smtp_state next, const char *verb,
                     struct str text, const char *tail)
 {
     d->state = next;
-    if (clean(text))
+    if (is_single_line(text))
         buf_printf(&d->out, "%s%.*s%s\r\n", verb, STR_ARG(text), tail);
     else
         fail(d, "smtp: A line must not contain CR or LF");
 }
 
-static void say_hello(struct smtp_dialogue *d, enum smtp_state next)
+static void send_hello(struct smtp_dialogue *d, enum smtp_state next)
 {
     struct str name = d->job->hello.n ? d->job->hello : STR("localhost");
     command(d, next, next == SMTP_HELO ? "HELO " : "EHLO ", name, "");
@@ -146,13 +148,14 @@ static void next_recipient(struct smtp_dialogue *d)
         command(d, SMTP_DATA, "DATA", STR_EMPTY, "");
 }
 
-/* Line ends become CRLF, a dot at the start of a line is doubled, and a dot alone ends it. */
+/* Sends the message with CRLF line endings, dot-stuffing and the terminating dot. */
 static void send_message(struct smtp_dialogue *d)
 {
     struct str m = d->rendered.message;
     bool line_start = true;
     d->state = SMTP_BODY;
     buf_reserve(&d->out, m.n + m.n / 64 + 16);
+
     for (size_t i = 0; i < m.n; i++) {
         char c = m.p[i];
         if (line_start && c == '.')
@@ -162,6 +165,7 @@ static void send_message(struct smtp_dialogue *d)
         buf_byte(&d->out, c);
         line_start = c == '\n';
     }
+
     buf_c(&d->out, line_start ? ".\r\n" : "\r\n.\r\n");
 }
 
@@ -179,8 +183,9 @@ static void add_reason(struct buf *b, struct str reason)
     buf_str(b, reason);
 }
 
-/* The first mechanism of the server's list that we have what it takes for; reasons against the others in `why`. */
-static enum smtp_auth choose(const struct smtp_dialogue *d, struct buf *why)
+/* Returns the first mechanism in the server's list for which credentials are configured. Appends
+ * the reasons for skipping others to why. */
+static enum smtp_auth choose_mechanism(const struct smtp_dialogue *d, struct buf *why)
 {
     const struct smtp_job *j = d->job;
     struct str rest = buf_view(&d->mechanisms), name;
@@ -202,6 +207,7 @@ static enum smtp_auth choose(const struct smtp_dialogue *d, struct buf *why)
             buf_printf(why, "%sunknown auth mechanism: %.*s", why->n ? "\n" : "", STR_ARG(name));
         }
     }
+
     return SMTP_AUTH_NONE;
 }
 
@@ -226,7 +232,8 @@ static void start_auth(struct smtp_dialogue *d)
         start_mail(d);
         return;
     }
-    d->auth = choose(d, &why);
+
+    d->auth = choose_mechanism(d, &why);
     d->state = SMTP_AUTH;
     switch (d->auth) {
     case SMTP_AUTH_NONE:
@@ -245,10 +252,11 @@ static void start_auth(struct smtp_dialogue *d)
         buf_c(&d->out, "AUTH LOGIN\r\n");
         break;
     }
+
     buf_deinit(&why);
 }
 
-static void answer_cram(struct smtp_dialogue *d, struct str challenge)
+static void respond_cram_md5(struct smtp_dialogue *d, struct str challenge)
 {
     uint8_t digest[MD5_BYTES];
     struct buf b = { 0 };
@@ -260,16 +268,16 @@ static void answer_cram(struct smtp_dialogue *d, struct str challenge)
     buf_deinit(&b);
 }
 
-static void answer_challenge(struct smtp_dialogue *d)
+static void respond_to_challenge(struct smtp_dialogue *d)
 {
     struct buf challenge = { 0 };
     struct str text = buf_view(&d->reply);
-    while (str_ends(text, STR("="))) /* any padding will do */
+    while (str_ends(text, STR("="))) /* Accept any amount of padding. */
         text.n--;
-    if (!clean(text) || !base64_decode(text, BASE64_STD_RAW, &challenge))
+    if (!is_single_line(text) || !base64_decode(text, BASE64_STD_RAW, &challenge))
         abort_auth(d, "illegal base64 data in challenge");
     else if (d->auth == SMTP_AUTH_CRAM_MD5)
-        answer_cram(d, buf_view(&challenge));
+        respond_cram_md5(d, buf_view(&challenge));
     else if (d->auth == SMTP_AUTH_LOGIN && str_eq_nocase(buf_view(&challenge), STR("username:")))
         send_base64(d, d->job->auth_username);
     else if (d->auth == SMTP_AUTH_LOGIN && str_eq_nocase(buf_view(&challenge), STR("password:")))
@@ -281,7 +289,7 @@ static void answer_challenge(struct smtp_dialogue *d)
 
 /* ---- Replies ---- */
 
-/* The extension lines of an EHLO answer; names are compared as they come, in upper case, as Go does. */
+/* Parses the extension lines of the EHLO reply. Names must be in upper case, as in Go. */
 static void read_extensions(struct smtp_dialogue *d)
 {
     struct str rest = buf_view(&d->reply), line;
@@ -308,10 +316,12 @@ static void after_hello(struct smtp_dialogue *d)
         start_auth(d);
         return;
     }
+
     if (d->offers_starttls) {
         command(d, SMTP_STARTTLS, "STARTTLS", STR_EMPTY, "");
         return;
     }
+
     struct buf quoted = { 0 }, host = { 0 };
     buf_printf(&host, "%.*s:%.*s", STR_ARG(d->job->host), STR_ARG(d->job->port));
     go_quote(&quoted, buf_view(&host));
@@ -324,32 +334,32 @@ static void after_hello(struct smtp_dialogue *d)
     quit(d);
 }
 
-/* An answer that was not what the command wanted: "535 5.7.8 bad credentials". */
-static void refused(struct smtp_dialogue *d)
+/* Fails the delivery with an unexpected reply, such as "535 5.7.8 bad credentials". */
+static void on_rejected(struct smtp_dialogue *d)
 {
     char text[ERR_TEXT_MAX];
     snprintf(text, sizeof text, "%03d %.*s", d->reply_code, STR_ARG(buf_view(&d->reply)));
     (d->state == SMTP_AUTH ? abort_auth : fail)(d, text);
 }
 
-static void greeted(struct smtp_dialogue *d)
+static void on_greeting(struct smtp_dialogue *d)
 {
-    say_hello(d, SMTP_EHLO);
+    send_hello(d, SMTP_EHLO);
 }
 
-static void extended(struct smtp_dialogue *d)
+static void on_ehlo_reply(struct smtp_dialogue *d)
 {
     read_extensions(d);
     after_hello(d);
 }
 
-static void shake_hands(struct smtp_dialogue *d)
+static void start_tls(struct smtp_dialogue *d)
 {
     d->state = SMTP_HANDSHAKE;
     d->want = SMTP_WANT_TLS;
 }
 
-static void delivered(struct smtp_dialogue *d)
+static void on_delivered(struct smtp_dialogue *d)
 {
     d->result = (struct smtp_result){ .delivered = true };
     quit(d);
@@ -360,18 +370,18 @@ static const struct {
     int lowest, highest; /* code */
     void (*go_on)(struct smtp_dialogue *d);
 } replies[] = {
-    { SMTP_GREETING, 220, 220, greeted },
-    { SMTP_EHLO, 250, 250, extended },
+    { SMTP_GREETING, 220, 220, on_greeting },
+    { SMTP_EHLO, 250, 250, on_ehlo_reply },
     { SMTP_HELO, 250, 250, after_hello },
-    { SMTP_STARTTLS, 220, 220, shake_hands },
-    { SMTP_EHLO_TLS, 250, 250, extended },
-    { SMTP_AUTH, 334, 334, answer_challenge },
+    { SMTP_STARTTLS, 220, 220, start_tls },
+    { SMTP_EHLO_TLS, 250, 250, on_ehlo_reply },
+    { SMTP_AUTH, 334, 334, respond_to_challenge },
     { SMTP_AUTH, 235, 235, start_mail },
     { SMTP_AUTH_ABORT, 0, 999, quit },
     { SMTP_MAIL, 250, 250, next_recipient },
     { SMTP_RCPT, 250, 259, next_recipient },
     { SMTP_DATA, 354, 354, send_message },
-    { SMTP_BODY, 250, 250, delivered },
+    { SMTP_BODY, 250, 250, on_delivered },
     { SMTP_QUIT, 0, 999, done },
 };
 
@@ -384,9 +394,9 @@ static void on_reply(struct smtp_dialogue *d)
             return;
         }
     if (d->state == SMTP_EHLO)
-        say_hello(d, SMTP_HELO);
+        send_hello(d, SMTP_HELO);
     else if (d->state != SMTP_CONNECT)
-        refused(d);
+        on_rejected(d);
 }
 
 static void bad_line(struct smtp_dialogue *d, const char *what)
@@ -394,13 +404,16 @@ static void bad_line(struct smtp_dialogue *d, const char *what)
     struct buf b = { 0 };
     buf_c(&b, what);
     go_quote(&b, str_sub(buf_view(&d->line), 0, 200));
-    if (d->state != SMTP_QUIT && d->state != SMTP_AUTH_ABORT) /* there the result stands already */
+
+    /* In these two states the result is already final. */
+    if (d->state != SMTP_QUIT && d->state != SMTP_AUTH_ABORT)
         fail(d, b.p);
     buf_deinit(&b);
-    done(d); /* nothing more can be said to this server */
+    done(d); /* Close without QUIT, because the server does not follow the protocol. */
 }
 
-/* The code of "250-text", "250 text" and "250"; -1 and *why if the line is none of them. */
+/* Returns the code of "250-text", "250 text" or "250". For other lines, returns -1 and sets *why.
+ */
 static int code_of(struct str l, const char **why)
 {
     int code = 0;
@@ -416,8 +429,9 @@ static int code_of(struct str l, const char **why)
     return code;
 }
 
-/* One line, without its end. "250-text" goes on, "250 text" (or "250") is the last. Between them a line without that code is
- * text, as in RFC 959 and in Go: banners have such. */
+/* Handles one line without its line ending. "250-text" continues a reply, and "250 text" or "250"
+ * ends it. As in RFC 959 and Go, an intermediate line without the code is plain text; some banners
+ * contain such lines. */
 static void on_line(struct smtp_dialogue *d)
 {
     struct str l = buf_view(&d->line);
@@ -431,15 +445,18 @@ static void on_line(struct smtp_dialogue *d)
         buf_reset(&d->reply);
         d->reply_code = code;
     }
+
     if (++d->reply_lines > SMTP_REPLY_LINES_MAX) {
         bad_line(d, "unexpected response: ");
         return;
     }
+
     bool coded = code == d->reply_code;
     buf_c(&d->reply, d->reply_lines > 1 ? "\n" : "");
     buf_str(&d->reply, coded ? str_from(l, 4) : l);
     if (!coded || (l.n > 3 && l.p[3] == '-'))
         return;
+
     d->reply_lines = 0;
     on_reply(d);
 }
@@ -456,7 +473,7 @@ void smtp_dialogue_tls_done(struct smtp_dialogue *d)
     ASSERT(d->state == SMTP_HANDSHAKE);
     d->tls = true;
     d->want = SMTP_WANT_READ;
-    say_hello(d, SMTP_EHLO_TLS);
+    send_hello(d, SMTP_EHLO_TLS);
 }
 
 void smtp_dialogue_feed(struct smtp_dialogue *d, struct str bytes)

@@ -1,15 +1,17 @@
-/* The SMTP dialogue as a pure machine: lines of the server in, bytes to send and orders to the connection out. The order
- * of things, the choice of mechanism and the texts are Alertmanager's; io/smtp_client/smtp_client.c
- * carries the bytes. libcurl's SMTP would not do: it picks the mechanism by its own ranking, with one password for all
- * of them, and wants sender and recipients before it connects; here they are rendered after authentication.
+/* An SMTP client state machine without I/O. io/smtp_client/smtp_client.c provides the connection.
+ * The command order, the choice of authentication mechanism and the error texts match
+ * Alertmanager's.
  *
- * A failure is retryable unless it came from render().
+ * libcurl is unsuitable because it ranks mechanisms itself, uses one password for all of them, and
+ * needs the addresses before it connects, whereas they are rendered after authentication.
  *
- * Use: init, then smtp_dialogue_start() when connected (after the handshake if TLS is implicit); feed what comes with
- * smtp_dialogue_feed(); after each call send what is in `out`, then do what `want` says. When want is SMTP_WANT_CLOSE the
- * result stands. Answers are bounded (SMTP_LINE_BYTES_MAX, SMTP_REPLY_LINES_MAX).
+ * Call smtp_dialogue_start() once connected (after the handshake for implicit TLS), and pass
+ * received bytes to smtp_dialogue_feed(). After each call, send `out` and then perform the action
+ * in `want`. The result is final when want is SMTP_WANT_CLOSE. All failures are retryable except
+ * those from render().
  *
- * Thread: one owner. */
+ * Replies are limited by SMTP_LINE_BYTES_MAX and SMTP_REPLY_LINES_MAX. A dialogue belongs to one
+ * thread. */
 #ifndef TOCSIN_IO_SMTP_SMTP_H
 #define TOCSIN_IO_SMTP_SMTP_H
 
@@ -40,15 +42,18 @@ struct smtp_job {          /* borrowed until the delivery is over */
     struct str from;       /* the bare address: a@b */
     const struct str *to;  /* bare addresses */
     size_t to_count;
-    struct str message; /* headers and body, CRLF line ends; dots are stuffed here */
-    /* May be NULL. Called once authenticated, when the message is due: fills from, to and message of a copy of the job
-     * (upstream renders after authentication, too). False: err is the failure, not to be retried. */
+
+    /* The headers and body with CRLF line endings. The state machine performs dot-stuffing. */
+    struct str message;
+
+    /* An optional callback that fills in from, to and message in a copy of the job after
+     * authentication. If it returns false, the delivery fails with err and is not retried. */
     bool (*render)(void *arg, struct smtp_job *job, struct err *err);
     void *render_arg;
 };
 struct smtp_result {
     bool delivered;
-    bool retry; /* a failure that another attempt may not have */
+    bool retry; /* Another attempt might succeed. */
     struct err err;
 };
 
@@ -57,7 +62,7 @@ enum smtp_state {
     SMTP_CONNECT, /* no connection yet; with implicit TLS: the handshake too */
     SMTP_GREETING,
     SMTP_EHLO,
-    SMTP_HELO, /* EHLO was refused */
+    SMTP_HELO, /* The server rejected EHLO. */
     SMTP_STARTTLS,
     SMTP_HANDSHAKE,
     SMTP_EHLO_TLS,
@@ -66,8 +71,8 @@ enum smtp_state {
     SMTP_MAIL,
     SMTP_RCPT,
     SMTP_DATA,
-    SMTP_BODY, /* sent; the delivery answer is due */
-    SMTP_QUIT, /* the result stands */
+    SMTP_BODY, /* The message was sent, and the final reply is pending. */
+    SMTP_QUIT, /* The result is final. */
     SMTP_DONE,
 };
 enum smtp_auth { SMTP_AUTH_NONE, SMTP_AUTH_CRAM_MD5, SMTP_AUTH_PLAIN, SMTP_AUTH_LOGIN };
@@ -77,8 +82,9 @@ struct smtp_dialogue {
     struct smtp_job rendered; /* the job with what render() filled in */
     struct buf out;
     enum smtp_want want;
-    struct smtp_result result; /* stands from SMTP_QUIT on */
-    /* Below: the machine's own. */
+    struct smtp_result result; /* The result is final from SMTP_QUIT on. */
+
+    /* The remaining fields are private. */
     enum smtp_state state;
     enum smtp_auth auth;
     bool tls, offers_starttls, offers_8bitmime, offers_smtputf8, offers_auth;
@@ -89,10 +95,12 @@ struct smtp_dialogue {
 void smtp_dialogue_init(struct smtp_dialogue *d, const struct smtp_job *job);
 void smtp_dialogue_deinit(struct smtp_dialogue *d);
 void smtp_dialogue_start(struct smtp_dialogue *d, bool tls);
-void smtp_dialogue_tls_done(
-    struct smtp_dialogue *d); /* the handshake that SMTP_WANT_TLS asked for has succeeded */
+
+/* Reports that the handshake requested by SMTP_WANT_TLS has succeeded. */
+void smtp_dialogue_tls_done(struct smtp_dialogue *d);
 void smtp_dialogue_feed(struct smtp_dialogue *d, struct str bytes);
-/* The connection broke, or a handshake failed: `why` with the prefix that fits the state becomes the result. */
+
+/* Reports a connection or handshake failure. The result is why, prefixed with the current step. */
 void smtp_dialogue_broken(struct smtp_dialogue *d, const struct err *why);
 
 #endif

@@ -1,8 +1,8 @@
-/* E-mail deliveries: a look-up, a connection, and the dialogue of io/smtp/smtp.c between them.
+/* Resolves the smarthost, connects to it and drives the SMTP state machine.
  *
- * Addresses are tried in the resolver's order; the last one's failure is reported. A delivery owns its look-up and its
- * connection, and both end with it. TLS contexts are loaded per delivery: files may have changed, and loading the system's
- * authorities (5 ms) is nothing beside a delivery. */
+ * Addresses are tried in the resolver's order, and the last failure is reported. A delivery owns
+ * its lookup and its connection. The TLS context is loaded for each delivery, because the files may
+ * have changed and loading the system CAs takes only about 5 ms. */
 #include "io/smtp_client/smtp_client.h"
 
 #include "base/mem.h"
@@ -67,8 +67,9 @@ static void on_later(void *arg)
     call->done(call->arg, &r);
 }
 
-/* The result stands; it is told in the next turn, outside everybody's callbacks. */
-static void end(struct smtp_call_state *s)
+/* Finishes the delivery. The result is reported in the next loop iteration, outside any other
+ * callback. */
+static void finish_delivery(struct smtp_call_state *s)
 {
     if (timer_is_armed(&s->later.entry))
         return;
@@ -77,10 +78,10 @@ static void end(struct smtp_call_state *s)
     loop_timer_in(s->client->loop, &s->later, 0);
 }
 
-static void broken(struct smtp_call_state *s, const struct err *why)
+static void fail_delivery(struct smtp_call_state *s, const struct err *why)
 {
     smtp_dialogue_broken(&s->dialogue, why);
-    end(s);
+    finish_delivery(s);
 }
 
 static bool load_tls(struct smtp_call_state *s)
@@ -91,23 +92,25 @@ static bool load_tls(struct smtp_call_state *s)
     s->tls = tls_client_load(config, fs_posix(), &err);
     if (s->tls)
         return true;
-    /* The configuration is wrong: not to be retried. */
+
+    /* A configuration error is not retryable. */
     s->dialogue.result = (struct smtp_result){ .err = err };
     s->dialogue.state = SMTP_QUIT;
-    broken(s, &err);
+    fail_delivery(s, &err);
     return false;
 }
 
-/* Does what the dialogue asks for. */
-static void obey(struct smtp_call_state *s)
+/* Sends the state machine's output and performs the action that it requests. */
+static void perform_actions(struct smtp_call_state *s)
 {
     struct smtp_dialogue *d = &s->dialogue;
     if (d->out.n && !tcp_write(s->tcp, buf_view(&d->out))) {
         struct err err;
         err_set(&err, ERR_IO, "message too large to send");
-        broken(s, &err);
+        fail_delivery(s, &err);
         return;
     }
+
     buf_reset(&d->out);
     switch (d->want) {
     case SMTP_WANT_READ:
@@ -117,7 +120,7 @@ static void obey(struct smtp_call_state *s)
             tcp_start_tls(s->tcp, s->tls, s->call->job->host);
         return;
     case SMTP_WANT_CLOSE:
-        end(s);
+        finish_delivery(s);
         return;
     }
 }
@@ -129,7 +132,7 @@ static void on_opened(void *arg)
         smtp_dialogue_tls_done(&s->dialogue);
     else
         smtp_dialogue_start(&s->dialogue, s->call->job->implicit_tls);
-    obey(s);
+    perform_actions(s);
 }
 
 static void on_data(void *arg, struct str bytes)
@@ -138,7 +141,7 @@ static void on_data(void *arg, struct str bytes)
     if (timer_is_armed(&s->later.entry))
         return;
     smtp_dialogue_feed(&s->dialogue, bytes);
-    obey(s);
+    perform_actions(s);
 }
 
 static void on_closed(void *arg, const struct err *why)
@@ -150,7 +153,7 @@ static void on_closed(void *arg, const struct err *why)
         try_next(s);
         return;
     }
-    broken(s, why);
+    fail_delivery(s, why);
 }
 
 static void try_next(struct smtp_call_state *s)
@@ -158,7 +161,7 @@ static void try_next(struct smtp_call_state *s)
     const struct tcp_options o = {
         .events = { .opened = on_opened, .data = on_data, .closed = on_closed },
         .arg = s,
-        .deadline = MONO_NEVER, /* ours covers it */
+        .deadline = MONO_NEVER, /* The delivery has its own deadline. */
         .tls = s->call->job->implicit_tls ? s->tls : NULL,
         .server_name = s->call->job->host,
     };
@@ -172,7 +175,7 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
     if (count == 0) {
         struct err why = *err;
         err_wrap(&why, "dial tcp");
-        broken(s, &why);
+        fail_delivery(s, &why);
         return;
     }
     s->addrs_count = count < ARRAY_LEN(s->addrs) ? count : ARRAY_LEN(s->addrs);
@@ -189,7 +192,7 @@ static void on_deadline(void *arg)
     if (s->lookup)
         dns_cancel(s->lookup);
     s->lookup = NULL;
-    broken(s, &err);
+    fail_delivery(s, &err);
 }
 
 void smtp_client_send(struct smtp_client *c, struct smtp_call *call)
@@ -205,17 +208,20 @@ void smtp_client_send(struct smtp_client *c, struct smtp_call *call)
     s->later = (struct loop_timer){ .fire = on_later, .arg = s };
     smtp_dialogue_init(&s->dialogue, call->job);
     s->ends = MONO_NEVER;
+
     if (call->timeout_ms > 0) {
         s->ends = mono_add(clock_mono(), call->timeout_ms);
         loop_timer_at(c->loop, &s->deadline, s->ends);
     }
+
     if (!num_parse_u64(call->job->port, 10, &port) || port > 65535) {
         struct err err;
         err_set(&err, ERR_INVALID, "dial tcp: address %.*s: invalid port",
                 STR_ARG(call->job->port));
-        broken(s, &err);
+        fail_delivery(s, &err);
         return;
     }
+
     if (call->job->implicit_tls && !load_tls(s))
         return;
     s->lookup = dns_resolve(c->dns, call->job->host, (uint16_t)port, s->ends, on_resolved, s);

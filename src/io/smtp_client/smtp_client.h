@@ -1,6 +1,5 @@
-/* Delivery of one e-mail: the dialogue of io/smtp/smtp.h over tcp.h and tls.h.
- *
- * Thread: the loop's. */
+/* Sends email by running the SMTP state machine of io/smtp/smtp.h over TCP and TLS. Call these
+ * functions on the loop's thread. */
 #ifndef TOCSIN_IO_SMTP_CLIENT_SMTP_CLIENT_H
 #define TOCSIN_IO_SMTP_CLIENT_SMTP_CLIENT_H
 
@@ -15,17 +14,22 @@
 
 struct smtp_client;
 struct smtp_client *smtp_client_new(struct loop *l, struct dns *dns);
-void smtp_client_free(struct smtp_client *c); /* open deliveries are dropped without a callback */
 
-struct smtp_call { /* the caller's storage, as struct http_call */
+/* Frees the client and drops pending deliveries without calling their callbacks. */
+void smtp_client_free(struct smtp_client *c);
+
+/* One delivery. The caller owns the struct and keeps it valid until done is called or the delivery
+ * is cancelled. */
+struct smtp_call {
     const struct smtp_job *job;
     int64_t timeout_ms; /* 0: none */
     void (*done)(void *arg, const struct smtp_result *r);
     void *arg;
     struct smtp_call_state *state;
 };
-void smtp_client_send(struct smtp_client *c,
-                      struct smtp_call *call); /* done is never called from within */
+
+/* Starts a delivery. done is never called synchronously. */
+void smtp_client_send(struct smtp_client *c, struct smtp_call *call);
 void smtp_client_cancel(struct smtp_client *c, struct smtp_call *call);
 
 #endif

@@ -1,4 +1,5 @@
-/* Which blocks belong together, and which of them are only copies. */
+/* Groups blocks by resolution and external labels, and finds blocks that another block makes
+ * redundant. */
 #include "base/mem.h"
 #include "longterm/block/bucketblocks.h"
 
@@ -17,12 +18,13 @@ static struct labels labels_without(struct arena *a, struct labels ls,
     return (struct labels){ v, n };
 }
 
-/* A bucket of many tenants has thousands of groups: texts are compared only where the hash is equal. */
+/* A bucket with many tenants has thousands of groups, so labels are compared only if their hashes
+ * match. */
 const struct block_group *block_groups_find(const struct block_groups *gs, struct labels labels,
                                             int64_t resolution_ms)
 {
     uint64_t hash = labels_nflog_hash(labels);
-    for (size_t i = gs->n; i-- > 0;) { /* neighbours by name are often of one group */
+    for (size_t i = gs->n; i-- > 0;) { /* Consecutive blocks often belong to the same group. */
         const struct block_group *g = &gs->v[i];
         if (g->labels_hash == hash && g->resolution_ms == resolution_ms &&
             labels_eq(g->labels, labels))
@@ -31,12 +33,13 @@ const struct block_group *block_groups_find(const struct block_groups *gs, struc
     return NULL;
 }
 
-static struct block_group *group_of(struct block_groups *gs, struct labels labels,
-                                    int64_t resolution_ms)
+static struct block_group *find_or_add_group(struct block_groups *gs, struct labels labels,
+                                             int64_t resolution_ms)
 {
     const struct block_group *found = block_groups_find(gs, labels, resolution_ms);
     if (found)
         return &gs->v[found - gs->v];
+
     MEM_RESERVE(gs->v, gs->capacity, gs->n + 1);
     const struct thanos_meta t = { .labels = labels, .resolution_ms = resolution_ms };
     struct block_group *g = &gs->v[gs->n++];
@@ -47,7 +50,7 @@ static struct block_group *group_of(struct block_groups *gs, struct labels label
     return g;
 }
 
-static int by_time(const void *a, const void *b)
+static int compare_by_time(const void *a, const void *b)
 {
     const struct bucket_block *x = *(struct bucket_block *const *)a,
                               *y = *(struct bucket_block *const *)b;
@@ -58,7 +61,7 @@ static int by_time(const void *a, const void *b)
     return ulid_cmp(&x->ulid, &y->ulid);
 }
 
-static int by_key(const void *a, const void *b)
+static int compare_by_key(const void *a, const void *b)
 {
     return str_cmp(buf_view(&((const struct block_group *)a)->key),
                    buf_view(&((const struct block_group *)b)->key));
@@ -67,18 +70,20 @@ static int by_key(const void *a, const void *b)
 void block_groups_build(struct block_groups *gs, struct bucket_block *const *v, size_t n,
                         const struct str_list *without)
 {
-    ASSERT(gs->n == 0); /* what it has would point into an arena that is begun again */
+    ASSERT(gs->n == 0); /* Existing groups would point into the arena that is initialized next. */
     arena_init(&gs->arena, ARENA_NO_LIMIT);
+
     for (size_t i = 0; i < n; i++) {
         struct labels ls = without->n ? labels_without(&gs->arena, v[i]->thanos.labels, without)
                                       : v[i]->thanos.labels;
-        struct block_group *g = group_of(gs, ls, v[i]->thanos.resolution_ms);
+        struct block_group *g = find_or_add_group(gs, ls, v[i]->thanos.resolution_ms);
         MEM_RESERVE(g->v, g->capacity, g->n + 1);
         g->v[g->n++] = v[i];
     }
+
     for (size_t i = 0; i < gs->n; i++)
-        qsort(gs->v[i].v, gs->v[i].n, sizeof *gs->v[i].v, by_time);
-    mem_sort(gs->v, gs->n, sizeof *gs->v, by_key);
+        qsort(gs->v[i].v, gs->v[i].n, sizeof *gs->v[i].v, compare_by_time);
+    mem_sort(gs->v, gs->n, sizeof *gs->v, compare_by_key);
 }
 
 void block_groups_deinit(struct block_groups *gs)
@@ -95,7 +100,7 @@ void block_groups_deinit(struct block_groups *gs)
 static bool has_all_sources(const struct block_meta *more, const struct block_meta *less)
 {
     size_t at = 0;
-    for (size_t i = 0; i < less->sources_count; i++, at++) { /* both are sorted */
+    for (size_t i = 0; i < less->sources_count; i++, at++) { /* Both lists are sorted. */
         while (at < more->sources_count && ulid_cmp(&more->sources[at], &less->sources[i]) < 0)
             at++;
         if (at == more->sources_count || !ulid_eq(&more->sources[at], &less->sources[i]))
@@ -107,7 +112,8 @@ static bool has_all_sources(const struct block_meta *more, const struct block_me
 const struct bucket_block *block_group_covers(const struct block_group *g,
                                               const struct bucket_block *b)
 {
-    ASSERT(b->thanos.resolution_ms == g->resolution_ms); /* a coarser copy has the same sources */
+    /* A downsampled block has the same sources as its input. */
+    ASSERT(b->thanos.resolution_ms == g->resolution_ms);
     size_t count = b->meta.sources_count;
     for (size_t i = 0; i < g->n && count > 0; i++) {
         const struct bucket_block *c = g->v[i];

@@ -1,8 +1,9 @@
-/* What a block's meta.json says to Thanos: whose samples these are, how fine, who made the block, which files it has. One member
- * "thanos" beside Prometheus's own, which tsdb/block/meta.h keeps as text.
+/* Reads and writes the "thanos" member of a block's meta.json, which holds the external labels, the
+ * resolution, the source component and the file list. tsdb/block/meta.h keeps this member as
+ * unparsed text.
  *
- * Texts, lists and labels live in the arena that the reader is given. Pure. Format: docs/formats/bucket.md.
- * Upstream: thanos pkg/block/metadata/meta.go, hash.go. */
+ * The functions do no I/O and may be called on any thread. The format is described in
+ * docs/formats/bucket.md. Upstream: thanos pkg/block/metadata/meta.go, hash.go. */
 #ifndef TOCSIN_LONGTERM_BLOCK_THANOS_META_H
 #define TOCSIN_LONGTERM_BLOCK_THANOS_META_H
 
@@ -15,27 +16,31 @@
 
 struct thanos_file {
     struct str name;     /* relative to the block: "chunks/000001" */
-    uint64_t size_bytes; /* 0: not said (meta.json) */
-    struct str sha256;   /* hex; empty: not said */
+    uint64_t size_bytes; /* 0 if unspecified, as for meta.json. */
+    struct str sha256;   /* In hexadecimal; empty if unspecified. */
 };
 struct thanos_meta {
-    struct labels labels; /* external; a block without any may not be uploaded */
+    struct labels labels; /* The external labels, which an upload requires. */
     int64_t resolution_ms;
     struct str source;         /* "sidecar", "compactor", "ruler", ... or "" */
-    struct thanos_file *files; /* by name */
+    struct thanos_file *files; /* Sorted by name. */
     size_t files_count;
-    struct str rewrites, extensions;           /* JSON as it was; empty: none */
+    struct str rewrites, extensions;           /* Unparsed JSON; empty if absent. */
     int64_t series_max_bytes, chunk_max_bytes; /* hints for reads by range; 0: unknown */
     struct wire_time uploaded;                 /* WIRE_TIME_ZERO: unknown */
 };
 
-/* *present false: a plain block of Prometheus, *t is empty. ERR_INVALID: another version, or not what it should be. */
+/* Parses the "thanos" member of *m into *t, allocating from `a`. For a plain Prometheus block, sets
+ * *present to false and leaves *t empty. Fails with ERR_INVALID if the member is malformed or has
+ * an unsupported version. */
 MUST_CHECK bool thanos_meta_read(const struct block_meta *m, struct arena *a, struct thanos_meta *t,
                                  bool *present, struct err *err);
-/* Puts *t into m in place of what was there. */
+
+/* Replaces the "thanos" member of *m with *t. */
 void thanos_meta_write(struct block_meta *m, const struct thanos_meta *t);
 
-/* The key of a block's group, "300000@17241709254077376921": blocks of equal resolution and external labels are compacted together. */
+/* Appends the key of the block's compaction group, which consists of the resolution and a hash of
+ * the external labels, for example "300000@17241709254077376921". */
 void thanos_group_key(const struct thanos_meta *t, struct buf *out);
 
 #endif

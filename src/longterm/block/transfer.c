@@ -1,4 +1,4 @@
-/* Blocks on their way into a bucket and out of it, and marks: O1 to O4 of bucketblocks.h. */
+/* Uploads, downloads, removes and marks blocks, following rules O1 to O4 in bucketblocks.h. */
 #include "base/base64.h"
 #include "base/crypto/hash.h"
 #include "base/json/writer.h"
@@ -6,7 +6,7 @@
 #include "longterm/block/bucketblocks.h"
 #include "tsdb/block/file.h"
 
-#define PIECE_BYTES ((size_t)128 << 10)
+#define READ_BUFFER_BYTES ((size_t)128 << 10)
 
 const char *const block_mark_names[BLOCK_MARKS] = {
     [MARK_DELETION] = "deletion-mark.json",
@@ -23,7 +23,7 @@ struct upload {
     const struct ulid *ulid;
     bool hashes;
     struct arena arena;
-    struct thanos_meta thanos; /* as it will stand there */
+    struct thanos_meta thanos; /* The metadata to be uploaded. */
     size_t capacity;
 };
 
@@ -34,17 +34,20 @@ static bool hash_file(struct upload *u, struct str path, struct str *hex, struct
     uint8_t sum[SHA256_BYTES];
     if (!u->fs->open(u->fs, path, FS_READ, &file, err))
         return false;
+
     struct hash_stream *h = hash_sha256_start();
-    char *piece = mem_alloc(PIECE_BYTES);
+    char *buffer = mem_alloc(READ_BUFFER_BYTES);
     size_t got;
     bool ok;
-    for (uint64_t at = 0; (ok = u->fs->read(u->fs, file, at, piece, PIECE_BYTES, &got, err)) && got;
+    for (uint64_t at = 0;
+         (ok = u->fs->read(u->fs, file, at, buffer, READ_BUFFER_BYTES, &got, err)) && got;
          at += got)
-        hash_add(h, str_of(piece, got));
+        hash_add(h, str_of(buffer, got));
+
     hash_end(h, sum);
     hex_encode(str_of((const char *)sum, sizeof sum), &text);
     *hex = arena_str_take(&u->arena, &text);
-    mem_free(piece);
+    mem_free(buffer);
     u->fs->close(u->fs, file);
     return ok;
 }
@@ -58,7 +61,7 @@ static struct thanos_file *add_file(struct upload *u, struct str name)
     return &t->files[t->files_count++];
 }
 
-static bool send_file(struct upload *u, struct str name, struct err *err)
+static bool upload_file(struct upload *u, struct str name, struct err *err)
 {
     struct fs_stat st;
     struct thanos_file *f = add_file(u, name);
@@ -71,13 +74,13 @@ static bool send_file(struct upload *u, struct str name, struct err *err)
            err_wrap(err, "upload %.*s", STR_ARG(name));
 }
 
-static bool send_chunks(struct upload *u, struct err *err)
+static bool upload_chunks(struct upload *u, struct err *err)
 {
     struct buf names = { 0 };
     struct str rest, name;
     bool ok = u->fs->list(u->fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(u->dir)), &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);)
-        ok = send_file(u, PATH(NAME_CHUNKS "/%.*s", STR_ARG(name)), err);
+        ok = upload_file(u, PATH(NAME_CHUNKS "/%.*s", STR_ARG(name)), err);
     buf_deinit(&names);
     return ok;
 }
@@ -101,26 +104,32 @@ bool bucket_block_upload(struct bucket *b, struct fs *fs, struct str dir,
     struct err ignored;
     if (!block_meta_read(fs, dir, &m, err))
         return false;
+
     struct upload u = {
         .bucket = b, .fs = fs, .dir = dir, .ulid = &m.ulid, .hashes = hashes, .thanos = *t
     };
     u.thanos.files = NULL;
     u.thanos.files_count = 0;
     arena_init(&u.arena, ARENA_NO_LIMIT);
+
     bool labelled =
         t->labels.n > 0 ||
         err_set(err, ERR_INVALID, "empty external labels are not allowed for Thanos block");
-    bool sent = labelled && send_chunks(&u, err) && send_file(&u, STR(NAME_INDEX), err);
+    bool sent = labelled && upload_chunks(&u, err) && upload_file(&u, STR(NAME_INDEX), err);
     add_file(&u, STR(NAME_META));
     u.thanos.uploaded = wire_time_from_ms(now);
-    /* A meta.json whose upload failed may be there all the same: then the block is whole, and stays. */
+
+    /* meta.json may exist even if its upload reports a failure. The block is then complete, so it
+     * is not removed. */
     bool ok =
         sent && (bucket_block_put_meta(b, &m, &u.thanos, err) || err_wrap(err, "upload meta.json"));
     if (!ok)
         err_wrap(err, "block %s", m.ulid.text);
-    if (labelled &&
-        !sent) /* if it stays it is a partial block, which the compactor removes in its time */
-        (void)!bucket_remove_folder(b, ulid_str(&m.ulid), &ignored);
+
+    /* If this removal fails, the compactor later removes the partial block. */
+    if (labelled && !sent)
+        (void)!bucket_remove_dir(b, ulid_str(&m.ulid), &ignored);
+
     arena_deinit(&u.arena);
     block_meta_deinit(&m);
     return ok;
@@ -134,7 +143,8 @@ struct download {
     struct str dir;
 };
 
-/* Names come from outside: only those that a block has, and none that leads out of the folder. */
+/* Accepts only the file names of a block, so that an object name cannot escape the download
+ * directory. */
 static bool is_file_of_block(struct str name)
 {
     if (str_eq(name, STR(NAME_INDEX)) || str_eq(name, STR(NAME_TOMBSTONES)))
@@ -168,7 +178,8 @@ bool bucket_block_download(struct bucket *b, const struct ulid *u, struct fs *fs
 {
     struct download d = { .bucket = b, .fs = fs, .dir = dir };
     struct buf meta = { 0 };
-    /* First of all the meta.json: without it there is no block. */
+
+    /* meta.json is fetched first, because the block does not exist without it. */
     bool ok = bucket_get(b, PATH("%s/" NAME_META, u->text), 0, META_BYTES_MAX, &meta, err) &&
               fs_mkdir_all(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(dir)), err) &&
               bucket_list(b, ulid_str(u), true, fetch_object, &d, err) &&
@@ -226,15 +237,17 @@ bool bucket_block_mark(struct bucket *b, const struct ulid *u, enum block_mark m
 {
     ASSERT(mark < BLOCK_MARKS);
     struct buf json = { 0 };
-    bool there;
+    bool exists;
     struct str name = PATH("%s/%s", u->text, block_mark_names[mark]);
-    bool ok = bucket_exists(b, name, &there, err);
-    if (ok && !there) {
+
+    bool ok = bucket_exists(b, name, &exists, err);
+    if (ok && !exists) {
         mark_encode(u, mark, reason, details, now, &json);
         ok = bucket_put(b, name, buf_view(&json), err);
     }
+
     if (ok && added)
-        *added = !there;
+        *added = !exists;
     buf_deinit(&json);
     return ok || err_wrap(err, "mark block %s", u->text);
 }
@@ -244,5 +257,5 @@ bool bucket_block_unmark(struct bucket *b, const struct ulid *u, enum block_mark
 {
     ASSERT(mark < BLOCK_MARKS);
     bool ok = bucket_remove(b, PATH("%s/%s", u->text, block_mark_names[mark]), err);
-    return ok || err_wrap(err, "take back the mark of block %s", u->text);
+    return ok || err_wrap(err, "remove mark from block %s", u->text);
 }

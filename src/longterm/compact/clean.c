@@ -1,11 +1,12 @@
-/* What leaves the bucket: by age, by mark, or because it was never finished. */
+/* Applies retention, and removes marked blocks and abandoned uploads from the bucket. */
 #include "longterm/compact/compactor_int.h"
 
 #include "base/log.h"
 #include "longterm/compact/plan.h"
 #include "model/duration.h"
 
-#define PARTIAL_AGE_MS (48 * INT64_C(3600000)) /* untouched for so long: given up */
+/* A partial block that is unmodified for this long is an abandoned upload. */
+#define PARTIAL_AGE_MS (48 * INT64_C(3600000))
 
 bool mark(struct compactor *c, const struct ulid *u, enum block_mark kind, const char *reason,
           struct str details, struct err *err)
@@ -29,9 +30,10 @@ static int64_t retention_ms(const struct compactor *c, const struct bucket_block
                                                               : 2];
 }
 
-/* A block whose coarser copy is still to be made stays: what is to be kept longer would be lost with it. */
-static bool is_awaited(const struct compactor *c, const struct block_group *g,
-                       const struct bucket_block *b)
+/* Returns whether the block still has to be downsampled. It is kept until then, because the coarser
+ * resolution may have a longer retention. */
+static bool awaits_downsampling(const struct compactor *c, const struct block_group *g,
+                                const struct bucket_block *b)
 {
     int64_t to_ms;
     return c->o.downsamples && plan_downsample(b, view_coarser(c, g), &to_ms);
@@ -46,9 +48,10 @@ bool is_expired(const struct compactor *c, const struct bucket_block *b, wall_ms
 static bool expire(struct compactor *c, const struct block_group *g, const struct bucket_block *b,
                    wall_ms now, struct err *err)
 {
-    ASSERT(b->state == BLOCK_WHOLE); /* its age is in its meta.json */
-    if (!is_expired(c, b, now) || is_awaited(c, g, b))
+    ASSERT(b->state == BLOCK_COMPLETE); /* Its time range comes from meta.json. */
+    if (!is_expired(c, b, now) || awaits_downsampling(c, g, b))
         return true;
+
     struct buf text = { 0 };
     buf_c(&text, "block exceeding retention of ");
     duration_write(&text, retention_ms(c, b));
@@ -63,7 +66,9 @@ bool clean_retention(struct compactor *c, struct err *err)
     wall_ms now = c->o.now();
     for (size_t i = 0; i < c->groups.n; i++) {
         const struct block_group *g = &c->groups.v[i];
-        if (aside_is(c, g, NULL)) /* its blocks have not become what coarser copies are made of */
+
+        /* A quarantined group has not been compacted and downsampled yet. */
+        if (quarantine_contains(c, g, NULL))
             continue;
         for (size_t k = 0; k < g->n; k++)
             if (is_stopped(c, err) || !expire(c, g, g->v[k], now, err))
@@ -74,27 +79,29 @@ bool clean_retention(struct compactor *c, struct err *err)
 
 /* ---- removal ---- */
 
-static bool is_doomed(const struct compactor *c, const struct bucket_block *b, wall_ms now)
+static bool is_deletion_due(const struct compactor *c, const struct bucket_block *b, wall_ms now)
 {
     return b->marked[MARK_DELETION] &&
            now / 1000 - b->marked_s[MARK_DELETION] >= c->o.delete_delay_ms / 1000;
 }
 
-static bool is_given_up(const struct bucket_block *b, wall_ms now)
+static bool is_abandoned(const struct bucket_block *b, wall_ms now)
 {
     wall_ms touched = b->modified_ms ? b->modified_ms : ulid_time(&b->ulid);
     return b->state == BLOCK_PARTIAL && !b->marked[MARK_DELETION] && now - touched > PARTIAL_AGE_MS;
 }
 
-/* Whether all that went into the block is in others that are whole; those that are themselves replaced do not count. */
-static bool is_elsewhere(const struct compactor *c, const struct bucket_block *b)
+/* Returns whether every source of the block is in another complete block that is not itself
+ * replaced. */
+static bool is_covered_by_others(const struct compactor *c, const struct bucket_block *b)
 {
-    ASSERT(b->meta.sources_count > 0); /* G1: else it would be elsewhere without a look */
+    /* G1: a block without sources would pass the check trivially. */
+    ASSERT(b->meta.sources_count > 0);
     for (size_t i = 0; i < b->meta.sources_count; i++) {
         bool found = false;
         for (size_t k = 0; !found && k < c->all.n; k++) {
             const struct bucket_block *o = c->all.v[k];
-            found = o != b && o->state == BLOCK_WHOLE &&
+            found = o != b && o->state == BLOCK_COMPLETE &&
                     !(o->marked[MARK_DELETION] && o->replaced) &&
                     o->thanos.resolution_ms == b->thanos.resolution_ms &&
                     block_meta_has_source(&o->meta, &b->meta.sources[i]);
@@ -105,18 +112,21 @@ static bool is_elsewhere(const struct compactor *c, const struct bucket_block *b
     return true;
 }
 
-/* A block whose successor has vanished, whoever took it, is the only one that has its samples: it goes back to work. */
-static bool is_spared(struct compactor *c, const struct bucket_block *b)
+/* If the replacement of a marked block has disappeared, the block holds the only copy of its
+ * samples. In that case, tries to remove the deletion mark and returns true. */
+static bool keep_if_only_copy(struct compactor *c, const struct bucket_block *b)
 {
     struct err err = { 0 };
-    if (b->state != BLOCK_WHOLE || !b->replaced || b->meta.stats.samples == 0 || is_elsewhere(c, b))
+    if (b->state != BLOCK_COMPLETE || !b->replaced || b->meta.stats.samples == 0 ||
+        is_covered_by_others(c, b))
         return false;
+
     if (bucket_block_unmark(c->o.bucket, &b->ulid, MARK_DELETION, &err))
-        log_warn(
-            "the successor of a block that is marked for deletion is gone; the mark is taken back",
-            LOG_CSTR("block", b->ulid.text));
+        log_warn("Removed deletion mark because the replacement block is missing",
+                 LOG_CSTR("block", b->ulid.text));
     else
-        log_warn("the successor of a block that is marked for deletion is gone; the block stays",
+        log_warn("Failed to remove deletion mark from block whose replacement is missing, keeping "
+                 "the block",
                  LOG_CSTR("block", b->ulid.text), LOG_ERR(&err));
     return true;
 }
@@ -126,28 +136,31 @@ bool clean_bucket(struct compactor *c, struct err *err)
     wall_ms now = c->o.now();
     for (size_t i = 0; i < c->all.n; i++) {
         struct bucket_block *b = c->all.v[i];
-        struct err why = { 0 };
-        bool given_up = is_given_up(b, now);
-        if (!given_up && !is_doomed(c, b, now))
+        struct err remove_err = { 0 };
+        bool abandoned = is_abandoned(b, now);
+        if (!abandoned && !is_deletion_due(c, b, now))
             continue;
         if (is_stopped(c, err))
             return false;
-        if (is_spared(c, b))
+        if (keep_if_only_copy(c, b))
             continue;
+
+        /* G1: no other block is ever removed. */
         ASSERT(b->marked[MARK_DELETION] ||
                b->state == BLOCK_PARTIAL); /* G1: nothing else is ever removed */
-        counter_add(&c->stats.partial_removals, given_up);
-        if (bucket_block_remove(c->o.bucket, &b->ulid, &why)) {
+        counter_add(&c->stats.partial_removals, abandoned);
+        if (bucket_block_remove(c->o.bucket, &b->ulid, &remove_err)) {
             counter_add(&c->stats.blocks_cleaned, 1);
-            log_info(given_up ? "deleted aborted partial upload"
-                              : "deleted block marked for deletion",
+            log_info(abandoned ? "deleted aborted partial upload"
+                               : "deleted block marked for deletion",
                      LOG_CSTR("block", b->ulid.text));
         } else {
             counter_add(&c->stats.cleanup_failures, 1);
             log_warn("failed to delete block; will retry in next iteration",
-                     LOG_CSTR("block", b->ulid.text), LOG_ERR(&why));
+                     LOG_CSTR("block", b->ulid.text), LOG_ERR(&remove_err));
         }
     }
+
     counter_add(&c->stats.cleanups, 1);
     return true;
 }

@@ -1,8 +1,11 @@
-/* A round: look, compact until nothing is left, downsample, let go of what is old, clean.
+/* Runs a round of the compactor: it compacts until no work is left, downsamples, applies retention
+ * and cleans up.
  *
- * R1  Each step changes the bucket, so each pass over the groups begins with a new look at it; nothing is carried over but what is set aside.
- * R2  Within a pass a group has one turn: one step, or as many small ones as begin within some seconds. No group waits for another one's backlog,
- *     and the bucket is not listed for each small step. */
+ * - R1: Jobs change the bucket, so each pass over the groups begins by listing it again. Only the
+ *   quarantine carries over.
+ * - R2: In one pass, a group runs one compaction, or as many as start within a few seconds. No
+ *   group waits for the backlog of another, and the bucket is not listed after every small
+ *   compaction. */
 #include "longterm/compact/compactor_int.h"
 
 #include "base/mem.h"
@@ -66,7 +69,7 @@ const struct metric_desc compactor_metrics[] = {
     METRIC_VEC(COUNTER, struct compactor_stats, downsample_failures,
                "thanos_compact_downsample_failures_total",
                "Downsampling jobs that ended in an error, by resolution.", "resolution"),
-    METRIC_VEC(GAUGE, struct compactor_stats, aside, "tocsin_compact_aside",
+    METRIC_VEC(GAUGE, struct compactor_stats, quarantined, "tocsin_compact_quarantined",
                "1 for each group or block that is quarantined until its blocks change. The log "
                "gives the reason.",
                "what"),
@@ -90,7 +93,7 @@ void compactor_free(struct compactor *c)
         return;
     block_groups_deinit(&c->groups);
     bucket_blocks_deinit(&c->all);
-    aside_deinit(c);
+    quarantine_deinit(c);
     metric_stats_deinit(compactor_metrics, compactor_metrics_count, &c->stats);
     mem_free(c);
 }
@@ -127,7 +130,8 @@ static void run_one(void *arg, size_t i)
         js->step(j);
 }
 
-/* Runs and settles them. *more: one of them changed its group. False: ERR_CANCELLED. */
+/* Runs the jobs, handles their results and frees the list. Sets *more if a job changed its group.
+ * Fails only with ERR_CANCELLED. */
 static bool run_jobs(struct compactor *c, struct jobs *js, bool *more, struct err *err)
 {
     bool ok = true;
@@ -136,8 +140,9 @@ static bool run_jobs(struct compactor *c, struct jobs *js, bool *more, struct er
     else
         for (size_t i = 0; i < js->n; i++)
             run_one(js, i);
+
     for (size_t i = 0; i < js->n; i++) {
-        ok = job_settle(&js->v[i], err) && ok;
+        ok = job_handle_result(&js->v[i], err) && ok;
         *more |= js->v[i].more;
     }
     mem_free(js->v);
@@ -153,12 +158,14 @@ static bool compact_all(struct compactor *c, struct err *err)
         again = false;
         if (!view_refresh(c, err) || !clean_bucket(c, err))
             return false;
+
         for (size_t i = 0; i < c->groups.n; i++) {
             const struct block_group *g = &c->groups.v[i];
             const struct job j = job_of(c, g, NULL);
-            if (!aside_is(c, g, NULL))
+            if (!quarantine_contains(c, g, NULL))
                 add_job(&js, &j);
         }
+
         if (!run_jobs(c, &js, &again, err))
             return false;
     }
@@ -172,21 +179,22 @@ static void add_downsamples(struct compactor *c, const struct block_group *g, st
     for (size_t i = 0; i < g->n; i++) {
         struct job j = job_of(c, g, g->v[i]);
         if (!j.block->marked[MARK_DELETION] && plan_downsample(j.block, coarser, &j.to_ms) &&
-            !aside_is(c, g, j.block))
+            !quarantine_contains(c, g, j.block))
             add_job(js, &j);
     }
 }
 
-/* All blocks of one resolution. Those of the next follow from them. */
+/* Downsamples the blocks of one resolution. The results are the input for the next resolution. */
 static bool downsample_all(struct compactor *c, int64_t from_ms, struct err *err)
 {
     struct jobs js = { .step = step_downsample };
     bool more = false;
     if (!view_refresh(c, err))
         return false;
+
     for (size_t i = 0; i < c->groups.n; i++) {
         const struct block_group *g = &c->groups.v[i];
-        if (g->resolution_ms == from_ms && !aside_is(c, g, NULL))
+        if (g->resolution_ms == from_ms && !quarantine_contains(c, g, NULL))
             add_downsamples(c, g, &js);
     }
     return run_jobs(c, &js, &more, err);
@@ -194,8 +202,9 @@ static bool downsample_all(struct compactor *c, int64_t from_ms, struct err *err
 
 bool compactor_round(struct compactor *c, struct err *err)
 {
-    aside_begin_round(c);
+    quarantine_begin_round(c);
     step_clear(c);
+
     bool ok = compact_all(c, err) &&
               (!c->o.downsamples ||
                (downsample_all(c, RESOLUTION_RAW, err) && downsample_all(c, RESOLUTION_5M, err))) &&
@@ -203,11 +212,12 @@ bool compactor_round(struct compactor *c, struct err *err)
               view_refresh(c, err) && clean_bucket(c, err);
     if (!ok)
         return false;
-    aside_end_round(c);
+
+    quarantine_end_round(c);
     step_clear(c);
-    view_tell_broken(c);
-    if (c->first.code != ERR_NONE)
-        return err_copy(err, &c->first);
+    view_log_broken(c);
+    if (c->first_error.code != ERR_NONE)
+        return err_copy(err, &c->first_error);
     counter_add(&c->stats.iterations, 1);
     return true;
 }

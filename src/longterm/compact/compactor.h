@@ -1,18 +1,24 @@
-/* The compactor: turns the many small blocks of a bucket into few large ones, makes coarser copies of them, and removes what is too old, only a
- * copy, or was given up half-way. One per bucket (or per share of it, by the filter): there is no lock.
+/* The compactor merges the small blocks of a bucket into large ones, downsamples them, and removes
+ * expired blocks, redundant blocks and abandoned uploads. There is no locking, so only one
+ * compactor may run per bucket, or per part of a bucket that its filter selects.
  *
- * What never happens, wherever it is killed:
- *  G1  A sample is only in blocks that are marked or gone. A source is marked once its successor is whole in the bucket, a marked block stays
- *      for the delay, and goes only if the successor is still there. Retention aside, and that waits for the coarser copy which the block
- *      is due for.
- *  G2  A broken group stops the others. Blocks that overlap without leave, or that cannot be read, set their group aside: nothing of it is
- *      touched, the log and a metric name it, and it is tried again when its blocks have changed.
- * What is left of a round that was cut short is found by the next one: copies by their sources, half blocks by their missing meta.json.
+ * These guarantees hold even if the process is killed:
  *
- * Disk: the blocks of each running step and their result, below `dir`, which is the compactor's own. Memory: does not grow with samples; the index of
- * what is written is built there.
+ * - G1: Except through retention, no sample is left only in marked or removed blocks. A source
+ *   block is marked after its replacement is uploaded. It is removed after the delete delay, and
+ *   only if the replacement still exists. Retention waits for any downsampling that is due.
+ * - G2: A broken group does not stop the others. If blocks are unreadable, or overlap while
+ *   vertical compaction is disabled, their group is quarantined. It is left unchanged, reported in
+ *   the log and in a metric, and retried when its blocks change.
  *
- * Thread: one owner; compactor_stop() any. Upstream: thanos pkg/compact, cmd/thanos/compact.go. */
+ * Each round cleans up after an interrupted one. It recognizes redundant blocks by their sources
+ * and partial blocks by the missing meta.json.
+ *
+ * The inputs and output of each running job are stored below `dir`, which no other process may use.
+ * Memory use depends on the index being written, not on the number of samples.
+ *
+ * One thread owns the compactor; compactor_stop() may be called on any thread. Upstream: thanos
+ * pkg/compact, cmd/thanos/compact.go. */
 #ifndef TOCSIN_LONGTERM_COMPACT_COMPACTOR_H
 #define TOCSIN_LONGTERM_COMPACT_COMPACTOR_H
 
@@ -21,9 +27,11 @@
 
 enum { RESOLUTIONS = 3 }; /* raw, 5 m, 1 h */
 
-/* Series that go before their blocks do, in every resolution. Matchers look at external labels, too. */
+/* A rule that deletes matching series earlier than their blocks, at every resolution. The matchers
+ * also apply to external labels. */
 struct series_retention {
-    struct str text; /* of the rule: blocks that went through it have it in their meta.json */
+    /* The rule as written. It is recorded in the meta.json of processed blocks. */
+    struct str text;
     struct matchers matchers;
     int64_t keep_ms;
 };
@@ -33,18 +41,19 @@ struct compactor_options {
     struct fs *fs;
     struct str dir;
     wall_ms (*now)(void);
-    uint64_t seed;             /* of the names of new blocks */
-    bucket_parallel *parallel; /* for many small reads; may be NULL */
+    uint64_t seed;             /* Seeds the ULIDs of new blocks. */
+    bucket_parallel *parallel; /* Runs metadata reads; may be NULL. */
     void *parallel_arg;
-    bucket_parallel *
-        workers; /* for compactions and downsamplings, each of another group or block; NULL: one after the other */
+
+    /* Runs jobs for different groups or blocks concurrently. If NULL, jobs run sequentially. */
+    bucket_parallel *workers;
     void *workers_arg;
     struct block_filter filter;     /* deletion_delay_s is set by the compactor */
-    struct str_list replica_labels; /* blocks that differ in them alone are merged */
-    bool vertical;                  /* blocks may overlap, and are merged sample by sample */
-    bool penalty;                   /* replicas are merged as a query would merge them */
+    struct str_list replica_labels; /* Blocks that differ only in these labels are merged. */
+    bool vertical; /* Overlapping blocks are allowed and are merged sample by sample. */
+    bool penalty;  /* Replicas are merged by penalty deduplication, as in a query. */
     bool downsamples;
-    bool hashes;   /* SHA-256 of each file in meta.json */
+    bool hashes;   /* Records the SHA-256 of each file in meta.json. */
     int level_max; /* see struct plan_options */
     uint64_t index_bytes_max;
     int64_t retention_ms[RESOLUTIONS]; /* 0: forever */
@@ -60,24 +69,28 @@ struct compactor_stats {
         cleanup_failures, garbage;
     struct counter runs_started, runs_completed, run_failures;
     struct metric_vec *marked, *compactions, *vertical_compactions, *downsamples,
-        *downsample_failures, *aside;
+        *downsample_failures, *quarantined;
 };
 extern const struct metric_desc compactor_metrics[];
 extern const size_t compactor_metrics_count;
 
 struct compactor;
-/* Texts and lists of the options outlive it. */
+
+/* Creates a compactor. The strings and lists in *o must outlive it. */
 struct compactor *compactor_new(const struct compactor_options *o);
 void compactor_free(struct compactor *c);
-void compactor_stop(
-    struct compactor
-        *c); /* ends a round at the next opportunity; the bucket is stopped by its owner */
+
+/* Makes a running round end as soon as possible. The owner of the bucket must stop the bucket
+ * separately. */
+void compactor_stop(struct compactor *c);
 struct compactor_stats *compactor_stats(struct compactor *c);
 
-/* Does all there is to do. False: err is the first thing that failed and will be tried again (a request, the disk), or ERR_CANCELLED; what
- * did not depend on it was done. */
+/* Performs all pending work. Fails with ERR_CANCELLED, or with the first temporary bucket or disk
+ * error, which the next round retries. Jobs that do not depend on a failed job are still completed.
+ */
 MUST_CHECK bool compactor_round(struct compactor *c, struct err *err);
-/* Groups that the last round set aside. */
-size_t compactor_aside(const struct compactor *c);
+
+/* Returns the number of groups and blocks that are quarantined after the last round. */
+size_t compactor_quarantined_count(const struct compactor *c);
 
 #endif

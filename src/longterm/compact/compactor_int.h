@@ -1,4 +1,5 @@
-/* The compactor's parts: the view of the bucket (view.c), one step of one group (job.c), what is removed (clean.c). */
+/* Internal interface between the files of the compactor. The functions run on the compactor's
+ * thread unless noted otherwise. */
 #ifndef TOCSIN_LONGTERM_COMPACT_COMPACTOR_INT_H
 #define TOCSIN_LONGTERM_COMPACT_COMPACTOR_INT_H
 
@@ -6,11 +7,11 @@
 #include "longterm/compact/compactor.h"
 #include "tsdb/block/block.h"
 
-/* A group, or one block to downsample, that is left alone. */
-struct aside {
-    struct buf what;     /* the group's key, or the block's name */
-    uint64_t blocks;     /* hash of the names of its blocks: when they change, it is tried again */
-    bool for_this_round; /* a request failed: next round */
+/* A quarantined group or block. */
+struct quarantine_entry {
+    struct buf what;     /* The group key or the block's ULID. */
+    uint64_t blocks;     /* A hash of the blocks' ULIDs and marks. A change ends the quarantine. */
+    bool for_this_round; /* The error was temporary, so the next round retries. */
     bool seen;
 };
 struct compactor {
@@ -19,93 +20,115 @@ struct compactor {
     atomic_bool stopped;
     struct rng rng;
     struct bucket_blocks all;
-    struct block_groups groups; /* of accepted ones, copies left out */
-    struct aside *aside;
-    size_t aside_count, aside_capacity;
-    struct err first; /* what will be tried again */
+    struct block_groups groups; /* The accepted blocks, without redundant ones. */
+    struct quarantine_entry *quarantine;
+    size_t quarantine_count, quarantine_capacity;
+    struct err first_error; /* The first temporary error of this round. */
 };
 
 /* ---- view.c ---- */
 
-/* Looks at the bucket again; marks copies. */
+/* Lists the bucket, rebuilds the groups and marks redundant blocks for deletion. */
 MUST_CHECK bool view_refresh(struct compactor *c, struct err *err);
-void view_tell_broken(
-    const struct compactor *c); /* to the log: blocks whose meta.json cannot be read */
-const struct block_group *view_coarser(
-    const struct compactor *c,
-    const struct block_group *g); /* of the next resolution; NULL: none */
+
+/* Logs each block whose meta.json is invalid. */
+void view_log_broken(const struct compactor *c);
+
+/* Returns the group with the same labels at the next resolution, or NULL. */
+const struct block_group *view_coarser(const struct compactor *c, const struct block_group *g);
 
 /* ---- quarantine.c ---- */
 
 struct job;
-bool aside_is(struct compactor *c, const struct block_group *g,
-              const struct bucket_block *b); /* b NULL: the whole group */
-/* After a failure: until the blocks change if it speaks of them, else for this round. False: ERR_CANCELLED. */
-MUST_CHECK bool job_settle(struct job *j, struct err *err);
-void aside_begin_round(struct compactor *c);
-void aside_end_round(struct compactor *c); /* forgets groups that are no more */
-void aside_deinit(struct compactor *c);
+
+/* Returns whether the block, or the group if b is NULL, is quarantined. */
+bool quarantine_contains(struct compactor *c, const struct block_group *g,
+                         const struct bucket_block *b);
+
+/* Handles the result of a job. If it failed, its group or block is quarantined: until the blocks
+ * change if they caused the error, and otherwise for this round. Fails only with ERR_CANCELLED. */
+MUST_CHECK bool job_handle_result(struct job *j, struct err *err);
+void quarantine_begin_round(struct compactor *c);
+
+/* Removes the entries of groups and blocks that no longer exist. */
+void quarantine_end_round(struct compactor *c);
+void quarantine_deinit(struct compactor *c);
 
 /* ---- job.c ---- */
 
-/* One thing to do to one group or block. Jobs of different groups, and of different blocks, may run at the same time: they share nothing but
- * the bucket, the disk and counters. What follows from a failure is decided afterwards, by the owner (job_settle). */
+/* One operation on a group or block. Jobs for different groups or blocks may run concurrently on
+ * worker threads, because they share only the bucket, the disk and counters. The compactor's thread
+ * handles failures afterwards, in job_handle_result(). */
 struct job {
     struct compactor *c;
     const struct block_group *group;
-    struct bucket_block *block; /* the one that it is about; of a compaction NULL */
-    int64_t to_ms;              /* of a downsampling */
+    struct bucket_block *block; /* The input block, or NULL for a compaction. */
+    int64_t to_ms;              /* The target resolution of a downsampling. */
     struct rng rng;
     /* out */
-    bool ok, more; /* more: the group has to be looked at again */
-    bool damaged;  /* err speaks of the blocks, not of the bucket or the disk */
+    bool ok, more; /* The result. `more` means that the group must be planned again. */
+    bool corrupt;  /* The blocks caused the error, not the bucket or the disk. */
     struct err err;
 };
-void step_compact(struct job *j); /* compactions of the group, or one mark */
+
+/* Runs one or more compactions of the group, or adds no-compact marks. */
+void step_compact(struct job *j);
 void step_downsample(struct job *j);
-/* Puts a block in the place of j->block: what `change` leaves of it when it was done to the downloaded block. `rewrites` goes into its
- * meta.json. */
+
+/* Modifies a downloaded block. */
 typedef bool block_change(void *arg, struct block *block, struct err *err);
+
+/* Downloads j->block, applies `change`, and uploads the result as its replacement, with `rewrites`
+ * in meta.json. */
 void step_replace(struct job *j, block_change *change, void *arg, struct str rewrites);
-/* Removes what steps of a process that was killed have left on the disk. */
+
+/* Removes the working directories, including those that a killed process left. */
 void step_clear(struct compactor *c);
 
 struct job job_of(struct compactor *c, const struct block_group *g, struct bucket_block *b);
 
 /* ---- rewrite.c ---- */
 
-MUST_CHECK bool rewrite_all(struct compactor *c,
-                            struct err *err); /* what the retention of series asks for */
+/* Applies the series retention rules to all blocks. */
+MUST_CHECK bool rewrite_all(struct compactor *c, struct err *err);
 
 /* ---- clean.c ---- */
 
-/* Any thread. */
+/* Marks a block and counts the mark if it is new. May be called on any thread. */
 MUST_CHECK bool mark(struct compactor *c, const struct ulid *u, enum block_mark kind,
                      const char *reason, struct str details, struct err *err);
-bool is_expired(const struct compactor *c, const struct bucket_block *b,
-                wall_ms now); /* by the retention of its resolution */
+
+/* Returns whether an unmarked block is past the retention of its resolution. */
+bool is_expired(const struct compactor *c, const struct bucket_block *b, wall_ms now);
+
+/* Marks expired blocks for deletion. */
 MUST_CHECK bool clean_retention(struct compactor *c, struct err *err);
-/* Removes what was marked long enough ago, and what was never finished. Failures are counted, and tried again. */
+
+/* Removes abandoned uploads and blocks whose delete delay has passed. Failed removals are counted
+ * and retried later. */
 MUST_CHECK bool clean_bucket(struct compactor *c, struct err *err);
 
 /* ---- backlog.c ---- */
 
 struct plan;
 struct backlog {
-    struct bucket_block **v; /* the group as it would be */
+    struct bucket_block **v; /* The blocks of the group after the simulated compactions. */
     size_t n;
-    struct bucket_block *made; /* stand-ins for results: BLOCK_UNREAD */
+    struct bucket_block *made; /* Placeholders for the results, in state BLOCK_UNREAD. */
     size_t made_count;
 };
 void backlog_init(struct backlog *b, const struct block_group *g);
 void backlog_deinit(struct backlog *b);
-/* The blocks of the plan become one, which lies where the first of them lay. At most twice as often as the group has blocks. */
-void backlog_play(struct backlog *b, const struct plan *p);
 
-void backlog_measure(struct compactor *c); /* of the view, into the gauges thanos_compact_todo_* */
+/* Simulates a compaction by replacing the plan's blocks with one placeholder at the position of the
+ * first. May be called at most twice per block of the group. */
+void backlog_simulate(struct backlog *b, const struct plan *p);
 
-static inline struct str name_of(const struct block_group *g,
-                                 const struct bucket_block *b) /* b NULL: of the group */
+/* Updates the thanos_compact_todo_* gauges from the current groups. */
+void backlog_measure(struct compactor *c);
+
+/* Returns the ULID of the block, or the key of the group if b is NULL. */
+static inline struct str name_of(const struct block_group *g, const struct bucket_block *b)
 {
     return b ? ulid_str(&b->ulid) : buf_view(&g->key);
 }

@@ -1,6 +1,8 @@
-/* One step: blocks come down, become one, and go up. Order is everything: the result is whole in the bucket before a source is marked.
+/* Runs one job: it downloads blocks, merges, downsamples or rewrites them, and uploads the result.
+ * The upload is always complete before a source block is marked for deletion.
  *
- * T1  Who failed decides what follows. The bucket or the disk: the group is tried again next round. The blocks themselves: it is set aside. */
+ * T1: The cause of a failure determines what follows. After a bucket or disk error, the next round
+ * retries the group. If the blocks are at fault, the group is quarantined. */
 #include "longterm/compact/compactor_int.h"
 
 #include "base/log.h"
@@ -11,7 +13,8 @@
 #include "tsdb/block/file.h"
 #include "tsdb/block/penalty.h"
 
-#define TURN_MS 10000 /* for so long a group goes on without a new look at the bucket */
+/* How long a group may start compactions before the bucket is listed again. */
+#define TIME_SLICE_MS 10000
 
 struct work {
     struct job *job;
@@ -37,8 +40,9 @@ static void work_end(struct work *w)
     struct err ignored;
     for (size_t i = 0; i < w->n; i++)
         block_release(w->blocks[i]);
-    (void)!fs_remove_tree(w->c->o.fs, buf_view(&w->dir.text),
-                          &ignored); /* else the next step of this group does */
+
+    /* If the removal fails, the next job of this group repeats it. */
+    (void)!fs_remove_tree(w->c->o.fs, buf_view(&w->dir.text), &ignored);
     mem_free(w->blocks);
     path_deinit(&w->dir);
     path_deinit(&w->path);
@@ -49,40 +53,44 @@ static struct str block_dir(struct work *w, const struct ulid *u)
     return path_set(&w->path, "%.*s/%s", STR_ARG(buf_view(&w->dir.text)), u->text);
 }
 
-static bool fetch(struct work *w, struct err *err)
+/* Downloads and opens the input blocks. */
+static bool download_inputs(struct work *w, struct err *err)
 {
     struct fs *fs = w->c->o.fs;
     for (size_t i = 0; i < w->n; i++) {
-        ASSERT(w->v[i]->state == BLOCK_WHOLE); /* no stand-in of the backlog */
+        /* A placeholder from the backlog cannot be downloaded. */
+        ASSERT(w->v[i]->state == BLOCK_COMPLETE);
         const struct ulid *u = &w->v[i]->ulid;
         if (is_stopped(w->c, err) ||
             !bucket_block_download(w->c->o.bucket, u, fs, block_dir(w, u), err))
             return false;
+
         w->blocks[i] = block_open(fs, block_dir(w, u), err);
         if (!w->blocks[i]) {
-            w->job->damaged =
+            w->job->corrupt =
                 err->code == ERR_CORRUPT || err->code == ERR_INVALID || err->code == ERR_NOT_FOUND;
             return false;
         }
-        file_map_forget(&w->blocks[i]->index_file, 0,
-                        UINT64_MAX); /* its tables were read for their checksums */
+
+        /* Release the pages that were read to verify the index checksums. */
+        file_map_evict(&w->blocks[i]->index_file, 0, UINT64_MAX);
     }
     return true;
 }
 
-/* Writes the block that comes out of all; *written false: it has no sample. */
-static bool merge(struct work *w, struct block_meta *m, const struct compact_options *o,
-                  bool *written, struct err *err)
+/* Writes the merged block. Sets *written to false if it would have no samples. */
+static bool write_output(struct work *w, struct block_meta *m, const struct compact_options *o,
+                         bool *written, struct err *err)
 {
     if (compact_blocks_with(w->c->o.fs, buf_view(&w->dir.text), w->blocks, w->n, m, o, written,
                             err))
         return true;
-    w->job->damaged = err->code == ERR_CORRUPT || err->code == ERR_INVALID;
+    w->job->corrupt = err->code == ERR_CORRUPT || err->code == ERR_INVALID;
     return false;
 }
 
-static bool send(struct work *w, const struct block_meta *m, struct labels labels,
-                 int64_t resolution_ms, struct str rewrites, struct err *err)
+static bool upload_output(struct work *w, const struct block_meta *m, struct labels labels,
+                          int64_t resolution_ms, struct str rewrites, struct err *err)
 {
     const struct thanos_meta t = { .labels = labels,
                                    .resolution_ms = resolution_ms,
@@ -110,7 +118,7 @@ static bool mark_sources(struct work *w, bool only_empty, size_t *count, struct 
     return true;
 }
 
-static void count_one(struct metric_vec *by_resolution, int64_t resolution_ms)
+static void count_by_resolution(struct metric_vec *by_resolution, int64_t resolution_ms)
 {
     struct buf text = { 0 };
     buf_i64(&text, resolution_ms);
@@ -130,23 +138,29 @@ static bool compact(struct work *w, bool vertical, struct err *err)
     struct block_meta m = { 0 };
     bool written = false;
     size_t marked;
-    bool ok = work_begin(w, "compact", err) && fetch(w, err);
+
+    bool ok = work_begin(w, "compact", err) && download_inputs(w, err);
     if (ok)
         compact_meta(w->blocks, w->n, &u, &m);
-    for (size_t i = 0; ok && i < w->n; i++) /* a block that names no source is its own */
+
+    /* Include the sources of blocks that are implicitly their own source. */
+    for (size_t i = 0; ok && i < w->n; i++)
         for (size_t k = 0; k < w->v[i]->meta.sources_count; k++)
             block_meta_add_source(&m, &w->v[i]->meta.sources[k]);
-    ok = ok && merge(w, &m, &o, &written, err) &&
-         (!written || send(w, &m, w->group->labels, w->group->resolution_ms, STR_EMPTY, err)) &&
+
+    ok = ok && write_output(w, &m, &o, &written, err) &&
+         (!written ||
+          upload_output(w, &m, w->group->labels, w->group->resolution_ms, STR_EMPTY, err)) &&
          mark_sources(w, !written, &marked, err);
     if (ok && !written && marked == 0) {
-        w->job->damaged = true;
-        ok = err_set(err, ERR_CORRUPT, "no sample is left of blocks that should have some");
+        w->job->corrupt = true;
+        ok = err_set(err, ERR_CORRUPT, "compacting non-empty blocks produced no samples");
     }
+
     if (ok && written) {
-        count_one(c->stats.compactions, w->group->resolution_ms);
+        count_by_resolution(c->stats.compactions, w->group->resolution_ms);
         if (vertical)
-            count_one(c->stats.vertical_compactions, w->group->resolution_ms);
+            count_by_resolution(c->stats.vertical_compactions, w->group->resolution_ms);
         log_info("compacted blocks", LOG_CSTR("new", u.text), LOG_INT("sources", w->n),
                  LOG_STR("group", buf_view(&w->group->key)), LOG_INT("samples", m.stats.samples),
                  LOG_BOOL("overlapping_blocks", vertical));
@@ -167,7 +181,8 @@ static bool share_a_source(const struct plan *p, struct err *err)
     return false;
 }
 
-/* Without leave to merge vertically an overlap is an accident, and people have to say which block is right. */
+/* Returns true and sets err if blocks overlap or share a source while vertical compaction is
+ * disabled. An operator must then decide which block is correct. */
 static bool is_forbidden(const struct compactor *c, const struct block_group *g,
                          const struct plan *p, struct err *err)
 {
@@ -181,7 +196,7 @@ static bool is_forbidden(const struct compactor *c, const struct block_group *g,
                     (long long)b->meta.mint, (long long)b->meta.maxt);
 }
 
-/* Aggregates cannot be merged: such blocks stay as they are. */
+/* Adds no-compact marks to overlapping downsampled blocks, because aggregates cannot be merged. */
 static bool exclude_aggregates(struct compactor *c, const struct plan *p, struct err *err)
 {
     ASSERT(c->o.vertical); /* G2 */
@@ -204,6 +219,7 @@ static bool run_plan(struct work *w, const struct plan *p, struct err *err)
                     STR("the index of the compacted block could become too big"), err);
     if (p->kind == PLAN_OVERLAP && w->group->resolution_ms > 0)
         return exclude_aggregates(w->c, p, err);
+
     counter_add_shared(&w->c->stats.runs_started, 1);
     bool ok = compact(w, p->kind == PLAN_OVERLAP, err);
     work_end(w);
@@ -211,11 +227,12 @@ static bool run_plan(struct work *w, const struct plan *p, struct err *err)
     return ok;
 }
 
-/* Whether it can follow a compaction at once: it needs none of the blocks that were made since the last look. */
+/* Returns whether the plan can run without listing the bucket again, that is, whether it is a
+ * compaction that needs no newly created block. */
 static bool can_follow(const struct plan *p)
 {
     for (size_t i = 0; i < p->n; i++)
-        if (p->v[i]->state != BLOCK_WHOLE)
+        if (p->v[i]->state != BLOCK_COMPLETE)
             return false;
     return p->kind == PLAN_COMPACT;
 }
@@ -227,21 +244,24 @@ void step_compact(struct job *j)
     const struct block_group *g = j->group;
     const struct plan_options o = { .level_max = c->o.level_max,
                                     .index_bytes_max = c->o.index_bytes_max };
-    const wall_ms until = c->o.now() + TURN_MS;
+    const wall_ms until = c->o.now() + TIME_SLICE_MS;
     struct plan p = plan_next(g->v, g->n, &o);
     struct backlog group;
     backlog_init(&group, g);
+
     do {
         struct work w = { .job = j, .c = j->c, .group = g };
-        j->damaged = is_forbidden(c, g, &p, &j->err);
-        j->ok = !j->damaged && run_plan(&w, &p, &j->err);
+        j->corrupt = is_forbidden(c, g, &p, &j->err);
+        j->ok = !j->corrupt && run_plan(&w, &p, &j->err);
         j->more |= j->ok && p.kind != PLAN_NOTHING;
         if (!j->ok || p.kind != PLAN_COMPACT)
             break;
-        backlog_play(&group, &p);
+
+        backlog_simulate(&group, &p);
         mem_free(p.v);
         p = plan_next(group.v, group.n, &o);
     } while (can_follow(&p) && c->o.now() < until);
+
     backlog_deinit(&group);
     mem_free(p.v);
 }
@@ -258,17 +278,20 @@ static bool downsample(struct work *w, int64_t to_ms, struct err *err)
                                        .stop = &c->stopped };
     struct block_meta m;
     bool written = false;
-    block_meta_copy(&w->v[0]->meta, &m); /* it covers the same sources and time */
+    block_meta_copy(&w->v[0]->meta, &m); /* The result has the same sources and time range. */
     m.ulid = ulid_new(c->o.now(), &w->job->rng);
-    bool ok = work_begin(w, "downsample", err) && fetch(w, err) &&
-              merge(w, &m, &o, &written, err) &&
-              (!written || send(w, &m, w->group->labels, to_ms, STR_EMPTY, err));
+
+    bool ok = work_begin(w, "downsample", err) && download_inputs(w, err) &&
+              write_output(w, &m, &o, &written, err) &&
+              (!written || upload_output(w, &m, w->group->labels, to_ms, STR_EMPTY, err));
+
     if (ok && written)
         log_info("downsampled block", LOG_CSTR("from", w->v[0]->ulid.text),
                  LOG_CSTR("to", m.ulid.text), LOG_INT("resolution", to_ms));
     if (ok && !written)
         ok = mark(c, &w->v[0]->ulid, MARK_NO_DOWNSAMPLE, "manual",
                   STR("nothing is left of it when it is downsampled"), err);
+
     downsampler_deinit(&d);
     block_meta_deinit(&m);
     work_end(w);
@@ -279,14 +302,15 @@ void step_downsample(struct job *j)
 {
     struct work w = { .job = j, .c = j->c, .group = j->group, .v = &j->block, .n = 1 };
     j->ok = downsample(&w, j->to_ms, &j->err);
-    count_one(j->ok ? j->c->stats.downsamples : j->c->stats.downsample_failures, j->to_ms);
+    count_by_resolution(j->ok ? j->c->stats.downsamples : j->c->stats.downsample_failures,
+                        j->to_ms);
 }
 
 /* ---- replacing ---- */
 
 void step_replace(struct job *j, block_change *change, void *arg, struct str rewrites)
 {
-    ASSERT(rewrites.n > 0); /* W2: or it would be rewritten in every round */
+    ASSERT(rewrites.n > 0); /* W2: without the record, every round would rewrite the block. */
     struct compactor *c = j->c;
     const struct bucket_block *b = j->block;
     struct work w = { .job = j, .c = c, .group = j->group, .v = &j->block, .n = 1 };
@@ -294,18 +318,22 @@ void step_replace(struct job *j, block_change *change, void *arg, struct str rew
     struct block_meta m;
     bool written = false;
     block_meta_copy(&b->meta, &m);
-    m.ulid = ulid_new(ulid_time(&b->ulid) - 1,
-                      &j->rng); /* of two with equal sources the older name counts */
-    j->ok =
-        work_begin(&w, "rewrite", &j->err) && fetch(&w, &j->err) &&
-        change(arg, w.blocks[0], &j->err) && merge(&w, &m, &o, &written, &j->err) &&
-        (!written || send(&w, &m, b->thanos.labels, b->thanos.resolution_ms, rewrites, &j->err)) &&
-        mark(c, &b->ulid, MARK_DELETION, "",
-             written ? STR(MARK_DETAILS_SOURCE) : STR("nothing is left of it"), &j->err);
+
+    /* Of two blocks with equal sources, the one with the older ULID is kept. */
+    m.ulid = ulid_new(ulid_time(&b->ulid) - 1, &j->rng);
+
+    j->ok = work_begin(&w, "rewrite", &j->err) && download_inputs(&w, &j->err) &&
+            change(arg, w.blocks[0], &j->err) && write_output(&w, &m, &o, &written, &j->err) &&
+            (!written ||
+             upload_output(&w, &m, b->thanos.labels, b->thanos.resolution_ms, rewrites, &j->err)) &&
+            mark(c, &b->ulid, MARK_DELETION, "",
+                 written ? STR(MARK_DETAILS_SOURCE) : STR("nothing is left of it"), &j->err);
+
     if (j->ok)
         log_info("rewrote block", LOG_CSTR("from", b->ulid.text),
                  LOG_CSTR("to", written ? m.ulid.text : "nothing"),
                  LOG_INT("series", m.stats.series));
+
     work_end(&w);
     block_meta_deinit(&m);
 }
@@ -319,7 +347,7 @@ void step_clear(struct compactor *c)
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
         struct str path = PATH("%.*s/%s", STR_ARG(c->o.dir), kinds[i]);
         if (!fs_remove_tree(c->o.fs, path, &err))
-            log_warn("what an earlier round left cannot be removed", LOG_STR("dir", path),
+            log_warn("Failed to remove working directory of the compactor", LOG_STR("dir", path),
                      LOG_ERR(&err));
     }
 }

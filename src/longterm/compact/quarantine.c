@@ -1,9 +1,11 @@
-/* What is left alone, and why: nothing that is broken may stop anything else. */
+/* Tracks the groups and blocks whose jobs failed, so that the compactor skips them and continues
+ * with the others. */
 #include "longterm/compact/compactor_int.h"
 
 #include "base/log.h"
 #include "base/mem.h"
 
+/* Hashes the ULIDs and marks of one block, or of the whole group if `one` is NULL. */
 static uint64_t names_hash(const struct block_group *g, const struct bucket_block *one)
 {
     uint64_t h = one ? 1 : g->n;
@@ -15,62 +17,65 @@ static uint64_t names_hash(const struct block_group *g, const struct bucket_bloc
     return h;
 }
 
-static struct aside *find(struct compactor *c, struct str what)
+static struct quarantine_entry *find_entry(struct compactor *c, struct str what)
 {
-    for (size_t i = 0; i < c->aside_count; i++)
-        if (str_eq(buf_view(&c->aside[i].what), what))
-            return &c->aside[i];
+    for (size_t i = 0; i < c->quarantine_count; i++)
+        if (str_eq(buf_view(&c->quarantine[i].what), what))
+            return &c->quarantine[i];
     return NULL;
 }
 
-static void drop(struct compactor *c, struct aside *a)
+static void remove_entry(struct compactor *c, struct quarantine_entry *a)
 {
-    ASSERT(a >= c->aside && a < c->aside + c->aside_count);
+    ASSERT(a >= c->quarantine && a < c->quarantine + c->quarantine_count);
     struct str what = buf_view(&a->what);
-    metric_vec_remove(c->stats.aside, &what);
+    metric_vec_remove(c->stats.quarantined, &what);
     buf_deinit(&a->what);
-    *a = c->aside[--c->aside_count];
+    *a = c->quarantine[--c->quarantine_count];
 }
 
-bool aside_is(struct compactor *c, const struct block_group *g, const struct bucket_block *b)
+bool quarantine_contains(struct compactor *c, const struct block_group *g,
+                         const struct bucket_block *b)
 {
-    struct aside *a = find(c, name_of(g, b));
+    struct quarantine_entry *a = find_entry(c, name_of(g, b));
     if (!a)
         return false;
+
     a->seen = true;
     if (a->for_this_round || a->blocks == names_hash(g, b))
         return true;
-    drop(c, a);
+    remove_entry(c, a);
     return false;
 }
 
-static struct aside *put(struct compactor *c, struct str what)
+static struct quarantine_entry *find_or_add_entry(struct compactor *c, struct str what)
 {
-    struct aside *a = find(c, what);
+    struct quarantine_entry *a = find_entry(c, what);
     if (a)
         return a;
-    MEM_RESERVE(c->aside, c->aside_capacity, c->aside_count + 1);
-    a = &c->aside[c->aside_count++];
-    *a = (struct aside){ .seen = true };
+    MEM_RESERVE(c->quarantine, c->quarantine_capacity, c->quarantine_count + 1);
+    a = &c->quarantine[c->quarantine_count++];
+    *a = (struct quarantine_entry){ .seen = true };
     buf_str(&a->what, what);
     return a;
 }
 
-static void tell_damage(struct compactor *c, const struct block_group *g, struct str what,
-                        const struct err *why)
+static void report_corruption(struct compactor *c, const struct block_group *g, struct str what,
+                              const struct err *cause)
 {
     struct buf labels = { 0 };
     labels_write(&labels, g->labels);
-    log_error("critical error detected; set aside until its blocks change, others go on",
+    log_error("critical error detected; quarantined until its blocks change, continuing with other "
+              "groups",
               LOG_STR("group", buf_view(&g->key)), LOG_STR("labels", buf_view(&labels)),
-              LOG_STR("what", what), LOG_ERR(why));
+              LOG_STR("what", what), LOG_ERR(cause));
     counter_add(&c->stats.run_failures, 1);
-    gauge_set(metric_vec_gauge(c->stats.aside, &what), 1);
+    gauge_set(metric_vec_gauge(c->stats.quarantined, &what), 1);
     gauge_set(&c->stats.halted, 1);
     buf_deinit(&labels);
 }
 
-bool job_settle(struct job *j, struct err *err)
+bool job_handle_result(struct job *j, struct err *err)
 {
     struct compactor *c = j->c;
     const struct str what = name_of(j->group, j->block);
@@ -81,49 +86,51 @@ bool job_settle(struct job *j, struct err *err)
         err->code = ERR_CANCELLED;
         return false;
     }
-    struct aside *a = put(c, what);
-    a->for_this_round = !j->damaged;
+
+    struct quarantine_entry *a = find_or_add_entry(c, what);
+    a->for_this_round = !j->corrupt;
     a->blocks = names_hash(j->group, j->block);
-    if (j->damaged) {
-        tell_damage(c, j->group, what, &j->err);
+    if (j->corrupt) {
+        report_corruption(c, j->group, what, &j->err);
         return true;
     }
+
     log_error("retriable error", LOG_STR("what", what), LOG_ERR(&j->err));
     counter_add(&c->stats.retries, 1);
-    if (c->first.code == ERR_NONE)
-        c->first = j->err;
+    if (c->first_error.code == ERR_NONE)
+        c->first_error = j->err;
     return true;
 }
 
-void aside_begin_round(struct compactor *c)
+void quarantine_begin_round(struct compactor *c)
 {
-    for (size_t i = c->aside_count; i-- > 0;) {
-        c->aside[i].seen = false;
-        if (c->aside[i].for_this_round)
-            drop(c, &c->aside[i]);
+    for (size_t i = c->quarantine_count; i-- > 0;) {
+        c->quarantine[i].seen = false;
+        if (c->quarantine[i].for_this_round)
+            remove_entry(c, &c->quarantine[i]);
     }
-    c->first = (struct err){ 0 };
+    c->first_error = (struct err){ 0 };
 }
 
-void aside_end_round(struct compactor *c)
+void quarantine_end_round(struct compactor *c)
 {
-    for (size_t i = c->aside_count; i-- > 0;)
-        if (!c->aside[i].seen)
-            drop(c, &c->aside[i]);
-    gauge_set(&c->stats.halted, compactor_aside(c) > 0);
+    for (size_t i = c->quarantine_count; i-- > 0;)
+        if (!c->quarantine[i].seen)
+            remove_entry(c, &c->quarantine[i]);
+    gauge_set(&c->stats.halted, compactor_quarantined_count(c) > 0);
 }
 
-size_t compactor_aside(const struct compactor *c)
+size_t compactor_quarantined_count(const struct compactor *c)
 {
     size_t n = 0;
-    for (size_t i = 0; i < c->aside_count; i++)
-        n += !c->aside[i].for_this_round;
+    for (size_t i = 0; i < c->quarantine_count; i++)
+        n += !c->quarantine[i].for_this_round;
     return n;
 }
 
-void aside_deinit(struct compactor *c)
+void quarantine_deinit(struct compactor *c)
 {
-    while (c->aside_count)
-        drop(c, &c->aside[0]);
-    mem_free(c->aside);
+    while (c->quarantine_count)
+        remove_entry(c, &c->quarantine[0]);
+    mem_free(c->quarantine);
 }

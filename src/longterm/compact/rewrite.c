@@ -1,10 +1,12 @@
-/* Retention by series: what rules name leaves a block once the whole block is older than they allow.
+/* Applies series retention: matching series are deleted from a block once the whole block is older
+ * than the rule allows.
  *
- * W1  The block without those series takes the place of the old one: it has the same sources, and a name that is older by a millisecond,
- *     because of two blocks with equal sources the older name counts, here and for Thanos. So the old one is a copy as soon as the new one
- *     is whole, and coarser copies still stand for it.
- * W2  Which rules a block has been through stands in its meta.json, under `rewrites`, as Thanos notes its own rewriting. A block without such
- *     series is not written again: only its meta.json is. */
+ * - W1: The rewritten block has the same sources as the original and a ULID that is one millisecond
+ *   older. Of two blocks with equal sources, both tocsin and Thanos keep the older ULID. The
+ *   original is therefore redundant as soon as the upload completes, and existing downsampled
+ *   blocks remain valid.
+ * - W2: The applied rules are recorded under `rewrites` in meta.json, in the format of Thanos. If a
+ *   block has no matching series, only its meta.json is updated. */
 #include "longterm/compact/compactor_int.h"
 
 #include "base/json/writer.h"
@@ -12,7 +14,7 @@
 #include "tsdb/block/file.h"
 #include "tsdb/block/index/reader.h"
 
-/* ---- what was done before ---- */
+/* ---- rules already applied ---- */
 
 struct search {
     struct str text;
@@ -46,7 +48,7 @@ static bool was_applied(struct str rewrites, struct str text)
     return s.found;
 }
 
-static void put_matchers(struct json_writer *w, const struct matchers *ms)
+static void write_matchers(struct json_writer *w, const struct matchers *ms)
 {
     jw_array(w);
     for (size_t i = 0; i < ms->n; i++) {
@@ -61,10 +63,12 @@ static void put_matchers(struct json_writer *w, const struct matchers *ms)
 
 /* ---- which rules are due ---- */
 
-/* What a rule asks of the series of a block: its matchers without those that the external labels answer. */
+/* A rule that must be applied to a block. */
 struct due_rule {
     const struct series_retention *rule;
-    struct matchers rest; /* of the series; none: it means the whole block */
+
+    /* The matchers that are not on external labels. If there are none, the whole block matches. */
+    struct matchers rest;
 };
 struct due_rules {
     struct due_rule *v;
@@ -87,8 +91,8 @@ static bool applies(struct arena *a, const struct series_retention *rule, struct
     return true;
 }
 
-static struct due_rules due(struct arena *a, const struct compactor *c,
-                            const struct bucket_block *b)
+static struct due_rules find_due_rules(struct arena *a, const struct compactor *c,
+                                       const struct bucket_block *b)
 {
     struct due_rules d = { .v = arena_alloc_array(a, c->o.series_retention_count, sizeof *d.v) };
     for (size_t i = 0; i < c->o.series_retention_count; i++) {
@@ -104,6 +108,7 @@ static struct due_rules due(struct arena *a, const struct compactor *c,
     return d;
 }
 
+/* Returns the block's `rewrites` array with an entry for the due rules appended. */
 static struct str rewrites_with(struct arena *a, const struct bucket_block *b,
                                 const struct due_rules *d)
 {
@@ -111,6 +116,7 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b,
     struct buf out = { 0 };
     struct json_writer w;
     struct str old = b->thanos.rewrites;
+
     json_writer_init(&w, &out);
     jw_object(&w);
     jw_key_array(&w, STR("sources"));
@@ -120,12 +126,13 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b,
     for (size_t i = 0; i < d->n; i++) {
         jw_object(&w);
         jw_key(&w, STR("matchers"));
-        put_matchers(&w, &d->v[i].rule->matchers);
+        write_matchers(&w, &d->v[i].rule->matchers);
         jw_kv(&w, STR("request_id"), d->v[i].rule->text);
         jw_object_end(&w);
     }
     jw_array_end(&w);
     jw_object_end(&w);
+
     struct str inner = str_starts(old, STR("[")) ? str_trim(str_sub(old, 1, old.n - 2)) : STR_EMPTY;
     return arena_printf(a, "[%.*s%s%s]", STR_ARG(inner), inner.n ? "," : "",
                         arena_str_take(a, &out).p);
@@ -133,17 +140,17 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b,
 
 /* ---- the block ---- */
 
-/* Whether the index has any of the series. */
+/* Sets *any if the index has a series that matches one of the rules. */
 static bool has_series(const struct index_reader *ix, const struct due_rules *d, bool *any,
                        struct err *err)
 {
-    ASSERT(!d->whole); /* each rule has matchers left */
+    ASSERT(!d->whole); /* Every rule has series matchers. */
     struct arena a;
     bool ok = true;
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t i = 0; ok && !*any && i < d->n; i++) {
-        struct index_reader own = *ix; /* the source is not const */
-        struct postings *p = postings_for_matchers(&own.source, &a, &d->v[i].rest, err);
+        struct index_reader reader = *ix; /* The postings lookup needs a mutable reader. */
+        struct postings *p = postings_for_matchers(&reader.source, &a, &d->v[i].rest, err);
         ok = p != NULL;
         *any = ok && postings_next(p);
     }
@@ -151,13 +158,15 @@ static bool has_series(const struct index_reader *ix, const struct due_rules *d,
     return ok;
 }
 
-static bool look_into_index(struct compactor *c, const struct bucket_block *b,
-                            const struct due_rules *d, bool *any, struct err *err)
+/* Downloads only the index of the block and checks it for matching series. */
+static bool check_index(struct compactor *c, const struct bucket_block *b,
+                        const struct due_rules *d, bool *any, struct err *err)
 {
     struct file_map map = { 0 };
     struct index_reader ix;
     struct err ignored;
     struct str path = PATH("%.*s/%s.index", STR_ARG(c->o.dir), b->ulid.text);
+
     bool ok =
         fs_mkdir_all(c->o.fs, c->o.dir, err) &&
         bucket_get_file(c->o.bucket, PATH("%s/" NAME_INDEX, b->ulid.text), c->o.fs, path, err) &&
@@ -167,14 +176,17 @@ static bool look_into_index(struct compactor *c, const struct bucket_block *b,
         ok = has_series(&ix, d, any, err);
         index_reader_close(&ix);
     }
+
     file_map_close(&map);
-    (void)!c->o.fs->remove(c->o.fs, path,
-                           &ignored); /* it was not there, or the next one replaces it */
+
+    /* If the removal fails, the file does not exist or will be overwritten. */
+    (void)!c->o.fs->remove(c->o.fs, path, &ignored);
     return ok;
 }
 
-/* W2: only the note. */
-static bool note(struct compactor *c, struct bucket_block *b, struct str rewrites, struct err *err)
+/* Records the rules in meta.json without rewriting the block (W2). */
+static bool record_rewrites(struct compactor *c, struct bucket_block *b, struct str rewrites,
+                            struct err *err)
 {
     b->thanos.rewrites = arena_str(&b->texts, rewrites);
     return bucket_block_put_meta(c->o.bucket, &b->meta, &b->thanos, err);
@@ -184,7 +196,7 @@ static bool drop_series(void *arg, struct block *block, struct err *err)
 {
     const struct due_rules *d = arg;
     bool changed;
-    ASSERT(!d->whole); /* a rule without matchers marks the block instead */
+    ASSERT(!d->whole); /* A rule that matches the whole block marks it instead. */
     for (size_t i = 0; i < d->n; i++)
         if (!block_delete(block, &d->v[i].rest, INT64_MIN, INT64_MAX, &changed, err))
             return false;
@@ -194,18 +206,19 @@ static bool drop_series(void *arg, struct block *block, struct err *err)
 static bool rewrite(struct compactor *c, const struct block_group *g, struct bucket_block *b,
                     struct due_rules *d, struct arena *a, struct err *err)
 {
-    ASSERT(!b->marked[MARK_DELETION]); /* its successor would bring it back */
+    ASSERT(!b->marked[MARK_DELETION]); /* The replacement would restore the deleted data. */
     struct job j = job_of(c, g, b);
     struct str rewrites = rewrites_with(a, b, d);
     bool any = false;
-    j.ok = d->whole
-               ? mark(c, &b->ulid, MARK_DELETION, "",
-                      STR("block exceeding the retention of its series"), &j.err)
-               : look_into_index(c, b, d, &any, &j.err) && (any || note(c, b, rewrites, &j.err));
-    j.damaged = j.err.code == ERR_CORRUPT;
+
+    j.ok = d->whole ? mark(c, &b->ulid, MARK_DELETION, "",
+                           STR("block exceeding the retention of its series"), &j.err)
+                    : check_index(c, b, d, &any, &j.err) &&
+                          (any || record_rewrites(c, b, rewrites, &j.err));
+    j.corrupt = j.err.code == ERR_CORRUPT;
     if (any)
         step_replace(&j, drop_series, d, rewrites);
-    return job_settle(&j, err);
+    return job_handle_result(&j, err);
 }
 
 static bool rewrite_group(struct compactor *c, const struct block_group *g, struct err *err)
@@ -215,10 +228,11 @@ static bool rewrite_group(struct compactor *c, const struct block_group *g, stru
         struct arena a;
         if (is_stopped(c, err))
             return false;
-        if (b->marked[MARK_DELETION] || aside_is(c, g, b))
+        if (b->marked[MARK_DELETION] || quarantine_contains(c, g, b))
             continue;
+
         arena_init(&a, ARENA_NO_LIMIT);
-        struct due_rules d = due(&a, c, b);
+        struct due_rules d = find_due_rules(&a, c, b);
         bool ok = d.n == 0 || rewrite(c, g, b, &d, &a, err);
         arena_deinit(&a);
         if (!ok)
@@ -235,7 +249,7 @@ bool rewrite_all(struct compactor *c, struct err *err)
         return false;
     for (size_t i = 0; i < c->groups.n; i++) {
         const struct block_group *g = &c->groups.v[i];
-        if (!aside_is(c, g, NULL) && !rewrite_group(c, g, err))
+        if (!quarantine_contains(c, g, NULL) && !rewrite_group(c, g, err))
             return false;
     }
     return true;

@@ -1,18 +1,19 @@
-/* What the compactor sees of the bucket: whole blocks that are its own by the filter, in groups, without copies. */
+/* Builds the compactor's view of the bucket: the complete blocks that its filter accepts, in
+ * groups, without redundant blocks. */
 #include "longterm/compact/compactor_int.h"
 
 #include "base/log.h"
 #include "base/mem.h"
 
-/* Blocks that were marked lately are looked at, so that no gap is compacted over while a successor is on its way; but not empty ones, which
- * have none. */
-static bool is_seen(const struct block_filter *f, const struct bucket_block *b, wall_ms now)
+/* Recently marked blocks stay visible, so that no compaction spans a gap while their replacement is
+ * not yet visible. Marked empty blocks have no replacement and are hidden. */
+static bool is_visible(const struct block_filter *f, const struct bucket_block *b, wall_ms now)
 {
     return block_filter_accepts(f, b, now) &&
            !(b->marked[MARK_DELETION] && b->meta.stats.samples == 0);
 }
 
-static void choose(struct compactor *c)
+static void build_groups(struct compactor *c)
 {
     struct block_filter f = c->o.filter;
     wall_ms now = c->o.now();
@@ -20,22 +21,24 @@ static void choose(struct compactor *c)
     struct bucket_block **seen = mem_alloc_array(c->all.n, sizeof *seen);
     size_t n = 0;
     for (size_t i = 0; i < c->all.n; i++)
-        if (is_seen(&f, c->all.v[i], now))
+        if (is_visible(&f, c->all.v[i], now))
             seen[n++] = c->all.v[i];
     block_groups_build(&c->groups, seen, n, &c->o.replica_labels);
     mem_free(seen);
 }
 
-/* A block whose sources are all in another one is what a compaction left that was killed before it had marked its sources. */
-static bool drop_copies(struct compactor *c, struct block_group *g, struct err *err)
+/* Removes redundant blocks from the group and marks them for deletion. Such blocks remain if a
+ * compaction is interrupted before it marks its sources. */
+static bool drop_redundant(struct compactor *c, struct block_group *g, struct err *err)
 {
     size_t n = 0;
-    bool *is_copy = mem_alloc_array(g->n, sizeof *is_copy), ok = true;
+    bool *is_redundant = mem_alloc_array(g->n, sizeof *is_redundant), ok = true;
     for (size_t i = 0; i < g->n; i++)
-        is_copy[i] = block_group_covers(g, g->v[i]) != NULL;
+        is_redundant[i] = block_group_covers(g, g->v[i]) != NULL;
+
     for (size_t i = 0; ok && i < g->n; i++) {
         struct bucket_block *b = g->v[i];
-        if (!is_copy[i]) {
+        if (!is_redundant[i]) {
             g->v[n++] = b;
         } else if (!b->marked[MARK_DELETION]) {
             log_info("marking outdated block for deletion", LOG_CSTR("block", b->ulid.text));
@@ -43,17 +46,18 @@ static bool drop_copies(struct compactor *c, struct block_group *g, struct err *
             ok = mark(c, &b->ulid, MARK_DELETION, "", STR(MARK_DETAILS_OUTDATED), err);
         }
     }
-    ASSERT(!ok || n > 0); /* G1: blocks are not copies of each other in a circle */
+
+    ASSERT(!ok || n > 0); /* G1: blocks cannot cover each other in a cycle. */
     g->n = n;
-    mem_free(is_copy);
+    mem_free(is_redundant);
     return ok;
 }
 
-void view_tell_broken(const struct compactor *c)
+void view_log_broken(const struct compactor *c)
 {
     for (size_t i = 0; i < c->all.n; i++)
         if (c->all.v[i]->state == BLOCK_BROKEN)
-            log_warn("meta.json of a block cannot be read; the block is left alone",
+            log_warn("meta.json of a block cannot be read, skipping the block",
                      LOG_CSTR("block", c->all.v[i]->ulid.text),
                      LOG_STR("err", buf_view(&c->all.v[i]->why)));
 }
@@ -66,9 +70,10 @@ bool view_refresh(struct compactor *c, struct err *err)
         counter_add(&c->stats.sync_failures, 1);
         return err_wrap(err, "sync");
     }
-    choose(c);
+
+    build_groups(c);
     for (size_t i = 0; i < c->groups.n; i++)
-        if (!drop_copies(c, &c->groups.v[i], err))
+        if (!drop_redundant(c, &c->groups.v[i], err))
             return err_wrap(err, "garbage");
     backlog_measure(c);
     return true;

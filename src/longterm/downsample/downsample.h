@@ -1,16 +1,21 @@
-/* Downsampling: from the chunks of one series to chunks of aggregates, a point every 5 minutes or every hour (tsdb/block/chunkenc/aggr.h has
- * their format). From raw samples to 5 minutes, and from those to an hour; chunks come out with upstream's bytes.
+/* Converts the chunks of one series into chunks of aggregates: raw samples to one point per 5
+ * minutes, and those to one point per hour. The output is byte for byte that of Thanos. The chunk
+ * format is in tsdb/block/chunkenc/aggr.h.
  *
- * It is a rewrite for compact_blocks_with(), which carries labels, index and files:
+ * downsample_series() is a rewrite callback for compact_blocks_with(), which handles labels, the
+ * index and files:
  *
- *     struct downsampler d = { .from_ms = RAW, .to_ms = 5 min };
- *     options = { .rewrite = downsample_series, .arg = &d }
- *     downsampler_deinit(&d)
+ *     struct downsampler d = { .from_ms = RESOLUTION_RAW, .to_ms = RESOLUTION_5M };
+ *     struct compact_options options = { .rewrite = downsample_series, .arg = &d };
+ *     ...
+ *     downsampler_deinit(&d);
  *
- * Windows are aligned to the epoch; a window's time is its last millisecond, or the last sample's where the chunk ends before. Stale markers
- * and other NaN are no samples. Histograms have no minimum and maximum; their resolution in a chunk is that of the coarsest.
+ * Windows are aligned to the Unix epoch. The timestamp of a window is its last millisecond, or that
+ * of the chunk's last sample if it is earlier. Staleness markers and other NaN values are ignored.
+ * Histograms have no minimum or maximum, and those of one chunk are reduced to the coarsest schema
+ * among them.
  *
- * Memory: the samples of one series. One owner. The results are those of Thanos. */
+ * A downsampler holds the samples of one series in memory and is used by one thread. */
 #ifndef TOCSIN_LONGTERM_DOWNSAMPLE_DOWNSAMPLE_H
 #define TOCSIN_LONGTERM_DOWNSAMPLE_DOWNSAMPLE_H
 
@@ -18,13 +23,13 @@
 #include "tsdb/block/chunkenc/xor.h"
 #include "tsdb/block/rechunk.h"
 
-struct float_windows { /* of one chunk */
+struct float_windows { /* The aggregates of one output chunk, with one element per window. */
     int64_t *t;
     double *v[AGGREGATES];
     size_t n, capacity;
 };
 struct downsampler {
-    int64_t from_ms, to_ms; /* resolutions; from 0: raw */
+    int64_t from_ms, to_ms; /* The input and output resolutions; from_ms is 0 for raw input. */
     struct raw_samples samples;
     struct aggr_chunk *parsed; /* the input chunks, unless they are raw */
     size_t parsed_capacity;
@@ -34,7 +39,10 @@ struct downsampler {
     struct buf encoded;
 };
 void downsampler_deinit(struct downsampler *d);
-/* `in`: chunks of one series in order, none overlapping. Appends to `out`. ERR_CORRUPT. */
+
+/* Downsamples one series and appends the result to `out`. The input chunks must be in order. Fails
+ * with ERR_CORRUPT if they are invalid or overlap, and with ERR_LIMIT if a batch does not fit into
+ * a chunk. */
 MUST_CHECK bool downsample_series(void *downsampler, const struct chunk_list *in,
                                   struct chunk_list *out, struct err *err);
 

@@ -1,4 +1,5 @@
-/* Windows of floats. The order of additions is upstream's, because sums are compared bit for bit. */
+/* Downsamples floats into count, sum, minimum, maximum and counter aggregates. Values are added in
+ * the same order as in Thanos, so that the sums are identical bit for bit. */
 #include "longterm/downsample/downsample_int.h"
 
 #include "base/mem.h"
@@ -6,7 +7,8 @@
 #include <float.h>
 #include <math.h>
 
-/* As window_end(), without dividing where t is in the window after the one that ends at `before`. */
+/* Returns window_end(t). It avoids the division if t is in the window that follows the one ending
+ * at `before`. */
 static int64_t next_end(int64_t before, int64_t t, int64_t resolution_ms)
 {
     const bool is_next =
@@ -14,7 +16,7 @@ static int64_t next_end(int64_t before, int64_t t, int64_t resolution_ms)
     return is_next ? before + resolution_ms : window_end(t, resolution_ms);
 }
 
-/* Of d->columns, which are not empty, into d->windows. */
+/* Aggregates d->columns, which must not be empty, into d->windows. */
 static void make_windows(struct downsampler *d)
 {
     struct float_windows *w = &d->windows;
@@ -24,23 +26,27 @@ static void make_windows(struct downsampler *d)
     size_t made = 0;
     double counter = v[0];
     int64_t end = -1;
+
     if (n > w->capacity) {
         w->capacity = mem_grow(w->capacity, n);
         w->t = mem_realloc_array(w->t, w->capacity, sizeof *w->t);
         for (size_t a = 0; a < AGGREGATES; a++)
             w->v[a] = mem_realloc_array(w->v[a], w->capacity, sizeof(double));
     }
+
     for (size_t i = 0; i < n; made++) {
         double count = 0, sum = 0, min = DBL_MAX, max = -DBL_MAX;
         end = next_end(end, t[i], resolution_ms);
         do {
             if (i > 0)
-                counter += v[i] < v[i - 1] ? v[i] : v[i] - v[i - 1]; /* lower: it began anew */
+                /* A lower value is a counter reset. */
+                counter += v[i] < v[i - 1] ? v[i] : v[i] - v[i - 1];
             sum += v[i];
             count++;
             min = v[i] < min ? v[i] : min;
             max = v[i] > max ? v[i] : max;
         } while (++i < n && t[i] <= end);
+
         w->t[made] = end < t[n - 1] ? end : t[n - 1];
         w->v[AGGR_COUNT][made] = count;
         w->v[AGGR_SUM][made] = sum;
@@ -51,39 +57,40 @@ static void make_windows(struct downsampler *d)
     w->n = made;
 }
 
-/* ---- the chunk that is being made ---- */
+/* ---- building a chunk ---- */
 
-struct making {
+struct chunk_builder {
     struct xor_chunk *parts;
-    bool repeats
-        [AGGREGATES]; /* the part before it, as of series that seldom change or are seldom scraped */
+
+    /* The aggregate equals the previous one, which is common for constant or sparse series. */
+    bool repeats[AGGREGATES];
     int64_t mint, maxt;
 };
 
-static void put_windows(struct making *m, enum aggregate to, const struct float_windows *w,
-                        enum aggregate from)
+static void write_windows(struct chunk_builder *m, enum aggregate to, const struct float_windows *w,
+                          enum aggregate from)
 {
     m->mint = w->t[0] < m->mint ? w->t[0] : m->mint;
     m->maxt = w->t[w->n - 1] > m->maxt ? w->t[w->n - 1] : m->maxt;
     xor_chunk_put_all(&m->parts[to], w->t, w->v[from], w->n);
 }
 
-/* Its windows stand between the first sample and the last raw value. */
-static void put_counter(struct making *m, const struct downsampler *d, double last_raw)
+/* Writes the counter aggregate: the first input sample, the windows, and the last raw value. */
+static void write_counter(struct chunk_builder *m, const struct downsampler *d, double last_raw)
 {
     xor_chunk_put(&m->parts[AGGR_COUNTER], d->columns.t[0], f64_bits(d->columns.v[0]));
-    put_windows(m, AGGR_COUNTER, &d->windows, AGGR_COUNTER);
+    write_windows(m, AGGR_COUNTER, &d->windows, AGGR_COUNTER);
     xor_chunk_put(&m->parts[AGGR_COUNTER], d->windows.t[d->windows.n - 1], f64_bits(last_raw));
 }
 
-static struct making begin(struct downsampler *d)
+static struct chunk_builder builder_start(struct downsampler *d)
 {
     for (size_t i = 0; i < AGGREGATES; i++)
         d->parts[i].state = (struct xor_state){ 0 };
-    return (struct making){ .parts = d->parts, .mint = INT64_MAX, .maxt = INT64_MIN };
+    return (struct chunk_builder){ .parts = d->parts, .mint = INT64_MAX, .maxt = INT64_MIN };
 }
 
-static bool end(struct downsampler *d, const struct making *m, struct chunk_list *out,
+static bool end(struct downsampler *d, const struct chunk_builder *m, struct chunk_list *out,
                 struct err *err)
 {
     struct aggr_chunk c = { 0 };
@@ -101,18 +108,20 @@ bool floats_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n
                      struct chunk_list *out, struct err *err)
 {
     struct columns *c = &d->columns;
-    struct making m = begin(d);
+    struct chunk_builder m = builder_start(d);
     columns_reset(c);
     for (size_t i = 0; i < n; i++)
         columns_push(c, v[i].t, f64_from_bits(v[i].v));
     make_windows(d);
+
     for (enum aggregate a = AGGR_COUNT; a < AGGR_COUNTER; a++) {
         m.repeats[a] = a > AGGR_COUNT && memcmp(d->windows.v[a], d->windows.v[a - 1],
                                                 d->windows.n * sizeof(double)) == 0;
         if (!m.repeats[a])
-            put_windows(&m, a, &d->windows, a);
+            write_windows(&m, a, &d->windows, a);
     }
-    put_counter(&m, d, c->v[n - 1]);
+
+    write_counter(&m, d, c->v[n - 1]);
     return end(d, &m, out, err);
 }
 
@@ -127,9 +136,10 @@ static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t 
     for (size_t i = 0; i < n; i++)
         if (!aggr_part_read(&v[i].parts[a], c, err))
             return false;
+
     for (size_t i = 0; i < c->n; i++) {
-        if (a != AGGR_COUNTER &&
-            !check_order(maxt, c->t[i], err)) /* a counter's replay leaves out what goes back */
+        /* The counter replay drops out-of-order points, so a counter needs no check. */
+        if (a != AGGR_COUNTER && !check_order(maxt, c->t[i], err))
             return false;
         mint = c->t[i] < mint ? c->t[i] : mint;
         maxt = c->t[i] > maxt ? c->t[i] : maxt;
@@ -137,7 +147,8 @@ static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t 
     return check_room(mint, maxt, c->n, d->to_ms, err);
 }
 
-/* Whether the part has the points of the one before it, so that their windows are the same. */
+/* Returns whether aggregate `a` has the same points as the previous one, so that its windows can be
+ * reused. */
 static bool repeats(const struct aggr_chunk *v, size_t n, enum aggregate a)
 {
     bool same = a != AGGR_COUNT && a != AGGR_COUNTER;
@@ -151,7 +162,7 @@ bool floats_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, s
                             struct chunk_list *out, struct err *err)
 {
     struct columns *c = &d->columns;
-    struct making m = begin(d);
+    struct chunk_builder m = builder_start(d);
     struct counter_replay replay = { 0 };
     for (enum aggregate a = AGGR_COUNT; a < AGGREGATES; a++) {
         const bool is_new = !repeats(v, n, a);
@@ -161,13 +172,14 @@ bool floats_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, s
             counter_replay_columns(&replay, c, 0);
         if (c->n == 0)
             continue;
+
         if (is_new)
             make_windows(d);
         if (a == AGGR_COUNTER)
-            put_counter(&m, d, replay.last);
+            write_counter(&m, d, replay.last);
         else
-            put_windows(&m, a, &d->windows,
-                        a == AGGR_COUNT ? AGGR_SUM : a); /* counts are added up */
+            /* The new count is the sum of the input counts. */
+            write_windows(&m, a, &d->windows, a == AGGR_COUNT ? AGGR_SUM : a);
     }
     return end(d, &m, out, err);
 }

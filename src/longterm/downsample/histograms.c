@@ -9,16 +9,16 @@
 
 #include "tsdb/block/chunkenc/histogram.h"
 
-/* ---- the chunk that is being made ---- */
+/* ---- building a chunk ---- */
 
-struct making {
+struct chunk_builder {
     struct histogram_chunk sum, counter;
     struct xor_chunk *count;
     int64_t mint, maxt;
 };
 
-static bool put(struct histogram_chunk *c, int64_t t, const struct float_histogram *h,
-                enum reset_flag first)
+static bool add_to_chunk(struct histogram_chunk *c, int64_t t, const struct float_histogram *h,
+                         enum reset_flag first)
 {
     const struct histogram_sample s = { .t = t, .fh = h };
     enum reset_flag flag;
@@ -28,14 +28,16 @@ static bool put(struct histogram_chunk *c, int64_t t, const struct float_histogr
     return true;
 }
 
-static struct making begin(struct downsampler *d)
+static struct chunk_builder builder_start(struct downsampler *d)
 {
     d->parts[AGGR_COUNT].state = (struct xor_state){ 0 };
-    return (struct making){ .count = &d->parts[AGGR_COUNT], .mint = INT64_MAX, .maxt = INT64_MIN };
+    return (struct chunk_builder){ .count = &d->parts[AGGR_COUNT],
+                                   .mint = INT64_MAX,
+                                   .maxt = INT64_MIN };
 }
 
-static bool end(struct downsampler *d, struct making *m, bool ok, struct chunk_list *out,
-                struct err *err)
+static bool builder_finish(struct downsampler *d, struct chunk_builder *m, bool ok,
+                           struct chunk_list *out, struct err *err)
 {
     struct aggr_chunk c = { 0 };
     const struct histogram_chunk *parts[AGGREGATES] = {
@@ -48,6 +50,7 @@ static bool end(struct downsampler *d, struct making *m, bool ok, struct chunk_l
                                                     histogram_chunk_bytes(parts[i])) };
     if (m->count->state.n)
         c.parts[AGGR_COUNT] = (struct aggr_part){ CHUNK_XOR, xor_chunk_view(m->count) };
+
     if (ok && m->mint <= m->maxt)
         ok = add_chunk(d, &c, m->mint, m->maxt, out, err);
     histogram_chunk_deinit(&m->sum);
@@ -68,7 +71,7 @@ struct windows {
 
 /* Moves to the next window and extends the time range of the chunk to it. A point is at the end of
  * its window, but not later than the last sample. Returns false when no samples are left. */
-static bool windows_next(struct windows *w, struct making *m)
+static bool windows_next(struct windows *w, struct chunk_builder *m)
 {
     w->from = w->to;
     if (w->from == w->n)
@@ -110,12 +113,12 @@ static struct float_histogram at_schema(struct arena *a, const struct raw_sample
 
 static bool fail_incompatible(struct err *err)
 {
-    return err_set(err, ERR_CORRUPT, "histograms of one series do not go together");
+    return err_set(err, ERR_CORRUPT, "histograms of one series are incompatible");
 }
 
 /* Writes the number of raw samples in each window. An input is either a histogram, which counts as
  * one, or the count of a finer window. */
-static void write_counts(struct making *m, struct windows w)
+static void write_counts(struct chunk_builder *m, struct windows w)
 {
     while (windows_next(&w, m)) {
         double count = 0;
@@ -125,7 +128,7 @@ static void write_counts(struct making *m, struct windows w)
     }
 }
 
-static bool write_sums(struct making *m, struct windows w, struct err *err)
+static bool write_sums(struct chunk_builder *m, struct windows w, struct err *err)
 {
     int32_t schema = coarsest(w.v, w.n);
     struct histogram_notes notes = { 0 };
@@ -140,7 +143,7 @@ static bool write_sums(struct making *m, struct windows w, struct err *err)
             ok = float_histogram_add(&arena, &sum, &h, &notes);
         }
         sum.hint = RESET_GAUGE; /* a smaller sum is not a reset */
-        ok = ok && put(&m->sum, w.t, &sum, FLAG_GAUGE);
+        ok = ok && add_to_chunk(&m->sum, w.t, &sum, FLAG_GAUGE);
         arena_reset(&arena);
     }
 
@@ -170,7 +173,7 @@ static bool add_changes(struct arena *a, struct float_histogram *total, const st
     return true;
 }
 
-static bool write_totals(struct making *m, struct windows w, struct err *err)
+static bool write_totals(struct chunk_builder *m, struct windows w, struct err *err)
 {
     if (w.n == 0)
         return true;
@@ -183,15 +186,15 @@ static bool write_totals(struct making *m, struct windows w, struct err *err)
     struct float_histogram total = at_schema(&arenas[1], &w.v[0], schema);
     bool gauge = total.hint == RESET_GAUGE, ok = true;
 
-    for (size_t turn = 0; ok && windows_next(&w, m); turn ^= 1) {
+    for (size_t current = 0; ok && windows_next(&w, m); current ^= 1) {
         const struct float_histogram carried = total;
-        arena_reset(&arenas[turn]);
-        float_histogram_copy(&arenas[turn], &carried, &total);
-        ok = add_changes(&arenas[turn], &total, w.v, w.from > 0 ? w.from : 1, w.to, schema);
+        arena_reset(&arenas[current]);
+        float_histogram_copy(&arenas[current], &carried, &total);
+        ok = add_changes(&arenas[current], &total, w.v, w.from > 0 ? w.from : 1, w.to, schema);
 
         enum reset_flag flag = total.hint == RESET_YES ? FLAG_RESET : FLAG_NOT_RESET;
         total.hint = gauge ? RESET_GAUGE : RESET_UNKNOWN;
-        ok = ok && put(&m->counter, w.t, &total, gauge ? FLAG_GAUGE : flag);
+        ok = ok && add_to_chunk(&m->counter, w.t, &total, gauge ? FLAG_GAUGE : flag);
     }
 
     arena_deinit(&arenas[0]);
@@ -206,7 +209,8 @@ static bool same_bounds(const double *a, size_t a_count, const double *b, size_t
     return a_count == b_count && (a_count == 0 || memcmp(a, b, a_count * sizeof *a) == 0);
 }
 
-static bool goes_on(const struct raw_sample *a, const struct raw_sample *b)
+/* Returns whether two histograms can be stored in the same chunk (H2). */
+static bool is_compatible(const struct raw_sample *a, const struct raw_sample *b)
 {
     if (a->h && b->h)
         return a->h->zero_threshold == b->h->zero_threshold &&
@@ -230,13 +234,13 @@ bool histograms_from_raw(struct downsampler *d, const struct raw_sample *v, size
 {
     bool ok = true;
     for (size_t from = 0, to; ok && from < n; from = to) {
-        for (to = from + 1; to < n && goes_on(&v[to - 1], &v[to]);)
+        for (to = from + 1; to < n && is_compatible(&v[to - 1], &v[to]);)
             to++;
-        struct making m = begin(d);
+        struct chunk_builder m = builder_start(d);
         const struct windows windows = { .v = v + from, .n = to - from, .resolution_ms = d->to_ms };
         write_counts(&m, windows);
         ok = write_sums(&m, windows, err) && write_totals(&m, windows, err);
-        ok = end(d, &m, ok, out, err);
+        ok = builder_finish(d, &m, ok, out, err);
     }
     return ok;
 }
@@ -254,6 +258,7 @@ static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t 
             !raw_decode(&c, INT64_MIN, INT64_MAX, NULL, arena, &d->samples, err))
             return false;
     }
+
     const struct raw_samples *s = &d->samples;
     for (size_t i = 1; i < s->n; i++)
         if (!check_order(s->v[i - 1].t, s->v[i].t, err))
@@ -267,12 +272,13 @@ static struct windows part_windows(const struct downsampler *d)
     return (struct windows){ .v = d->samples.v, .n = d->samples.n, .resolution_ms = d->to_ms };
 }
 
-/* Chunks whose histograms can join one: those that histograms_from_raw() cut stay apart. */
-static bool chunks_go_on(struct downsampler *d, const struct aggr_chunk *a,
-                         const struct aggr_chunk *b, struct arena *arena, bool *go_on,
-                         struct err *err)
+/* Sets *compatible if the histograms of two chunks can share a chunk. Chunks that
+ * histograms_from_raw() separated stay separate. */
+static bool check_chunks_compatible(struct downsampler *d, const struct aggr_chunk *a,
+                                    const struct aggr_chunk *b, struct arena *arena,
+                                    bool *compatible, struct err *err)
 {
-    *go_on = false;
+    *compatible = false;
     if (!read_part(d, a, 1, AGGR_SUM, arena, err))
         return false;
     if (d->samples.n == 0)
@@ -280,20 +286,20 @@ static bool chunks_go_on(struct downsampler *d, const struct aggr_chunk *a,
     struct raw_sample last = d->samples.v[d->samples.n - 1];
     if (!read_part(d, b, 1, AGGR_SUM, arena, err))
         return false;
-    *go_on = d->samples.n > 0 && goes_on(&last, &d->samples.v[0]);
+    *compatible = d->samples.n > 0 && is_compatible(&last, &d->samples.v[0]);
     return true;
 }
 
 static bool join_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n,
                             struct arena *arena, struct chunk_list *out, struct err *err)
 {
-    struct making m = begin(d);
+    struct chunk_builder m = builder_start(d);
     bool ok = read_part(d, v, n, AGGR_COUNTER, arena, err) &&
               write_totals(&m, part_windows(d), err) && read_part(d, v, n, AGGR_SUM, arena, err) &&
               write_sums(&m, part_windows(d), err) && read_part(d, v, n, AGGR_COUNT, arena, err);
     if (ok)
         write_counts(&m, part_windows(d));
-    return end(d, &m, ok, out, err);
+    return builder_finish(d, &m, ok, out, err);
 }
 
 bool histograms_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n,
@@ -302,16 +308,18 @@ bool histograms_from_aggregates(struct downsampler *d, const struct aggr_chunk *
     struct arena arena;
     bool ok = true;
     arena_init(&arena, ARENA_NO_LIMIT);
+
     for (size_t from = 0, to; ok && from < n; from = to) {
-        bool go_on = true;
+        bool compatible = true;
         for (to = from + 1; ok && to < n; to++) {
-            ok = chunks_go_on(d, &v[to - 1], &v[to], &arena, &go_on, err);
-            if (!go_on)
+            ok = check_chunks_compatible(d, &v[to - 1], &v[to], &arena, &compatible, err);
+            if (!compatible)
                 break;
         }
         ok = ok && join_aggregates(d, v + from, to - from, &arena, out, err);
         arena_reset(&arena);
     }
+
     arena_deinit(&arena);
     return ok;
 }

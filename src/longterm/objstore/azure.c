@@ -1,3 +1,4 @@
+/* Implements the Azure configuration, Shared Key signing and listing parser. */
 #include "longterm/objstore/azure_int.h"
 
 #include "base/base64.h"
@@ -14,7 +15,7 @@
 
 static const struct bind reader_fields[] = {
     BIND_I64(struct azure_reader_config, max_retry_requests, "max_retry_requests",
-             "Accepted; a read is tried again like any request."),
+             "Ignored. Reads are retried like other requests."),
 };
 static const struct bind_type reader_bind =
     BIND_TYPE("azure.ReaderConfig", struct azure_reader_config, reader_fields);
@@ -22,8 +23,8 @@ static const struct bind_type reader_bind =
 #define TIME(field_, doc_)                                                                         \
     BIND_SCALAR(struct azure_pipeline_config, field_##_ms, #field_, doc_, &duration_scalar)
 static const struct bind pipeline_fields[] = {
-    BIND_I64(struct azure_pipeline_config, max_tries, "max_tries", "In the place of max_retries."),
-    TIME(try_timeout, "In the place of http_config's response_header_timeout."),
+    BIND_I64(struct azure_pipeline_config, max_tries, "max_tries", "Overrides max_retries."),
+    TIME(try_timeout, "Overrides response_header_timeout of http_config."),
     TIME(retry_delay, "The first pause between tries."),
     TIME(max_retry_delay, "The longest."),
 };
@@ -40,15 +41,15 @@ static const struct bind fields[] = {
     SECRET(storage_account_key, "Its key."),
     SECRET(storage_connection_string, "Its address, with a key or a shared access signature."),
     BIND_BOOL(struct azure_config, storage_create_container, "storage_create_container",
-              "Make the container if it is not there.", .fallback = "true"),
+              "Create the container if it does not exist.", .fallback = "true"),
     TEXT(container, "The container's name."),
-    TEXT(endpoint, "What follows the account in the host's name; empty: blob.core.windows.net."),
+    TEXT(endpoint, "Host name suffix after the account name. Defaults to blob.core.windows.net."),
     TEXT(user_assigned_id, "The client id of a managed identity."),
     BIND_I64(struct azure_config, max_retries, "max_retries",
-             "How often a request is tried again; 0: 10 times."),
+             "Maximum number of retries of a request. 0 means 10."),
     BIND_OBJECT(struct azure_config, reader_config, "reader_config", "Reads.", &reader_bind),
     BIND_OBJECT(struct azure_config, pipeline_config, "pipeline_config", "Tries.", &pipeline_bind),
-    BIND_OBJECT(struct azure_config, http_config, "http_config", "How HTTP is done.",
+    BIND_OBJECT(struct azure_config, http_config, "http_config", "HTTP client settings.",
                 &rest_http_bind),
     TEXT(msi_resource, "Accepted; tokens are always for storage."),
 };
@@ -68,13 +69,15 @@ static bool check(const struct azure_config *c, struct err *err)
         return err_set(err, ERR_INVALID,
                        "give storage_account_key or storage_connection_string, not both");
     if (c->user_assigned_id.n && (keys || principal))
-        return err_set(err, ERR_INVALID, "user_assigned_id goes with no other credentials");
+        return err_set(err, ERR_INVALID,
+                       "user_assigned_id cannot be combined with other credentials");
     if (c->pipeline_config.max_tries < 0 || c->reader_config.max_retry_requests < 0)
         return err_set(err, ERR_INVALID, "max_tries and max_retry_requests may not be negative");
+
     return true;
 }
 
-/* Of a connection string, "Name=value;Name=value". */
+/* Returns a value from a connection string of the form "Name=value;Name=value", or fallback. */
 static struct str setting(struct str rest, const char *name, struct str fallback)
 {
     struct str item;
@@ -100,13 +103,14 @@ static struct str service_url(struct arena *a, const struct azure_config *c, str
                         STR_ARG(suffix));
 }
 
-bool azure_place_of(struct arena *a, const struct azure_config *c, struct azure_place *out,
-                    struct err *err)
+bool azure_target_from_config(struct arena *a, const struct azure_config *c,
+                              struct azure_target *out, struct err *err)
 {
     const struct str text = c->storage_connection_string;
     struct buf key = { 0 }, url = { 0 };
     if (!check(c, err))
         return false;
+
     out->account = setting(text, "AccountName", c->storage_account);
     buf_str(&url, service_url(a, c, out->account));
     buf_byte(&url, '/');
@@ -120,6 +124,7 @@ bool azure_place_of(struct arena *a, const struct azure_config *c, struct azure_
                    : str_trim_set(setting(text, "SharedAccessSignature", STR_EMPTY), STR("?"));
     if (!decoded)
         return err_set(err, ERR_INVALID, "the key of the storage account is not base64");
+
     return !text.n || out->key.n || out->sas.n ||
            err_set(err, ERR_INVALID,
                    "storage_connection_string has neither AccountKey nor SharedAccessSignature");
@@ -127,7 +132,7 @@ bool azure_place_of(struct arena *a, const struct azure_config *c, struct azure_
 
 /* ---- requests ---- */
 
-/* The path, and a line for each parameter. */
+/* Appends the canonicalized resource: the path and one line per query parameter. */
 static bool write_resource(struct buf *b, struct arena *a, struct str account, struct str url,
                            struct err *err)
 {
@@ -135,6 +140,7 @@ static bool write_resource(struct buf *b, struct arena *a, struct str account, s
     struct str pair;
     if (!http_url_parse(a, url, &u, err))
         return false;
+
     buf_printf(b, "/%.*s", STR_ARG(account));
     http_url_escaped_path(b, &u);
     for (struct str rest = u.raw_query; rest.n && str_split(&rest, '&', &pair);) {
@@ -143,20 +149,23 @@ static bool write_resource(struct buf *b, struct arena *a, struct str account, s
         if (!http_query_unescape(b, str_from(pair, equals + 1), err))
             return false;
     }
+
     return true;
 }
 
-/* "Shared Key": the method, a line for each of eleven standard headers, of which two are ever sent, those of Microsoft, which are all that q has
- * so far, and the resource. */
-static bool sign(struct arena *a, const struct azure_place *p, const struct rest_ask *ask,
+/* Adds a Shared Key signature. It covers the method, eleven standard headers (of which only two are
+ * ever sent), the x-ms- headers and the resource. q must contain only x-ms- headers at this point.
+ */
+static bool sign(struct arena *a, const struct azure_target *p, const struct rest_operation *op,
                  struct str md5, struct rest_request *q, struct err *err)
 {
     struct buf text = { 0 };
     uint8_t mac[SHA256_BYTES];
-    buf_printf(&text, "%s\n\n\n", ask->method);
-    if (ask->body.n)
-        buf_printf(&text, "%zu", ask->body.n);
+    buf_printf(&text, "%s\n\n\n", op->method);
+    if (op->body.n)
+        buf_printf(&text, "%zu", op->body.n);
     buf_printf(&text, "\n%.*s\n\n\n\n\n\n\n\n", STR_ARG(md5));
+
     for (size_t i = 0; i < q->headers_count; i++)
         buf_printf(&text, "%.*s:%.*s\n", STR_ARG(q->headers[i].name), STR_ARG(q->headers[i].value));
     const bool ok = write_resource(&text, a, p->account, q->url, err);
@@ -168,28 +177,29 @@ static bool sign(struct arena *a, const struct azure_place *p, const struct rest
     return ok;
 }
 
-bool azure_request(struct arena *a, const struct azure_place *p, struct wire_time now,
-                   const struct rest_ask *ask, struct rest_request *out, struct err *err)
+bool azure_request(struct arena *a, const struct azure_target *p, struct wire_time now,
+                   const struct rest_operation *op, struct rest_request *out, struct err *err)
 {
-    const struct str md5 = ask->body.n ? rest_body_md5(a, ask) : STR_EMPTY;
+    const struct str md5 = op->body.n ? rest_body_md5(a, op) : STR_EMPTY;
     struct buf url = { 0 };
-    buf_printf(&url, "%.*s%s", STR_ARG(p->url), ask->name.n ? "/" : "");
-    http_uri_encode(&url, ask->name, true);
-    if (ask->query.n)
-        buf_printf(&url, "?%.*s", STR_ARG(ask->query));
+    buf_printf(&url, "%.*s%s", STR_ARG(p->url), op->name.n ? "/" : "");
+    http_uri_encode(&url, op->name, true);
+    if (op->query.n)
+        buf_printf(&url, "?%.*s", STR_ARG(op->query));
     if (p->sas.n)
-        buf_printf(&url, "%c%.*s", ask->query.n ? '&' : '?', STR_ARG(p->sas));
+        buf_printf(&url, "%c%.*s", op->query.n ? '&' : '?', STR_ARG(p->sas));
     *out = (struct rest_request){ .url = arena_str_take(a, &url), .url_is_secret = p->sas.n > 0 };
-    /* In the order of their names, as they are signed. */
-    if (ask->kind == REST_CREATES)
+
+    /* Add the headers in name order, which the signature requires. */
+    if (op->kind == REST_CREATES)
         rest_header(out, STR("x-ms-blob-type"), STR("BlockBlob"));
     rest_header(out, STR("x-ms-date"), rest_date(a, now));
-    if (ask->kind == REST_REMOVES)
+    if (op->kind == REST_REMOVES)
         rest_header(out, STR("x-ms-delete-snapshots"), STR("include"));
-    if (ask->range.n)
-        rest_header(out, STR("x-ms-range"), ask->range);
+    if (op->range.n)
+        rest_header(out, STR("x-ms-range"), op->range);
     rest_header(out, STR("x-ms-version"), STR(API_VERSION));
-    if (p->key.n && !sign(a, p, ask, md5, out, err))
+    if (p->key.n && !sign(a, p, op, md5, out, err))
         return false;
     if (md5.n)
         rest_header(out, STR("Content-MD5"), md5);
@@ -198,7 +208,7 @@ bool azure_request(struct arena *a, const struct azure_place *p, struct wire_tim
 
 /* ---- lists ---- */
 
-struct str azure_list_query(struct arena *a, struct str folder, bool recursive, struct str after)
+struct str azure_list_query(struct arena *a, struct str dir, bool recursive, struct str after)
 {
     struct buf b = { 0 };
     rest_parameter(&b, "comp", STR("list"));
@@ -206,8 +216,8 @@ struct str azure_list_query(struct arena *a, struct str folder, bool recursive, 
         rest_parameter(&b, "delimiter", STR("/"));
     if (after.n)
         rest_parameter(&b, "marker", after);
-    if (folder.n)
-        rest_parameter(&b, "prefix", folder);
+    if (dir.n)
+        rest_parameter(&b, "prefix", dir);
     rest_parameter(&b, "restype", STR("container"));
     return arena_str_take(a, &b);
 }
@@ -218,7 +228,7 @@ static int by_name(const void *x, const void *y)
                    ((const struct bucket_object *)y)->name);
 }
 
-/* Appends what a child of <Blobs> names, unless it is a blob that stands for a folder. */
+/* Appends the entry for a child of <Blobs>, unless it is a directory marker. */
 static bool read_entry(const struct xml_node *entry, struct bucket_object *v, size_t *n,
                        struct err *err)
 {
@@ -233,6 +243,7 @@ static bool read_entry(const struct xml_node *entry, struct bucket_object *v, si
             return err_set(err, ERR_INVALID, "the list of objects has no size of %.*s",
                            STR_ARG(o.name));
     }
+
     if (o.name.n)
         v[(*n)++] = o;
     return true;
@@ -246,15 +257,17 @@ bool azure_list_page(struct arena *a, struct str xml, bucket_visit *visit, void 
     if (!top)
         return err_wrap(err, "list of objects");
     if (!blobs)
-        return err_set(err, ERR_INVALID, "the server answers a list with <%.*s> and no <Blobs>",
+        return err_set(err, ERR_INVALID, "the list response has the element <%.*s> and no <Blobs>",
                        STR_ARG(top->name));
+
     for (const struct xml_node *e = blobs->first; e; e = e->next)
         entries++;
     struct bucket_object *v = arena_alloc_array(a, entries, sizeof *v);
+
     for (const struct xml_node *e = blobs->first; e; e = e->next)
         if (!read_entry(e, v, &n, err))
             return false;
-    mem_sort(v, n, sizeof *v, by_name); /* folders may come before all objects */
+    mem_sort(v, n, sizeof *v, by_name); /* The server may list directories before objects. */
     for (size_t i = 0; i < n; i++)
         if (!visit(arg, &v[i], err))
             return false;
@@ -262,9 +275,10 @@ bool azure_list_page(struct arena *a, struct str xml, bucket_visit *visit, void 
     return true;
 }
 
-/* ---- uploads in parts ---- */
+/* ---- Multipart uploads ---- */
 
-/* All ids of a blob must have one length, also those that a broken upload left behind. Microsoft's library, which Thanos uses, takes 64 bytes. */
+/* Returns a block ID. All IDs of a blob must have the same length, including those left by a failed
+ * upload, so this uses 64 bytes like the Microsoft library in Thanos. */
 static struct str part_id(struct arena *a, size_t i)
 {
     return rest_base64(a, arena_printf(a, "%064zu", i));

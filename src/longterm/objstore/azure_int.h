@@ -1,5 +1,6 @@
-/* Azure Blob Storage as values: what is asked for an operation, signed, and what a list means. azure_io.c sends them. Pure.
- * Upstream: objstore providers/azure. */
+/* Builds and signs Azure Blob Storage requests and parses listings. This module does no I/O;
+ * azure_io.c sends the requests. The configuration is compatible with the Azure provider of
+ * thanos-io/objstore. */
 #ifndef TOCSIN_LONGTERM_OBJSTORE_AZURE_INT_H
 #define TOCSIN_LONGTERM_OBJSTORE_AZURE_INT_H
 
@@ -24,25 +25,32 @@ struct azure_config {
 };
 extern const struct bind_type azure_config_bind;
 
-/* Where the container is, and who asks. With neither a key nor a shared access signature, requests need a token. */
-struct azure_place {
+/* The location and credentials of a container. Without a key or a shared access signature, requests
+ * need a bearer token. */
+struct azure_target {
     struct str url, account;
     struct str key; /* decoded */
     struct str sas; /* a query */
 };
-/* In the arena, or borrowed from the configuration. ERR_INVALID says what is wrong with that, and shows no secret. */
-MUST_CHECK bool azure_place_of(struct arena *a, const struct azure_config *c,
-                               struct azure_place *out, struct err *err);
 
-MUST_CHECK bool azure_request(struct arena *a, const struct azure_place *p, struct wire_time now,
-                              const struct rest_ask *ask, struct rest_request *out,
+/* Derives the target from c. Its strings are in the arena or borrowed from c. Fails with
+ * ERR_INVALID, whose text contains no secrets. */
+MUST_CHECK bool azure_target_from_config(struct arena *a, const struct azure_config *c,
+                                         struct azure_target *out, struct err *err);
+
+MUST_CHECK bool azure_request(struct arena *a, const struct azure_target *p, struct wire_time now,
+                              const struct rest_operation *op, struct rest_request *out,
                               struct err *err);
-/* As s3_list_query() and s3_list_page(). */
-struct str azure_list_query(struct arena *a, struct str folder, bool recursive, struct str after);
+
+/* These two functions work like s3_list_query() and s3_list_page(). */
+struct str azure_list_query(struct arena *a, struct str dir, bool recursive, struct str after);
 MUST_CHECK bool azure_list_page(struct arena *a, struct str xml, bucket_visit *visit, void *arg,
                                 struct str *after, struct err *err);
-/* The query that stores part i of an upload, and the body that joins the first n. */
+
+/* Returns the query that uploads part i. */
 struct str azure_part_query(struct arena *a, size_t i);
+
+/* Returns the body that commits the first n parts. */
 struct str azure_join_body(struct arena *a, size_t n);
 
 #endif

@@ -1,4 +1,5 @@
-/* The dialect of Azure Blob Storage. An upload in parts needs no beginning, and Azure itself drops parts that nobody joins. */
+/* The Azure Blob Storage provider. A multipart upload needs no start or abort request, because
+ * Azure discards uncommitted blocks. */
 #include "longterm/objstore/sending_int.h"
 
 #include "base/mem.h"
@@ -10,7 +11,7 @@ struct azure_bucket {
     struct rest_bucket rest;
     const struct azure_config *config;
     struct arena arena;
-    struct azure_place place;
+    struct azure_target place;
     struct azuread_identity identity;
     struct azuread_config entra;
 };
@@ -20,34 +21,35 @@ static struct azure_bucket *azure_of(struct rest_bucket *r)
     return container_of(r, struct azure_bucket, rest);
 }
 
-static bool request(struct rest_bucket *r, struct arena *a, const struct rest_ask *ask,
+static bool request(struct rest_bucket *r, struct arena *a, const struct rest_operation *op,
                     struct rest_request *out, struct err *err)
 {
-    return azure_request(a, &azure_of(r)->place, clock_wall(), ask, out, err);
+    return azure_request(a, &azure_of(r)->place, clock_wall(), op, out, err);
 }
 
-/* Who may not look at the container (403) may still be allowed its blobs; 409: somebody else has just made it. */
+/* Creates the container if it is missing. Status 403 is tolerated because the credentials may cover
+ * only the blobs, and 409 because another client may have just created it. */
 static bool make_container(struct rest_bucket *r, struct arena *a)
 {
-    struct rest_ask ask = { .method = "GET", .query = STR("restype=container") };
-    struct rest_answer answer;
+    struct rest_operation op = { .method = "GET", .query = STR("restype=container") };
+    struct rest_response response;
     struct err ignored;
     if (!azure_of(r)->config->storage_create_container ||
-        rest_send(r, a, &ask, &answer, &ignored) || answer.status == 403)
+        rest_send(r, a, &op, &response, &ignored) || response.status == 403)
         return true;
-    ask.method = "PUT";
-    return answer.status == 404 &&
-           (rest_send(r, a, &ask, &answer, &ignored) || answer.status == 409);
+    op.method = "PUT";
+    return response.status == 404 &&
+           (rest_send(r, a, &op, &response, &ignored) || response.status == 409);
 }
 
-static bool list_page(struct rest_bucket *r, struct arena *a, struct str folder, bool recursive,
+static bool list_page(struct rest_bucket *r, struct arena *a, struct str dir, bool recursive,
                       bucket_visit *visit, void *arg, struct str *after, struct err *err)
 {
-    const struct rest_ask ask = { .method = "GET",
-                                  .query = azure_list_query(a, folder, recursive, *after) };
-    struct rest_answer answer;
-    return rest_send(r, a, &ask, &answer, err) &&
-           azure_list_page(a, answer.body, visit, arg, after, err);
+    const struct rest_operation op = { .method = "GET",
+                                       .query = azure_list_query(a, dir, recursive, *after) };
+    struct rest_response response;
+    return rest_send(r, a, &op, &response, err) &&
+           azure_list_page(a, response.body, visit, arg, after, err);
 }
 
 static struct str part_query(struct rest_upload *u, size_t i)
@@ -57,11 +59,11 @@ static struct str part_query(struct rest_upload *u, size_t i)
 
 static bool join_parts(struct rest_bucket *r, struct rest_upload *u, struct err *err)
 {
-    const struct rest_ask ask = { .method = "PUT",
-                                  .name = u->name,
-                                  .query = STR("comp=blocklist"),
-                                  .body = azure_join_body(&u->arena, u->count) };
-    return rest_send(r, &u->arena, &ask, NULL, err);
+    const struct rest_operation op = { .method = "PUT",
+                                       .name = u->name,
+                                       .query = STR("comp=blocklist"),
+                                       .body = azure_join_body(&u->arena, u->count) };
+    return rest_send(r, &u->arena, &op, NULL, err);
 }
 
 static void azure_free(struct rest_bucket *r)
@@ -71,7 +73,7 @@ static void azure_free(struct rest_bucket *r)
     mem_free(z);
 }
 
-static const struct rest_dialect dialect = {
+static const struct rest_provider provider = {
     .settle = make_container,
     .request = request,
     .list_page = list_page,
@@ -80,7 +82,8 @@ static const struct rest_dialect dialect = {
     .free = azure_free,
 };
 
-/* A service principal, a managed identity, or whatever the environment offers. */
+/* Creates the token cache for a service principal, a managed identity or the default credential
+ * chain. */
 static struct bearer *bearer_of(struct azure_bucket *z, struct fs *fs)
 {
     const struct azure_config *c = z->config;
@@ -105,11 +108,12 @@ struct bucket *azure_bucket_new(const struct azure_config *c, struct fs *fs, str
     struct azure_bucket *z = MEM_NEW(struct azure_bucket);
     z->config = c;
     arena_init(&z->arena, ARENA_NO_LIMIT);
-    if (!azure_place_of(&z->arena, c, &z->place, err)) {
+    if (!azure_target_from_config(&z->arena, c, &z->place, err)) {
         azure_free(&z->rest);
         return NULL;
     }
-    rest_bucket_init(&z->rest, &dialect, &c->http_config, user_agent);
+
+    rest_bucket_init(&z->rest, &provider, &c->http_config, user_agent);
     z->rest.part_bytes = PART_BYTES;
     z->rest.retries = tries->max_tries ? tries->max_tries : c->max_retries;
     z->rest.pause_first_ms = tries->retry_delay_ms;

@@ -1,5 +1,8 @@
-/* The requests of io/auth/cloud_token.h, made by calls that wait. A token is renewed when half of the time that it has left is over, and serves on
- * if that fails: a login service that is away for some minutes stops nothing. */
+/* Fetches and caches bearer tokens by sending the requests of io/auth/cloud_token.h with blocking
+ * HTTP calls.
+ *
+ * A token is renewed after half of its remaining lifetime and stays in use if renewal fails, so a
+ * short outage of the token service has no effect. */
 #include "longterm/objstore/sending_int.h"
 
 #include "base/crypto/aead.h"
@@ -19,7 +22,9 @@ struct bearer {
     const struct google_identity *google;
     struct http_blocking *blocking;
     struct fs *fs;
-    struct lock lock; /* guards what follows, also while a token is asked for. Rank: 0 */
+
+    /* Protects the following fields and is held while a token is fetched. Lock rank: 0. */
+    struct mutex lock;
     struct buf authorization;
     mono_ms renew_at, until;
 };
@@ -44,14 +49,14 @@ static bool read_file(void *arg, struct str path, struct str *text, struct err *
     return ok;
 }
 
-static bool ask(struct bearer *t, struct arena *a, const struct token_request *q,
-                const _Atomic bool *stop, struct oauth_token *token, struct err *err)
+static bool fetch_token(struct bearer *t, struct arena *a, const struct token_request *q,
+                        const _Atomic bool *stop, struct oauth_token *token, struct err *err)
 {
     const struct http_header form = { STR("Content-Type"),
                                       STR("application/x-www-form-urlencoded") };
     const struct http_client_config http = { .proxy.proxy_from_environment = !q->machine };
     struct buf body = { 0 };
-    struct http_ending end;
+    struct http_blocking_result end;
     struct http_call call = { .method = q->form.n ? STR("POST") : STR("GET"),
                               .url = q->url,
                               .body = q->form,
@@ -61,12 +66,13 @@ static bool ask(struct bearer *t, struct arena *a, const struct token_request *q
                               .timeout_ms = TIMEOUT_MS,
                               .response_bytes_max = OAUTH_RESPONSE_BYTES_MAX,
                               .body_into = &body };
-    const bool ended = http_blocking_ask(t->blocking, &call, stop, &end);
+    const bool ended = http_blocking_request(t->blocking, &call, stop, &end);
     const struct str answer = arena_str_take(a, &body);
     if (!ended)
         return err_set(err, ERR_CANCELLED, "stopped");
     if (!end.arrived)
         return err_set(err, ERR_UNAVAILABLE, "%s", end.err.text);
+
     return oauth_parse(a, end.status, STR("application/json"), answer, token, err);
 }
 
@@ -77,14 +83,15 @@ static bool renew(struct bearer *t, struct arena *a, const _Atomic bool *stop, s
     struct token_request q;
     struct oauth_token token = { 0 };
     crypto_random(id, sizeof id);
-    const struct token_world w = {
+    const struct token_env w = {
         a,        clock_wall(), rest_base64(a, str_of((const char *)id, sizeof id)),
         &machine, environment,  read_file
     };
     if (!(t->entra ? token_request_azure(&w, t->entra, &q, err)
                    : token_request_google(&w, t->google, &q, err)) ||
-        !ask(t, a, &q, stop, &token, err))
+        !fetch_token(t, a, &q, stop, &token, err))
         return false;
+
     buf_reset(&t->authorization);
     buf_str(&t->authorization, token.authorization);
     t->until = mono_add(
@@ -98,14 +105,14 @@ bool bearer_get(struct bearer *t, struct arena *a, const _Atomic bool *stop,
 {
     struct err why = { 0 };
     bool ok = true;
-    lock_take(&t->lock);
+    mutex_lock(&t->lock);
     if (!mono_before(clock_mono(), t->renew_at)) {
         ok = renew(t, a, stop, &why) || mono_before(clock_mono(), t->until);
         const mono_ms now = clock_mono();
         t->renew_at = mono_add(now, (t->until.ms - now.ms) / 2);
     }
     *authorization = arena_str(a, buf_view(&t->authorization));
-    lock_give(&t->lock);
+    mutex_unlock(&t->lock);
     return ok || err_set(err, why.code, "could not get a token: %s", why.text);
 }
 
@@ -114,7 +121,7 @@ struct bearer *bearer_new(const struct azuread_config *entra, const struct googl
 {
     struct bearer *t = MEM_NEW(struct bearer);
     *t = (struct bearer){ .entra = entra, .google = google, .blocking = blocking, .fs = fs };
-    lock_init(&t->lock);
+    mutex_init(&t->lock);
     return t;
 }
 
@@ -123,6 +130,6 @@ void bearer_free(struct bearer *t)
     if (!t)
         return;
     buf_deinit(&t->authorization);
-    lock_deinit(&t->lock);
+    mutex_deinit(&t->lock);
     mem_free(t);
 }

@@ -1,10 +1,13 @@
-/* Object storage: bytes under names, in a folder (FILESYSTEM) or behind HTTP (S3, GCS, AZURE). What ships, serves, compacts or deletes blocks in a bucket
- * knows this header and nothing of either.
+/* The object storage interface used to upload, query, compact and delete blocks. A bucket is backed
+ * by a directory (FILESYSTEM) or by an HTTP service (S3, GCS, AZURE), and is compatible with
+ * thanos-io/objstore.
  *
- * Names are relative, "01HX…/chunks/000001"; the configured prefix is put before them here. An object appears whole or not at all.
+ * Object names are relative, such as "01HX.../chunks/000001", and the configured prefix is added
+ * here. Objects are written atomically.
  *
- * Thread: any; calls wait for their answer, in parallel where several threads make them. bucket_stop() ends all that are under way.
- * Upstream: thanos-io/objstore. */
+ * Operations block and may be called from several threads at once. They fail with ERR_NOT_FOUND if
+ * the object does not exist, ERR_CANCELLED after bucket_stop(), and otherwise ERR_UNAVAILABLE or
+ * ERR_IO. */
 #ifndef TOCSIN_LONGTERM_OBJSTORE_BUCKET_H
 #define TOCSIN_LONGTERM_OBJSTORE_BUCKET_H
 
@@ -16,20 +19,23 @@
 #include <stdatomic.h>
 
 struct bucket_object {
-    struct str name; /* of a folder, in a list that is not recursive: with '/' at its end */
+    struct str name; /* In a non-recursive listing, a directory name ends with '/'. */
     uint64_t size_bytes;
     int64_t modified_ms; /* 0: unknown */
 };
-typedef bool bucket_visit(void *arg, const struct bucket_object *o,
-                          struct err *err); /* false: stop with err */
+
+/* Receives one entry of a listing. To abort, it sets err and returns false. */
+typedef bool bucket_visit(void *arg, const struct bucket_object *o, struct err *err);
 
 #define BUCKET_TO_END UINT64_MAX
 
 struct bucket {
     const struct bucket_ops *ops;
     _Atomic bool stopped;
-    struct buf prefix;          /* of all names, "tenant/one/"; set before the first call */
-    struct bucket_stats *stats; /* NULL: nobody looks */
+
+    /* The prefix of all names, such as "tenant/one/". Set it before the first operation. */
+    struct buf prefix;
+    struct bucket_stats *stats; /* This is NULL unless metrics are registered. */
 };
 struct bucket_ops {
     bool (*get)(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
@@ -41,45 +47,55 @@ struct bucket_ops {
     bool (*put_file)(struct bucket *b, struct str name, struct fs *fs, struct str path,
                      struct err *err);
     bool (*remove)(struct bucket *b, struct str name, struct err *err);
-    bool (*list)(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
-                 void *arg, struct err *err);
+    bool (*list)(struct bucket *b, struct str dir, bool recursive, bucket_visit *visit, void *arg,
+                 struct err *err);
     void (*free)(struct bucket *b);
 };
 
-/* Errors of all: ERR_NOT_FOUND (no such object), ERR_CANCELLED (stopped), ERR_UNAVAILABLE or ERR_IO otherwise. */
-
-/* Appends n bytes from `at` on (BUCKET_TO_END: all that follow), fewer where the object ends sooner. */
+/* Appends n bytes from offset `at` to out, or fewer if the object ends first. BUCKET_TO_END reads
+ * to the end. */
 MUST_CHECK bool bucket_get(struct bucket *b, struct str name, uint64_t at, uint64_t n,
                            struct buf *out, struct err *err);
-/* An object of any size into a file, which is made or cut, and not synced. After a failure it may hold anything. */
+
+/* Downloads an object to a file, which is created or truncated but not synced. After a failure, its
+ * content is undefined. */
 MUST_CHECK bool bucket_get_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
                                 struct err *err);
-/* o->name is left as it is. */
+
+/* Sets the size and modification time in o, and leaves o->name unchanged. */
 MUST_CHECK bool bucket_stat(struct bucket *b, struct str name, struct bucket_object *o,
                             struct err *err);
-MUST_CHECK bool bucket_exists(struct bucket *b, struct str name, bool *there, struct err *err);
+MUST_CHECK bool bucket_exists(struct bucket *b, struct str name, bool *exists, struct err *err);
 MUST_CHECK bool bucket_put(struct bucket *b, struct str name, struct str bytes, struct err *err);
-/* A file of any size, in pieces. */
+
+/* Uploads a file of any size without loading it into memory. */
 MUST_CHECK bool bucket_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
                                 struct err *err);
-MUST_CHECK bool bucket_remove(struct bucket *b, struct str name,
-                              struct err *err); /* fine if it is not there */
-/* What is in the folder ("" is the top), in the order of names; recursive: all objects below it, without folders. Names are whole and
- * valid during the call. `visit` may use the bucket. */
-MUST_CHECK bool bucket_list(struct bucket *b, struct str folder, bool recursive,
-                            bucket_visit *visit, void *arg, struct err *err);
-/* All objects below the folder. */
-MUST_CHECK bool bucket_remove_folder(struct bucket *b, struct str folder, struct err *err);
 
-void bucket_stop(
-    struct bucket *b); /* calls under way and to come end with ERR_CANCELLED. Any thread */
-void bucket_free(struct bucket *b); /* no call is under way; NULL is fine */
+/* Removes an object. A missing object is not an error. */
+MUST_CHECK bool bucket_remove(struct bucket *b, struct str name, struct err *err);
 
-/* A bucket in a folder, which need not exist yet. The fs outlives it. */
-struct bucket *bucket_in_folder(struct fs *fs, struct str folder);
+/* Visits the entries of dir ("" for the root) in name order. A recursive listing visits all objects
+ * below dir and no directories. Names are full object names and are valid only during the callback.
+ * visit may use the bucket. */
+MUST_CHECK bool bucket_list(struct bucket *b, struct str dir, bool recursive, bucket_visit *visit,
+                            void *arg, struct err *err);
 
-/* thanos_objstore_bucket_*: operations, failures, times, the last upload. Before the first call; the registry outlives the bucket and is
- * not read once it is gone. `name` is the label `bucket`. */
+/* Removes all objects below dir. */
+MUST_CHECK bool bucket_remove_dir(struct bucket *b, struct str dir, struct err *err);
+
+/* Makes current and future operations fail with ERR_CANCELLED. */
+void bucket_stop(struct bucket *b);
+
+/* Frees the bucket, which may be NULL. No operation may be running. */
+void bucket_free(struct bucket *b);
+
+/* Creates a bucket in dir, which need not exist yet. fs must outlive the bucket. */
+struct bucket *bucket_in_dir(struct fs *fs, struct str dir);
+
+/* Registers the thanos_objstore_bucket_* metrics with name as the `bucket` label. Call it before
+ * the first operation. The registry must outlive the bucket and must not be collected after the
+ * bucket is freed. */
 void bucket_register_metrics(struct bucket *b, struct metric_registry *r, struct str name);
 
 #endif

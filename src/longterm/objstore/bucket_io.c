@@ -1,11 +1,11 @@
-/* What all buckets have: a prefix, an end, and metrics. */
+/* Wraps the operations of every bucket type with name prefixing, cancellation and metrics. */
 #include "longterm/objstore/bucket.h"
 
 #include "base/mem.h"
 #include "base/stopwatch.h"
 #include "io/os/clock_io.h"
 
-/* As upstream names them. */
+/* Operations, named as in the upstream metrics. */
 enum operation {
     OP_GET,
     OP_GET_RANGE,
@@ -45,7 +45,8 @@ static const struct metric_desc descs[] = {
                "thanos_objstore_bucket_last_successful_upload_time",
                "Unix time at which an object was last written to the bucket.", "bucket"),
 };
-/* As guides for older versions of Thanos ask for it. */
+
+/* The metric name that documentation for older Thanos versions uses. */
 static const struct metric_desc old_names[] = {
     METRIC_VEC(COUNTER, struct bucket_stats, operations, "thanos_store_bucket_operations_total",
                "Older name of thanos_objstore_bucket_operations_total.", "bucket,operation"),
@@ -74,7 +75,7 @@ struct call {
     struct str name; /* with the prefix */
 };
 
-static bool begin(struct call *c, struct bucket *b, struct str name, struct err *err)
+static bool begin_call(struct call *c, struct bucket *b, struct str name, struct err *err)
 {
     *c = (struct call){ .bucket = b, .watch = stopwatch_start(), .name = name };
     if (atomic_load(&b->stopped))
@@ -87,8 +88,8 @@ static bool begin(struct call *c, struct bucket *b, struct str name, struct err 
     return true;
 }
 
-/* Counts a call that has ended; that something is not there is no failure. */
-static bool end(struct call *c, enum operation op, bool ok, const struct err *err)
+/* Records the metrics of a finished call. A missing object does not count as a failure. */
+static bool end_call(struct call *c, enum operation op, bool ok, const struct err *err)
 {
     struct bucket_stats *s = c->bucket->stats;
     buf_deinit(&c->memory);
@@ -109,8 +110,8 @@ bool bucket_get(struct bucket *b, struct str name, uint64_t at, uint64_t n, stru
 {
     struct call c;
     enum operation op = at == 0 && n == BUCKET_TO_END ? OP_GET : OP_GET_RANGE;
-    return begin(&c, b, name, err) &&
-           end(&c, op, n == 0 || b->ops->get(b, c.name, at, n, out, err), err);
+    return begin_call(&c, b, name, err) &&
+           end_call(&c, op, n == 0 || b->ops->get(b, c.name, at, n, out, err), err);
 }
 
 bool bucket_get_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
@@ -118,48 +119,51 @@ bool bucket_get_file(struct bucket *b, struct str name, struct fs *fs, struct st
 {
     struct call c;
     struct fs_file *file;
-    if (!begin(&c, b, name, err) ||
+    if (!begin_call(&c, b, name, err) ||
         !fs->open(fs, path, FS_WRITE | FS_CREATE | FS_TRUNCATE, &file, err)) {
         buf_deinit(&c.memory);
         return false;
     }
     bool ok = b->ops->get_file(b, c.name, fs, file, err);
     fs->close(fs, file);
-    return end(&c, OP_GET, ok, err) || err_wrap(err, "download %.*s", STR_ARG(name));
+    return end_call(&c, OP_GET, ok, err) || err_wrap(err, "download %.*s", STR_ARG(name));
 }
 
 bool bucket_stat(struct bucket *b, struct str name, struct bucket_object *o, struct err *err)
 {
     struct call c;
-    return begin(&c, b, name, err) && end(&c, OP_ATTRIBUTES, b->ops->stat(b, c.name, o, err), err);
+    return begin_call(&c, b, name, err) &&
+           end_call(&c, OP_ATTRIBUTES, b->ops->stat(b, c.name, o, err), err);
 }
 
-bool bucket_exists(struct bucket *b, struct str name, bool *there, struct err *err)
+bool bucket_exists(struct bucket *b, struct str name, bool *exists, struct err *err)
 {
     struct bucket_object o;
     struct err why = { 0 };
-    *there = bucket_stat(b, name, &o, &why);
-    return *there || why.code == ERR_NOT_FOUND || err_copy(err, &why);
+    *exists = bucket_stat(b, name, &o, &why);
+    return *exists || why.code == ERR_NOT_FOUND || err_copy(err, &why);
 }
 
 bool bucket_put(struct bucket *b, struct str name, struct str bytes, struct err *err)
 {
     struct call c;
-    return begin(&c, b, name, err) && end(&c, OP_UPLOAD, b->ops->put(b, c.name, bytes, err), err);
+    return begin_call(&c, b, name, err) &&
+           end_call(&c, OP_UPLOAD, b->ops->put(b, c.name, bytes, err), err);
 }
 
 bool bucket_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
                      struct err *err)
 {
     struct call c;
-    return begin(&c, b, name, err) &&
-           end(&c, OP_UPLOAD, b->ops->put_file(b, c.name, fs, path, err), err);
+    return begin_call(&c, b, name, err) &&
+           end_call(&c, OP_UPLOAD, b->ops->put_file(b, c.name, fs, path, err), err);
 }
 
 bool bucket_remove(struct bucket *b, struct str name, struct err *err)
 {
     struct call c;
-    return begin(&c, b, name, err) && end(&c, OP_DELETE, b->ops->remove(b, c.name, err), err);
+    return begin_call(&c, b, name, err) &&
+           end_call(&c, OP_DELETE, b->ops->remove(b, c.name, err), err);
 }
 
 /* ---- lists ---- */
@@ -178,16 +182,16 @@ static bool without_prefix(void *arg, const struct bucket_object *o, struct err 
     return l->visit(l->arg, &own, err);
 }
 
-bool bucket_list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit,
-                 void *arg, struct err *err)
+bool bucket_list(struct bucket *b, struct str dir, bool recursive, bucket_visit *visit, void *arg,
+                 struct err *err)
 {
     struct call c;
     struct listing l = { b->prefix.n, visit, arg };
-    if (!begin(&c, b, folder, err))
+    if (!begin_call(&c, b, dir, err))
         return false;
     while (str_ends(c.name, STR("/")))
         c.name.n--;
-    return end(&c, OP_ITER, b->ops->list(b, c.name, recursive, without_prefix, &l, err), err);
+    return end_call(&c, OP_ITER, b->ops->list(b, c.name, recursive, without_prefix, &l, err), err);
 }
 
 static bool remove_one(void *arg, const struct bucket_object *o, struct err *err)
@@ -195,9 +199,9 @@ static bool remove_one(void *arg, const struct bucket_object *o, struct err *err
     return bucket_remove(arg, o->name, err);
 }
 
-bool bucket_remove_folder(struct bucket *b, struct str folder, struct err *err)
+bool bucket_remove_dir(struct bucket *b, struct str dir, struct err *err)
 {
-    return bucket_list(b, folder, true, remove_one, b, err);
+    return bucket_list(b, dir, true, remove_one, b, err);
 }
 
 void bucket_stop(struct bucket *b)

@@ -1,3 +1,4 @@
+/* Parses objstore.yml and calls the constructor for the configured bucket type. */
 #include "longterm/objstore/objstore_config.h"
 
 #include "base/mem.h"
@@ -9,25 +10,25 @@ struct top {
 };
 static const struct bind top_fields[] = {
     BIND_STR(struct top, type, "type", "S3, GCS, AZURE or FILESYSTEM."),
-    BIND_TREE(struct top, config, "config", "What the type wants."),
-    BIND_STR(struct top, prefix, "prefix", "Before all names."),
+    BIND_TREE(struct top, config, "config", "Settings for the bucket type."),
+    BIND_STR(struct top, prefix, "prefix", "Prefix of all object names."),
 };
 static const struct bind_type top_bind = BIND_TYPE("client.BucketConfig", struct top, top_fields);
 
-struct folder_config {
+struct filesystem_config {
     struct str directory;
 };
-static const struct bind folder_fields[] = { BIND_STR(struct folder_config, directory, "directory",
-                                                      "The folder.") };
-static const struct bind_type folder_bind =
-    BIND_TYPE("filesystem.Config", struct folder_config, folder_fields);
+static const struct bind filesystem_fields[] = { BIND_STR(struct filesystem_config, directory,
+                                                          "directory", "The folder.") };
+static const struct bind_type filesystem_bind =
+    BIND_TYPE("filesystem.Config", struct filesystem_config, filesystem_fields);
 
 struct objstore {
     struct arena arena;
     struct yaml_doc doc;
     struct buf text;
     union {
-        struct folder_config folder;
+        struct filesystem_config folder;
         struct s3_config s3;
         struct gcs_config gcs;
         struct azure_config azure;
@@ -63,31 +64,32 @@ bool objstore_expand(struct str text, struct str (*environment)(const char *name
         buf_str(out, value);
         i = end;
     }
+
     return true;
 }
 
-struct surroundings {
+struct open_env {
     struct str (*environment)(const char *name);
     struct fs *fs;
     struct str user_agent;
 };
 
-static struct bucket *open_folder(struct objstore *o, const struct surroundings *s, struct err *err)
+static struct bucket *open_filesystem(struct objstore *o, const struct open_env *s, struct err *err)
 {
     o->name = o->folder = o->config.folder.directory;
     if (o->name.n)
-        return bucket_in_folder(s->fs, o->name);
+        return bucket_in_dir(s->fs, o->name);
     err_set(err, ERR_INVALID, "missing directory for filesystem bucket");
     return NULL;
 }
 
-static struct bucket *open_s3(struct objstore *o, const struct surroundings *s, struct err *err)
+static struct bucket *open_s3(struct objstore *o, const struct open_env *s, struct err *err)
 {
     o->name = o->config.s3.bucket;
     return s3_bucket_new(&o->config.s3, s->fs, s->user_agent, err);
 }
 
-static struct bucket *open_gcs(struct objstore *o, const struct surroundings *s, struct err *err)
+static struct bucket *open_gcs(struct objstore *o, const struct open_env *s, struct err *err)
 {
     o->name = o->config.gcs.bucket;
     return gcs_bucket_new(&o->config.gcs,
@@ -95,7 +97,7 @@ static struct bucket *open_gcs(struct objstore *o, const struct surroundings *s,
                           s->user_agent, err);
 }
 
-static struct bucket *open_azure(struct objstore *o, const struct surroundings *s, struct err *err)
+static struct bucket *open_azure(struct objstore *o, const struct open_env *s, struct err *err)
 {
     o->name = o->config.azure.container;
     return azure_bucket_new(&o->config.azure, s->fs, s->user_agent, err);
@@ -104,16 +106,16 @@ static struct bucket *open_azure(struct objstore *o, const struct surroundings *
 static const struct bucket_type {
     const char *name;
     const struct bind_type *bind;
-    struct bucket *(*open)(struct objstore *o, const struct surroundings *s, struct err *err);
-    bool ignores_unknown; /* keys, as upstream does */
+    struct bucket *(*open)(struct objstore *o, const struct open_env *s, struct err *err);
+    bool ignores_unknown; /* Unknown keys are accepted for this type, as they are upstream. */
 } types[] = {
     { "S3", &s3_config_bind, open_s3, false },
     { "GCS", &gcs_config_bind, open_gcs, false },
     { "AZURE", &azure_config_bind, open_azure, false },
-    { "FILESYSTEM", &folder_bind, open_folder, true },
+    { "FILESYSTEM", &filesystem_bind, open_filesystem, true },
 };
 
-static bool open_type(struct objstore *o, const struct top *top, const struct surroundings *s,
+static bool open_type(struct objstore *o, const struct top *top, const struct open_env *s,
                       struct err *err)
 {
     for (const struct bucket_type *t = types; t < types + ARRAY_LEN(types); t++) {
@@ -125,7 +127,7 @@ static bool open_type(struct objstore *o, const struct top *top, const struct su
     return err_set(err, ERR_INVALID, "bucket with type %.*s is not supported", STR_ARG(top->type));
 }
 
-static bool open_bucket(struct objstore *o, struct str text, const struct surroundings *s,
+static bool open_bucket(struct objstore *o, struct str text, const struct open_env *s,
                         struct err *err)
 {
     struct binding b = { .arena = &o->arena };
@@ -137,6 +139,7 @@ static bool open_bucket(struct objstore *o, struct str text, const struct surrou
     if (!yaml_parse(&o->doc, buf_view(&o->text), err) ||
         !bind_document(&b, &top_bind, o->doc.root, &top, err))
         return err_wrap(err, "parsing config YAML file");
+
     bool ok = open_type(o, &top, s, err);
     struct str prefix = str_trim_set(top.prefix, STR("/"));
     if (ok && prefix.n)
@@ -149,7 +152,7 @@ struct objstore *objstore_open(struct str text, struct str (*environment)(const 
 {
     struct objstore *o = MEM_NEW(struct objstore);
     arena_init(&o->arena, ARENA_NO_LIMIT);
-    if (open_bucket(o, text, &(struct surroundings){ environment, fs, user_agent }, err))
+    if (open_bucket(o, text, &(struct open_env){ environment, fs, user_agent }, err))
         return o;
     objstore_free(o);
     return NULL;
@@ -165,7 +168,7 @@ struct str objstore_name(const struct objstore *o)
     return o->name;
 }
 
-struct str objstore_folder(const struct objstore *o)
+struct str objstore_dir(const struct objstore *o)
 {
     return o->folder;
 }

@@ -1,23 +1,30 @@
-/* objstore.yml, which Thanos's roles and the server's --objstore.config-file read: type, config of that type, prefix. $(NAME) in the
- * text is taken from the environment. Upstream: objstore client/factory.go. */
+/* Creates a bucket from objstore.yml, the Thanos format that --objstore.config-file also uses. The
+ * file has a type, a type-specific config and a prefix. $(NAME) is replaced by an environment
+ * variable. */
 #ifndef TOCSIN_LONGTERM_OBJSTORE_OBJSTORE_CONFIG_H
 #define TOCSIN_LONGTERM_OBJSTORE_OBJSTORE_CONFIG_H
 
 #include "longterm/objstore/bucket.h"
 
 struct objstore;
-/* Reads the text and makes the bucket; nothing is asked yet. ERR_INVALID says what is wrong, with its line. `environment` gives "" for
- * what is not set, which is an error. The fs outlives it. */
+
+/* Parses text and creates the bucket without sending any request. Returns NULL with ERR_INVALID if
+ * the configuration is invalid or references an unset variable. fs must outlive the result. */
 struct objstore *objstore_open(struct str text, struct str (*environment)(const char *name),
                                struct fs *fs, struct str user_agent, struct err *err);
 struct bucket *objstore_bucket(struct objstore *o);
-struct str objstore_name(
-    const struct objstore
-        *o); /* of the bucket, for metrics: its own, the container's, or the folder */
-struct str objstore_folder(const struct objstore *o); /* empty: the bucket is no folder */
-void objstore_free(struct objstore *o);               /* and its bucket; NULL is fine */
 
-/* $(NAME) in a text, as Kubernetes writes it and Thanos reads it in all its files. ERR_INVALID: it is not set (p is NULL). */
+/* Returns the name of the bucket, container or directory, for use in metrics. */
+struct str objstore_name(const struct objstore *o);
+
+/* Returns the directory of a FILESYSTEM bucket, and an empty string for other types. */
+struct str objstore_dir(const struct objstore *o);
+
+/* Frees o and its bucket. o may be NULL. */
+void objstore_free(struct objstore *o);
+
+/* Appends text to out with each $(NAME) expanded, as Thanos does in its configuration files. Fails
+ * with ERR_INVALID if environment returns a string whose p is NULL. */
 MUST_CHECK bool objstore_expand(struct str text, struct str (*environment)(const char *name),
                                 struct buf *out, struct err *err);
 

@@ -1,3 +1,5 @@
+/* Implements the HTTP configuration, encodings and error mapping shared by the object storage
+ * providers. */
 #include "longterm/objstore/rest.h"
 
 #include "base/base64.h"
@@ -15,17 +17,17 @@
                 .fallback = default_)
 static const struct bind http_fields[] = {
     TIME(idle_conn_timeout, "90s", "How long an unused connection is kept."),
-    TIME(response_header_timeout, "2m", "How long an answer may take to begin."),
+    TIME(response_header_timeout, "2m", "Maximum time to wait for the response headers."),
     BIND_BOOL(struct rest_http_config, insecure_skip_verify, "insecure_skip_verify",
               "Do not verify the server's certificate."),
     TIME(tls_handshake_timeout, "10s", "How long a TLS handshake may take."),
-    TIME(expect_continue_timeout, "1s", "Accepted; bodies are sent at once."),
+    TIME(expect_continue_timeout, "1s", "Ignored. Request bodies are sent immediately."),
     BIND_I64(struct rest_http_config, max_idle_conns, "max_idle_conns",
              "Unused connections that are kept.", .fallback = "100"),
     BIND_I64(struct rest_http_config, max_idle_conns_per_host, "max_idle_conns_per_host",
-             "The same for a host.", .fallback = "100"),
+             "Maximum number of idle connections per host.", .fallback = "100"),
     BIND_I64(struct rest_http_config, max_conns_per_host, "max_conns_per_host",
-             "Most connections to a host; 0: any number."),
+             "Maximum number of connections per host. 0 means no limit."),
     BIND_OBJECT(struct rest_http_config, tls_config, "tls_config", "TLS.", &http_tls_config_bind),
     BIND_BOOL(struct rest_http_config, disable_compression, "disable_compression",
               "Accepted; nothing is compressed."),
@@ -53,9 +55,9 @@ struct str rest_md5(struct arena *a, struct str bytes)
     return rest_base64(a, str_of((const char *)sum, sizeof sum));
 }
 
-struct str rest_body_md5(struct arena *a, const struct rest_ask *ask)
+struct str rest_body_md5(struct arena *a, const struct rest_operation *op)
 {
-    return ask->md5.n ? ask->md5 : rest_md5(a, ask->body);
+    return op->md5.n ? op->md5 : rest_md5(a, op->body);
 }
 
 void rest_parameter(struct buf *query, const char *name, struct str value)
@@ -78,22 +80,23 @@ int64_t rest_date_ms(struct str date)
     return go_time_parse(STR(DATE_LAYOUT), date, &t, &ignored) ? wire_time_to_ms(t.t) : 0;
 }
 
-bool rest_refused(struct arena *a, int status, struct str body, struct err *err)
+bool rest_response_error(struct arena *a, int status, struct str body, struct err *err)
 {
     struct err ignored;
     const struct xml_node *top = body.n ? xml_parse(a, body, &ignored) : NULL;
     struct str code = xml_text(top, "Code"), message = xml_text(top, "Message");
-    message =
-        str_sub(message, 0,
-                str_find_byte(message, '\n')); /* Azure goes on with the request's id and time */
+
+    /* Azure appends the request ID and time on further lines. */
+    message = str_sub(message, 0, str_find_byte(message, '\n'));
     if (status == 404 && !str_eq(code, STR("NoSuchBucket")) &&
         !str_eq(code, STR("ContainerNotFound")))
         return err_set(err, ERR_NOT_FOUND, "The specified key does not exist.");
+
     bool again = status == 429 || status == 408 || status >= 500 || str_eq(code, STR("SlowDown")) ||
                  str_eq(code, STR("RequestTimeout"));
     if (message.n)
         return err_set(err, again ? ERR_UNAVAILABLE : ERR_IO, "%.*s: %.*s", STR_ARG(code),
                        STR_ARG(message));
-    return err_set(err, again ? ERR_UNAVAILABLE : ERR_IO, "the object store answers %d %.*s",
+    return err_set(err, again ? ERR_UNAVAILABLE : ERR_IO, "the object store returned %d %.*s",
                    status, STR_ARG(http_status_text(status)));
 }

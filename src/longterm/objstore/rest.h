@@ -1,5 +1,9 @@
-/* What S3, Google Cloud Storage and Azure Blob Storage have in common, as values: an object is a URL that takes GET, HEAD, PUT and DELETE,
- * and a refusal is XML with a code and a message. Pure. Upstream: objstore exthttp. */
+/* Types and helpers shared by S3, Google Cloud Storage and Azure Blob Storage. In all three, an
+ * object is a URL that accepts GET, HEAD, PUT and DELETE, and an error is an XML document with a
+ * code and a message.
+ *
+ * This module does no I/O. Its HTTP configuration is compatible with exthttp of thanos-io/objstore.
+ */
 #ifndef TOCSIN_LONGTERM_OBJSTORE_REST_H
 #define TOCSIN_LONGTERM_OBJSTORE_REST_H
 
@@ -17,38 +21,47 @@ struct rest_http_config {
 };
 extern const struct bind_type rest_http_bind;
 
-/* What is wanted. The kind decides on the headers that say how an object is stored, or how it can be read. */
+/* The kind of an operation, which selects the storage and encryption headers. */
 enum rest_kind { REST_PLAIN, REST_READS, REST_CREATES, REST_WRITES_PART, REST_REMOVES };
-struct rest_ask {
+struct rest_operation {
     enum rest_kind kind;
     const char *method;
-    struct str name;  /* of an object; empty: the bucket */
-    struct str query; /* encoded, in the order of its names, without "?" */
-    struct str range; /* "bytes=0-9"; empty: all */
+    struct str name;  /* The object name, or empty for the bucket itself. */
+    struct str query; /* The encoded query, sorted by name and without "?". */
+    struct str range; /* A Range value such as "bytes=0-9", or empty for the whole object. */
     struct str body;
-    struct str md5, sha256; /* of the body, in base64 and in hex; empty: not known yet */
+
+    /* Body digests in base64 (MD5) and hex (SHA-256), or empty if not computed yet. */
+    struct str md5, sha256;
 };
 
-/* How one kind of store is asked for it. Texts are in an arena. */
 #define REST_HEADERS_MAX 64
+
+/* The provider-specific URL and headers of an operation. The strings are allocated in an arena. */
 struct rest_request {
     struct str url;
     bool url_is_secret;
     struct http_header headers[REST_HEADERS_MAX];
     size_t headers_count;
 };
-void rest_header(struct rest_request *q, struct str name,
-                 struct str value); /* leaves room for a signature; what does not fit is dropped */
+
+/* Adds a header, or drops it if only the slots reserved for the signature remain. */
+void rest_header(struct rest_request *q, struct str name, struct str value);
 void rest_parameter(struct buf *query, const char *name, struct str value);
 struct str rest_base64(struct arena *a, struct str bytes);
-struct str rest_md5(struct arena *a, struct str bytes); /* as Content-MD5 has it */
-struct str rest_body_md5(struct arena *a, const struct rest_ask *ask);
 
-/* Dates of HTTP. One that cannot be read is 0. */
+/* Returns the digest in the format of Content-MD5. */
+struct str rest_md5(struct arena *a, struct str bytes);
+struct str rest_body_md5(struct arena *a, const struct rest_operation *op);
+
+/* Formats an HTTP date. */
 struct str rest_date(struct arena *a, struct wire_time t);
+
+/* Parses an HTTP date into Unix milliseconds. Returns 0 if it is invalid. */
 int64_t rest_date_ms(struct str date);
 
-/* Of an answer that is no success. ERR_NOT_FOUND, ERR_UNAVAILABLE (may be tried again), else ERR_IO. Always false. */
-bool rest_refused(struct arena *a, int status, struct str body, struct err *err);
+/* Converts an error response to ERR_NOT_FOUND, ERR_UNAVAILABLE (retryable) or ERR_IO. Always
+ * returns false. */
+bool rest_response_error(struct arena *a, int status, struct str body, struct err *err);
 
 #endif

@@ -1,3 +1,4 @@
+/* Implements the S3 and GCS configuration, request construction and listing parser. */
 #include "longterm/objstore/s3.h"
 
 #include "base/json/writer.h"
@@ -12,7 +13,7 @@ static const struct bind sse_fields[] = {
     BIND_STR(struct s3_sse_config, type, "type", "SSE-S3, SSE-KMS or SSE-C."),
     BIND_STR(struct s3_sse_config, kms_key_id, "kms_key_id", "The key of SSE-KMS."),
     BIND_STR_MAP(struct s3_sse_config, kms_encryption_context, "kms_encryption_context",
-                 "What KMS is told beside."),
+                 "Encryption context that is passed to KMS."),
     BIND_STR(struct s3_sse_config, encryption_key, "encryption_key",
              "The file with the key of SSE-C."),
 };
@@ -30,28 +31,30 @@ static const struct bind_type trace_bind =
 static const struct bind fields[] = {
     TEXT(bucket, "Its name."),
     TEXT(endpoint, "Host and port."),
-    TEXT(region, "Empty: the server is asked."),
-    FLAG(disable_dualstack, "Ask AWS by IPv4 only."),
-    FLAG(aws_sdk_auth, "Credentials by the chain of AWS's SDK."),
+    TEXT(region, "Region of the bucket. If empty, it is requested from the server."),
+    FLAG(disable_dualstack, "Use only the IPv4 endpoints of AWS."),
+    FLAG(aws_sdk_auth, "Use the default credential chain of the AWS SDK."),
     TEXT(access_key, "Access key."),
     FLAG(insecure, "HTTP instead of HTTPS."),
-    FLAG(signature_version2, "Accepted; requests are signed by version 4."),
+    FLAG(signature_version2, "Ignored. Requests always use Signature Version 4."),
     BIND_SECRET(struct s3_config, secret_key, "secret_key", "Secret key."),
     BIND_SECRET(struct s3_config, session_token, "session_token", "Session token."),
     BIND_STR_MAP(struct s3_config, put_user_metadata, "put_user_metadata",
                  "Headers of stored objects; X-Amz-Storage-Class is the storage class."),
-    BIND_OBJECT(struct s3_config, http_config, "http_config", "How HTTP is done.", &rest_http_bind),
+    BIND_OBJECT(struct s3_config, http_config, "http_config", "HTTP client settings.",
+                &rest_http_bind),
     BIND_OBJECT(struct s3_config, trace, "trace", "Tracing.", &trace_bind),
     TEXT(list_objects_version, "v1 or v2."),
     TEXT(bucket_lookup_type, "auto, virtual-hosted or path.", .fallback = "auto"),
     FLAG(send_content_md5, "Send an MD5 of each body.", .fallback = "true"),
-    FLAG(disable_multipart, "Upload files of any size at once."),
+    FLAG(disable_multipart, "Upload every file in a single request."),
     BIND_U64(struct s3_config, part_size, "part_size",
-             "Files of so many bytes are uploaded in parts of that size.", .fallback = "67108864"),
+             "Part size in bytes. Files of at least this size use multipart uploads.",
+             .fallback = "67108864"),
     BIND_OBJECT(struct s3_config, sse_config, "sse_config", "Encryption by the server.", &sse_bind),
     TEXT(sts_endpoint, "Where AWS's STS is."),
     BIND_I64(struct s3_config, max_retries, "max_retries",
-             "How often a request is tried again; 0: 10 times."),
+             "Maximum number of retries of a request. 0 means 10."),
 };
 const struct bind_type s3_config_bind = BIND_TYPE("s3.Config", struct s3_config, fields);
 
@@ -108,22 +111,24 @@ bool s3_config_check(const struct s3_config *c, struct err *err)
 
 /* ---- Google Cloud Storage ---- */
 
-#define GCS_PART_BYTES     ((uint64_t)16 << 20)
-#define GCS_PART_BYTES_MIN ((uint64_t)5 << 20) /* smaller parts are refused */
+#define GCS_PART_BYTES ((uint64_t)16 << 20)
+
+/* GCS rejects smaller parts. */
+#define GCS_PART_BYTES_MIN ((uint64_t)5 << 20)
 
 static const struct bind gcs_fields[] = {
     BIND_STR(struct gcs_config, bucket, "bucket", "Its name."),
     BIND_SECRET(struct gcs_config, service_account, "service_account",
                 "The JSON of a key; empty: Google's default credentials."),
-    BIND_BOOL(struct gcs_config, use_grpc, "use_grpc", "Accepted; HTTP is spoken."),
+    BIND_BOOL(struct gcs_config, use_grpc, "use_grpc", "Ignored. HTTP is always used."),
     BIND_I64(struct gcs_config, grpc_conn_pool_size, "grpc_conn_pool_size",
-             "Accepted; HTTP is spoken."),
-    BIND_OBJECT(struct gcs_config, http_config, "http_config", "How HTTP is done.",
+             "Ignored. HTTP is always used."),
+    BIND_OBJECT(struct gcs_config, http_config, "http_config", "HTTP client settings.",
                 &rest_http_bind),
     BIND_U64(struct gcs_config, chunk_size_bytes, "chunk_size_bytes",
              "Files are uploaded in parts of that size, 5 MiB at least; 0: 16 MiB."),
     BIND_I64(struct gcs_config, max_retries, "max_retries",
-             "How often a request is tried again; 0: 10 times."),
+             "Maximum number of retries of a request. 0 means 10."),
 };
 const struct bind_type gcs_config_bind = BIND_TYPE("gcs.Config", struct gcs_config, gcs_fields);
 
@@ -138,18 +143,20 @@ struct s3_config gcs_as_s3(const struct gcs_config *c, struct str emulator)
                             .http_config = c->http_config,
                             .max_retries = c->max_retries,
                             .part_size = part > GCS_PART_BYTES_MIN ? part : GCS_PART_BYTES_MIN };
+
     if (emulator.n) {
         const size_t scheme = str_find(emulator, STR("://"));
         s3.insecure = !str_starts(emulator, STR("https://"));
         s3.endpoint =
             str_trim_set(scheme == STR_NPOS ? emulator : str_from(emulator, scheme + 3), STR("/"));
     }
+
     return s3;
 }
 
-/* ---- where it is ---- */
+/* ---- URLs ---- */
 
-/* A name that can be a part of a host's. */
+/* Returns true if s can be used in a host name. */
 static bool is_host_label(struct str s)
 {
     for (size_t i = 0; i < s.n; i++)
@@ -172,24 +179,25 @@ static bool is_virtual_hosted(const struct s3_config *c)
     return false;
 }
 
-static void write_url(struct buf *b, const struct s3_place *p, struct str name, struct str query)
+static void write_url(struct buf *b, const struct s3_target *p, struct str name, struct str query)
 {
     const struct s3_config *c = p->config;
     bool hosted = is_virtual_hosted(c);
     buf_c(b, c->insecure ? "http://" : "https://");
     if (hosted)
         buf_printf(b, "%.*s.", STR_ARG(c->bucket));
-    if (str_eq(c->endpoint, STR("s3.amazonaws.com")) &&
-        p->region.n) /* the general one only leads on */
+    if (str_eq(c->endpoint, STR("s3.amazonaws.com")) && p->region.n)
         buf_printf(b, "s3.%s%.*s.amazonaws.com%s", c->disable_dualstack ? "" : "dualstack.",
                    STR_ARG(p->region), str_starts(p->region, STR("cn-")) ? ".cn" : "");
     else
         buf_str(b, c->endpoint);
     buf_byte(b, '/');
+
     if (!hosted) {
         http_uri_encode(b, c->bucket, false);
         buf_byte(b, '/');
     }
+
     http_uri_encode(b, name, true);
     if (query.n)
         buf_printf(b, "?%.*s", STR_ARG(query));
@@ -223,7 +231,7 @@ static struct str kms_context(struct arena *a, const struct str_map *m)
     return s;
 }
 
-static void add_encryption(struct arena *a, const struct s3_place *p, enum rest_kind kind,
+static void add_encryption(struct arena *a, const struct s3_target *p, enum rest_kind kind,
                            struct rest_request *q)
 {
     const struct s3_sse_config *c = &p->config->sse_config;
@@ -247,38 +255,40 @@ static void add_metadata(struct arena *a, const struct str_map *m, struct rest_r
 {
     for (size_t i = 0; i < m->n; i++) {
         struct str name = m->v[i].key;
-        bool own = str_eq_nocase(str_sub(name, 0, strlen("X-Amz-")),
-                                 STR("X-Amz-")); /* S3 acts on these: storage class, ACL, grants */
+
+        /* S3 interprets X-Amz- headers, such as the storage class, ACL and grants. */
+        bool own = str_eq_nocase(str_sub(name, 0, strlen("X-Amz-")), STR("X-Amz-"));
         rest_header(q, own ? name : arena_printf(a, "X-Amz-Meta-%.*s", STR_ARG(name)),
                     m->v[i].value);
     }
 }
 
-bool s3_request(struct arena *a, const struct s3_place *p, const struct rest_ask *ask,
+bool s3_request(struct arena *a, const struct s3_target *p, const struct rest_operation *op,
                 struct rest_request *out, struct err *err)
 {
     struct buf url = { 0 };
     struct http_url parsed;
-    write_url(&url, p, ask->name, ask->query);
+    write_url(&url, p, op->name, op->query);
     *out = (struct rest_request){ .url = arena_str_take(a, &url) };
     if (!http_url_parse(a, out->url, &parsed, err))
         return false;
-    if (ask->range.n)
-        rest_header(out, STR("Range"), ask->range);
-    if (ask->kind != REST_PLAIN && ask->kind != REST_REMOVES)
-        add_encryption(a, p, ask->kind, out);
-    if (ask->kind == REST_CREATES)
+    if (op->range.n)
+        rest_header(out, STR("Range"), op->range);
+    if (op->kind != REST_PLAIN && op->kind != REST_REMOVES)
+        add_encryption(a, p, op->kind, out);
+    if (op->kind == REST_CREATES)
         add_metadata(a, &p->config->put_user_metadata, out);
-    if (ask->body.n && p->config->send_content_md5)
-        rest_header(out, STR("Content-Md5"), rest_body_md5(a, ask));
+    if (op->body.n && p->config->send_content_md5)
+        rest_header(out, STR("Content-Md5"), rest_body_md5(a, op));
     if (!p->credentials)
         return true;
-    const struct sigv4_request s = { .method = str_c(ask->method),
+
+    const struct sigv4_request s = { .method = str_c(op->method),
                                      .url = &parsed,
                                      .headers = out->headers,
                                      .headers_count = out->headers_count,
-                                     .body = ask->body,
-                                     .body_sha256 = ask->sha256,
+                                     .body = op->body,
+                                     .body_sha256 = op->sha256,
                                      .region = p->region.n ? p->region : STR("us-east-1"),
                                      .service = STR("s3"),
                                      .now = p->now };
@@ -288,8 +298,8 @@ bool s3_request(struct arena *a, const struct s3_place *p, const struct rest_ask
 
 /* ---- lists ---- */
 
-struct str s3_list_query(struct arena *a, const struct s3_config *c, struct str folder,
-                         bool recursive, struct str after)
+struct str s3_list_query(struct arena *a, const struct s3_config *c, struct str dir, bool recursive,
+                         struct str after)
 {
     struct buf b = { 0 };
     bool v1 = str_eq(c->list_objects_version, STR("v1"));
@@ -300,7 +310,7 @@ struct str s3_list_query(struct arena *a, const struct s3_config *c, struct str 
     rest_parameter(&b, "encoding-type", STR("url"));
     if (!v1)
         rest_parameter(&b, "list-type", STR("2"));
-    rest_parameter(&b, "prefix", folder);
+    rest_parameter(&b, "prefix", dir);
     return arena_str_take(a, &b);
 }
 
@@ -316,8 +326,8 @@ static bool plain_name(struct arena *a, bool encoded, struct str text, struct st
     return ok;
 }
 
-static bool show_object(struct arena *a, bool encoded, struct str folder, const struct xml_node *n,
-                        bucket_visit *visit, void *arg, struct err *err)
+static bool visit_object(struct arena *a, bool encoded, struct str dir, const struct xml_node *n,
+                         bucket_visit *visit, void *arg, struct err *err)
 {
     struct bucket_object o = { 0 };
     struct wire_time t;
@@ -325,7 +335,7 @@ static bool show_object(struct arena *a, bool encoded, struct str folder, const 
     bool is_folder = str_eq(n->name, STR("CommonPrefixes"));
     if (!plain_name(a, encoded, xml_text(n, is_folder ? "Prefix" : "Key"), &o.name, err))
         return false;
-    if (o.name.n == 0 || str_eq(o.name, folder) || (!is_folder && str_ends(o.name, STR("/"))))
+    if (o.name.n == 0 || str_eq(o.name, dir) || (!is_folder && str_ends(o.name, STR("/"))))
         return true;
     if (rfc3339_parse(xml_text(n, "LastModified"), &t, &offset))
         o.modified_ms = wire_time_to_ms(t);
@@ -335,60 +345,65 @@ static bool show_object(struct arena *a, bool encoded, struct str folder, const 
     return visit(arg, &o, err);
 }
 
-/* Objects and folders come in two runs, each in order of names: they are joined. */
+/* A cursor that merges the two sorted sequences of a page: objects and directories. */
 struct page {
-    const struct xml_node *object, *folder;
+    const struct xml_node *object, *dir;
 };
 
-static const struct xml_node *of_kind(const struct xml_node *n, const char *kind)
+static const struct xml_node *next_element(const struct xml_node *n, const char *kind)
 {
     while (n && !str_eq(n->name, str_c(kind)))
         n = n->next;
     return n;
 }
 
-static const struct xml_node *take(struct page *p)
+static const struct xml_node *next_entry(struct page *p)
 {
-    const struct xml_node *o = p->object, *f = p->folder;
-    bool folder = f && (!o || str_cmp(xml_text(f, "Prefix"), xml_text(o, "Key")) < 0);
-    if (folder)
-        p->folder = of_kind(f->next, "CommonPrefixes");
+    const struct xml_node *o = p->object, *f = p->dir;
+    bool dir = f && (!o || str_cmp(xml_text(f, "Prefix"), xml_text(o, "Key")) < 0);
+    if (dir)
+        p->dir = next_element(f->next, "CommonPrefixes");
     else if (o)
-        p->object = of_kind(o->next, "Contents");
-    return folder ? f : o;
+        p->object = next_element(o->next, "Contents");
+    return dir ? f : o;
 }
 
-bool s3_list_page(struct arena *a, const struct s3_config *c, struct str folder, struct str xml,
+bool s3_list_page(struct arena *a, const struct s3_config *c, struct str dir, struct str xml,
                   bucket_visit *visit, void *arg, struct str *after, struct err *err)
 {
     const struct xml_node *top = xml_parse(a, xml, err), *n;
     if (!top)
         return err_wrap(err, "list of objects");
     if (!str_eq(top->name, STR("ListBucketResult")))
-        return err_set(err, ERR_INVALID, "the server answers a list with <%.*s>",
+        return err_set(err, ERR_INVALID, "unexpected element <%.*s> in the list response",
                        STR_ARG(top->name));
     bool encoded = str_eq(xml_text(top, "EncodingType"), STR("url")),
          v1 = str_eq(c->list_objects_version, STR("v1"));
-    struct page page = { of_kind(top->first, "Contents"), of_kind(top->first, "CommonPrefixes") };
+    struct page page = { next_element(top->first, "Contents"),
+                         next_element(top->first, "CommonPrefixes") };
     struct str last = STR_EMPTY;
-    while ((n = take(&page)) != NULL) {
+
+    while ((n = next_entry(&page)) != NULL) {
         last = xml_text(n, str_eq(n->name, STR("Contents")) ? "Key" : "Prefix");
-        if (!show_object(a, encoded, folder, n, visit, arg, err))
+        if (!visit_object(a, encoded, dir, n, visit, arg, err))
             return false;
     }
+
     *after = STR_EMPTY;
     if (!str_eq(xml_text(top, "IsTruncated"), STR("true")))
         return true;
     if (!v1) {
         *after = xml_text(top, "NextContinuationToken");
-        return after->n ||
-               err_set(err, ERR_INVALID, "a list of objects is cut, and does not say how to go on");
+        return after->n || err_set(err, ERR_INVALID,
+                                   "the list response is truncated but has no continuation token");
     }
-    struct str marker = xml_text(top, "NextMarker"); /* only with a delimiter */
+
+    /* NextMarker is present only if the request had a delimiter. */
+    struct str marker = xml_text(top, "NextMarker");
     return plain_name(a, encoded, marker.n ? marker : last, after, err);
 }
 
-/* ---- uploads in parts ---- */
+/* ---- Multipart uploads ---- */
 
 struct str s3_complete_body(struct arena *a, const struct str *etags, size_t n)
 {

@@ -1,9 +1,10 @@
-/* S3 as values: what is asked for an operation, signed, and what an answer means. s3_io.c sends them. Pure.
+/* Builds and signs S3 requests and parses the responses. This module does no I/O; s3_io.c sends the
+ * requests. Results are allocated in the given arena.
  *
- * Bodies are hashed and sent whole, never in signed chunks, which several servers refuse.
+ * Bodies are hashed and sent whole, because several servers reject signed chunks. Google Cloud
+ * Storage is supported through its XML API, which is S3 with a token instead of a signature.
  *
- * Google Cloud Storage is here, too: its XML API is S3 with a token in the place of the signature.
- * Upstream: objstore providers/s3, providers/gcs. */
+ * The configuration is compatible with the S3 and GCS providers of thanos-io/objstore. */
 #ifndef TOCSIN_LONGTERM_OBJSTORE_S3_H
 #define TOCSIN_LONGTERM_OBJSTORE_S3_H
 
@@ -41,31 +42,40 @@ struct gcs_config {
     struct rest_http_config http_config;
 };
 extern const struct bind_type gcs_config_bind;
-/* The same bucket in S3's terms; it borrows. `emulator`: "host:port" or a URL that stands in for Google; empty: none. */
+
+/* Returns an equivalent S3 configuration that borrows from c. emulator is the "host:port" or URL of
+ * a GCS emulator, or empty. */
 struct s3_config gcs_as_s3(const struct gcs_config *c, struct str emulator);
 
-/* Where the bucket is, and who asks. */
-struct s3_place {
+/* The location of the bucket and the credentials for a request. */
+struct s3_target {
     const struct s3_config *config;
-    struct str region;                           /* empty: unknown yet */
+    struct str region;                           /* This is empty while the region is unknown. */
     struct str sse_key;                          /* the key of SSE-C, 32 bytes */
-    const struct sigv4_credentials *credentials; /* NULL: it is not signed */
+    const struct sigv4_credentials *credentials; /* The request is not signed if this is NULL. */
     struct wire_time now;
 };
 
-MUST_CHECK bool s3_request(struct arena *a, const struct s3_place *p, const struct rest_ask *ask,
-                           struct rest_request *out, struct err *err);
-/* The query of a page of a list. `folder` ends with '/' or is empty; `after`: what the last page gave, empty: the first. */
-struct str s3_list_query(struct arena *a, const struct s3_config *c, struct str folder,
-                         bool recursive, struct str after);
-/* Shows a page; *after is empty after the last one. The folder itself and markers of folders are left out. */
-MUST_CHECK bool s3_list_page(struct arena *a, const struct s3_config *c, struct str folder,
+MUST_CHECK bool s3_request(struct arena *a, const struct s3_target *p,
+                           const struct rest_operation *op, struct rest_request *out,
+                           struct err *err);
+
+/* Returns the query for one page of a listing. dir is empty or ends with '/'. after is the previous
+ * page's token, or empty for the first page. */
+struct str s3_list_query(struct arena *a, const struct s3_config *c, struct str dir, bool recursive,
+                         struct str after);
+
+/* Visits the entries of a page, except dir itself and directory markers. Sets *after to the next
+ * token, which is empty after the last page. */
+MUST_CHECK bool s3_list_page(struct arena *a, const struct s3_config *c, struct str dir,
                              struct str xml, bucket_visit *visit, void *arg, struct str *after,
                              struct err *err);
-/* The body that ends an upload in parts. */
+
+/* Returns the body that completes a multipart upload. */
 struct str s3_complete_body(struct arena *a, const struct str *etags, size_t n);
 
-/* The region in the answer to GET ?location, or in its refusal. A server that names none has the default one. */
+/* Returns the region in a successful or failed response to GET ?location, or the default region if
+ * it names none. */
 struct str s3_region_in(struct arena *a, struct str xml);
 
 #endif

@@ -1,4 +1,4 @@
-/* The dialect of S3, which Google Cloud Storage speaks, too. */
+/* The S3 provider, which is also used for Google Cloud Storage. */
 #include "longterm/objstore/sending_int.h"
 
 #include "base/json/xml.h"
@@ -9,10 +9,10 @@
 struct s3_bucket {
     struct rest_bucket rest;
     struct s3_config config;
-    struct s3_keys *keys; /* NULL: the configured ones, if any */
+    struct s3_keys *keys; /* This is NULL if static credentials or none are used. */
     struct google_identity google;
     struct buf sse_key;
-    struct lock lock; /* guards region. Rank: 0 */
+    struct mutex lock; /* guards region. Rank: 0 */
     struct buf region;
 };
 
@@ -21,7 +21,7 @@ static struct s3_bucket *s3_of(struct rest_bucket *r)
     return container_of(r, struct s3_bucket, rest);
 }
 
-static bool request(struct rest_bucket *r, struct arena *a, const struct rest_ask *ask,
+static bool request(struct rest_bucket *r, struct arena *a, const struct rest_operation *op,
                     struct rest_request *out, struct err *err)
 {
     struct s3_bucket *s = s3_of(r);
@@ -29,62 +29,64 @@ static bool request(struct rest_bucket *r, struct arena *a, const struct rest_as
                                       s->config.session_token };
     if (s->keys && !s3_keys_get(s->keys, a, &r->base.stopped, &keys, err))
         return false;
-    struct s3_place p = { .config = &s->config,
-                          .sse_key = buf_view(&s->sse_key),
-                          .credentials = keys.access_key.n ? &keys : NULL,
-                          .now = clock_wall() };
-    lock_take(&s->lock);
+
+    struct s3_target p = { .config = &s->config,
+                           .sse_key = buf_view(&s->sse_key),
+                           .credentials = keys.access_key.n ? &keys : NULL,
+                           .now = clock_wall() };
+    mutex_lock(&s->lock);
     p.region = arena_str(a, buf_view(&s->region));
-    lock_give(&s->lock);
-    return s3_request(a, &p, ask, out, err);
+    mutex_unlock(&s->lock);
+    return s3_request(a, &p, op, out, err);
 }
 
-/* The region, if the configuration has none. */
+/* Requests the bucket's region if the configuration has none. */
 static bool learn_region(struct rest_bucket *r, struct arena *a)
 {
     struct s3_bucket *s = s3_of(r);
-    struct rest_answer answer;
+    struct rest_response response;
     struct err ignored;
     if (s->config.region.n)
         return true;
-    if (!rest_send(r, a, &(struct rest_ask){ .method = "GET", .query = STR("location=") }, &answer,
-                   &ignored) &&
-        answer.status / 100 != 4)
+    if (!rest_send(r, a, &(struct rest_operation){ .method = "GET", .query = STR("location=") },
+                   &response, &ignored) &&
+        response.status / 100 != 4)
         return false;
-    lock_take(&s->lock);
+
+    mutex_lock(&s->lock);
     buf_reset(&s->region);
-    buf_str(&s->region, s3_region_in(a, answer.body));
-    lock_give(&s->lock);
+    buf_str(&s->region, s3_region_in(a, response.body));
+    mutex_unlock(&s->lock);
     return true;
 }
 
-static bool list_page(struct rest_bucket *r, struct arena *a, struct str folder, bool recursive,
+static bool list_page(struct rest_bucket *r, struct arena *a, struct str dir, bool recursive,
                       bucket_visit *visit, void *arg, struct str *after, struct err *err)
 {
     const struct s3_config *c = &s3_of(r)->config;
-    const struct rest_ask ask = { .method = "GET",
-                                  .query = s3_list_query(a, c, folder, recursive, *after) };
-    struct rest_answer answer;
-    return rest_send(r, a, &ask, &answer, err) &&
-           s3_list_page(a, c, folder, answer.body, visit, arg, after, err);
+    const struct rest_operation op = { .method = "GET",
+                                       .query = s3_list_query(a, c, dir, recursive, *after) };
+    struct rest_response response;
+    return rest_send(r, a, &op, &response, err) &&
+           s3_list_page(a, c, dir, response.body, visit, arg, after, err);
 }
 
-/* ---- uploads in parts: the id is kept as the query that names it ---- */
+/* ---- Multipart uploads (the upload ID is stored as a query string) ---- */
 
 static bool begin_parts(struct rest_bucket *r, struct rest_upload *u, struct err *err)
 {
-    const struct rest_ask ask = {
+    const struct rest_operation op = {
         .kind = REST_CREATES, .method = "POST", .name = u->name, .query = STR("uploads=")
     };
-    struct rest_answer answer;
+    struct rest_response response;
     struct buf query = { 0 };
     struct err ignored;
-    if (!rest_send(r, &u->arena, &ask, &answer, err))
+    if (!rest_send(r, &u->arena, &op, &response, err))
         return false;
-    struct str id = xml_text(xml_parse(&u->arena, answer.body, &ignored), "UploadId");
+    struct str id = xml_text(xml_parse(&u->arena, response.body, &ignored), "UploadId");
     rest_parameter(&query, "uploadId", id);
     u->id = arena_str_take(&u->arena, &query);
-    return id.n || err_set(err, ERR_INVALID, "the object store begins an upload without an id");
+    return id.n || err_set(err, ERR_INVALID, "the object store returned no multipart upload ID");
 }
 
 static struct str part_query(struct rest_upload *u, size_t i)
@@ -94,27 +96,30 @@ static struct str part_query(struct rest_upload *u, size_t i)
 
 static bool join_parts(struct rest_bucket *r, struct rest_upload *u, struct err *err)
 {
-    const struct rest_ask ask = { .method = "POST",
-                                  .name = u->name,
-                                  .query = u->id,
-                                  .body = s3_complete_body(&u->arena, u->etags, u->count) };
-    struct rest_answer answer;
-    if (!rest_send(r, &u->arena, &ask, &answer, err))
+    const struct rest_operation op = { .method = "POST",
+                                       .name = u->name,
+                                       .query = u->id,
+                                       .body = s3_complete_body(&u->arena, u->etags, u->count) };
+    struct rest_response response;
+    if (!rest_send(r, &u->arena, &op, &response, err))
         return false;
-    const size_t failure =
-        str_find(answer.body, STR("<Error>")); /* the 200 is sent before the parts are joined */
-    return failure == STR_NPOS || rest_refused(&u->arena, 500, str_from(answer.body, failure), err);
+
+    /* S3 sends status 200 before it joins the parts, so the body can still report an error. */
+    const size_t failure = str_find(response.body, STR("<Error>"));
+    return failure == STR_NPOS ||
+           rest_response_error(&u->arena, 500, str_from(response.body, failure), err);
 }
 
 static void drop_parts(struct rest_bucket *r, struct rest_upload *u)
 {
     struct err ignored;
-    (void)!rest_send(r, &u->arena,
-                     &(struct rest_ask){ .method = "DELETE", .name = u->name, .query = u->id },
-                     NULL, &ignored);
+    (void)!rest_send(
+        r, &u->arena,
+        &(struct rest_operation){ .method = "DELETE", .name = u->name, .query = u->id }, NULL,
+        &ignored);
 }
 
-/* ---- life ---- */
+/* ---- Lifecycle ---- */
 
 static void s3_free(struct rest_bucket *r)
 {
@@ -122,11 +127,11 @@ static void s3_free(struct rest_bucket *r)
     s3_keys_free(s->keys);
     buf_deinit(&s->sse_key);
     buf_deinit(&s->region);
-    lock_deinit(&s->lock);
+    mutex_deinit(&s->lock);
     mem_free(s);
 }
 
-static const struct rest_dialect dialect = {
+static const struct rest_provider provider = {
     .settle = learn_region,
     .request = request,
     .list_page = list_page,
@@ -137,14 +142,14 @@ static const struct rest_dialect dialect = {
     .free = s3_free,
 };
 
-static struct s3_bucket *make(struct s3_config c, struct str user_agent)
+static struct s3_bucket *new_bucket(struct s3_config c, struct str user_agent)
 {
     struct s3_bucket *s = MEM_NEW(struct s3_bucket);
-    rest_bucket_init(&s->rest, &dialect, &c.http_config, user_agent);
+    rest_bucket_init(&s->rest, &provider, &c.http_config, user_agent);
     s->rest.retries = c.max_retries;
     s->rest.part_bytes = c.disable_multipart ? 0 : (size_t)c.part_size;
     s->config = c;
-    lock_init(&s->lock);
+    mutex_init(&s->lock);
     buf_str(&s->region, c.region);
     return s;
 }
@@ -167,7 +172,7 @@ struct bucket *s3_bucket_new(const struct s3_config *c, struct fs *fs, struct st
 {
     if (!s3_config_check(c, err))
         return NULL;
-    struct s3_bucket *s = make(*c, user_agent);
+    struct s3_bucket *s = new_bucket(*c, user_agent);
     if (c->access_key.n == 0)
         s->keys = s3_keys_new(c, &s->rest.http, s->rest.blocking, fs);
     if (read_sse_key(s, fs, err))
@@ -183,13 +188,13 @@ struct bucket *gcs_bucket_new(const struct gcs_config *c, struct str emulator, s
         err_set(err, ERR_INVALID, "a GCS bucket needs its name in `bucket`");
         return NULL;
     }
-    struct s3_bucket *s = make(gcs_as_s3(c, emulator), user_agent);
+
+    struct s3_bucket *s = new_bucket(gcs_as_s3(c, emulator), user_agent);
     s->google =
         (struct google_identity){ .scope =
                                       STR("https://www.googleapis.com/auth/devstorage.read_write"),
                                   .credentials = c->service_account };
-    if (!emulator.n ||
-        c->service_account.n) /* the machine's own credentials are not for an emulator */
+    if (!emulator.n || c->service_account.n)
         s->rest.bearer = bearer_new(NULL, &s->google, s->rest.blocking, fs);
     return &s->rest.base;
 }

@@ -1,4 +1,5 @@
-/* The state machine of io/auth/aws.h, driven by calls that wait. */
+/* Fetches and caches S3 credentials by driving the state machine of io/auth/aws.h with blocking
+ * HTTP requests. */
 #include "longterm/objstore/sending_int.h"
 
 #include "base/lock.h"
@@ -9,11 +10,13 @@
 #include "io/os/env.h"
 
 #define FILE_BYTES_MAX ((size_t)1 << 20)
-#define FRESH_MS       60000 /* files and the environment may change */
-#define TIMEOUT_MS     10000
-#define KEPT_MAX       8
 
-struct kept {
+/* Credentials are resolved again after this time, because files and the environment can change. */
+#define FRESH_MS   60000
+#define TIMEOUT_MS 10000
+#define KEPT_MAX   8
+
+struct cache_entry {
     struct buf key, value;
 };
 struct s3_keys {
@@ -22,14 +25,16 @@ struct s3_keys {
     struct http_blocking *blocking;
     struct fs *fs;
     struct sigv4_config sigv4;
-    struct lock lock; /* guards what follows, also while they are looked for. Rank: 0 */
+
+    /* Protects the following fields and is held while credentials are fetched. Lock rank: 0. */
+    struct mutex lock;
     struct arena memory;
     struct sigv4_credentials found;
     mono_ms until;
-    struct kept kept[KEPT_MAX];
+    struct cache_entry kept[KEPT_MAX];
 };
 
-/* ---- the machine ---- */
+/* ---- Environment callbacks ---- */
 
 static struct str environment(void *arg, const char *name)
 {
@@ -47,7 +52,7 @@ static bool read_file(void *arg, struct str path, struct str *text, struct err *
     return ok;
 }
 
-static struct kept *place_of(struct s3_keys *k, struct str key)
+static struct cache_entry *find_cache_entry(struct s3_keys *k, struct str key)
 {
     size_t i = 0;
     while (i + 1 < KEPT_MAX && k->kept[i].key.n && !str_eq(buf_view(&k->kept[i].key), key))
@@ -58,26 +63,26 @@ static struct kept *place_of(struct s3_keys *k, struct str key)
 static struct str recall(void *arg, struct str key)
 {
     struct s3_keys *k = arg;
-    const struct kept *p = place_of(k, key);
+    const struct cache_entry *p = find_cache_entry(k, key);
     return str_eq(buf_view(&p->key), key) ? arena_str(&k->memory, buf_view(&p->value)) : STR_EMPTY;
 }
 
 static void remember(void *arg, struct str key, struct str value)
 {
-    struct kept *p = place_of(arg, key);
+    struct cache_entry *p = find_cache_entry(arg, key);
     buf_reset(&p->key);
     buf_str(&p->key, key);
     buf_reset(&p->value);
     buf_str(&p->value, value);
 }
 
-/* ---- asking ---- */
+/* ---- Fetching ---- */
 
-static bool ask(struct s3_keys *k, const struct aws_request *q, const _Atomic bool *stop,
-                struct aws_answer *answer)
+static bool send_request(struct s3_keys *k, const struct aws_request *q, const _Atomic bool *stop,
+                         struct aws_response *answer)
 {
     struct buf body = { 0 };
-    struct http_ending end;
+    struct http_blocking_result end;
     struct http_call call = { .method = q->method,
                               .url = q->url,
                               .headers = q->headers,
@@ -86,31 +91,35 @@ static bool ask(struct s3_keys *k, const struct aws_request *q, const _Atomic bo
                               .config = q->http,
                               .timeout_ms = q->timeout_ms ? q->timeout_ms : TIMEOUT_MS,
                               .body_into = &body };
-    bool ended = http_blocking_ask(k->blocking, &call, stop, &end);
-    *answer =
-        (struct aws_answer){ end.arrived, end.status, arena_str_take(&k->memory, &body), end.err };
+    bool ended = http_blocking_request(k->blocking, &call, stop, &end);
+    *answer = (struct aws_response){ end.arrived, end.status, arena_str_take(&k->memory, &body),
+                                     end.err };
     return ended;
 }
 
-static bool find(struct s3_keys *k, const _Atomic bool *stop, struct err *err)
+static bool fetch_credentials(struct s3_keys *k, const _Atomic bool *stop, struct err *err)
 {
     arena_reset(&k->memory);
-    const struct aws_world w = { &k->memory, clock_wall(), k,       environment,
-                                 read_file,  recall,       remember };
+    const struct aws_env w = {
+        &k->memory, clock_wall(), k, environment, read_file, recall, remember
+    };
     struct aws_credentials c = { .config = &k->sigv4, .http = k->http };
     struct aws_request q;
     c.region = aws_region(&w, k->config->region);
-    c.region =
-        c.region.n ? c.region : STR("us-east-1"); /* a bucket needs none, the name of STS does */
+
+    /* STS needs a region for its host name, even if the bucket has none. */
+    c.region = c.region.n ? c.region : STR("us-east-1");
     enum aws_step step = aws_credentials_start(&c, &w, &q, err);
-    while (step == AWS_ASK) {
-        struct aws_answer answer;
-        if (!ask(k, &q, stop, &answer))
+
+    while (step == AWS_SEND_REQUEST) {
+        struct aws_response answer;
+        if (!send_request(k, &q, stop, &answer))
             return err_set(err, ERR_CANCELLED, "stopped");
-        step = aws_credentials_answer(&c, &w, &answer, &q, err);
-        if (step == AWS_REFUSED)
+        step = aws_credentials_resume(&c, &w, &answer, &q, err);
+        if (step == AWS_REJECTED)
             return err_wrap(err, "could not get credentials");
     }
+
     k->found = c.value;
     return step == AWS_DONE;
 }
@@ -118,8 +127,8 @@ static bool find(struct s3_keys *k, const _Atomic bool *stop, struct err *err)
 bool s3_keys_get(struct s3_keys *k, struct arena *a, const _Atomic bool *stop,
                  struct sigv4_credentials *out, struct err *err)
 {
-    lock_take(&k->lock);
-    bool ok = mono_before(clock_mono(), k->until) || find(k, stop, err);
+    mutex_lock(&k->lock);
+    bool ok = mono_before(clock_mono(), k->until) || fetch_credentials(k, stop, err);
     if (ok) {
         if (!mono_before(clock_mono(), k->until))
             k->until = mono_add(clock_mono(), FRESH_MS);
@@ -127,7 +136,7 @@ bool s3_keys_get(struct s3_keys *k, struct arena *a, const _Atomic bool *stop,
                                            arena_str(a, k->found.secret_key),
                                            arena_str(a, k->found.session_token) };
     }
-    lock_give(&k->lock);
+    mutex_unlock(&k->lock);
     return ok;
 }
 
@@ -140,7 +149,7 @@ struct s3_keys *s3_keys_new(const struct s3_config *c, const struct http_client_
     k->blocking = blocking;
     k->fs = fs;
     k->sigv4.region = c->region;
-    lock_init(&k->lock);
+    mutex_init(&k->lock);
     arena_init(&k->memory, ARENA_NO_LIMIT);
     return k;
 }
@@ -154,6 +163,6 @@ void s3_keys_free(struct s3_keys *k)
         buf_deinit(&k->kept[i].value);
     }
     arena_deinit(&k->memory);
-    lock_deinit(&k->lock);
+    mutex_deinit(&k->lock);
     mem_free(k);
 }

@@ -1,4 +1,5 @@
-/* The sending side of buckets behind HTTP: one engine (rest_io.c), and a dialect for each kind of store. Thread: any. */
+/* Internals of the HTTP-based buckets. rest_io.c sends requests and retries them, and each provider
+ * supplies a table of callbacks. Buckets may be used from any thread. */
 #ifndef TOCSIN_LONGTERM_OBJSTORE_SENDING_INT_H
 #define TOCSIN_LONGTERM_OBJSTORE_SENDING_INT_H
 
@@ -8,7 +9,8 @@
 
 struct http_blocking;
 
-/* The configuration and what it borrows from outlive the bucket. NULL: ERR_INVALID says what is wrong with it. */
+/* These constructors return a new bucket, or NULL with ERR_INVALID if the configuration is invalid.
+ * The configuration and the data it references must outlive the bucket. */
 struct bucket *s3_bucket_new(const struct s3_config *c, struct fs *fs, struct str user_agent,
                              struct err *err);
 struct bucket *gcs_bucket_new(const struct gcs_config *c, struct str emulator, struct fs *fs,
@@ -16,9 +18,10 @@ struct bucket *gcs_bucket_new(const struct gcs_config *c, struct str emulator, s
 struct bucket *azure_bucket_new(const struct azure_config *c, struct fs *fs, struct str user_agent,
                                 struct err *err);
 
-/* ---- who we are ---- */
+/* ---- Credentials ---- */
 
-/* Credentials by AWS's default chain, found when they are needed and kept until shortly before they end. */
+/* Credentials from the AWS default chain. They are fetched on demand and cached until shortly
+ * before they expire. */
 struct s3_keys;
 struct s3_keys *s3_keys_new(const struct s3_config *c, const struct http_client_config *http,
                             struct http_blocking *blocking, struct fs *fs);
@@ -26,61 +29,73 @@ void s3_keys_free(struct s3_keys *k);
 MUST_CHECK bool s3_keys_get(struct s3_keys *k, struct arena *a, const _Atomic bool *stop,
                             struct sigv4_credentials *out, struct err *err);
 
-/* The same for tokens of Microsoft Entra or of Google: one of the two is given, and outlives it. */
+/* A token cache for Microsoft Entra or Google. Exactly one of the two configurations must be given,
+ * and it must outlive the cache. */
 struct bearer;
 struct bearer *bearer_new(const struct azuread_config *entra, const struct google_identity *google,
                           struct http_blocking *blocking, struct fs *fs);
-void bearer_free(struct bearer *t); /* NULL is fine */
+
+/* Frees the cache. t may be NULL. */
+void bearer_free(struct bearer *t);
 MUST_CHECK bool bearer_get(struct bearer *t, struct arena *a, const _Atomic bool *stop,
                            struct str *authorization, struct err *err);
 
-/* ---- the engine ---- */
+/* ---- Requests ---- */
 
-struct rest_bucket { /* a part of the dialect's own struct */
+struct rest_bucket { /* The common state that each provider embeds in its own struct. */
     struct bucket base;
-    const struct rest_dialect *dialect;
+    const struct rest_provider *provider;
     struct http_client_config http;
     struct http_blocking *blocking;
-    /* The dialect may set these after rest_bucket_init(). */
-    struct bearer *bearer; /* NULL: the dialect signs; freed with the bucket */
-    size_t part_bytes;     /* 0: files are sent whole */
-    int64_t retries, pause_first_ms, pause_max_ms; /* 0: the engine's */
-    int64_t timeout_ms; /* of a try, beside the time that its bytes take */
-    _Atomic bool settled;
+
+    /* The provider may set the following fields after rest_bucket_init(). */
+
+    /* The provider may set this and the following settings after rest_bucket_init(). The bucket
+     * owns bearer, which is NULL if the provider signs requests itself. */
+    struct bearer *bearer;
+    size_t part_bytes; /* The multipart size, or 0 to upload files in one request. */
+    int64_t retries, pause_first_ms, pause_max_ms; /* Retry settings; 0 selects the default. */
+    int64_t timeout_ms; /* The timeout of one attempt, excluding the transfer time. */
+    _Atomic bool prepared;
 };
 
-struct rest_upload { /* of a file in parts */
+struct rest_upload { /* The state of a multipart upload. */
     struct arena arena;
     struct str name;
-    struct str id;     /* the dialect's */
+    struct str id;     /* The provider defines the format. */
     struct str *etags; /* of the parts */
     size_t count;
 };
 
-struct rest_dialect {
-    /* What has to be found out or made before anything else is asked. False: it is tried again before the next request. */
+struct rest_provider {
+    /* Performs setup that must precede other requests. If it returns false, it is called again
+     * before the next operation. */
     bool (*settle)(struct rest_bucket *r, struct arena *a);
-    bool (*request)(struct rest_bucket *r, struct arena *a, const struct rest_ask *ask,
+    bool (*request)(struct rest_bucket *r, struct arena *a, const struct rest_operation *op,
                     struct rest_request *out, struct err *err);
-    /* Shows the page behind *after (empty: the first), and sets it anew (empty: that was the last). `folder` ends with '/' or is empty. */
-    bool (*list_page)(struct rest_bucket *r, struct arena *a, struct str folder, bool recursive,
+
+    /* Visits the page after the token *after (empty for the first page) and stores the next token
+     * (empty after the last page). dir is empty or ends with '/'. */
+    bool (*list_page)(struct rest_bucket *r, struct arena *a, struct str dir, bool recursive,
                       bucket_visit *visit, void *arg, struct str *after, struct err *err);
-    bool (*begin_parts)(struct rest_bucket *r, struct rest_upload *u,
-                        struct err *err); /* may be NULL */
+
+    /* begin_parts and drop_parts may be NULL. */
+    bool (*begin_parts)(struct rest_bucket *r, struct rest_upload *u, struct err *err);
     struct str (*part_query)(struct rest_upload *u, size_t i);
     bool (*join_parts)(struct rest_bucket *r, struct rest_upload *u, struct err *err);
-    void (*drop_parts)(struct rest_bucket *r, struct rest_upload *u); /* may be NULL */
+    void (*drop_parts)(struct rest_bucket *r, struct rest_upload *u);
     void (*free)(struct rest_bucket *r);
 };
-void rest_bucket_init(struct rest_bucket *r, const struct rest_dialect *dialect,
+void rest_bucket_init(struct rest_bucket *r, const struct rest_provider *provider,
                       const struct rest_http_config *http, struct str user_agent);
 
-struct rest_answer { /* in the arena */
-    int status;      /* of a refusal, too; 0: nothing came */
+struct rest_response { /* A response, allocated in the arena. */
+    int status;        /* The HTTP status, also of a failed request, or 0 if no response arrived. */
     struct str body, etag, length, modified;
 };
-/* A request with a short answer, tried as often as is allowed. `answer` may be NULL. */
-MUST_CHECK bool rest_send(struct rest_bucket *r, struct arena *a, const struct rest_ask *ask,
-                          struct rest_answer *answer, struct err *err);
+
+/* Sends a request that has a small response, with retries. response may be NULL. */
+MUST_CHECK bool rest_send(struct rest_bucket *r, struct arena *a, const struct rest_operation *op,
+                          struct rest_response *response, struct err *err);
 
 #endif

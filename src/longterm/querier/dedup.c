@@ -13,28 +13,28 @@
  * reads averages and needs one point. */
 static const struct function_needs {
     const char *name;
-    enum view_wish wish;
+    enum view_aggregate aggregate;
     bool two_points;
 } functions[] = {
-    { "count", WISH_COUNT, false },
-    { "count_", WISH_COUNT, false },
-    { "delta", WISH_AVERAGE, true },
-    { "deriv", WISH_AVERAGE, true },
-    { "double_exponential_smoothing", WISH_AVERAGE, true },
-    { "holt_winters", WISH_AVERAGE, true },
-    { "idelta", WISH_AVERAGE, true },
-    { "increase", WISH_COUNTER, true },
-    { "irate", WISH_COUNTER, true },
-    { "max", WISH_MAX, false },
-    { "max_", WISH_MAX, false },
-    { "min", WISH_MIN, false },
-    { "min_", WISH_MIN, false },
-    { "predict_linear", WISH_AVERAGE, true },
-    { "rate", WISH_COUNTER, true },
-    { "resets", WISH_COUNTER, false },
-    { "sum_", WISH_SUM, false },
-    { "xincrease", WISH_COUNTER, false },
-    { "xrate", WISH_COUNTER, false },
+    { "count", VIEW_AGGREGATE_COUNT, false },
+    { "count_", VIEW_AGGREGATE_COUNT, false },
+    { "delta", VIEW_AGGREGATE_AVERAGE, true },
+    { "deriv", VIEW_AGGREGATE_AVERAGE, true },
+    { "double_exponential_smoothing", VIEW_AGGREGATE_AVERAGE, true },
+    { "holt_winters", VIEW_AGGREGATE_AVERAGE, true },
+    { "idelta", VIEW_AGGREGATE_AVERAGE, true },
+    { "increase", VIEW_AGGREGATE_COUNTER, true },
+    { "irate", VIEW_AGGREGATE_COUNTER, true },
+    { "max", VIEW_AGGREGATE_MAX, false },
+    { "max_", VIEW_AGGREGATE_MAX, false },
+    { "min", VIEW_AGGREGATE_MIN, false },
+    { "min_", VIEW_AGGREGATE_MIN, false },
+    { "predict_linear", VIEW_AGGREGATE_AVERAGE, true },
+    { "rate", VIEW_AGGREGATE_COUNTER, true },
+    { "resets", VIEW_AGGREGATE_COUNTER, false },
+    { "sum_", VIEW_AGGREGATE_SUM, false },
+    { "xincrease", VIEW_AGGREGATE_COUNTER, false },
+    { "xrate", VIEW_AGGREGATE_COUNTER, false },
 };
 
 static struct function_needs needs_of(struct str function)
@@ -44,12 +44,12 @@ static struct function_needs needs_of(struct str function)
         if (name.p[name.n - 1] == '_' ? str_starts(function, name) : str_eq(function, name))
             return functions[i];
     }
-    return (struct function_needs){ .wish = WISH_AVERAGE };
+    return (struct function_needs){ .aggregate = VIEW_AGGREGATE_AVERAGE };
 }
 
-enum view_wish view_wish_of(struct str function)
+enum view_aggregate view_aggregate_for(struct str function)
 {
-    return needs_of(function).wish;
+    return needs_of(function).aggregate;
 }
 
 int64_t view_resolution(int64_t max_ms, struct str function, int64_t range_ms)
@@ -60,9 +60,10 @@ int64_t view_resolution(int64_t max_ms, struct str function, int64_t range_ms)
 
 static struct view_lane_reader reader_of(const struct view_series *s)
 {
-    return (struct view_lane_reader){
-        .wish = s->wish, .remove_resets = s->wish == WISH_COUNTER, .mint = s->mint, .maxt = s->maxt
-    };
+    return (struct view_lane_reader){ .aggregate = s->aggregate,
+                                      .remove_resets = s->aggregate == VIEW_AGGREGATE_COUNTER,
+                                      .mint = s->mint,
+                                      .maxt = s->maxt };
 }
 
 static bool has_overlaps(const struct view_series *s)

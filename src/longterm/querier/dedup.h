@@ -12,13 +12,20 @@
 #include "longterm/storeapi/messages.h"
 
 /* The aggregate that is read from downsampled chunks. A raw chunk always yields its samples. */
-enum view_wish { WISH_AVERAGE, WISH_COUNT, WISH_SUM, WISH_MIN, WISH_MAX, WISH_COUNTER };
+enum view_aggregate {
+    VIEW_AGGREGATE_AVERAGE,
+    VIEW_AGGREGATE_COUNT,
+    VIEW_AGGREGATE_SUM,
+    VIEW_AGGREGATE_MIN,
+    VIEW_AGGREGATE_MAX,
+    VIEW_AGGREGATE_COUNTER
+};
 
 /* Returns the aggregate for a selector whose innermost PromQL function or aggregation is given. */
-enum view_wish view_wish_of(struct str function);
+enum view_aggregate view_aggregate_for(struct str function);
 
 /* Returns the value of store_request.aggregates that fetches the aggregate. */
-unsigned view_aggregates(enum view_wish w);
+unsigned view_aggregates(enum view_aggregate w);
 
 /* Returns the coarsest resolution for a selector, at most max_ms. A function that compares samples
  * needs two points within range_ms, which is 0 for an instant selector. */
@@ -27,7 +34,7 @@ int64_t view_resolution(int64_t max_ms, struct str function, int64_t range_ms);
 struct view_series {
     const struct store_chunk *v; /* borrowed; sorted by start time, without duplicates */
     size_t n;
-    enum view_wish wish;
+    enum view_aggregate aggregate;
     int64_t mint, maxt; /* of the query; samples outside take no part in deduplication */
     bool dedup;         /* If false, a sample is kept if it is later than all samples before it. */
     bool is_counter;    /* Values are adjusted where the output changes to another replica. */

@@ -1,3 +1,5 @@
+/* Runs the thread that resolves and probes the endpoints. Each refresh publishes a new immutable
+ * snapshot. */
 #include "longterm/querier/endpoints_io.h"
 
 #include "base/lock.h"
@@ -11,29 +13,30 @@
 #include <time.h>
 
 #define INFO_MS  5000
-#define FIRST_MS 200 /* again, while one that is named has not answered yet */
+#define RETRY_MS 200 /* The shorter interval while a configured endpoint is not responding. */
 
-struct named { /* by options and files */
+struct configured_addresses { /* The addresses from options and files. */
     struct arena arena;
     struct str_list addresses, strict;
 };
 struct endpoints {
     struct endpoints_options o;
     struct thread thread;
-    struct lock lock; /* guards what follows. Rank: 30 */
+    struct mutex lock; /* Protects `view` and `published`. Rank: 30. */
     pthread_cond_t wake;
     struct endpoints_view *view;
     bool published;
     _Atomic bool stop;
-    /* The thread's. */
+
+    /* Only the background thread uses the remaining fields. */
     struct names names;
-    struct named named;
+    struct configured_addresses named;
     bool files_are_broken;
 };
 
-/* ---- what they say ---- */
+/* ---- probing ---- */
 
-static const struct endpoint *find(const struct endpoints_view *v, struct str address)
+static const struct endpoint *find_endpoint(const struct endpoints_view *v, struct str address)
 {
     for (size_t i = 0; v && i < v->n; i++)
         if (str_eq(v->v[i].address, address))
@@ -53,79 +56,88 @@ static struct store_info copy_info(struct arena *a, const struct store_info *fro
     return out;
 }
 
-static void take_answer(struct arena *a, struct endpoint *p, struct grpc_ask *q,
-                        const struct endpoint *before)
+/* Records the result of an Info call in *p. After a failure, the information from `before` is kept.
+ */
+static void record_probe(struct arena *a, struct endpoint *p, struct grpc_request *q,
+                         const struct endpoint *before)
 {
     struct str rest = buf_view(&q->messages), message;
     struct store_info info;
     struct err err = q->err;
-    bool ok =
-        q->ok &&
-        (grpc_next(&rest, &message) || err_set(&err, ERR_INVALID, "it says nothing of itself")) &&
-        store_info_read(a, message, &info, &err);
-    p->asked = clock_wall_ms();
-    p->first = before ? before->first : p->asked;
+    bool ok = q->ok &&
+              (grpc_next(&rest, &message) || err_set(&err, ERR_INVALID, "empty Info response")) &&
+              store_info_read(a, message, &info, &err);
+
+    p->last_probe = clock_wall_ms();
+    p->first_probe = before ? before->first_probe : p->last_probe;
     if (ok) {
         p->info = copy_info(a, &info);
-        p->answered = p->asked;
+        p->last_success = p->last_probe;
         p->known = true;
         return;
     }
+
     p->error = arena_str(a, err_text(&err));
     if (before && before->known) {
         p->info = copy_info(a, &before->info);
-        p->answered = before->answered;
+        p->last_success = before->last_success;
         p->known = true;
     }
     if (!before || before->error.n == 0)
-        log_warn("a store does not answer", LOG_STR("address", p->address),
+        log_warn("Info request to store failed", LOG_STR("address", p->address),
                  LOG_STR("err", p->error));
 }
 
 static void publish(struct endpoints *e, struct endpoints_view *fresh)
 {
-    lock_take(&e->lock);
+    mutex_lock(&e->lock);
     struct endpoints_view *old = e->view;
     e->view = fresh;
     e->published = true;
     pthread_cond_broadcast(&e->wake);
-    lock_give(&e->lock);
+    mutex_unlock(&e->lock);
     endpoints_release(old);
 }
 
-/* True: all that are named have answered. */
-static bool ask_all(struct endpoints *e)
+/* Probes all endpoints and publishes a snapshot. Returns whether all of them responded. */
+static bool probe_all(struct endpoints *e)
 {
-    struct endpoints_view *fresh = MEM_NEW(struct endpoints_view), *old = endpoints_take(e);
+    struct endpoints_view *fresh = MEM_NEW(struct endpoints_view), *old = endpoints_acquire(e);
     const size_t n = e->names.found.n + e->named.strict.n;
-    struct grpc_ask *asks = mem_alloc_array(n, sizeof *asks);
+    struct grpc_request *calls = mem_alloc_array(n, sizeof *calls);
     bool all = true;
+
     atomic_store(&fresh->count, 1);
     arena_init(&fresh->arena, ARENA_NO_LIMIT);
     fresh->v = arena_alloc_array(&fresh->arena, n, sizeof *fresh->v);
     for (size_t i = 0; i < n; i++) {
         bool strict = i >= e->names.found.n;
         struct str address = strict ? e->named.strict.v[i - e->names.found.n] : e->names.found.v[i];
-        asks[i] = (struct grpc_ask){ .target = address,
-                                     .tls = e->o.tls,
-                                     .method = STR(STORE_INFO),
-                                     .timeout_ms = e->o.info_timeout_ms };
+        calls[i] = (struct grpc_request){ .target = address,
+                                          .tls = e->o.tls,
+                                          .method = STR(STORE_INFO),
+                                          .timeout_ms = e->o.info_timeout_ms };
         fresh->v[i] =
             (struct endpoint){ .address = arena_str(&fresh->arena, address), .strict = strict };
     }
-    bool ended = grpc_ask_all(e->o.client, asks, n, &e->stop);
+
+    bool ended = grpc_request_all(e->o.client, calls, n, &e->stop);
     for (size_t i = 0; i < n; i++) {
         struct endpoint *p = &fresh->v[fresh->n++];
-        take_answer(&fresh->arena, p, &asks[i], find(old, p->address));
+        record_probe(&fresh->arena, p, &calls[i], find_endpoint(old, p->address));
         all &= p->error.n == 0;
-        p->awaited = !p->known && !e->o.find && p->asked - p->first < e->o.unhealthy_ms;
-        /* One that is given up is as one that never answered: shown, and not asked. It stays listed, or it would be awaited anew. */
-        p->known &= p->strict || p->error.n == 0 || p->asked - p->answered < e->o.unhealthy_ms;
+        p->awaited = !p->known && !e->o.find && p->last_probe - p->first_probe < e->o.unhealthy_ms;
+
+        /* An endpoint that has been down for too long is shown but not queried. It stays in the
+         * list, because it would otherwise be awaited again as a new endpoint. */
+        p->known &=
+            p->strict || p->error.n == 0 || p->last_probe - p->last_success < e->o.unhealthy_ms;
         if (!p->known)
             p->info = (struct store_info){ 0 };
-        buf_deinit(&asks[i].messages);
+        buf_deinit(&calls[i].messages);
     }
-    mem_free(asks);
+
+    mem_free(calls);
     endpoints_release(old);
     if (ended)
         publish(e, fresh);
@@ -134,32 +146,36 @@ static bool ask_all(struct endpoints *e)
     return all;
 }
 
-/* ---- who is named ---- */
+/* ---- configured addresses ---- */
 
-/* False: the endpoints' configuration is wrong. *whole false: a file of targets is. The arena is made either way. */
-static bool read_named(const struct endpoints_options *o, struct named *out, bool *whole,
-                       struct err *err)
+/* Reads the configured addresses. Fails if the endpoint configuration is invalid, and sets
+ * *complete to false if a target file is. out->arena is initialized in every case. */
+static bool read_configured(const struct endpoints_options *o, struct configured_addresses *out,
+                            bool *complete, struct err *err)
 {
-    *out = (struct named){ .addresses = o->addresses, .strict = o->strict };
+    *out = (struct configured_addresses){ .addresses = o->addresses, .strict = o->strict };
     arena_init(&out->arena, ARENA_NO_LIMIT);
-    *whole = listed_targets(o->files.fs, &out->arena, &o->files.patterns, &out->addresses, err);
-    return listed_endpoints(&o->files, &out->arena, &out->addresses, &out->strict, err);
+    *complete =
+        sd_files_read_targets(o->files.fs, &out->arena, &o->files.patterns, &out->addresses, err);
+    return sd_files_read_endpoints(&o->files, &out->arena, &out->addresses, &out->strict, err);
 }
 
-/* True: the addresses have changed. */
-static bool read_again(struct endpoints *e)
+/* Reads the files again and returns whether the addresses changed. */
+static bool reload_configured(struct endpoints *e)
 {
-    struct named fresh;
+    struct configured_addresses fresh;
     struct err err = { 0 };
-    bool whole;
-    const bool ok = read_named(&e->o, &fresh, &whole, &err) && whole;
+    bool complete;
+    const bool ok = read_configured(&e->o, &fresh, &complete, &err) && complete;
     if (!ok && !e->files_are_broken)
-        log_warn("a file of stores cannot be read; those that were listed stay", LOG_ERR(&err));
+        log_warn("Failed to read store discovery file, keeping the previous addresses",
+                 LOG_ERR(&err));
     e->files_are_broken = !ok;
     if (!ok) {
         arena_deinit(&fresh.arena);
         return false;
     }
+
     bool changed = fresh.addresses.n != e->named.addresses.n;
     for (size_t i = 0; !changed && i < fresh.addresses.n; i++)
         changed = !str_eq(fresh.addresses.v[i], e->named.addresses.v[i]);
@@ -168,36 +184,38 @@ static bool read_again(struct endpoints *e)
     return changed;
 }
 
-static void look(struct endpoints *e)
+static void refresh_addresses(struct endpoints *e)
 {
     struct str_list found;
     struct arena a;
     if (!e->o.find) {
-        const bool changed = read_again(e);
+        const bool changed = reload_configured(e);
         names_refresh(&e->names, &e->named.addresses, changed ? 0 : e->o.dns_ms);
         return;
     }
+
     arena_init(&a, ARENA_NO_LIMIT);
     e->o.find(e->o.find_arg, &a, &found);
     names_refresh(&e->names, &found, 0);
     arena_deinit(&a);
 }
 
-/* ---- life ---- */
+/* ---- thread and public functions ---- */
 
 static void run(void *arg)
 {
     struct endpoints *e = arg;
     while (!atomic_load(&e->stop)) {
-        look(e);
-        int64_t pause =
-            ask_all(e) || e->o.find ? INFO_MS : FIRST_MS; /* what was found may be no store */
+        refresh_addresses(e);
+
+        /* A discovered address may not be a store, so its failure does not shorten the interval. */
+        int64_t pause = probe_all(e) || e->o.find ? INFO_MS : RETRY_MS;
         const struct wire_time t = wire_time_add_ms(clock_wall(), pause);
-        lock_take(&e->lock);
+        mutex_lock(&e->lock);
         while (!atomic_load(&e->stop) &&
                pthread_cond_timedwait(&e->wake, &e->lock.m, &(struct timespec){ t.s, t.ns }) == 0)
             continue;
-        lock_give(&e->lock);
+        mutex_unlock(&e->lock);
     }
 }
 
@@ -208,10 +226,12 @@ struct endpoints *endpoints_start(const struct endpoints_options *o, struct err 
     e->view = MEM_NEW(struct endpoints_view);
     atomic_store(&e->view->count, 1);
     arena_init(&e->view->arena, ARENA_NO_LIMIT);
-    lock_init(&e->lock);
+
+    mutex_init(&e->lock);
     pthread_cond_init(&e->wake, NULL);
-    bool whole; /* the thread tells */
-    if (read_named(o, &e->named, &whole, err) && thread_start(&e->thread, "endpoints", run, e, err))
+    bool complete; /* The thread logs errors in target files. */
+    if (read_configured(o, &e->named, &complete, err) &&
+        thread_start(&e->thread, "endpoints", run, e, err))
         return e;
     endpoints_stop(e);
     return NULL;
@@ -222,32 +242,32 @@ void endpoints_stop(struct endpoints *e)
     if (!e)
         return;
     atomic_store(&e->stop, true);
-    lock_take(&e->lock);
+    mutex_lock(&e->lock);
     pthread_cond_signal(&e->wake);
-    lock_give(&e->lock);
+    mutex_unlock(&e->lock);
     thread_join(&e->thread);
     endpoints_release(e->view);
     names_deinit(&e->names);
     arena_deinit(&e->named.arena);
     pthread_cond_destroy(&e->wake);
-    lock_deinit(&e->lock);
+    mutex_deinit(&e->lock);
     mem_free(e);
 }
 
 void endpoints_wait(struct endpoints *e)
 {
-    lock_take(&e->lock);
+    mutex_lock(&e->lock);
     while (!e->published)
         pthread_cond_wait(&e->wake, &e->lock.m);
-    lock_give(&e->lock);
+    mutex_unlock(&e->lock);
 }
 
-struct endpoints_view *endpoints_take(struct endpoints *e)
+struct endpoints_view *endpoints_acquire(struct endpoints *e)
 {
-    lock_take(&e->lock);
+    mutex_lock(&e->lock);
     struct endpoints_view *v = e->view;
     atomic_fetch_add(&v->count, 1);
-    lock_give(&e->lock);
+    mutex_unlock(&e->lock);
     return v;
 }
 

@@ -1,3 +1,4 @@
+/* Collects exemplars from the responses of stores, then sorts and deduplicates them. */
 #include "longterm/querier/exemplars_int.h"
 
 #include "base/mem.h"
@@ -14,7 +15,7 @@ static void add_one(struct view_exemplars *all, struct labels series, struct str
     struct pb_field f[4];
     (void)pb_last_fields(message, f, ARRAY_LEN(f));
     struct exemplar x = { .value = pb_f64(&f[2]), .t = pb_i64(&f[3]), .has_t = true };
-    store_topic_labels(all->arena, f[1].bytes, NULL, &x.labels);
+    metadata_api_labels(all->arena, f[1].bytes, NULL, &x.labels);
     MEM_RESERVE(all->v, all->capacity, all->n + 1);
     all->v[all->n++] = (struct view_exemplar){ series, x };
 }
@@ -24,12 +25,14 @@ void view_exemplars_add(struct view_exemplars *all, struct str message, const st
     struct labels series;
     struct pb_reader pb;
     struct pb_field f, last[2];
+
     message = arena_str(all->arena, message);
     (void)pb_last_fields(message, last, ARRAY_LEN(last));
-    store_topic_labels(all->arena, last[1].bytes, NULL, &series);
+    metadata_api_labels(all->arena, last[1].bytes, NULL, &series);
     if (!matchers_match(ms, series))
         return;
-    store_topic_labels(all->arena, last[1].bytes, &all->replica_labels, &series);
+
+    metadata_api_labels(all->arena, last[1].bytes, &all->replica_labels, &series);
     for (pb_reader_init(&pb, message); pb_next(&pb, &f);)
         if (f.number == 2)
             add_one(all, series, f.bytes);
@@ -48,6 +51,7 @@ void view_exemplars_finish(struct view_exemplars *all, struct exemplar_series **
     struct exemplar *next = arena_alloc_array(all->arena, all->n, sizeof *next);
     *out = arena_alloc_array(all->arena, all->n, sizeof **out);
     *n = 0;
+
     mem_sort(all->v, all->n, sizeof *all->v, by_series_and_time);
     for (size_t i = 0; i < all->n; i++) {
         if (i && by_series_and_time(&all->v[i - 1], &all->v[i]) == 0)
@@ -57,5 +61,6 @@ void view_exemplars_finish(struct view_exemplars *all, struct exemplar_series **
         *next++ = all->v[i].x;
         (*out)[*n - 1].n++;
     }
+
     mem_free(all->v);
 }

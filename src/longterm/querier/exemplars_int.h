@@ -1,4 +1,4 @@
-/* Exemplars of all stores as one list. Pure. Upstream: thanos pkg/exemplars. */
+/* Merges the exemplars of all stores into one list, without I/O. Upstream: thanos pkg/exemplars. */
 #ifndef TOCSIN_LONGTERM_QUERIER_EXEMPLARS_INT_H
 #define TOCSIN_LONGTERM_QUERIER_EXEMPLARS_INT_H
 
@@ -6,13 +6,16 @@
 
 struct view_exemplars {
     struct arena *arena;
-    struct str_list replica_labels; /* gone from the series */
+    struct str_list replica_labels; /* These labels are removed from the series. */
     struct view_exemplar *v;
     size_t n, capacity;
 };
-/* Copies those of one ExemplarData, if the matchers accept its series. */
+
+/* Copies the exemplars of one ExemplarData message if its series matches `ms`. */
 void view_exemplars_add(struct view_exemplars *all, struct str message, const struct matchers *ms);
-/* By series and time, each once, in the arena. The end of `all`. */
+
+/* Returns the exemplars in the arena, sorted by series and time and without duplicates. `all` must
+ * not be used afterwards. */
 void view_exemplars_finish(struct view_exemplars *all, struct exemplar_series **out, size_t *n);
 
 #endif

@@ -8,18 +8,19 @@
 #include <string.h>
 
 static const enum aggregate aggregate_of[] = {
-    [WISH_COUNT] = AGGR_COUNT, [WISH_SUM] = AGGR_SUM,         [WISH_MIN] = AGGR_MIN,
-    [WISH_MAX] = AGGR_MAX,     [WISH_COUNTER] = AGGR_COUNTER,
+    [VIEW_AGGREGATE_COUNT] = AGGR_COUNT,     [VIEW_AGGREGATE_SUM] = AGGR_SUM,
+    [VIEW_AGGREGATE_MIN] = AGGR_MIN,         [VIEW_AGGREGATE_MAX] = AGGR_MAX,
+    [VIEW_AGGREGATE_COUNTER] = AGGR_COUNTER,
 };
 
-unsigned view_aggregates(enum view_wish w)
+unsigned view_aggregates(enum view_aggregate w)
 {
-    if (w == WISH_AVERAGE)
-        return view_aggregates(WISH_COUNT) | view_aggregates(WISH_SUM);
+    if (w == VIEW_AGGREGATE_AVERAGE)
+        return view_aggregates(VIEW_AGGREGATE_COUNT) | view_aggregates(VIEW_AGGREGATE_SUM);
     return 1u << (1 + aggregate_of[w]);
 }
 
-static const struct aggr_part *part_of(const struct store_chunk *chunk, enum view_wish w)
+static const struct aggr_part *part_of(const struct store_chunk *chunk, enum view_aggregate w)
 {
     return &chunk->parts[1 + aggregate_of[w]];
 }
@@ -36,8 +37,8 @@ static bool decode_averages(const struct store_chunk *chunk, struct columns *out
 {
     size_t n = out->n, hn = out->hn;
     struct columns counts = { 0 };
-    const bool ok = decode_part(part_of(chunk, WISH_COUNT), &counts, err) &&
-                    decode_part(part_of(chunk, WISH_SUM), out, err);
+    const bool ok = decode_part(part_of(chunk, VIEW_AGGREGATE_COUNT), &counts, err) &&
+                    decode_part(part_of(chunk, VIEW_AGGREGATE_SUM), out, err);
 
     for (size_t i = 0; ok && i < counts.n && n < out->n; i++)
         out->v[n++] /= counts.v[i];
@@ -55,9 +56,9 @@ static bool decode(struct view_lane_reader *r, const struct store_chunk *chunk, 
 {
     const struct aggr_part *part = &chunk->parts[STORE_RAW];
     if (part->encoding == CHUNK_NONE) {
-        if (r->wish == WISH_AVERAGE)
+        if (r->aggregate == VIEW_AGGREGATE_AVERAGE)
             return decode_averages(chunk, out, err);
-        part = part_of(chunk, r->wish);
+        part = part_of(chunk, r->aggregate);
     }
     if (!r->remove_resets)
         return decode_part(part, out, err);

@@ -8,7 +8,7 @@
 /* The state that carries over from one chunk of a lane to the next. Set the first four members and
  * zero the rest. */
 struct view_lane_reader {
-    enum view_wish wish;
+    enum view_aggregate aggregate;
     bool remove_resets; /* Floats are turned into a counter without resets. */
     int64_t mint, maxt; /* Samples outside are dropped. */
 

@@ -1,3 +1,6 @@
+/* Implements the storage interface over remote stores. A select calls the matching stores, sorts
+ * the returned series by their labels without replica labels, and joins equal ones. Chunks are
+ * decoded and deduplicated only when a series is read. */
 #include "longterm/querier/querier_io.h"
 
 #include "base/mem.h"
@@ -8,7 +11,8 @@
 
 #include <stdlib.h>
 
-#define YEAR_10000_MS INT64_C(253402300800000) /* times up to it survive being written as seconds */
+/* Later times cannot be represented in an exemplar query. */
+#define YEAR_10000_MS INT64_C(253402300800000)
 
 struct request_storage {
     struct storage base;
@@ -16,11 +20,12 @@ struct request_storage {
     struct view_options o;
 };
 
-/* One question to those who may know. What they sent lives until the querier is closed, because series are slices of it. */
-struct asking {
-    struct asking *next;
-    struct grpc_ask *v;
-    const struct endpoint **of; /* of each */
+/* The calls for one request. Their responses live until the querier is closed, because series point
+ * into them. */
+struct fanout {
+    struct fanout *next;
+    struct grpc_request *v;
+    const struct endpoint **of; /* The endpoint of each call. */
     size_t n;
 };
 
@@ -28,23 +33,24 @@ struct view_querier {
     struct querier base;
     const struct request_storage *from;
     struct endpoints_view *endpoints;
-    struct asking *askings;
+    struct fanout *fanouts;
     struct str *warnings;
     size_t warnings_count, warnings_capacity;
 };
 
-struct part { /* a series as one store sent it */
+struct part { /* A series as one store sent it. */
     struct labels labels;
-    fingerprint
-        replica; /* of its labels as they came; 0 where the store has left those of replicas out */
+
+    /* The fingerprint of the original labels, or 0 if the labels are used unchanged. */
+    fingerprint replica;
     struct str message;
 };
-struct joined_series { /* of one label set, from any number of stores */
+struct joined_series { /* The parts from all stores that have the same labels. */
     struct series base;
     struct view_querier *q;
     const struct part *parts;
     size_t parts_count;
-    enum view_wish wish;
+    enum view_aggregate aggregate;
     bool is_counter;
 };
 struct joined_set {
@@ -75,9 +81,10 @@ static struct strs view_warnings(const struct querier *base)
     return (struct strs){ q->warnings, q->warnings_count };
 }
 
-/* ---- whom to ask ---- */
+/* ---- selecting stores ---- */
 
-/* Whether series with these external labels could match: a label that they have not may be the series' own. */
+/* Returns whether series with these external labels could match. Matchers on other labels are left
+ * to the store. */
 static bool labels_may_match(struct labels external, const struct matchers *ms)
 {
     for (size_t i = 0; ms && i < ms->n; i++)
@@ -96,8 +103,8 @@ static bool is_chosen(const struct view_options *o, struct str address)
     return o->store_match_count == 0;
 }
 
-static bool is_asked(const struct view_querier *q, const struct endpoint *e,
-                     const struct matchers *ms, int64_t mint, int64_t maxt)
+static bool should_query(const struct view_querier *q, const struct endpoint *e,
+                         const struct matchers *ms, int64_t mint, int64_t maxt)
 {
     const struct matchers *external = q->from->o.external;
     bool may = e->info.spans_count == 0;
@@ -111,11 +118,11 @@ static bool is_asked(const struct view_querier *q, const struct endpoint *e,
     return may && e->info.has_store && mint <= e->info.maxt && maxt >= e->info.mint;
 }
 
-/* ---- asking ---- */
+/* ---- sending requests ---- */
 
-/* A warning, or, where nothing may be missing, an error and false. */
-static bool tell_failure(struct view_querier *q, struct str address, struct str why,
-                         struct err *err)
+/* Reports a failed store as a warning or, if partial responses are disabled, fails. */
+static bool report_failure(struct view_querier *q, struct str address, struct str why,
+                           struct err *err)
 {
     struct str text =
         arena_printf(q->base.arena, "receive from %.*s: %.*s", STR_ARG(address), STR_ARG(why));
@@ -125,46 +132,51 @@ static bool tell_failure(struct view_querier *q, struct str address, struct str 
     return true;
 }
 
-/* The answers are q->askings. */
-static bool ask(struct view_querier *q, enum store_question kind, const struct store_request *r,
-                struct err *err)
+/* Sends the request to the selected stores and waits. The responses become the first element of
+ * q->fanouts. */
+static bool call_stores(struct view_querier *q, enum store_method kind,
+                        const struct store_request *r, struct err *err)
 {
-    struct asking *out = ARENA_NEW(q->base.arena, struct asking);
+    struct fanout *out = ARENA_NEW(q->base.arena, struct fanout);
     struct buf message = { 0 };
     const struct endpoints_view *all = q->endpoints;
     store_request_write(&message, kind, r);
     struct str text = arena_str_take(q->base.arena, &message);
-    *out = (struct asking){ q->askings, arena_alloc_array(q->base.arena, all->n, sizeof *out->v),
+    *out = (struct fanout){ q->fanouts, arena_alloc_array(q->base.arena, all->n, sizeof *out->v),
                             arena_alloc_array(q->base.arena, all->n, sizeof *out->of), 0 };
-    q->askings = out;
+    q->fanouts = out;
+
     if (all->n == 0 && !q->from->o.partial)
         return err_set(err, ERR_INVALID,
-                       "no StoreAPIs are known, and partial results are not wanted");
+                       "no StoreAPI endpoints are known and partial responses are disabled");
+
     for (size_t i = 0; i < all->n; i++) {
-        if (!is_asked(q, &all->v[i], &r->matchers, r->mint, r->maxt))
+        if (!should_query(q, &all->v[i], &r->matchers, r->mint, r->maxt))
             continue;
         if (!all->v[i].strict && all->v[i].error.n) {
-            if (!tell_failure(q, all->v[i].address, all->v[i].error, err))
+            if (!report_failure(q, all->v[i].address, all->v[i].error, err))
                 return false;
             continue;
         }
         out->of[out->n] = &all->v[i];
-        out->v[out->n++] = (struct grpc_ask){ .target = all->v[i].address,
-                                              .tls = q->from->view->tls,
-                                              .message = text,
-                                              .method = store_question_methods[kind],
-                                              .timeout_ms = q->from->view->timeout_ms,
-                                              .silence_ms = q->from->view->silence_ms };
+        out->v[out->n++] = (struct grpc_request){ .target = all->v[i].address,
+                                                  .tls = q->from->view->tls,
+                                                  .message = text,
+                                                  .method = store_method_paths[kind],
+                                                  .timeout_ms = q->from->view->timeout_ms,
+                                                  .silence_ms = q->from->view->idle_timeout_ms };
     }
-    return grpc_ask_all(q->from->view->client, out->v, out->n, NULL);
+
+    return grpc_request_all(q->from->view->client, out->v, out->n, NULL);
 }
 
-/* False: it failed, and that is an error. */
-static bool take_answer(struct view_querier *q, const struct grpc_ask *ask, struct str *rest,
-                        struct err *err)
+/* Sets *rest to the messages of a call. Fails if the call failed and partial responses are
+ * disabled. */
+static bool check_response(struct view_querier *q, const struct grpc_request *call,
+                           struct str *rest, struct err *err)
 {
-    *rest = buf_view(&ask->messages);
-    return ask->ok || tell_failure(q, ask->target, str_c(ask->err.text), err);
+    *rest = buf_view(&call->messages);
+    return call->ok || report_failure(q, call->target, str_c(call->err.text), err);
 }
 
 /* ---- a series ---- */
@@ -179,10 +191,10 @@ static bool chunks_of(const struct part *parts, size_t n, struct store_chunks *o
             store_chunks_add(out, &c);
     }
     store_chunks_order(out);
-    return !failed || err_set(err, ERR_INVALID, "a store sent a damaged chunk");
+    return !failed || err_set(err, ERR_INVALID, "a store sent a corrupt chunk");
 }
 
-/* `how` is what all replicas have in common. */
+/* Reads a series with interval deduplication. `how` holds the settings that all replicas share. */
 static bool read_by_interval(const struct joined_series *s, struct view_series how, int64_t mint,
                              int64_t maxt, struct columns *out, struct err *err)
 {
@@ -190,6 +202,7 @@ static bool read_by_interval(const struct joined_series *s, struct view_series h
     struct store_chunks *chunks = mem_alloc_array(s->parts_count, sizeof *chunks);
     size_t n = 0;
     bool ok = true;
+
     for (size_t i = 0, same; ok && i < s->parts_count; i += same) {
         for (same = 1;
              i + same < s->parts_count && s->parts[i + same].replica == s->parts[i].replica;)
@@ -199,6 +212,7 @@ static bool read_by_interval(const struct joined_series *s, struct view_series h
         how.n = chunks[n].n;
         replicas[n++] = how;
     }
+
     ok = ok && view_replicas_read(replicas, n, mint, maxt, out, err);
     while (n)
         mem_free(chunks[--n].v);
@@ -211,13 +225,14 @@ static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct 
                         struct err *err)
 {
     const struct joined_series *s = container_of(base, struct joined_series, base);
-    struct view_series v = { .wish = s->wish,
+    struct view_series v = { .aggregate = s->aggregate,
                              .mint = s->q->base.mint,
                              .maxt = s->q->base.maxt,
                              .dedup = s->q->from->o.dedup && s->q->from->o.replica_labels.n,
                              .is_counter = s->is_counter };
     if (s->q->from->view->by_interval)
         return read_by_interval(s, v, mint, maxt, out, err);
+
     struct store_chunks chunks = { 0 };
     bool ok = chunks_of(s->parts, s->parts_count, &chunks, err);
     v.v = chunks.v;
@@ -227,7 +242,7 @@ static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct 
     return ok;
 }
 
-/* As they came; what is no raw chunk in the form of downsampled blocks. */
+/* Visits the chunks without decoding them. Aggregates are encoded as in a downsampled block. */
 static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
                           void *arg, struct err *err)
 {
@@ -236,6 +251,7 @@ static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk
     struct buf aggr = { 0 };
     bool ok = chunks_of(s->parts, s->parts_count, &chunks, err);
     const struct store_chunk *v = chunks.v;
+
     for (size_t i = 0; ok && i < chunks.n; i++) {
         const struct aggr_part *raw = &v[i].parts[STORE_RAW];
         struct encoded_chunk e = { v[i].mint, v[i].maxt, raw->encoding, raw->bytes };
@@ -251,6 +267,7 @@ static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk
         }
         ok = visit(arg, &e, err);
     }
+
     buf_deinit(&aggr);
     mem_free(chunks.v);
     return ok;
@@ -267,8 +284,8 @@ struct gathering {
     size_t n, capacity;
 };
 
-/* Where stores cannot leave replicas' labels out, or were not asked to. */
-static struct labels without(struct arena *a, struct labels ls, const struct str_list *gone)
+/* Removes replica labels, for stores that cannot remove them or were not asked to. */
+static struct labels remove_labels(struct arena *a, struct labels ls, const struct str_list *gone)
 {
     struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
     size_t n = 0;
@@ -284,11 +301,12 @@ static bool add_series(void *arg, const struct store_series *s, struct err *err)
     const struct view_options *o = &g->q->from->o;
     if (g->q->base.arena->used_bytes >
         g->q->base.arena->limit_bytes - (g->q->base.arena->limit_bytes >> 4))
-        return err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
+        return err_set(err, ERR_LIMIT, "too many series: the query exceeds its memory limit");
+
     MEM_RESERVE(g->v, g->capacity, g->n + 1);
     g->v[g->n] = (struct part){ s->labels, 0, s->message };
     if (o->dedup && (!g->of->info.strips_replicas || g->q->from->view->by_interval))
-        g->v[g->n] = (struct part){ without(g->q->base.arena, s->labels, &o->replica_labels),
+        g->v[g->n] = (struct part){ remove_labels(g->q->base.arena, s->labels, &o->replica_labels),
                                     labels_fingerprint(s->labels), s->message };
     g->n += o->shard.n == 0 ||
             store_request_wants(&(struct store_request){ .shard_of = o->shard }, g->v[g->n].labels);
@@ -300,7 +318,7 @@ static void add_warning(void *arg, struct str text)
     warn(((struct gathering *)arg)->q, text);
 }
 
-static bool gather(struct view_querier *q, const struct asking *a, struct gathering *g,
+static bool gather(struct view_querier *q, const struct fanout *a, struct gathering *g,
                    struct err *err)
 {
     const struct store_frame_calls calls = { .series = add_series,
@@ -310,7 +328,7 @@ static bool gather(struct view_querier *q, const struct asking *a, struct gather
     for (size_t i = 0; ok && i < a->n; i++) {
         struct str rest, frame;
         g->of = a->of[i];
-        ok = take_answer(q, &a->v[i], &rest, err);
+        ok = check_response(q, &a->v[i], &rest, err);
         while (ok && grpc_next(&rest, &frame))
             ok = store_frame_read(q->base.arena, frame, &calls, err);
     }
@@ -343,17 +361,18 @@ static struct series_set *join(struct view_querier *q, struct gathering *g, stru
         qsort(g->v, g->n, sizeof *g->v, by_labels);
         memcpy(v, g->v, g->n * sizeof *v);
     }
+
     for (size_t i = 0, same; i < g->n; i += same) {
         for (same = 1; i + same < g->n && labels_eq(v[i].labels, v[i + same].labels);)
             same++;
-        set->v[set->n++] =
-            (struct joined_series){ .base = { &joined_ops, v[i].labels },
-                                    .q = q,
-                                    .parts = &v[i],
-                                    .parts_count = same,
-                                    .wish = view_wish_of(function),
-                                    .is_counter = view_wish_of(function) == WISH_COUNTER &&
-                                                  !str_starts(function, STR("x")) };
+        set->v[set->n++] = (struct joined_series){ .base = { &joined_ops, v[i].labels },
+                                                   .q = q,
+                                                   .parts = &v[i],
+                                                   .parts_count = same,
+                                                   .aggregate = view_aggregate_for(function),
+                                                   .is_counter = view_aggregate_for(function) ==
+                                                                     VIEW_AGGREGATE_COUNTER &&
+                                                                 !str_starts(function, STR("x")) };
     }
     return &set->base;
 }
@@ -364,7 +383,9 @@ static struct store_request request_of(const struct view_querier *q, const struc
     struct store_request r = { .mint = q->base.mint, .maxt = q->base.maxt, .abort = !o->partial };
     if (ms)
         r.matchers = *ms;
-    if (o->tenant.name.n) { /* every question for series, names, values or exemplars passes here */
+
+    /* Every request for series, label names, label values or exemplars passes through here. */
+    if (o->tenant.name.n) {
         struct matcher *v = arena_alloc_array(q->base.arena, r.matchers.n + 1, sizeof *v);
         for (size_t i = 0; i < r.matchers.n; i++)
             v[i] = r.matchers.v[i];
@@ -372,6 +393,7 @@ static struct store_request request_of(const struct view_querier *q, const struc
             (struct matcher){ .op = MATCH_EQ, .name = o->tenant.name, .value = o->tenant.value };
         r.matchers = (struct matchers){ v, r.matchers.n + 1 };
     }
+
     if (o->dedup)
         r.without =
             (struct strs){ (struct str *)(uintptr_t)o->replica_labels.v, o->replica_labels.n };
@@ -385,6 +407,7 @@ static bool view_select(struct querier *base, const struct matchers *ms,
     const struct view_options *o = &q->from->o;
     struct store_request r = request_of(q, ms);
     struct gathering g = { .q = q };
+
     if (hints)
         r.hints = *hints;
     if (o->only_samples)
@@ -393,15 +416,18 @@ static bool view_select(struct querier *base, const struct matchers *ms,
         r.mint = r.hints.mint > r.mint ? r.hints.mint : r.mint;
         r.maxt = r.hints.maxt < r.maxt ? r.hints.maxt : r.maxt;
     }
+
     r.limit = r.hints.limit;
     r.skip_chunks = str_eq(r.hints.function, STR("series"));
     if (q->from->view->by_interval && !r.skip_chunks)
         r.without = (struct strs){ 0 };
-    r.aggregates = o->aggregates ? o->aggregates : view_aggregates(view_wish_of(r.hints.function));
+    r.aggregates =
+        o->aggregates ? o->aggregates : view_aggregates(view_aggregate_for(r.hints.function));
     r.resolution_ms = r.skip_chunks
                           ? INT64_MAX
                           : view_resolution(o->resolution_ms, r.hints.function, r.hints.range_ms);
-    bool ok = ask(q, STORE_ASKS_SERIES, &r, err) && gather(q, q->askings, &g, err);
+
+    bool ok = call_stores(q, STORE_METHOD_SERIES, &r, err) && gather(q, q->fanouts, &g, err);
     if (ok)
         *out = join(q, &g, r.hints.function);
     mem_free(g.v);
@@ -410,21 +436,22 @@ static bool view_select(struct querier *base, const struct matchers *ms,
 
 /* ---- names and values ---- */
 
-static bool texts(struct view_querier *q, enum store_question kind, struct store_request *r,
-                  struct strs *out, struct err *err)
+static bool query_label_strings(struct view_querier *q, enum store_method kind,
+                                struct store_request *r, struct strs *out, struct err *err)
 {
-    if (!q->from->o.aggregates &&
-        !q->from->o.external) /* people are shown the labels of replicas, too */
+    /* Users are also shown the replica labels. */
+    if (!q->from->o.aggregates && !q->from->o.external)
         r->without = (struct strs){ 0 };
     size_t count = 0;
-    if (!ask(q, kind, r, err))
+    if (!call_stores(q, kind, r, err))
         return false;
-    const struct asking a = *q->askings;
+
+    const struct fanout a = *q->fanouts;
     struct strs *parts = arena_alloc_array(q->base.arena, a.n, sizeof *parts);
     for (size_t i = 0; i < a.n; i++) {
         struct str rest, message;
         struct strs warnings = { 0 };
-        if (!take_answer(q, &a.v[i], &rest, err) ||
+        if (!check_response(q, &a.v[i], &rest, err) ||
             (grpc_next(&rest, &message) &&
              !store_texts_read(q->base.arena, message, &parts[i], &warnings, err)))
             return false;
@@ -432,6 +459,7 @@ static bool texts(struct view_querier *q, enum store_question kind, struct store
             warn(q, warnings.v[k]);
         count += parts[i].n;
     }
+
     *out = (struct strs){ arena_alloc_array(q->base.arena, count, sizeof *out->v), 0 };
     for (size_t i = 0; i < a.n; i++)
         for (size_t k = 0; k < parts[i].n; k++)
@@ -447,7 +475,7 @@ static bool view_values(struct querier *base, struct str name, const struct matc
     struct store_request r = request_of(q, ms);
     r.label = name;
     r.limit = limit;
-    return texts(q, STORE_ASKS_VALUES, &r, out, err);
+    return query_label_strings(q, STORE_METHOD_LABEL_VALUES, &r, out, err);
 }
 
 static bool view_names(struct querier *base, const struct matchers *ms, size_t limit,
@@ -456,7 +484,7 @@ static bool view_names(struct querier *base, const struct matchers *ms, size_t l
     struct view_querier *q = querier_of(base);
     struct store_request r = request_of(q, ms);
     r.limit = limit;
-    return texts(q, STORE_ASKS_NAMES, &r, out, err);
+    return query_label_strings(q, STORE_METHOD_LABEL_NAMES, &r, out, err);
 }
 
 /* ---- exemplars ---- */
@@ -470,7 +498,8 @@ static bool is_external(const struct endpoints_view *all, struct str name)
     return false;
 }
 
-/* The selector goes on to a Prometheus, whose series have no external labels: those are matched in its answer. */
+/* Encodes an Exemplars request. Prometheus stores series without external labels, so matchers on
+ * those are omitted here and applied to the response. */
 static void write_exemplars_request(struct buf *out, const struct view_querier *q,
                                     const struct matchers *ms)
 {
@@ -484,6 +513,7 @@ static void write_exemplars_request(struct buf *out, const struct view_querier *
     }
     buf_byte(out, '}');
     pb_end(out, query);
+
     pb_write_i64(out, 2, q->base.mint > 0 ? q->base.mint : 0);
     pb_write_i64(out, 3, q->base.maxt < YEAR_10000_MS ? q->base.maxt : YEAR_10000_MS);
 }
@@ -498,16 +528,18 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
     for (size_t i = 0; i < sets_count && !q->from->o.only_samples; i++) {
         const struct matchers ms = request_of(q, &sets[i]).matchers;
         struct buf request = { 0 };
-        struct view_topic t;
+        struct view_api_result t;
         write_exemplars_request(&request, q, &ms);
-        view_topic_ask(q->from->view, base->arena, TOPIC_EXEMPLARS, buf_view(&request), &t);
+        view_api_request(q->from->view, base->arena, METADATA_API_EXEMPLARS, buf_view(&request),
+                         &t);
         for (size_t k = 0; k < t.n; k++)
             view_exemplars_add(&all, t.v[k], &ms);
         for (size_t k = 0; k < t.warnings.n; k++)
             warn(q, t.warnings.v[k]);
-        view_topic_end(&t);
+        view_api_result_deinit(&t);
         buf_deinit(&request);
     }
+
     view_exemplars_finish(&all, out, n);
     return q->from->o.partial || q->warnings_count == 0 ||
            err_set(err, ERR_INVALID, "%.*s", STR_ARG(q->warnings[0]));
@@ -518,7 +550,7 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
 static void view_close(struct querier *base)
 {
     struct view_querier *q = querier_of(base);
-    for (struct asking *a = q->askings; a; a = a->next)
+    for (struct fanout *a = q->fanouts; a; a = a->next)
         for (size_t i = 0; i < a->n; i++)
             buf_deinit(&a->v[i].messages);
     mem_free(q->warnings);
@@ -543,7 +575,7 @@ static bool view_open(struct storage *base, struct arena *a, int64_t mint, int64
     *q = (struct view_querier){
         .base = { .ops = &querier_ops, .arena = a, .mint = mint, .maxt = maxt },
         .from = s,
-        .endpoints = endpoints_take(s->view->endpoints)
+        .endpoints = endpoints_acquire(s->view->endpoints)
     };
     *out = &q->base;
     return true;
@@ -561,7 +593,7 @@ static bool no_appender(struct storage *st, const struct append_options *o, stru
 static bool view_start_time(struct storage *base, int64_t *t)
 {
     const struct request_storage *s = container_of(base, struct request_storage, base);
-    struct endpoints_view *v = endpoints_take(s->view->endpoints);
+    struct endpoints_view *v = endpoints_acquire(s->view->endpoints);
     *t = INT64_MAX;
     for (size_t i = 0; i < v->n; i++)
         if (v->v[i].known && v->v[i].info.has_store && v->v[i].info.mint < *t)

@@ -1,9 +1,12 @@
-/* All that a set of stores has, as one storage: a query asks them at once, joins what they say, and replicas become one series.
+/* Presents a set of stores as one storage. A query is sent to the stores concurrently, their
+ * responses are merged, and replicas are deduplicated.
  *
- * A store that fails costs a warning and its part of the answer, or, where the request says so, the answer. So does one that did not even say who it
- * is when it was last asked: nobody waits for that one, unless it is strict.
+ * A store that fails causes a warning and a partial response, or an error if the request disables
+ * partial responses. A store whose last Info request failed is treated the same way without being
+ * queried, unless it is strict.
  *
- * Thread: any; a query asks from its own thread, and waits. Upstream: thanos pkg/query/querier.go, pkg/store/proxy.go. */
+ * Queries may run on any thread and block it. Upstream: thanos pkg/query/querier.go,
+ * pkg/store/proxy.go. */
 #ifndef TOCSIN_LONGTERM_QUERIER_QUERIER_IO_H
 #define TOCSIN_LONGTERM_QUERIER_QUERIER_IO_H
 
@@ -14,28 +17,37 @@ struct view {
     struct endpoints *endpoints;
     struct grpc_client *client;
     struct tls_client *tls;
-    int64_t timeout_ms; /* of a question to the stores */
-    int64_t silence_ms; /* how long a store may send nothing; 0: any time */
-    bool by_interval;   /* how replicas become one (dedup.h); else by penalty */
+    int64_t timeout_ms;      /* The timeout of a request to the stores. */
+    int64_t idle_timeout_ms; /* How long a store may send nothing; 0 means no limit. */
+    bool by_interval;        /* Deduplicate by interval instead of by penalty (see dedup.h). */
 };
-/* What one request wants; borrowed. */
+
+/* The options of one request. Strings and lists are borrowed. */
 struct view_options {
     struct str_list replica_labels;
-    bool dedup;        /* replicas become one; else their labels stay */
-    bool partial;      /* stores that fail are warnings */
-    bool only_samples; /* whatever function is around a selector; and no exemplars */
+    bool dedup;        /* Merge replicas. If false, the replica labels are kept. */
+    bool partial;      /* A failed store causes a warning instead of an error. */
+    bool only_samples; /* Ignore the function around a selector, and return no exemplars. */
     int64_t resolution_ms;
-    const struct matchers
-        *store_match; /* each over __address__; a store has to match one. NULL: all */
+
+    /* Matcher sets on __address__, of which a store must match one. NULL selects all stores. */
+    const struct matchers *store_match;
     size_t store_match_count;
-    const struct matchers
-        *external;       /* stores are chosen by these, not by what is selected; NULL: by that */
-    struct label tenant; /* only series that have this label are seen; name empty: all */
-    struct str shard;    /* a ShardInfo: only the series of that shard are seen; empty: all */
+
+    /* If not NULL, stores are chosen by these matchers instead of those of the selector. */
+    const struct matchers *external;
+    struct label tenant; /* Only series with this label are visible, unless its name is empty. */
+
+    /* An encoded ShardInfo. If not empty, only the series of that shard are visible. */
+    struct str shard;
+
+    /* If 0, the function around a selector determines the aggregates. Otherwise, these aggregates
+     * are requested and the chunks are forwarded without decoding. */
     unsigned
         aggregates; /* 0: as the function around a selector wants it; else chunks are passed on, not read */
 };
-/* In the arena; may be opened any number of times. */
+
+/* Returns a storage that is allocated from the arena and may be opened any number of times. */
 struct storage *view_storage(const struct view *v, struct arena *a, const struct view_options *o);
 
 #endif

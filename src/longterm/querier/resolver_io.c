@@ -1,3 +1,5 @@
+/* Resolves addresses with getaddrinfo() and SRV queries. Each refresh builds its results in a new
+ * arena. */
 #include "longterm/querier/resolver_io.h"
 
 #include "base/log.h"
@@ -13,12 +15,12 @@
 
 struct found {
     struct arena *arena;
-    struct str origin; /* that is being looked up */
+    struct str origin; /* The address that is being resolved. */
     struct str *v, *origins;
     size_t n, capacity, origins_capacity;
 };
 
-static void add(struct found *f, struct str address)
+static void add_result(struct found *f, struct str address)
 {
     if (str_among(f->v, f->n, address))
         return;
@@ -34,14 +36,16 @@ static bool add_addresses(struct found *f, struct str host, struct str port)
     struct buf text = { 0 };
     if (getaddrinfo(arena_cstr(f->arena, host), arena_cstr(f->arena, port), &hints, &list) != 0)
         return false;
+
     for (struct addrinfo *i = list; i; i = i->ai_next) {
         struct addr a;
         buf_reset(&text);
         if (!addr_from_sockaddr(&a, i->ai_addr))
             continue;
         addr_write(&text, &a);
-        add(f, buf_view(&text));
+        add_result(f, buf_view(&text));
     }
+
     freeaddrinfo(list);
     buf_deinit(&text);
     return true;
@@ -55,6 +59,7 @@ static bool add_services(struct found *f, struct str name, bool addresses)
     int n = res_search(arena_cstr(f->arena, name), 1, DNS_SRV, bytes, DNS_BYTES_MAX);
     bool ok = n > 2 && dns_reply_parse(f->arena, str_of((const char *)bytes, (size_t)n),
                                        (uint16_t)(bytes[0] << 8 | bytes[1]), &reply, &ignored);
+
     for (size_t i = 0; ok && i < reply.records_count; i++) {
         const struct dns_record *r = &reply.records[i];
         if (r->type != DNS_SRV)
@@ -63,13 +68,14 @@ static bool add_services(struct found *f, struct str name, bool addresses)
                        str_ends(r->name, STR(".")) ? str_sub(r->name, 0, r->name.n - 1) : r->name,
                    port = arena_printf(f->arena, "%u", r->port);
         if (!addresses || !add_addresses(f, host, port))
-            add(f, arena_printf(f->arena, "%.*s:%.*s", STR_ARG(host), STR_ARG(port)));
+            add_result(f, arena_printf(f->arena, "%.*s:%.*s", STR_ARG(host), STR_ARG(port)));
     }
+
     mem_free(bytes);
     return ok;
 }
 
-static bool look_up(const struct names *names, struct found *f, struct str address)
+static bool resolve(const struct names *names, struct found *f, struct str address)
 {
     static const struct {
         struct str scheme;
@@ -78,6 +84,7 @@ static bool look_up(const struct names *names, struct found *f, struct str addre
                     { STR_INIT("dnssrv+"), true, true },
                     { STR_INIT("dnsdualstack+"), false, true },
                     { STR_INIT("dns+"), false, true } };
+
     for (size_t i = 0; i < ARRAY_LEN(schemes); i++) {
         if (!str_starts(address, schemes[i].scheme))
             continue;
@@ -90,18 +97,20 @@ static bool look_up(const struct names *names, struct found *f, struct str addre
         return colon != STR_NPOS &&
                add_addresses(f, str_sub(name, 0, colon), str_from(name, colon + 1));
     }
-    add(f, address);
+
+    add_result(f, address);
     return true;
 }
 
 static void keep_old(const struct names *names, struct found *f)
 {
-    log_warn("a name cannot be looked up", LOG_STR("address", f->origin));
+    log_warn("Failed to resolve address, keeping the previous results",
+             LOG_STR("address", f->origin));
     if (names->failures)
         counter_add_shared(names->failures, 1);
     for (size_t i = 0; i < names->found.n; i++)
         if (str_eq(names->origins[i], f->origin))
-            add(f, names->found.v[i]);
+            add_result(f, names->found.v[i]);
 }
 
 void names_refresh(struct names *names, const struct str_list *addresses, int64_t every_ms)
@@ -109,13 +118,15 @@ void names_refresh(struct names *names, const struct str_list *addresses, int64_
     struct arena fresh;
     if (names->looked_up.ms && clock_mono().ms - names->looked_up.ms < every_ms)
         return;
+
     arena_init(&fresh, ARENA_NO_LIMIT);
     struct found f = { .arena = &fresh };
     for (size_t i = 0; i < addresses->n; i++) {
         f.origin = arena_str(&fresh, addresses->v[i]);
-        if (!look_up(names, &f, f.origin))
+        if (!resolve(names, &f, f.origin))
             keep_old(names, &f);
     }
+
     names->found = (struct str_list){ f.v, f.n };
     names->origins = f.origins;
     arena_deinit(&names->arena);

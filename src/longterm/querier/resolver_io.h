@@ -1,7 +1,11 @@
-/* Addresses of servers as command lines give them: "host:port", "dns+host:port" (all its addresses), "dnssrv+name" (SRV, then addresses),
- * "dnssrvnoa+name" (SRV, names as they are).
+/* Resolves server addresses in the forms that command-line flags accept:
  *
- * Thread: one owner, which waits for answers. Upstream: thanos pkg/discovery/dns. */
+ * - "host:port" is used unchanged.
+ * - "dns+host:port" stands for all addresses of the host.
+ * - "dnssrv+name" looks up SRV records and then the addresses of their targets.
+ * - "dnssrvnoa+name" looks up SRV records and uses the target names.
+ *
+ * One thread owns the state, and lookups block it. Upstream: thanos pkg/discovery/dns. */
 #ifndef TOCSIN_LONGTERM_QUERIER_RESOLVER_IO_H
 #define TOCSIN_LONGTERM_QUERIER_RESOLVER_IO_H
 
@@ -9,15 +13,17 @@
 #include "base/clock.h"
 #include "base/metric.h"
 
-struct names { /* zeroed at first */
+struct names { /* The results of the last refresh. Zero it before the first use. */
     struct arena arena;
-    struct str_list found;     /* host:port, each once; valid until the next refresh */
-    const struct str *origins; /* of each: the address that it was found by */
+    struct str_list found;     /* Distinct host:port values, valid until the next refresh. */
+    const struct str *origins; /* For each result, the address that it was resolved from. */
     mono_ms looked_up;
-    struct counter *lookups, *failures; /* the owner's; NULL: nobody counts */
+    struct counter *lookups, *failures; /* Borrowed counters; may be NULL. */
 };
 void names_deinit(struct names *names);
-/* Looks them up unless that was less than every_ms ago. While one cannot be looked up, what it stood for stays. */
+
+/* Resolves the addresses, unless the last refresh was less than every_ms ago. If a lookup fails,
+ * the previous results for that address are kept. */
 void names_refresh(struct names *names, const struct str_list *addresses, int64_t every_ms);
 
 #endif

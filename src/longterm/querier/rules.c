@@ -1,3 +1,4 @@
+/* Decodes rule groups, then sorts, merges and deduplicates them and writes them as JSON. */
 #include "longterm/querier/rules.h"
 
 #include "base/mem.h"
@@ -19,7 +20,7 @@ struct one_group {
     size_t n;
 };
 
-/* ---- reading: fields of longterm/storeapi/metadata_apis.c ---- */
+/* ---- decoding (field numbers are in longterm/storeapi/metadata_apis.c) ---- */
 
 static void read_rule(struct arena *a, struct str message, const struct str_list *without,
                       struct one_rule *r)
@@ -31,11 +32,12 @@ static void read_rule(struct arena *a, struct str message, const struct str_list
     if (!pb_next(&pb, &kind))
         return;
     (void)pb_last_fields(kind.bytes, f, ARRAY_LEN(f));
+
     r->is_alert = kind.number == 2;
     r->name = f[r->is_alert ? 2 : 1].bytes;
     r->query = f[r->is_alert ? 3 : 2].bytes;
-    store_topic_labels(a, f[r->is_alert ? 5 : 3].bytes, without, &r->labels);
-    r->evaluated = store_topic_time(f[r->is_alert ? 11 : 7].bytes);
+    metadata_api_labels(a, f[r->is_alert ? 5 : 3].bytes, without, &r->labels);
+    r->evaluated = metadata_api_time(f[r->is_alert ? 11 : 7].bytes);
     r->state = r->is_alert ? f[1].value : 0;
     r->duration = r->is_alert ? pb_f64(&f[4]) : 0;
 }
@@ -82,7 +84,7 @@ static int compare_groups(const void *x, const void *y)
     return d ? d : str_cmp(a->name, b->name);
 }
 
-/* 0: they are the same rule. */
+/* Returns 0 if both are the same rule. */
 static int compare(const struct one_rule *a, const struct one_rule *b)
 {
     int d = b->is_alert - a->is_alert;
@@ -92,7 +94,7 @@ static int compare(const struct one_rule *a, const struct one_rule *b)
     return d ? d : (a->duration > b->duration) - (a->duration < b->duration);
 }
 
-/* Of the same rules the one comes first that fires, then the one that was evaluated last. */
+/* Orders equal rules by state, firing first, and then by evaluation time, latest first. */
 static int compare_rules(const void *x, const void *y)
 {
     const struct one_rule *a = x, *b = y;
@@ -101,20 +103,23 @@ static int compare_rules(const void *x, const void *y)
     return d ? d : wire_time_cmp(b->evaluated, a->evaluated);
 }
 
-/* Groups that are the same one after another into the first of them; returns how many. */
-static size_t join(struct arena *a, struct one_group *v, size_t n)
+/* Merges consecutive equal groups, removes duplicate rules, and returns the new number of groups.
+ */
+static size_t merge_groups(struct arena *a, struct one_group *v, size_t n)
 {
     size_t kept = 0;
     for (size_t i = 0, end; i < n; i = end) {
         size_t rules = 0;
         for (end = i; end < n && compare_groups(&v[i], &v[end]) == 0; end++)
             rules += v[end].n;
+
         struct one_group *g = &v[kept++];
         struct one_rule *all = arena_alloc_array(a, rules, sizeof *all);
         rules = 0;
         for (size_t k = i; k < end; k++)
             for (size_t r = 0; r < v[k].n; r++)
                 all[rules++] = v[k].rules[r];
+
         *g = v[i];
         g->rules = all;
         mem_sort(all, rules, sizeof *all, compare_rules);
@@ -153,19 +158,22 @@ void view_rules_write(struct arena *a, const struct str *groups, size_t n,
         count += (v[count].n || !chosen) && is_listed(&filter->groups, v[count].name) &&
                  is_listed(&filter->files, v[count].file);
     }
+
     mem_sort(v, count, sizeof *v, compare_groups);
-    count = join(a, v, count);
+    count = merge_groups(a, v, count);
+
     jw_object(w);
     jw_key(w, alerts_only ? STR("alerts") : STR("groups"));
     size_t alerting = 0;
     for (size_t i = 0; i < count; i++)
         for (size_t r = 0; r < v[i].n; r++)
-            alerting += v[i].rules[r].state > 1; /* pending or firing: it has alerts */
-    if (alerts_only && alerting == 0) {          /* as Go writes a list that was never begun */
+            alerting += v[i].rules[r].state > 1; /* A pending or firing rule has alerts. */
+    if (alerts_only && alerting == 0) {          /* Thanos writes null for an empty list. */
         jw_null(w);
         jw_object_end(w);
         return;
     }
+
     jw_array(w);
     for (size_t i = 0; i < count; i++) {
         struct writing one = { &v[i], &filter->replica_labels };

@@ -1,7 +1,7 @@
-/* Rules that several processes evaluate, as one list: groups of the same file and name become one, and of rules that differ only in
- * replicas' labels one stays: the one that says most.
+/* Merges the rules of several processes into one list. Groups with the same file and name are
+ * combined. Of rules that differ only in replica labels, the most informative one is kept.
  *
- * Pure. Thread: any. Upstream: thanos pkg/rules/rules.go. */
+ * The function does no I/O and may be called on any thread. Upstream: thanos pkg/rules/rules.go. */
 #ifndef TOCSIN_LONGTERM_QUERIER_RULES_H
 #define TOCSIN_LONGTERM_QUERIER_RULES_H
 
@@ -9,12 +9,14 @@
 #include "model/matcher.h"
 
 struct view_rules_filter {
-    struct str_list replica_labels;       /* are taken off */
-    struct str_list names, groups, files; /* none: all */
-    const struct matchers *sets;          /* any may match a rule's labels */
+    struct str_list replica_labels;       /* These labels are removed. */
+    struct str_list names, groups, files; /* An empty list accepts everything. */
+    const struct matchers *sets;          /* A rule's labels must match one of these sets. */
     size_t sets_count;
 };
-/* {"groups":[...]} or, with alerts_only, {"alerts":[...]}: what is pending or fires. `groups` are messages (thanos.RuleGroup). */
+
+/* Writes {"groups":[...]} or, if alerts_only is set, {"alerts":[...]} with the pending and firing
+ * alerts. `groups` holds n encoded thanos.RuleGroup messages. */
 void view_rules_write(struct arena *a, const struct str *groups, size_t n,
                       const struct view_rules_filter *filter, bool alerts_only,
                       struct json_writer *w);

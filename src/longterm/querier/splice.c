@@ -186,11 +186,12 @@ bool view_replicas_read(const struct view_series *v, size_t n, int64_t mint, int
 
     /* A downsampled counter is meaningful only with its resets removed, and all replicas must be
      * treated alike to remain comparable. */
-    const struct view_lane_reader reader = { .wish = v->wish,
-                                             .remove_resets = v->wish == WISH_COUNTER &&
-                                                              has_downsampled_chunks(v, n),
-                                             .mint = v->mint,
-                                             .maxt = v->maxt };
+    const struct view_lane_reader reader = {
+        .aggregate = v->aggregate,
+        .remove_resets = v->aggregate == VIEW_AGGREGATE_COUNTER && has_downsampled_chunks(v, n),
+        .mint = v->mint,
+        .maxt = v->maxt
+    };
     struct replica *replicas = mem_alloc_array(n, sizeof *replicas);
     bool ok = true;
     for (size_t i = 0; ok && i < n; i++)

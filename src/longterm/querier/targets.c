@@ -1,3 +1,4 @@
+/* Decodes targets and metadata, then sorts and deduplicates them and writes them as JSON. */
 #include "longterm/querier/targets.h"
 
 #include "base/mem.h"
@@ -11,7 +12,7 @@ struct one_target {
     struct wire_time scraped;
 };
 
-/* ---- reading: fields of longterm/storeapi/metadata_apis.c ---- */
+/* ---- decoding (field numbers are in longterm/storeapi/metadata_apis.c) ---- */
 
 static void read_target(struct arena *a, struct str message, const struct str_list *without,
                         struct one_target *t)
@@ -22,14 +23,14 @@ static void read_target(struct arena *a, struct str message, const struct str_li
                               .pool = f[3].bytes,
                               .url = f[4].bytes,
                               .health = f[9].value,
-                              .scraped = store_topic_time(f[7].bytes) };
-    store_topic_labels(a, f[1].bytes, without, &t->discovered);
-    store_topic_labels(a, f[2].bytes, without, &t->labels);
+                              .scraped = metadata_api_time(f[7].bytes) };
+    metadata_api_labels(a, f[1].bytes, without, &t->discovered);
+    metadata_api_labels(a, f[2].bytes, without, &t->labels);
 }
 
 /* ---- order ---- */
 
-/* 0: they are the same target. */
+/* Returns 0 if both are the same target. */
 static int compare(const struct one_target *a, const struct one_target *b)
 {
     int d = str_cmp(a->url, b->url);
@@ -57,6 +58,7 @@ static void write_targets(struct arena *a, const struct str *messages, size_t n,
     size_t count = 0;
     for (size_t i = 0; i < n; i++)
         count += pb_count(messages[i], number);
+
     struct one_target *v = arena_alloc_array(a, count, sizeof *v);
     count = 0;
     for (size_t i = 0; i < n; i++)
@@ -64,6 +66,7 @@ static void write_targets(struct arena *a, const struct str *messages, size_t n,
             if (f.number == number)
                 read_target(a, f.bytes, without, &v[count++]);
     mem_sort(v, count, sizeof *v, compare_targets);
+
     jw_key_array(w, active ? STR("activeTargets") : STR("droppedTargets"));
     for (size_t i = 0; i < count; i++)
         if (i == 0 || compare(&v[i - 1], &v[i]) != 0)
@@ -98,7 +101,8 @@ struct metas {
     size_t n, capacity;
 };
 
-/* An entry of the map: 1 the metric, 2 a message with its metas in 1. */
+/* Reads one map entry. Field 1 is the metric name, and field 2 is a message that lists its
+ * metadata. */
 static void read_entry(struct arena *a, struct str entry, struct metas *all)
 {
     struct str metric = STR_EMPTY, metas = STR_EMPTY;
@@ -120,9 +124,11 @@ void view_metadata_write(struct arena *a, const struct str *messages, size_t n, 
     for (size_t i = 0; i < n; i++)
         for (pb_reader_init(&pb, messages[i]); pb_next(&pb, &f);)
             read_entry(a, f.bytes, &all);
+
     struct one_meta *v = all.v;
     const size_t count = all.n;
     mem_sort(v, count, sizeof *v, compare_metas);
+
     jw_object(w);
     for (size_t i = 0, end; i < count && limit != 0; i = end, limit -= limit > 0) {
         jw_key_array(w, v[i].metric);

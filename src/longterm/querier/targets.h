@@ -1,17 +1,22 @@
-/* Targets and metadata that several processes tell of, as one answer of Prometheus's API. Targets that differ only in replicas' labels are one: the one
- * whose news are worst, then last.
+/* Merges the targets or metadata of several processes into one response of the Prometheus API. Of
+ * targets that differ only in replica labels, the least healthy is kept, and among those the most
+ * recently scraped.
  *
- * Pure. Thread: any. Upstream: thanos pkg/targets/targets.go, pkg/metadata/metadata.go. */
+ * The functions do no I/O and may be called on any thread. Upstream: thanos pkg/targets/targets.go,
+ * pkg/metadata/metadata.go. */
 #ifndef TOCSIN_LONGTERM_QUERIER_TARGETS_H
 #define TOCSIN_LONGTERM_QUERIER_TARGETS_H
 
 #include "base/arena.h"
 #include "base/json/writer.h"
 
-/* {"activeTargets":[..],"droppedTargets":[..]}; messages are thanos.TargetDiscovery. */
+/* Writes {"activeTargets":[..],"droppedTargets":[..]} from n encoded thanos.TargetDiscovery
+ * messages. */
 void view_targets_write(struct arena *a, const struct str *messages, size_t n,
                         const struct str_list *replica_labels, struct json_writer *w);
-/* {"up":[{"type":..,"help":..,"unit":..}]}, each metric with all that is said of it; limit < 0: none. Messages are thanos.MetricMetadata. */
+
+/* Writes {"up":[{"type":..,"help":..,"unit":..}]}, with all entries of each metric, from n encoded
+ * thanos.MetricMetadata messages. A negative limit means no limit. */
 void view_metadata_write(struct arena *a, const struct str *messages, size_t n, int64_t limit,
                          struct json_writer *w);
 

@@ -1,11 +1,12 @@
-/* `azuread` of remote_write: one table serves the five ways to authenticate, each shows the keys that it knows. */
+/* Parses and validates the azuread section of remote_write. The five authentication methods share
+ * one struct, and each exposes only its own keys. */
 #include "longterm/remote/remote_config_int.h"
 
 #include "base/crypto/ids.h"
 
-#define ROW(kind_, field_, doc_) kind_(struct azuread_identity, field_, #field_, doc_)
-#define CLIENT_ID                ROW(BIND_STR, client_id, "Of the application or identity.")
-#define TENANT_ID                ROW(BIND_STR, tenant_id, "Of the directory.")
+#define FIELD(kind_, field_, doc_) kind_(struct azuread_identity, field_, #field_, doc_)
+#define CLIENT_ID                  FIELD(BIND_STR, client_id, "Client ID of the application or identity.")
+#define TENANT_ID                  FIELD(BIND_STR, tenant_id, "ID of the Microsoft Entra tenant.")
 #define IDENTITY(name_, go_name_, ...)                                                             \
     static const struct bind name_##_fields[] = { __VA_ARGS__ };                                   \
     static const struct bind_type name_##_bind =                                                   \
@@ -13,15 +14,16 @@
 
 IDENTITY(managed, "ManagedIdentityConfig", CLIENT_ID);
 IDENTITY(workload, "WorkloadIdentityConfig", CLIENT_ID, TENANT_ID,
-         ROW(BIND_STR, token_file_path,
-             "File of the token; /var/run/secrets/azure/tokens/azure-identity-token."));
-IDENTITY(oauth, "OAuthConfig", CLIENT_ID, ROW(BIND_SECRET, client_secret, "Secret."), TENANT_ID);
+         FIELD(BIND_STR, token_file_path,
+               "File of the token; /var/run/secrets/azure/tokens/azure-identity-token."));
+IDENTITY(oauth, "OAuthConfig", CLIENT_ID, FIELD(BIND_SECRET, client_secret, "Secret."), TENANT_ID);
 IDENTITY(sdk, "SDKConfig", TENANT_ID);
 IDENTITY(certificate, "CertificateConfig", CLIENT_ID, TENANT_ID,
-         ROW(BIND_STR, certificate_path, "File of the certificate."),
-         ROW(BIND_STR, certificate_key_path, "File of its key."),
-         ROW(BIND_SECRET, certificate_password, "Password of the file."),
-         ROW(BIND_BOOL, send_certificate_chain, "Send the chain with the assertion."));
+         FIELD(BIND_STR, certificate_path, "File of the certificate."),
+         FIELD(BIND_STR, certificate_key_path,
+               "File that contains the private key of the certificate."),
+         FIELD(BIND_SECRET, certificate_password, "Password of the file."),
+         FIELD(BIND_BOOL, send_certificate_chain, "Send the chain with the assertion."));
 
 static const struct bind azuread_fields[] = {
     BIND_POINTER(struct azuread_config, managed_identity, "managed_identity", "Managed identity.",
@@ -36,16 +38,16 @@ static const struct bind azuread_fields[] = {
     BIND_STR(struct azuread_config, scope, "scope", "Scope of the token."),
 };
 
-static bool need(struct str value, const char *who, const char *key, struct err *err)
+static bool require_field(struct str value, const char *method, const char *key, struct err *err)
 {
     return value.n || err_set(err, ERR_INVALID,
-                              "must provide an Azure %s %s in the Azure AD config", who, key);
+                              "must provide an Azure %s %s in the Azure AD config", method, key);
 }
 
-static bool check_uuid(struct str value, const char *who, const char *key, struct err *err)
+static bool check_uuid(struct str value, const char *method, const char *key, struct err *err)
 {
     return uuid_valid(value) ||
-           err_set(err, ERR_INVALID, "the provided Azure %s %s is invalid", who, key);
+           err_set(err, ERR_INVALID, "the provided Azure %s %s is invalid", method, key);
 }
 
 static bool check_identity(struct azuread_config *c, struct err *err)
@@ -57,20 +59,20 @@ static bool check_identity(struct azuread_config *c, struct err *err)
     if ((i = c->workload_identity)) {
         if (i->token_file_path.n == 0)
             i->token_file_path = STR("/var/run/secrets/azure/tokens/azure-identity-token");
-        return need(i->client_id, "Workload Identity", "client_id", err) &&
-               need(i->tenant_id, "Workload Identity", "tenant_id", err) &&
+        return require_field(i->client_id, "Workload Identity", "client_id", err) &&
+               require_field(i->tenant_id, "Workload Identity", "tenant_id", err) &&
                check_uuid(i->client_id, "Workload Identity", "client_id", err) &&
                check_uuid(i->tenant_id, "Workload Identity", "tenant_id", err);
     }
     if ((i = c->oauth))
-        return need(i->client_id, "OAuth", "client_id", err) &&
-               need(i->client_secret, "OAuth", "client_secret", err) &&
-               need(i->tenant_id, "OAuth", "tenant_id", err) &&
+        return require_field(i->client_id, "OAuth", "client_id", err) &&
+               require_field(i->client_secret, "OAuth", "client_secret", err) &&
+               require_field(i->tenant_id, "OAuth", "tenant_id", err) &&
                check_uuid(i->client_id, "OAuth", "client_id", err);
     if ((i = c->certificate))
-        return need(i->client_id, "Certificate", "client_id", err) &&
-               need(i->tenant_id, "Certificate", "tenant_id", err) &&
-               need(i->certificate_path, "Certificate", "certificate_path", err) &&
+        return require_field(i->client_id, "Certificate", "client_id", err) &&
+               require_field(i->tenant_id, "Certificate", "tenant_id", err) &&
+               require_field(i->certificate_path, "Certificate", "certificate_path", err) &&
                check_uuid(i->client_id, "Certificate", "client_id", err);
     return true;
 }
@@ -88,21 +90,24 @@ static bool azuread_check(struct binding *b, void *object, struct err *err)
 {
     struct azuread_config *c = object;
     (void)b;
-    int ways =
+    int methods =
         !!c->managed_identity + !!c->workload_identity + !!c->oauth + !!c->sdk + !!c->certificate;
+
     if (c->cloud.n == 0)
         c->cloud = STR("AzurePublic");
     if (!str_eq(c->cloud, STR("AzurePublic")) && !str_eq(c->cloud, STR("AzureGovernment")) &&
         !str_eq(c->cloud, STR("AzureChina")))
         return err_set(err, ERR_INVALID, "must provide a cloud in the Azure AD config");
-    if (ways == 0)
+
+    if (methods == 0)
         return err_set(err, ERR_INVALID,
                        "must provide an Azure Managed Identity, Azure Workload Identity, Azure "
                        "OAuth, Azure Certificate or "
                        "Azure SDK in the Azure AD config");
-    if (ways > 1)
+    if (methods > 1)
         return err_set(err, ERR_INVALID,
                        "cannot provide multiple authentication methods in the Azure AD config");
+
     return check_identity(c, err) &&
            (scope_is_valid(c->scope) ||
             err_set(err, ERR_INVALID, "the provided scope contains invalid characters"));

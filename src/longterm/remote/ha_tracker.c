@@ -1,11 +1,19 @@
-/* H1  Of two elections in one cluster the later sign of life counts. While both are fresh, the one that has been in force for longer: a node
- *     that has just started, and elected whoever came first, does not overturn the others.
- * H2  Signs of life are told when they are older than update_ms, so a cluster costs the mesh one small message in that time.
- * H3  A cluster that was silent for half an hour is forgotten.
- * H4  When no replica has reached this node, the fault may be its own, and the elected one has a backlog that no other will send again. It
- *     gets update_ms to come back: once, or a replica that sends seldom would never take over.
+/* Elects replicas and merges the elections of peers.
  *
- * A record, with its length before it: 1 cluster, 2 replica, 3 elected at, 4 last sign of life (ms). */
+ * Rules:
+ * - H1: If the last-seen times of two elections differ by the failover timeout or more, the more
+ *   recent one wins. Otherwise the older election wins, so a node that has just started and elected
+ *   the first replica it saw does not override its peers.
+ * - H2: The last-seen time is broadcast only when it is older than update_ms, so a cluster costs
+ *   one small gossip message per interval.
+ * - H3: A cluster that has been inactive for 30 minutes may be removed.
+ * - H4: If no replica has reached this node for a while, the node itself may have been at fault,
+ *   and the elected replica then has a backlog that no other replica will send. It gets update_ms
+ *   to return. This grace period is granted only once; otherwise a replica that sends rarely would
+ *   never take over.
+ *
+ * A record is a length-prefixed protobuf message with the fields 1 cluster, 2 replica, 3 election
+ * time and 4 last-seen time. Times are Unix milliseconds. */
 #include "longterm/remote/ha_tracker.h"
 
 #include "base/map.h"
@@ -17,13 +25,15 @@
 struct election {
     struct buf cluster, replica;
     wall_ms since, seen;
-    wall_ms asked;   /* when any replica was here last; 0: not in this process */
-    wall_ms resumed; /* when one came after none had (H4) */
+
+    /* The time of the last request from any replica, or 0 if this process has had none. */
+    wall_ms last_request;
+    wall_ms resumed; /* The time of the first request after a period without any (H4). */
 };
 
 struct ha_tracker {
     struct ha_tracker_config c;
-    struct map clusters; /* struct election by cluster */
+    struct map clusters; /* Maps cluster names to struct election. */
 };
 
 struct ha_tracker *ha_tracker_new(const struct ha_tracker_config *c)
@@ -61,7 +71,7 @@ static void write_record(struct buf *out, const struct election *e)
     pb_end(out, at);
 }
 
-static void forget_old(struct ha_tracker *t, wall_ms now)
+static void remove_inactive(struct ha_tracker *t, wall_ms now)
 {
     struct election *e;
     for (size_t i = 0; (e = map_next(&t->clusters, &i)) != NULL;)
@@ -69,18 +79,19 @@ static void forget_old(struct ha_tracker *t, wall_ms now)
             const struct election *removed = map_remove(&t->clusters, buf_view(&e->cluster));
             ASSERT(removed == e);
             election_free(e);
-            i = 0; /* a walk does not survive that */
+            i = 0; /* Removal invalidates the iteration. */
         }
 }
 
-/* NULL: there are too many. */
+/* Adds a cluster. Returns NULL if the limit is reached even after inactive clusters are removed. */
 static struct election *election_new(struct ha_tracker *t, struct str cluster, wall_ms now)
 {
-    ASSERT(cluster.n <= HA_NAME_BYTES_MAX); /* or peers would pass its records over */
+    ASSERT(cluster.n <= HA_NAME_BYTES_MAX); /* Peers would ignore a longer name. */
     if (t->clusters.count >= t->c.clusters_max)
-        forget_old(t, now);
+        remove_inactive(t, now);
     if (t->clusters.count >= t->c.clusters_max)
         return NULL;
+
     struct election *e = MEM_NEW(struct election);
     buf_str(&e->cluster, cluster);
     const struct election *before = map_put(&t->clusters, buf_view(&e->cluster), e);
@@ -97,8 +108,8 @@ static void elect(struct election *e, struct str replica, wall_ms since, wall_ms
     e->seen = seen;
 }
 
-enum ha_verdict ha_tracker_ask(struct ha_tracker *t, struct str cluster, struct str replica,
-                               wall_ms now, struct str *elected, struct buf *news)
+enum ha_result ha_tracker_check(struct ha_tracker *t, struct str cluster, struct str replica,
+                                wall_ms now, struct str *elected, struct buf *updates)
 {
     struct election *e = map_get(&t->clusters, cluster);
     bool is_new = !e;
@@ -106,24 +117,27 @@ enum ha_verdict ha_tracker_ask(struct ha_tracker *t, struct str cluster, struct 
         return HA_TOO_LONG;
     if (is_new && !(e = election_new(t, cluster, now)))
         return HA_TOO_MANY;
-    if (now - e->asked >= t->c.failover_ms && e->resumed <= e->seen)
+
+    if (now - e->last_request >= t->c.failover_ms && e->resumed <= e->seen)
         e->resumed = now;
-    e->asked = now;
+    e->last_request = now;
+
     bool same = !is_new && str_eq(buf_view(&e->replica), replica);
     *elected = buf_view(&e->replica);
     if (same && now - e->seen < t->c.update_ms)
-        return HA_TAKE;
+        return HA_ACCEPT;
     if (!same && !is_new && now - e->seen < t->c.failover_ms)
-        return HA_REFUSE;
+        return HA_REJECT;
     if (!same && !is_new && now - e->resumed < t->c.update_ms)
         return HA_WAIT;
+
     if (same)
         e->seen = now;
     else
         elect(e, replica, now, now);
     *elected = buf_view(&e->replica);
-    write_record(news, e);
-    return HA_TAKE;
+    write_record(updates, e);
+    return HA_ACCEPT;
 }
 
 /* ---- peers ---- */
@@ -135,26 +149,28 @@ void ha_tracker_write(const struct ha_tracker *t, struct buf *out)
         write_record(out, e);
 }
 
-static bool wins(const struct ha_tracker *t, const struct election *mine, struct str replica,
+/* Returns whether a peer's election of another replica overrides the local one (H1). */
+static bool wins(const struct ha_tracker *t, const struct election *local, struct str replica,
                  wall_ms since, wall_ms seen)
 {
-    ASSERT(!str_eq(replica, buf_view(&mine->replica))); /* H1 is about rivals */
-    int64_t later = seen - mine->seen;
+    ASSERT(!str_eq(replica, buf_view(&local->replica)));
+    int64_t later = seen - local->seen;
     if (later >= t->c.failover_ms || later <= -t->c.failover_ms)
         return later > 0;
-    if (since != mine->since)
-        return since < mine->since;
-    return str_cmp(replica, buf_view(&mine->replica)) < 0;
+    if (since != local->since)
+        return since < local->since;
+    return str_cmp(replica, buf_view(&local->replica)) < 0;
 }
 
 static void merge_one(struct ha_tracker *t, struct str cluster, struct str replica, wall_ms since,
                       wall_ms seen, wall_ms now)
 {
     struct election *e = map_get(&t->clusters, cluster);
-    seen = seen < now ? seen : now; /* a clock that is ahead keeps nobody elected */
+    seen = seen < now ? seen : now; /* A peer whose clock is ahead must not prolong an election. */
     if (cluster.n == 0 || replica.n == 0 || cluster.n > HA_NAME_BYTES_MAX ||
         replica.n > HA_NAME_BYTES_MAX || seen < now - FORGET_MS)
         return;
+
     if (!e) {
         e = election_new(t, cluster, now);
         if (e)
@@ -174,8 +190,8 @@ bool ha_tracker_merge(struct ha_tracker *t, struct str bytes, wall_ms now, struc
     while (pb_delimited(&bytes, &record, &failed)) {
         struct pb_field f[5];
         if (!pb_last_fields(record, f, ARRAY_LEN(f)))
-            return err_set(err, ERR_CORRUPT, "an election of the HA tracker is damaged");
+            return err_set(err, ERR_CORRUPT, "HA tracker election record is corrupt");
         merge_one(t, f[1].bytes, f[2].bytes, pb_i64(&f[3]), pb_i64(&f[4]), now);
     }
-    return !failed || err_set(err, ERR_CORRUPT, "elections of the HA tracker are cut");
+    return !failed || err_set(err, ERR_CORRUPT, "HA tracker election records are truncated");
 }

@@ -1,4 +1,5 @@
-/* The lists of a message are counted first, so that they are allocated once, and only when their bound was checked. */
+/* The protobuf codec for native histograms. The decoder counts the elements of each list first, so
+ * that it can check the limit and then allocate once. */
 #include "longterm/remote/histogram.h"
 
 #include "base/wire/pb.h"
@@ -7,18 +8,18 @@
 
 /* ---- reading ---- */
 
-/* The lists by their field numbers: a side has three, one after the other. */
+/* Lists are indexed by field number. The three lists of a side have consecutive numbers. */
 enum { NEGATIVE = 8, POSITIVE = 11, BOUNDS = 16, FIELDS };
 enum { SPANS, DELTAS, COUNTS, SIDE_LISTS };
 
 #define ITEM_BYTES 8
 _Static_assert(sizeof(struct histogram_span) == ITEM_BYTES, "as a delta and a count");
 struct list {
-    void *v; /* NULL: items are only counted */
+    void *v; /* NULL during the counting pass. */
     size_t n;
 };
 
-static bool add(struct list *l, const void *item)
+static bool list_add(struct list *l, const void *item)
 {
     if (l->v)
         memcpy((char *)l->v + l->n * ITEM_BYTES, item, ITEM_BYTES);
@@ -31,9 +32,9 @@ static bool add_varints(struct pb_field *f, struct list *l)
     uint64_t v;
     bool failed = false;
     if (f->type == PB_VARINT)
-        return add(l, &(int64_t){ pb_s64(f) });
+        return list_add(l, &(int64_t){ pb_s64(f) });
     while (f->type == PB_LEN && pb_packed_varint(&f->bytes, &v, &failed))
-        add(l, &(int64_t){ zigzag_decode(v) });
+        list_add(l, &(int64_t){ zigzag_decode(v) });
     return !failed;
 }
 
@@ -42,9 +43,9 @@ static bool add_doubles(struct pb_field *f, struct list *l)
     double v;
     bool failed = false;
     if (f->type == PB_I64)
-        return add(l, &f->value);
+        return list_add(l, &f->value);
     while (f->type == PB_LEN && pb_packed_f64(&f->bytes, &v, &failed))
-        add(l, &v);
+        list_add(l, &v);
     return !failed;
 }
 
@@ -62,7 +63,7 @@ static bool add_span(const struct pb_field *f, struct list *l)
         else if (g.number == 2 && g.type == PB_VARINT)
             s.length = (uint32_t)g.value;
     }
-    return !pb.failed && add(l, &s);
+    return !pb.failed && list_add(l, &s);
 }
 
 static bool read_lists(struct str message, struct list l[FIELDS])
@@ -88,6 +89,7 @@ static bool collect_lists(struct arena *a, struct str message, struct list l[FIE
 {
     if (!read_lists(message, l))
         return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
+
     for (size_t i = NEGATIVE; i < FIELDS; i++) {
         if (l[i].n > REMOTE_BUCKETS_MAX)
             return err_set(err, ERR_LIMIT, "more than %d buckets in one histogram",
@@ -97,13 +99,13 @@ static bool collect_lists(struct arena *a, struct str message, struct list l[FIE
     return read_lists(message, l);
 }
 
-static void take_side(const struct list l[SIDE_LISTS], struct int_side *h, struct float_side *fh)
+static void set_side(const struct list l[SIDE_LISTS], struct int_side *h, struct float_side *fh)
 {
     *h = (struct int_side){ l[SPANS].v, l[SPANS].n, l[DELTAS].v, l[DELTAS].n };
     *fh = (struct float_side){ l[SPANS].v, l[SPANS].n, l[COUNTS].v, l[COUNTS].n };
 }
 
-static void take_number(const struct pb_field *f, struct histogram_message *m)
+static void read_scalar_field(const struct pb_field *f, struct histogram_message *m)
 {
     struct int_histogram *h = &m->h;
     struct float_histogram *fh = &m->fh;
@@ -132,28 +134,33 @@ bool histogram_message_read(struct arena *a, struct str message, struct histogra
     struct pb_reader pb;
     struct pb_field f;
     *out = (struct histogram_message){ .h.hint = RESET_UNKNOWN, .fh.hint = RESET_UNKNOWN };
+
     if (!collect_lists(a, message, l, err))
         return false;
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f))
-        take_number(&f, out);
-    take_side(l + POSITIVE, &out->h.positive, &out->fh.positive);
-    take_side(l + NEGATIVE, &out->h.negative, &out->fh.negative);
+        read_scalar_field(&f, out);
+
+    set_side(l + POSITIVE, &out->h.positive, &out->fh.positive);
+    set_side(l + NEGATIVE, &out->h.negative, &out->fh.negative);
     out->h.custom_values = out->fh.custom_values = l[BOUNDS].v;
     out->h.custom_values_count = out->fh.custom_values_count = l[BOUNDS].n;
     return true;
 }
 
-void histogram_message_lower(struct arena *a, struct histogram_message *m)
+void histogram_message_reduce(struct arena *a, struct histogram_message *m)
 {
     struct err ignored;
     int32_t schema = m->h.schema;
     if (schema <= HISTOGRAM_SCHEMA_MAX || schema > HISTOGRAM_SCHEMA_STORED_MAX)
         return;
-    m->h.schema = m->fh.schema = HISTOGRAM_SCHEMA_MAX; /* the check knows no others */
+
+    /* The validation accepts only supported schemas. */
+    m->h.schema = m->fh.schema = HISTOGRAM_SCHEMA_MAX;
     if (m->is_float ? !float_histogram_check(&m->fh, &ignored)
                     : !int_histogram_check(&m->h, &ignored))
         return;
+
     m->h.schema = m->fh.schema = schema;
     if (m->is_float)
         float_histogram_reduce(a, &m->fh, HISTOGRAM_SCHEMA_MAX);
@@ -217,6 +224,7 @@ void histogram_message_write(struct buf *b, int64_t t, const struct int_histogra
         write_spans(b, 11, fh->positive.spans, fh->positive.spans_count);
         write_doubles(b, 13, fh->positive.buckets, fh->positive.buckets_count);
     }
+
     pb_write_u64(b, 14, h ? h->hint : fh->hint);
     pb_write_i64(b, 15, t);
     if (h)

@@ -1,4 +1,5 @@
-/* prometheus.Histogram, the same message in remote write 1.0 and 2.0, in remote read and in Thanos's answers. Thread: any; pure. */
+/* Encodes and decodes the prometheus.Histogram message, which is the same in remote write 1.0 and
+ * 2.0, remote read and Thanos responses. The functions may be called on any thread. */
 #ifndef TOCSIN_LONGTERM_REMOTE_HISTOGRAM_H
 #define TOCSIN_LONGTERM_REMOTE_HISTOGRAM_H
 
@@ -7,21 +8,27 @@
 #include "base/err.h"
 #include "model/histogram.h"
 
-#define REMOTE_BUCKETS_MAX 65536 /* of one histogram's side */
+/* The limit for each list of a histogram, such as its positive buckets. */
+#define REMOTE_BUCKETS_MAX 65536
 
 struct histogram_message {
-    int64_t t, start; /* start: of 2.0; 0: not said */
-    bool is_float;    /* fh is what it says, else h */
+    /* Milliseconds. The start timestamp exists only in version 2.0 and is 0 if absent. */
+    int64_t t, start;
+    bool is_float; /* Selects fh instead of h. */
     struct int_histogram h;
     struct float_histogram fh;
 };
-/* Lists are in the arena. Nothing is checked but the encoding. ERR_INVALID, ERR_LIMIT. */
+
+/* Decodes a message, with its lists in the arena. Only the encoding is validated. Fails with
+ * ERR_INVALID if it is malformed, and with ERR_LIMIT if a list is too long. */
 MUST_CHECK bool histogram_message_read(struct arena *a, struct str message,
                                        struct histogram_message *out, struct err *err);
-/* Senders may have a finer resolution than is kept: buckets are put together then. What contradicts itself keeps its buckets, for the
- * check to refuse it for them. */
-void histogram_message_lower(struct arena *a, struct histogram_message *m);
-/* One of the two; fields only, without a tag. */
+
+/* Merges buckets if the resolution is higher than the storage supports. An inconsistent histogram
+ * keeps its buckets, so that validation later reports the actual defect. */
+void histogram_message_reduce(struct arena *a, struct histogram_message *m);
+
+/* Appends the fields of the message, without an enclosing tag. Encodes h, or fh if h is NULL. */
 void histogram_message_write(struct buf *b, int64_t t, const struct int_histogram *h,
                              const struct float_histogram *fh);
 

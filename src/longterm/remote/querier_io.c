@@ -1,4 +1,4 @@
-/* One remote: a request a selection, which the thread that asks waits for. */
+/* Implements the querier interface with one blocking remote read request per select. */
 #include "longterm/remote/querier_io.h"
 
 #include "base/url/url.h"
@@ -6,32 +6,34 @@
 #include "io/http_client/http_blocking.h"
 #include "longterm/remote/read/client_int.h"
 
-#define ANSWER_BYTES_MAX ((size_t)1 << 30) /* also unpacked */
-#define ERROR_BYTES_MAX  1024
+/* Applies before and after decompression. */
+#define RESPONSE_BYTES_MAX ((size_t)1 << 30)
+#define ERROR_BYTES_MAX    1024
 
-/* An answer's bytes: series are slices of them, and live until the querier is closed. Their labels are copied. */
-struct answer_bytes {
-    struct answer_bytes *next;
+/* A response body. Samples are decoded from it on demand, so it lives until the querier is closed.
+ */
+struct response_body {
+    struct response_body *next;
     struct buf bytes;
 };
 struct remote_querier {
     struct querier base;
     struct remote_querier_options o;
-    struct answer_bytes *answers;
+    struct response_body *responses;
 };
 
 /* ---- one request ---- */
 
-struct asking {
+struct pending_request {
     struct arena *arena;
     struct str url, type;
     bool ok;
     struct err err;
 };
 
-static void answered(void *arg, const struct http_result *r)
+static void on_response(void *arg, const struct http_result *r)
 {
-    struct asking *q = arg;
+    struct pending_request *q = arg;
     q->type =
         arena_str(q->arena, http_header_get(r->headers, r->headers_count, STR("Content-Type")));
     q->ok = r->arrived && r->status / 100 == 2;
@@ -40,6 +42,7 @@ static void answered(void *arg, const struct http_result *r)
     q->err.code = q->ok ? ERR_NONE : ERR_UNAVAILABLE;
     if (!r->arrived || q->ok)
         return;
+
     struct http_url url;
     struct buf shown = { 0 };
     if (http_url_parse(q->arena, q->url, &url, &q->err))
@@ -65,13 +68,13 @@ static size_t add_headers(struct http_header *v, const struct str_map *more)
     return n;
 }
 
-/* The body of the answer, and its type. */
-static bool ask(struct remote_querier *q, struct str request, struct buf *body, struct str *type,
-                struct err *err)
+/* Sends a request and waits for the body and content type of the response. */
+static bool send_request(struct remote_querier *q, struct str request, struct buf *body,
+                         struct str *type, struct err *err)
 {
     const struct remote_read_config *c = q->o.config;
     struct arena *a = q->base.arena;
-    struct asking asking = { .arena = a, .url = c->url };
+    struct pending_request pending = { .arena = a, .url = c->url };
     struct http_header *headers = arena_alloc_array(a, 4 + c->headers.n, sizeof *headers);
     struct http_call call = { .method = STR("POST"),
                               .url = c->url,
@@ -80,61 +83,66 @@ static bool ask(struct remote_querier *q, struct str request, struct buf *body, 
                               .body = request,
                               .config = &c->http,
                               .timeout_ms = c->timeout_ms,
-                              .response_bytes_max = ANSWER_BYTES_MAX,
-                              .fail_if_cut = true,
+                              .response_bytes_max = RESPONSE_BYTES_MAX,
+                              .fail_if_truncated = true,
                               .body_into = body,
-                              .done = answered,
-                              .arg = &asking };
+                              .done = on_response,
+                              .arg = &pending };
+
     struct http_call *const calls[] = { &call };
     if (!http_blocking_run(q->o.http, calls, 1, q->o.stop))
-        return err_set(err, ERR_CANCELLED, "the process ends");
-    *type = asking.type;
-    if (asking.ok)
+        return err_set(err, ERR_CANCELLED, "the process is shutting down");
+
+    *type = pending.type;
+    if (pending.ok)
         return true;
     struct str text = str_trim(buf_view(body));
-    *err = asking.err;
-    return text.n ? err_set(err, ERR_UNAVAILABLE, "%s: %.*s", asking.err.text,
+    *err = pending.err;
+    return text.n ? err_set(err, ERR_UNAVAILABLE, "%s: %.*s", pending.err.text,
                             (int)(text.n < ERROR_BYTES_MAX ? text.n : ERROR_BYTES_MAX), text.p)
                   : false;
 }
 
-/* Takes the bytes over. */
-static struct str keep(struct remote_querier *q, struct buf *bytes)
+/* Moves the contents of `bytes` to the querier and returns a view of them. */
+static struct str retain_body(struct remote_querier *q, struct buf *bytes)
 {
-    struct answer_bytes *a = ARENA_NEW(q->base.arena, struct answer_bytes);
-    *a = (struct answer_bytes){ q->answers, *bytes };
+    struct response_body *a = ARENA_NEW(q->base.arena, struct response_body);
+    *a = (struct response_body){ q->responses, *bytes };
     *bytes = (struct buf){ 0 };
-    q->answers = a;
+    q->responses = a;
     return buf_view(&a->bytes);
 }
 
-static bool read_answer(struct remote_querier *q, const struct read_ask *what, struct str type,
-                        struct buf *body, struct series_set **set, struct err *err)
+static bool decode_response(struct remote_querier *q, const struct read_selector *selector,
+                            struct str type, struct buf *body, struct series_set **set,
+                            struct err *err)
 {
     struct arena *a = q->base.arena;
     struct buf plain = { 0 };
+
     if (str_starts(type,
                    STR("application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse")))
-        return read_answer_frames(a, keep(q, body), what, q->o.config->chunked_read_limit, set,
-                                  err);
+        return read_response_frames(a, retain_body(q, body), selector,
+                                    q->o.config->chunked_read_limit, set, err);
+
     if (!str_starts(type, STR("application/x-protobuf")))
         return err_set(err, ERR_INVALID, "unsupported content type: %.*s", STR_ARG(type));
-    bool ok = snappy_decode(buf_view(body), ANSWER_BYTES_MAX, &plain, err) &&
-              read_answer_samples(a, keep(q, &plain), what, set, err);
+    bool ok = snappy_decode(buf_view(body), RESPONSE_BYTES_MAX, &plain, err) &&
+              read_response_samples(a, retain_body(q, &plain), selector, set, err);
     buf_deinit(&plain);
     return ok;
 }
 
 /* ---- the querier of one remote ---- */
 
-static bool nothing(struct series_set *set, struct series **s, struct err *err)
+static bool empty_set_next(struct series_set *set, struct series **s, struct err *err)
 {
     (void)set;
     (void)err;
     *s = NULL;
     return true;
 }
-static const struct series_set_ops nothing_ops = { .next = nothing };
+static const struct series_set_ops empty_set_ops = { .next = empty_set_next };
 
 static bool remote_select(struct querier *base, const struct matchers *ms,
                           const struct select_hints *hints, struct series_set **set,
@@ -142,25 +150,29 @@ static bool remote_select(struct querier *base, const struct matchers *ms,
 {
     struct remote_querier *q = container_of(base, struct remote_querier, base);
     struct buf request = { 0 }, packed = { 0 }, body = { 0 };
-    struct read_ask what;
+    struct read_selector selector;
     struct str type = STR_EMPTY;
     int64_t mint = hints && hints->mint > base->mint ? hints->mint : base->mint;
     int64_t maxt = hints && hints->maxt && hints->maxt < base->maxt ? hints->maxt : base->maxt;
+
     *set = ARENA_NEW(base->arena, struct series_set);
-    (*set)->ops = &nothing_ops;
-    if (mint > maxt || !read_ask_prepare(base->arena, q->o.config, q->o.external, ms, &what))
+    (*set)->ops = &empty_set_ops;
+    if (mint > maxt ||
+        !read_selector_prepare(base->arena, q->o.config, q->o.external, ms, &selector))
         return true;
-    read_ask_write(&request, &what, mint, maxt, hints);
+
+    read_selector_write(&request, &selector, mint, maxt, hints);
     snappy_encode(buf_view(&request), &packed);
-    bool ok = ask(q, buf_view(&packed), &body, &type, err) &&
-              read_answer(q, &what, type, &body, set, err);
+    bool ok = send_request(q, buf_view(&packed), &body, &type, err) &&
+              decode_response(q, &selector, type, &body, set, err);
+
     buf_deinit(&request);
     buf_deinit(&packed);
     buf_deinit(&body);
     return ok || err_wrap(err, "remote_read");
 }
 
-/* The protocol has nothing for these. */
+/* The protocol has no requests for label names or values. */
 static bool no_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
                       struct strs *out, struct err *err)
 {
@@ -182,7 +194,7 @@ static bool no_names(struct querier *q, const struct matchers *ms, size_t limit,
 static void remote_close(struct querier *base)
 {
     struct remote_querier *q = container_of(base, struct remote_querier, base);
-    for (struct answer_bytes *a = q->answers; a; a = a->next)
+    for (struct response_body *a = q->responses; a; a = a->next)
         buf_deinit(&a->bytes);
     if (q->o.closed)
         q->o.closed(q->o.owner);

@@ -1,6 +1,9 @@
-/* What one remote says to remote read, as a querier. The protocol has series only: names, values, exemplars and metadata come out empty.
+/* A querier for one remote read endpoint. The protocol returns only series, so label names, label
+ * values, exemplars and metadata are empty.
  *
- * Each selection is one request, whose answer is held in memory whole. Thread: any, which waits. Upstream: storage/remote/client.go. */
+ * Each select is one request, and the whole response is held in memory. Any thread may use a
+ * querier, and it blocks during the request. The corresponding upstream code is
+ * storage/remote/client.go. */
 #ifndef TOCSIN_LONGTERM_REMOTE_QUERIER_IO_H
 #define TOCSIN_LONGTERM_REMOTE_QUERIER_IO_H
 
@@ -13,13 +16,19 @@ struct http_blocking;
 struct remote_querier_options {
     struct http_blocking *http;
     const struct remote_read_config *config;
-    struct labels
-        external; /* asked for, and removed from the answer, if the configuration says so */
-    const _Atomic bool *stop;    /* NULL: nothing cuts a request short but its time */
-    void (*closed)(void *owner); /* may be NULL */
+
+    /* If filter_external_labels is set, these are added as matchers and removed from the results.
+     */
+    struct labels external;
+
+    /* Cancels requests when it becomes true. If NULL, only the timeout applies. */
+    const _Atomic bool *stop;
+    void (*closed)(void *owner); /* Called when the querier is closed. May be NULL. */
     void *owner;
 };
-/* In the arena; what the options point at outlives it. */
+
+/* Creates a querier in the arena for mint to maxt, in milliseconds. Everything that the options
+ * point to must outlive it. */
 struct querier *remote_querier(struct arena *a, const struct remote_querier_options *o,
                                int64_t mint, int64_t maxt);
 

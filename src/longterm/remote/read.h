@@ -1,17 +1,20 @@
-/* Remote read, both ends' messages and the serving side. A request has queries; it is answered with samples, all at once, or with chunks
- * as they are stored, series by series in frames, while they are read.
+/* The server side of remote read. A request contains queries. The response is either one message
+ * with all samples, or a stream of frames that carry the stored chunks series by series.
  *
- * Thread: any; a request or a stream has one at a time. Upstream: storage/remote/read_handler.go, codec.go, chunked.go. */
+ * The functions may be called on any thread, but only one thread at a time may use a request or
+ * stream. The corresponding upstream code is storage/remote/read_handler.go, codec.go and
+ * chunked.go. */
 #ifndef TOCSIN_LONGTERM_REMOTE_READ_H
 #define TOCSIN_LONGTERM_REMOTE_READ_H
 
 #include "base/buf.h"
 #include "model/storage/storage.h"
 
-#define REMOTE_READ_REQUEST_BYTES_MAX ((size_t)32 << 20) /* decompressed */
+/* The limit after decompression. */
+#define REMOTE_READ_REQUEST_BYTES_MAX ((size_t)32 << 20)
 
 struct read_query {
-    int64_t start, end; /* ms, closed */
+    int64_t start, end; /* Milliseconds, both inclusive. */
     struct matchers matchers;
 };
 struct read_request {
@@ -19,30 +22,48 @@ struct read_request {
     size_t n;
     bool streamed;
 };
-/* In the arena. ERR_INVALID for damage, a bad regular expression, or when none of the accepted kinds of answer is known. */
+
+/* Decodes a ReadRequest into the arena. Fails with ERR_INVALID for a malformed message, an invalid
+ * regular expression or no supported response type, and with ERR_LIMIT if the request is too
+ * complex. */
 MUST_CHECK bool read_request_parse(struct arena *a, struct str message, struct read_request *out,
                                    struct err *err);
-void read_request_deinit(struct read_request *q); /* its regular expressions */
+
+/* Releases the regular expressions of the request. */
+void read_request_deinit(struct read_request *q);
 
 struct read_source {
     struct storage *storage;
-    struct labels
-        external; /* added to series; matchers that ask for them mean: series without such a label */
-    /* Asked at each series by read_samples(), which holds the whole answer; false ends it with err. NULL: nobody is asked. */
-    bool (*go_on)(void *arg, size_t answer_bytes, struct err *err);
+
+    /* These labels are added to every series. An equality matcher for one of them selects the
+     * series that lack the label. */
+    struct labels external;
+
+    /* read_samples() calls this before each series with the size of the response so far. Returning
+     * false aborts the request with err. May be NULL. */
+    bool (*check_continue)(void *arg, size_t response_bytes, struct err *err);
     void *arg;
 };
-/* A ReadResponse, appended. ERR_LIMIT past samples_max (0: any number). */
+
+/* Appends a ReadResponse to out. Fails with ERR_LIMIT if a query returns more than samples_max
+ * samples. 0 means no limit. */
 MUST_CHECK bool read_samples(struct read_request *q, const struct read_source *from,
                              uint64_t samples_max, struct buf *out, struct err *err);
 
-/* ChunkedReadResponses in frames. */
+/* A stream of ChunkedReadResponse frames. */
 struct read_stream;
+
+/* Creates a stream from copies of *q and *from, and takes ownership of the regular expressions in
+ * q. A frame ends with the chunk that reaches frame_bytes. */
 struct read_stream *read_stream_new(struct read_request *q, const struct read_source *from,
-                                    size_t frame_bytes); /* both are copied */
-/* Appends the next piece. False: err, what follows is missing. */
+                                    size_t frame_bytes);
+
+/* Appends the next frames to out and sets *done after the last one. After a failure the response is
+ * incomplete. */
 MUST_CHECK bool read_stream_next(struct read_stream *s, struct buf *out, bool *done,
                                  struct err *err);
-void read_stream_free(struct read_stream *s); /* and the request's regular expressions */
+
+/* Frees the stream and the regular expressions of its request. */
+void read_stream_free(struct read_stream *s);
 
 #endif

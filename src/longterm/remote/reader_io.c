@@ -1,4 +1,5 @@
-/* A querier holds a reference of the configuration that it was opened with. */
+/* Merges local storage with the remote read endpoints. Each querier holds a reference to the
+ * configuration that it was opened with. */
 #include "longterm/remote/reader_io.h"
 
 #include "base/lock.h"
@@ -11,7 +12,7 @@ struct remote_reader {
     struct storage base;
     struct remote_reader_options o;
     struct http_blocking *http;
-    struct lock lock; /* guards what follows. Rank: 1 */
+    struct mutex lock; /* Protects the fields below. Lock rank 1. */
     const struct remote_read_config *v;
     size_t n;
     struct labels external;
@@ -25,7 +26,8 @@ static struct remote_reader *reader_of(struct storage *st)
     return container_of(st, struct remote_reader, base);
 }
 
-/* Until when the remote is asked: what the store here has of its own it is not asked for, unless read_recent says so. False: for nothing. */
+/* Lowers *maxt to exclude the range that local storage covers, unless read_recent is set. Returns
+ * false if nothing is left to request. */
 static bool remote_end(struct remote_reader *r, const struct remote_read_config *c, int64_t mint,
                        int64_t *maxt)
 {
@@ -37,7 +39,8 @@ static bool remote_end(struct remote_reader *r, const struct remote_read_config 
     return mint <= start;
 }
 
-/* Queriers of the remotes, with one reference each; how many. */
+/* Opens a querier for each endpoint that is needed and returns their number. The caller holds the
+ * lock. */
 static size_t open_remotes(struct remote_reader *r, struct arena *a, int64_t mint, int64_t maxt,
                            struct merge_source *out)
 {
@@ -46,6 +49,7 @@ static size_t open_remotes(struct remote_reader *r, struct arena *a, int64_t min
         int64_t end = maxt;
         if (!remote_end(r, &r->v[i], mint, &end))
             continue;
+
         const struct remote_querier_options q = { .http = r->http,
                                                   .config = &r->v[i],
                                                   .external = r->external,
@@ -65,11 +69,13 @@ static bool reader_querier(struct storage *st, struct arena *a, int64_t mint, in
     struct remote_reader *r = reader_of(st);
     if (!storage_querier(r->o.local, a, mint, maxt, out, err))
         return false;
-    lock_take(&r->lock);
+
+    mutex_lock(&r->lock);
     struct merge_source *v = arena_alloc_array(a, r->n + 1, sizeof *v);
     v[0] = (struct merge_source){ .querier = *out };
     size_t n = 1 + open_remotes(r, a, mint, maxt, v + 1);
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
+
     *out = merge_querier(a, v, n, mint, maxt);
     return true;
 }
@@ -89,7 +95,7 @@ static const struct storage_ops storage_ops = { .querier = reader_querier,
                                                 .appender = reader_appender,
                                                 .start_time = reader_start_time };
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 struct remote_reader *remote_reader_new(const struct remote_reader_options *o)
 {
@@ -97,7 +103,7 @@ struct remote_reader *remote_reader_new(const struct remote_reader_options *o)
     r->base.ops = &storage_ops;
     r->o = *o;
     r->http = http_blocking_new("remote-read", o->user_agent);
-    lock_init(&r->lock);
+    mutex_init(&r->lock);
     return r;
 }
 
@@ -110,13 +116,13 @@ void remote_reader_apply(struct remote_reader *r, const struct remote_read_confi
                          struct labels external, void *owner)
 {
     r->o.retain(owner);
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     void *before = r->owner;
     r->v = v;
     r->n = n;
     r->external = external;
     r->owner = owner;
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
     if (before)
         r->o.release(before);
 }
@@ -128,6 +134,6 @@ void remote_reader_free(struct remote_reader *r)
     http_blocking_free(r->http);
     if (r->owner)
         r->o.release(r->owner);
-    lock_deinit(&r->lock);
+    mutex_deinit(&r->lock);
     mem_free(r);
 }

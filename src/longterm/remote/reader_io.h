@@ -1,7 +1,9 @@
-/* Remote read, the asking side: a storage that reads from the one here and from all entries of remote_read as one. A remote that fails
- * costs a warning and its part of the answer.
+/* The remote read client: a storage that merges local storage with all remote_read endpoints. If an
+ * endpoint fails, the query gets a warning and lacks that endpoint's data.
  *
- * A query asks from its own thread, and waits. Thread: any for the storage; apply on one at a time. Upstream: storage/remote/read.go, client.go. */
+ * Any thread may query the storage, and it blocks during the requests. Calls of
+ * remote_reader_apply() must be serialized. The corresponding upstream code is
+ * storage/remote/read.go and client.go. */
 #ifndef TOCSIN_LONGTERM_REMOTE_READER_IO_H
 #define TOCSIN_LONGTERM_REMOTE_READER_IO_H
 
@@ -12,17 +14,24 @@
 struct remote_reader;
 struct remote_reader_options {
     struct storage *local;
-    int64_t
-        margin_ms; /* so long after its oldest sample the store here may lack series that others have */
+
+    /* Local storage is assumed to be incomplete for this long after its oldest sample. */
+    int64_t margin_ms;
     struct str user_agent;
-    const _Atomic bool *stop; /* once it is true, queries that wait for a remote fail */
+    const _Atomic bool *stop; /* When this becomes true, queries that wait for an endpoint fail. */
     void (*retain)(void *owner);
     void (*release)(void *owner);
 };
 struct remote_reader *remote_reader_new(const struct remote_reader_options *o);
-void remote_reader_free(struct remote_reader *r); /* no querier is open; NULL is fine */
-struct storage *remote_reader_storage(struct remote_reader *r); /* writes go to the one here */
-/* The entries are borrowed from `owner`, of which references are taken. Queriers that are open keep what they have. */
+
+/* Frees r, which may be NULL. No querier may be open. */
+void remote_reader_free(struct remote_reader *r);
+
+/* Returns the merged storage. Appends go to local storage. */
+struct storage *remote_reader_storage(struct remote_reader *r);
+
+/* Applies n remote_read entries. They are borrowed from `owner`, which the reader retains. Open
+ * queriers keep their previous configuration. */
 void remote_reader_apply(struct remote_reader *r, const struct remote_read_config *v, size_t n,
                          struct labels external, void *owner);
 

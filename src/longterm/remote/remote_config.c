@@ -1,4 +1,5 @@
-/* The tables of remote_write, remote_read and otlp, and what upstream refuses in them. */
+/* The field tables of remote_write, remote_read and otlp, with the same validation as in
+ * Prometheus. */
 #include "longterm/remote/remote_config.h"
 
 #include "base/map.h"
@@ -8,7 +9,7 @@
 #include "model/config_types.h"
 #include "model/relabel_config.h"
 
-/* ---- What both directions have ---- */
+/* ---- headers ---- */
 
 bool remote_header_is_reserved(struct str name)
 {
@@ -61,27 +62,30 @@ static bool check_headers(const struct str_map *headers, struct err *err)
                 __VA_ARGS__)
 
 static const struct bind queue_fields[] = {
-    QUEUE(capacity, "Samples that a shard holds before reading waits.", "10000"),
-    QUEUE(max_shards, "Most parallel senders.", "50"),
-    QUEUE(min_shards, "Fewest parallel senders.", "1"),
-    QUEUE(max_samples_per_send, "Most samples of a request.", "2000"),
-    QUEUE_TIME(batch_send_deadline, "How long a sample may wait for others.", .fallback = "5s"),
-    QUEUE_TIME(min_backoff, "First pause after a failure that may pass.", .fallback = "30ms"),
-    QUEUE_TIME(max_backoff, "Longest pause.", .fallback = "5s"),
+    QUEUE(capacity, "Number of samples that a shard buffers before reading the WAL pauses.",
+          "10000"),
+    QUEUE(max_shards, "Maximum number of shards, which send in parallel.", "50"),
+    QUEUE(min_shards, "Minimum number of shards.", "1"),
+    QUEUE(max_samples_per_send, "Maximum number of samples in one request.", "2000"),
+    QUEUE_TIME(batch_send_deadline, "Longest time that a sample waits for its batch to fill.",
+               .fallback = "5s"),
+    QUEUE_TIME(min_backoff, "Backoff after the first retryable failure.", .fallback = "30ms"),
+    QUEUE_TIME(max_backoff, "Upper limit of the backoff.", .fallback = "5s"),
     BIND_BOOL(struct remote_queue_config, retry_on_http_429, "retry_on_http_429",
-              "Try again after a 429."),
-    QUEUE_TIME(sample_age_limit, "Older samples are dropped; 0: none."),
+              "Retry requests that get status 429."),
+    QUEUE_TIME(sample_age_limit, "Samples older than this are dropped; 0 disables the limit."),
 };
 static const struct bind_type queue_bind = BIND_TYPE(
     "config.QueueConfig", struct remote_queue_config, queue_fields, .title = "queue_config");
 
 static const struct bind metadata_fields[] = {
-    BIND_BOOL(struct remote_metadata_config, send, "send", "Send types, helps and units.",
-              .fallback = "true", .always = true),
-    BIND_SCALAR(struct remote_metadata_config, send_interval_ms, "send_interval", "How often.",
-                &duration_scalar, .fallback = "1m", .always = true),
+    BIND_BOOL(struct remote_metadata_config, send, "send",
+              "Send the type, help and unit of metrics.", .fallback = "true", .always = true),
+    BIND_SCALAR(struct remote_metadata_config, send_interval_ms, "send_interval",
+                "Interval between metadata transmissions.", &duration_scalar, .fallback = "1m",
+                .always = true),
     BIND_I64(struct remote_metadata_config, max_samples_per_send, "max_samples_per_send",
-             "Most families of a request.", .fallback = "2000"),
+             "Maximum number of metric families in one request.", .fallback = "2000"),
 };
 static const struct bind_type metadata_bind =
     BIND_TYPE("config.MetadataConfig", struct remote_metadata_config, metadata_fields,
@@ -89,7 +93,7 @@ static const struct bind_type metadata_bind =
 
 static const struct bind google_iam_fields[] = {
     BIND_STR(struct google_iam_config, credentials_file, "credentials_file",
-             "Else the default credentials."),
+             "Credentials file; if empty, the default credentials are used."),
 };
 static const struct bind_type google_iam_bind = BIND_TYPE(
     "googleiam.Config", struct google_iam_config, google_iam_fields, .title = "google_iam");
@@ -97,26 +101,29 @@ static const struct bind_type google_iam_bind = BIND_TYPE(
 #define WRITE(kind_, field_, ...) kind_(struct remote_write_config, field_, #field_, __VA_ARGS__)
 
 static const struct bind write_fields[] = {
-    WRITE(BIND_SCALAR, url, "Where samples are sent.", &http_any_url_scalar, .always = true),
-    BIND_SCALAR(struct remote_write_config, timeout_ms, "remote_timeout", "Of a request.",
+    WRITE(BIND_SCALAR, url, "URL of the remote write endpoint.", &http_any_url_scalar,
+          .always = true),
+    BIND_SCALAR(struct remote_write_config, timeout_ms, "remote_timeout", "Timeout of one request.",
                 &duration_scalar, .fallback = "30s"),
-    WRITE(BIND_STR_MAP, headers, "Further headers."),
+    WRITE(BIND_STR_MAP, headers, "Additional HTTP request headers."),
     BIND_RELABEL(struct remote_write_config, relabel, "write_relabel_configs",
-                 "Rules for samples that are sent."),
-    WRITE(BIND_STR, name, "In metrics and logs; unique."),
+                 "Relabeling applied to series before they are sent."),
+    WRITE(BIND_STR, name, "Unique name of the endpoint in metrics and logs."),
     WRITE(BIND_BOOL, send_exemplars, "Send exemplars."),
     WRITE(BIND_BOOL, send_native_histograms, "Send native histograms."),
     WRITE(BIND_BOOL, round_robin_dns, "Spread connections over all addresses of the host."),
     WRITE(BIND_STR, protobuf_message, REMOTE_WRITE_V1 " or " REMOTE_WRITE_V2 ".",
           .fallback = REMOTE_WRITE_V1),
     BIND_INLINE(struct remote_write_config, http, &http_client_config_inline_http1_bind),
-    BIND_OBJECT(struct remote_write_config, queue, "queue_config", "The queue.", &queue_bind),
+    BIND_OBJECT(struct remote_write_config, queue, "queue_config",
+                "Batching, sharding and retry settings.", &queue_bind),
     BIND_OBJECT(struct remote_write_config, metadata, "metadata_config", "Metadata.",
                 &metadata_bind),
-    WRITE(BIND_POINTER, sigv4, "Signing for AWS.", &sigv4_config_bind, .afresh = true),
-    WRITE(BIND_POINTER, azuread, "Tokens of Microsoft Entra.", &azuread_config_bind,
+    WRITE(BIND_POINTER, sigv4, "Sign requests with AWS Signature Version 4.", &sigv4_config_bind,
           .afresh = true),
-    WRITE(BIND_POINTER, google_iam, "Tokens of Google.", &google_iam_bind),
+    WRITE(BIND_POINTER, azuread, "Authenticate with Microsoft Entra tokens.", &azuread_config_bind,
+          .afresh = true),
+    WRITE(BIND_POINTER, google_iam, "Authenticate with Google Cloud tokens.", &google_iam_bind),
 };
 
 static bool check_queue(const struct remote_queue_config *q, struct err *err)
@@ -139,12 +146,12 @@ static bool check_queue(const struct remote_queue_config *q, struct err *err)
     return true;
 }
 
-static bool check_one_identity(const struct remote_write_config *c, struct err *err)
+static bool check_single_auth_method(const struct remote_write_config *c, struct err *err)
 {
     const struct {
         const void *given;
         const char *name;
-    } ways[] = {
+    } methods[] = {
         { c->http.basic_auth, "basic_auth" },
         { c->http.authorization, "authorization" },
         { c->http.oauth2, "oauth2" },
@@ -152,11 +159,13 @@ static bool check_one_identity(const struct remote_write_config *c, struct err *
         { c->azuread, "azuread" },
         { c->google_iam, "google_iam" },
     };
+
     struct buf given = { 0 };
     size_t n = 0;
-    for (size_t i = 0; i < ARRAY_LEN(ways); i++)
-        if (ways[i].given)
-            buf_printf(&given, "%s%s", n++ ? " " : "", ways[i].name);
+    for (size_t i = 0; i < ARRAY_LEN(methods); i++)
+        if (methods[i].given)
+            buf_printf(&given, "%s%s", n++ ? " " : "", methods[i].name);
+
     if (n > 1)
         err_set(err, ERR_INVALID,
                 "at most one of basic_auth, authorization, oauth2, sigv4, azuread or google_iam "
@@ -176,6 +185,7 @@ static bool write_check(struct binding *b, void *object, struct err *err)
                                   "empty or null relabeling rule in remote write config", err) ||
         !check_headers(&c->headers, err))
         return false;
+
     if (!str_eq(c->protobuf_message, STR(REMOTE_WRITE_V1)) &&
         !str_eq(c->protobuf_message, STR(REMOTE_WRITE_V2)))
         return err_set(err, ERR_INVALID,
@@ -183,7 +193,7 @@ static bool write_check(struct binding *b, void *object, struct err *err)
                        "message %.*s, supported: " REMOTE_WRITE_V1 ", " REMOTE_WRITE_V2,
                        STR_ARG(c->protobuf_message));
     return http_client_config_check(b, &c->http, err) && check_queue(&c->queue, err) &&
-           check_one_identity(c, err);
+           check_single_auth_method(c, err);
 }
 
 const struct bind_type remote_write_config_bind =
@@ -191,8 +201,9 @@ const struct bind_type remote_write_config_bind =
               .check = write_check, .line_offset = offsetof(struct remote_write_config, line),
               .null_offset = offsetof(struct remote_write_config, is_null));
 
-/* An empty name is made from the configuration later, so any number may have one. */
-static bool take_name(struct map *names, struct str name, const char *what, struct err *err)
+/* Adds a name to the set and fails on a duplicate. Empty names may repeat, because they are
+ * generated later. */
+static bool register_name(struct map *names, struct str name, const char *what, struct err *err)
 {
     if (name.n && map_put(names, name, names))
         return err_set(err, ERR_INVALID, "found multiple remote %s configs with job name %s", what,
@@ -205,16 +216,18 @@ bool remote_writes_finish(struct remote_write_config *v, size_t n, enum name_val
 {
     struct map seen = { 0 };
     bool ok = true;
+
     for (size_t i = 0; ok && i < n; i++) {
         struct remote_write_config *c = &v[i];
         ok = c->is_null ? err_set(err, ERR_INVALID, "empty or null remote write config section")
-                        : take_name(&seen, c->name, "write", err) &&
+                        : register_name(&seen, c->name, "write", err) &&
                               relabel_rules_finish(c->relabel, c->relabel_count, names, err);
         if (!ok)
             err->line = err->line ? err->line : c->line;
         else
             http_client_config_resolve(&c->http, base, a);
     }
+
     map_deinit(&seen);
     return ok;
 }
@@ -224,18 +237,21 @@ bool remote_writes_finish(struct remote_write_config *v, size_t n, enum name_val
 #define READ(kind_, field_, ...) kind_(struct remote_read_config, field_, #field_, __VA_ARGS__)
 
 static const struct bind read_fields[] = {
-    READ(BIND_SCALAR, url, "Where samples are asked for.", &http_any_url_scalar, .always = true),
-    BIND_SCALAR(struct remote_read_config, timeout_ms, "remote_timeout", "Of a request.",
+    READ(BIND_SCALAR, url, "URL of the remote read endpoint.", &http_any_url_scalar,
+         .always = true),
+    BIND_SCALAR(struct remote_read_config, timeout_ms, "remote_timeout", "Timeout of one request.",
                 &duration_scalar, .fallback = "1m"),
-    READ(BIND_U64, chunked_read_limit, "Largest frame of an answer, in bytes.",
+    READ(BIND_U64, chunked_read_limit, "Maximum size of a response frame, in bytes.",
          .fallback = "50000000"),
-    READ(BIND_STR_MAP, headers, "Further headers."),
-    READ(BIND_BOOL, read_recent, "Ask also for what the store here has."),
-    READ(BIND_STR, name, "In metrics and logs; unique."),
+    READ(BIND_STR_MAP, headers, "Additional HTTP request headers."),
+    READ(BIND_BOOL, read_recent, "Also query time ranges that local storage covers."),
+    READ(BIND_STR, name, "Unique name of the endpoint in metrics and logs."),
     BIND_INLINE(struct remote_read_config, http, &http_client_config_inline_bind),
-    READ(BIND_STR_MAP, required_matchers, "Only selectors with these matchers are asked for.",
+    READ(BIND_STR_MAP, required_matchers,
+         "Query the endpoint only for selectors that have these equality matchers.",
          .go_type = "model.LabelSet"),
-    READ(BIND_BOOL, filter_external_labels, "Ask with the external labels.", .fallback = "true"),
+    READ(BIND_BOOL, filter_external_labels, "Add the external labels to queries as matchers.",
+         .fallback = "true"),
 };
 
 static bool read_check(struct binding *b, void *object, struct err *err)
@@ -257,15 +273,17 @@ bool remote_reads_finish(struct remote_read_config *v, size_t n, struct str base
 {
     struct map seen = { 0 };
     bool ok = true;
+
     for (size_t i = 0; ok && i < n; i++) {
         struct remote_read_config *c = &v[i];
         ok = c->is_null ? err_set(err, ERR_INVALID, "empty or null remote read config section")
-                        : take_name(&seen, c->name, "read", err);
+                        : register_name(&seen, c->name, "read", err);
         if (!ok)
             err->line = c->line;
         else
             http_client_config_resolve(&c->http, base, a);
     }
+
     map_deinit(&seen);
     return ok;
 }
@@ -284,10 +302,13 @@ static const struct str translations[] = {
 static const struct bind otlp_fields[] = {
     OTLP(BIND_BOOL, promote_all_resource_attributes, "Make all resource attributes labels."),
     OTLP(BIND_STRS, promote_resource_attributes, "Resource attributes that become labels."),
-    OTLP(BIND_STRS, ignore_resource_attributes, "Those that do not, where all do."),
-    BIND_STR(struct otlp_config, translation_text, "translation_strategy", "How names are changed.",
+    OTLP(BIND_STRS, ignore_resource_attributes,
+         "Resource attributes to exclude when all are promoted."),
+    BIND_STR(struct otlp_config, translation_text, "translation_strategy",
+             "How metric and label names are translated.",
              .fallback = "UnderscoreEscapingWithSuffixes"),
-    OTLP(BIND_BOOL, keep_identifying_resource_attributes, "Keep them in target_info."),
+    OTLP(BIND_BOOL, keep_identifying_resource_attributes,
+         "Keep the attributes that identify the service in target_info."),
     OTLP(BIND_BOOL, convert_histograms_to_nhcb, "Store explicit histograms as native ones."),
     OTLP(BIND_BOOL, promote_scope_metadata, "Make name and version of the scope labels."),
     OTLP(BIND_BOOL, label_name_underscore_sanitization, "Put key_ before names that begin with _.",
@@ -360,6 +381,7 @@ bool otlp_config_finish(struct otlp_config *c, enum name_validation names, struc
     if (i == ARRAY_LEN(translations))
         return err_set(err, ERR_INVALID, "unsupported OTLP translation strategy %s",
                        bind_quote(text).text);
+
     c->translation = (enum otlp_translation)i;
     if (names == NAMES_LEGACY && (i == OTLP_UTF8_WITH_SUFFIXES || i == OTLP_NO_TRANSLATION))
         return err_set(err, ERR_INVALID,

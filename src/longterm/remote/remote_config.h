@@ -1,5 +1,7 @@
-/* The sections remote_write, remote_read and otlp. Finished like a job (scrape/scrape_config.h); immutable, in the
- * configuration's arena. Upstream: prometheus config/config.go, storage/remote/azuread. */
+/* The remote_write, remote_read and otlp sections of the configuration. Like scrape configurations,
+ * they are parsed and then completed by a finish function. Afterwards they are immutable and live
+ * in the configuration's arena. The corresponding upstream code is config/config.go and
+ * storage/remote/azuread. */
 #ifndef TOCSIN_LONGTERM_REMOTE_REMOTE_CONFIG_H
 #define TOCSIN_LONGTERM_REMOTE_REMOTE_CONFIG_H
 
@@ -20,7 +22,7 @@ struct remote_metadata_config {
 };
 
 struct google_iam_config {
-    struct str credentials_file; /* empty: the default credentials */
+    struct str credentials_file; /* If empty, the default credentials are used. */
 };
 
 #define REMOTE_WRITE_V1 "prometheus.WriteRequest"
@@ -30,7 +32,7 @@ struct remote_write_config {
     struct str url, name;
     uint32_t line;
     bool is_null;
-    struct str protobuf_message; /* REMOTE_WRITE_V1 or _V2 */
+    struct str protobuf_message; /* REMOTE_WRITE_V1 or REMOTE_WRITE_V2. */
     int64_t timeout_ms;
     struct str_map headers;
     struct relabel_rule *relabel;
@@ -39,7 +41,8 @@ struct remote_write_config {
     struct http_client_config http;
     struct remote_queue_config queue;
     struct remote_metadata_config metadata;
-    /* NULL: none. */
+
+    /* Each of these is NULL if it is not configured. */
     struct sigv4_config *sigv4;
     struct azuread_config *azuread;
     struct google_iam_config *google_iam;
@@ -49,7 +52,7 @@ struct remote_read_config {
     uint32_t line;
     bool is_null;
     int64_t timeout_ms;
-    uint64_t chunked_read_limit; /* bytes of a frame */
+    uint64_t chunked_read_limit; /* The size limit of a frame, in bytes. */
     struct str_map headers, required_matchers;
     bool read_recent, filter_external_labels;
     struct http_client_config http;
@@ -66,19 +69,26 @@ struct otlp_config {
         label_name_preserve_multiple_underscores;
     struct str_list promote_resource_attributes, ignore_resource_attributes;
     struct str translation_text;
-    enum otlp_translation translation; /* made by otlp_config_finish() */
+    enum otlp_translation translation; /* Set by otlp_config_finish(). */
 };
 extern const struct bind_type remote_write_config_bind, remote_read_config_bind, otlp_config_bind;
 
-/* Headers that requests have anyway, which `headers` may not set. */
+/* Returns whether the client sets this header itself, so that `headers` must not contain it. */
 bool remote_header_is_reserved(struct str name);
 
-/* Names are unique, no entry is null, relabeling is compiled for `names`, paths below `base` are absolute. */
+/* Checks that no entry is null and that names are unique, compiles relabeling for the validation
+ * scheme `names`, and resolves relative paths against `base`. On failure, err has the line number.
+ */
 MUST_CHECK bool remote_writes_finish(struct remote_write_config *v, size_t n,
                                      enum name_validation names, struct str base, struct arena *a,
                                      struct err *err);
+
+/* Does the same for remote_read entries, which have no relabeling. */
 MUST_CHECK bool remote_reads_finish(struct remote_read_config *v, size_t n, struct str base,
                                     struct arena *a, struct err *err);
+
+/* Parses the translation strategy. Fails if it is unknown or needs UTF-8 names that `names`
+ * forbids. */
 MUST_CHECK bool otlp_config_finish(struct otlp_config *c, enum name_validation names,
                                    struct err *err);
 

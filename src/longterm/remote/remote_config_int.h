@@ -1,3 +1,4 @@
+/* Declares the binding of the azuread section for remote_config.c. */
 #ifndef TOCSIN_LONGTERM_REMOTE_REMOTE_CONFIG_INT_H
 #define TOCSIN_LONGTERM_REMOTE_REMOTE_CONFIG_INT_H
 

@@ -1,12 +1,14 @@
-/* Remote write, the sending side: everything that is committed to the store goes to each entry of remote_write, read from the log's
- * tail. A far end that is away is caught up with later: how far each has come is kept in a file, and what the log no longer holds
- * is read from the store (docs/remote.md).
+/* The remote write sender. It tails the WAL and sends everything committed to local storage to each
+ * remote_write endpoint. The progress of each endpoint is kept in a file, so an endpoint catches up
+ * after an outage. Samples that the WAL no longer holds are read from storage (docs/remote.md).
  *
- *     tail --relabeling--> shards: batches --message--> one request at a time each --taken, or refused for good--> place
+ *   WAL -> relabeling -> batches per shard -> one request per shard -> progress file
  *
- * Entries that a reload leaves as they are go on; one that changed goes on where it was.
+ * Progress advances when a request is accepted or permanently rejected. A reload does not interrupt
+ * unchanged entries, and a changed entry resumes at its previous position.
  *
- * Thread: the loop's, but for remote_sender_committed() and remote_sender_check(). Upstream: storage/remote/write.go, queue_manager.go. */
+ * All functions must be called on the thread of the event loop unless stated otherwise. The
+ * corresponding upstream code is storage/remote/write.go and queue_manager.go. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SENDER_IO_H
 #define TOCSIN_LONGTERM_REMOTE_SENDER_IO_H
 
@@ -22,36 +24,53 @@ typedef void remote_family_visit(void *arg, struct str name, enum series_type ty
 struct remote_sender_options {
     struct loop *loop;
     struct fs *fs;
-    struct str dir; /* for its files; made when there is an entry */
+
+    /* The directory of the progress files. It is created when there is an entry. */
+    struct str dir;
     struct str user_agent;
     struct metric_registry *registry;
-    /* The log from a place on; from NULL: from now on. */
-    bool (*open_tail)(void *arg, const struct tail_place *from, struct tail **out, struct err *err);
-    struct tail_place (*log_end)(void *arg);
-    void (*need_log)(void *arg, const struct tail_place *v,
-                     size_t n); /* where a new process would go on */
-    void (*families)(void *arg, remote_family_visit *visit,
-                     void *visit_arg); /* what the targets say of their metrics */
+
+    /* Opens a WAL reader at `from`, or at the end of the WAL if `from` is NULL. */
+    bool (*open_tail)(void *arg, const struct tail_position *from, struct tail **out,
+                      struct err *err);
+    struct tail_position (*log_end)(void *arg);
+
+    /* Reports the positions at which a restarted process would resume, so that the WAL retains
+     * them. */
+    void (*need_log)(void *arg, const struct tail_position *v, size_t n);
+
+    /* Calls visit for each metric family of the scrape targets. */
+    void (*families)(void *arg, remote_family_visit *visit, void *visit_arg);
     void *arg;
     void (*retain)(void *owner);
     void (*release)(void *owner);
 };
-struct remote_sender *remote_sender_new(const struct remote_sender_options *options);
-void remote_sender_free(
-    struct remote_sender
-        *s); /* what is on its way is sent again by the next process; NULL is fine */
 
-/* What upstream refuses when a configuration is applied: two equal entries, what no client can be built of. Any thread. */
+/* Creates a sender without endpoints. The options are copied. */
+struct remote_sender *remote_sender_new(const struct remote_sender_options *options);
+
+/* Saves progress and frees s, which may be NULL. The next process repeats the requests in flight.
+ */
+void remote_sender_free(struct remote_sender *s);
+
+/* Fails, as Prometheus does, if two entries are identical or the TLS configuration of one is
+ * unusable. May be called on any thread. */
 MUST_CHECK bool remote_sender_check(const struct remote_write_config *v, size_t n, struct err *err);
-/* The entries are borrowed from `owner`, of which references are taken. */
+
+/* Applies n remote_write entries. The entries and the external labels are borrowed from `owner`,
+ * which the sender retains while it uses them. */
 void remote_sender_apply(struct remote_sender *s, const struct remote_write_config *v, size_t n,
                          struct labels external, void *owner);
-/* The store has something new; maxt INT64_MIN: no samples. Any thread, cheap. */
+
+/* Reports a commit to local storage. maxt is its newest timestamp in milliseconds, or INT64_MIN if
+ * it has no samples. The call is cheap and may be made on any thread. */
 void remote_sender_committed(struct remote_sender *s, uint64_t floats, uint64_t histograms,
                              uint64_t exemplars, int64_t maxt);
-/* From now on nothing waits for others to fill a request. */
+
+/* Sends batches from now on without waiting for them to fill. */
 void remote_sender_flush(struct remote_sender *s);
-/* All is sent that can be sent now: what is left waits for far ends that fail. */
-bool remote_sender_is_through(const struct remote_sender *s);
+
+/* Returns whether everything has been sent, except to endpoints that are failing. */
+bool remote_sender_is_drained(const struct remote_sender *s);
 
 #endif

@@ -1,6 +1,8 @@
-/* SH1  A block is done with once the bucket has it, or once it is known that it will never go there. Only that is remembered, and only of
- *      blocks that are here: so the list is as long as the folder.
- * SH2  Somebody else may remove a block at any moment. Whatever fails then is no failure. */
+/* Scans the TSDB directory, decides which blocks to upload, and maintains the list of uploads.
+ *
+ * - SH1: A block is done once the bucket has it or it is known that it will never be uploaded. Only
+ *   blocks that still exist locally are remembered, which bounds the list.
+ * - SH2: Another process may delete a block at any time. Errors that this causes are ignored. */
 #include "longterm/shipper/shipper.h"
 
 #include "base/lock.h"
@@ -15,10 +17,10 @@
 #define FILE_BYTES_MAX ((size_t)16 << 20)
 #define STAGE          "thanos/upload"
 
-struct done { /* by name */
+struct done { /* Lists of these entries are sorted by ULID. */
     struct ulid ulid;
-    bool uploaded; /* else it never will be */
-    bool stuck;    /* though it should */
+    bool uploaded; /* If false, the block will never be uploaded. */
+    bool stuck;    /* The block should be uploaded but overlaps the bucket. */
 };
 struct done_list {
     struct done *v;
@@ -39,7 +41,7 @@ static const struct metric_desc descs[] = {
            "Attempts to copy a block to the bucket that ended in an error."),
     METRIC(GAUGE, struct shipper_stats, compacted_done, "thanos_shipper_upload_compacted_done",
            "1 once --shipper.upload-compacted has no local blocks left to upload."),
-    METRIC(GAUGE, struct shipper_stats, waiting, "tocsin_shipper_blocks_waiting",
+    METRIC(GAUGE, struct shipper_stats, waiting, "tocsin_shipper_blocks_pending",
            "Local blocks that have not been uploaded yet."),
 };
 
@@ -47,14 +49,14 @@ struct shipper {
     struct shipper_options o;
     struct arena texts;
     struct str file;
-    struct lock lock; /* guards done. Rank: 20 */
+    struct mutex lock; /* Protects `done`. Rank: 20. */
     struct done_list done;
-    struct buf written;         /* the file's text */
-    struct bucket_blocks there; /* what the bucket has, if that was ever of interest */
+    struct buf written;          /* The current contents of the file. */
+    struct bucket_blocks remote; /* The blocks of the bucket, listed only for overlap checks. */
     struct shipper_stats stats;
 };
 
-/* ---- what is done with ---- */
+/* ---- processed blocks ---- */
 
 static const struct done *find(const struct done_list *l, const struct ulid *u)
 {
@@ -73,29 +75,29 @@ static void sort(struct done_list *l)
     mem_sort(l->v, l->n, sizeof *l->v, ulid_cmp);
 }
 
-static void done_with(struct shipper *s, struct done d)
+static void mark_done(struct shipper *s, struct done d)
 {
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     ASSERT(!find(&s->done, &d.ulid)); /* SH1 */
     add(&s->done, d);
     sort(&s->done);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
 bool shipper_needs(struct shipper *s, const struct ulid *u)
 {
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     bool needs = !find(&s->done, u);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
     return needs;
 }
 
 bool shipper_is_stuck(struct shipper *s, const struct ulid *u)
 {
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     const struct done *d = find(&s->done, u);
     const bool stuck = d && d->stuck;
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
     return stuck;
 }
 
@@ -108,12 +110,12 @@ static bool read_name(struct json_reader *r, void *into)
     if (!jr_str(r, &name))
         return false;
     if (!ulid_parse(name, &u))
-        return jr_fail(r, "\"%.*s\" is no block", STR_ARG(name));
+        return jr_fail(r, "\"%.*s\" is not a valid block ID", STR_ARG(name));
     add(into, (struct done){ .ulid = u, .uploaded = true });
     return true;
 }
 
-/* *out is sorted; false: and empty. */
+/* Reads an upload list into *out, sorted. On failure, *out is empty. */
 static bool read_list(struct fs *fs, struct str path, struct buf *text, struct done_list *out,
                       struct err *err)
 {
@@ -124,12 +126,14 @@ static bool read_list(struct fs *fs, struct str path, struct buf *text, struct d
         { "uploaded", .each = read_name, .into = out, .how = MEMBERS_LENIENT },
         { 0 },
     };
+
     arena_init(&a, ARENA_NO_LIMIT);
     bool ok = fs_read_file(fs, path, FILE_BYTES_MAX, text, err) &&
               members_parse(&a, buf_view(text), members, 0, err) &&
               (version == 1 ||
                err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version));
     arena_deinit(&a);
+
     if (!ok)
         out->n = 0;
     sort(out);
@@ -154,11 +158,11 @@ static void load(struct shipper *s)
         return;
     buf_reset(&s->written);
     if (err.code != ERR_NOT_FOUND)
-        log_warn("The list of shipped blocks cannot be read; the bucket is asked for each",
+        log_warn("Failed to read the list of uploaded blocks, checking each block in the bucket",
                  LOG_STR("file", s->file), LOG_ERR(&err));
 }
 
-/* In the order of the blocks here. */
+/* Writes the upload list in the order of the local blocks, if it has changed. */
 static bool save(struct shipper *s, const struct block_meta *v, size_t n, struct err *err)
 {
     struct buf text = { 0 };
@@ -170,6 +174,7 @@ static bool save(struct shipper *s, const struct block_meta *v, size_t n, struct
             buf_printf(&text, "%s\n\t\t\"%s\"", written++ ? "," : "", v[i].ulid.text);
     }
     buf_c(&text, written ? "\n\t]\n}\n" : "]\n}\n");
+
     bool ok = str_eq(buf_view(&text), buf_view(&s->written)) ||
               fs_replace_file(s->o.fs, s->file, buf_view(&text), err);
     if (ok) {
@@ -180,7 +185,7 @@ static bool save(struct shipper *s, const struct block_meta *v, size_t n, struct
     return ok;
 }
 
-/* ---- the blocks here ---- */
+/* ---- local blocks ---- */
 
 struct local {
     struct block_meta *v;
@@ -192,8 +197,9 @@ static bool is_gone(struct shipper *s, const struct ulid *u)
     return !fs_exists(s->o.fs, PATH("%.*s/%s/" NAME_META, STR_ARG(s->o.dir), u->text));
 }
 
-/* Sets *err if a block that is there cannot be read; the others are in the list all the same, and so is its name if it is done with: forgotten, it
- * would go again. False: nothing is known of the folder. */
+/* Lists the local blocks, and returns false if the directory cannot be read. An unreadable block
+ * sets *err but does not stop the scan. If such a block is already done, its ULID stays in the list
+ * so that it is not uploaded again. */
 static bool list_local(struct shipper *s, struct local *l, struct err *err)
 {
     struct buf names = { 0 };
@@ -201,6 +207,7 @@ static bool list_local(struct shipper *s, struct local *l, struct err *err)
     struct ulid u;
     struct err why;
     bool listed = s->o.fs->list(s->o.fs, s->o.dir, &names, err);
+
     for (rest = buf_view(&names); listed && names_next(&rest, &name);) {
         if (!ulid_parse(name, &u))
             continue;
@@ -210,13 +217,14 @@ static bool list_local(struct shipper *s, struct local *l, struct err *err)
         else if (!is_gone(s, &u) && !err_copy(err, &why) && !shipper_needs(s, &u))
             l->v[l->n++] = (struct block_meta){ .ulid = u };
     }
+
     mem_sort(l->v, l->n, sizeof *l->v, block_meta_cmp);
     buf_deinit(&names);
     return listed;
 }
 
-/* Blocks that are gone are forgotten. */
-static void forget(struct shipper *s, const struct local *l)
+/* Removes deleted blocks from the done list. */
+static void prune_done(struct shipper *s, const struct local *l)
 {
     struct done_list left = { 0 };
     for (size_t i = 0; i < l->n; i++) {
@@ -225,68 +233,73 @@ static void forget(struct shipper *s, const struct local *l)
             add(&left, *d);
     }
     sort(&left);
-    lock_take(&s->lock);
+
+    mutex_lock(&s->lock);
     struct done_list before = s->done;
     s->done = left;
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
     mem_free(before.v);
 }
 
-/* ---- what goes ---- */
+/* ---- deciding what to upload ---- */
 
-/* How a block that others may have become stands to the bucket. */
-enum standing { STANDS_APART, STANDS_THERE, STANDS_ACROSS };
+/* How a compacted local block relates to the blocks in the bucket. */
+enum bucket_relation { DISJOINT, CONTAINED, OVERLAPPING };
 
-static bool is_like(const struct bucket_block *b, struct labels external)
+static bool is_same_stream(const struct bucket_block *b, struct labels external)
 {
-    return b->state == BLOCK_WHOLE && b->thanos.resolution_ms == RESOLUTION_RAW &&
+    return b->state == BLOCK_COMPLETE && b->thanos.resolution_ms == RESOLUTION_RAW &&
            labels_eq(b->thanos.labels, external);
 }
 
-static enum standing stand(const struct bucket_blocks *there, const struct block_meta *m,
-                           struct labels external)
+static enum bucket_relation find_relation(const struct bucket_blocks *there,
+                                          const struct block_meta *m, struct labels external)
 {
     size_t found = 0;
-    bool across = false;
+    bool overlaps = false;
     for (size_t i = 0; i < there->n; i++)
-        across |= is_like(there->v[i], external) && there->v[i]->meta.mint < m->maxt &&
-                  m->mint < there->v[i]->meta.maxt;
+        overlaps |= is_same_stream(there->v[i], external) && there->v[i]->meta.mint < m->maxt &&
+                    m->mint < there->v[i]->meta.maxt;
+
     for (size_t k = 0; k < m->sources_count; k++)
         for (size_t i = 0; i < there->n; i++)
-            if (there->v[i]->state == BLOCK_WHOLE &&
-                block_meta_has_source(&there->v[i]->meta,
-                                      &m->sources[k])) { /* also deduplicated, or downsampled */
+            /* The source may also be in a deduplicated or downsampled block. */
+            if (there->v[i]->state == BLOCK_COMPLETE &&
+                block_meta_has_source(&there->v[i]->meta, &m->sources[k])) {
                 found++;
                 break;
             }
-    return found == m->sources_count ? STANDS_THERE : across ? STANDS_ACROSS : STANDS_APART;
+    return found == m->sources_count ? CONTAINED : overlaps ? OVERLAPPING : DISJOINT;
 }
 
-enum verdict { SHIP, NEVER, STUCK, ALREADY_THERE };
+enum upload_decision { SHIP, NEVER, STUCK, ALREADY_THERE };
 
-static bool judge(struct shipper *s, const struct block_meta *m, struct labels external,
-                  enum verdict *v, struct err *err)
+static bool decide_upload(struct shipper *s, const struct block_meta *m, struct labels external,
+                          enum upload_decision *v, struct err *err)
 {
     bool there = false, made_of_others = m->level > 1 || m->parents_count > 0;
     *v = NEVER;
     if (m->stats.samples == 0 || (m->level > 1 && !s->o.compacted))
         return true;
+
     bool ok = bucket_exists(s->o.bucket, PATH("%s/" NAME_META, m->ulid.text), &there, err);
     *v = there ? ALREADY_THERE : SHIP;
-    if (!ok || there || !made_of_others || s->o.go_on)
+    if (!ok || there || !made_of_others || s->o.allow_out_of_order)
         return ok;
-    if (!bucket_blocks_sync(&s->there, s->o.bucket, NULL, NULL, err))
+
+    if (!bucket_blocks_sync(&s->remote, s->o.bucket, NULL, NULL, err))
         return false;
-    enum standing how = stand(&s->there, m, external);
-    *v = how == STANDS_APART ? SHIP : how == STANDS_ACROSS ? STUCK : NEVER;
-    if (how == STANDS_ACROSS)
-        log_warn(
-            "A block is not shipped: it overlaps blocks in the bucket, and has more than they have",
-            LOG_CSTR("block", m->ulid.text), LOG_INT("mint", m->mint), LOG_INT("maxt", m->maxt));
+    enum bucket_relation how = find_relation(&s->remote, m, external);
+    *v = how == DISJOINT ? SHIP : how == OVERLAPPING ? STUCK : NEVER;
+    if (how == OVERLAPPING)
+        log_warn("Skipping upload of block that overlaps blocks in the bucket and has additional "
+                 "samples",
+                 LOG_CSTR("block", m->ulid.text), LOG_INT("mint", m->mint),
+                 LOG_INT("maxt", m->maxt));
     return true;
 }
 
-/* ---- going ---- */
+/* ---- uploading ---- */
 
 static bool link_file(struct fs *fs, struct str from, struct str to, const char *name,
                       struct err *err)
@@ -308,7 +321,7 @@ static bool link_block(struct fs *fs, struct str from, struct str to, struct err
     return ok;
 }
 
-/* The configured labels win over those that the block has from somewhere. */
+/* Merges two label sets. The configured external labels override those of the block. */
 static struct labels join_labels(struct arena *a, struct labels own, struct labels external)
 {
     struct label *v = arena_alloc_array(a, own.n + external.n, sizeof *v);
@@ -320,7 +333,7 @@ static struct labels join_labels(struct arena *a, struct labels own, struct labe
 static bool upload(struct shipper *s, const struct block_meta *m, struct labels external,
                    wall_ms now, struct err *err)
 {
-    ASSERT(m->stats.samples > 0); /* so it is not the mere name of one that cannot be read */
+    ASSERT(m->stats.samples > 0); /* The block is not a placeholder for an unreadable one. */
     struct arena a;
     struct thanos_meta t;
     struct err ignored;
@@ -328,29 +341,32 @@ static bool upload(struct shipper *s, const struct block_meta *m, struct labels 
     arena_init(&a, ARENA_NO_LIMIT);
     struct str from = PATH("%.*s/%s", STR_ARG(s->o.dir), m->ulid.text);
     struct str to = PATH("%.*s/" STAGE "/%s", STR_ARG(s->o.dir), m->ulid.text);
+
     bool ok = thanos_meta_read(m, &a, &t, &present, err);
     if (ok) {
         t.labels = join_labels(&a, t.labels, external);
         t.source = s->o.source;
-        /* Where there are no hard links the block goes from where it is. */
+
+        /* If hard links are unavailable, the block is uploaded from its original directory. */
         bool linked = s->o.staged && link_block(s->o.fs, from, to, &ignored);
         ok = bucket_block_upload(s->o.bucket, s->o.fs, linked ? to : from, &t, s->o.hashes, now,
                                  err);
     }
+
     if (s->o.staged && !fs_remove_tree(s->o.fs, to, &ignored))
-        log_warn("What was staged for the upload cannot be removed", LOG_STR("dir", to),
+        log_warn("Failed to remove upload staging directory", LOG_STR("dir", to),
                  LOG_ERR(&ignored));
     arena_deinit(&a);
     return ok;
 }
 
-/* One block that is not done with. */
+/* Processes one block that is not done yet. */
 static bool ship(struct shipper *s, const struct block_meta *m, struct labels external, wall_ms now,
                  bool *uploaded, struct err *err)
 {
-    ASSERT(!*uploaded); /* one block a round */
-    enum verdict v;
-    if (!judge(s, m, external, &v, err))
+    ASSERT(!*uploaded); /* A round uploads at most one block. */
+    enum upload_decision v;
+    if (!decide_upload(s, m, external, &v, err))
         return false;
     if (v == SHIP && !upload(s, m, external, now, err)) {
         if (is_gone(s, &m->ulid))
@@ -358,12 +374,13 @@ static bool ship(struct shipper *s, const struct block_meta *m, struct labels ex
         counter_add(&s->stats.upload_failures, 1);
         return false;
     }
+
     *uploaded = v == SHIP;
     if (*uploaded) {
         counter_add(&s->stats.uploads, 1);
         log_info("upload new block", LOG_CSTR("id", m->ulid.text));
     }
-    done_with(s, (struct done){ .ulid = m->ulid,
+    mark_done(s, (struct done){ .ulid = m->ulid,
                                 .uploaded = v == SHIP || v == ALREADY_THERE,
                                 .stuck = v == STUCK });
     return true;
@@ -384,24 +401,28 @@ bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool 
     struct err first = { 0 }, own = { 0 };
     *more = false;
     counter_add(&s->stats.rounds, 1);
+
     const bool listed = list_local(s, &l, &first);
     if (listed)
-        forget(s, &l);
+        prune_done(s, &l);
     count_waiting(s, &l);
+
     for (size_t i = 0; i < l.n && !*more; i++) {
         if (!shipper_needs(s, &l.v[i].ulid) || ship(s, &l.v[i], external, now, more, &own))
             continue;
         if (first.code == ERR_NONE)
             first = own;
-        if (!s->o.go_on || own.code == ERR_CANCELLED)
+        if (!s->o.allow_out_of_order || own.code == ERR_CANCELLED)
             break;
     }
+
     if (listed && !save(s, l.v, l.n, &own) && first.code == ERR_NONE)
         first = own;
     count_waiting(s, &l);
     for (size_t i = 0; i < l.n; i++)
         block_meta_deinit(&l.v[i]);
     mem_free(l.v);
+
     gauge_set(&s->stats.compacted_done, s->o.compacted && !*more && first.code == ERR_NONE);
     if (first.code == ERR_NONE)
         return true;
@@ -409,18 +430,19 @@ bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool 
     return err_copy(err, &first);
 }
 
-/* ---- life ---- */
+/* ---- creation and destruction ---- */
 
 struct shipper *shipper_new(const struct shipper_options *o)
 {
     struct shipper *s = MEM_NEW(struct shipper);
     s->o = *o;
-    lock_init(&s->lock);
+    mutex_init(&s->lock);
     arena_init(&s->texts, ARENA_NO_LIMIT);
     s->o.dir = arena_str(&s->texts, o->dir);
     s->o.source = arena_str(&s->texts, o->source);
     s->file = arena_printf(&s->texts, "%.*s/%.*s", STR_ARG(o->dir),
                            STR_ARG(o->file_name.n ? o->file_name : STR(FILE_NAME)));
+
     if (o->registry)
         metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
     load(s);
@@ -432,8 +454,8 @@ void shipper_free(struct shipper *s)
     if (!s)
         return;
     mem_free(s->done.v);
-    bucket_blocks_deinit(&s->there);
-    lock_deinit(&s->lock);
+    bucket_blocks_deinit(&s->remote);
+    mutex_deinit(&s->lock);
     arena_deinit(&s->texts);
     buf_deinit(&s->written);
     mem_free(s);

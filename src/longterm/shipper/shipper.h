@@ -1,12 +1,16 @@
-/* Blocks of a store on this machine on their way into a bucket: each once, oldest first, as soon as it is written.
+/* Uploads the blocks of a local TSDB to a bucket, each once and the oldest first.
  *
- * Which ones went is kept in <dir>/thanos.shipper.json, in Thanos's format; a file that is lost costs one question a block. A round looks
- * through the folder and uploads one block at most, so that each has its own time of upload; the owner calls again while there is more.
+ * Uploaded blocks are recorded in <dir>/thanos.shipper.json, in the format of Thanos. If the file
+ * is lost, the shipper makes one bucket request per block to rebuild it. A round scans the
+ * directory and uploads at most one block, so that each block has its own upload time. The caller
+ * repeats rounds while there is more to do.
  *
- * Blocks of level 2 and more are made of smaller ones that were shipped before. With `compacted` they go, too, unless the bucket has all
- * their sources. One that overlaps what is there would stop the compactor: it stays here, and a line in the log says so.
+ * Blocks of level 2 and above normally consist of blocks that were already uploaded. If `compacted`
+ * is set, they are uploaded too, unless the bucket has all their sources. A block that overlaps
+ * blocks in the bucket would halt compaction, so it is skipped with a warning.
  *
- * Thread: one for rounds, any for the questions about a block. Upstream: thanos pkg/shipper/shipper.go. */
+ * One thread runs the rounds. The state of a block may be queried from any thread. Upstream: thanos
+ * pkg/shipper/shipper.go. */
 #ifndef TOCSIN_LONGTERM_SHIPPER_SHIPPER_H
 #define TOCSIN_LONGTERM_SHIPPER_SHIPPER_H
 
@@ -15,30 +19,41 @@
 
 struct shipper_options {
     struct fs *fs;
-    struct str dir;       /* of the store */
+    struct str dir;       /* The TSDB directory. */
     struct str file_name; /* empty: thanos.shipper.json */
     struct bucket *bucket;
-    struct str source; /* who made the blocks: "sidecar", "ruler" */
-    bool
-        staged; /* somebody else removes blocks from the folder: hard links hold on to what is being uploaded */
-    bool compacted; /* blocks of level 2 and more, too */
-    bool go_on;     /* a block that fails does not keep newer ones waiting, and may overlap */
-    bool hashes;    /* SHA-256 of each file in meta.json */
-    struct metric_registry *registry; /* NULL: nobody looks */
+    struct str source; /* The component that wrote the blocks: "sidecar" or "ruler". */
+
+    /* Another process may delete blocks, so each is hard-linked to a staging directory for its
+     * upload. */
+    bool staged;
+    bool compacted;          /* Also upload blocks of level 2 and above. */
+    bool allow_out_of_order; /* Continue with newer blocks after a failure, and allow overlaps. */
+    bool hashes;             /* Records the SHA-256 of each file in meta.json. */
+    struct metric_registry *registry; /* May be NULL. */
 };
 struct shipper;
-struct shipper *shipper_new(const struct shipper_options *o); /* texts are copied */
-void shipper_free(struct shipper *s);                         /* NULL is fine */
 
-/* One round. *more: a block was uploaded, and the next may be due. False: the first thing that failed; what was done is kept. */
+/* Creates a shipper and loads the list of uploaded blocks. Strings are copied. */
+struct shipper *shipper_new(const struct shipper_options *o);
+
+/* Frees the shipper, which may be NULL. */
+void shipper_free(struct shipper *s);
+
+/* Runs one round. Sets *more if a block was uploaded, in which case another may be waiting. On
+ * failure, err is the first error, and completed work is kept. */
 MUST_CHECK bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool *more,
                               struct err *err);
-/* Whether the block may not go yet: it is not in the bucket, and will be. */
+
+/* Returns whether the block must not be deleted yet, because the shipper has not processed it. */
 bool shipper_needs(struct shipper *s, const struct ulid *u);
-/* Whether it has samples that the bucket has not, and cannot go there because it overlaps. */
+
+/* Returns whether the block has samples that the bucket lacks, but cannot be uploaded because of an
+ * overlap. */
 bool shipper_is_stuck(struct shipper *s, const struct ulid *u);
 
-/* Whether a list that somebody else keeps, in the same format, lacks the block. What cannot be read lacks nothing. */
+/* Returns whether the block is missing from the upload list of another process at `path`. Returns
+ * false if the list cannot be read. */
 bool shipper_list_lacks(struct fs *fs, struct str path, const struct ulid *u);
 
 #endif

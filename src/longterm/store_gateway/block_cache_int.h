@@ -1,4 +1,6 @@
-/* One block of a bucket in a folder, as far as it was read: the index whole, the chunks in stretches. */
+/* Caches one block of a bucket in a local directory. The index is downloaded completely, and chunk
+ * files are downloaded in pages when they are read. Any number of threads may read an open block.
+ */
 #ifndef TOCSIN_LONGTERM_STORE_GATEWAY_BLOCK_CACHE_INT_H
 #define TOCSIN_LONGTERM_STORE_GATEWAY_BLOCK_CACHE_INT_H
 
@@ -7,29 +9,33 @@
 #include "tsdb/block/block.h"
 
 #define FETCH_PAGE_BYTES ((uint64_t)256 << 10)
-#define FETCH_PAGES_MAX  16 /* in one request, when a block is read from one end to the other */
+#define FETCH_PAGES_MAX  16 /* The limit for one request during sequential reads. */
 
 struct fetched_file {
     uint64_t size_bytes;
-    _Atomic bool *there; /* of each page; never cleared */
+    _Atomic bool *present; /* Whether each page has been downloaded. A flag is never cleared. */
 };
-struct fetched {
+struct cached_block {
     struct bucket *bucket;
     struct fs *fs;
     struct ulid ulid;
-    struct buf folder;
-    struct block *block; /* whose chunks ask fetched_need() */
+    struct buf dir;
+    struct block *block; /* Reading its chunks downloads the missing pages. */
     struct fetched_file *files;
     size_t files_count, files_capacity;
-    struct lock lock;   /* guards what follows. Rank: 45 */
-    uint64_t next_page; /* behind the last request, in its file */
+    struct mutex lock;  /* Protects the read-ahead state, `next_page` and `pages`. Rank: 45. */
+    uint64_t next_page; /* The page that follows the last request. */
     unsigned pages;
-    _Atomic uint64_t bytes; /* in the folder */
+    _Atomic uint64_t bytes; /* The number of bytes in the directory. */
 };
-/* Fetches the index and the heads of the chunk files. */
-struct fetched *fetched_open(struct bucket *b, struct fs *fs, struct str folder,
-                             const struct ulid *u, struct err *err);
-void fetched_close(struct fetched *f,
-                   bool remove); /* nobody reads the block; remove: and its folder. NULL is fine */
+
+/* Downloads the index, meta.json and the first page of each chunk file, and opens the block.
+ * Returns NULL on failure. */
+struct cached_block *cached_block_open(struct bucket *b, struct fs *fs, struct str dir,
+                                       const struct ulid *u, struct err *err);
+
+/* Closes a block that has no readers, and deletes its directory if `remove` is set. f may be NULL.
+ */
+void cached_block_close(struct cached_block *f, bool remove);
 
 #endif

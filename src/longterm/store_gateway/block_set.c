@@ -1,11 +1,12 @@
+/* Selects blocks by time range and resolution. */
 #include "longterm/store_gateway/block_set.h"
 
 #include "base/mem.h"
 
 #include <stdbool.h>
 
-/* Coarse ones first, then by time. */
-static int order(const void *x, const void *y)
+/* Orders blocks by resolution, coarsest first, and then by time. */
+static int compare_blocks(const void *x, const void *y)
 {
     const struct known_block *a = x, *b = y;
     if (a->resolution_ms != b->resolution_ms)
@@ -17,7 +18,7 @@ static int order(const void *x, const void *y)
 
 void choose_sort(struct known_block *v, size_t n)
 {
-    mem_sort(v, n, sizeof *v, order);
+    mem_sort(v, n, sizeof *v, compare_blocks);
 }
 
 struct choice {
@@ -26,7 +27,7 @@ struct choice {
 };
 
 /* Adds a block unless it has been chosen already. */
-static void take(struct choice *c, const struct known_block *b)
+static void add_choice(struct choice *c, const struct known_block *b)
 {
     for (size_t i = 0; i < c->n; i++)
         if (c->v[i] == b)
@@ -52,7 +53,7 @@ size_t choose_blocks(const struct known_block *v, size_t n, int64_t mint, int64_
             int64_t boundary = b->mint > t ? b->mint : b->maxt;
             next = boundary < next ? boundary : next;
             if (b->mint <= t) {
-                take(&chosen, b);
+                add_choice(&chosen, b);
                 finest_ms = b->resolution_ms;
             }
         }

@@ -1,4 +1,5 @@
-/* Which blocks answer for a stretch of time. Pure. Upstream: thanos pkg/store/bucket.go (bucketBlockSet.getFor). */
+/* Selects the blocks that serve a time range. The functions have no state. Upstream: thanos
+ * pkg/store/bucket.go (bucketBlockSet.getFor). */
 #ifndef TOCSIN_LONGTERM_STORE_GATEWAY_BLOCK_SET_H
 #define TOCSIN_LONGTERM_STORE_GATEWAY_BLOCK_SET_H
 
@@ -8,12 +9,14 @@
 struct known_block {
     int64_t mint, maxt; /* [mint, maxt) */
     int64_t resolution_ms;
-    size_t index; /* the caller's */
+    size_t index; /* For the caller's use. */
 };
 /* Sorts the blocks of one label set for choose_blocks(). */
 void choose_sort(struct known_block *v, size_t n);
-/* Of blocks with equal labels those that cover [mint, maxt], each at most once: the coarsest resolution up to max_ms, and finer ones in its gaps.
- * out has room for n; returns how many. */
+
+/* Selects, from sorted blocks with equal labels, those that cover [mint, maxt]. It prefers the
+ * coarsest resolution up to max_ms and fills gaps with finer ones. Stores each selected block once
+ * in `out`, which must have room for n, and returns their number. */
 size_t choose_blocks(const struct known_block *v, size_t n, int64_t mint, int64_t maxt,
                      int64_t max_ms, const struct known_block **out);
 

@@ -1,6 +1,10 @@
-/* BS1  What is known of the bucket is an immutable view, counted: a question reads one, a sync makes the next.
- * BS2  A block is opened by the first question that wants it, while others that want it wait. It is closed only when nobody reads it:
- *      its own count says so, and is looked at with the lock that openers take. */
+/* Tracks the served blocks, opens them on demand and evicts them from the cache.
+ *
+ * - BS1: The set of blocks is an immutable, reference-counted view. A request uses one view, and a
+ *   sync builds the next.
+ * - BS2: The first request that needs a block opens it while other requests wait. A block is closed
+ *   only if its reference count shows no readers, which is checked under the lock that opening also
+ *   holds. */
 #include "longterm/store_gateway/bucketstore.h"
 
 #include "base/log.h"
@@ -8,19 +12,25 @@
 #include "longterm/store_gateway/block_cache_int.h"
 #include "longterm/store_gateway/block_set.h"
 
-#define FOLDER_BYTES_DEFAULT ((uint64_t)10 << 30)
+#define CACHE_BYTES_DEFAULT ((uint64_t)10 << 30)
 
-struct held { /* a block, whichever views have it */
+struct block_entry { /* A block, shared by all views that contain it. */
     struct bucket_store *store;
-    struct held *next; /* of those that are read still, though no view has them */
+    struct block_entry *next; /* Links blocks that are in no view but still have readers. */
     struct ulid ulid;
     _Atomic uint32_t count;
-    struct lock lock; /* guards fetched. Rank: 40 */
-    struct fetched *fetched;
-    _Atomic bool fetched_again; /* since the last sync: the damage may be the bucket's own */
-    _Atomic uint64_t used;      /* turn of the last question; 0: it is not open */
-    _Atomic uint64_t
-        left_bytes; /* of its index, which an earlier process left, until it is opened */
+    struct mutex lock; /* Protects `fetched`. Rank: 40. */
+    struct cached_block *fetched;
+
+    /* The block was downloaded again since the last sync. Further attempts wait, because the copy
+     * in the bucket may be corrupt. */
+    _Atomic bool fetched_again;
+
+    /* The sequence number of the last use, or 0 if the block is not open. */
+    _Atomic uint64_t used;
+
+    /* The size of an index left by an earlier process, until the block is opened. */
+    _Atomic uint64_t left_bytes;
 };
 struct label_set {
     struct labels labels;
@@ -30,8 +40,8 @@ struct label_set {
 struct view {
     _Atomic uint32_t count;
     struct arena arena;
-    struct block_filter filter; /* as of its sync */
-    struct held **blocks;
+    struct block_filter filter; /* The filter as of the sync. */
+    struct block_entry **blocks;
     size_t blocks_count;
     struct label_set *sets;
     size_t sets_count;
@@ -54,13 +64,13 @@ static const struct metric_desc descs[] = {
 
 struct bucket_store {
     struct bucket_store_options o;
-    struct buf folder;
-    struct bucket_blocks all; /* of sync */
-    struct lock lock;         /* guards view and dying. Rank: 30 */
+    struct buf dir;
+    struct bucket_blocks all; /* Used only by the sync. */
+    struct mutex lock;        /* Protects `view` and `dying`. Rank: 30. */
     struct view *view;
-    struct held *dying;
-    bool closing; /* what is in the folder stays for the next process */
-    _Atomic uint64_t turn;
+    struct block_entry *dying;
+    bool closing; /* The store is being freed, and cached files are kept for the next process. */
+    _Atomic uint64_t use_counter;
     struct store_stats stats;
 };
 
@@ -69,68 +79,68 @@ struct bucket_store {
 static void remove_below(const struct bucket_store *s, const struct ulid *u, const char *name)
 {
     struct err ignored;
-    (void)!fs_remove_tree(s->o.fs, PATH("%.*s/%s%s", STR_ARG(s->o.folder), u->text, name),
-                          &ignored);
+    (void)!fs_remove_tree(s->o.fs, PATH("%.*s/%s%s", STR_ARG(s->o.dir), u->text, name), &ignored);
 }
 
-/* Returns how many bytes it was. */
-static uint64_t drop_left(struct held *h)
+/* Deletes the index that an earlier process left, and returns its size. */
+static uint64_t drop_left(struct block_entry *h)
 {
     if (atomic_load(&h->left_bytes) == 0)
         return 0;
-    lock_take(&h->lock);
+    mutex_lock(&h->lock);
     const uint64_t n = atomic_exchange(&h->left_bytes, 0);
     if (n)
         remove_below(h->store, &h->ulid, "");
-    lock_give(&h->lock);
+    mutex_unlock(&h->lock);
     return n;
 }
 
-static void free_held(struct held *h)
+static void free_entry(struct block_entry *h)
 {
     if (!h->store->closing)
         drop_left(h);
-    fetched_close(h->fetched, !h->store->closing);
-    lock_deinit(&h->lock);
+    cached_block_close(h->fetched, !h->store->closing);
+    mutex_deinit(&h->lock);
     mem_free(h);
 }
 
-static bool is_read(const struct held *h)
+static bool has_readers(const struct block_entry *h)
 {
     return h->fetched && atomic_load(&h->fetched->block->count) > 1;
 }
 
-static void let_go(struct held *h)
+static void release_entry(struct block_entry *h)
 {
     struct bucket_store *s = h->store;
     if (atomic_fetch_sub(&h->count, 1) != 1)
         return;
     counter_add_shared(&s->stats.dropped, 1);
-    if (!is_read(h)) {
-        free_held(h);
+    if (!has_readers(h)) {
+        free_entry(h);
         return;
     }
-    lock_take(&s->lock);
+
+    mutex_lock(&s->lock);
     h->next = s->dying;
     s->dying = h;
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
 static void sweep(struct bucket_store *s)
 {
-    lock_take(&s->lock);
-    for (struct held **at = &s->dying, *h; (h = *at) != NULL;) {
-        if (is_read(h)) {
+    mutex_lock(&s->lock);
+    for (struct block_entry **at = &s->dying, *h; (h = *at) != NULL;) {
+        if (has_readers(h)) {
             at = &h->next;
         } else {
             *at = h->next;
-            free_held(h);
+            free_entry(h);
         }
     }
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
-static struct held *find_held(const struct view *v, const struct ulid *u)
+static struct block_entry *find_entry(const struct view *v, const struct ulid *u)
 {
     for (size_t i = 0; v && i < v->blocks_count; i++)
         if (ulid_eq(&v->blocks[i]->ulid, u))
@@ -138,73 +148,77 @@ static struct held *find_held(const struct view *v, const struct ulid *u)
     return NULL;
 }
 
-static struct held *hold(struct bucket_store *s, const struct view *old, const struct ulid *u)
+static struct block_entry *retain_entry(struct bucket_store *s, const struct view *old,
+                                        const struct ulid *u)
 {
-    struct held *h = find_held(old, u);
+    struct block_entry *h = find_entry(old, u);
     if (h) {
         atomic_fetch_add(&h->count, 1);
         atomic_store(&h->fetched_again, false);
         return h;
     }
-    h = MEM_NEW(struct held);
+
+    h = MEM_NEW(struct block_entry);
     h->store = s;
     h->ulid = *u;
     atomic_store(&h->count, 1);
-    lock_init(&h->lock);
+    mutex_init(&h->lock);
     return h;
 }
 
-/* With its lock; nobody reads it. */
-static void drop_fetched(struct held *h)
+/* Closes and deletes the cached block. The caller holds its lock, and there are no readers. */
+static void drop_fetched(struct block_entry *h)
 {
-    fetched_close(h->fetched, true);
+    cached_block_close(h->fetched, true);
     h->fetched = NULL;
     atomic_store(&h->used, 0);
 }
 
-/* A reference to the open block. */
-static struct block *open_held(struct bucket_store *s, struct held *h, struct err *err)
+/* Opens the block if necessary and returns a new reference, or NULL on failure. */
+static struct block *open_entry(struct bucket_store *s, struct block_entry *h, struct err *err)
 {
     struct block *b = NULL;
-    lock_take(&h->lock);
-    if (h->fetched && atomic_load(&h->fetched->block->damaged) && !is_read(h) &&
+    mutex_lock(&h->lock);
+    if (h->fetched && atomic_load(&h->fetched->block->corrupt) && !has_readers(h) &&
         !atomic_exchange(&h->fetched_again, true))
         drop_fetched(h);
+
     if (!h->fetched) {
         atomic_store(&h->left_bytes, 0);
         counter_add_shared(&s->stats.loads, 1);
-        h->fetched = fetched_open(s->o.bucket, s->o.fs, buf_view(&s->folder), &h->ulid, err);
+        h->fetched = cached_block_open(s->o.bucket, s->o.fs, buf_view(&s->dir), &h->ulid, err);
         if (!h->fetched)
             counter_add_shared(&s->stats.load_failures, 1);
     }
+
     if (h->fetched) {
         b = block_retain(h->fetched->block);
-        atomic_store(&h->used, atomic_fetch_add(&s->turn, 1) + 1);
+        atomic_store(&h->used, atomic_fetch_add(&s->use_counter, 1) + 1);
     }
-    lock_give(&h->lock);
+    mutex_unlock(&h->lock);
     return b;
 }
 
-/* False: somebody reads it. */
-static bool close_held(struct held *h)
+/* Evicts the block if it is open and has no readers, and returns whether it did. */
+static bool evict_entry(struct block_entry *h)
 {
-    lock_take(&h->lock);
+    mutex_lock(&h->lock);
     bool idle = h->fetched && atomic_load(&h->fetched->block->count) == 1;
     if (idle)
         drop_fetched(h);
-    lock_give(&h->lock);
+    mutex_unlock(&h->lock);
     return idle;
 }
 
 /* ---- views ---- */
 
-static struct view *take_view(struct bucket_store *s)
+static struct view *acquire_view(struct bucket_store *s)
 {
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     struct view *v = s->view;
     if (v)
         atomic_fetch_add(&v->count, 1);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
     return v;
 }
 
@@ -213,31 +227,32 @@ static void release_view(struct view *v)
     if (!v || atomic_fetch_sub(&v->count, 1) != 1)
         return;
     for (size_t i = 0; i < v->blocks_count; i++)
-        let_go(v->blocks[i]);
+        release_entry(v->blocks[i]);
     arena_deinit(&v->arena);
     mem_free(v);
 }
 
-static uint64_t bytes_of(struct held *h)
+static uint64_t bytes_of(struct block_entry *h)
 {
-    if (atomic_load(&h->used) == 0) /* its lock may be held for a whole download */
+    if (atomic_load(&h->used) == 0) /* Avoid the lock, which may be held for a whole download. */
         return atomic_load(&h->left_bytes);
-    lock_take(&h->lock);
+    mutex_lock(&h->lock);
     uint64_t n = h->fetched ? atomic_load(&h->fetched->bytes) : 0;
-    lock_give(&h->lock);
+    mutex_unlock(&h->lock);
     return n;
 }
 
-/* Closes blocks that nobody reads, the longest unused first, until the folder is small enough. */
+/* Evicts idle blocks, least recently used first, until the cache is within its limit. */
 static void make_room(struct bucket_store *s, struct view *v)
 {
-    uint64_t bytes = 0, max = s->o.folder_bytes_max ? s->o.folder_bytes_max : FOLDER_BYTES_DEFAULT;
+    uint64_t bytes = 0, max = s->o.dir_bytes_max ? s->o.dir_bytes_max : CACHE_BYTES_DEFAULT;
     for (size_t i = 0; i < v->blocks_count; i++)
         bytes += bytes_of(v->blocks[i]);
     for (size_t i = 0; i < v->blocks_count && bytes > max; i++)
         bytes -= drop_left(v->blocks[i]);
+
     for (uint64_t newer_than = 0; bytes > max;) {
-        struct held *oldest = NULL;
+        struct block_entry *oldest = NULL;
         for (size_t i = 0; i < v->blocks_count; i++) {
             uint64_t used = atomic_load(&v->blocks[i]->used);
             if (used > newer_than && (!oldest || used < atomic_load(&oldest->used)))
@@ -247,7 +262,7 @@ static void make_room(struct bucket_store *s, struct view *v)
             return;
         newer_than = atomic_load(&oldest->used);
         uint64_t own = bytes_of(oldest);
-        if (close_held(oldest))
+        if (evict_entry(oldest))
             bytes -= own < bytes ? own : bytes;
     }
 }
@@ -255,20 +270,23 @@ static void make_room(struct bucket_store *s, struct view *v)
 static struct view *build_view(struct bucket_store *s, const struct view *old, wall_ms now)
 {
     struct view *v = MEM_NEW(struct view);
-    struct bucket_block **taken = mem_alloc_array(s->all.n, sizeof *taken);
+    struct bucket_block **accepted = mem_alloc_array(s->all.n, sizeof *accepted);
     struct block_groups groups = { 0 };
     size_t n = 0;
     atomic_store(&v->count, 1);
     arena_init(&v->arena, ARENA_NO_LIMIT);
     v->filter = block_filter_at(&s->o.filter, now);
+
     for (size_t i = 0; i < s->all.n; i++)
         if (block_filter_accepts(&s->o.filter, s->all.v[i], now))
-            taken[n++] = s->all.v[i];
-    block_groups_build(&groups, taken, n, &(struct str_list){ 0 });
+            accepted[n++] = s->all.v[i];
+    block_groups_build(&groups, accepted, n, &(struct str_list){ 0 });
+
     v->blocks = arena_alloc_array(&v->arena, n, sizeof *v->blocks);
     v->sets = arena_alloc_array(&v->arena, groups.n, sizeof *v->sets);
-    for (size_t g = 0; g < groups.n;
-         g++) { /* resolutions of equal labels are groups of their own */
+
+    /* Groups with equal labels and different resolutions form one label set. */
+    for (size_t g = 0; g < groups.n; g++) {
         struct label_set *set = v->sets;
         while (set < v->sets + v->sets_count && !labels_eq(set->labels, groups.v[g].labels))
             set++;
@@ -283,32 +301,34 @@ static struct view *build_view(struct bucket_store *s, const struct view *old, w
                 continue;
             set->v[set->n++] = (struct known_block){ b->meta.mint, b->meta.maxt,
                                                      b->thanos.resolution_ms, v->blocks_count };
-            v->blocks[v->blocks_count++] = hold(s, old, &b->ulid);
+            v->blocks[v->blocks_count++] = retain_entry(s, old, &b->ulid);
         }
     }
+
     for (size_t i = 0; i < v->sets_count; i++)
         choose_sort(v->sets[i].v, v->sets[i].n);
     block_groups_deinit(&groups);
-    mem_free(taken);
+    mem_free(accepted);
     return v;
 }
 
-/* Of what an earlier process left, the indexes of blocks that are served stay. */
-static void clean_folder(struct bucket_store *s, const struct view *v)
+/* Deletes the files of an earlier process, except for the indexes of served blocks. */
+static void clean_cache_dir(struct bucket_store *s, const struct view *v)
 {
     struct buf names = { 0 };
     struct str rest, name;
     struct err ignored;
-    bool ok = s->o.fs->list(s->o.fs, s->o.folder, &names, &ignored);
+    bool ok = s->o.fs->list(s->o.fs, s->o.dir, &names, &ignored);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         struct fs_stat st;
         struct ulid u;
         if (!ulid_parse(name, &u))
             continue;
-        struct held *h = find_held(v, &u);
+
+        struct block_entry *h = find_entry(v, &u);
         const bool stays =
-            h && s->o.fs->stat(s->o.fs, PATH("%.*s/%s/" NAME_INDEX, STR_ARG(s->o.folder), u.text),
-                               &st, &ignored);
+            h && s->o.fs->stat(s->o.fs, PATH("%.*s/%s/" NAME_INDEX, STR_ARG(s->o.dir), u.text), &st,
+                               &ignored);
         if (stays)
             atomic_store(&h->left_bytes, st.size_bytes);
         remove_below(s, &u, stays ? "/" NAME_CHUNKS : "");
@@ -320,36 +340,41 @@ bool bucket_store_sync(struct bucket_store *s, wall_ms now, struct err *err)
 {
     if (!bucket_blocks_sync(&s->all, s->o.bucket, s->o.parallel, s->o.parallel_arg, err))
         return false;
-    struct view *old = take_view(s), *fresh = build_view(s, old, now);
+
+    struct view *old = acquire_view(s), *fresh = build_view(s, old, now);
     if (!old)
-        clean_folder(s, fresh);
+        clean_cache_dir(s, fresh);
     gauge_set(&s->stats.loaded, (double)fresh->blocks_count);
     make_room(s, fresh);
-    lock_take(&s->lock);
+
+    mutex_lock(&s->lock);
     struct view *was = s->view;
     s->view = fresh;
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
+
     release_view(was);
     release_view(old);
     sweep(s);
     return true;
 }
 
-/* ---- questions ---- */
+/* ---- requests ---- */
 
 static size_t choose(const struct label_set *set, const struct store_request *q,
                      const struct known_block **out)
 {
     size_t n = 0;
-    if (q->kind == STORE_ASKS_SERIES)
+    if (q->kind == STORE_METHOD_SERIES)
         return choose_blocks(set->v, set->n, q->mint, q->maxt, q->resolution_ms, out);
-    for (size_t i = 0; i < set->n; i++) /* names and values are in any */
+
+    /* Label names and values are read from blocks of every resolution. */
+    for (size_t i = 0; i < set->n; i++)
         if (set->v[i].mint <= q->maxt && set->v[i].maxt > q->mint)
             out[n++] = &set->v[i];
     return n;
 }
 
-/* External labels alone may say that nothing in a set can match. */
+/* Returns false if the external labels alone rule out a match. */
 static bool may_match(const struct label_set *set, const struct matchers *ms)
 {
     for (size_t i = 0; i < ms->n; i++)
@@ -362,8 +387,8 @@ static bool may_match(const struct label_set *set, const struct matchers *ms)
 struct wanted {
     struct labels external;
     int64_t resolution_ms;
-    struct held *held;
-    struct block *block; /* a reference; NULL: err says why not */
+    struct block_entry *held;
+    struct block *block; /* A reference, or NULL with the reason in `err`. */
     struct err err;
 };
 struct opening {
@@ -375,10 +400,10 @@ struct opening {
 static void open_one(void *job, size_t i)
 {
     const struct opening *o = job;
-    o->v[i].block = open_held(o->store, o->v[i].held, &o->v[i].err);
+    o->v[i].block = open_entry(o->store, o->v[i].held, &o->v[i].err);
 }
 
-/* Those that were never read have to be fetched: not one after the other. */
+/* Opens the blocks, in parallel if more than one must be downloaded. */
 static void open_all(struct opening *o)
 {
     const struct bucket_store_options *s = &o->store->o;
@@ -392,20 +417,22 @@ static void open_all(struct opening *o)
             open_one(o, i);
 }
 
-/* False: a block cannot be read, and the answer may not be without it. */
-static bool take_part(struct arena *a, const struct store_request *q, const struct wanted *w,
-                      struct store_part *parts, size_t *n, struct strs *warnings, struct err *err)
+/* Adds an opened block to the parts, or a warning for a failed one. Fails if the block failed and
+ * partial responses are disabled. */
+static bool add_part(struct arena *a, const struct store_request *q, const struct wanted *w,
+                     struct store_part *parts, size_t *n, struct strs *warnings, struct err *err)
 {
     if (w->block) {
         struct querier *querier = block_querier(w->block, a, q->mint, q->maxt);
         if (q->borrows_labels)
-            block_querier_lend_labels(querier);
+            block_querier_reuse_labels(querier);
         parts[(*n)++] =
             (struct store_part){ labels_copy(a, w->external), querier, w->resolution_ms };
         block_release(w->block); /* the querier has its own reference */
         return true;
     }
-    log_warn("a block of the bucket cannot be read", LOG_CSTR("block", w->held->ulid.text),
+
+    log_warn("Failed to open block from the bucket", LOG_CSTR("block", w->held->ulid.text),
              LOG_ERR(&w->err));
     warnings->v[warnings->n++] = arena_printf(a, "block %s: %s", w->held->ulid.text, w->err.text);
     if (q->abort)
@@ -417,10 +444,11 @@ static bool store_open(void *arg, struct arena *a, const struct store_request *q
                        struct store_part **parts, size_t *n, struct strs *warnings, struct err *err)
 {
     struct bucket_store *s = arg;
-    struct view *v = take_view(s);
+    struct view *v = acquire_view(s);
     bool ok = true;
     if (!v)
         return err_set(err, ERR_UNAVAILABLE, "the blocks of the bucket are not known yet");
+
     struct store_request within = *q;
     within.mint = q->mint > v->filter.mint ? q->mint : v->filter.mint;
     within.maxt = q->maxt < v->filter.maxt ? q->maxt : v->filter.maxt;
@@ -435,13 +463,14 @@ static bool store_open(void *arg, struct arena *a, const struct store_request *q
                                           .resolution_ms = chosen[k]->resolution_ms,
                                           .held = v->blocks[chosen[k]->index] };
     }
+
     open_all(&o);
     make_room(s, v);
     *parts = arena_alloc_array(a, o.n, sizeof **parts);
     warnings->v = arena_alloc_array(a, o.n, sizeof *warnings->v);
     *n = 0;
     for (size_t i = 0; i < o.n; i++)
-        ok = take_part(a, &within, &o.v[i], *parts, n, warnings, err) && ok;
+        ok = add_part(a, &within, &o.v[i], *parts, n, warnings, err) && ok;
     release_view(v);
     return ok;
 }
@@ -461,7 +490,7 @@ static void add_span(struct store_info *out, size_t first, const struct store_sp
 
 static void store_info(void *arg, struct arena *a, struct store_info *out)
 {
-    struct view *v = take_view(arg);
+    struct view *v = acquire_view(arg);
     *out = (struct store_info){ .component = STR("store"),
                                 .has_store = true,
                                 .strips_replicas = true,
@@ -470,6 +499,7 @@ static void store_info(void *arg, struct arena *a, struct store_info *out)
                                 .is_starting = !v,
                                 .spans = arena_alloc_array(a, v ? v->blocks_count : 0,
                                                            sizeof *out->spans) };
+
     for (size_t i = 0; v && i < v->sets_count; i++) {
         size_t first = out->spans_count;
         struct labels labels = labels_copy(a, v->sets[i].labels);
@@ -488,15 +518,15 @@ struct store_source bucket_store_source(struct bucket_store *s)
     return (struct store_source){ .open = store_open, .info = store_info, .arg = s };
 }
 
-/* ---- life ---- */
+/* ---- creation and destruction ---- */
 
 struct bucket_store *bucket_store_new(const struct bucket_store_options *o)
 {
     struct bucket_store *s = MEM_NEW(struct bucket_store);
     s->o = *o;
-    buf_str(&s->folder, o->folder);
-    s->o.folder = buf_view(&s->folder);
-    lock_init(&s->lock);
+    buf_str(&s->dir, o->dir);
+    s->o.dir = buf_view(&s->dir);
+    mutex_init(&s->lock);
     metric_stats_init(descs, ARRAY_LEN(descs), &s->stats);
     if (o->registry)
         metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
@@ -512,7 +542,7 @@ void bucket_store_free(struct bucket_store *s)
     sweep(s);
     bucket_blocks_deinit(&s->all);
     metric_stats_deinit(descs, ARRAY_LEN(descs), &s->stats);
-    buf_deinit(&s->folder);
-    lock_deinit(&s->lock);
+    buf_deinit(&s->dir);
+    mutex_deinit(&s->lock);
     mem_free(s);
 }

@@ -1,10 +1,12 @@
-/* The blocks of a bucket as a store that is asked by StoreAPI: a store gateway's core.
+/* Serves the blocks of a bucket through the StoreAPI. This is the core of the store gateway.
  *
- * Of each block only meta.json is read at first. When a question touches it, its index is fetched whole into a folder, and of its chunks the
- * stretches that are read. What is in the folder is bounded; blocks that were not asked for longest go first. Of blocks with several
- * resolutions the coarsest that will do is taken, and finer ones where that has gaps.
+ * Initially, only the meta.json of each block is read. When a request needs a block, its index and
+ * the required parts of its chunk files are downloaded to a cache directory. The directory has a
+ * size limit, and the least recently used blocks are evicted. A request uses the coarsest
+ * acceptable resolution, and finer ones to fill gaps.
  *
- * Thread: any for questions; sync on one at a time. Upstream: thanos pkg/store/bucket.go. */
+ * Requests may run on any thread. Only one sync may run at a time. Upstream: thanos
+ * pkg/store/bucket.go. */
 #ifndef TOCSIN_LONGTERM_STORE_GATEWAY_BUCKETSTORE_H
 #define TOCSIN_LONGTERM_STORE_GATEWAY_BUCKETSTORE_H
 
@@ -15,19 +17,26 @@
 struct bucket_store_options {
     struct bucket *bucket;
     struct fs *fs;
-    struct str folder; /* cleared at the start, but for indexes of blocks that are still there */
-    uint64_t folder_bytes_max; /* beyond it blocks that nobody reads are let go; 0: 10 GiB */
+
+    /* The cache directory. The first sync clears it, except for the indexes of blocks that still
+     * exist. */
+    struct str dir;
+    uint64_t dir_bytes_max; /* Above this size, idle blocks are evicted; 0 means 10 GiB. */
     struct block_filter filter;
-    bucket_parallel *parallel; /* NULL: one read after the other */
+    bucket_parallel *parallel; /* If NULL, reads are sequential. */
     void *parallel_arg;
-    struct metric_registry *registry; /* NULL: nobody looks */
+    struct metric_registry *registry; /* May be NULL. */
 };
 struct bucket_store;
 struct bucket_store *bucket_store_new(const struct bucket_store_options *o);
-void bucket_store_free(struct bucket_store *s); /* no question is open; NULL is fine */
-/* What the bucket has now. False: what was known stays. */
+
+/* Frees the store, which may be NULL. No request may be in progress. */
+void bucket_store_free(struct bucket_store *s);
+
+/* Updates the set of served blocks from the bucket. On failure, the previous set stays in use. */
 MUST_CHECK bool bucket_store_sync(struct bucket_store *s, wall_ms now, struct err *err);
-/* Its face for longterm/storeapi/serve.h; lives as long as the store. */
+
+/* Returns the source for store_serve(). It is valid as long as the store. */
 struct store_source bucket_store_source(struct bucket_store *s);
 
 #endif

@@ -1,4 +1,5 @@
-/* Messages by the cursor of base/wire/pb.h. Encodings of chunks are one less here than in blocks. */
+/* Encodes and decodes StoreAPI messages with base/wire/pb.h. A chunk encoding on the wire is one
+ * less than the same encoding in a block. */
 #include "longterm/storeapi/messages.h"
 
 #include "base/crypto/hash.h"
@@ -10,7 +11,7 @@
 
 #include <stdlib.h>
 
-static bool damaged(struct err *err)
+static bool fail_malformed(struct err *err)
 {
     return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
 }
@@ -20,21 +21,21 @@ static bool damaged(struct err *err)
 enum {
     WITHOUT_MAX = 512,
     SHARD_BYTES_MAX = 8192
-}; /* each label of each series is looked for in them */
+}; /* Both lists are bounded because they are searched for every label of every series. */
 
-const struct str store_question_methods[STORE_QUESTIONS] = {
-    [STORE_ASKS_SERIES] = STR_INIT("/thanos.Store/Series"),
-    [STORE_ASKS_NAMES] = STR_INIT("/thanos.Store/LabelNames"),
-    [STORE_ASKS_VALUES] = STR_INIT("/thanos.Store/LabelValues"),
+const struct str store_method_paths[STORE_METHODS] = {
+    [STORE_METHOD_SERIES] = STR_INIT("/thanos.Store/Series"),
+    [STORE_METHOD_LABEL_NAMES] = STR_INIT("/thanos.Store/LabelNames"),
+    [STORE_METHOD_LABEL_VALUES] = STR_INIT("/thanos.Store/LabelValues"),
 };
 
-/* The three requests have the same fields under other numbers. 0: none. */
+/* The field numbers of the three requests; 0 means that the field does not exist. */
 static const struct numbers {
     uint8_t mint, maxt, matchers, disabled, strategy, without, limit, label;
 } numbers[] = {
-    [STORE_ASKS_SERIES] = { 1, 2, 3, 6, 7, 14, 15, 0 },
-    [STORE_ASKS_NAMES] = { 3, 4, 6, 1, 2, 7, 8, 0 },
-    [STORE_ASKS_VALUES] = { 4, 5, 7, 2, 3, 8, 9, 1 },
+    [STORE_METHOD_SERIES] = { 1, 2, 3, 6, 7, 14, 15, 0 },
+    [STORE_METHOD_LABEL_NAMES] = { 3, 4, 6, 1, 2, 7, 8, 0 },
+    [STORE_METHOD_LABEL_VALUES] = { 4, 5, 7, 2, 3, 8, 9, 1 },
 };
 
 static unsigned read_aggregates(struct pb_field *f)
@@ -63,7 +64,7 @@ static void read_series_field(struct pb_field *f, struct store_request *q)
         q->batch = f->value < 100000 ? (size_t)f->value : 100000;
 }
 
-bool store_request_read(struct arena *a, enum store_question kind, struct str message,
+bool store_request_read(struct arena *a, enum store_method kind, struct str message,
                         struct store_request *out, struct err *err)
 {
     const struct numbers *n = &numbers[kind];
@@ -75,6 +76,7 @@ bool store_request_read(struct arena *a, enum store_question kind, struct str me
         .matchers.v = arena_alloc_array(a, pb_count(message, n->matchers), sizeof *out->matchers.v),
         .without.v = arena_alloc_array(a, pb_count(message, n->without), sizeof *out->without.v)
     };
+
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f)) {
         if (f.number == n->matchers && f.type == PB_LEN) {
@@ -93,13 +95,14 @@ bool store_request_read(struct arena *a, enum store_question kind, struct str me
             out->limit = pb_i64(&f) > 0 ? (size_t)f.value : 0;
         } else if (f.number == n->label) {
             out->label = f.bytes;
-        } else if (kind == STORE_ASKS_SERIES) {
+        } else if (kind == STORE_METHOD_SERIES) {
             read_series_field(&f, out);
         }
     }
+
     if (out->without.n > WITHOUT_MAX || out->shard_of.n > SHARD_BYTES_MAX)
         return err_set(err, ERR_INVALID, "too many labels in without_replica_labels or shard_info");
-    return !pb.failed || damaged(err);
+    return !pb.failed || fail_malformed(err);
 }
 
 void store_request_deinit(struct store_request *q)
@@ -111,6 +114,7 @@ static void write_hints(struct buf *b, const struct select_hints *h)
 {
     size_t all = pb_begin(b, 12), part;
     pb_write_i64(b, 1, h->step_ms);
+
     part = pb_begin(b, 2);
     pb_write_str(b, 1, h->function);
     pb_end(b, part);
@@ -125,13 +129,14 @@ static void write_hints(struct buf *b, const struct select_hints *h)
     pb_end(b, all);
 }
 
-void store_request_write(struct buf *out, enum store_question kind, const struct store_request *q)
+void store_request_write(struct buf *out, enum store_method kind, const struct store_request *q)
 {
     const struct numbers *n = &numbers[kind];
     pb_write_i64(out, n->mint, q->mint);
     pb_write_i64(out, n->maxt, q->maxt);
     for (size_t i = 0; i < q->matchers.n; i++)
         matcher_message_write(out, n->matchers, &q->matchers.v[i]);
+
     if (q->abort) {
         pb_write_bool(out, n->disabled, true);
         pb_write_u64(out, n->strategy, 1);
@@ -140,10 +145,11 @@ void store_request_write(struct buf *out, enum store_question kind, const struct
         pb_write_str(out, n->without, q->without.v[i]);
     if (q->limit)
         pb_write_u64(out, n->limit, q->limit);
-    if (kind == STORE_ASKS_VALUES)
+    if (kind == STORE_METHOD_LABEL_VALUES)
         pb_write_str(out, n->label, q->label);
-    if (kind != STORE_ASKS_SERIES)
+    if (kind != STORE_METHOD_SERIES)
         return;
+
     pb_write_i64(out, 4, q->resolution_ms);
     size_t at = pb_begin(out, 5);
     for (unsigned i = 0; i < STORE_PARTS; i++)
@@ -157,7 +163,7 @@ void store_request_write(struct buf *out, enum store_question kind, const struct
 
 /* ---- shards ---- */
 
-static bool names(struct str shard, struct str name)
+static bool shard_has_label(struct str shard, struct str name)
 {
     struct pb_reader pb;
     pb_reader_init(&pb, shard);
@@ -175,10 +181,11 @@ bool store_request_wants(const struct store_request *q, struct labels series)
     const bool by = pb_bool(&f[3]);
     if (total == 0 || total > INT64_MAX)
         return true;
+
     struct xxh64_stream x;
     xxh64_start(&x);
     for (size_t i = 0; i < series.n; i++) {
-        if (names(q->shard_of, series.v[i].name) != by)
+        if (shard_has_label(q->shard_of, series.v[i].name) != by)
             continue;
         xxh64_add(&x, series.v[i].name);
         xxh64_add(&x, STR("\xff"));
@@ -202,48 +209,50 @@ void store_series_end(struct buf *out, size_t mark)
     pb_end(out, mark);
 }
 
-/* Tag, then a number or a length; of a field below 16. */
-static uint8_t *put_head(uint8_t *p, unsigned number, enum pb_type type, uint64_t v)
+/* Writes the tag of a field numbered below 16, followed by a value or length. */
+static uint8_t *write_field_header(uint8_t *p, unsigned number, enum pb_type type, uint64_t v)
 {
     *p++ = (uint8_t)(number << 3 | type);
     return p + put_uvarint(p, v);
 }
 
-static size_t head_bytes(uint64_t v)
+static size_t field_header_bytes(uint64_t v)
 {
     return 1 + uvarint_len(v);
 }
 
 static size_t part_bytes(const struct aggr_part *p)
 {
-    return (p->encoding != CHUNK_XOR ? head_bytes(p->encoding - 1u) : 0) + head_bytes(p->bytes.n) +
-           p->bytes.n;
+    return (p->encoding != CHUNK_XOR ? field_header_bytes(p->encoding - 1u) : 0) +
+           field_header_bytes(p->bytes.n) + p->bytes.n;
 }
 
-/* Millions of times for one answer: lengths are reckoned first, and bytes written in place. */
+/* This runs millions of times per response, so it computes the lengths first and writes in place.
+ */
 void store_chunk_write(struct buf *out, const struct store_chunk *c)
 {
-    size_t n = head_bytes((uint64_t)c->mint) + head_bytes((uint64_t)c->maxt);
+    size_t n = field_header_bytes((uint64_t)c->mint) + field_header_bytes((uint64_t)c->maxt);
     for (size_t i = 0; i < STORE_PARTS; i++)
         if (c->parts[i].encoding != CHUNK_NONE)
-            n += head_bytes(part_bytes(&c->parts[i])) + part_bytes(&c->parts[i]);
-    buf_reserve(out, head_bytes(n) + n);
-    uint8_t *p = put_head((uint8_t *)out->p + out->n, 2, PB_LEN, n);
-    p = put_head(p, 1, PB_VARINT, (uint64_t)c->mint);
-    p = put_head(p, 2, PB_VARINT, (uint64_t)c->maxt);
+            n += field_header_bytes(part_bytes(&c->parts[i])) + part_bytes(&c->parts[i]);
+    buf_reserve(out, field_header_bytes(n) + n);
+
+    uint8_t *p = write_field_header((uint8_t *)out->p + out->n, 2, PB_LEN, n);
+    p = write_field_header(p, 1, PB_VARINT, (uint64_t)c->mint);
+    p = write_field_header(p, 2, PB_VARINT, (uint64_t)c->maxt);
     for (unsigned i = 0; i < STORE_PARTS; i++) {
         const struct aggr_part *part = &c->parts[i];
         if (part->encoding == CHUNK_NONE)
             continue;
-        p = put_head(p, 3 + i, PB_LEN, part_bytes(part));
+        p = write_field_header(p, 3 + i, PB_LEN, part_bytes(part));
         if (part->encoding != CHUNK_XOR)
-            p = put_head(p, 1, PB_VARINT, part->encoding - 1u);
-        p = put_head(p, 2, PB_LEN, part->bytes.n);
+            p = write_field_header(p, 1, PB_VARINT, part->encoding - 1u);
+        p = write_field_header(p, 2, PB_LEN, part->bytes.n);
         if (part->bytes.n)
             p = mempcpy(p, part->bytes.p, part->bytes.n);
     }
     *p = 0;
-    out->n += head_bytes(n) + n;
+    out->n += field_header_bytes(n) + n;
 }
 
 void store_warning_write(struct buf *out, struct str text)
@@ -273,11 +282,12 @@ static bool read_labels(struct arena *a, struct str message, struct labels *out)
     return !pb.failed;
 }
 
-static bool show_series(struct arena *a, struct str message, const struct store_frame_calls *calls,
-                        struct err *err)
+static bool visit_series(struct arena *a, struct str message, const struct store_frame_calls *calls,
+                         struct err *err)
 {
     struct store_series s = { .message = message };
-    return read_labels(a, message, &s.labels) ? calls->series(calls->arg, &s, err) : damaged(err);
+    return read_labels(a, message, &s.labels) ? calls->series(calls->arg, &s, err)
+                                              : fail_malformed(err);
 }
 
 bool store_frame_read(struct arena *a, struct str message, const struct store_frame_calls *calls,
@@ -291,17 +301,17 @@ bool store_frame_read(struct arena *a, struct str message, const struct store_fr
         if (f.type != PB_LEN)
             continue;
         if (f.number == 1)
-            ok = show_series(a, f.bytes, calls, err);
+            ok = visit_series(a, f.bytes, calls, err);
         if (f.number == 2)
             calls->warning(calls->arg, f.bytes);
         if (f.number != 4)
             continue;
         pb_reader_init(&batch, f.bytes);
         while (ok && pb_next(&batch, &f))
-            ok = f.number != 1 || f.type != PB_LEN || show_series(a, f.bytes, calls, err);
-        ok = ok && (!batch.failed || damaged(err));
+            ok = f.number != 1 || f.type != PB_LEN || visit_series(a, f.bytes, calls, err);
+        ok = ok && (!batch.failed || fail_malformed(err));
     }
-    return ok && (!pb.failed || damaged(err));
+    return ok && (!pb.failed || fail_malformed(err));
 }
 
 static struct aggr_part read_part(struct str message)
@@ -373,10 +383,12 @@ static int by_time(const void *x, const void *y)
 void store_chunks_order(struct store_chunks *all)
 {
     size_t ordered = 1, kept = 1;
+
     while (ordered < all->n && store_chunk_cmp(&all->v[ordered - 1], &all->v[ordered]) < 0)
         ordered++;
     if (ordered >= all->n)
         return;
+
     qsort(all->v, all->n, sizeof *all->v, by_time);
     for (size_t i = 1; i < all->n; i++)
         if (store_chunk_cmp(&all->v[kept - 1], &all->v[i]) != 0)
@@ -408,10 +420,10 @@ bool store_texts_read(struct arena *a, struct str message, struct strs *texts,
         if (f.number == 2 && f.type == PB_LEN)
             warnings->v[warnings->n++] = f.bytes;
     }
-    return !pb.failed || damaged(err);
+    return !pb.failed || fail_malformed(err);
 }
 
-/* ---- who a store is ---- */
+/* ---- Info ---- */
 
 static void write_label_set(struct buf *out, uint32_t field, struct labels ls)
 {
@@ -435,6 +447,7 @@ void store_info_write(struct buf *out, const struct store_info *i)
         if (!again)
             write_label_set(out, 1, i->spans[k].labels);
     }
+
     pb_write_str(out, 2, i->component);
     if (i->has_store) {
         size_t store = pb_begin(out, 3);
@@ -451,6 +464,7 @@ void store_info_write(struct buf *out, const struct store_info *i)
         }
         pb_end(out, store);
     }
+
     write_empty(out, 4, i->has_rules);
     write_empty(out, 5, i->has_metadata);
     write_empty(out, 6, i->has_targets);
@@ -480,6 +494,7 @@ bool store_info_read(struct arena *a, struct str message, struct store_info *out
     bool ok = true;
     *out = (struct store_info){ .spans = arena_alloc_array(a, pb_count(message, 1),
                                                            sizeof *out->spans) };
+
     pb_reader_init(&pb, message);
     while (ok && pb_next(&pb, &f)) {
         if (f.number == 1 && f.type == PB_LEN)
@@ -494,9 +509,10 @@ bool store_info_read(struct arena *a, struct str message, struct store_info *out
         out->has_query |= f.number == 8;
         out->has_status |= f.number == 9;
     }
+
     for (size_t i = 0; i < out->spans_count; i++) {
         out->spans[i].mint = out->mint;
         out->spans[i].maxt = out->maxt;
     }
-    return (ok && !pb.failed) || damaged(err);
+    return (ok && !pb.failed) || fail_malformed(err);
 }

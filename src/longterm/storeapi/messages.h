@@ -1,5 +1,7 @@
-/* StoreAPI's messages as values: thanos.Store, thanos.info.Info. Pure; texts and lists of what was read are in the arena or borrow from
- * the message. Upstream: thanos pkg/store/storepb, pkg/info/infopb. */
+/* Encodes and decodes the messages of the thanos.Store and thanos.info.Info services.
+ *
+ * The functions do no I/O and may be called on any thread. Decoded strings and lists are allocated
+ * from the arena or point into the message. Upstream: thanos pkg/store/storepb, pkg/info/infopb. */
 #ifndef TOCSIN_LONGTERM_STOREAPI_MESSAGES_H
 #define TOCSIN_LONGTERM_STOREAPI_MESSAGES_H
 
@@ -11,60 +13,76 @@
 
 #define STORE_INFO "/thanos.info.Info/Info"
 
-/* What a chunk has, as StoreAPI numbers it: 0 samples, 1 + enum aggregate an aggregate. */
+/* The parts of a chunk as the StoreAPI numbers them: 0 is the raw samples, and 1 + enum aggregate
+ * is an aggregate. */
 #define STORE_RAW   0
 #define STORE_PARTS (1 + AGGREGATES)
 
-enum store_question { STORE_ASKS_SERIES, STORE_ASKS_NAMES, STORE_ASKS_VALUES };
+enum store_method { STORE_METHOD_SERIES, STORE_METHOD_LABEL_NAMES, STORE_METHOD_LABEL_VALUES };
 
-#define STORE_QUESTIONS 3
-extern const struct str store_question_methods[STORE_QUESTIONS]; /* "/thanos.Store/Series", ... */
+#define STORE_METHODS 3
+extern const struct str store_method_paths[STORE_METHODS]; /* "/thanos.Store/Series", ... */
 struct store_request {
-    enum store_question kind;
-    int64_t mint, maxt; /* closed, ms */
+    enum store_method kind;
+    int64_t mint, maxt; /* An inclusive range in milliseconds. */
     struct matchers matchers;
-    struct strs without; /* labels that replicas differ in: gone from what is answered */
-    size_t limit;        /* series, or texts; 0: any number */
-    bool abort;          /* a part that is missing is an error, not a warning */
-    struct str label;    /* STORE_ASKS_VALUES */
+    struct strs without; /* Replica labels to remove from the response. */
+    size_t limit;        /* The maximum number of series or strings; 0 means no limit. */
+    bool abort;          /* Missing data is an error instead of a warning. */
+    struct str label;    /* STORE_METHOD_LABEL_VALUES */
     /* Series only. */
-    int64_t resolution_ms; /* the coarsest that will do */
-    unsigned aggregates;   /* 1 << part each */
+
+    /* The remaining fields apply only to Series. This is the coarsest acceptable resolution. */
+    int64_t resolution_ms;
+    unsigned aggregates; /* Has bit 1 << part set for each requested part. */
     bool skip_chunks;
-    size_t batch;              /* series in a frame; 0: one */
-    struct str shard_of;       /* ShardInfo, as it came; empty: all series */
-    struct select_hints hints; /* to be sent: step, range, function, grouping */
-    bool
-        borrows_labels; /* not on the wire: the asker is done with a series' list of labels when it pulls the next */
+    size_t batch;        /* The number of series per message; 0 means one. */
+    struct str shard_of; /* An encoded ShardInfo, or empty for all series. */
+
+    /* The step, range, function and grouping. They are only encoded, not decoded. */
+    struct select_hints hints;
+
+    /* Not transmitted. The caller does not use the label array of a series after it fetches the
+     * next series. */
+    bool borrows_labels;
 };
-/* ERR_INVALID: damage, or a bad regular expression. Either way store_request_deinit(). */
-MUST_CHECK bool store_request_read(struct arena *a, enum store_question kind, struct str message,
+
+/* Decodes a request. Fails with ERR_INVALID if the message or a regular expression is invalid. Call
+ * store_request_deinit() even after a failure. */
+MUST_CHECK bool store_request_read(struct arena *a, enum store_method kind, struct str message,
                                    struct store_request *out, struct err *err);
 void store_request_deinit(struct store_request *q);
-void store_request_write(struct buf *out, enum store_question kind, const struct store_request *q);
+void store_request_write(struct buf *out, enum store_method kind, const struct store_request *q);
 
-/* Whether a series is in the shard that the request asks for. */
+/* Returns whether the series belongs to the requested shard. */
 bool store_request_wants(const struct store_request *q, struct labels series);
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
 struct store_chunk {
     int64_t mint, maxt;
     struct aggr_part parts[STORE_PARTS]; /* absent: encoding is CHUNK_NONE */
 };
-/* Chunks of a series are written one by one between these two; what is around them is the caller's: a SeriesResponse or a batch. */
+
+/* Begins a series within a SeriesResponse or a batch. Write its chunks, and then pass the result to
+ * store_series_end(). */
 size_t store_series_begin(struct buf *out, struct labels labels);
 void store_chunk_write(struct buf *out, const struct store_chunk *c);
 void store_series_end(struct buf *out, size_t mark);
-void store_warning_write(struct buf *out, struct str text); /* a SeriesResponse */
+
+/* Appends a SeriesResponse that holds a warning. */
+void store_warning_write(struct buf *out, struct str text);
+
+/* Appends a LabelNamesResponse or LabelValuesResponse. */
 void store_texts_write(struct buf *out, const struct strs *texts,
                        const struct strs *warnings); /* LabelNames-, LabelValuesResponse */
 
-struct store_series { /* as it came; chunks are read when they are wanted */
+struct store_series { /* A received series whose chunks are not decoded yet. */
     struct labels labels;
     struct str message;
 };
-/* Calls `series` for each in the frame, and `warning` for a warning. */
+
+/* The callbacks that store_frame_read() calls for each series and warning of a SeriesResponse. */
 struct store_frame_calls {
     bool (*series)(void *arg, const struct store_series *s, struct err *err);
     void (*warning)(void *arg, struct str text);
@@ -72,23 +90,28 @@ struct store_frame_calls {
 };
 MUST_CHECK bool store_frame_read(struct arena *a, struct str message,
                                  const struct store_frame_calls *calls, struct err *err);
-/* The next chunk of a series message off *rest, which begins as its message; false at the end, and with *failed if it is damaged. */
+
+/* Decodes the next chunk from *rest, which is initially the series message. Returns false at the
+ * end, and also sets *failed if the message is malformed. */
 bool store_chunk_next(struct str *rest, struct store_chunk *c, bool *failed);
-/* The order of a series' chunks: by mint, then maxt; of equal times those with the greater bytes come first, as upstream has it: which one a reader
- * keeps depends on it. 0: a copy. */
+
+/* Orders chunks by mint, then by maxt, and then by descending bytes. Thanos uses the same order,
+ * which determines the samples that a reader keeps. Returns 0 for duplicates. */
 int store_chunk_cmp(const struct store_chunk *a, const struct store_chunk *b);
-struct store_chunks { /* zeroed is empty; mem_free(v) */
+struct store_chunks { /* A list of chunks. Zero it initially, and free `v` with mem_free(). */
     struct store_chunk *v;
     size_t n, capacity;
 };
 void store_chunks_add(struct store_chunks *all, const struct store_chunk *c);
-void store_chunks_order(struct store_chunks *all); /* and copies go */
+
+/* Sorts the chunks and removes duplicates. */
+void store_chunks_order(struct store_chunks *all);
 MUST_CHECK bool store_texts_read(struct arena *a, struct str message, struct strs *texts,
                                  struct strs *warnings, struct err *err);
 
-/* ---- who a store is ---- */
+/* ---- Info ---- */
 
-struct store_span { /* of one label set */
+struct store_span { /* The time range of one external label set. */
     struct labels labels;
     int64_t mint, maxt;
 };
@@ -99,8 +122,9 @@ struct store_info {
     int64_t mint, maxt;
     bool has_store, has_rules, has_metadata, has_targets, has_exemplars, has_query, has_status;
     bool strips_replicas; /* supports_without_replica_labels */
-    bool
-        is_starting; /* of one's own: it is not known yet what there is, and Info is answered by an error */
+
+    /* Not transmitted. The local store is not ready, so Info fails. */
+    bool is_starting;
 };
 void store_info_write(struct buf *out, const struct store_info *i);
 MUST_CHECK bool store_info_read(struct arena *a, struct str message, struct store_info *out,

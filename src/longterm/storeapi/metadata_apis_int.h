@@ -1,36 +1,37 @@
-/* Messages of StoreAPI's neighbours as tables, for both ways: from JSON (metadata_apis.c) and back (topics_json.c). */
+/* Describes the messages of the metadata APIs as tables, which drive the conversion from JSON to
+ * protobuf and back. */
 #ifndef TOCSIN_LONGTERM_STOREAPI_METADATA_APIS_INT_H
 #define TOCSIN_LONGTERM_STOREAPI_METADATA_APIS_INT_H
 
 #include "longterm/storeapi/metadata_apis.h"
 
-enum topic_kind {
+enum schema_field_kind {
     TEXT,
     WHOLE,
     NUMBER,
-    SECONDS, /* to ms */
-    TIME,    /* RFC 3339 to a Timestamp */
+    SECONDS, /* Seconds in JSON and milliseconds in the message. */
+    TIME,    /* RFC 3339 in JSON and a Timestamp in the message. */
     LABELS,
-    OWN_LABELS, /* with the external ones */
-    WORD,       /* its place among `words` */
-    OBJECT,     /* or an array of them */
+    OWN_LABELS, /* Labels to which the external labels are added. */
+    WORD,       /* An enum whose value is an index into `words`. */
+    OBJECT,     /* An object or an array of objects. */
     RULES,      /* an array of rules of both types */
 };
-struct topic_message;
-struct topic_field {
+struct message_schema;
+struct schema_field {
     const char *name;
     uint32_t number;
-    enum topic_kind kind;
-    const struct topic_message *type;
+    enum schema_field_kind kind;
+    const struct message_schema *type;
     const char *const *words;
-    uint64_t otherwise; /* of a WORD: what JSON without it means */
-    bool is_optional;   /* in JSON not there if it is empty */
+    uint64_t otherwise; /* The value of an enum that is absent from the JSON. */
+    bool is_optional;   /* The member is omitted from the JSON if the field is absent. */
 };
-struct topic_message {
-    const struct topic_field *fields;
+struct message_schema {
+    const struct schema_field *fields;
     size_t n;
 };
-extern const struct topic_message topic_group, topic_alert, topic_recording, topic_instance,
-    topic_active, topic_dropped, topic_meta;
+extern const struct message_schema schema_rule_group, schema_alerting_rule, schema_recording_rule,
+    schema_alert, schema_active_target, schema_dropped_target, schema_metadata;
 
 #endif

@@ -1,4 +1,5 @@
-/* Descriptors are made from a table when they are asked for. Each package is one file; fields that tocsin neither reads nor writes are left out. */
+/* Builds protobuf descriptors from a table on request. Each package is one file. Fields that tocsin
+ * does not use are omitted. */
 #include "longterm/storeapi/reflection.h"
 
 #include "base/num.h"
@@ -8,9 +9,12 @@ enum package { THANOS, INFO, HEALTH, PACKAGES };
 static const char *const packages[PACKAGES] = { "thanos", "thanos.info", "grpc.health.v1" };
 static const char *const files[PACKAGES] = { "store.proto", "info.proto", "health.proto" };
 
-enum kind { MESSAGE = 4, ENUM = 5, SERVICE = 6 }; /* their fields in a FileDescriptorProto */
-/* Members, between commas: "name type number" of a message, "NAME" of an enum, from 0 on, "Name Request Response" of a service.
- * A star before a type: repeated, or a stream. */
+/* The values are field numbers of FileDescriptorProto. */
+enum kind { MESSAGE = 4, ENUM = 5, SERVICE = 6 };
+
+/* Members are separated by commas. A message member is "name type number", an enum member is "NAME"
+ * (numbered from 0), and a service member is "Name Request Response". A star before a type means
+ * repeated or streamed. */
 static const struct symbol {
     enum package package;
     enum kind kind;
@@ -84,7 +88,7 @@ static void write_name(struct buf *out, uint32_t field, const char *before, cons
     pb_end(out, mark);
 }
 
-/* Returns its number among the types of fields; the name of one that is no scalar is written. */
+/* Returns the protobuf type number, and writes the type name unless it is a scalar. */
 static size_t write_type(struct buf *out, uint32_t field, struct str type)
 {
     size_t i;
@@ -104,6 +108,7 @@ static void write_member(struct buf *out, enum kind kind, struct str member, uin
     const size_t mark = pb_begin(out, 2);
     for (size_t i = 0; i < ARRAY_LEN(words) && member.n && str_split(&member, ' ', &words[i]);)
         i++;
+
     pb_write_str(out, 1, words[0]);
     switch (kind) {
     case MESSAGE:
@@ -130,6 +135,7 @@ static void write_file(struct buf *out, enum package p)
     pb_write_str(out, 2, str_c(packages[p]));
     if (p == INFO)
         pb_write_str(out, 3, str_c(files[THANOS]));
+
     for (const struct symbol *s = symbols; s < symbols + ARRAY_LEN(symbols); s++) {
         struct str rest = str_c(s->members), member;
         if (s->package != p)
@@ -140,24 +146,26 @@ static void write_file(struct buf *out, enum package p)
             write_member(out, s->kind, member, i);
         pb_end(out, mark);
     }
+
     pb_write_str(out, 12, STR("proto3"));
     pb_end(out, file);
 }
 
-/* ---- questions ---- */
+/* ---- requests ---- */
 
 enum {
-    ASKS_FILE = 3,
-    ASKS_SYMBOL = 4,
-    ASKS_SERVICES = 7,
-    ANSWER_FILES = 4,
-    ANSWER_SERVICES = 6,
-    ANSWER_ERROR = 7,
+    REQUEST_FILE = 3,
+    REQUEST_SYMBOL = 4,
+    REQUEST_SERVICES = 7,
+    RESPONSE_FILES = 4,
+    RESPONSE_SERVICES = 6,
+    RESPONSE_ERROR = 7,
     STATUS_NOT_FOUND = 5
 };
 
-/* Takes `word` and the dot behind it, if that is how the name begins. */
-static bool take_word(struct str *name, const char *word)
+/* If the name begins with the component `word`, removes it and the following dot, and returns true.
+ */
+static bool consume_component(struct str *name, const char *word)
 {
     const struct str rest = str_from(*name, strlen(word));
     if (!str_starts(*name, str_c(word)) || (rest.n && rest.p[0] != '.'))
@@ -166,14 +174,14 @@ static bool take_word(struct str *name, const char *word)
     return true;
 }
 
-/* PACKAGES: none. */
-static enum package package_asked(const struct pb_field *question)
+/* Returns the package of the requested file or symbol, or PACKAGES if there is none. */
+static enum package requested_package(const struct pb_field *selector)
 {
     for (const struct symbol *s = symbols; s < symbols + ARRAY_LEN(symbols); s++) {
-        struct str name = question->bytes;
-        if ((question->number == ASKS_FILE && str_eq(name, str_c(files[s->package]))) ||
-            (question->number == ASKS_SYMBOL && take_word(&name, packages[s->package]) &&
-             take_word(&name, s->name)))
+        struct str name = selector->bytes;
+        if ((selector->number == REQUEST_FILE && str_eq(name, str_c(files[s->package]))) ||
+            (selector->number == REQUEST_SYMBOL && consume_component(&name, packages[s->package]) &&
+             consume_component(&name, s->name)))
             return s->package;
     }
     return PACKAGES;
@@ -193,22 +201,23 @@ static void write_services(struct buf *out)
 void store_reflect(struct str request, struct buf *out)
 {
     struct pb_reader pb;
-    struct pb_field f, question = { 0 };
+    struct pb_field f, selector = { 0 };
     size_t mark;
     pb_reader_init(&pb, request);
     while (pb_next(&pb, &f))
-        if (f.type == PB_LEN && f.number >= ASKS_FILE)
-            question = f;
-    const enum package p = package_asked(&question);
+        if (f.type == PB_LEN && f.number >= REQUEST_FILE)
+            selector = f;
+    const enum package p = requested_package(&selector);
+
     pb_write_str(out, 2, request);
-    if (question.number == ASKS_SERVICES) {
-        mark = pb_begin(out, ANSWER_SERVICES);
+    if (selector.number == REQUEST_SERVICES) {
+        mark = pb_begin(out, RESPONSE_SERVICES);
         write_services(out);
     } else if (p != PACKAGES) {
-        mark = pb_begin(out, ANSWER_FILES);
+        mark = pb_begin(out, RESPONSE_FILES);
         write_file(out, p);
     } else {
-        mark = pb_begin(out, ANSWER_ERROR);
+        mark = pb_begin(out, RESPONSE_ERROR);
         pb_write_u64(out, 1, STATUS_NOT_FOUND);
         pb_write_str(out, 2, STR("not described here"));
     }

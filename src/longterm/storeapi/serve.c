@@ -1,6 +1,7 @@
-/* A request's series are gathered first, labels only, put in order, and then written a few at a time while their chunks are read: what is held is
- * labels, not samples. Hundreds of blocks have much the same series: those are joined while they are gathered, so that labels are kept and
- * sorted once. */
+/* Serves StoreAPI calls. A Series call first collects and sorts the labels of all series. It then
+ * reads and sends their chunks a few series at a time, so that memory use depends on labels and not
+ * on samples. Hundreds of blocks may contain the same series, so equal series are joined during
+ * collection, and their labels are stored and sorted once. */
 #include "longterm/storeapi/serve.h"
 
 #include "base/map.h"
@@ -9,7 +10,7 @@
 #include "longterm/storeapi/metadata_apis.h"
 #include "tsdb/block/chunkenc/chunk.h"
 
-/* gRPC's codes, which io/grpc/grpc_server.h names. */
+/* gRPC status codes, as in io/grpc/grpc_server.h. */
 enum {
     OK = 0,
     CANCELLED = 1,
@@ -20,19 +21,22 @@ enum {
     UNAVAILABLE = 14
 };
 
-/* Neighbouring rows lie side by side in each part, and the parts far apart: several rows are read at once, part after part. */
-#define TILE_ROWS  32
-#define TILE_BYTES ((size_t)1 << 20) /* fewer rows, if those before took more */
+/* Consecutive series are adjacent within a part, so a tile of several rows is read from one part
+ * before the next. */
+#define TILE_ROWS 32
 
-struct row { /* a series of the answer */
+/* A tile has fewer rows if the previous one exceeded this size. */
+#define TILE_BYTES ((size_t)1 << 20)
+
+struct row { /* One series of the response. */
     struct labels labels;
-    struct series **series; /* of the parts that have it */
+    struct series **series; /* The series in each part that has it. */
     size_t n, capacity;
-    size_t at;            /* among all: of equal ones the first comes first */
-    struct row *follower; /* what came after it in the last part that had it */
-    struct row *collides; /* another with its fingerprint */
+    size_t at;            /* The insertion order, which keeps the sort stable. */
+    struct row *follower; /* The row that followed this one in the last part that contained it. */
+    struct row *collides; /* The next row with the same fingerprint. */
 };
-struct row_chunks { /* as they go on the wire */
+struct row_chunks { /* The encoded chunks of a row. */
     struct serving *serving;
     struct buf bytes;
     int64_t last_mint;
@@ -48,10 +52,10 @@ struct serving {
     struct row **rows;
     size_t rows_count, capacity;
     struct map64 by_fingerprint;
-    struct arena scratch; /* of one series */
+    struct arena scratch; /* Reset for each series. */
     struct row_chunks tile[TILE_ROWS];
     struct store_chunks chunks;
-    uint64_t samples; /* so far */
+    uint64_t samples; /* The number of samples read so far. */
     struct buf frame;
     size_t batch_mark, batched;
     store_send *send;
@@ -59,7 +63,8 @@ struct serving {
     size_t memory_max;
 };
 
-/* What is left to ask of a part once its external labels have answered for themselves. False: they do not match. */
+/* Stores in *own the matchers that are not on external labels. Returns false if the external labels
+ * do not match. */
 static bool matchers_of_part(struct arena *a, const struct matchers *ms, struct labels external,
                              struct matchers *own)
 {
@@ -75,7 +80,8 @@ static bool matchers_of_part(struct arena *a, const struct matchers *ms, struct 
 
 /* ---- series ---- */
 
-/* External labels win over the series' own; those of replicas are gone. */
+/* Merges the labels of a series with the external labels, which take precedence, and removes the
+ * replica labels. */
 static struct labels final_labels(struct arena *a, struct labels own, struct labels external,
                                   const struct strs *without)
 {
@@ -107,11 +113,13 @@ static struct row *add_row(struct serving *s, struct labels labels)
 
 static struct row *row_of(struct serving *s, const struct row *before, struct labels labels)
 {
-    /* Of a leaf's series that have become equal each is told for itself, in its own order: which samples a reader keeps depends on it. */
+    /* A leaf sends equal series separately and in its own order, because that order determines
+     * which samples a reader keeps. */
     if (s->source->is_leaf)
         return add_row(s, labels);
     if (before && before->follower && labels_eq(before->follower->labels, labels))
         return before->follower;
+
     const fingerprint key = labels_fingerprint(labels);
     struct row *row = map64_get(&s->by_fingerprint, key);
     while (row && !labels_eq(row->labels, labels))
@@ -123,7 +131,8 @@ static struct row *row_of(struct serving *s, const struct row *before, struct la
     return row;
 }
 
-/* Returns its row; `before` is that of the part's last series, or NULL. */
+/* Adds a series to its row and returns the row. `before` is the row of the part's previous series,
+ * or NULL. */
 static struct row *add_series(struct serving *s, struct row *before, struct labels labels,
                               struct series *series)
 {
@@ -132,15 +141,17 @@ static struct row *add_series(struct serving *s, struct row *before, struct labe
         before->follower = row;
     if (row->follower)
         __builtin_prefetch(row->follower->series + row->follower->n, 1);
+
     if (row->n == row->capacity) {
-        row->capacity = 2 * row->n + 1; /* not mem_grow(): millions of rows may have one */
+        /* mem_grow() would waste memory when millions of rows have a single series. */
+        row->capacity = 2 * row->n + 1;
         row->series = mem_realloc_array(row->series, row->capacity, sizeof(struct series *));
     }
     row->series[row->n++] = series;
     return row;
 }
 
-static size_t rows_answered(const struct serving *s)
+static size_t response_rows(const struct serving *s)
 {
     return s->q.limit && !s->source->is_leaf && s->q.limit < s->rows_count ? s->q.limit
                                                                            : s->rows_count;
@@ -148,7 +159,7 @@ static size_t rows_answered(const struct serving *s)
 
 static bool has_too_many_series(const struct serving *s)
 {
-    return s->source->series_max && rows_answered(s) > s->source->series_max;
+    return s->source->series_max && response_rows(s) > s->source->series_max;
 }
 
 static bool gather_part(struct serving *s, const struct store_part *p, struct err *err)
@@ -160,11 +171,13 @@ static bool gather_part(struct serving *s, const struct store_part *p, struct er
     const struct select_hints hints = { .mint = p->querier->mint,
                                         .maxt = p->querier->maxt,
                                         .function = s->q.skip_chunks ? STR("series") : STR_EMPTY };
+
     if (!matchers_of_part(&s->arena, &s->q.matchers, p->external, &own))
         return true;
     if (own.n == 0)
         return !s->source->is_leaf ||
                err_set(err, ERR_INVALID, "no matchers specified (excluding external labels)");
+
     if (!querier_select(p->querier, &own, &hints, &set, err))
         return false;
     while (series_set_next(set, &series, err)) {
@@ -190,7 +203,7 @@ static int by_labels(const void *x, const void *y)
     return order ? order : a->at < b->at ? -1 : 1;
 }
 
-/* What the request wants of it. */
+/* Extracts the requested parts of a chunk and enforces the sample limit. */
 static bool read_chunk(struct serving *s, const struct encoded_chunk *e, struct store_chunk *out,
                        struct err *err)
 {
@@ -200,10 +213,12 @@ static bool read_chunk(struct serving *s, const struct encoded_chunk *e, struct 
     if (samples_max && (s->samples += chunk_samples(e->encoding, e->bytes)) > samples_max)
         return err_set(err, ERR_LIMIT, "more than the limit of %llu samples in one request",
                        (unsigned long long)samples_max);
+
     if (e->encoding != CHUNK_AGGR) {
         out->parts[STORE_RAW] = (struct aggr_part){ e->encoding, e->bytes };
         return true;
     }
+
     if (!aggr_chunk_decode(e->bytes, &aggr, err))
         return false;
     for (size_t i = 0; i < AGGREGATES; i++)
@@ -232,6 +247,7 @@ static bool read_tile(struct serving *s, struct row *const *rows, size_t n, stru
         s->tile[i] = (struct row_chunks){ .serving = s, .bytes = s->tile[i].bytes };
         deepest = rows[i]->n > deepest ? rows[i]->n : deepest;
     }
+
     for (size_t k = 0; k < deepest; k++) {
         for (size_t i = 0; i < n; i++) {
             if (k + 1 < rows[i]->n)
@@ -252,12 +268,13 @@ static void write_in_order(struct serving *s, struct str chunks)
     while (store_chunk_next(&chunks, &chunk, &failed))
         store_chunks_add(&s->chunks, &chunk);
     ASSERT(!failed);
+
     store_chunks_order(&s->chunks);
     for (size_t i = 0; i < s->chunks.n; i++)
         store_chunk_write(&s->frame, &s->chunks.v[i]);
 }
 
-/* False: the client has gone. */
+/* Sends the pending message. Returns false if the client has gone away. */
 static bool flush(struct serving *s)
 {
     if (s->batched && s->q.batch > 1)
@@ -286,12 +303,13 @@ static bool write_series(struct serving *s, const struct row *row, const struct 
 
 static bool write_rows(struct serving *s, struct err *err)
 {
-    for (size_t at = 0, n = 1; at < rows_answered(s);) {
+    for (size_t at = 0, n = 1; at < response_rows(s);) {
         size_t bytes = 1;
         n = n < TILE_ROWS ? n : TILE_ROWS;
-        n = n < rows_answered(s) - at ? n : rows_answered(s) - at;
+        n = n < response_rows(s) - at ? n : response_rows(s) - at;
         if (!s->q.skip_chunks && !read_tile(s, s->rows + at, n, err))
             return false;
+
         for (size_t i = 0; i < n; i++) {
             if (!write_series(s, s->rows[at++], &s->tile[i], err))
                 return false;
@@ -302,12 +320,13 @@ static bool write_rows(struct serving *s, struct err *err)
     return true;
 }
 
-/* What opening the parts has cost, and what they themselves are without. */
+/* Returns the warnings from opening the parts, followed by those of their queriers. */
 static struct strs all_warnings(struct serving *s)
 {
     size_t n = s->warnings.n;
     for (size_t i = 0; i < s->parts_count; i++)
         n += querier_warnings(s->parts[i].querier).n;
+
     struct strs all = { arena_alloc_array(&s->arena, n, sizeof *all.v), 0 };
     for (size_t i = 0; i <= s->parts_count; i++) {
         const struct strs some = i ? querier_warnings(s->parts[i - 1].querier) : s->warnings;
@@ -403,9 +422,10 @@ static bool serve_texts(struct serving *s, bool names, struct err *err)
     if (!names && s->q.label.n == 0 && s->source->is_leaf)
         return err_set(err, ERR_INVALID, "label name parameter cannot be empty");
     if (!names && s->q.label.n == 0)
-        add_text(&t, STR_EMPTY); /* as a store answers */
+        add_text(&t, STR_EMPTY); /* A Thanos store gateway responds the same way. */
     else
         ok = gather_texts(s, names, &t, err);
+
     if (ok) {
         const struct strs unique = { t.v, str_sort_unique(t.v, t.n, s->q.limit) };
         const struct strs warnings = all_warnings(s);
@@ -427,7 +447,7 @@ static int status_of(const struct err *err)
     return codes[err->code] ? codes[err->code] : UNKNOWN;
 }
 
-static bool serve_store(struct serving *s, enum store_question kind, struct str message,
+static bool serve_store(struct serving *s, enum store_method kind, struct str message,
                         struct err *err)
 {
     arena_init(&s->scratch, ARENA_NO_LIMIT);
@@ -436,8 +456,9 @@ static bool serve_store(struct serving *s, enum store_question kind, struct str 
     ok = ok &&
          s->source->open(s->source->arg, &s->arena, &s->q, &s->parts, &s->parts_count, &s->warnings,
                          err) &&
-         (kind == STORE_ASKS_SERIES ? serve_series(s, err)
-                                    : serve_texts(s, kind == STORE_ASKS_NAMES, err));
+         (kind == STORE_METHOD_SERIES ? serve_series(s, err)
+                                      : serve_texts(s, kind == STORE_METHOD_LABEL_NAMES, err));
+
     for (size_t i = 0; i < s->parts_count; i++)
         querier_close(s->parts[i].querier);
     store_request_deinit(&s->q);
@@ -463,37 +484,42 @@ static bool serve_info(struct serving *s, struct err *err)
     return true;
 }
 
-static bool serve_topic(struct serving *s, enum store_topic t, struct str message, struct err *err)
+static bool serve_metadata_api(struct serving *s, enum metadata_api t, struct str message,
+                               struct err *err)
 {
     struct str data;
     struct labels external;
-    struct buf *path = &s->frame; /* which is not needed otherwise */
-    return store_topic_path(t, message, path, err) &&
-           s->source->ask(s->source->arg, &s->arena, buf_view(path), &data, &external, err) &&
-           store_topic_send(t, data, external, s->send, s->arg, err);
+    struct buf *path = &s->frame; /* The frame buffer is otherwise unused in this call. */
+    return metadata_api_path(t, message, path, err) &&
+           s->source->api_get(s->source->arg, &s->arena, buf_view(path), &data, &external, err) &&
+           metadata_api_send(t, data, external, s->send, s->arg, err);
 }
 
 void store_serve(const struct store_source *source, struct str method, struct str message,
                  size_t memory_max, const _Atomic int *stop, store_send *send, void *arg,
                  int *status, struct err *err)
 {
-    const size_t question = str_index(store_question_methods, STORE_QUESTIONS, method),
-                 topic = str_index(store_topic_methods, STORE_TOPICS, method);
+    const size_t store_index = str_index(store_method_paths, STORE_METHODS, method),
+                 api_index = str_index(metadata_api_methods, METADATA_APIS, method);
     struct serving s = { .source = source, .send = send, .arg = arg, .memory_max = memory_max };
     arena_init(&s.arena, ARENA_NO_LIMIT);
     *status = OK;
+
     if (str_eq(method, STR(STORE_INFO))) {
         *status = serve_info(&s, err) ? OK : status_of(err);
-    } else if (question < STORE_QUESTIONS) {
+    } else if (store_index < STORE_METHODS) {
         *status =
-            serve_store(&s, (enum store_question)question, message, err) ? OK : status_of(err);
-    } else if (source->ask && topic < STORE_TOPICS) {
-        *status = serve_topic(&s, (enum store_topic)topic, message, err) ? OK : status_of(err);
+            serve_store(&s, (enum store_method)store_index, message, err) ? OK : status_of(err);
+    } else if (source->api_get && api_index < METADATA_APIS) {
+        *status = serve_metadata_api(&s, (enum metadata_api)api_index, message, err)
+                      ? OK
+                      : status_of(err);
     } else if (!source->query ||
                !source->query(source->arg, method, message, stop, send, arg, status, err)) {
         *status = UNIMPLEMENTED;
         err_set(err, ERR_NOT_FOUND, "unknown method %.*s", STR_ARG(method));
     }
+
     buf_deinit(&s.frame);
     arena_deinit(&s.arena);
 }

@@ -1,5 +1,5 @@
-/* A classic histogram whose series are gathered one by one, and made into a native one with custom buckets.
- * Upstream: prometheus util/convertnhcb. */
+/* Collects the series of a classic histogram and converts them to a native histogram with custom
+ * buckets. The result matches that of Prometheus's util/convertnhcb. */
 #ifndef TOCSIN_MODEL_EXPFMT_CLASSIC_INT_H
 #define TOCSIN_MODEL_EXPFMT_CLASSIC_INT_H
 
@@ -8,18 +8,21 @@
 struct classic_bucket {
     double le, count;
 };
-struct classic {              /* zeroed, or reset */
-    struct classic_bucket *v; /* by le */
+struct classic { /* A histogram under construction. A zeroed or reset struct is empty. */
+    struct classic_bucket *v; /* Cumulative counts, sorted by le. */
     size_t n, capacity;
     double count, sum;
     bool has_count, broken;
 };
 void classic_deinit(struct classic *c);
 void classic_reset(struct classic *c);
-void classic_bucket(struct classic *c, double le,
-                    double count); /* one that contradicts the others breaks it */
+
+/* Adds a cumulative bucket. A bucket that is inconsistent with the others sets `broken`. */
+void classic_bucket(struct classic *c, double le, double count);
 void classic_count(struct classic *c, double count);
-/* In the arena: *h if all counts are whole, else *fh. False: it was broken, or its count is not that of the last bucket. */
+
+/* Builds the native histogram in the arena. Sets *h if all counts are integers, and *fh otherwise.
+ * Returns false if the input is inconsistent or the count differs from the +Inf bucket. */
 bool classic_convert(struct classic *c, struct arena *a, const struct int_histogram **h,
                      const struct float_histogram **fh);
 

@@ -1,6 +1,9 @@
-/* Which format a client gets (prometheus/common expfmt.Negotiate). The header is cut at commas, each range at
- * semicolons; the ranges are looked at by falling q, and the first that names a format we write wins. An escaping
- * named by a range that is passed over still counts, as it does upstream. */
+/* Selects an exposition format from an Accept header, as expfmt.Negotiate in prometheus/common
+ * does.
+ *
+ * The header is split into media ranges, which are examined in order of descending q. The first
+ * range that names a supported format is used. As in upstream, an escaping parameter applies even
+ * if its range is skipped. */
 #include "model/expfmt/write.h"
 
 #include "base/num.h"
@@ -22,7 +25,7 @@ static const struct str escaping_names[EXPFMT_ESCAPINGS] = {
         [EXPFMT_VALUES] = STR_INIT(head "; escaping=values"),                                      \
     }
 
-static const struct format_row {
+static const struct format_entry {
     struct str type, version;
     struct str content_types[EXPFMT_ESCAPINGS];
 } formats[] = {
@@ -45,6 +48,7 @@ static struct range read_range(struct str text)
     struct str part;
     (void)str_split(&text, ';', &part);
     r.type = str_trim(part);
+
     while (str_split(&text, ';', &part)) {
         struct str name, value = part;
         (void)str_split(&value, '=', &name);
@@ -60,7 +64,7 @@ static struct range read_range(struct str text)
     return r;
 }
 
-/* By falling q, equal ones in the header's order. */
+/* Parses at most RANGES_MAX ranges and sorts them stably by descending q. Returns their number. */
 static size_t read_ranges(struct str accept, struct range v[RANGES_MAX])
 {
     struct str part;
@@ -75,37 +79,40 @@ static size_t read_ranges(struct str accept, struct range v[RANGES_MAX])
     return n;
 }
 
-static bool fits(const struct range *r, enum expfmt_format format)
+static bool range_matches(const struct range *r, enum expfmt_format format)
 {
     return str_eq_nocase(r->type, formats[format].type) &&
            (str_eq(r->version, formats[format].version) ||
             (r->version.n == 0 && format == EXPFMT_TEXT_0_0_4));
 }
 
-static struct expfmt_choice choose(struct str accept, unsigned among)
+/* Selects one of the formats in the bit mask `allowed`, or the text format if none matches. */
+static struct expfmt_choice choose_format(struct str accept, unsigned allowed)
 {
     struct range ranges[RANGES_MAX];
     size_t n = read_ranges(accept, ranges);
     enum expfmt_escaping escaping = EXPFMT_UNDERSCORES;
+
     for (size_t i = 0; i < n; i++) {
         for (size_t e = 0; e < EXPFMT_ESCAPINGS; e++)
             if (str_eq(ranges[i].escaping, escaping_names[e]))
                 escaping = (enum expfmt_escaping)e;
         for (size_t f = 0; f < ARRAY_LEN(formats); f++)
-            if ((among & 1u << f) && fits(&ranges[i], (enum expfmt_format)f))
+            if ((allowed & 1u << f) && range_matches(&ranges[i], (enum expfmt_format)f))
                 return (struct expfmt_choice){ (enum expfmt_format)f, escaping,
                                                formats[f].content_types[escaping] };
     }
+
     return (struct expfmt_choice){ EXPFMT_TEXT_0_0_4, escaping,
                                    formats[EXPFMT_TEXT_0_0_4].content_types[escaping] };
 }
 
 struct expfmt_choice expfmt_negotiate(struct str accept)
 {
-    return choose(accept, 1u << EXPFMT_TEXT_0_0_4);
+    return choose_format(accept, 1u << EXPFMT_TEXT_0_0_4);
 }
 
 struct expfmt_choice expfmt_negotiate_samples(struct str accept)
 {
-    return choose(accept, 1u << EXPFMT_TEXT_0_0_4 | 1u << EXPFMT_PROTOBUF);
+    return choose_format(accept, 1u << EXPFMT_TEXT_0_0_4 | 1u << EXPFMT_PROTOBUF);
 }

@@ -1,11 +1,14 @@
-/* Classic histograms of the text formats as native ones with custom buckets ("NHCB"). Series that belong to one histogram (a
- * family of type histogram, the same labels but le) are gathered; the first entry that does not belong to it is held back while
- * the histogram is given.
+/* Converts the classic histograms of the text formats to native histograms with custom buckets
+ * (NHCB).
  *
- *     PLAIN --(a series of a classic histogram)--> GATHERING --(another entry)--> GIVING --(next call)--> PLAIN
+ * The series of one histogram belong to a family of type histogram and differ only in their suffix
+ * and le label. They are collected until another entry arrives. That entry is saved while the
+ * converted histogram is returned, and is restored on the next call.
  *
- * Protobuf has its histograms whole, and makes them native in parse_proto.c.
- * Upstream: prometheus model/textparse/nhcbparse.go. */
+ *     PLAIN --(histogram series)--> GATHERING --(other entry)--> EMITTING --(next call)--> PLAIN
+ *
+ * Protobuf delivers whole histograms, which parse_proto.c converts. The behaviour matches
+ * Prometheus's convert_classic_histograms_to_nhcb. */
 #include "model/expfmt/parse_int.h"
 
 #include "base/mem.h"
@@ -14,7 +17,7 @@
 
 #include <math.h>
 
-enum nhcb_state { PLAIN, GATHERING, GIVING };
+enum nhcb_state { PLAIN, GATHERING, EMITTING };
 struct gathered_exemplar {
     struct labels labels;
     double value;
@@ -26,18 +29,18 @@ struct expfmt_nhcb {
     bool keep_classic;
     enum nhcb_state state;
     struct classic histogram;
-    struct arena memory;  /* of the histogram, from its first series until after it was given */
-    struct arena line;    /* of one series */
-    struct labels labels; /* the histogram's */
-    struct buf type_of;   /* family of the last TYPE */
-    struct buf family;    /* of the histogram */
-    uint64_t hash;        /* of its labels without name and le */
-    bool has_t;           /* of its last series */
+    struct arena memory;  /* Holds the current histogram until it has been returned. */
+    struct arena line;    /* Holds the labels of one series. */
+    struct labels labels; /* The labels of the histogram. */
+    struct buf type_of;   /* The family of the last TYPE line. */
+    struct buf family;    /* The family of the histogram. */
+    uint64_t hash;        /* The hash of its labels, without __name__ and le. */
+    bool has_t;           /* The timestamp of its last series. */
     int64_t t;
     struct buf series;
     struct gathered_exemplar *exemplars;
     size_t exemplars_n, exemplars_capacity, exemplar_at;
-    struct expfmt_parser held; /* the entry that ended it */
+    struct expfmt_parser held; /* The saved entry that ended the histogram. */
     enum expfmt_entry held_entry;
 };
 
@@ -67,7 +70,7 @@ void expfmt_parser_nhcb(struct expfmt_parser *p, bool keep_classic)
     arena_init(&p->nhcb->line, ARENA_NO_LIMIT);
 }
 
-/* ---- which series belongs to what ---- */
+/* ---- classifying series ---- */
 
 enum part { PART_NONE, PART_BUCKET, PART_SUM, PART_COUNT };
 
@@ -99,7 +102,7 @@ static uint64_t hash_labels(struct labels ls)
     return h;
 }
 
-static bool belongs(const struct expfmt_parser *p, struct labels ls)
+static bool is_same_histogram(const struct expfmt_parser *p, struct labels ls)
 {
     struct str family;
     part_of(labels_get(ls, STR("__name__")), &family);
@@ -120,16 +123,19 @@ static void gather_exemplars(struct expfmt_parser *p)
         (struct gathered_exemplar){ ls, p->exemplar_value, p->exemplar_has_t, p->exemplar_t };
 }
 
-static void begin(struct expfmt_nhcb *n, struct str family, struct labels ls)
+/* Starts a new histogram with the labels of its first series. */
+static void begin_histogram(struct expfmt_nhcb *n, struct str family, struct labels ls)
 {
     struct label *v;
     size_t k = 0;
+
     arena_reset(&n->memory);
     classic_reset(&n->histogram);
     n->exemplars_n = 0;
     buf_reset(&n->family);
     buf_str(&n->family, family);
     n->hash = hash_labels(ls);
+
     v = arena_alloc_array(&n->memory, ls.n, sizeof *v);
     for (size_t i = 0; i < ls.n; i++) {
         bool is_name = str_eq(ls.v[i].name, STR("__name__"));
@@ -137,27 +143,32 @@ static void begin(struct expfmt_nhcb *n, struct str family, struct labels ls)
             v[k++] = (struct label){ arena_str(&n->memory, ls.v[i].name),
                                      arena_str(&n->memory, is_name ? family : ls.v[i].value) };
     }
+
     n->labels = (struct labels){ v, k };
     n->state = GATHERING;
 }
 
-/* Takes the current series if it is one of a classic histogram. */
-static bool gather(struct expfmt_parser *p, struct labels ls)
+/* Adds the current series to the histogram. Returns false if it is not part of a classic histogram.
+ */
+static bool gather_series(struct expfmt_parser *p, struct labels ls)
 {
     struct expfmt_nhcb *n = p->nhcb;
     struct str family;
     double le = 0;
     enum part part = part_of(labels_get(ls, STR("__name__")), &family);
+
     if (p->type != EXPFMT_TYPE_HISTOGRAM || part == PART_NONE ||
         !str_eq(family, buf_view(&n->type_of)))
         return false;
     if (part == PART_BUCKET && (!num_parse_f64(labels_get(ls, STR("le")), &le, NULL) || isnan(le)))
         return false;
+
     if (n->state != GATHERING)
-        begin(n, family, ls);
+        begin_histogram(n, family, ls);
     gather_exemplars(p);
     n->has_t = p->has_t;
     n->t = p->t;
+
     if (part == PART_BUCKET)
         classic_bucket(&n->histogram, le, p->value);
     else if (part == PART_COUNT)
@@ -167,24 +178,30 @@ static bool gather(struct expfmt_parser *p, struct labels ls)
     return true;
 }
 
-/* The gathered histogram becomes the current entry, and the one that was is held. False: there is none, or it is none. */
-static bool give(struct expfmt_parser *p, enum expfmt_entry *entry)
+/* Saves the current entry and replaces it with the collected histogram. Returns false if there is
+ * no histogram or it is invalid. */
+static bool emit_histogram(struct expfmt_parser *p, enum expfmt_entry *entry)
 {
     struct expfmt_nhcb *n = p->nhcb;
     const struct int_histogram *h;
     const struct float_histogram *fh;
     struct err ignored;
+
     if (n->state != GATHERING)
         return false;
     n->state = PLAIN;
     if (!classic_convert(&n->histogram, &n->memory, &h, &fh) ||
         !(h ? int_histogram_check(h, &ignored) : float_histogram_check(fh, &ignored)))
         return false;
-    n->state = GIVING;
+
+    n->state = EMITTING;
     n->held = *p;
     n->held_entry = *entry;
+
     buf_reset(&n->series);
-    buf_byte(&n->series, '\xff'); /* no text of a series begins like this */
+
+    /* No real series starts with this byte, so the cache keys cannot collide. */
+    buf_byte(&n->series, '\xff');
     labels_write_prometheus(&n->series, n->labels);
     p->series = buf_view(&n->series);
     p->h = h;
@@ -192,6 +209,7 @@ static bool give(struct expfmt_parser *p, enum expfmt_entry *entry)
     p->value = 0;
     p->has_t = n->has_t;
     p->t = n->t;
+
     p->has_exemplar = false;
     n->exemplar_at = 0;
     nhcb_next_exemplar(p);
@@ -199,9 +217,9 @@ static bool give(struct expfmt_parser *p, enum expfmt_entry *entry)
     return true;
 }
 
-bool nhcb_is_giving(const struct expfmt_parser *p)
+bool nhcb_is_emitting(const struct expfmt_parser *p)
 {
-    return p->nhcb && p->nhcb->state == GIVING;
+    return p->nhcb && p->nhcb->state == EMITTING;
 }
 
 struct labels nhcb_labels(const struct expfmt_parser *p)
@@ -229,8 +247,9 @@ bool nhcb_next_exemplar(struct expfmt_parser *p)
 
 /* ---- entries ---- */
 
-/* The current series belongs to a histogram, or ends one, or neither. *entry is what is to be shown of it. */
-static bool look_at_series(struct expfmt_parser *p, enum expfmt_entry *entry, bool *shown,
+/* Handles a series, which may continue a histogram, end one or be unrelated. Sets *visible if
+ * *entry must be returned to the caller. */
+static bool process_series(struct expfmt_parser *p, enum expfmt_entry *entry, bool *visible,
                            struct err *err)
 {
     struct expfmt_nhcb *n = p->nhcb;
@@ -239,30 +258,33 @@ static bool look_at_series(struct expfmt_parser *p, enum expfmt_entry *entry, bo
     arena_reset(&n->line);
     if (!expfmt_labels(p, &n->line, &ls, &duplicate, err))
         return false;
-    *shown = n->state == GATHERING && !belongs(p, ls) && give(p, entry);
-    if (!*shown)
-        *shown = !gather(p, ls) || n->keep_classic;
+
+    *visible = n->state == GATHERING && !is_same_histogram(p, ls) && emit_histogram(p, entry);
+    if (!*visible)
+        *visible = !gather_series(p, ls) || n->keep_classic;
     return true;
 }
 
 bool nhcb_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err)
 {
     struct expfmt_nhcb *n = p->nhcb;
-    for (bool shown = false; !shown;) {
-        if (n->state == GIVING) {
+    for (bool visible = false; !visible;) {
+        if (n->state == EMITTING) {
             *p = n->held;
             *entry = n->held_entry;
             n->state = PLAIN;
         } else if (!expfmt_next_plain(p, entry, err)) {
             return false;
         }
+
         if (*entry == EXPFMT_SERIES) {
-            if (!look_at_series(p, entry, &shown, err))
+            if (!process_series(p, entry, &visible, err))
                 return false;
             continue;
         }
-        shown = true;
-        if (give(p, entry))
+
+        visible = true;
+        if (emit_histogram(p, entry))
             return true;
         if (*entry == EXPFMT_TYPE) {
             buf_reset(&n->type_of);

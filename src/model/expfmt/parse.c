@@ -1,8 +1,10 @@
-/* Exposition formats: what the parsers share, and the faces of all three.
+/* The entry points of the exposition parsers, and the lexing, label decoding and fast paths that
+ * they share.
  *
- * P1  A span is relative to its series' first byte, so that spans could be kept with a cached series.
- * P2  A line whose series bytes were seen before need not be validated again: the same bytes are valid again.
- * P3  The parser allocates only to grow `spans` and `scratch`, which it keeps. */
+ * - A span is relative to the first byte of its series, so it does not depend on the line's
+ *   position.
+ * - Series bytes that were valid in an earlier scrape are not validated again.
+ * - The text parsers allocate only to grow `spans` and `scratch`, which are reused. */
 #include "model/expfmt/parse.h"
 
 #include "base/bytes.h"
@@ -39,7 +41,7 @@ struct str expfmt_type_text(enum expfmt_type t)
     return texts[t];
 }
 
-/* ---- life ---- */
+/* ---- initialization ---- */
 
 void expfmt_parser_init(struct expfmt_parser *p, enum expfmt_syntax syntax, struct str text)
 {
@@ -71,7 +73,7 @@ void expfmt_parser_native(struct expfmt_parser *p, bool native, bool keep_classi
         proto_native(p, native, keep_classic);
 }
 
-/* ---- pieces ---- */
+/* ---- errors and tokens ---- */
 
 static struct go_quoted quote_line(const struct expfmt_parser *p, size_t from, size_t to)
 {
@@ -87,7 +89,7 @@ bool expfmt_fail_in(const struct expfmt_parser *p, struct err *err, size_t line_
 bool expfmt_fail(const struct expfmt_parser *p, struct err *err, size_t line_start,
                  const char *what)
 {
-    bool ended = p->at >= p->text.n; /* the texts are read as if they ended with a line end */
+    bool ended = p->at >= p->text.n; /* The end of the text is reported as a newline. */
     size_t end = ended ? p->text.n : p->at + 1;
     char c = ended ? '\n' : p->text.p[p->at];
     return err_set(err, ERR_INVALID, "%s, got %s (\"INVALID\") while parsing: %s", what,
@@ -102,7 +104,7 @@ static void push_span(struct expfmt_parser *p, size_t from, size_t n, bool escap
                                                        .escaped = escaped };
 }
 
-/* \" \\ \n undone; other backslashes stay. quote false: \" stays, too. */
+/* Appends s with \\ and \n decoded, and also \" if `quote` is set. Other backslashes are kept. */
 static void unescape(struct buf *out, struct str s, bool quote)
 {
     for (size_t i = 0; i < s.n; i++) {
@@ -119,13 +121,15 @@ static void unescape(struct buf *out, struct str s, bool quote)
     }
 }
 
-/* A quoted string at text[at] == '"': *at moves behind it. newline: raw line ends are allowed in it. False: it does not
- * end, or is no UTF-8 (then *at is behind it, too). */
+/* Advances *at past the quoted string at text[*at]. `newline` allows raw newlines in it. Returns
+ * false if the string is unterminated, or if it is not valid UTF-8; in the second case *at is still
+ * advanced. */
 static bool skip_quoted(struct str text, size_t *at, bool newline, bool *escaped)
 {
     size_t i = *at + 1, from = i;
     uint8_t high = 0;
     *escaped = false;
+
     for (; i < text.n; i++) {
         char c = text.p[i];
         if (c == '"')
@@ -140,6 +144,7 @@ static bool skip_quoted(struct str text, size_t *at, bool newline, bool *escaped
         }
         high |= (uint8_t)c;
     }
+
     if (i >= text.n)
         return false;
     *at = i + 1;
@@ -151,6 +156,7 @@ bool expfmt_family(struct expfmt_parser *p, size_t line_start, bool newline, str
     size_t from = p->at, n = p->text.n;
     bool escaped;
     buf_reset(&p->scratch);
+
     if (from < n && p->text.p[from] == '"') {
         if (!skip_quoted(p->text, &p->at, newline, &escaped))
             return expfmt_fail(p, err, line_start, "expected metric name after comment");
@@ -161,6 +167,7 @@ bool expfmt_family(struct expfmt_parser *p, size_t line_start, bool newline, str
         }
         return true;
     }
+
     if (from >= n || !(expfmt_class[(uint8_t)p->text.p[from]] & CLASS_NAME_START))
         return expfmt_fail(p, err, line_start, "expected metric name after comment");
     while (p->at < n && expfmt_class[(uint8_t)p->text.p[p->at]] & CLASS_NAME)
@@ -172,24 +179,24 @@ bool expfmt_family(struct expfmt_parser *p, size_t line_start, bool newline, str
 bool expfmt_meta(struct expfmt_parser *p, struct str text, bool quote, struct err *err)
 {
     if (!utf8_valid(text))
-        return expfmt_refuse(err, "help text", text, " is not a valid utf8 string");
+        return expfmt_fail_quoted(err, "help text", text, " is not a valid utf8 string");
     size_t from = p->scratch.n;
     unescape(&p->scratch, text, quote);
     p->meta = str_from(buf_view(&p->scratch), from);
-    if (from) /* the family's unescaped name is in scratch, too, which may have moved */
+    if (from) /* The unescaped family name is also in scratch, which may have been reallocated. */
         p->family = str_of(p->scratch.p, from);
     return true;
 }
 
-bool expfmt_refuse(struct err *err, const char *before, struct str s, const char *behind)
+bool expfmt_fail_quoted(struct err *err, const char *before, struct str s, const char *behind)
 {
     return err_set(err, ERR_INVALID, "%s %s%s", before, go_quoted(str_sub(s, 0, 128)).text, behind);
 }
 
 static bool float_error(struct err *err, struct str s, bool range)
 {
-    return expfmt_refuse(err, "strconv.ParseFloat: parsing", s,
-                         range ? ": value out of range" : ": invalid syntax");
+    return expfmt_fail_quoted(err, "strconv.ParseFloat: parsing", s,
+                              range ? ": value out of range" : ": invalid syntax");
 }
 
 bool expfmt_float(struct str s, double *v, struct err *err)
@@ -201,6 +208,7 @@ bool expfmt_float(struct str s, double *v, struct err *err)
         if (s.p[i] == 'x' || s.p[i] == 'X')
             return float_error(err, s, false);
     }
+
     if (!num_parse_f64(s, v, &range))
         return float_error(err, s, range);
     return true;
@@ -209,7 +217,7 @@ bool expfmt_float(struct str s, double *v, struct err *err)
 void expfmt_write_bound(struct buf *out, double v)
 {
     size_t from = out->n;
-    num_write_f64(out, v == 0 ? 0 : v, 'g', -1); /* -0 is 0 */
+    num_write_f64(out, v == 0 ? 0 : v, 'g', -1); /* -0 is written as 0. */
     if (isnan(v) || isinf(v))
         return;
     for (size_t i = from; i < out->n; i++) {
@@ -227,13 +235,14 @@ static void skip_blanks(const struct expfmt_parser *p, size_t *at, bool strict)
         ++*at;
 }
 
-/* One item: name="value", "name"="value", or a quoted metric name alone. */
-static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool strict, bool exemplar,
-                      struct err *err)
+/* Parses one item in braces: name="value", "name"="value", or a quoted metric name. */
+static bool parse_item(struct expfmt_parser *p, size_t *at, size_t base, bool strict, bool exemplar,
+                       struct err *err)
 {
     struct str text = p->text;
     size_t from = *at;
     bool escaped = false, quoted = text.p[*at] == '"';
+
     if (quoted ? !skip_quoted(text, at, !strict, &escaped)
                : !(expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL_START)) {
         p->at = *at;
@@ -241,28 +250,33 @@ static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool str
     }
     while (!quoted && *at < text.n && expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL)
         ++*at;
+
     size_t name_n = *at - from;
     skip_blanks(p, at, strict);
     bool equal = *at < text.n && text.p[*at] == '=';
+
     if (!equal && quoted && !exemplar) {
         if (p->has_name)
-            return expfmt_refuse(err, "metric name already set while parsing:",
-                                 str_of(text.p + base, *at - base), "");
+            return expfmt_fail_quoted(err, "metric name already set while parsing:",
+                                      str_of(text.p + base, *at - base), "");
         p->has_name = true;
         p->name = (struct expfmt_span){ u32_from_size(from + 1 - base), u32_from_size(name_n - 2),
                                         escaped };
         return true;
     }
+
     p->at = *at;
     if (!equal)
         return expfmt_fail(p, err, base, "expected equal");
     push_span(p, quoted ? from + 1 : from, quoted ? name_n - 2 : name_n, escaped, base);
+
     ++*at;
     skip_blanks(p, at, strict);
     from = *at;
     p->at = *at;
     if (*at >= text.n || text.p[*at] != '"')
         return expfmt_fail(p, err, base, "expected label value");
+
     if (!skip_quoted(text, at, !strict, &escaped)) {
         if (*at == from)
             return expfmt_fail(p, err, base, "expected label value");
@@ -273,8 +287,9 @@ static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool str
     return true;
 }
 
-/* Where the first quote, backslash, line end or byte beyond ASCII is, from text[at] on; text.n if that is in the last eight. */
-static size_t plain_until(struct str text, size_t at)
+/* Returns the offset of the first quote, backslash, newline or non-ASCII byte at or after `at`. It
+ * tests eight bytes at a time and returns text.n if fewer than eight remain. */
+static size_t find_special_byte(struct str text, size_t at)
 {
     const uint64_t each = 0x0101010101010101u;
     for (; text.n - at >= 8; at += 8) {
@@ -288,20 +303,24 @@ static size_t plain_until(struct str text, size_t at)
     return text.n;
 }
 
-/* name="value" with nothing to undo or to check, as nearly all are. False, with nothing changed: take_item() has to look. */
-static bool take_plain_item(struct expfmt_parser *p, size_t *at, size_t base)
+/* The fast path for name="value" in ASCII without escapes. Otherwise it returns false and changes
+ * nothing, and parse_item() must be used. */
+static bool parse_plain_item(struct expfmt_parser *p, size_t *at, size_t base)
 {
     const struct str text = p->text;
     size_t name = *at, equals = name;
     while (equals < text.n && expfmt_class[(uint8_t)text.p[equals]] & CLASS_LABEL)
         equals++;
+
     if (!(expfmt_class[(uint8_t)text.p[name]] & CLASS_LABEL_START) || text.n - equals < 2 ||
         memcmp(text.p + equals, "=\"", 2) != 0)
         return false;
-    size_t value = equals + 2, end = plain_until(text, value);
+
+    size_t value = equals + 2, end = find_special_byte(text, value);
     if (end == text.n || text.p[end] != '"' || end - base > UINT32_MAX ||
         p->spans_capacity - p->spans_count < 2)
         return false;
+
     p->spans[p->spans_count] =
         (struct expfmt_span){ (uint32_t)(name - base), (uint32_t)(equals - name), false };
     p->spans[p->spans_count + 1] =
@@ -318,6 +337,7 @@ bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict
     bool first = true;
     ASSERT(text.p[*at] == '{');
     ++*at;
+
     for (;;) {
         skip_blanks(p, at, strict);
         if (*at >= text.n)
@@ -326,6 +346,7 @@ bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict
             ++*at;
             return true;
         }
+
         if (!first && text.p[*at] == ',') {
             ++*at;
             skip_blanks(p, at, strict);
@@ -337,14 +358,16 @@ bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict
             p->at = *at;
             return expfmt_fail(p, err, base, "expected comma or brace close");
         }
+
         if (*at >= text.n)
             break;
         if (p->spans_count >= 2 * EXPFMT_LABELS_MAX)
             return err_set(err, ERR_LIMIT, "more than %d labels", EXPFMT_LABELS_MAX);
-        if (!take_plain_item(p, at, base) && !take_item(p, at, base, strict, exemplar, err))
+        if (!parse_plain_item(p, at, base) && !parse_item(p, at, base, strict, exemplar, err))
             return false;
         first = false;
     }
+
     p->at = *at;
     return expfmt_fail(p, err, base, "expected label name or brace close");
 }
@@ -361,16 +384,19 @@ static struct str span_text(struct arena *a, struct str base, struct expfmt_span
     return arena_str_take(a, &plain);
 }
 
-/* le of histograms and quantile of summaries read the same however they were written. */
-static struct str bound(const struct expfmt_parser *p, struct arena *a, struct str name,
-                        struct str value)
+/* Normalizes the value of le in a histogram or of quantile in a summary. Other values are returned
+ * unchanged. */
+static struct str normalize_bound(const struct expfmt_parser *p, struct arena *a, struct str name,
+                                  struct str value)
 {
     double v;
     struct buf text = { 0 };
     bool is_bound = (p->type == EXPFMT_TYPE_HISTOGRAM && str_eq(name, STR("le"))) ||
                     (p->type == EXPFMT_SUMMARY && str_eq(name, STR("quantile")));
+
     if (!is_bound || p->keep_bounds || !num_parse_f64(value, &v, NULL))
         return value;
+
     expfmt_write_bound(&text, v);
     struct str out = str_eq(buf_view(&text), value) ? value : arena_str(a, buf_view(&text));
     buf_deinit(&text);
@@ -396,8 +422,8 @@ struct labels expfmt_sorted(struct label *v, size_t n, bool *duplicate)
     return (struct labels){ v, n };
 }
 
-/* After a hit of expfmt_next_known() the spans are those of another line. */
-static bool spans_again(struct expfmt_parser *p, struct err *err)
+/* Parses the spans of the current series if expfmt_next_known() skipped them. */
+static bool ensure_spans(struct expfmt_parser *p, struct err *err)
 {
     struct expfmt_parser again = { .syntax = p->syntax,
                                    .text = p->series,
@@ -406,6 +432,7 @@ static bool spans_again(struct expfmt_parser *p, struct err *err)
     size_t at = 0;
     if (p->spans_known)
         return true;
+
     if (p->series.n && p->series.p[0] != '{') {
         while (at < p->series.n && p->series.p[at] != '{')
             at++;
@@ -415,6 +442,7 @@ static bool spans_again(struct expfmt_parser *p, struct err *err)
         again.has_name = true;
         again.name = (struct expfmt_span){ 0, u32_from_size(name_n), false };
     }
+
     bool ok = at == p->series.n ||
               expfmt_braces(&again, &at, 0, p->syntax == EXPFMT_SYNTAX_OPENMETRICS, false, err);
     p->spans = again.spans;
@@ -429,26 +457,28 @@ static bool spans_again(struct expfmt_parser *p, struct err *err)
 static bool text_labels(struct expfmt_parser *p, struct arena *a, struct labels *out,
                         bool *duplicate, struct err *err)
 {
-    if (!spans_again(p, err))
+    if (!ensure_spans(p, err))
         return false;
     if (!p->has_name)
         return err_set(err, ERR_INVALID, "metric name not set while parsing: \"%.*s\"",
                        STR_ARG(p->series));
+
     struct label *v = arena_alloc_array(a, 1 + p->spans_count / 2, sizeof *v);
     size_t n = 0;
     v[n++] = (struct label){ STR("__name__"), span_text(a, p->series, p->name) };
     for (size_t i = 0; i < p->spans_count; i += 2) {
         struct label l = { span_text(a, p->series, p->spans[i]),
                            span_text(a, p->series, p->spans[i + 1]) };
-        l.value = bound(p, a, l.name, l.value);
+        l.value = normalize_bound(p, a, l.name, l.value);
         if (l.value.n || p->keep_empty)
             v[n++] = l;
     }
+
     *out = expfmt_sorted(v, n, duplicate);
     return true;
 }
 
-/* What metadata says takes the place of labels of the same names. */
+/* Adds __type__ and __unit__ from the metadata, replacing exposed labels of the same names. */
 static struct labels with_type_and_unit(const struct expfmt_parser *p, struct arena *a,
                                         struct labels ls)
 {
@@ -458,9 +488,10 @@ static struct labels with_type_and_unit(const struct expfmt_parser *p, struct ar
         v[n++] = (struct label){ STR("__type__"), expfmt_type_text(p->type) };
     if (p->unit.n)
         v[n++] = (struct label){ STR("__unit__"), p->unit };
-    const struct labels said = { v, n };
+
+    const struct labels from_metadata = { v, n };
     for (size_t i = 0; i < ls.n; i++) {
-        if (!labels_has(said, ls.v[i].name))
+        if (!labels_has(from_metadata, ls.v[i].name))
             v[n++] = ls.v[i];
     }
     return expfmt_sorted(v, n, &(bool){ false });
@@ -469,11 +500,12 @@ static struct labels with_type_and_unit(const struct expfmt_parser *p, struct ar
 bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate,
                    struct err *err)
 {
-    if (nhcb_is_giving(p)) {
+    if (nhcb_is_emitting(p)) {
         *out = labels_copy(a, nhcb_labels(p));
         *duplicate = false;
         return true;
     }
+
     if (p->syntax == EXPFMT_SYNTAX_PROTOBUF)
         *out = proto_labels(p, a, duplicate);
     else if (!text_labels(p, a, out, duplicate, err))
@@ -487,12 +519,13 @@ bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *ou
 {
     if (!p->has_exemplar)
         return err_set(err, ERR_INVALID, "no exemplar");
-    if (nhcb_is_giving(p)) {
+    if (nhcb_is_emitting(p)) {
         *out = labels_copy(a, nhcb_exemplar(p));
         return true;
     }
     if (p->syntax == EXPFMT_SYNTAX_PROTOBUF)
         return proto_exemplar(p, a, out, err);
+
     struct expfmt_parser e = { .syntax = p->syntax, .text = p->exemplar_labels };
     size_t at = 0, n = 0;
     bool ok = expfmt_braces(&e, &at, 0, true, true, err);
@@ -500,6 +533,7 @@ bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *ou
     for (size_t i = 0; ok && i + 1 < e.spans_count; i += 2)
         v[n++] = (struct label){ span_text(a, e.text, e.spans[i]),
                                  span_text(a, e.text, e.spans[i + 1]) };
+
     *out = expfmt_sorted(v, n, &(bool){ false });
     mem_free(e.spans);
     return ok;
@@ -507,7 +541,7 @@ bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *ou
 
 bool expfmt_next_exemplar(struct expfmt_parser *p)
 {
-    if (nhcb_is_giving(p))
+    if (nhcb_is_emitting(p))
         return nhcb_next_exemplar(p);
     if (p->syntax == EXPFMT_SYNTAX_PROTOBUF)
         return proto_next_exemplar(p);
@@ -544,14 +578,15 @@ bool expfmt_next_plain(struct expfmt_parser *p, enum expfmt_entry *entry, struct
     return false;
 }
 
-/* ---- lines that are remembered ---- */
+/* ---- cached lines ---- */
 
 static struct expfmt_mark mark_of(const struct expfmt_parser *p, struct str s)
 {
     return (struct expfmt_mark){ str_hash(s, p->seed), u32_from_size(s.n) };
 }
 
-/* The same comment says different things in the two text formats, so it has different marks. Its own inverse. */
+/* Mixes the syntax into a comment's mark, because the two text formats interpret the same comment
+ * differently. The function is its own inverse. */
 static struct expfmt_mark in_syntax(const struct expfmt_parser *p, struct expfmt_mark comment)
 {
     return (struct expfmt_mark){ comment.hash ^ (uint64_t)p->syntax, comment.n };
@@ -563,12 +598,15 @@ struct expfmt_mark expfmt_mark(const struct expfmt_parser *p, enum expfmt_entry 
         return mark_of(p, p->series);
     if (p->syntax == EXPFMT_SYNTAX_PROTOBUF || p->at == 0 || p->text.p[p->at - 1] != '\n')
         return (struct expfmt_mark){ 0 };
-    if (entry == EXPFMT_UNIT && p->type_and_unit) /* a new series behind it needs its text */
+
+    /* A UNIT line must be parsed every time, because a new series after it needs the unit. */
+    if (entry == EXPFMT_UNIT && p->type_and_unit)
         return (struct expfmt_mark){ 0 };
     return in_syntax(p, mark_of(p, str_of(p->text.p + p->entry_at, p->at - 1 - p->entry_at)));
 }
 
-static bool goes_on_with(const struct expfmt_parser *p, struct expfmt_mark known, char end)
+/* Returns true if the text continues with bytes that have the given mark, followed by `end`. */
+static bool continues_with(const struct expfmt_parser *p, struct expfmt_mark known, char end)
 {
     const char *s = p->text.p + p->at;
     return known.n > 0 && p->text.n - p->at > known.n && s[known.n] == end &&
@@ -578,15 +616,16 @@ static bool goes_on_with(const struct expfmt_parser *p, struct expfmt_mark known
 
 bool expfmt_skip_known(struct expfmt_parser *p, struct expfmt_mark known)
 {
-    if (!goes_on_with(p, in_syntax(p, known), '\n'))
+    if (!continues_with(p, in_syntax(p, known), '\n'))
         return false;
     p->at += known.n + 1;
     return true;
 }
 
-/* Appends up to eight digits at s to *m, and says how many. Eight bytes are there. No branch depends on the number's length.
- * After Lemire, "Number Parsing at a Gigabyte per Second". */
-static inline unsigned take_digits(const char *s, uint64_t *m)
+/* Appends up to eight decimal digits at s to *m and returns their number. Eight bytes must be
+ * readable. The method is from Lemire, "Number Parsing at a Gigabyte per Second", and does not loop
+ * over the digits. */
+static inline unsigned parse_digits(const char *s, uint64_t *m)
 {
     static const uint32_t scale[] = {
         1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, 100000000
@@ -594,6 +633,7 @@ static inline unsigned take_digits(const char *s, uint64_t *m)
     uint64_t x = get_le64(s) ^ 0x3030303030303030u,
              others = ((x + 0x7676767676767676u) | x) & 0x8080808080808080u;
     unsigned n = others ? (unsigned)__builtin_ctzll(others) / 8 : 8;
+
     x = x << (32 - 4 * n) << (32 - 4 * n);
     x = (x * 10 + (x >> 8)) & 0x00ff00ff00ff00ffu;
     x = (x * 100 + (x >> 16)) & 0x0000ffff0000ffffu;
@@ -601,38 +641,44 @@ static inline unsigned take_digits(const char *s, uint64_t *m)
     return n;
 }
 
-static inline unsigned take_sixteen_digits(const char *s, uint64_t *m)
+static inline unsigned parse_sixteen_digits(const char *s, uint64_t *m)
 {
-    unsigned n = take_digits(s, m);
-    return n < 8 ? n : n + take_digits(s + 8, m);
+    unsigned n = parse_digits(s, m);
+    return n < 8 ? n : n + parse_digits(s + 8, m);
 }
 
-/* At most 15 digits and a power of ten up to 22, so that the product or quotient of two exact doubles is the nearest double. */
+/* The fast path accepts at most 15 digits and a power of ten up to 22. Both are exact as doubles,
+ * so their product or quotient is correctly rounded. */
 bool expfmt_plain_value(struct expfmt_parser *p, size_t at)
 {
     static const double powers[] = { 1,    1e1,  1e2,  1e3,  1e4,  1e5,  1e6,  1e7,
                                      1e8,  1e9,  1e10, 1e11, 1e12, 1e13, 1e14, 1e15,
                                      1e16, 1e17, 1e18, 1e19, 1e20, 1e21, 1e22 };
-    enum { DIGITS_MAX = 15, POWER_MAX = 22, LOOKED_AT_MAX = 1 + 16 + 1 + 16 + 2 + 8 + 1 };
-    if (p->text.n - at < LOOKED_AT_MAX)
+    enum { DIGITS_MAX = 15, POWER_MAX = 22, LOOKAHEAD_MAX = 1 + 16 + 1 + 16 + 2 + 8 + 1 };
+
+    if (p->text.n - at < LOOKAHEAD_MAX)
         return false;
+
     const char *s = p->text.p + at;
     bool negative = *s == '-';
     uint64_t m = 0, exponent = 0;
-    unsigned digits = take_sixteen_digits(s + negative, &m), decimals = 0;
+    unsigned digits = parse_sixteen_digits(s + negative, &m), decimals = 0;
     s += negative + digits;
     if (*s == '.') {
-        decimals = take_sixteen_digits(s + 1, &m);
+        decimals = parse_sixteen_digits(s + 1, &m);
         s += 1 + decimals;
     }
+
     int64_t power = -(int64_t)decimals;
-    if (*s == 'e' && (s[1] == '+' || s[1] == '-') && take_digits(s + 2, &exponent) == 2) {
+    if (*s == 'e' && (s[1] == '+' || s[1] == '-') && parse_digits(s + 2, &exponent) == 2) {
         power += s[1] == '-' ? -(int64_t)exponent : (int64_t)exponent;
         s += 4;
     }
+
     if (*s != '\n' || digits == 0 || digits + decimals > DIGITS_MAX || power < -POWER_MAX ||
         power > POWER_MAX)
         return false;
+
     double v = power < 0 ? (double)(int64_t)m / powers[-power] : (double)(int64_t)m * powers[power];
     p->value = negative ? -v : v;
     p->at = (size_t)(s - p->text.p) + 1;
@@ -641,13 +687,15 @@ bool expfmt_plain_value(struct expfmt_parser *p, size_t at)
 
 bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known, double *value)
 {
-    enum { LOOKED_AT = 1 + 16 + 1 };
+    enum { LOOKAHEAD = 1 + 16 + 1 };
     const size_t at = p->at;
     const char *s = p->text.p + at;
     uint64_t m = 0;
-    if (p->text.n - at < (size_t)known.n + LOOKED_AT || s[known.n] != ' ')
+
+    if (p->text.n - at < (size_t)known.n + LOOKAHEAD || s[known.n] != ' ')
         return false;
-    const unsigned digits = take_sixteen_digits(s + known.n + 1, &m);
+
+    const unsigned digits = parse_sixteen_digits(s + known.n + 1, &m);
     if (LIKELY(s[known.n + 1 + digits] == '\n' && digits > 0)) {
         *value = (double)(int64_t)m;
         p->at += known.n + digits + 2;
@@ -656,6 +704,8 @@ bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known, double
     } else {
         return false;
     }
+
+    /* The hash is checked last. If it differs, the position is restored. */
     if (LIKELY(str_hash(str_of(s, known.n), p->seed) == known.hash))
         return true;
     p->at = at;
@@ -665,21 +715,25 @@ bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known, double
 bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *hit,
                        enum expfmt_entry *entry, struct err *err)
 {
-    *hit = goes_on_with(p, known, ' ');
+    *hit = continues_with(p, known, ' ');
     size_t at = p->at, after = at + known.n + 1;
     const bool plain = LIKELY(*hit) && expfmt_plain_value(p, after);
     while (*hit && after < p->text.n && p->text.p[after] == ' ')
         after++;
-    if (!*hit || after >= p->text.n ||
-        p->text.p[after] == '{') { /* the text format lets blanks stand before the labels */
+
+    /* The text format allows blanks before the labels, so a brace means that this is a different
+     * series. */
+    if (!*hit || after >= p->text.n || p->text.p[after] == '{') {
         *hit = false;
         return expfmt_next(p, entry, err);
     }
+
     entry_reset(p);
     p->spans_known = false;
     p->entry_at = at;
     p->series = str_of(p->text.p + at, known.n);
     *entry = EXPFMT_SERIES;
+
     if (plain)
         return true;
     p->at += known.n;

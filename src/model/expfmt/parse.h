@@ -1,22 +1,25 @@
-/* Exposition formats, read entry by entry over a text that is complete: Prometheus text 0.0.4 / 1.0.0, OpenMetrics 1.0,
- * and delimited protobuf. Nothing is allocated for what the caller does not ask for: an entry gives slices of the text.
+/* A pull parser for the exposition formats: Prometheus text 0.0.4 and 1.0.0, OpenMetrics 1.0 and
+ * delimited protobuf. The whole body must be in memory. Entries point into the body, and labels are
+ * decoded only on request.
  *
- *     expfmt_parser_init(&p, format, body)
+ *     expfmt_parser_init(&p, syntax, body)
  *     while (expfmt_next(&p, &entry, &err))
  *         switch (entry) {
- *         case EXPFMT_SERIES:    p.series, p.value, p.has_t, p.t; expfmt_labels(), expfmt_exemplar()
- *         case EXPFMT_HISTOGRAM: p.h or p.fh; the same
+ *         case EXPFMT_SERIES:    p.series, p.value, p.t; expfmt_labels(), expfmt_exemplar()
+ *         case EXPFMT_HISTOGRAM: p.h or p.fh, otherwise as above
  *         case EXPFMT_TYPE:      p.family, p.type
- *         case EXPFMT_HELP:      p.family, p.text     case EXPFMT_UNIT: p.family, p.text
- *         case EXPFMT_COMMENT:
- *         case EXPFMT_END:       leave }
+ *         case EXPFMT_HELP:      p.family, p.meta
+ *         case EXPFMT_UNIT:      p.family, p.meta
+ *         case EXPFMT_COMMENT:   no data
+ *         case EXPFMT_END:       stop
+ *         }
  *
- * `series` is the same bytes for the same line from scrape to scrape: a cache is keyed by it, and labels are only decoded
- * for lines that are new. expfmt_next_known() takes a line that is remembered with one comparison and its number;
- * expfmt_skip_known() passes over a comment that is remembered.
+ * `series` has the same bytes in every scrape, so it can be a cache key and only new series need
+ * their labels decoded. expfmt_next_known() and expfmt_skip_known() recognize a cached line by its
+ * hash without parsing it.
  *
- * Errors are ERR_INVALID with upstream's words; the first one ends the text. Bounds: the text's length; labels of a line
- * EXPFMT_LABELS_MAX. Thread: one owner. Upstream: prometheus model/textparse. */
+ * Syntax errors are ERR_INVALID with Prometheus's messages, and the first error ends parsing. A
+ * line may have at most EXPFMT_LABELS_MAX labels. A parser belongs to one thread. */
 #ifndef TOCSIN_MODEL_EXPFMT_PARSE_H
 #define TOCSIN_MODEL_EXPFMT_PARSE_H
 
@@ -40,7 +43,7 @@ enum expfmt_entry {
     EXPFMT_UNIT,
     EXPFMT_COMMENT,
 };
-enum expfmt_type { /* numbers as the TSDB's metadata records have them */
+enum expfmt_type { /* Metric types, with the numeric values of the TSDB's metadata records. */
                    EXPFMT_UNKNOWN,
                    EXPFMT_COUNTER,
                    EXPFMT_GAUGE,
@@ -53,20 +56,22 @@ enum expfmt_type { /* numbers as the TSDB's metadata records have them */
 struct str expfmt_type_text(enum expfmt_type t);
 
 #define EXPFMT_LABELS_MAX 4096
-#define EXPFMT_FARTHEST_MS                                                                         \
-    9.2e18 /* with its sign: what a timestamp of OpenMetrics beyond it is read as */
 
-/* A piece of the text: where a name or value is, and whether it has escapes. */
+/* OpenMetrics timestamps are clamped to this many milliseconds on either side of zero. */
+#define EXPFMT_FARTHEST_MS 9.2e18
+
+/* The location of a name or value in the text, and whether it contains escapes. */
 struct expfmt_span {
-    uint32_t at, n; /* from the start of the series, or of the exemplar's labels */
+    uint32_t at, n; /* `at` is relative to the series or the exemplar's labels. */
     bool escaped;
 };
 
-struct expfmt_proto; /* state of the protobuf reader */
-struct expfmt_nhcb;  /* state of the conversion of classic histograms */
+struct expfmt_proto; /* The state of the protobuf parser. */
+struct expfmt_nhcb;  /* The state of the classic histogram conversion. */
 
-/* What is kept of a series, or of a line of metadata, from scrape to scrape: its length and its hash under the parser's
- * seed. 64 bits that whoever writes the text cannot aim at: he would only confuse two series of his own. */
+/* Identifies a series or metadata line between scrapes by its length and its seeded 64-bit hash. A
+ * target cannot construct a collision without the seed, and a collision would affect only its own
+ * series. */
 struct expfmt_mark {
     uint64_t hash;
     uint32_t n;
@@ -76,78 +81,102 @@ struct expfmt_parser {
     enum expfmt_syntax syntax;
     struct str text;
     size_t at;
-    bool keep_bounds; /* set after init: le and quantile stay as they are written (backfill) */
-    bool keep_empty;  /* set after init: expfmt_labels() gives labels without a value, too */
-    bool
-        type_and_unit; /* set after init: expfmt_labels() gives __type__ and __unit__ where the page says them */
-    uint64_t seed; /* set after init: of marks */
-    /* the current entry */
-    size_t entry_at;   /* where its line begins (text formats) */
-    struct str series; /* as exposed: name and labels */
+
+    /* Option, set after init: le and quantile values are not normalized. Backfilling uses this. */
+    bool keep_bounds;
+    bool keep_empty;    /* Option: expfmt_labels() also returns labels with empty values. */
+    bool type_and_unit; /* Option: expfmt_labels() adds __type__ and __unit__ from the metadata. */
+    uint64_t seed;      /* Option: the hash seed for marks. */
+
+    /* The following fields describe the current entry. */
+    size_t entry_at;   /* The offset of its line, in text formats. */
+    struct str series; /* The name and labels as exposed. */
     double value;
     bool has_t;
-    int64_t t;             /* ms */
-    struct str family;     /* of metadata; unescaped */
-    struct str meta;       /* help or unit, unescaped; valid until the next entry */
-    enum expfmt_type type; /* of the last TYPE */
-    struct str
-        unit; /* of the last UNIT, also one of another family, as upstream; protobuf: of the family */
+    int64_t t;             /* Unix milliseconds. */
+    struct str family;     /* The unescaped metric name of a metadata entry. */
+    struct str meta;       /* The unescaped help or unit, valid until the next entry. */
+    enum expfmt_type type; /* The type from the last TYPE entry. */
+
+    /* The unit from the last UNIT line, even if that belongs to another family, as in Prometheus.
+     * In protobuf, it is the unit of the current family. */
+    struct str unit;
     bool has_exemplar;
-    struct str exemplar_labels; /* raw, in braces */
+    struct str exemplar_labels; /* Not decoded; includes the braces. */
     double exemplar_value;
     bool exemplar_has_t;
     int64_t exemplar_t;
-    const struct int_histogram *h; /* EXPFMT_HISTOGRAM: one of the two, until the next entry */
+
+    /* For EXPFMT_HISTOGRAM, either h or fh is set. It is valid until the next entry. */
+    const struct int_histogram *h;
     const struct float_histogram *fh;
-    /* inside */
-    struct expfmt_span name; /* of the current series; n == 0 and has_name false: in the labels */
+
+    /* The remaining fields are private. */
+    struct expfmt_span name; /* The metric name of the current series, if has_name is set. */
     bool has_name;
     struct expfmt_span *spans; /* name, value, name, value ... */
     size_t spans_count, spans_capacity;
-    bool spans_known; /* false after expfmt_next_known() hit: parsed again when asked for */
-    bool torn;        /* OpenMetrics: the next entry is an error */
+
+    /* False after a hit in expfmt_next_known(). The spans are then parsed on demand. */
+    bool spans_known;
+    bool torn; /* OpenMetrics only: the next entry is an error. */
     struct buf scratch;
     struct expfmt_proto *proto;
-    struct expfmt_nhcb *nhcb; /* NULL: off */
+    struct expfmt_nhcb *nhcb; /* NULL if conversion is disabled. */
 };
 
-void expfmt_parser_init(struct expfmt_parser *p, enum expfmt_syntax syntax,
-                        struct str text); /* *p zeroed or used before */
+/* Starts parsing `text`, which the parser borrows. *p must be zeroed or previously initialized; its
+ * buffers are reused. */
+void expfmt_parser_init(struct expfmt_parser *p, enum expfmt_syntax syntax, struct str text);
 void expfmt_parser_deinit(struct expfmt_parser *p);
-/* Protobuf: read native histograms as such (else only their classic part), and both if both are there. */
+
+/* For protobuf, `native` enables native histograms; otherwise only their classic part is read. With
+ * keep_classic, a histogram that has both parts yields both. */
 void expfmt_parser_native(struct expfmt_parser *p, bool native, bool keep_classic);
 
-/* Classic histograms become native ones with custom buckets, and are not given themselves unless keep_classic says so
- * (protobuf: unless expfmt_parser_native() said so). After init, before the first entry. */
+/* Enables conversion of classic histograms to native histograms with custom buckets. The classic
+ * series are returned only if keep_classic is set; for protobuf, the argument of
+ * expfmt_parser_native() decides. Call this before reading the first entry. */
 void expfmt_parser_nhcb(struct expfmt_parser *p, bool keep_classic);
 
-/* The next entry; after EXPFMT_END none is asked for. */
+/* Reads the next entry. It must not be called after EXPFMT_END. */
 MUST_CHECK bool expfmt_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err);
-/* As expfmt_next; if the text goes on with a series of this mark and then a value, the series is not looked at again and
- * *hit is true. Protobuf: never. */
+
+/* Like expfmt_next(). If the text continues with a series that has the given mark, followed by a
+ * value, the series is not parsed again and *hit is true. Protobuf input never hits. */
 MUST_CHECK bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *hit,
                                   enum expfmt_entry *entry, struct err *err);
-/* The same for nearly every line, which has a plain number and nothing else: it is passed over, and does not become the current entry.
- * Setting p->at back undoes that. Text formats only, and not with expfmt_parser_nhcb(). */
+
+/* A faster variant for a known series that is followed by only a plain number. On a match, it
+ * stores the value, skips the line and returns true, without making the line the current entry.
+ * Restoring p->at undoes the skip. Use it only with text formats and without expfmt_parser_nhcb().
+ */
 bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known, double *value);
-/* If the text goes on with a whole line of this mark, it is passed over. The caller sets p->type if that line did. */
+
+/* Skips the next line and returns true if the whole line has the given mark. For a TYPE line, the
+ * caller must set p->type. */
 bool expfmt_skip_known(struct expfmt_parser *p, struct expfmt_mark known);
-/* The current entry's mark: of its series, or of the line of a comment or metadata (n == 0: it cannot be known again). */
+
+/* Returns the mark of the current series, or of the current comment or metadata line. If n is 0,
+ * the entry cannot be cached. */
 struct expfmt_mark expfmt_mark(const struct expfmt_parser *p, enum expfmt_entry entry);
 
-/* Labels of the current series: sorted by name, empty values dropped, __name__ among them, bounds (le, quantile) of
- * histograms and summaries in OpenMetrics form. Texts are slices of the body or in the arena. *duplicate: a name is there
- * twice (the set then has both). ERR_INVALID can only be "metric name not set". */
+/* Decodes the labels of the current series, including __name__. They are sorted by name, empty
+ * values are dropped, and le and quantile are normalized to OpenMetrics form. Strings point into
+ * the body or the arena. If a name occurs twice, both labels are kept and *duplicate is set. Fails
+ * with ERR_INVALID if there is no metric name. */
 MUST_CHECK bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out,
                               bool *duplicate, struct err *err);
-/* Labels of the current exemplar; sorted, not empty-stripped. */
+
+/* Decodes the labels of the current exemplar. They are sorted, and empty values are kept. */
 MUST_CHECK bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out,
                                 struct err *err);
-/* Protobuf histograms carry several exemplars: the next one of the current entry becomes the current exemplar. Text: false
- * after the first. */
+
+/* Advances to the next exemplar of the current entry, and returns false if there is none. Only
+ * native histograms have more than one. */
 bool expfmt_next_exemplar(struct expfmt_parser *p);
 
-/* 1 -> "1.0": a float as OpenMetrics writes bounds. */
+/* Appends a bound in OpenMetrics form, in which 1 is "1.0". */
 void expfmt_write_bound(struct buf *out, double v);
 
 #endif

@@ -1,9 +1,10 @@
-/* What the parsers of the formats share. */
+/* Private interfaces between parse.c and the parsers of the individual formats. */
 #ifndef TOCSIN_MODEL_EXPFMT_PARSE_INT_H
 #define TOCSIN_MODEL_EXPFMT_PARSE_INT_H
 
 #include "model/expfmt/parse.h"
 
+/* The per-format implementations of the functions in parse.h. */
 MUST_CHECK bool text_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err);
 MUST_CHECK bool openmetrics_next(struct expfmt_parser *p, enum expfmt_entry *entry,
                                  struct err *err);
@@ -12,23 +13,27 @@ struct labels proto_labels(struct expfmt_parser *p, struct arena *a, bool *dupli
 MUST_CHECK bool proto_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out,
                                struct err *err);
 bool proto_next_exemplar(struct expfmt_parser *p);
-int64_t proto_start(struct expfmt_parser *p); /* of the current metric, in ms; 0: not said */
+
+/* Returns the start time of the current metric in Unix milliseconds, or 0 if it has none. */
+int64_t proto_start(struct expfmt_parser *p);
 void proto_free(struct expfmt_proto *m);
 void proto_native(struct expfmt_parser *p, bool native, bool keep_classic);
 void proto_nhcb(struct expfmt_parser *p);
 
-/* The next entry as the text has it. */
+/* Reads the next entry without the conversion in nhcb.c. */
 MUST_CHECK bool expfmt_next_plain(struct expfmt_parser *p, enum expfmt_entry *entry,
                                   struct err *err);
-/* The same with classic histograms made native (nhcb.c). While one of them is the current entry, nhcb_is_giving(). */
+
+/* Reads the next entry and converts classic histograms. nhcb_is_emitting() returns true while a
+ * converted histogram is the current entry. */
 MUST_CHECK bool nhcb_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err);
-bool nhcb_is_giving(const struct expfmt_parser *p);
+bool nhcb_is_emitting(const struct expfmt_parser *p);
 struct labels nhcb_labels(const struct expfmt_parser *p);
 struct labels nhcb_exemplar(const struct expfmt_parser *p);
 bool nhcb_next_exemplar(struct expfmt_parser *p);
 void nhcb_free(struct expfmt_nhcb *n);
 
-/* What follows the series of a line: value, time, exemplar, end of line. */
+/* Parse the part of a line after the series: the value, timestamp, exemplar and line end. */
 MUST_CHECK bool text_rest(struct expfmt_parser *p, struct err *err);
 MUST_CHECK bool openmetrics_rest(struct expfmt_parser *p, struct err *err);
 
@@ -36,28 +41,41 @@ MUST_CHECK bool openmetrics_rest(struct expfmt_parser *p, struct err *err);
 enum { CLASS_NAME_START = 1, CLASS_NAME = 2, CLASS_LABEL_START = 4, CLASS_LABEL = 8 };
 extern const uint8_t expfmt_class[256];
 
-/* The metric name of a comment, plain or quoted, becomes p->family. newline: as above. */
+/* Parses the plain or quoted metric name of a metadata line into p->family. `newline` allows raw
+ * newlines inside quotes. */
 MUST_CHECK bool expfmt_family(struct expfmt_parser *p, size_t line_start, bool newline,
                               struct err *err);
-/* Go's ParseFloat as the parsers take it: no hex, no underscore. */
+
+/* Parses a float like Go's ParseFloat, but rejects hexadecimal forms and underscores. */
 MUST_CHECK bool expfmt_float(struct str s, double *v, struct err *err);
-/* "123.45\n", or "1.2345e+06\n" as Go writes it, at text[at]: what nearly all values are. Sets p->value and moves to the next line.
- * False, with nothing changed: it is something else, or near the end of the text. */
+
+/* A fast path for values such as "123.45\n" or "1.2345e+06\n" at text[at]. It sets p->value and
+ * advances to the next line. For any other form, or near the end of the text, it returns false and
+ * changes nothing. */
 bool expfmt_plain_value(struct expfmt_parser *p, size_t at);
-/* `<before> "<s>"<behind>`, so that a carriage return in s is seen. Always false. */
-bool expfmt_refuse(struct err *err, const char *before, struct str s, const char *behind);
-/* `<error> while parsing: "<line until here>"`. Always false. */
+
+/* Sets the error `<before> "<s>"<behind>`, quoting s so that a carriage return is visible. Returns
+ * false. */
+bool expfmt_fail_quoted(struct err *err, const char *before, struct str s, const char *behind);
+
+/* Appends ` while parsing: "<line so far>"` to the error. Returns false. */
 bool expfmt_fail_in(const struct expfmt_parser *p, struct err *err, size_t line_start);
-/* `<what>, got "x" ("INVALID") while parsing: "<line until and with x>"`, x being what is next. Always false. */
+
+/* Sets the error `<what>, got "x" ("INVALID") while parsing: "<line including x>"`, where x is the
+ * next character. Returns false. */
 bool expfmt_fail(const struct expfmt_parser *p, struct err *err, size_t line_start,
                  const char *what);
 
-/* Sorts v by name, and gives it as a set; *duplicate: a name is there twice. */
+/* Sorts v by name and returns it as a set. Sets *duplicate if a name occurs twice. */
 struct labels expfmt_sorted(struct label *v, size_t n, bool *duplicate);
-/* The text of a HELP or UNIT, with its escapes undone, becomes p->meta. quote false: \" stays (text HELP). */
+
+/* Unescapes the text of a HELP or UNIT line into p->meta. If `quote` is false, \" is left
+ * unchanged, as HELP in the text format requires. */
 MUST_CHECK bool expfmt_meta(struct expfmt_parser *p, struct str text, bool quote, struct err *err);
-/* The labels in braces at text[*at] == '{': pushes spans relative to `base` and sets the name if a quoted one is there.
- * strict: OpenMetrics' rules. exemplar: no quoted metric name. *at moves behind the brace. */
+
+/* Parses the labels that start at text[*at] == '{' and advances *at past the closing brace. It
+ * appends spans relative to `base` and records a quoted metric name. `strict` selects the
+ * OpenMetrics rules, and `exemplar` forbids a metric name. */
 MUST_CHECK bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict,
                               bool exemplar, struct err *err);
 

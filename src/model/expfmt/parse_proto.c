@@ -1,9 +1,12 @@
-/* Delimited protobuf: a sequence of varint length and io.prometheus.client.MetricFamily, read by
- * cursor. A family's texts and its metrics' places are noted first; each metric is then taken apart into the series that
- * the text formats would show, or one native histogram.
+/* The parser for delimited protobuf, which is a sequence of length-prefixed
+ * io.prometheus.client.MetricFamily messages.
  *
- * F1  `series` of an entry is made in scratch: name, labels and bound, unambiguous and the same from scrape to scrape.
- * F2  Memory of a metric lives until the next one. */
+ * The parser first records the metadata of a family and the location of each metric. It then
+ * expands one metric at a time into items: the series that the text formats would show, or a native
+ * histogram. The memory of a metric is valid until the next metric is read.
+ *
+ * Protobuf has no series text, so `series` is built in scratch from the name, labels and bound. It
+ * is unambiguous and is the same in every scrape. */
 #include "model/expfmt/parse_int.h"
 
 #include "base/mem.h"
@@ -16,12 +19,12 @@
 #include <stdlib.h>
 
 enum proto_kind { ITEM_VALUE, ITEM_NATIVE };
-struct item { /* one entry of a metric */
+struct item { /* One series or native histogram of a metric. */
     enum proto_kind kind;
-    struct str suffix;             /* after the family's name */
-    struct str extra, extra_value; /* le or quantile; extra.n == 0: none */
+    struct str suffix;             /* Appended to the family name. */
+    struct str extra, extra_value; /* The le or quantile label, if extra.n > 0. */
     double value;
-    const struct str *exemplars; /* messages */
+    const struct str *exemplars; /* Encoded Exemplar messages. */
     size_t exemplars_count;
 };
 enum proto_stage { STAGE_HELP, STAGE_TYPE, STAGE_UNIT, STAGE_METRICS };
@@ -35,13 +38,14 @@ struct expfmt_proto {
     struct str *metrics;
     size_t metrics_count, metrics_capacity, at;
     enum proto_stage stage;
-    bool open; /* a family is being given */
-    /* the current metric */
+    bool open; /* The current family has metrics. */
+
+    /* The following fields describe the current metric. */
     struct label *labels;
     size_t labels_count;
     bool has_t;
     int64_t t;
-    struct str unsearched; /* the message of its value, until the start was looked for in it */
+    struct str unsearched; /* The value message, until proto_start() has searched it. */
     int64_t start;
     struct item *items;
     size_t items_count, items_capacity, item_at;
@@ -61,7 +65,7 @@ void proto_free(struct expfmt_proto *m)
     mem_free(m);
 }
 
-static struct expfmt_proto *state(struct expfmt_parser *p)
+static struct expfmt_proto *get_state(struct expfmt_parser *p)
 {
     if (!p->proto) {
         p->proto = MEM_NEW(struct expfmt_proto);
@@ -72,22 +76,24 @@ static struct expfmt_proto *state(struct expfmt_parser *p)
 
 void proto_native(struct expfmt_parser *p, bool native, bool keep_classic)
 {
-    state(p)->native = native;
-    state(p)->keep_classic = keep_classic;
+    get_state(p)->native = native;
+    get_state(p)->keep_classic = keep_classic;
 }
 
 void proto_nhcb(struct expfmt_parser *p)
 {
-    state(p)->to_nhcb = true;
+    get_state(p)->to_nhcb = true;
 }
 
-static bool damaged(struct err *err)
+static bool fail_malformed(struct err *err)
 {
     return err_set(err, ERR_INVALID, "proto: illegal wire format");
 }
 
 /* ---- families ---- */
 
+/* Reads the metadata and the metric locations of the next family. *more is false at the end of the
+ * body. */
 static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *more,
                         struct err *err)
 {
@@ -95,9 +101,11 @@ static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *m
     uint64_t n;
     struct pb_reader r;
     struct pb_field f;
+
     *more = rest.n > 0;
     if (!*more)
         return true;
+
     if (!uvarint_take(&rest, &n))
         return err_set(err, ERR_INVALID, "clientpb: invalid encoded length");
     size_t before = p->text.n - p->at, prefix = before - rest.n;
@@ -106,11 +114,13 @@ static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *m
             err, ERR_INVALID,
             "clientpb: insufficient length of buffer, expected at least %llu bytes, got %zu bytes",
             (unsigned long long)n + prefix, before);
+
     p->at = p->text.n - rest.n + (size_t)n;
     m->name = m->help = m->unit = STR_EMPTY;
     m->type = PB_COUNTER;
     m->metrics_count = m->at = 0;
     m->items_count = m->item_at = 0;
+
     pb_reader_init(&r, str_of(rest.p, (size_t)n));
     while (pb_next(&r, &f)) {
         switch (f.number) {
@@ -134,9 +144,10 @@ static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *m
             break;
         }
     }
+
     m->stage = STAGE_HELP;
     m->open = m->metrics_count > 0;
-    return !r.failed || damaged(err);
+    return !r.failed || fail_malformed(err);
 }
 
 static enum expfmt_type type_of(const struct expfmt_proto *m)
@@ -182,11 +193,13 @@ static struct str bound_text(struct expfmt_proto *m, double v)
     return arena_str_take(&m->metric_memory, &text);
 }
 
+/* Reads a counter, gauge or untyped metric. */
 static bool read_simple(struct expfmt_proto *m, struct str message, bool counter, struct err *err)
 {
     struct pb_reader r;
     struct pb_field f;
     struct item *i = push_item(m, STR_EMPTY, 0);
+
     pb_reader_init(&r, message);
     while (pb_next(&r, &f)) {
         if (f.number == 1)
@@ -194,17 +207,17 @@ static bool read_simple(struct expfmt_proto *m, struct str message, bool counter
         else if (f.number == 2 && counter)
             set_exemplar(m, i, f.bytes);
     }
-    return !r.failed || damaged(err);
+    return !r.failed || fail_malformed(err);
 }
 
 static bool read_quantile(struct expfmt_proto *m, struct str message, struct err *err)
 {
     struct pb_field f[3];
-    bool whole = pb_last_fields(message, f, ARRAY_LEN(f));
+    bool valid = pb_last_fields(message, f, ARRAY_LEN(f));
     struct item *i = push_item(m, STR_EMPTY, pb_f64(&f[2]));
     i->extra = STR("quantile");
     i->extra_value = bound_text(m, pb_f64(&f[1]));
-    return whole || damaged(err);
+    return valid || fail_malformed(err);
 }
 
 static bool read_summary(struct expfmt_proto *m, struct str message, struct err *err)
@@ -214,6 +227,7 @@ static bool read_summary(struct expfmt_proto *m, struct str message, struct err 
     ASSERT(m->items_count == 0);
     push_item(m, STR("_count"), 0);
     push_item(m, STR("_sum"), 0);
+
     pb_reader_init(&r, message);
     while (pb_next(&r, &f)) {
         if (f.number == 1)
@@ -223,11 +237,12 @@ static bool read_summary(struct expfmt_proto *m, struct str message, struct err 
         else if (f.number == 3 && !read_quantile(m, f.bytes, err))
             return false;
     }
-    return !r.failed || damaged(err);
+    return !r.failed || fail_malformed(err);
 }
 
 /* ---- histograms ---- */
 
+/* The decoded fields of a Histogram message. */
 struct raw_histogram {
     uint64_t count;
     double count_float, sum;
@@ -245,17 +260,19 @@ struct raw_histogram {
     size_t counts_count[2];
 };
 
-/* Room for what read_raw() finds: a field is one element, or packs deltas of a byte at least or counts of eight. */
+/* Allocates the arrays for read_raw(). A field is either one element or a packed array, in which a
+ * delta takes at least one byte and a count takes eight. */
 static void raw_init(struct raw_histogram *h, struct arena *a, struct str message)
 {
     struct pb_reader r;
     struct pb_field f;
-    size_t fields[17] = { 0 }, bytes[17] = { 0 }; /* by field number */
+    size_t fields[17] = { 0 }, bytes[17] = { 0 }; /* Both arrays are indexed by field number. */
     for (pb_reader_init(&r, message); pb_next(&r, &f);)
         if (f.number < ARRAY_LEN(fields)) {
             fields[f.number]++;
             bytes[f.number] += f.bytes.n;
         }
+
     *h = (struct raw_histogram){ 0 };
     h->buckets = arena_alloc_array(a, fields[3], sizeof *h->buckets);
     h->exemplars = arena_alloc_array(a, fields[16] ? fields[16] : fields[3], sizeof *h->exemplars);
@@ -272,9 +289,9 @@ static void raw_init(struct raw_histogram *h, struct arena *a, struct str messag
 static bool read_span(struct str message, struct histogram_span *out)
 {
     struct pb_field f[3];
-    bool whole = pb_last_fields(message, f, ARRAY_LEN(f));
+    bool valid = pb_last_fields(message, f, ARRAY_LEN(f));
     *out = (struct histogram_span){ (int32_t)pb_s64(&f[1]), (uint32_t)pb_u64(&f[2]) };
-    return whole;
+    return valid;
 }
 
 static void read_delta(struct raw_histogram *h, int side, const struct pb_field *f, bool *failed)
@@ -308,6 +325,7 @@ static bool read_raw(struct str message, struct arena *a, struct raw_histogram *
     struct pb_field f;
     bool failed = false;
     raw_init(h, a, message);
+
     pb_reader_init(&r, message);
     while (!failed && pb_next(&r, &f)) {
         switch (f.number) {
@@ -360,7 +378,8 @@ static bool read_raw(struct str message, struct arena *a, struct raw_histogram *
             break;
         }
     }
-    return (!failed && !r.failed) || damaged(err);
+
+    return (!failed && !r.failed) || fail_malformed(err);
 }
 
 static bool is_native(const struct raw_histogram *h)
@@ -397,7 +416,7 @@ static void make_native(struct expfmt_proto *m, const struct raw_histogram *h)
 
 struct raw_bucket {
     double count, bound;
-    struct str exemplar; /* p NULL: none */
+    struct str exemplar; /* p is NULL if there is no exemplar. */
 };
 
 static bool read_raw_bucket(struct str message, struct raw_bucket *b, struct err *err)
@@ -406,6 +425,7 @@ static bool read_raw_bucket(struct str message, struct raw_bucket *b, struct err
     struct pb_field f;
     double count_float = 0;
     *b = (struct raw_bucket){ 0 };
+
     pb_reader_init(&r, message);
     while (pb_next(&r, &f)) {
         if (f.number == 1)
@@ -417,9 +437,10 @@ static bool read_raw_bucket(struct str message, struct raw_bucket *b, struct err
         else if (f.number == 4)
             count_float = pb_f64(&f);
     }
+
     if (count_float > 0)
         b->count = count_float;
-    return !r.failed || damaged(err);
+    return !r.failed || fail_malformed(err);
 }
 
 static bool read_bucket(struct expfmt_proto *m, struct str message, bool *infinite, struct err *err)
@@ -436,16 +457,19 @@ static bool read_bucket(struct expfmt_proto *m, struct str message, bool *infini
     return true;
 }
 
+/* Adds the _count, _sum and _bucket series, including a +Inf bucket if the message has none. */
 static bool push_classic(struct expfmt_proto *m, const struct raw_histogram *h, struct err *err)
 {
     double count = h->count_float > 0 ? h->count_float : (double)h->count;
     bool infinite = false;
     push_item(m, STR("_count"), count);
     push_item(m, STR("_sum"), h->sum);
+
     for (size_t i = 0; i < h->buckets_count; i++) {
         if (!read_bucket(m, h->buckets[i], &infinite, err))
             return false;
     }
+
     if (!infinite) {
         struct item *i = push_item(m, STR("_bucket"), count);
         i->extra = STR("le");
@@ -454,7 +478,8 @@ static bool push_classic(struct expfmt_proto *m, const struct raw_histogram *h, 
     return true;
 }
 
-/* The entry of m->ih or m->fh. A histogram without exemplars of its own has those of its classic buckets. */
+/* Adds the item for m->ih or m->fh. A histogram without exemplars of its own uses those of its
+ * classic buckets. */
 static bool push_native(struct expfmt_proto *m, const struct raw_histogram *h, struct err *err)
 {
     struct item *i = push_item(m, STR_EMPTY, 0);
@@ -462,18 +487,20 @@ static bool push_native(struct expfmt_proto *m, const struct raw_histogram *h, s
     i->kind = ITEM_NATIVE;
     i->exemplars = h->exemplars;
     i->exemplars_count = h->exemplars_count;
+
     for (size_t k = 0; h->exemplars_count == 0 && k < h->buckets_count; k++) {
         struct raw_bucket b;
         if (!read_raw_bucket(h->buckets[k], &b, err))
             return false;
         if (b.exemplar.p)
-            h->exemplars[i->exemplars_count++] =
-                b.exemplar; /* raw_init() made as much room as for buckets */
+            /* raw_init() reserved one exemplar per bucket. */
+            h->exemplars[i->exemplars_count++] = b.exemplar;
     }
     return true;
 }
 
-/* The classic histogram as a native one with custom buckets. False: its counts contradict each other. */
+/* Adds the classic histogram as a native one with custom buckets. Fails if its counts are
+ * inconsistent. */
 static bool push_converted(struct expfmt_proto *m, const struct raw_histogram *h, struct err *err)
 {
     struct classic c = { 0 };
@@ -481,16 +508,19 @@ static bool push_converted(struct expfmt_proto *m, const struct raw_histogram *h
     const struct float_histogram *fh;
     classic_count(&c, h->count_float != 0 ? h->count_float : (double)h->count);
     c.sum = h->sum;
+
     struct raw_bucket b;
     size_t read = 0;
     for (; read < h->buckets_count && read_raw_bucket(h->buckets[read], &b, err); read++)
         classic_bucket(&c, b.bound, b.count);
+
     bool ok = classic_convert(&c, &m->metric_memory, &ih, &fh);
     classic_deinit(&c);
     if (read < h->buckets_count)
         return false;
     if (!ok)
         return err_set(err, ERR_INVALID, "count mismatch");
+
     m->native_is_float = fh != NULL;
     if (fh)
         m->fh = *fh;
@@ -504,6 +534,7 @@ static bool read_histogram(struct expfmt_proto *m, struct str message, struct er
     struct raw_histogram h;
     if (!read_raw(message, &m->metric_memory, &h, err))
         return false;
+
     bool native = m->native && is_native(&h);
     if (native)
         make_native(m, &h);
@@ -511,6 +542,7 @@ static bool read_histogram(struct expfmt_proto *m, struct str message, struct er
         return false;
     if (native && !(m->keep_classic && h.buckets_count > 0))
         return true;
+
     bool convert = m->to_nhcb && !native;
     return ((convert && !m->keep_classic) || push_classic(m, &h, err)) &&
            (!convert || push_converted(m, &h, err));
@@ -531,6 +563,7 @@ static bool read_pair(struct str message, struct label *l)
     return !r.failed;
 }
 
+/* Decodes a Metric message into m->labels and m->items. */
 static bool read_metric(struct expfmt_proto *m, struct str message, struct err *err)
 {
     static const uint32_t body_of[] = {
@@ -541,12 +574,15 @@ static bool read_metric(struct expfmt_proto *m, struct str message, struct err *
     struct pb_field f;
     struct str body = STR_EMPTY;
     bool ok = true;
+
     if (m->type >= ARRAY_LEN(body_of))
         return err_set(err, ERR_INVALID, "unknown metric type %llu", (unsigned long long)m->type);
+
     arena_reset(&m->metric_memory);
     m->items_count = m->item_at = m->labels_count = 0;
     m->has_t = false;
     m->labels = arena_alloc_array(&m->metric_memory, pb_count(message, 1), sizeof *m->labels);
+
     pb_reader_init(&r, message);
     while (ok && pb_next(&r, &f)) {
         if (f.number == 1) {
@@ -559,7 +595,8 @@ static bool read_metric(struct expfmt_proto *m, struct str message, struct err *
         }
     }
     if (!ok || r.failed)
-        return damaged(err);
+        return fail_malformed(err);
+
     m->unsearched = body;
     m->start = 0;
     switch (m->type) {
@@ -575,7 +612,8 @@ static bool read_metric(struct expfmt_proto *m, struct str message, struct err *
     }
 }
 
-/* A Timestamp. Unsigned, so that one that is damaged wraps. */
+/* Converts a Timestamp message to milliseconds. The arithmetic is unsigned, so corrupt values wrap
+ * around. */
 static int64_t read_time_ms(struct str message)
 {
     struct pb_field f[3];
@@ -591,6 +629,7 @@ int64_t proto_start(struct expfmt_parser *p)
     struct expfmt_proto *m = p->proto;
     struct pb_reader r;
     struct pb_field f;
+
     pb_reader_init(&r, m->unsearched);
     m->unsearched = STR_EMPTY;
     while (pb_next(&r, &f))
@@ -601,6 +640,7 @@ int64_t proto_start(struct expfmt_parser *p)
 
 /* ---- entries ---- */
 
+/* Builds the cache key of an item in scratch and sets p->series. */
 static void make_series(struct expfmt_parser *p, const struct expfmt_proto *m, const struct item *i)
 {
     struct buf *b = &p->scratch;
@@ -608,12 +648,14 @@ static void make_series(struct expfmt_parser *p, const struct expfmt_proto *m, c
     buf_byte(b, i->kind == ITEM_NATIVE ? 'n' : 's');
     buf_str(b, m->name);
     buf_str(b, i->suffix);
+
     for (size_t k = 0; k < m->labels_count; k++) {
         buf_byte(b, '\xff');
         buf_str(b, m->labels[k].name);
         buf_byte(b, '\xff');
         buf_str(b, m->labels[k].value);
     }
+
     buf_byte(b, '\xff');
     buf_str(b, i->extra_value);
     if (p->type_and_unit)
@@ -624,13 +666,13 @@ static void make_series(struct expfmt_parser *p, const struct expfmt_proto *m, c
 static bool read_exemplar(struct expfmt_parser *p, struct str message)
 {
     struct pb_field f[4];
-    bool whole = pb_last_fields(message, f, ARRAY_LEN(f));
+    bool valid = pb_last_fields(message, f, ARRAY_LEN(f));
     p->has_exemplar = true;
-    p->exemplar_labels = message; /* decoded when asked for */
+    p->exemplar_labels = message; /* The labels are decoded on demand. */
     p->exemplar_value = pb_f64(&f[2]);
     p->exemplar_has_t = f[3].number != 0;
     p->exemplar_t = read_time_ms(f[3].bytes);
-    return whole;
+    return valid;
 }
 
 bool proto_next_exemplar(struct expfmt_parser *p)
@@ -639,15 +681,16 @@ bool proto_next_exemplar(struct expfmt_parser *p)
     const struct item *i = &m->items[m->item_at - 1];
     while (m->exemplar_at < i->exemplars_count) {
         bool good = read_exemplar(p, i->exemplars[m->exemplar_at++]);
-        if (good &&
-            (i->kind == ITEM_VALUE || p->exemplar_has_t)) /* native: only those that say when */
+
+        /* An exemplar of a native histogram must have a timestamp. */
+        if (good && (i->kind == ITEM_VALUE || p->exemplar_has_t))
             return true;
     }
     p->has_exemplar = false;
     return false;
 }
 
-static void give_item(struct expfmt_parser *p, struct expfmt_proto *m, enum expfmt_entry *entry)
+static void emit_item(struct expfmt_parser *p, struct expfmt_proto *m, enum expfmt_entry *entry)
 {
     const struct item *i = &m->items[m->item_at++];
     *entry = i->kind == ITEM_NATIVE ? EXPFMT_HISTOGRAM : EXPFMT_SERIES;
@@ -655,16 +698,19 @@ static void give_item(struct expfmt_parser *p, struct expfmt_proto *m, enum expf
     p->value = i->value != i->value ? normal_nan() : i->value;
     p->has_t = m->has_t;
     p->t = m->t;
+
     if (i->kind == ITEM_NATIVE && m->native_is_float)
         p->fh = &m->fh;
     else if (i->kind == ITEM_NATIVE)
         p->h = &m->ih;
+
     m->exemplar_at = 0;
     proto_next_exemplar(p);
 }
 
-/* HELP, TYPE and UNIT of a family come before its metrics. False: none of them is left. */
-static bool give_metadata(struct expfmt_parser *p, struct expfmt_proto *m, enum expfmt_entry *entry)
+/* Returns the next of the family's HELP, TYPE and UNIT entries, which precede its metrics. Returns
+ * false if none remains. */
+static bool emit_metadata(struct expfmt_parser *p, struct expfmt_proto *m, enum expfmt_entry *entry)
 {
     p->family = m->name;
     while (m->stage != STAGE_METRICS) {
@@ -692,20 +738,22 @@ static bool give_metadata(struct expfmt_parser *p, struct expfmt_proto *m, enum 
 
 bool proto_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err)
 {
-    struct expfmt_proto *m = state(p);
+    struct expfmt_proto *m = get_state(p);
     for (;;) {
         bool more;
-        if (m->open && give_metadata(p, m, entry))
+        if (m->open && emit_metadata(p, m, entry))
             return true;
         if (m->item_at < m->items_count) {
-            give_item(p, m, entry);
+            emit_item(p, m, entry);
             return true;
         }
+
         if (m->at < m->metrics_count) {
             if (!read_metric(m, m->metrics[m->at++], err))
                 return false;
             continue;
         }
+
         if (!next_family(p, m, &more, err))
             return false;
         if (!more) {
@@ -727,10 +775,12 @@ struct labels proto_labels(struct expfmt_parser *p, struct arena *a, bool *dupli
     size_t n = 0;
     v[n++] = (struct label){ STR("__name__"),
                              arena_printf(a, "%.*s%.*s", STR_ARG(m->name), STR_ARG(i->suffix)) };
+
     for (size_t k = 0; k < m->labels_count; k++) {
         if (m->labels[k].value.n || p->keep_empty)
             v[n++] = m->labels[k];
     }
+
     if (i->extra.n)
         v[n++] = (struct label){ i->extra, arena_str(a, i->extra_value) };
     return expfmt_sorted(v, n, duplicate);
@@ -743,13 +793,15 @@ bool proto_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out
     bool duplicate, ok = true;
     size_t n = 0;
     struct label *v = arena_alloc_array(a, p->exemplar_labels.n / 2, sizeof *v);
+
     pb_reader_init(&r, p->exemplar_labels);
     while (ok && pb_next(&r, &f)) {
         if (f.number == 1)
             ok = read_pair(f.bytes, &v[n++]);
     }
+
     if (!ok || r.failed)
-        return damaged(err);
+        return fail_malformed(err);
     *out = expfmt_sorted(v, n, &duplicate);
     return true;
 }

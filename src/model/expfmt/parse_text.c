@@ -1,5 +1,6 @@
-/* Prometheus's text format. Lenient where upstream's lexer is: blanks between all tokens, commas
- * between labels optional; strict where it is: the value's characters, the time's digits, the end of the line. */
+/* The parser for the Prometheus text format. Like Prometheus, it allows blanks between all tokens
+ * and treats commas between labels as optional. It is strict about the characters of a value, the
+ * digits of a timestamp and the end of a line. */
 #include "model/expfmt/parse_int.h"
 
 #include "base/mem.h"
@@ -19,7 +20,8 @@ static void skip_blanks(struct expfmt_parser *p)
 
 static char peek(const struct expfmt_parser *p)
 {
-    return p->at < p->text.n ? p->text.p[p->at] : '\n'; /* a text ends as if with a line end */
+    /* The end of the text acts as a newline. */
+    return p->at < p->text.n ? p->text.p[p->at] : '\n';
 }
 
 static void skip_line(struct expfmt_parser *p)
@@ -30,18 +32,20 @@ static void skip_line(struct expfmt_parser *p)
 
 /* ---- samples ---- */
 
-static bool take_time(struct expfmt_parser *p, size_t line, struct err *err)
+static bool parse_timestamp(struct expfmt_parser *p, size_t line, struct err *err)
 {
     size_t from = p->at;
     while (ascii_is_digit(peek(p)))
         p->at++;
     if (p->at == from)
         return expfmt_fail(p, err, line, "expected timestamp or new record");
+
     struct str digits = str_of(p->text.p + from, p->at - from);
     if (!num_parse_i64(digits, 10, &p->t))
         return err_set(err, ERR_INVALID, "strconv.ParseInt: parsing \"%.*s\": value out of range",
                        STR_ARG(digits)) ||
                expfmt_fail_in(p, err, line);
+
     p->has_t = true;
     skip_blanks(p);
     if (peek(p) != '\n')
@@ -56,6 +60,7 @@ bool text_rest(struct expfmt_parser *p, struct err *err)
     size_t from = p->at;
     if (expfmt_plain_value(p, from))
         return true;
+
     while (p->at < p->text.n && !is_blank(p->text.p[p->at]) && p->text.p[p->at] != '\n' &&
            p->text.p[p->at] != '{')
         p->at++;
@@ -63,15 +68,17 @@ bool text_rest(struct expfmt_parser *p, struct err *err)
         return expfmt_fail(p, err, line, "expected value after metric");
     if (!expfmt_float(str_of(p->text.p + from, p->at - from), &p->value, err))
         return expfmt_fail_in(p, err, line);
+
     skip_blanks(p);
-    if (peek(p) != '\n' && !take_time(p, line, err))
+    if (peek(p) != '\n' && !parse_timestamp(p, line, err))
         return false;
     p->at += p->at < p->text.n;
     return true;
 }
 
-/* From the line's first byte on: blanks before a bare name belong to it, as upstream's tokens have it. */
-static bool take_series(struct expfmt_parser *p, size_t line, struct err *err)
+/* Parses the name and labels of the line that starts at `line`. As in Prometheus, leading blanks
+ * are part of an unquoted name. */
+static bool parse_series(struct expfmt_parser *p, size_t line, struct err *err)
 {
     size_t end;
     if (peek(p) == '{') {
@@ -82,7 +89,7 @@ static bool take_series(struct expfmt_parser *p, size_t line, struct err *err)
         p->at = end;
         if (!p->has_name) {
             for (skip_blanks(p); !is_blank(peek(p)) && peek(p) != '\n' && peek(p) != '{';)
-                p->at++; /* upstream has the value, too, before it notices */
+                p->at++; /* Prometheus's message also quotes the value. */
             err_set(err, ERR_INVALID, "metric name not set");
             return expfmt_fail_in(p, err, line);
         }
@@ -94,6 +101,7 @@ static bool take_series(struct expfmt_parser *p, size_t line, struct err *err)
         p->at = end;
         p->has_name = true;
         p->name = (struct expfmt_span){ 0, u32_from_size(p->at - line), false };
+
         size_t brace = p->at;
         while (brace < p->text.n && is_blank(p->text.p[brace]))
             brace++;
@@ -103,13 +111,14 @@ static bool take_series(struct expfmt_parser *p, size_t line, struct err *err)
             p->at = end = brace;
         }
     }
+
     p->series = str_of(p->text.p + line, end - line);
     return true;
 }
 
 /* ---- comments ---- */
 
-static bool take_word(struct expfmt_parser *p, struct str word)
+static bool consume_keyword(struct expfmt_parser *p, struct str word)
 {
     if (!str_starts(str_from(p->text, p->at), word) || p->at + word.n >= p->text.n ||
         !is_blank(p->text.p[p->at + word.n]))
@@ -119,7 +128,7 @@ static bool take_word(struct expfmt_parser *p, struct str word)
     return true;
 }
 
-/* The rest of the line, without its first character. */
+/* Consumes the rest of the line and returns it without its first character. */
 static struct str rest_of_line(struct expfmt_parser *p)
 {
     size_t from = p->at;
@@ -128,7 +137,7 @@ static struct str rest_of_line(struct expfmt_parser *p)
     return str_from(str_of(p->text.p + from, to - from), 1);
 }
 
-static bool take_type(struct expfmt_parser *p, struct err *err)
+static bool parse_type(struct expfmt_parser *p, struct err *err)
 {
     static const struct {
         struct str word;
@@ -138,6 +147,7 @@ static bool take_type(struct expfmt_parser *p, struct err *err)
         { STR_INIT("histogram"), EXPFMT_TYPE_HISTOGRAM }, { STR_INIT("summary"), EXPFMT_SUMMARY },
         { STR_INIT("untyped"), EXPFMT_UNKNOWN },
     };
+
     struct str text = rest_of_line(p);
     for (size_t i = 0; i < ARRAY_LEN(types); i++) {
         if (str_eq(text, types[i].word)) {
@@ -145,24 +155,26 @@ static bool take_type(struct expfmt_parser *p, struct err *err)
             return true;
         }
     }
-    return expfmt_refuse(err, "invalid metric type", text, "");
+    return expfmt_fail_quoted(err, "invalid metric type", text, "");
 }
 
-static bool take_comment(struct expfmt_parser *p, size_t line, enum expfmt_entry *entry,
-                         struct err *err)
+static bool parse_comment(struct expfmt_parser *p, size_t line, enum expfmt_entry *entry,
+                          struct err *err)
 {
     p->at++;
     size_t after = p->at;
     skip_blanks(p);
     bool spaced = p->at > after;
-    if (spaced && take_word(p, STR("HELP"))) {
+
+    if (spaced && consume_keyword(p, STR("HELP"))) {
         *entry = EXPFMT_HELP;
         return expfmt_family(p, line, true, err) && expfmt_meta(p, rest_of_line(p), false, err);
     }
-    if (spaced && take_word(p, STR("TYPE"))) {
+    if (spaced && consume_keyword(p, STR("TYPE"))) {
         *entry = EXPFMT_TYPE;
-        return expfmt_family(p, line, true, err) && take_type(p, err);
+        return expfmt_family(p, line, true, err) && parse_type(p, err);
     }
+
     *entry = EXPFMT_COMMENT;
     skip_line(p);
     return true;
@@ -174,8 +186,9 @@ bool text_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *er
     for (;;) {
         line = p->at;
         skip_blanks(p);
-        if (p->at >= p->text.n ||
-            p->text.p[p->at] == '\0') { /* a C string that was sent with its end */
+
+        /* A NUL byte ends the input, because some clients send the terminator of a C string. */
+        if (p->at >= p->text.n || p->text.p[p->at] == '\0') {
             *entry = EXPFMT_END;
             return true;
         }
@@ -183,9 +196,10 @@ bool text_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *er
             break;
         p->at++;
     }
+
     p->entry_at = line;
     if (p->text.p[p->at] == '#')
-        return take_comment(p, line, entry, err);
+        return parse_comment(p, line, entry, err);
     *entry = EXPFMT_SERIES;
-    return take_series(p, line, err) && text_rest(p, err);
+    return parse_series(p, line, err) && text_rest(p, err);
 }

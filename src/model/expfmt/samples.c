@@ -1,4 +1,5 @@
-/* A family ends where the name changes, or the kind of its samples: a name may then have several, which Prometheus reads. */
+/* Writes stored samples as text or protobuf. A new family starts whenever the metric name or the
+ * sample type changes. One name can therefore have several families, which Prometheus accepts. */
 #include "model/expfmt/samples.h"
 
 #include "base/num.h"
@@ -12,40 +13,42 @@ enum { TYPE_UNTYPED = 3, TYPE_HISTOGRAM = 4, TYPE_GAUGE_HISTOGRAM = 5 };
 
 /* ---- names ---- */
 
-static void escape_rune(struct buf *b, rune r, bool classic, enum expfmt_escaping how)
+static void escape_rune(struct buf *b, rune r, bool classic, enum expfmt_escaping escaping)
 {
-    if (how == EXPFMT_DOTS && r == '.')
+    if (escaping == EXPFMT_DOTS && r == '.')
         buf_c(b, "_dot_");
-    else if (how != EXPFMT_UNDERSCORES && (r == '_' || (how == EXPFMT_DOTS && !classic)))
+    else if (escaping != EXPFMT_UNDERSCORES && (r == '_' || (escaping == EXPFMT_DOTS && !classic)))
         buf_c(b, "__");
     else if (classic)
         buf_byte(b, (char)r);
-    else if (how == EXPFMT_UNDERSCORES)
+    else if (escaping == EXPFMT_UNDERSCORES)
         buf_byte(b, '_');
     else
         buf_printf(b, "_%x_", (unsigned)r);
 }
 
+/* Appends a name, escaped with the negotiated scheme if it is not a classic name. */
 static void write_name(const struct expfmt_samples *w, struct buf *b, struct str name)
 {
-    enum expfmt_escaping how = w->choice.escaping;
-    if (metric_name_is_classic(name) || how == EXPFMT_UTF8) {
+    enum expfmt_escaping escaping = w->choice.escaping;
+    if (metric_name_is_classic(name) || escaping == EXPFMT_UTF8) {
         buf_str(b, name);
         return;
     }
-    if (how == EXPFMT_VALUES)
+
+    if (escaping == EXPFMT_VALUES)
         buf_c(b, "U__");
     for (size_t i = 0, n; i < name.n; i += n) {
         rune r = utf8_decode(str_from(name, i), &n);
         bool classic = r == '_' || r == ':' ||
                        (r < 128 && (ascii_is_alpha((char)r) || (ascii_is_digit((char)r) && i > 0)));
-        escape_rune(b, r, classic, how);
+        escape_rune(b, r, classic, escaping);
     }
 }
 
 /* ---- text ---- */
 
-/* Quoted if it is no classic one. */
+/* Writes a name and suffix, in quotes if UTF-8 names are allowed and the name is not classic. */
 static void write_text_name(const struct expfmt_samples *w, struct str name, const char *suffix)
 {
     bool quoted = w->choice.escaping == EXPFMT_UTF8 && !metric_name_is_classic(name);
@@ -54,6 +57,7 @@ static void write_text_name(const struct expfmt_samples *w, struct str name, con
         buf_c(w->out, suffix);
         return;
     }
+
     buf_byte(w->out, '"');
     expfmt_write_escaped(w->out, name, true);
     buf_c(w->out, suffix);
@@ -70,6 +74,7 @@ static void write_line(const struct expfmt_samples *w, const struct expfmt_sampl
         separator = ',';
     }
     write_text_name(w, s->name, suffix);
+
     for (size_t i = 0; i < s->labels.n; i++) {
         buf_byte(b, separator);
         separator = ',';
@@ -78,6 +83,7 @@ static void write_line(const struct expfmt_samples *w, const struct expfmt_sampl
         expfmt_write_escaped(b, s->labels.v[i].value, true);
         buf_byte(b, '"');
     }
+
     if (le) {
         buf_byte(b, separator);
         separator = ',';
@@ -85,6 +91,7 @@ static void write_line(const struct expfmt_samples *w, const struct expfmt_sampl
         expfmt_write_float(b, *le);
         buf_byte(b, '"');
     }
+
     buf_c(b, separator == ',' ? "} " : " ");
     expfmt_write_float(b, v);
     buf_byte(b, ' ');
@@ -94,11 +101,11 @@ static void write_line(const struct expfmt_samples *w, const struct expfmt_sampl
 
 /* ---- histograms with custom buckets ---- */
 
-/* The count up to each bound, one after the other. */
+/* An iterator that yields the cumulative count for each bound in turn. */
 struct bounds {
     struct histogram_walk walk;
     struct histogram_bucket bucket;
-    bool there;
+    bool has_bucket;
     double sum;
 };
 
@@ -106,13 +113,13 @@ static void bounds_start(struct bounds *x, const struct float_histogram *h)
 {
     *x = (struct bounds){ 0 };
     histogram_walk_start(&x->walk, h, false);
-    x->there = histogram_walk_next(&x->walk, &x->bucket);
+    x->has_bucket = histogram_walk_next(&x->walk, &x->bucket);
 }
 
 static double bounds_next(struct bounds *x, size_t i)
 {
-    for (; x->there && x->bucket.index <= (int32_t)i;
-         x->there = histogram_walk_next(&x->walk, &x->bucket))
+    for (; x->has_bucket && x->bucket.index <= (int32_t)i;
+         x->has_bucket = histogram_walk_next(&x->walk, &x->bucket))
         x->sum += x->bucket.count;
     return x->sum;
 }
@@ -125,10 +132,12 @@ static void write_text(const struct expfmt_samples *w, const struct expfmt_sampl
         write_line(w, s, "", NULL, s->v);
         return;
     }
+
     struct bounds x;
     bounds_start(&x, h);
     for (size_t i = 0; i < h->custom_values_count; i++)
         write_line(w, s, "_bucket", &h->custom_values[i], bounds_next(&x, i));
+
     write_line(w, s, "_bucket", &infinite, h->count);
     write_line(w, s, "_sum", NULL, h->sum);
     write_line(w, s, "_count", NULL, h->count);
@@ -161,6 +170,7 @@ static void write_histogram(struct buf *b, const struct float_histogram *h)
         write_side(b, &h->positive, 12, 14);
         return;
     }
+
     struct bounds x;
     bounds_start(&x, h);
     for (size_t i = 0; i < h->custom_values_count; i++) {
@@ -188,12 +198,14 @@ static void write_metric(struct expfmt_samples *w, const struct expfmt_sample *s
         pb_write_str(b, 2, s->labels.v[i].value);
         pb_end(b, pair);
     }
+
     size_t value = pb_begin(b, s->h ? 7 : 5);
     if (s->h)
         write_histogram(b, s->h);
     else
         pb_write_f64(b, 1, s->v);
     pb_end(b, value);
+
     pb_write_i64(b, 6, s->t);
     pb_end(b, metric);
 }
@@ -217,6 +229,7 @@ static void start_family(struct expfmt_samples *w, struct str name, int type)
         pb_write_i64(w->out, 3, type);
         return;
     }
+
     buf_c(w->out, "# TYPE ");
     write_text_name(w, name, "");
     buf_c(w->out, type == TYPE_UNTYPED ? " untyped\n" : " histogram\n");
@@ -227,6 +240,7 @@ void expfmt_samples_put(struct expfmt_samples *w, const struct expfmt_sample *s)
     bool protobuf = w->choice.format == EXPFMT_PROTOBUF;
     if (s->name.n == 0 || (s->h && s->h->schema != HISTOGRAM_SCHEMA_CUSTOM && !protobuf))
         return;
+
     int type = !s->h                       ? TYPE_UNTYPED
                : s->h->hint == RESET_GAUGE ? TYPE_GAUGE_HISTOGRAM
                                            : TYPE_HISTOGRAM;
@@ -234,6 +248,7 @@ void expfmt_samples_put(struct expfmt_samples *w, const struct expfmt_sample *s)
         end_family(w);
         start_family(w, s->name, type);
     }
+
     if (protobuf)
         write_metric(w, s);
     else

@@ -1,11 +1,12 @@
-/* Samples that come out of a store, as an exposition: what federation answers. Their types are not known, so floats are
- * "untyped"; histograms with custom buckets become classic ones; native ones need protobuf and are left out of a text.
+/* Writes stored samples in an exposition format, for federation. Metric types are unknown, so
+ * floats are "untyped". Histograms with custom buckets become classic histograms. Other native
+ * histograms require protobuf and are omitted from text output.
  *
  *     struct expfmt_samples w = { .out = &body, .choice = expfmt_negotiate_samples(accept) };
- *     each sample, those of a name one after the other: expfmt_samples_put(&w, &sample)
+ *     for each sample, grouped by metric name: expfmt_samples_put(&w, &sample)
  *     expfmt_samples_end(&w)
  *
- * Pure. Upstream: prometheus web/federate.go, common expfmt. */
+ * A writer belongs to one thread. The output corresponds to that of Prometheus's /federate. */
 #ifndef TOCSIN_MODEL_EXPFMT_SAMPLES_H
 #define TOCSIN_MODEL_EXPFMT_SAMPLES_H
 
@@ -15,22 +16,26 @@
 
 struct expfmt_sample {
     struct str name;
-    struct labels labels; /* without the name; written as they are, empty ones too */
-    int64_t t;            /* ms */
+    struct labels labels; /* Excludes the name. Empty values are written too. */
+    int64_t t;            /* Unix milliseconds. */
     double v;
-    const struct float_histogram *h; /* instead of v */
+    const struct float_histogram *h; /* If set, it replaces v. */
 };
 struct expfmt_samples {
     struct buf *out;
     struct expfmt_choice choice;
-    /* inside */
+
+    /* The remaining fields are private. */
     struct str family;
-    int type; /* of the family, as protobuf numbers it */
+    int type; /* The protobuf MetricType of the current family. */
     size_t mark;
     struct buf name;
 };
-void expfmt_samples_put(struct expfmt_samples *w,
-                        const struct expfmt_sample *s); /* s->name is valid until the end */
+
+/* Writes one sample. s->name must remain valid until expfmt_samples_end(). */
+void expfmt_samples_put(struct expfmt_samples *w, const struct expfmt_sample *s);
+
+/* Completes the last family and frees the writer's memory. */
 void expfmt_samples_end(struct expfmt_samples *w);
 
 #endif

@@ -1,7 +1,8 @@
-/* When the counters, summaries and histograms of a page began. Protobuf says it with each metric. OpenMetrics says it in a line
- * `<family>_created` behind the series that it is about, so a page that has such lines is read once more, beforehand.
+/* Finds the start timestamps of the counters, summaries and histograms in a scrape response.
+ * Protobuf has one in each metric. OpenMetrics has a `<family>_created` line after the series that
+ * it describes, so a response with such lines is parsed in an extra pass first.
  *
- * Bounds: one entry for each such line. Thread: one owner. Upstream: prometheus model/textparse, StartTimestamp(). */
+ * Memory use is one entry per such line. The state belongs to one thread. */
 #ifndef TOCSIN_MODEL_EXPFMT_STARTS_H
 #define TOCSIN_MODEL_EXPFMT_STARTS_H
 
@@ -9,14 +10,18 @@
 #include "model/expfmt/parse.h"
 
 struct expfmt_starts {
-    struct map64 by_metric; /* int64_t, in `times` */
+    struct map64 by_metric; /* The values are int64_t, allocated in `times`. */
     struct arena times, line;
 };
 void expfmt_starts_init(struct expfmt_starts *s);
 void expfmt_starts_deinit(struct expfmt_starts *s);
-/* For the page that `p` is about to read. What is wrong with it is left for `p` to find. */
+
+/* Collects the start times from the body that p is about to parse. Syntax errors are left for p to
+ * report. */
 void expfmt_starts_begin(struct expfmt_starts *s, const struct expfmt_parser *p);
-/* Of p's current series or histogram, in ms; 0: not said. False: the entry is a `_created` line, and no sample. */
+
+/* Stores the start time of p's current series or histogram in Unix milliseconds, or 0 if it has
+ * none. Returns false if the entry is itself a `_created` line and is not a sample. */
 bool expfmt_start_of(struct expfmt_starts *s, struct expfmt_parser *p, int64_t *start);
 
 #endif

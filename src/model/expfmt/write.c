@@ -1,8 +1,12 @@
-/* The registry as text. The walk delivers the series of a family one after the other, in the order of their rows; they
- * are rendered at once into one buffer, with a sort key beside each, and copied out in key order when the family ends.
+/* Writes the metric registry in the text format.
  *
- *   W1  One HELP and one TYPE line for each family, however many rows it has.
- *   W2  The key is the number of labels, then their values in order of their names: client_golang's MetricSorter. */
+ * The registry visits the series of a family consecutively, in registration order. Each series is
+ * rendered into a buffer together with a sort key, and the family is copied to the output in key
+ * order when it ends. It gets one HELP and one TYPE line, even if several descriptors share its
+ * name.
+ *
+ * The key is the number of labels followed by their values in name order, which gives the same
+ * order as client_golang. */
 #include "model/expfmt/write.h"
 
 #include "base/bytes.h"
@@ -19,12 +23,12 @@ struct series {
 };
 struct writer {
     struct buf *out;
-    const struct metric_desc *family; /* NULL: none yet */
+    const struct metric_desc *family; /* NULL before the first family. */
     struct series *series;
     size_t count, capacity;
     struct buf keys, texts;
-    const struct metric_sample *sample; /* the one at hand */
-    size_t order[METRIC_LABELS_MAX];    /* of its labels */
+    const struct metric_sample *sample; /* The sample being written. */
+    size_t order[METRIC_LABELS_MAX];    /* Its label indexes, sorted by name. */
 };
 
 void expfmt_write_escaped(struct buf *b, struct str s, bool quotes)
@@ -53,11 +57,13 @@ static void write_header(const struct writer *w)
         [METRIC_GAUGE] = " gauge\n",     [METRIC_HISTOGRAM] = " histogram\n",
         [METRIC_SUMMARY] = " summary\n",
     };
+
     const struct str name = str_c(w->family->name);
     buf_str(w->out, STR("# HELP "));
     buf_str(w->out, name);
     buf_byte(w->out, ' ');
     expfmt_write_escaped(w->out, str_c(w->family->help), false);
+
     buf_str(w->out, STR("\n# TYPE "));
     buf_str(w->out, name);
     buf_c(w->out, types[w->family->type]);
@@ -75,16 +81,18 @@ static void end_family(struct writer *w)
 {
     if (w->count == 0)
         return;
+
     write_header(w);
     qsort(w->series, w->count, sizeof *w->series, by_key);
     for (size_t i = 0; i < w->count; i++)
         buf_str(w->out, str_sub(buf_view(&w->texts), w->series[i].text_from, w->series[i].text_n));
+
     w->count = 0;
     buf_reset(&w->keys);
     buf_reset(&w->texts);
 }
 
-/* Places of the labels in order of their names. */
+/* Fills `order` with the label indexes, sorted by label name. */
 static void sort_labels(const struct metric_sample *s, size_t order[METRIC_LABELS_MAX])
 {
     for (size_t i = 0; i < s->labels_count; i++) {
@@ -95,13 +103,14 @@ static void sort_labels(const struct metric_sample *s, size_t order[METRIC_LABEL
     }
 }
 
-/* le: of a bucket, or the quantile of a summary; NULL: neither. */
+/* Writes one line. le points to a bucket bound or a summary quantile, or is NULL. */
 static void write_line(struct writer *w, const char *suffix, const double *le, double value)
 {
     const struct metric_sample *s = w->sample;
     struct buf *b = &w->texts;
     buf_c(b, s->desc->name);
     buf_c(b, suffix);
+
     char separator = '{';
     for (size_t i = 0; i < s->labels_count; i++) {
         buf_byte(b, separator);
@@ -111,6 +120,7 @@ static void write_line(struct writer *w, const char *suffix, const double *le, d
         expfmt_write_escaped(b, s->label_values[w->order[i]], true);
         buf_byte(b, '"');
     }
+
     if (le != NULL) {
         buf_byte(b, separator);
         separator = ',';
@@ -118,24 +128,28 @@ static void write_line(struct writer *w, const char *suffix, const double *le, d
         expfmt_write_float(b, *le);
         buf_byte(b, '"');
     }
+
     buf_c(b, separator == ',' ? "} " : " ");
     expfmt_write_float(b, value);
     buf_byte(b, '\n');
 }
 
-/* Buckets are cumulative on the wire; the count is what the last one says, so that the two cannot disagree. */
+/* Writes a histogram or summary. _count is the last cumulative bucket count, so the two agree even
+ * during concurrent updates. */
 static void write_histogram(struct writer *w, const struct histogram *h)
 {
     uint64_t count = 0;
     ASSERT(h->bounds_count <= HISTOGRAM_BUCKETS_MAX);
     for (size_t i = 0; h->sketch && i < h->bounds_count; i++)
         write_line(w, "", &h->bounds[i], histogram_quantile(h, h->bounds[i]));
+
     for (size_t i = 0; i <= h->bounds_count; i++) {
         double bound = i < h->bounds_count ? h->bounds[i] : (double)INFINITY;
         count += atomic_load_explicit(&h->buckets[i], memory_order_relaxed);
         if (w->sample->desc->type == METRIC_HISTOGRAM)
             write_line(w, "_bucket", &bound, (double)count);
     }
+
     write_line(w, "_sum", NULL,
                f64_from_bits(atomic_load_explicit(&h->sum_bits, memory_order_relaxed)));
     write_line(w, "_count", NULL, (double)count);
@@ -149,22 +163,25 @@ static struct series *add_series(struct writer *w)
     return one;
 }
 
-static void visit(void *arg, const struct metric_sample *s)
+static void visit_sample(void *arg, const struct metric_sample *s)
 {
     struct writer *w = arg;
     if (w->family == NULL || !str_eq(str_c(w->family->name), str_c(s->desc->name))) {
         end_family(w);
         w->family = s->desc;
     }
+
     w->sample = s;
     sort_labels(s, w->order);
     struct series *one = add_series(w);
+
     buf_byte(&w->keys, (char)s->labels_count);
     for (size_t i = 0; i < s->labels_count; i++) {
         buf_str(&w->keys, s->label_values[w->order[i]]);
         buf_byte(&w->keys, '\0');
     }
     one->key_n = w->keys.n - one->key_from;
+
     if (s->histogram != NULL)
         write_histogram(w, s->histogram);
     else
@@ -175,7 +192,7 @@ static void visit(void *arg, const struct metric_sample *s)
 void expfmt_write(struct buf *out, struct metric_registry *registry)
 {
     struct writer w = { .out = out };
-    metric_registry_walk(registry, visit, &w);
+    metric_registry_walk(registry, visit_sample, &w);
     end_family(&w);
     mem_free(w.series);
     buf_deinit(&w.keys);

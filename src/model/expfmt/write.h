@@ -1,8 +1,9 @@
-/* Writes a metric registry as Prometheus's text format, as client_golang does: families in name order
- * with HELP and TYPE, series sorted by their label values, classic histogram series, summaries.
- * The body is built whole; it is bounded by the registry, whose vectors bound their children.
+/* Negotiates an exposition format and writes a metric registry in the Prometheus text format. As in
+ * client_golang, families are sorted by name and have HELP and TYPE lines, and series are sorted by
+ * label values.
  *
- * Thread: any (the registry's rules). Upstream: prometheus/common expfmt. */
+ * The whole body is built in memory. Its size is bounded because the registry limits the children
+ * of each vector. The functions may be called on any thread. */
 #ifndef TOCSIN_MODEL_EXPFMT_WRITE_H
 #define TOCSIN_MODEL_EXPFMT_WRITE_H
 
@@ -12,9 +13,10 @@
 
 enum expfmt_format {
     EXPFMT_TEXT_0_0_4,
-    EXPFMT_PROTOBUF, /* delimited messages */
+    EXPFMT_PROTOBUF, /* Length-delimited messages. */
 };
-/* What becomes of names that are none for the classic formats. */
+
+/* The escaping schemes for names that the classic formats do not allow. */
 enum expfmt_escaping {
     EXPFMT_UNDERSCORES,
     EXPFMT_UTF8,
@@ -26,14 +28,19 @@ enum expfmt_escaping {
 struct expfmt_choice {
     enum expfmt_format format;
     enum expfmt_escaping escaping;
-    struct str
-        content_type; /* static: "text/plain; version=0.0.4; charset=utf-8; escaping=underscores" */
+
+    /* A static string, such as "text/plain; version=0.0.4; charset=utf-8; escaping=underscores". */
+    struct str content_type;
 };
-/* What to answer to this Accept header (empty: text 0.0.4): the client's best by q, ties in its order. The escaping it
- * asks for is echoed; all our names are classic, so it changes nothing else. The first always chooses the text, the second
- * may choose protobuf. */
+
+/* Choose the response format for an Accept header: the supported range with the highest q, or the
+ * earliest of equal ones. The default is text 0.0.4. The requested escaping is echoed in the
+ * content type; it does not affect tocsin's own metrics, whose names are all classic. Only
+ * expfmt_negotiate_samples() can choose protobuf. */
 struct expfmt_choice expfmt_negotiate(struct str accept);
 struct expfmt_choice expfmt_negotiate_samples(struct str accept);
+
+/* Appends all metrics of the registry in the text format. */
 void expfmt_write(struct buf *out, struct metric_registry *registry);
 
 #endif

@@ -1,11 +1,11 @@
-/* What the two writers of text share (write.c). */
+/* Text formatting that write.c and samples.c share. */
 #ifndef TOCSIN_MODEL_EXPFMT_WRITE_INT_H
 #define TOCSIN_MODEL_EXPFMT_WRITE_INT_H
 
 #include "base/buf.h"
 
-void expfmt_write_escaped(struct buf *b, struct str s,
-                          bool quotes); /* \ and line ends; " only with `quotes` */
+/* Appends s with backslashes and newlines escaped, and also double quotes if `quotes` is set. */
+void expfmt_write_escaped(struct buf *b, struct str s, bool quotes);
 void expfmt_write_float(struct buf *b, double v);
 
 #endif

@@ -1,7 +1,8 @@
-/* What an operator asks of a store, and the API on his behalf: deletion, cleaning, a copy, and what takes the room. Behind it stands
- * the database; stores that are only read have none of it.
+/* Administrative operations on a store: deletion, tombstone cleanup, snapshots and statistics. The
+ * TSDB implements them, and read-only stores do not.
  *
- * Any thread; all but the metas may take minutes. Times are wall ms, UTC. */
+ * The functions may be called on any thread. All except storage_block_metas() can take minutes.
+ * Times are Unix milliseconds. */
 #ifndef TOCSIN_MODEL_STORAGE_ADMIN_H
 #define TOCSIN_MODEL_STORAGE_ADMIN_H
 
@@ -11,14 +12,17 @@ struct storage_count {
     struct str name;
     uint64_t value;
 };
-struct storage_status { /* of what is in memory; lists descend by value, at most `limit` long */
+
+/* Statistics of the in-memory data. Each list is sorted by descending value and has at most `limit`
+ * entries. */
+struct storage_status {
     uint64_t series, label_pairs, chunks;
-    int64_t mint, maxt; /* INT64_MAX, INT64_MIN: empty */
+    int64_t mint, maxt; /* INT64_MAX and INT64_MIN if there is no data. */
     struct storage_count *series_by_metric, *values_by_label, *bytes_by_label, *series_by_pair;
     size_t series_by_metric_count, values_by_label_count, bytes_by_label_count,
         series_by_pair_count;
 };
-struct storage_opening { /* how far it has come, in segments of the log; read by any thread */
+struct storage_opening { /* The progress of WAL replay, in segments. Any thread may read it. */
     _Atomic uint32_t first, last, current;
 };
 
@@ -32,7 +36,8 @@ struct storage_admin_ops {
     struct strs (*block_metas)(struct storage *st, struct arena *a);
 };
 
-/* Deletes what any of the sets accepts in [mint, maxt]: tombstones, applied when blocks are rewritten. */
+/* Deletes the samples in [mint, maxt] of the series that match any of the sets. It writes
+ * tombstones, and the data is removed when blocks are rewritten. */
 static inline MUST_CHECK bool storage_delete(struct storage *st, const struct matchers *sets,
                                              size_t sets_count, int64_t mint, int64_t maxt,
                                              struct err *err)
@@ -45,18 +50,22 @@ static inline MUST_CHECK bool storage_clean_tombstones(struct storage *st, wall_
 {
     return st->ops->admin->clean(st, now, err);
 }
-/* Makes <dir>/snapshots/<name>; the name is appended to `name`. */
+
+/* Creates <dir>/snapshots/<name> and appends the generated name to `name`. */
 static inline MUST_CHECK bool storage_snapshot(struct storage *st, wall_ms now, bool skip_head,
                                                struct buf *name, struct err *err)
 {
     return st->ops->admin->snapshot(st, now, skip_head, name, err);
 }
+
+/* Computes the statistics of the in-memory data. The lists are allocated in the arena. */
 static inline void storage_status(struct storage *st, size_t limit, struct arena *a,
                                   struct storage_status *out)
 {
     st->ops->admin->status(st, limit, a, out);
 }
-/* meta.json of each block, oldest first. */
+
+/* Returns the meta.json of each block, oldest first, in the arena. */
 static inline struct strs storage_block_metas(struct storage *st, struct arena *a)
 {
     return st->ops->admin->block_metas(st, a);

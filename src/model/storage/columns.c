@@ -1,10 +1,14 @@
-/* Samples of a series as arrays.
+/* The sample arrays of one series, and the names of storage enums.
  *
- * C1  t and v have n valid elements, ht and h have hn; both ascend strictly in time.
- * C2  No time is in both: a series has one sample a time. columns_merge() keeps that when sources overlap.
- * C3  Histograms live in `memory` and die at reset; arrays are kept, so that a warm reader allocates nothing.
+ * Invariants:
  *
- * Bounds: none here; a reader's range bounds what is asked for, and a chunk holds 65535 samples at most. */
+ * - t and v have n valid elements, and ht and h have hn. Both pairs are in strictly ascending time
+ *   order.
+ * - No timestamp is in both pairs. columns_join_runs() preserves this when sources overlap.
+ * - Histograms are in `memory` and are freed by a reset. The arrays are kept for reuse.
+ *
+ * This file sets no size limit. The reader's time range limits the data, and a chunk holds at most
+ * 65535 samples. */
 #include "model/storage/storage.h"
 
 #include "base/mem.h"
@@ -60,7 +64,7 @@ void columns_push_histogram(struct columns *c, int64_t t, struct float_histogram
     c->h[c->hn++] = h;
 }
 
-/* ---- words ---- */
+/* ---- names ---- */
 
 struct str append_status_text(enum append_status s)
 {
@@ -77,7 +81,7 @@ struct str append_status_text(enum append_status s)
         [APPEND_EXEMPLAR_OUT_OF_ORDER] = STR_INIT("out of order exemplar"),
         [APPEND_EXEMPLAR_TOO_LONG] =
             STR_INIT("label length for exemplar exceeds maximum of 128 UTF-8 characters"),
-        [APPEND_REFUSED] = STR_INIT(
+        [APPEND_STORAGE_FULL] = STR_INIT(
             "storage takes no samples: the disk is full and the bound on memory is reached"),
         [APPEND_SERIES_CAPPED] = STR_INIT("no new series close to --memory.limit"),
     };

@@ -1,10 +1,10 @@
-/* A store in memory. Series are found by a map from their labels' bytes; an array sorted by labels is made when it is
- * read after a series was added. Appenders keep their samples aside and apply them at commit.
+/* The in-memory store. A map from the encoded labels finds a series. An array sorted by labels is
+ * rebuilt on the first read after a series is added. An appender buffers its samples and applies
+ * them on commit.
  *
- * S1  Samples of a series ascend strictly in time.
- * S2  A reference is the series' number + 1 and lives as long as the store.
- *
- * Bounds: none: its users are tests, whose input is bounded by their files. */
+ * The samples of a series are in strictly ascending time order. A reference is the series number
+ * plus 1 and is valid as long as the store. There are no size limits, because the input comes from
+ * test files. */
 #include "model/storage/memory.h"
 
 #include "base/map.h"
@@ -15,11 +15,13 @@ struct memory_series {
     size_t number;
     struct labels labels;
     struct columns samples;
-    bool has_last; /* of committed and pending samples */
+    bool has_last; /* The last_* fields cover committed and pending samples. */
     int64_t last_t;
     bool last_is_histogram;
     double last_v;
-    const struct float_histogram *last_h; /* that the next one goes on from; NULL: none */
+
+    /* The histogram that the next one may continue, or NULL. */
+    const struct float_histogram *last_h;
     bool has_metadata;
     struct series_metadata metadata;
     struct exemplar *exemplars;
@@ -31,9 +33,9 @@ struct memory_storage {
     struct arena arena;
     struct map by_key;
     struct buf key;                /* scratch */
-    struct memory_series **series; /* by number */
+    struct memory_series **series; /* Indexed by series number. */
     size_t n, capacity;
-    struct memory_series **sorted; /* NULL: not made since a series was added */
+    struct memory_series **sorted; /* NULL if a series was added since the last sort. */
 };
 
 struct pending_sample {
@@ -57,16 +59,18 @@ enum counter_reset_hint stored_histogram_hint(struct arena *scratch,
         return RESET_GAUGE;
     if (!prev || h->hint == RESET_YES)
         return RESET_UNKNOWN;
+
     bool same = prev->schema == h->schema && prev->zero_threshold == h->zero_threshold &&
                 prev->custom_values_count == h->custom_values_count;
     for (size_t i = 0; same && i < h->custom_values_count; i++)
         same = prev->custom_values[i] == h->custom_values[i];
+
     struct float_histogram now = *h;
     now.hint = RESET_UNKNOWN;
     return same && !float_histogram_is_reset(scratch, &now, prev) ? RESET_NO : RESET_UNKNOWN;
 }
 
-/* Its key is left in st->key. */
+/* Looks up a series and leaves its map key in st->key. */
 static struct memory_series *series_find(struct memory_storage *st, struct labels ls)
 {
     buf_reset(&st->key);
@@ -79,6 +83,7 @@ static struct memory_series *series_find(struct memory_storage *st, struct label
     return map_get(&st->by_key, buf_view(&st->key));
 }
 
+/* Finds or creates a series and sets *ref. */
 static struct memory_series *series_get(struct memory_storage *st, struct labels ls,
                                         series_ref *ref)
 {
@@ -93,6 +98,7 @@ static struct memory_series *series_get(struct memory_storage *st, struct labels
         mem_free(st->sorted);
         st->sorted = NULL;
     }
+
     *ref = s->number + 1;
     return s;
 }
@@ -120,44 +126,48 @@ static struct memory_appender *appender_of(struct appender *a)
     return container_of(a, struct memory_appender, base);
 }
 
-static enum append_status refuse(struct appender *a, enum append_status s)
+static enum append_status reject(struct appender *a, enum append_status s)
 {
     struct str text = append_status_text(s);
     err_set(&a->detail, ERR_INVALID, "%.*s", STR_ARG(text));
     return s;
 }
 
-static struct memory_series *target(struct appender *a, series_ref *ref, const struct labels *ls,
-                                    enum append_status *s)
+/* Resolves the series from the reference or the labels. On failure, returns NULL and sets *s. */
+static struct memory_series *resolve_series(struct appender *a, series_ref *ref,
+                                            const struct labels *ls, enum append_status *s)
 {
     struct memory_storage *st = appender_of(a)->st;
     *s = APPEND_OK;
+
     if (*ref && *ref <= st->n)
         return st->series[*ref - 1];
     if (ls && ls->n)
         return series_get(st, *ls, ref);
-    *s = refuse(a, ls ? APPEND_BAD_LABELS : APPEND_UNKNOWN_SERIES);
+    *s = reject(a, ls ? APPEND_BAD_LABELS : APPEND_UNKNOWN_SERIES);
     return NULL;
 }
 
-static enum append_status admit(struct appender *a, struct memory_series *s, int64_t t,
-                                bool histogram, double v)
+static enum append_status check_order(struct appender *a, struct memory_series *s, int64_t t,
+                                      bool histogram, double v)
 {
     if (s->has_last && t < s->last_t)
-        return refuse(a, APPEND_OUT_OF_ORDER);
+        return reject(a, APPEND_OUT_OF_ORDER);
     if (s->has_last && t == s->last_t &&
         (histogram || s->last_is_histogram || f64_bits(v) != f64_bits(s->last_v)))
-        return refuse(a, APPEND_DUPLICATE);
+        return reject(a, APPEND_DUPLICATE);
     return APPEND_OK;
 }
 
-static void keep(struct memory_appender *a, struct memory_series *s, int64_t t, double v,
-                 struct float_histogram *h)
+static void add_pending(struct memory_appender *a, struct memory_series *s, int64_t t, double v,
+                        struct float_histogram *h)
 {
     if (s->has_last && s->last_t == t)
-        return; /* the same sample again */
+        return; /* The sample is an exact duplicate. */
+
     MEM_RESERVE(a->v, a->capacity, a->n + 1);
     a->v[a->n++] = (struct pending_sample){ .series = s, .t = t, .v = v, .h = h };
+
     s->has_last = true;
     s->last_t = t;
     s->last_v = v;
@@ -169,9 +179,9 @@ static enum append_status memory_sample(struct appender *a, series_ref *ref,
                                         const struct labels *ls, int64_t t, double v)
 {
     enum append_status status;
-    struct memory_series *s = target(a, ref, ls, &status);
-    if (s && (status = admit(a, s, t, false, v)) == APPEND_OK)
-        keep(appender_of(a), s, t, v, NULL);
+    struct memory_series *s = resolve_series(a, ref, ls, &status);
+    if (s && (status = check_order(a, s, t, false, v)) == APPEND_OK)
+        add_pending(appender_of(a), s, t, v, NULL);
     return status;
 }
 
@@ -181,9 +191,10 @@ static enum append_status memory_histogram(struct appender *a, series_ref *ref,
                                            const struct float_histogram *fh)
 {
     enum append_status status;
-    struct memory_series *s = target(a, ref, ls, &status);
-    if (!s || (status = admit(a, s, t, true, 0)) != APPEND_OK)
+    struct memory_series *s = resolve_series(a, ref, ls, &status);
+    if (!s || (status = check_order(a, s, t, true, 0)) != APPEND_OK)
         return status;
+
     struct arena *memory = columns_arena(&s->samples);
     struct float_histogram *copy = ARENA_NEW(memory, struct float_histogram);
     if (h)
@@ -191,7 +202,8 @@ static enum append_status memory_histogram(struct appender *a, series_ref *ref,
     else
         float_histogram_copy(memory, fh, copy);
     copy->hint = stored_histogram_hint(memory, copy, s->last_h);
-    keep(appender_of(a), s, t, 0, copy);
+
+    add_pending(appender_of(a), s, t, 0, copy);
     return APPEND_OK;
 }
 
@@ -200,7 +212,7 @@ static enum append_status memory_exemplar(struct appender *a, series_ref ref,
 {
     struct memory_storage *st = appender_of(a)->st;
     if (ref == 0 || ref > st->n)
-        return refuse(a, APPEND_UNKNOWN_SERIES);
+        return reject(a, APPEND_UNKNOWN_SERIES);
     struct memory_series *s = st->series[ref - 1];
     MEM_RESERVE(s->exemplars, s->exemplars_capacity, s->exemplars_count + 1);
     struct exemplar *copy = &s->exemplars[s->exemplars_count++];
@@ -214,7 +226,7 @@ static enum append_status memory_metadata(struct appender *a, series_ref ref,
 {
     struct memory_storage *st = appender_of(a)->st;
     if (ref == 0 || ref > st->n)
-        return refuse(a, APPEND_UNKNOWN_SERIES);
+        return reject(a, APPEND_UNKNOWN_SERIES);
     st->series[ref - 1]->metadata = (struct series_metadata){
         .type = m->type,
         .unit = arena_str(&st->arena, m->unit),
@@ -224,7 +236,7 @@ static enum append_status memory_metadata(struct appender *a, series_ref ref,
     return APPEND_OK;
 }
 
-static void appender_end(struct memory_appender *a)
+static void appender_free(struct memory_appender *a)
 {
     mem_free(a->v);
     mem_free(a);
@@ -241,7 +253,8 @@ static bool memory_commit(struct appender *base, struct err *err)
         else
             columns_push(&p->series->samples, p->t, p->v);
     }
-    appender_end(a);
+
+    appender_free(a);
     return true;
 }
 
@@ -258,7 +271,8 @@ static void memory_rollback(struct appender *base)
             s->last_v = s->last_is_histogram ? 0 : c->v[c->n - 1];
         }
     }
-    appender_end(a);
+
+    appender_free(a);
 }
 
 static series_ref memory_find(struct appender *base, const struct labels *ls)
@@ -313,6 +327,7 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
     const struct columns *c = &v->s->samples;
     for (size_t i = times_find_from(c->t, 0, c->n, mint); i < c->n && c->t[i] <= maxt; i++)
         columns_push(out, c->t[i], c->v[i]);
+
     for (size_t i = times_find_from(c->ht, 0, c->hn, mint); i < c->hn && c->ht[i] <= maxt; i++) {
         struct float_histogram *h = ARENA_NEW(columns_arena(out), struct float_histogram);
         float_histogram_copy(columns_arena(out), c->h[i], h);
@@ -325,7 +340,7 @@ static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_v
                         void *arg, struct err *err)
 {
     (void)base, (void)mint, (void)maxt, (void)visit, (void)arg;
-    return err_set(err, ERR_UNAVAILABLE, "the store in memory has no chunks");
+    return err_set(err, ERR_UNAVAILABLE, "the in-memory store does not support chunks");
 }
 
 static const struct series_ops view_ops = { .read = view_read, .chunks = view_chunks };
@@ -354,9 +369,11 @@ static bool memory_select(struct querier *q, const struct matchers *ms,
     (void)err;
     struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
     sort_series(st);
+
     struct memory_set *set = ARENA_NEW(q->arena, struct memory_set);
     set->base.ops = &set_ops;
     set->v = arena_alloc_array(q->arena, st->n, sizeof *set->v);
+
     for (size_t i = 0; i < st->n; i++) {
         const struct memory_series *s = st->sorted[i];
         if (hints && hints->limit && set->n == hints->limit)
@@ -365,17 +382,19 @@ static bool memory_select(struct querier *q, const struct matchers *ms,
             set->v[set->n++] =
                 (struct view_series){ .base = { .ops = &view_ops, .labels = s->labels }, .s = s };
     }
+
     *out = &set->base;
     return true;
 }
 
-/* The values of *name; name NULL: the names. */
+/* Returns the sorted values of the label *name, or the label names if name is NULL. */
 static struct strs list_labels(struct querier *q, const struct str *name, const struct matchers *ms,
                                size_t limit)
 {
     const struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
     struct strs all = { 0 };
     size_t capacity = 0;
+
     for (size_t i = 0; i < st->n; i++) {
         const struct labels ls = st->series[i]->labels;
         if (ms && !matchers_match(ms, ls))
@@ -385,6 +404,7 @@ static struct strs list_labels(struct querier *q, const struct str *name, const 
             if (!name || str_eq(ls.v[k].name, *name))
                 all.v[all.n++] = name ? ls.v[k].value : ls.v[k].name;
     }
+
     return (struct strs){ all.v, str_sort_unique(all.v, all.n, limit) };
 }
 
@@ -410,8 +430,10 @@ static bool memory_exemplars(struct querier *q, const struct matchers *sets, siz
     (void)err;
     struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
     sort_series(st);
+
     *out = arena_alloc_array(q->arena, st->n, sizeof **out);
     *n = 0;
+
     for (size_t i = 0; i < st->n; i++) {
         const struct memory_series *s = st->sorted[i];
         bool wanted = false;
@@ -419,6 +441,7 @@ static bool memory_exemplars(struct querier *q, const struct matchers *sets, siz
             wanted = matchers_match(&sets[k], s->labels);
         if (!wanted)
             continue;
+
         struct exemplar *v = arena_alloc_array(q->arena, s->exemplars_count, sizeof *v);
         size_t kept = 0;
         for (size_t k = 0; k < s->exemplars_count; k++) {
@@ -503,6 +526,7 @@ void memory_storage_free(struct storage *base)
         columns_deinit(&st->series[i]->samples);
         mem_free(st->series[i]->exemplars);
     }
+
     mem_free(st->series);
     mem_free(st->sorted);
     map_deinit(&st->by_key);

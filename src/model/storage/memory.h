@@ -1,8 +1,9 @@
-/* A store in memory: for unit tests of rules (`tocsinctl test rules`) and for the tests of whatever reads through
- * model/storage/storage.h. Series are in an array that is sorted when it is read; samples in columns. Appends in order only:
- * the same statuses as the TSDB's without an out-of-order window, no lower time limit. Not for serving.
+/* An in-memory store for `tocsinctl test rules` and for tests of code that uses storage.h. It is
+ * not meant for production. It accepts only in-order samples and returns the same statuses as a
+ * TSDB that has no out-of-order window and no lower time limit.
  *
- * Thread: one owner at a time. Open queriers see appends that come later: close them before appending. */
+ * Only one thread may use a store at a time. An open querier sees later appends, so close it before
+ * appending. */
 #ifndef TOCSIN_MODEL_STORAGE_MEMORY_H
 #define TOCSIN_MODEL_STORAGE_MEMORY_H
 
@@ -11,8 +12,9 @@
 struct storage *memory_storage_new(void);
 void memory_storage_free(struct storage *st);
 
-/* What the TSDB would say of a histogram's counters when it is read back: gauge if it is one; "no reset" where it goes on from
- * `prev`, the histogram before it (NULL: there is none, it is stale or a gauge); else unknown. */
+/* Returns the counter reset hint with which the TSDB would read h back: RESET_GAUGE for a gauge,
+ * RESET_NO if h continues `prev`, and RESET_UNKNOWN otherwise. `prev` is NULL if the previous
+ * histogram is absent, stale or a gauge. */
 enum counter_reset_hint stored_histogram_hint(struct arena *scratch,
                                               const struct float_histogram *h,
                                               const struct float_histogram *prev);

@@ -1,21 +1,25 @@
-/* Merging of sources that each answer in label order.
+/* Merges sources that each return their series in label order.
  *
- * M1  The merged set is strictly ascending in labels: equal label sets of different sources become one series.
- * M2  At equal times the source that comes first in the caller's order wins; a float and a histogram of the same time
- *     count as equal times.
- * M3  A histogram that follows one from another source has hint "unknown" (a gauge stays one): the reset between them was
- *     judged by nobody.
- * M4  An optional source that fails is out for good; what it gave before the failure stays.
+ * Invariants:
  *
- * Bounds: the next series is the least of a binary heap of sources; memory is the arena's, and only samples that really
- * interleave are moved. */
+ * - The merged set is in strictly ascending label order. Equal label sets from different sources
+ *   become one series.
+ * - At equal timestamps, the sample of the earlier source is kept, whether it is a float or a
+ *   histogram.
+ * - A histogram that follows one from another source gets the hint RESET_UNKNOWN, because no source
+ *   checked for a reset between them. A gauge remains a gauge.
+ * - An optional source that fails is not read further, but the series that it already returned are
+ *   kept.
+ *
+ * A binary heap of sources yields the next series. Merged sets and series are in the arena. Only
+ * samples that interleave are moved. */
 #include "model/storage/merge.h"
 
 #include "base/mem.h"
 
 /* ---- columns ---- */
 
-/* Where the next sample of a run is. */
+/* The read position in a run of samples. */
 struct cursor {
     const int64_t *t, *ht;
     const double *v;
@@ -41,7 +45,7 @@ static void cursor_skip(struct cursor *k, bool histogram)
         k->at++;
 }
 
-static void forget_hint(struct float_histogram *h)
+static void clear_hint(struct float_histogram *h)
 {
     if (h->hint != RESET_GAUGE)
         h->hint = RESET_UNKNOWN;
@@ -56,7 +60,8 @@ static void move_sample(struct columns *c, struct cursor *k, bool histogram)
     cursor_skip(k, histogram);
 }
 
-/* last: the run of the sample before, or NULL. */
+/* Appends the samples of both runs to c in time order, preferring a. `last` is the run of the
+ * preceding sample, or NULL. */
 static void interleave(struct columns *c, struct cursor *a, struct cursor *b,
                        const struct cursor *last)
 {
@@ -66,13 +71,16 @@ static void interleave(struct columns *c, struct cursor *a, struct cursor *b,
         bool more_a = cursor_peek(a, &ta, &ha), more_b = cursor_peek(b, &tb, &hb);
         if (!more_a && !more_b)
             return;
+
         bool first = more_a && (!more_b || ta <= tb);
         struct cursor *k = first ? a : b;
         bool histogram = first ? ha : hb;
+
         if (histogram && last && last != k)
-            forget_hint(k->h[k->h_at]);
+            clear_hint(k->h[k->h_at]);
         move_sample(c, k, histogram);
         last = k;
+
         if (first && more_b && ta == tb)
             cursor_skip(b, hb);
     }
@@ -94,8 +102,10 @@ void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size
 {
     ASSERT(n0 <= n1 && n1 <= c->n);
     ASSERT(hn0 <= hn1 && hn1 <= c->hn);
+
     if ((n0 == n1 && hn0 == hn1) || (n1 == c->n && hn1 == c->hn))
         return;
+
     int64_t last = INT64_MIN, first = INT64_MAX;
     if (n1 > n0)
         last = c->t[n1 - 1];
@@ -105,17 +115,23 @@ void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size
         first = c->t[n1];
     if (c->hn > hn1 && c->ht[hn1] < first)
         first = c->ht[hn1];
+
+    /* If the runs do not overlap, they are already in order. */
     if (last < first) {
         if (c->hn > hn1)
-            forget_hint(c->h[hn1]);
+            clear_hint(c->h[hn1]);
         return;
     }
+
+    /* Samples that precede the second run stay in place. */
     size_t from = times_find_from(c->t, n0, n1, first),
            h_from = times_find_from(c->ht, hn0, hn1, first);
     bool stay = from > n0 || h_from > hn0;
     n0 = from;
     hn0 = h_from;
-    struct columns old = { 0 }; /* the rest of both runs aside, then back in order */
+
+    /* Move the remainder of both runs to a temporary buffer and merge it back. */
+    struct columns old = { 0 };
     size_t n = c->n - n0, hn = c->hn - hn0;
     columns_reserve(&old, n);
     if (n) {
@@ -124,6 +140,7 @@ void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size
     }
     for (size_t i = 0; i < hn; i++)
         columns_push_histogram(&old, c->ht[hn0 + i], c->h[hn0 + i]);
+
     struct cursor a = { old.t, old.ht, old.v, old.h, 0, n1 - n0, 0, hn1 - hn0 };
     struct cursor b = { old.t, old.ht, old.v, old.h, n1 - n0, n, hn1 - hn0, hn };
     c->n = n0;
@@ -136,7 +153,7 @@ void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size
 
 struct part {
     struct series *series;
-    int64_t apart_ms; /* as merge_source has it */
+    int64_t apart_ms; /* See struct merge_source. */
 };
 struct merged_series {
     struct series base;
@@ -150,9 +167,9 @@ static bool is_near(const int64_t *times, size_t low, size_t high, int64_t t, in
     return i < high && times[i] < t + apart_ms;
 }
 
-/* Takes those out of the second run that are too near to one of the first. */
-static void keep_apart(struct columns *c, size_t n0, size_t hn0, size_t n1, size_t hn1,
-                       int64_t apart_ms)
+/* Removes the samples of the second run that are less than apart_ms from a sample of the first. */
+static void drop_nearby_samples(struct columns *c, size_t n0, size_t hn0, size_t n1, size_t hn1,
+                                int64_t apart_ms)
 {
     size_t n = n1, hn = hn1;
     for (size_t i = n1; i < c->n; i++) {
@@ -161,6 +178,7 @@ static void keep_apart(struct columns *c, size_t n0, size_t hn0, size_t n1, size
         c->t[n] = c->t[i];
         c->v[n++] = c->v[i];
     }
+
     for (size_t i = hn1; i < c->hn; i++) {
         if (is_near(c->t, n0, n1, c->ht[i], apart_ms) ||
             is_near(c->ht, hn0, hn1, c->ht[i], apart_ms))
@@ -170,6 +188,7 @@ static void keep_apart(struct columns *c, size_t n0, size_t hn0, size_t n1, size
         c->h[hn++] = c->h[i];
         c->h[i] = dropped;
     }
+
     c->n = n;
     c->hn = hn;
 }
@@ -180,18 +199,19 @@ static bool merged_read(struct series *s, int64_t mint, int64_t maxt, struct col
     struct merged_series *m = container_of(s, struct merged_series, base);
     size_t n0 = out->n, hn0 = out->hn;
     bool ok = true;
+
     for (size_t i = 0; ok && i < m->n; i++) {
         size_t n1 = out->n, hn1 = out->hn;
         ok = series_read(m->v[i].series, mint, maxt, out, err);
         if (ok && m->v[i].apart_ms)
-            keep_apart(out, n0, hn0, n1, hn1, m->v[i].apart_ms);
+            drop_nearby_samples(out, n0, hn0, n1, hn1, m->v[i].apart_ms);
         if (ok)
             columns_join_runs(out, n0, hn0, n1, hn1);
     }
     return ok;
 }
 
-/* Chunks of several sources in order of mint: gathered, sorted, shown. */
+/* The chunks of several sources, copied and sorted by mint. */
 struct chunk_list {
     struct encoded_chunk *v;
     size_t n, capacity;
@@ -204,6 +224,7 @@ static bool gather_chunk(void *arg, const struct encoded_chunk *c, struct err *e
     MEM_RESERVE(list->v, list->capacity, list->n + 1);
     struct encoded_chunk copy = *c;
     copy.bytes.p = mem_dup(c->bytes.p, c->bytes.n);
+
     size_t at = list->n++;
     while (at > 0 && list->v[at - 1].mint > copy.mint) {
         list->v[at] = list->v[at - 1];
@@ -219,10 +240,12 @@ static bool merged_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_vi
     struct merged_series *m = container_of(s, struct merged_series, base);
     struct chunk_list list = { 0 };
     bool ok = true;
+
     for (size_t i = 0; ok && i < m->n; i++)
         ok = series_chunks(m->v[i].series, mint, maxt, gather_chunk, &list, err);
     for (size_t i = 0; ok && i < list.n; i++)
         ok = visit(arg, &list.v[i], err);
+
     for (size_t i = 0; i < list.n; i++)
         mem_free((void *)(uintptr_t)list.v[i].bytes.p);
     mem_free(list.v);
@@ -257,20 +280,22 @@ struct series *merge_series(struct arena *a, struct series **v, size_t n)
 
 struct source_head {
     struct series_set *set;
-    struct series *series; /* next one, NULL at the end */
-    size_t order;          /* place in the caller's list */
+    struct series *series; /* The next series, or NULL at the end. */
+    size_t order;          /* The position in the caller's list. */
     int64_t apart_ms;
-    struct str *warning; /* where an optional source's failure goes; NULL: it fails the set */
+
+    /* Receives the error of an optional source. If NULL, an error fails the set. */
+    struct str *warning;
 };
 
 struct merged_set {
     struct series_set base;
     struct arena *arena;
-    struct source_head *heads; /* a heap by (labels, order), ended sources left out */
+    struct source_head *heads; /* A heap ordered by (labels, order), without exhausted sources. */
     size_t n, sources;
     bool started;
     struct err failed;
-    struct part *equal; /* the series of one label set */
+    struct part *equal; /* Scratch space for the series of one label set. */
 };
 
 static bool head_less(const struct source_head *a, const struct source_head *b)
@@ -289,6 +314,7 @@ static void sift_down(struct merged_set *m, size_t i)
             least = right;
         if (least == i)
             return;
+
         struct source_head tmp = m->heads[i];
         m->heads[i] = m->heads[least];
         m->heads[least] = tmp;
@@ -296,8 +322,8 @@ static void sift_down(struct merged_set *m, size_t i)
     }
 }
 
-/* Pulls the head's next series; *more is false at its end. */
-static bool head_pull(struct merged_set *m, struct source_head *h, bool *more, struct err *err)
+/* Reads the next series of a source. *more is false at its end or after a tolerated error. */
+static bool head_advance(struct merged_set *m, struct source_head *h, bool *more, struct err *err)
 {
     const bool ok = series_set_next(h->set, &h->series, err);
     *more = ok && h->series;
@@ -309,17 +335,19 @@ static bool head_pull(struct merged_set *m, struct source_head *h, bool *more, s
     return true;
 }
 
+/* Reads the first series of every source and builds the heap. */
 static bool merged_start(struct merged_set *m, struct err *err)
 {
     size_t n = 0;
     for (size_t i = 0; i < m->n; i++) {
         bool more;
         struct source_head h = m->heads[i];
-        if (!head_pull(m, &h, &more, err))
+        if (!head_advance(m, &h, &more, err))
             return false;
         if (more)
             m->heads[n++] = h;
     }
+
     m->n = n;
     for (size_t i = n / 2; i-- > 0;)
         sift_down(m, i);
@@ -330,7 +358,7 @@ static bool merged_start(struct merged_set *m, struct err *err)
 static bool merged_pop(struct merged_set *m, struct err *err)
 {
     bool more;
-    if (!head_pull(m, &m->heads[0], &more, err))
+    if (!head_advance(m, &m->heads[0], &more, err))
         return false;
     if (!more)
         m->heads[0] = m->heads[--m->n];
@@ -344,6 +372,7 @@ static bool merged_next(struct series_set *set, struct series **out, struct err 
     *out = NULL;
     if (m->failed.code != ERR_NONE)
         return err_copy(err, &m->failed);
+
     bool ok = m->started || merged_start(m, &m->failed);
     if (ok && m->n) {
         struct labels labels = m->heads[0].series->labels;
@@ -360,7 +389,7 @@ static bool merged_next(struct series_set *set, struct series **out, struct err 
 
 static const struct series_set_ops merged_set_ops = { .next = merged_next };
 
-/* With room for n sources. */
+/* Creates an empty set with capacity for n sources. */
 static struct merged_set *merged_set_new(struct arena *a, size_t n)
 {
     struct merged_set *m = ARENA_NEW(a, struct merged_set);
@@ -394,7 +423,7 @@ struct merged_source {
     struct querier *querier;
     bool optional;
     int64_t apart_ms;
-    struct str warning; /* what it failed with; empty: nothing */
+    struct str warning; /* The source's first error, or empty. */
 };
 struct merged_querier {
     struct querier base;
@@ -407,13 +436,15 @@ static struct merged_querier *merged_of(struct querier *q)
     return container_of(q, struct merged_querier, base);
 }
 
-/* An error of source s: a warning if it is optional and was not cut short by us. True if the answer goes on without it. */
-static bool tolerate(struct merged_querier *m, struct merged_source *s, const struct err *own,
-                     struct err *err)
+/* Handles an error of source s. Returns true if the query can continue without the source, which
+ * requires that it is optional and was not cancelled. An optional source's error is recorded as a
+ * warning. */
+static bool handle_source_error(struct merged_querier *m, struct merged_source *s,
+                                const struct err *source_err, struct err *err)
 {
     if (s->optional && s->warning.n == 0)
-        s->warning = arena_str(m->base.arena, err_text(own));
-    return (s->optional && own->code != ERR_CANCELLED) || err_copy(err, own);
+        s->warning = arena_str(m->base.arena, err_text(source_err));
+    return (s->optional && source_err->code != ERR_CANCELLED) || err_copy(err, source_err);
 }
 
 static bool merged_select(struct querier *q, const struct matchers *ms,
@@ -422,28 +453,32 @@ static bool merged_select(struct querier *q, const struct matchers *ms,
 {
     struct merged_querier *m = merged_of(q);
     struct select_hints own_hints = hints ? *hints : (struct select_hints){ 0 };
-    own_hints.unsorted = false; /* merging reads in order */
+    own_hints.unsorted = false; /* Merging requires label order. */
+
     struct merged_set *all = merged_set_new(q->arena, m->n);
     for (size_t i = 0; i < m->n; i++) {
         struct merged_source *s = &m->v[i];
         struct series_set *one;
-        struct err own = { 0 };
-        if (querier_select(s->querier, ms, &own_hints, &one, &own))
+        struct err source_err = { 0 };
+        if (querier_select(s->querier, ms, &own_hints, &one, &source_err))
             merged_set_add(all, one, s->apart_ms, s->optional ? &s->warning : NULL);
-        else if (!tolerate(m, s, &own, err))
+        else if (!handle_source_error(m, s, &source_err, err))
             return false;
     }
+
     *set = &all->base;
     return true;
 }
 
-/* Two sorted lists as one, at most `limit` (0: all). */
+/* Returns the union of two sorted lists, with at most `limit` entries. A limit of 0 means no limit.
+ */
 static struct strs strs_union(struct arena *a, struct strs x, struct strs y, size_t limit)
 {
     if (y.n == 0)
         return x;
     if (x.n == 0)
         return y;
+
     struct strs out = { .v = arena_alloc_array(a, x.n + y.n, sizeof(struct str)) };
     size_t i = 0, j = 0;
     while ((i < x.n || j < y.n) && (limit == 0 || out.n < limit)) {
@@ -455,20 +490,21 @@ static struct strs strs_union(struct arena *a, struct strs x, struct strs y, siz
     return out;
 }
 
-/* The values of *name; name NULL: the names. */
+/* Returns the merged values of the label *name, or the merged label names if name is NULL. */
 static bool merged_labels(struct querier *q, const struct str *name, const struct matchers *ms,
                           size_t limit, struct strs *out, struct err *err)
 {
     struct merged_querier *m = merged_of(q);
     *out = (struct strs){ 0 };
+
     for (size_t i = 0; i < m->n; i++) {
         struct querier *source = m->v[i].querier;
         struct strs part = { 0 };
-        struct err own = { 0 };
-        if (name ? querier_label_values(source, *name, ms, limit, &part, &own)
-                 : querier_label_names(source, ms, limit, &part, &own))
+        struct err source_err = { 0 };
+        if (name ? querier_label_values(source, *name, ms, limit, &part, &source_err)
+                 : querier_label_names(source, ms, limit, &part, &source_err))
             *out = strs_union(q->arena, *out, part, limit);
-        else if (!tolerate(m, &m->v[i], &own, err))
+        else if (!handle_source_error(m, &m->v[i], &source_err, err))
             return false;
     }
     return true;
@@ -486,6 +522,7 @@ static bool merged_label_names(struct querier *q, const struct matchers *ms, siz
     return merged_labels(q, NULL, ms, limit, out, err);
 }
 
+/* Merges the exemplars of one series by time and drops duplicates. */
 static struct exemplar_series exemplars_join(struct arena *a, const struct exemplar_series *x,
                                              const struct exemplar_series *y)
 {
@@ -507,15 +544,17 @@ static bool merged_exemplars(struct querier *q, const struct matchers *sets, siz
     struct merged_querier *m = merged_of(q);
     *out = NULL;
     *n = 0;
+
     for (size_t s = 0; s < m->n; s++) {
         struct exemplar_series *part = NULL;
         size_t part_n = 0;
-        struct err own = { 0 };
-        if (!querier_exemplars(m->v[s].querier, sets, sets_count, &part, &part_n, &own)) {
-            if (!tolerate(m, &m->v[s], &own, err))
+        struct err source_err = { 0 };
+        if (!querier_exemplars(m->v[s].querier, sets, sets_count, &part, &part_n, &source_err)) {
+            if (!handle_source_error(m, &m->v[s], &source_err, err))
                 return false;
             continue;
         }
+
         struct exemplar_series *both = arena_alloc_array(q->arena, *n + part_n, sizeof *both);
         size_t k = 0, i = 0, j = 0;
         while (i < *n || j < part_n) {
@@ -528,6 +567,7 @@ static bool merged_exemplars(struct querier *q, const struct matchers *sets, siz
             i += c <= 0;
             j += c >= 0;
         }
+
         *out = both;
         *n = k;
     }
@@ -557,23 +597,25 @@ static void add_warning(struct strs *to, struct str text)
         to->v[to->n++] = text;
 }
 
-/* Its own, then those of the sources, each once. */
+/* Returns the errors and warnings of all sources, without duplicates. */
 static struct strs merged_warnings(const struct querier *q)
 {
     const struct merged_querier *m =
         (const struct merged_querier *)(const void *)((const char *)q -
                                                       offsetof(struct merged_querier, base));
+
     struct strs out = { 0 };
     size_t count = m->n;
     for (size_t i = 0; i < m->n; i++)
         count += querier_warnings(m->v[i].querier).n;
     out.v = arena_alloc_array(q->arena, count, sizeof(struct str));
+
     for (size_t i = 0; i < m->n; i++) {
-        struct strs own = querier_warnings(m->v[i].querier);
+        struct strs source_warnings = querier_warnings(m->v[i].querier);
         if (m->v[i].warning.n)
             add_warning(&out, m->v[i].warning);
-        for (size_t k = 0; k < own.n; k++)
-            add_warning(&out, own.v[k]);
+        for (size_t k = 0; k < source_warnings.n; k++)
+            add_warning(&out, source_warnings.v[k]);
     }
     return out;
 }
@@ -593,12 +635,14 @@ struct querier *merge_querier(struct arena *a, const struct merge_source *source
 {
     if (n == 1 && !sources[0].optional)
         return sources[0].querier;
+
     struct merged_querier *m = ARENA_NEW(a, struct merged_querier);
     *m = (struct merged_querier){
         .base = { .ops = &merged_querier_ops, .arena = a, .mint = mint, .maxt = maxt },
         .v = arena_alloc_array(a, n, sizeof *m->v),
         .n = n,
     };
+
     for (size_t i = 0; i < n; i++)
         m->v[i] = (struct merged_source){ .querier = sources[i].querier,
                                           .optional = sources[i].optional,

@@ -1,4 +1,5 @@
-/* An empty histogram has the layout of the one that follows, which then goes into the same chunk. */
+/* Appends the zero sample at the start of a counter. An empty histogram gets the layout of the
+ * sample that follows, so that both fit in the same chunk. */
 #include "model/storage/start.h"
 
 void append_start(struct appender *a, series_ref *ref, const struct labels *ls, int64_t start,
@@ -7,6 +8,7 @@ void append_start(struct appender *a, series_ref *ref, const struct labels *ls, 
     const struct append_options before = a->options;
     if (start == 0 || start >= t)
         return;
+
     a->options = (struct append_options){ .discard_out_of_order = true, .may_be_refused = true };
     if (h) {
         const struct int_histogram zero = { .hint = RESET_YES,
@@ -25,5 +27,6 @@ void append_start(struct appender *a, series_ref *ref, const struct labels *ls, 
     } else {
         (void)append_sample(a, ref, ls, start, 0);
     }
+
     a->options = before;
 }

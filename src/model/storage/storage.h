@@ -1,24 +1,26 @@
-/* Storage as everything above it sees it: where samples go in (appender) and come out (querier). The TSDB stands behind
- * it today; remote read, peers and object storage stand behind it later, merged by model/storage/merge.h. Scraping, rules,
- * PromQL and the API know this header and nothing of files.
+/* The storage interface. Samples are written through an appender and read through a querier. The
+ * TSDB, remote read, peers and object storage implement it, and merge.h combines them. Scraping,
+ * rules, PromQL and the API use this interface and do not access files.
  *
- * Reading. A querier is a fixed cut of a time range: what was committed when it was opened, nothing later, and of each
- * commit all or nothing. Everything that it hands out (series, labels, lists of values) lives in its arena and is valid
- * until it is closed. A querier has one thread; any number may be open.
+ * A querier is a snapshot of a time range. It sees exactly the commits that completed before it was
+ * opened. The series, labels and lists that it returns are in its arena and are valid until it is
+ * closed. Each querier belongs to one thread, and any number of them may be open.
  *
  *     querier = storage_querier(st, arena, mint, maxt)
  *     set = querier_select(querier, matchers, hints)
  *     while (series_set_next(set, &series))
- *         columns_reset(&c); series_read(series, mint, maxt, &c)     whole series into arrays, or
- *         series_chunks(series, mint, maxt, visit)                   still encoded
+ *         columns_reset(&c); series_read(series, mint, maxt, &c)     decoded samples, or
+ *         series_chunks(series, mint, maxt, visit)                   encoded chunks
  *     querier_close(querier)
  *
- * Writing. An appender is one batch (a scrape, a rule evaluation, a remote write request) and is all or nothing: rollback
- * leaves no sample, commit makes all visible at once. A sample that the store refuses (out of order, duplicate, ...) is
- * not part of the batch; its status says why and the rest goes on. Series references are cached by the caller: with a
- * reference no label is looked at. A reference may die when its series was dropped: then the labels decide again.
+ * An appender is one atomic batch, such as a scrape, a rule evaluation or a remote write request. A
+ * commit makes all samples visible at once, and a rollback discards them. A rejected sample is left
+ * out of the batch with a status that gives the reason, and the batch continues. Callers cache
+ * series references to avoid label lookups. A reference becomes invalid when its series is dropped,
+ * and the store then uses the labels again.
  *
- * Times are wall clock, ms, UTC; ranges are closed [mint, maxt]. Values keep their bits (stale markers, NaN payloads). */
+ * Times are Unix milliseconds, and ranges [mint, maxt] include both ends. Values are preserved bit
+ * for bit, including staleness markers and NaN payloads. */
 #ifndef TOCSIN_MODEL_STORAGE_STORAGE_H
 #define TOCSIN_MODEL_STORAGE_STORAGE_H
 
@@ -38,22 +40,29 @@
 
 /* ---- samples ---- */
 
-/* Samples of one series as arrays, floats and histograms apart, each ascending in time. Owned by the caller and used
- * again for the next series: once warm nothing is allocated. Zero-initialised is valid and empty. */
+/* The samples of one series, in separate arrays for floats and histograms, each in ascending time
+ * order. The caller owns the struct and reuses it for the next series to avoid allocations. A
+ * zeroed struct is valid and empty. */
 struct columns {
-    int64_t *t; /* floats: times and values */
+    int64_t *t; /* The timestamps and values of float samples. */
     double *v;
     size_t n, capacity;
-    int64_t *ht;                /* histograms, integer ones converted to float */
-    struct float_histogram **h; /* in `memory`, until the next columns_reset() */
+    int64_t *ht;                /* Histogram samples, converted to float counts. */
+    struct float_histogram **h; /* Allocated in `memory`; valid until columns_reset(). */
     size_t hn, h_capacity;
     const int64_t *st,
-        *hst; /* start times beside t and ht (0: unknown), in `memory`; NULL: the source knows none */
-    struct arena memory; /* histograms */
+        /* Start times, parallel to t and ht and allocated in `memory`. A value of 0 means unknown.
+         * The pointers are NULL if the source has no start times. */
+        *hst;
+    struct arena memory; /* Holds the histograms and start times. */
     bool memory_ready;
 };
 void columns_deinit(struct columns *c);
-void columns_reset(struct columns *c); /* empty, capacity kept; the histograms die */
+
+/* Removes all samples and frees the histograms, but keeps the capacity of the arrays. */
+void columns_reset(struct columns *c);
+
+/* Ensures that there is capacity for `extra` more float samples. */
 void columns_reserve(struct columns *c, size_t extra);
 static inline void columns_push(struct columns *c, int64_t t, double v)
 {
@@ -62,13 +71,16 @@ static inline void columns_push(struct columns *c, int64_t t, double v)
     c->t[c->n] = t;
     c->v[c->n++] = v;
 }
+
+/* Returns the arena for histograms, initializing it on first use. */
 struct arena *columns_arena(struct columns *c);
-void columns_push_histogram(struct columns *c, int64_t t,
-                            struct float_histogram *h); /* h is in columns_arena(c) */
+
+/* Appends a histogram, which must be allocated in columns_arena(c). */
+void columns_push_histogram(struct columns *c, int64_t t, struct float_histogram *h);
 
 /* ---- reading ---- */
 
-/* Encodings of chunks as Prometheus numbers them. */
+/* Chunk encodings, with the numeric values that Prometheus uses. */
 enum chunk_encoding {
     CHUNK_NONE = 0,
     CHUNK_XOR = 1,
@@ -78,10 +90,11 @@ enum chunk_encoding {
 struct encoded_chunk {
     int64_t mint, maxt;
     uint8_t encoding;
-    struct str bytes; /* from the sample count on */
+    struct str bytes; /* The chunk data, starting with the sample count. */
 };
-typedef bool chunk_visit(void *arg, const struct encoded_chunk *c,
-                         struct err *err); /* false: stop with err */
+
+/* Receives one chunk. To stop the iteration, it sets err and returns false. */
+typedef bool chunk_visit(void *arg, const struct encoded_chunk *c, struct err *err);
 
 struct series {
     const struct series_ops *ops;
@@ -94,45 +107,52 @@ struct series_ops {
                    struct err *err);
 };
 
-/* Appends the samples with mint <= t <= maxt to `out`, stale markers included. ERR_CORRUPT if a chunk is damaged. */
+/* Appends the samples with mint <= t <= maxt to `out`, including staleness markers. Fails with
+ * ERR_CORRUPT if a chunk is corrupt. */
 static inline MUST_CHECK bool series_read(struct series *s, int64_t mint, int64_t maxt,
                                           struct columns *out, struct err *err)
 {
     return s->ops->read(s, mint, maxt, out, err);
 }
-/* Shows the chunks that touch the range, in order of mint, as they are stored: they may hold samples outside the range,
- * and of merged sources they may overlap (the reader merges). The bytes are valid during the call. Where samples were
- * deleted or not yet encoded, chunks are made for the occasion. */
+
+/* Visits the chunks that overlap the range, in order of mint. Chunks are passed as stored, so they
+ * may contain samples outside the range. Chunks of merged sources may overlap, and the caller must
+ * merge them. Temporary chunks are encoded where samples were deleted or are not yet encoded. The
+ * bytes are valid only during the callback. */
 static inline MUST_CHECK bool series_chunks(struct series *s, int64_t mint, int64_t maxt,
                                             chunk_visit *visit, void *arg, struct err *err)
 {
     return s->ops->chunks(s, mint, maxt, visit, arg, err);
 }
 
-/* What the caller intends; sources may use it to do less, never to give less than is asked. */
+/* Describes how the caller will use the result. A source may use the hints to save work, but must
+ * return all requested data. */
 struct select_hints {
-    int64_t step_ms, range_ms;  /* of the expression around the selector; 0: none */
-    struct str function;        /* innermost function or aggregation; empty: none */
-    const struct str *grouping; /* labels of by/without around it */
+    int64_t step_ms, range_ms;  /* From the enclosing expression, or 0. */
+    struct str function;        /* The innermost function or aggregation, if any. */
+    const struct str *grouping; /* The labels of the enclosing by or without clause. */
     size_t grouping_count;
     bool by;
-    int64_t mint, maxt; /* what of the querier's range is read; both 0: all */
-    bool unsorted;      /* order by labels is not needed (merging needs it) */
-    bool newest;        /* of each series only the newest sample of the range counts */
-    size_t limit;       /* series at most; 0: all */
+    int64_t mint, maxt; /* The part of the querier's range to read; both 0 for all. */
+    bool unsorted;      /* The caller does not need label order. */
+    bool newest;        /* Only the newest sample of each series is needed. */
+    size_t limit;       /* The maximum number of series, or 0 for no limit. */
 };
 
-/* Series of one select in label order (labels_cmp_prometheus), pulled one by one. */
+/* An iterator over the series of one select, in the order of labels_cmp_prometheus(). */
 struct series_set {
     const struct series_set_ops *ops;
-    /* The reader may set it: it is done with a series, and with the array of its labels, when it asks for the next. The texts stay. */
+
+    /* The caller sets this if it no longer uses a series or its label array after requesting the
+     * next one. The label strings remain valid. */
     bool may_reuse;
 };
 struct series_set_ops {
     bool (*next)(struct series_set *set, struct series **s, struct err *err);
 };
-/* The next series, or *s = NULL at the end. False: err (a set that failed stays failed). A series without a sample in
- * the querier's range may appear. */
+
+/* Stores the next series in *s, or NULL at the end. After a failure, all later calls fail too. The
+ * set may include series that have no sample in the querier's range. */
 static inline MUST_CHECK bool series_set_next(struct series_set *set, struct series **s,
                                               struct err *err)
 {
@@ -147,14 +167,14 @@ struct exemplar {
     struct labels labels;
     double value;
     int64_t t;
-    bool has_t; /* false where the source gave none (an exposition): the sample's time counts */
+    bool has_t; /* False if the exposition had no timestamp; the sample's time applies. */
 };
 struct exemplar_series {
     struct labels labels;
-    const struct exemplar *v; /* ascending in time */
+    const struct exemplar *v; /* In ascending time order. */
     size_t n;
 };
-enum series_type { /* as the WAL numbers them */
+enum series_type { /* Metric types, with the numeric values that the WAL uses. */
                    SERIES_UNKNOWN,
                    SERIES_COUNTER,
                    SERIES_GAUGE,
@@ -164,8 +184,9 @@ enum series_type { /* as the WAL numbers them */
                    SERIES_INFO,
                    SERIES_STATESET,
 };
-struct str series_type_text(
-    enum series_type t); /* "unknown", "counter", ... as the API and exposition say */
+
+/* Returns the name of a type as the API and the exposition formats spell it, such as "counter". */
+struct str series_type_text(enum series_type t);
 struct series_metadata {
     enum series_type type;
     struct str unit, help;
@@ -173,7 +194,7 @@ struct series_metadata {
 
 struct querier {
     const struct querier_ops *ops;
-    struct arena *arena; /* the caller's; what the querier hands out is in it */
+    struct arena *arena; /* The caller's arena, which holds all results. */
     int64_t mint, maxt;
 };
 struct querier_ops {
@@ -183,34 +204,43 @@ struct querier_ops {
                          size_t limit, struct strs *out, struct err *err);
     bool (*label_names)(struct querier *q, const struct matchers *ms, size_t limit,
                         struct strs *out, struct err *err);
-    /* These three may be NULL: it has none. */
+
+    /* The next three operations may be NULL if the source has no such data. */
     bool (*exemplars)(struct querier *q, const struct matchers *sets, size_t sets_count,
                       struct exemplar_series **out, size_t *n, struct err *err);
     bool (*metadata)(struct querier *q, struct labels series, struct series_metadata *out);
     struct strs (*warnings)(const struct querier *q);
     void (*close)(struct querier *q);
 };
-/* Series that all matchers accept; hints may be NULL. ERR_LIMIT if the arena is full. */
+
+/* Selects the series that match all matchers. hints may be NULL. Fails with ERR_LIMIT if the arena
+ * is full. */
 static inline MUST_CHECK bool querier_select(struct querier *q, const struct matchers *ms,
                                              const struct select_hints *hints,
                                              struct series_set **set, struct err *err)
 {
     return q->ops->select(q, ms, hints, set, err);
 }
-/* Sorted, unique, of the series that the matchers accept (ms NULL or empty: all). limit 0: all. Values need no sample in
- * the range: a source gives all that it has once its own time overlaps. */
+
+/* Returns the sorted, unique values of a label among the matching series. If ms is NULL or empty,
+ * all series match. A limit of 0 means no limit. A source whose time range overlaps the querier's
+ * may return values that have no sample in that range. */
 static inline MUST_CHECK bool querier_label_values(struct querier *q, struct str name,
                                                    const struct matchers *ms, size_t limit,
                                                    struct strs *out, struct err *err)
 {
     return q->ops->label_values(q, name, ms, limit, out, err);
 }
+
+/* Like querier_label_values(), but returns label names. */
 static inline MUST_CHECK bool querier_label_names(struct querier *q, const struct matchers *ms,
                                                   size_t limit, struct strs *out, struct err *err)
 {
     return q->ops->label_names(q, ms, limit, out, err);
 }
-/* Exemplars in [q->mint, q->maxt] of the series that any of the sets accepts, sorted by series labels. */
+
+/* Returns the exemplars in [q->mint, q->maxt] of the series that match any of the sets, sorted by
+ * series labels. */
 static inline MUST_CHECK bool querier_exemplars(struct querier *q, const struct matchers *sets,
                                                 size_t sets_count, struct exemplar_series **out,
                                                 size_t *n, struct err *err)
@@ -219,13 +249,16 @@ static inline MUST_CHECK bool querier_exemplars(struct querier *q, const struct 
     *n = 0;
     return !q->ops->exemplars || q->ops->exemplars(q, sets, sets_count, out, n, err);
 }
-/* Newest metadata that was appended for the series; false if none. */
+
+/* Looks up the most recently appended metadata of a series. Returns false if there is none. */
 static inline bool querier_metadata(struct querier *q, struct labels series,
                                     struct series_metadata *out)
 {
     return q->ops->metadata && q->ops->metadata(q, series, out);
 }
-/* What its answers so far are without: texts of sources that failed, in the arena. */
+
+/* Returns the error messages of the sources that are missing from the results so far, in the arena.
+ */
 static inline struct strs querier_warnings(const struct querier *q)
 {
     return q->ops->warnings ? q->ops->warnings(q) : (struct strs){ 0 };
@@ -237,37 +270,44 @@ static inline void querier_close(struct querier *q)
 
 /* ---- writing ---- */
 
-typedef uint64_t
-    series_ref; /* 0: none yet. Means something to the storage that gave it, in this process only */
+/* Identifies a series within one store and one process. 0 means that no reference is known yet. */
+typedef uint64_t series_ref;
 
 enum append_status {
     APPEND_OK,
-    APPEND_OUT_OF_BOUNDS,  /* older than the store takes */
-    APPEND_OUT_OF_ORDER,   /* older than the series' last */
-    APPEND_TOO_OLD,        /* outside the out-of-order window */
-    APPEND_DUPLICATE,      /* same time, other value */
-    APPEND_UNKNOWN_SERIES, /* the reference is dead and no labels came with it */
-    APPEND_BAD_LABELS,     /* empty set, or a name twice */
-    APPEND_BAD_HISTOGRAM,  /* its parts contradict each other */
+    APPEND_OUT_OF_BOUNDS,  /* The sample is older than the store accepts. */
+    APPEND_OUT_OF_ORDER,   /* The sample is older than the last of its series. */
+    APPEND_TOO_OLD,        /* The sample is outside the out-of-order window. */
+    APPEND_DUPLICATE,      /* The timestamp exists with a different value. */
+    APPEND_UNKNOWN_SERIES, /* The reference is invalid and no labels were given. */
+    APPEND_BAD_LABELS,     /* The label set is empty or has a duplicate name. */
+    APPEND_BAD_HISTOGRAM,  /* The histogram is inconsistent. */
     APPEND_EXEMPLAR_DUPLICATE,
     APPEND_EXEMPLAR_OUT_OF_ORDER,
     APPEND_EXEMPLAR_TOO_LONG,
-    APPEND_REFUSED, /* the store takes nothing now: its bound on memory is reached while the disk is full */
-    APPEND_SERIES_CAPPED, /* the series is new and memory is short, or it has too many chunks; others are taken */
+    /* The store rejects all samples, because the disk is full and its memory limit is reached. */
+    APPEND_STORAGE_FULL,
+    /* The series is new and memory is low, or it has too many chunks. Other series are still
+     * accepted. */
+    APPEND_SERIES_CAPPED,
 };
 
 struct append_options {
-    bool
-        discard_out_of_order; /* refuse what is out of order even if there is a window for it (rules, stale markers) */
-    bool may_be_refused; /* which nobody counts then */
-    bool is_vital;       /* alerts depend on it: never APPEND_SERIES_CAPPED (rules, `up`) */
+    /* Rejects out-of-order samples even if there is a window. Rules and staleness markers use this.
+     */
+    bool discard_out_of_order;
+    bool may_be_refused; /* Rejections are expected and are not counted in metrics. */
+
+    /* Alerts depend on the sample (rules, `up`), so APPEND_SERIES_CAPPED does not apply. */
+    bool is_vital;
 };
 
 struct appender {
     const struct appender_ops *ops;
-    struct append_options
-        options; /* of the samples that come next; the caller may change them within a batch */
-    struct err detail; /* of the last status that was not OK: upstream's words */
+
+    /* The options for subsequent samples. The caller may change them within a batch. */
+    struct append_options options;
+    struct err detail; /* Prometheus's message for the last rejection. */
 };
 struct appender_ops {
     enum append_status (*sample)(struct appender *a, series_ref *ref, const struct labels *ls,
@@ -282,14 +322,17 @@ struct appender_ops {
     bool (*commit)(struct appender *a, struct err *err);
     void (*rollback)(struct appender *a);
 };
-/* Adds a sample. With a live *ref, ls is not looked at and may be NULL; else the labels find or make the series (sorted,
- * no empty values) and *ref is set. The store copies what it keeps. */
+
+/* Adds a sample. If *ref is valid, ls is ignored and may be NULL. Otherwise the store finds or
+ * creates the series from ls, which must be normalized, and sets *ref. The store copies the data
+ * that it keeps. */
 static inline enum append_status append_sample(struct appender *a, series_ref *ref,
                                                const struct labels *ls, int64_t t, double v)
 {
     return a->ops->sample(a, ref, ls, t, v);
 }
-/* As append_sample; exactly one of h (integer counts) and fh (float counts) is given. */
+
+/* Like append_sample(). Exactly one of h (integer counts) and fh (float counts) must be given. */
 static inline enum append_status append_histogram(struct appender *a, series_ref *ref,
                                                   const struct labels *ls, int64_t t,
                                                   const struct int_histogram *h,
@@ -302,7 +345,8 @@ static inline enum append_status append_exemplar(struct appender *a, series_ref 
 {
     return a->ops->exemplar(a, ref, e);
 }
-/* The reference of a series that is there already; 0: there is none. */
+
+/* Returns the reference of an existing series, or 0 if the series does not exist. */
 static inline series_ref append_find(struct appender *a, const struct labels *ls)
 {
     return a->ops->find(a, ls);
@@ -312,17 +356,22 @@ static inline enum append_status append_metadata(struct appender *a, series_ref 
 {
     return a->ops->metadata(a, ref, m);
 }
-/* Ends the batch: visible, and written to the log (a killed process loses none of it). The appender is gone either way.
- * ERR_LIMIT or ERR_IO: nothing was kept. */
+
+/* Makes the batch visible and writes it to the WAL, so that it survives a process crash. Fails with
+ * ERR_LIMIT or ERR_IO, in which case nothing is stored. The appender is freed in both cases. */
 static inline MUST_CHECK bool append_commit(struct appender *a, struct err *err)
 {
     return a->ops->commit(a, err);
 }
+
+/* Discards the batch and frees the appender. */
 static inline void append_rollback(struct appender *a)
 {
     a->ops->rollback(a);
 }
-struct str append_status_text(enum append_status s); /* upstream's error texts */
+
+/* Returns the error message for a status, which is Prometheus's where it has one. */
+struct str append_status_text(enum append_status s);
 
 /* ---- the store ---- */
 
@@ -336,21 +385,25 @@ struct storage_ops {
     bool (*appender)(struct storage *st, const struct append_options *o, struct appender **a,
                      struct err *err);
     bool (*start_time)(struct storage *st, int64_t *t);
-    const struct storage_admin_ops *admin; /* admin.h; NULL: it is only read and written */
+    const struct storage_admin_ops *admin; /* See admin.h. NULL if unsupported. */
 };
-/* A cut of [mint, maxt]; the arena outlives it. */
+
+/* Opens a snapshot of [mint, maxt]. The arena must outlive the querier. */
 static inline MUST_CHECK bool storage_querier(struct storage *st, struct arena *a, int64_t mint,
                                               int64_t maxt, struct querier **q, struct err *err)
 {
     return st->ops->querier(st, a, mint, maxt, q, err);
 }
-/* A batch; o may be NULL. ERR_UNAVAILABLE for stores that cannot be written or are not ready. */
+
+/* Starts a batch. o may be NULL. Fails with ERR_UNAVAILABLE if the store is read-only or not ready.
+ */
 static inline MUST_CHECK bool storage_appender(struct storage *st, const struct append_options *o,
                                                struct appender **a, struct err *err)
 {
     return st->ops->appender(st, o, a, err);
 }
-/* Oldest time that the store has samples of; false if it is empty. */
+
+/* Stores the timestamp of the oldest sample in *t. Returns false if the store is empty. */
 static inline bool storage_start_time(struct storage *st, int64_t *t)
 {
     return st->ops->start_time(st, t);

@@ -1,20 +1,23 @@
-/* The log of what was committed, as a stream: remote write reads it and sends it on. A tail begins at a place, now or one that
- * was remembered; what was committed before that is given as series and metadata only, so that references resolve.
+/* A stream of committed WAL records, which remote write reads. A tail starts at the current end of
+ * the WAL or at a saved position. For earlier records it returns only series and metadata, so that
+ * references can be resolved.
  *
- * References here are those of the log (struct tail_series.ref), not those of appenders. A tail has one thread, any
- * number of tails may be open. When the log is cut (checkpoint) a tail goes on; series that are gone are told as such.
- * What was cut before it was read comes from the blocks; there a reference may be told again with other labels. */
+ * The references are those of the WAL (tail_series.ref), not those of appenders. Each tail belongs
+ * to one thread, and any number of tails may be open. A tail continues across a checkpoint and
+ * reports that series were removed. Data that was truncated before it was read is taken from the
+ * blocks, and a reference may then be redefined with other labels. */
 #ifndef TOCSIN_MODEL_STORAGE_TAIL_H
 #define TOCSIN_MODEL_STORAGE_TAIL_H
 
 #include "model/storage/storage.h"
 
-/* Between two records of the log. Good over restarts, for as long as the store keeps what follows it. */
-struct tail_place {
+/* A position between two WAL records. It remains valid across restarts while the store retains the
+ * records after it. */
+struct tail_position {
     uint32_t segment;
     uint64_t offset;
 };
-static inline int tail_place_cmp(struct tail_place a, struct tail_place b)
+static inline int tail_position_cmp(struct tail_position a, struct tail_position b)
 {
     if (a.segment != b.segment)
         return a.segment < b.segment ? -1 : 1;
@@ -33,7 +36,7 @@ struct tail_sample {
 struct tail_histogram {
     uint64_t ref;
     int64_t t;
-    const struct int_histogram *h; /* exactly one of the two */
+    const struct int_histogram *h; /* Exactly one of h and fh is set. */
     const struct float_histogram *fh;
 };
 struct tail_exemplar {
@@ -44,7 +47,8 @@ struct tail_metadata {
     uint64_t ref;
     struct series_metadata m;
 };
-/* One record's worth. Borrowed until the next call. */
+
+/* The contents of one record. The arrays are valid until the next call. */
 struct tail_batch {
     const struct tail_series *series;
     size_t series_count;
@@ -56,12 +60,16 @@ struct tail_batch {
     size_t exemplars_count;
     const struct tail_metadata *metadata;
     size_t metadata_count;
-    uint32_t segment; /* where it was read */
-    struct tail_place at,
-        next; /* the record, and what follows it; of series of a checkpoint both are where the log goes on */
-    bool skipped; /* samples before this were removed or damaged before they were read */
-    bool
-        series_collected; /* the log was cut: series that were not told again since `collected_before` are gone */
+    uint32_t segment; /* The segment from which the record was read. */
+
+    /* The positions of this record and the next. For the series of a checkpoint, both are the
+     * position at which the WAL continues. */
+    struct tail_position at, next;
+    bool skipped; /* Earlier samples were removed or corrupted before they were read. */
+
+    /* The WAL was truncated. Series that have not been returned again since segment
+     * `collected_before` no longer exist. */
+    bool series_collected;
     uint32_t collected_before;
 };
 
@@ -73,14 +81,17 @@ struct tail_ops {
     uint64_t (*behind_bytes)(struct tail *t);
     void (*close)(struct tail *t);
 };
-/* The next record, *got false when there is none now (ask again after the next commit): then out->next is the place where the log
- * ends. A batch may be empty: then a lot was read that has nothing to tell. After an error the tail is closed; a new one may
- * succeed at the same place. */
+
+/* Reads the next record. If none is available, sets *got to false and out->next to the end of the
+ * WAL; call again after the next commit. A batch may be empty if much irrelevant data was skipped.
+ * After an error, the caller closes the tail; a new one may succeed at the same position. */
 static inline MUST_CHECK bool tail_next(struct tail *t, struct tail_batch *out, bool *got,
                                         struct err *err)
 {
     return t->ops->next(t, out, got, err);
 }
+
+/* Returns the number of WAL bytes that the tail has not read yet. */
 static inline uint64_t tail_behind_bytes(struct tail *t)
 {
     return t->ops->behind_bytes(t);

@@ -1,10 +1,11 @@
-/* Finding functions by name, and what rows share. The tables in func_*.c are the only list of functions there is. */
+/* Looks up template functions and manages the memory of their results. The tables in func_*.c are
+ * the only list of functions. */
 #include "model/template/func_int.h"
 #include "model/template/vm_int.h"
 
 static const struct func *const tables[] = {
-    func_rows_go,   func_rows_text,   func_rows_data,
-    func_rows_time, func_rows_number, func_rows_prometheus,
+    func_table_go,   func_table_text,   func_table_data,
+    func_table_time, func_table_number, func_table_prometheus,
 };
 
 const struct func *func_find(unsigned flavours, struct str name)
@@ -53,28 +54,35 @@ const struct zone *call_zone(const struct tval_call *c, struct str name)
 bool call_spend(struct tval_call *c, uint64_t more, struct err *err)
 {
     struct render_state *state = call_state(c);
-    uint64_t taken = state->steps - state->steps_reported;
+    uint64_t steps = state->steps - state->steps_reported;
     state->steps_reported = state->steps;
-    return !state->hooks->spend || state->hooks->spend(state->hooks->arg, taken + more, err);
+    return !state->hooks->spend || state->hooks->spend(state->hooks->arg, steps + more, err);
 }
 
 #define KEPT_BYTES_MIN 1024
-#define BYTES_PER_STEP 128 /* what takes no memory must still come to an end */
 
-/* A copy in the arena. Nothing there is freed, and a loop that gathers, `$s = print $s .X`, makes in each round what it had and
- * a little more: so a long result that repeats or continues a recent one shares its memory. */
-static struct str keep(struct tval_call *c, struct str s)
+/* Long results count as steps, so that a loop ends even if its results share memory. */
+#define BYTES_PER_STEP 128
+
+/* Copies a result into the arena, which frees nothing during a rendering. A loop such as `$s =
+ * print $s .X` would need quadratic memory, so a long result shares the memory of a recent result
+ * that it repeats or extends. */
+static struct str store_result(struct tval_call *c, struct str s)
 {
     if (s.n < KEPT_BYTES_MIN)
         return arena_str(c->arena, s);
+
     struct render_state *state = call_state(c);
     state->steps += s.n / BYTES_PER_STEP;
+
+    /* Find a recent result with the same prefix and move it to the front. */
     struct kept *v = state->kept;
     size_t i = 0;
     while (i < KEPT_MAX && v[i].p && memcmp(v[i].p, s.p, v[i].n < s.n ? v[i].n : s.n) != 0)
         i++;
     struct kept k = i < KEPT_MAX ? v[i] : (struct kept){ 0 };
     memmove(v + 1, v, (i < KEPT_MAX ? i : i - 1) * sizeof *v);
+
     if (s.n > k.capacity) {
         size_t capacity = s.n + k.n;
         k = (struct kept){ arena_alloc(c->arena, capacity), 0, capacity };
@@ -83,11 +91,12 @@ static struct str keep(struct tval_call *c, struct str s)
         memcpy(k.p + k.n, s.p + k.n, s.n - k.n);
         k.n = s.n;
     }
+
     v[0] = k;
     return str_of(k.p, s.n);
 }
 
-/* A buffer that one long value has grown is not kept for the short ones. */
+/* Larger buffers are freed instead of being kept for reuse. */
 #define SPARE_BYTES_MAX (64 * 1024)
 
 void call_buf(struct tval_call *c, struct buf *b)
@@ -97,7 +106,9 @@ void call_buf(struct tval_call *c, struct buf *b)
     *b = *spare;
     *spare = (struct buf){ 0 };
     buf_reset(b);
-    b->limit_bytes = state->memory_bytes_max / 4; /* keep() may take twice as much */
+
+    /* store_result() may allocate twice the size of the result. */
+    b->limit_bytes = state->memory_bytes_max / 4;
 }
 
 void call_buf_end(struct tval_call *c, struct buf *b)
@@ -115,7 +126,7 @@ bool call_result(struct tval_call *c, struct buf *b, struct tval *out, struct er
 {
     bool ok = !b->overflow;
     if (ok)
-        *out = tval_str(keep(c, buf_view(b)));
+        *out = tval_str(store_result(c, buf_view(b)));
     else
         err_set(err, ERR_LIMIT, "the result is too large");
     call_buf_end(c, b);

@@ -1,7 +1,8 @@
-/* Functions that make and show data: lists, dicts, JSON, and Alertmanager's route labels.
+/* Template functions for lists, dictionaries, JSON and Alertmanager's route labels.
  *
- * Route labels are templates over the same data, rendered when first asked for, each at most once per rendering. They may
- * ask for each other: the ones being rendered form a chain, and one that is met again in it is a cycle. */
+ * A route label is a template over the same data. It is rendered on first use, at most once per
+ * rendering. Route labels may refer to each other, so the labels being rendered are kept on a
+ * stack, and a label that is already on it indicates a cycle. */
 #include "model/template/func_int.h"
 #include "model/template/vm_int.h"
 
@@ -31,7 +32,7 @@ FUNC(append_list)
     return call_list_result(c, &b, &tval_list_class, out, err);
 }
 
-/* Inserts keeping the order; a key that is there gets the new value. */
+/* Inserts an entry in key order, or replaces the value of an existing key. */
 static void dict_put(struct tval_entry *v, size_t *n, struct str key, struct tval value)
 {
     size_t i = *n;
@@ -41,6 +42,7 @@ static void dict_put(struct tval_entry *v, size_t *n, struct str key, struct tva
         v[i - 1].value = value;
         return;
     }
+
     memmove(&v[i + 1], &v[i], (*n - i) * sizeof *v);
     v[i] = (struct tval_entry){ key, value };
     (*n)++;
@@ -50,6 +52,7 @@ FUNC(make_dict)
 {
     if (args_count % 2 != 0)
         return call_fail(err, "dict requires an even number of arguments");
+
     struct tval_entry *v = arena_alloc_array(c->arena, args_count / 2 + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < args_count; i += 2) {
@@ -57,6 +60,7 @@ FUNC(make_dict)
             return call_fail(err, "dict keys must be strings");
         dict_put(v, &n, args[i].v.s, boxed(&args[i + 1]));
     }
+
     *out = tval_ref(&tval_dict_class, v, n);
     return true;
 }
@@ -75,8 +79,8 @@ FUNC(to_json)
 /* ---- route labels ---- */
 
 struct route_label_state {
-    struct str *values; /* by index of the label; p NULL: not rendered yet */
-    size_t *chain;      /* labels being rendered, outermost first */
+    struct str *values; /* Indexed by label; p is NULL until it is rendered. */
+    size_t *chain;      /* The labels being rendered, outermost first. */
     size_t chain_count;
 };
 
@@ -101,11 +105,13 @@ static bool fail_cycle(const struct route_label_state *s, struct labels labels, 
         buf_c(&b, " -> ");
     }
     buf_str(&b, labels.v[i].name);
+
     call_fail(err, "route label cycle detected: %.*s", STR_ARG(buf_view(&b)));
     buf_deinit(&b);
     return false;
 }
 
+/* Returns the value of route label i, rendering it if necessary. Fails on a cycle. */
 static bool render_label(struct tval_call *c, struct labels labels, size_t i, struct str *value,
                          struct err *err)
 {
@@ -113,18 +119,21 @@ static bool render_label(struct tval_call *c, struct labels labels, size_t i, st
     for (size_t k = 0; k < s->chain_count; k++)
         if (s->chain[k] == i)
             return fail_cycle(s, labels, k, i, err);
+
     if (!s->values[i].p) {
         struct buf b;
         call_buf(c, &b);
         s->chain[s->chain_count++] = i;
         bool ok = render_source(call_state(c), labels.v[i].value, &b, err);
         s->chain_count--;
+
         if (ok)
             s->values[i] = arena_str(c->arena, buf_view(&b));
         buf_deinit(&b);
         if (!ok)
             return false;
     }
+
     *value = s->values[i];
     return true;
 }
@@ -144,7 +153,7 @@ FUNC(route_label)
     return true;
 }
 
-const struct func func_rows_data[] = {
+const struct func func_table_data[] = {
     { STR_INIT("append"), FUNC_ALERTMANAGER, "La*", append_list, FUNC_PLAIN },
     { STR_INIT("dict"), FUNC_ALERTMANAGER, "a*", make_dict, FUNC_PLAIN },
     { STR_INIT("list"), FUNC_ALERTMANAGER, "a*", make_list, FUNC_PLAIN },

@@ -4,7 +4,7 @@
  * All six comparisons use compare_values(), which finds the one relation that holds between two
  * values. Each function is then the set of relations for which it returns true.
  *
- * The executor has checked the number and the types of the arguments against func_rows_go. It also
+ * The executor has checked the number and the types of the arguments against func_table_go. It also
  * evaluates "and" and "or" itself, because they do not evaluate all of their arguments. */
 #include "base/url/url.h"
 #include "base/utf8.h"
@@ -75,7 +75,7 @@ static enum relation compare_fields(const struct tval *a, const struct tval *b)
 static bool same_time(const struct tval_time *a, const struct tval_time *b)
 {
     return a->t.s == b->t.s && a->t.ns == b->t.ns && a->offset_s == b->offset_s &&
-           a->place == b->place && a->in == b->in;
+           a->location == b->location && a->in == b->in;
 }
 
 static enum relation compare_values(const struct tval *a, const struct tval *b)
@@ -393,7 +393,7 @@ FUNC(print_query)
     return print_escaped(c, args, args_count, http_query_escape, out, err);
 }
 
-const struct func func_rows_go[] = {
+const struct func func_table_go[] = {
     { STR_INIT("and"), FUNC_GO, "aa*", NULL, FUNC_AND },
     { STR_INIT("or"), FUNC_GO, "aa*", NULL, FUNC_OR },
     { STR_INIT("not"), FUNC_GO, "a", negate, FUNC_PLAIN },

@@ -1,5 +1,5 @@
-/* Functions that show numbers to people. All take what Prometheus's convertToFloat takes: numbers, durations (seconds)
- * and texts that are numbers. */
+/* Template functions that format numbers for display. Like Prometheus, all of them accept numbers,
+ * durations (as seconds) and numeric strings. */
 #include "model/template/func_int.h"
 
 #include "base/num.h"
@@ -33,7 +33,7 @@ static bool to_float(const struct tval *a, double *v, struct err *err)
     return true;
 }
 
-/* "%.4g" with a unit behind it. */
+/* Formats v as "%.4g", followed by a prefix and a unit. */
 static bool write_short(struct tval_call *c, double v, const char *prefix, const char *unit,
                         struct tval *out, struct err *err)
 {
@@ -158,7 +158,8 @@ static bool timestamp(double v, struct tval *out, struct err *err)
     int64_t ns = 0;
     if (!to_nanoseconds(v, "timestamp", &ns, err))
         return false;
-    /* Prometheus's times are in ms; Go's division cuts towards zero. */
+
+    /* Prometheus timestamps have millisecond precision, truncated towards zero. */
     *out = tval_at_time(wire_time_from_ms(ns / 1000000), 0);
     return true;
 }
@@ -169,10 +170,12 @@ FUNC(humanize_timestamp)
     struct tval t;
     if (!to_float(&args[0], &v, err))
         return false;
+
     if (isnan(v) || isinf(v))
         return write_short(c, v, "", "", out, err);
     if (!timestamp(v, &t, err))
         return false;
+
     struct buf b;
     call_buf(c, &b);
     tval_print(&t, &b);
@@ -195,7 +198,7 @@ FUNC(to_duration)
     return true;
 }
 
-const struct func func_rows_number[] = {
+const struct func func_table_number[] = {
     { STR_INIT("humanize"), FUNC_PROMETHEUS, "a", humanize, FUNC_PLAIN },
     { STR_INIT("humanize1024"), FUNC_PROMETHEUS, "a", humanize1024, FUNC_PLAIN },
     { STR_INIT("humanizeDuration"), FUNC_ALERTMANAGER | FUNC_PROMETHEUS, "a", humanize_duration,

@@ -1,4 +1,5 @@
-/* Functions of Prometheus's templates that Alertmanager has not: queries, their results, links, hosts. */
+/* Template functions that only Prometheus has: queries, access to their results, links and host
+ * names. */
 #include "model/template/func_int.h"
 
 #include "base/url/ip.h"
@@ -79,23 +80,27 @@ FUNC(strvalue)
     return true;
 }
 
-/* A stable merge sort: results may be large. */
+/* Sorts samples by one label. A merge sort is used because it is stable and results may be large.
+ */
 static void sort_samples(struct template_sample *v, struct template_sample *tmp, size_t n,
                          struct str name)
 {
     if (n < 2)
         return;
-    size_t half = n / 2, i = 0, j = half, k = 0;
-    sort_samples(v, tmp, half, name);
-    sort_samples(v + half, tmp, n - half, name);
-    while (i < half && j < n) {
+
+    size_t middle = n / 2, i = 0, j = middle, k = 0;
+    sort_samples(v, tmp, middle, name);
+    sort_samples(v + middle, tmp, n - middle, name);
+
+    while (i < middle && j < n) {
         bool right = str_cmp(labels_get(v[j].labels, name), labels_get(v[i].labels, name)) < 0;
         tmp[k++] = right ? v[j++] : v[i++];
     }
-    while (i < half)
+    while (i < middle)
         tmp[k++] = v[i++];
     while (j < n)
         tmp[k++] = v[j++];
+
     memcpy(v, tmp, n * sizeof *v);
 }
 
@@ -167,28 +172,32 @@ FUNC(external_url)
 FUNC(strip_port)
 {
     struct str host, port;
-    const char *why;
-    *out = tval_str(host_port_split(args[0].v.s, &host, &port, &why) ? host : args[0].v.s);
+    const char *reason;
+    *out = tval_str(host_port_split(args[0].v.s, &host, &port, &reason) ? host : args[0].v.s);
     return true;
 }
 
 FUNC(strip_domain)
 {
     struct str all = args[0].v.s, host, port;
-    const char *why;
+    const char *reason;
     struct ip ip;
     struct buf b;
-    if (!host_port_split(all, &host, &port, &why)) {
+
+    if (!host_port_split(all, &host, &port, &reason)) {
         host = all;
         port = STR_EMPTY;
     }
+
     if (ip_parse(host, &ip)) {
         *out = tval_str(all);
         return true;
     }
+
     size_t dot = str_find_byte(host, '.');
     if (dot != STR_NPOS)
         host = str_sub(host, 0, dot);
+
     call_buf(c, &b);
     if (port.n > 0)
         host_port_join(&b, host, port);
@@ -197,7 +206,7 @@ FUNC(strip_domain)
     return call_result(c, &b, out, err);
 }
 
-const struct func func_rows_prometheus[] = {
+const struct func func_table_prometheus[] = {
     { STR_INIT("args"), FUNC_PROMETHEUS, "a*", named_args, FUNC_PLAIN },
     { STR_INIT("externalURL"), FUNC_PROMETHEUS, "", external_url, FUNC_PLAIN },
     { STR_INIT("first"), FUNC_PROMETHEUS, "v", first, FUNC_PLAIN },

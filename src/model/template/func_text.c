@@ -1,5 +1,8 @@
-/* Functions on text. Case follows Unicode: one rune becomes one rune for toUpper and toLower, as in Go's strings package;
- * title follows the words of Go's x/text/cases; Alertmanager's puts the rest of a word in lower case, Prometheus's leaves it. */
+/* Template functions for strings.
+ *
+ * toUpper and toLower map one code point to one code point, as Go's strings package does. title
+ * uses the word boundaries of Go's x/text/cases. Alertmanager's version converts the rest of each
+ * word to lower case, and Prometheus's leaves it unchanged. */
 #include "model/template/func_int.h"
 
 #include "base/base64.h"
@@ -20,6 +23,7 @@ static void map_runes(struct buf *b, struct str s, ucs4_t (*map)(ucs4_t), char (
             s = str_from(s, 1);
             continue;
         }
+
         size_t size;
         rune r = utf8_decode(s, &size);
         utf8_append(b, r == RUNE_ERROR ? r : map(r));
@@ -45,8 +49,8 @@ FUNC(to_lower)
 
 /* ---- title ---- */
 
-/* How golang.org/x/text/cases sorts characters into words: by their word-break property alone, without the rules of UAX 29
- * on what stands beside them. So "1.0R" is one word here, and two for u8_totitle(). */
+/* x/text/cases finds words from the word-break property of each character, without the context
+ * rules of UAX 29. "1.0R" is therefore one word here, but two for u8_totitle(). */
 enum word_part { WORD_BREAK, WORD_MIDDLE, WORD_LETTER };
 
 static enum word_part word_part(rune r)
@@ -69,7 +73,8 @@ static enum word_part word_part(rune r)
     }
 }
 
-/* One character in title case, or in lower case with what stands around it (a sigma that ends its word). */
+/* Appends the first character of s in title case or lower case. Lower case depends on the context,
+ * because of the Greek final sigma. */
 static void append_cased(struct buf *b, struct str s, size_t size, bool title,
                          casing_prefix_context_t before)
 {
@@ -77,23 +82,27 @@ static void append_cased(struct buf *b, struct str s, size_t size, bool title,
     size_t n = sizeof(room);
     const uint8_t *p = (const uint8_t *)s.p;
     uint8_t *out;
+
     if (title)
         out = u8_totitle(p, size, NULL, NULL, room, &n);
     else
         out = u8_ct_tolower(p, size, before, u8_casing_suffix_context(p + size, s.n - size), NULL,
                             NULL, room, &n);
+
     buf_append(b, out ? out : p, out ? n : size);
     if (out != room)
         free(out);
 }
 
-/* Upstream: titleCaser.Transform in golang.org/x/text/cases/map.go. */
+/* Converts the first cased letter of each word to title case, and the others to lower case if
+ * `lower` is set. The results match golang.org/x/text/cases. */
 static bool title_case(struct tval_call *c, struct str text, bool lower, struct tval *out,
                        struct err *err)
 {
     struct buf valid, b;
     bool in_word = false, was_middle = false;
     casing_prefix_context_t before = unicase_empty_prefix_context;
+
     call_buf(c, &valid);
     utf8_append_valid(&valid, text);
     call_buf(c, &b);
@@ -101,6 +110,7 @@ static bool title_case(struct tval_call *c, struct str text, bool lower, struct 
         size_t size;
         rune r = utf8_decode(s, &size);
         enum word_part part = word_part(r);
+
         if (was_middle && part == WORD_MIDDLE)
             in_word = false;
         if (uc_is_property_cased(r)) {
@@ -113,10 +123,12 @@ static bool title_case(struct tval_call *c, struct str text, bool lower, struct 
             buf_append(&b, s.p, size);
             in_word = in_word && part != WORD_BREAK;
         }
+
         was_middle = part == WORD_MIDDLE;
         before = u8_casing_prefixes_context((const uint8_t *)s.p, size, before);
         s = str_from(s, size);
     }
+
     b.overflow = b.overflow || valid.overflow;
     call_buf_end(c, &valid);
     return call_result(c, &b, out, err);
@@ -162,7 +174,8 @@ FUNC(string_slice)
     return true;
 }
 
-/* A search is worth a step for so many of regex_steps(), which most never take. */
+/* This many regex steps count as one template step, because regex_steps() is a worst case that is
+ * rarely reached. */
 #define REGEX_STEPS_PER_STEP 32
 
 FUNC(match)
@@ -174,17 +187,20 @@ FUNC(match)
     return true;
 }
 
-/* Upstream compiles with MustCompile, whose panic has its own words. */
+/* The error has the wording of Go's MustCompile, which upstream uses here. */
 FUNC(replace_all)
 {
     struct buf b;
     struct regex *re = call_regex(c, args[0].v.s, err);
     if (!re)
         return err_wrap(err, "regexp: Compile(`%.*s`)", STR_ARG(args[0].v.s));
-    size_t n = args[2].v.s.n,
-           searches = 1 + n / 64; /* each may read to the end before it takes a short match */
+
+    /* Each search may scan to the end before it finds a short match, so the cost grows with the
+     * square of the length. */
+    size_t n = args[2].v.s.n, searches = 1 + n / 64;
     if (!call_spend(c, regex_steps(re, n) / REGEX_STEPS_PER_STEP * searches, err))
         return false;
+
     call_buf(c, &b);
     regex_replace_all(re, args[2].v.s, args[1].v.s, &b);
     return call_result(c, &b, out, err);
@@ -249,7 +265,7 @@ FUNC(base64_decode_url)
 }
 
 #define BOTH (FUNC_ALERTMANAGER | FUNC_PROMETHEUS)
-const struct func func_rows_text[] = {
+const struct func func_table_text[] = {
     { STR_INIT("base64decode"), FUNC_ALERTMANAGER, "s", base64_decode_url, FUNC_PLAIN },
     { STR_INIT("base64encode"), FUNC_ALERTMANAGER, "s", base64_encode_url, FUNC_PLAIN },
     { STR_INIT("join"), FUNC_ALERTMANAGER, "sS", func_join, FUNC_PLAIN },

@@ -1,4 +1,5 @@
-/* Functions on times and durations. Now is the run's, zones come through the hooks. */
+/* Template functions for times and durations. The current time comes from struct template_run, and
+ * zones come from the hooks. */
 #include "model/template/func_int.h"
 
 #include "model/duration.h"
@@ -73,7 +74,7 @@ FUNC(parse_duration)
     return true;
 }
 
-const struct func func_rows_time[] = {
+const struct func func_table_time[] = {
     { STR_INIT("date"), FUNC_ALERTMANAGER, "st", date, FUNC_PLAIN },
     { STR_INIT("mustToDate"), FUNC_ALERTMANAGER, "ss", must_to_date, FUNC_PLAIN },
     { STR_INIT("now"), FUNC_ALERTMANAGER, "", now, FUNC_PLAIN },

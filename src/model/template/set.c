@@ -20,9 +20,11 @@
 #define CACHE_TEXTS_MAX   4096
 #define CACHE_BYTES_MAX   (64u * 1024 * 1024)
 #define CACHE_REGEXES_MAX 256
-#define COMPILE_STEPS     4096 /* what any compilation is worth; paid before it */
+#define COMPILE_STEPS     4096 /* The base cost of compiling a regex, charged in advance. */
 #define STEPS_PER_EFFORT  16
-#define NESTING_MAX       16 /* Of renderings. Each one takes about 6 KiB of the C stack. */
+
+/* The limit for nested renderings. Each takes about 6 KiB of the C stack. */
+#define NESTING_MAX 16
 
 struct template_set {
     atomic_uint refs;
@@ -91,9 +93,11 @@ bool template_set_parse(struct template_set *set, struct str name, struct str te
         return false;
     if (set->arena.used_bytes > SET_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "template: the templates are too large");
+
     struct map fresh = { 0 };
     bool ok = program_compile(&set->arena, set->flavours, arena_str(&set->arena, name),
                               arena_str(&set->arena, text), &fresh, err);
+
     struct definition *d;
     for (size_t i = 0; ok && (d = map_next(&fresh, &i)) != NULL;)
         if (overrides(d, set))
@@ -109,6 +113,7 @@ bool template_check(struct str text, struct err *err)
     struct arena a;
     struct map definitions = { 0 };
     arena_init(&a, ARENA_NO_LIMIT);
+
     bool ok = program_compile(&a, FUNC_GO, STR_EMPTY, text, &definitions, err);
     map_deinit(&definitions);
     arena_deinit(&a);
@@ -171,7 +176,8 @@ static void drop_cache(struct template_renderer *r)
     r->cached_bytes = 0;
 }
 
-/* Two rules of Prometheus may have one text and must not have one error: the name is part of the key. */
+/* Returns the cache key of a text. It includes the name, because two rules can have the same text
+ * and errors must name the right one. */
 static struct str cache_key(struct str name, struct str text, struct buf *b)
 {
     if (name.n == 0)
@@ -241,13 +247,16 @@ struct regex *call_regex(struct tval_call *c, struct str text, struct err *err)
     struct regex *re = map_get(&r->regexes, text);
     if (re)
         return re;
+
     if (r->regexes.count >= CACHE_REGEXES_MAX)
         drop_regexes(r);
     if (!call_spend(c, COMPILE_STEPS, err))
         return NULL;
+
     re = regex_compile(text, 0, err);
     if (re)
         map_put(&r->regexes, regex_text(re), re);
+
     size_t effort = 0;
     return regex_spend_attempt(&effort, re, err) && call_spend(c, effort * STEPS_PER_EFFORT, err)
                ? re
@@ -279,18 +288,21 @@ static bool render(struct template_renderer *r, const struct template_run *run, 
         .spare = r->spare,
     };
 
-    /* The bound is on what this rendering writes, not on what the buffer held before. The buffer enforces it. */
+    /* The output limit applies only to the bytes that this rendering appends. The buffer enforces
+     * it. */
     size_t limit = out->limit_bytes,
            max =
                (run->output_bytes_max ? run->output_bytes_max : TEMPLATE_OUTPUT_BYTES_MAX) + out->n;
     bool tighter = !out->overflow && (limit == 0 || limit > max);
     if (tighter)
         out->limit_bytes = max;
+
     bool ok = render_source(&state, text, out, err);
     if (tighter) {
         out->limit_bytes = limit;
         out->overflow = false;
     }
+
     if (!run->arena)
         arena_reset(&r->scratch);
     return ok;

@@ -24,56 +24,72 @@
 
 enum template_flavour { TEMPLATE_ALERTMANAGER = 1, TEMPLATE_PROMETHEUS = 2 };
 
-#define TEMPLATE_TEXT_BYTES_MAX   (4 * 1024 * 1024)  /* of one file or text */
-#define TEMPLATE_OUTPUT_BYTES_MAX (16 * 1024 * 1024) /* defaults of struct template_run */
+/* The limit for one file or text. */
+#define TEMPLATE_TEXT_BYTES_MAX (4 * 1024 * 1024)
+
+/* The defaults for struct template_run. */
+#define TEMPLATE_OUTPUT_BYTES_MAX (16 * 1024 * 1024)
 #define TEMPLATE_MEMORY_BYTES_MAX (64 * 1024 * 1024)
 #define TEMPLATE_STEPS_MAX        (40 * 1000 * 1000)
-#define TEMPLATE_DEPTH_MAX        1000 /* of template calls, and of nested actions */
+#define TEMPLATE_DEPTH_MAX        1000 /* The limit for template calls and nested actions. */
 
-/* The functions that a flavour adds to Go's own. */
+/* Visits the name of each function that a flavour adds to Go's built-in functions. */
 void template_list_functions(enum template_flavour flavour,
                              void (*visit)(void *arg, struct str name), void *arg);
 
 struct template_set;
-struct template_set *template_set_new(enum template_flavour flavour); /* empty, one reference */
-/* Adds the definitions of a text. name is what the text outside of definitions is called and what errors say: the base
- * name of a file, "" for built-in text. Later definitions replace earlier ones as Go does it. The text is copied.
- * Only before the set is shared. ERR_INVALID, ERR_LIMIT. */
+
+/* Creates an empty set. The caller owns one reference. */
+struct template_set *template_set_new(enum template_flavour flavour);
+
+/* Copies a text and adds its definitions, which replace earlier ones as they do in Go. `name`
+ * identifies the top-level template and appears in errors; it is the base name of a file, or "" for
+ * built-in text. Call this only before the set is shared. Fails with ERR_INVALID or ERR_LIMIT. */
 MUST_CHECK bool template_set_parse(struct template_set *set, struct str name, struct str text,
                                    struct err *err);
 struct template_set *template_set_retain(struct template_set *set);
 void template_set_release(struct template_set *set);
 
-/* Does the text parse, with Go's own functions only? What configuration checks of templated URLs ask. */
+/* Checks that the text parses with only Go's built-in functions. Configuration validation uses this
+ * for templated URLs. */
 MUST_CHECK bool template_check(struct str text, struct err *err);
 
 struct template_renderer;
-struct template_renderer *template_renderer_new(struct template_set *set); /* retains the set */
+
+/* Creates a renderer, which retains the set. */
+struct template_renderer *template_renderer_new(struct template_set *set);
 void template_renderer_free(struct template_renderer *r);
 
-/* What functions reach outside of the data. All may be zero. */
+/* The environment that template functions can access. Every member may be zero. */
 struct template_hooks {
     void *arg;
-    /* Told every few hundred steps how many were taken, and what work on regular expressions is worth in steps. False and *err end
-     * the rendering. */
+
+    /* Called every few hundred steps with the number of steps executed, including the estimated
+     * cost of regexes. To abort the rendering, it sets *err and returns false. */
     bool (*spend)(void *arg, uint64_t steps, struct err *err);
-    /* tz and Time.In: NULL if there is no such zone. */
+
+    /* Looks up a time zone by name. Returns NULL if the zone is unknown. */
     struct zone *(*zone)(void *arg, struct str name);
-    /* Prometheus: query; the result is a list of samples (template_sample). */
+
+    /* Implements Prometheus's query function. The result is a list of struct template_sample. */
     bool (*query)(void *arg, struct tval_call *c, struct str expr, struct tval *out,
                   struct err *err);
-    struct str external_url, path_prefix; /* Prometheus: externalURL, pathPrefix */
-    /* Alertmanager: routeLabels. Raw ones are templates, rendered when first asked for. */
+
+    /* The results of Prometheus's externalURL and pathPrefix. */
+    struct str external_url, path_prefix;
+
+    /* The data for Alertmanager's routeLabels. Unless route_labels_rendered is set, the values are
+     * templates that are rendered on first use. */
     struct labels route_labels;
     bool route_labels_rendered;
 };
 
-/* One rendering; zero members mean the defaults. */
+/* The parameters of one rendering. Members that are zero select the defaults. */
 struct template_run {
-    struct tval data; /* the dot */
+    struct tval data; /* The initial value of dot. */
     struct wire_time now;
-    struct str name;     /* of the anonymous text, in errors */
-    struct arena *arena; /* for values that functions make; NULL: the renderer's own */
+    struct str name;     /* The name of the top-level template in errors. */
+    struct arena *arena; /* Holds function results. If NULL, the renderer's arena is used. */
     const struct template_hooks *hooks;
     size_t output_bytes_max, memory_bytes_max;
     uint64_t steps_max;

@@ -1,8 +1,8 @@
-/* time.Time, time.Duration, time.Month, time.Weekday and *time.Location as templates see them: their methods by name.
+/* The template methods of time.Time, time.Duration, time.Month, time.Weekday and *time.Location.
  *
- * A time keeps its offset beside its zone, so that printing needs no look-up; whatever moves a time to another zone or
- * instant sets it again (T1: offset_s is the zone's offset at t). Methods of Go that return two plain values cannot be
- * called from a template and are not here. */
+ * A time stores its UTC offset together with its zone, so printing needs no lookup. Every function
+ * that changes the zone or the instant must update offset_s. Go methods that return two non-error
+ * values cannot be called from a template and are omitted. */
 #include "model/template/func_int.h"
 #include "model/template/value.h"
 
@@ -19,16 +19,16 @@ void tval_to_go_time(const struct tval *v, struct go_time *out)
 {
     const struct tval_time *t = &v->v.time;
     *out = (struct go_time){ .t = t->t };
-    switch (t->place) {
-    case TVAL_PLACE_ZONE:
+    switch (t->location) {
+    case TVAL_LOCATION_ZONE:
         out->zone = t->in;
         break;
-    case TVAL_PLACE_NAMED:
+    case TVAL_LOCATION_NAMED:
         out->fixed = true;
         out->offset_s = t->offset_s;
         out->abbreviation = str_c(t->in);
         break;
-    case TVAL_PLACE_OFFSET:
+    case TVAL_LOCATION_OFFSET:
         out->fixed = t->offset_s != 0;
         out->offset_s = t->offset_s;
         break;
@@ -40,20 +40,21 @@ struct tval tval_from_go_time(struct arena *a, const struct go_time *t)
     struct tval v = tval_at_time(t->t, 0);
     v.v.time.offset_s = go_time_offset(t).offset_s;
     if (t->fixed && t->abbreviation.n > 0) {
-        v.v.time.place = TVAL_PLACE_NAMED;
+        v.v.time.location = TVAL_LOCATION_NAMED;
         v.v.time.in = arena_cstr(a, t->abbreviation);
     } else if (!t->fixed && t->zone) {
-        v.v.time.place = TVAL_PLACE_ZONE;
+        v.v.time.location = TVAL_LOCATION_ZONE;
         v.v.time.in = t->zone;
     }
     return v;
 }
 
-static struct tval moved(const struct tval *self, struct wire_time t)
+/* Returns the time t in the location of `self`. */
+static struct tval with_instant(const struct tval *self, struct wire_time t)
 {
     struct tval v = *self;
     v.v.time.t = t;
-    if (v.v.time.place == TVAL_PLACE_ZONE) {
+    if (v.v.time.location == TVAL_LOCATION_ZONE) {
         struct zone_offset o;
         zone_at(v.v.time.in, t.s, &o);
         v.v.time.offset_s = o.offset_s;
@@ -104,17 +105,21 @@ void tval_time_go_syntax(const struct tval *v, struct buf *out)
     struct civil d = civil_of(v);
     buf_printf(out, "time.Date(%lld, time.%.*s, %d, %d, %d, %d, %d, ", (long long)d.year,
                STR_ARG(go_month_name(d.month)), d.day, d.hour, d.minute, d.second, d.ns);
-    bool utc =
-        t->place == TVAL_PLACE_ZONE ? !t->in : t->place == TVAL_PLACE_OFFSET && t->offset_s == 0;
+
+    bool utc = t->location == TVAL_LOCATION_ZONE
+                   ? !t->in
+                   : t->location == TVAL_LOCATION_OFFSET && t->offset_s == 0;
     if (utc) {
         buf_c(out, "time.UTC)");
         return;
     }
+
     struct str name = STR_EMPTY;
-    if (t->place == TVAL_PLACE_ZONE)
+    if (t->location == TVAL_LOCATION_ZONE)
         name = zone_name(t->in);
-    else if (t->place == TVAL_PLACE_NAMED)
+    else if (t->location == TVAL_LOCATION_NAMED)
         name = str_c(t->in);
+
     buf_c(out, "time.Location(");
     go_quote(out, name);
     buf_c(out, "))");
@@ -134,7 +139,7 @@ METHOD(time_unix)
     return true;
 }
 
-/* Go's arithmetic wraps around. */
+/* Converts a time to a count of smaller units. Overflow wraps around, as it does in Go. */
 static int64_t scaled(const struct tval *v, uint64_t per_s, int64_t ns_each)
 {
     return (int64_t)((uint64_t)v->v.time.t.s * per_s + (uint64_t)(v->v.time.t.ns / ns_each));
@@ -167,9 +172,9 @@ METHOD(time_utc)
 struct tval tval_in_zone(struct wire_time t, const struct zone *z)
 {
     struct tval v = tval_at_time(t, 0);
-    v.v.time.place = z ? TVAL_PLACE_ZONE : TVAL_PLACE_OFFSET;
+    v.v.time.location = z ? TVAL_LOCATION_ZONE : TVAL_LOCATION_OFFSET;
     v.v.time.in = z;
-    return moved(&v, t);
+    return with_instant(&v, t);
 }
 
 METHOD(time_local)
@@ -178,21 +183,22 @@ METHOD(time_local)
     return true;
 }
 
-/* A place that is no struct zone: its ref.n is 1, and ref.p a struct tval_time that is shown there. */
-static const struct tval_time *fixed_place(const struct tval *zone)
+/* Returns the fixed offset that a location value represents, or NULL for a real zone. A fixed
+ * location has ref.n == 1, and ref.p points to a struct tval_time with that offset. */
+static const struct tval_time *fixed_location(const struct tval *zone)
 {
     return zone->v.ref.n == 1 ? zone->v.ref.p : NULL;
 }
 
 METHOD(time_in)
 {
-    const struct tval_time *fixed = fixed_place(&args[0]);
+    const struct tval_time *fixed = fixed_location(&args[0]);
     if (!fixed) {
         *out = tval_in_zone(self->v.time.t, args[0].v.ref.p);
         return true;
     }
     *out = tval_at_time(self->v.time.t, fixed->offset_s);
-    out->v.time.place = fixed->place;
+    out->v.time.location = fixed->location;
     out->v.time.in = fixed->in;
     return true;
 }
@@ -200,12 +206,13 @@ METHOD(time_in)
 METHOD(time_location)
 {
     const struct tval_time *t = &self->v.time;
-    if (t->place == TVAL_PLACE_NAMED || (t->place == TVAL_PLACE_OFFSET && t->offset_s != 0)) {
+    if (t->location == TVAL_LOCATION_NAMED ||
+        (t->location == TVAL_LOCATION_OFFSET && t->offset_s != 0)) {
         struct tval_time *fixed = ARENA_NEW(c->arena, struct tval_time);
         *fixed = *t;
         *out = tval_ref(&tval_zone_class, fixed, 1);
     } else {
-        *out = tval_ref(&tval_zone_class, t->place == TVAL_PLACE_ZONE ? t->in : NULL, 0);
+        *out = tval_ref(&tval_zone_class, t->location == TVAL_LOCATION_ZONE ? t->in : NULL, 0);
     }
     return true;
 }
@@ -313,11 +320,12 @@ METHOD(time_sub)
 
 METHOD(time_add)
 {
-    *out = moved(self, wire_time_add_ns(self->v.time.t, args[0].v.i));
+    *out = with_instant(self, wire_time_add_ns(self->v.time.t, args[0].v.i));
     return true;
 }
 
-/* Fields that no calendar reaches would overflow its arithmetic; Go's would wrap around. */
+/* Limits an AddDate argument so that the calendar arithmetic cannot overflow. Go would wrap around
+ * instead. */
 static int64_t clamp(int64_t v, int64_t bound)
 {
     return v > bound ? bound : v < -bound ? -bound : v;
@@ -329,14 +337,16 @@ METHOD(time_add_date)
     d.year += clamp(args[0].v.i, 1000000000);
     d.month += (int)clamp(args[1].v.i, 1000000000);
     d.day += (int)clamp(args[2].v.i, 1000000000);
+
     struct wire_time t = { civil_to_unix(&d), d.ns };
-    if (self->v.time.place == TVAL_PLACE_ZONE)
+    if (self->v.time.location == TVAL_LOCATION_ZONE)
         t = zone_from_civil(self->v.time.in, &d);
-    *out = moved(self, t);
+    *out = with_instant(self, t);
     return true;
 }
 
-/* Go rounds times since the zero time, durations since zero. */
+/* Returns the nanoseconds since Go's zero time, modulo d. Go rounds times relative to that instant.
+ */
 static uint64_t remainder_since_zero(struct wire_time t, uint64_t d)
 {
     struct wire_time zero = WIRE_TIME_ZERO;
@@ -350,8 +360,9 @@ METHOD(time_truncate)
     int64_t d = args[0].v.i;
     *out = *self;
     if (d > 0)
-        *out = moved(self, wire_time_add_ns(self->v.time.t, -(int64_t)remainder_since_zero(
-                                                                self->v.time.t, (uint64_t)d)));
+        *out = with_instant(
+            self, wire_time_add_ns(self->v.time.t,
+                                   -(int64_t)remainder_since_zero(self->v.time.t, (uint64_t)d)));
     return true;
 }
 
@@ -362,7 +373,7 @@ METHOD(time_round)
     if (d > 0) {
         uint64_t r = remainder_since_zero(self->v.time.t, (uint64_t)d);
         int64_t by = r + r < (uint64_t)d ? -(int64_t)r : d - (int64_t)r;
-        *out = moved(self, wire_time_add_ns(self->v.time.t, by));
+        *out = with_instant(self, wire_time_add_ns(self->v.time.t, by));
     }
     return true;
 }
@@ -413,7 +424,7 @@ static void duration_string(const struct tval *self, struct buf *out)
     go_duration_write(out, self->v.i);
 }
 
-/* Whole units and the rest apart, as Go does it, so that no precision is lost. */
+/* Converts whole units and the remainder separately, as Go does, to preserve precision. */
 static double in_units(int64_t ns, int64_t unit)
 {
     return (double)(ns / unit) + (double)(ns % unit) / (double)unit;
@@ -475,9 +486,11 @@ METHOD(duration_round)
     *out = *self;
     if (m <= 0)
         return true;
+
     int64_t r = d % m;
     uint64_t abs = r < 0 ? 0 - (uint64_t)r : (uint64_t)r;
     bool up = abs + abs >= (uint64_t)m;
+
     int64_t rounded;
     if (!up)
         rounded = d - r;
@@ -525,13 +538,13 @@ static void weekday_string(const struct tval *self, struct buf *out)
         buf_printf(out, "%%!Weekday(%lld)", (long long)self->v.i);
 }
 
-/* An offset without a name has an empty one. */
+/* Appends the name of a location. An unnamed offset appends nothing. */
 static void zone_string(const struct tval *self, struct buf *out)
 {
-    const struct tval_time *fixed = fixed_place(self);
+    const struct tval_time *fixed = fixed_location(self);
     if (!fixed)
         buf_str(out, zone_name(self->v.ref.p));
-    else if (fixed->place == TVAL_PLACE_NAMED)
+    else if (fixed->location == TVAL_LOCATION_NAMED)
         buf_c(out, fixed->in);
 }
 

@@ -1,6 +1,6 @@
-/* The classes that every template may meet, truth, type names and JSON.
+/* The built-in value classes, truthiness, type names and JSON encoding.
  *
- * Bound: values nest as deep as a template can build them; JSON_NEST_MAX ends the recursion. */
+ * A template can nest values to any depth, so JSON_NEST_MAX limits the recursion. */
 #include "model/template/value.h"
 
 #include "base/json/writer.h"
@@ -67,7 +67,7 @@ static bool labels_find(const struct tval *self, struct str key, struct tval *va
     return false;
 }
 
-/* Alertmanager's lists of names and values join themselves. */
+/* Implements the Join method of Alertmanager's lists of label names and values. */
 static bool strs_join(struct tval_call *c, const struct tval *self, const struct tval *args,
                       size_t args_count, struct tval *out, struct err *err)
 {
@@ -145,11 +145,11 @@ struct str tval_type_name(const struct tval *v)
                     [TVAL_FLOAT] = "float64",
                     [TVAL_COMPLEX] = "complex128",
                     [TVAL_STR] = "string",
-                    [TVAL_UINT] = "uint8", /* the only one there is: an element of a string */
+                    [TVAL_UINT] = "uint8", /* An element of a string is the only unsigned value. */
                 };
     if (v->class)
         return v->class->name;
-    ASSERT(v->kind <= TVAL_STR); /* a composite value has a class */
+    ASSERT(v->kind <= TVAL_STR); /* Every composite value has a class. */
     return str_c(names[v->kind]);
 }
 

@@ -1,13 +1,14 @@
-/* Values that templates work on. A value is a small struct passed by pointer; it borrows what it shows, so that a folder
- * exposes its own structs (an alert, a label set, a sample) without copying them: it describes them once in a constant
- * `struct tval_class`, and a value is then a class and a pointer.
+/* The values on which templates operate. A value is a small struct that borrows its data. A module
+ * can expose its own structs, such as alerts or samples, without copying them: it describes the
+ * type once in a constant struct tval_class, and a value is then a class and a pointer.
  *
- * The kinds are those of Go's reflection as far as templates can tell them apart. A basic kind with a class is a named
- * Go type over it: time.Duration is TVAL_INT with tval_duration_class, a safe HTML string TVAL_STR with
- * tval_html_class. Comparison and arithmetic go by kind, parameters and printing by class.
+ * The kinds are those of Go's reflect package that a template can distinguish. A basic kind with a
+ * class is a named Go type. For example, time.Duration is TVAL_INT with tval_duration_class.
+ * Comparison and arithmetic depend on the kind, while parameter checks and printing depend on the
+ * class.
  *
- * Lifetime: a value is valid as long as what it points at: the caller's data and the arena of the rendering.
- * Thread: values and classes are immutable. Upstream: Go's text/template, reflect, fmt. */
+ * A value is valid as long as the caller's data and the arena of the rendering. Values and classes
+ * are immutable and may be shared between threads. */
 #ifndef TOCSIN_MODEL_TEMPLATE_VALUE_H
 #define TOCSIN_MODEL_TEMPLATE_VALUE_H
 
@@ -27,13 +28,13 @@
 struct tval_class;
 
 enum tval_kind {
-    TVAL_NONE, /* no value: a missing datum, prints <no value> */
-    TVAL_NIL,  /* an interface that holds nothing: prints <no value>, <nil> as an argument */
+    TVAL_NONE, /* A missing value, which prints as <no value>. */
+    TVAL_NIL,  /* A nil interface. It prints as <no value>, or <nil> as an argument. */
     TVAL_BOOL,
     TVAL_INT,
     TVAL_UINT,
     TVAL_FLOAT,
-    TVAL_COMPLEX, /* nobody needs it; imaginary literals print */
+    TVAL_COMPLEX, /* Exists only so that imaginary literals can be printed. */
     TVAL_STR,
     TVAL_LIST,
     TVAL_MAP,
@@ -41,23 +42,24 @@ enum tval_kind {
     TVAL_TIME,
 };
 
-/* An instant with the place it is shown in. */
-enum tval_place {
-    TVAL_PLACE_OFFSET, /* a nameless offset; 0 is UTC */
-    TVAL_PLACE_ZONE,   /* `in` is a struct zone */
-    TVAL_PLACE_NAMED,  /* the offset has a name, `in`, NUL-terminated */
+/* The kind of location in which a time is displayed. */
+enum tval_location {
+    TVAL_LOCATION_OFFSET, /* An unnamed offset; 0 is UTC. */
+    TVAL_LOCATION_ZONE,   /* `in` is a struct zone */
+    TVAL_LOCATION_NAMED,  /* An offset whose name is the C string `in`. */
 };
 struct tval_time {
     struct wire_time t;
     int32_t offset_s;
-    enum tval_place place;
+    enum tval_location location;
     const void *in;
 };
 
 struct tval {
     enum tval_kind kind;
-    const struct tval_class
-        *class; /* NULL: the unnamed basic type. Lists, maps, structs, times always have one */
+
+    /* NULL for an unnamed basic type. Lists, maps, structs and times always have a class. */
+    const struct tval_class *class;
     union {
         bool b;
         int64_t i;
@@ -75,24 +77,27 @@ struct tval {
     } v;
 };
 
-/* What a function or a method sees of the rendering that calls it. */
+/* The context that a rendering passes to a function or method. */
 struct tval_call {
-    struct arena *arena; /* of the rendering: for results */
-    void *exec;          /* the executor's own */
+    struct arena *arena; /* Holds the results of the rendering. */
+    void *exec;          /* Private to the executor. */
 };
 
-/* A scratch buffer bounded by a share of the rendering's memory. call_list_result ends it and makes a list of the elements that
- * were appended; ERR_LIMIT if it overflowed. */
+/* call_buf() initializes a scratch buffer that is limited to a quarter of the rendering's memory.
+ * call_list_result() finishes the buffer and makes a list of the appended elements. It fails with
+ * ERR_LIMIT if the buffer overflowed. */
 void call_buf(struct tval_call *c, struct buf *b);
 MUST_CHECK bool call_list_result(struct tval_call *c, struct buf *b, const struct tval_class *class,
                                  struct tval *out, struct err *err);
 
 struct tval_field {
     struct str name;
-    struct str json;                                 /* empty: left out of JSON */
+    struct str json;                                 /* The JSON key, or empty to omit the field. */
     void (*get)(const void *self, struct tval *out); /* sets all of out */
-    size_t
-        text; /* 1 + the offset of a struct str in *self that get() shows as a plain string; 0: get() has to be asked */
+
+    /* A shortcut for string fields: 1 + the offset of the struct str in *self that get() would
+     * return. If it is 0, get() must be called. */
+    size_t text;
 };
 #define TVAL_TEXT(type, member) (offsetof(type, member) + 1)
 
@@ -102,7 +107,9 @@ struct tval_field {
 struct tval_method {
     struct str name;
     const char *params;
-    /* Arguments are checked. On failure sets err (ERR_INVALID: the plain cause) and returns false. */
+
+    /* The arguments have already been checked. On failure, it sets ERR_INVALID with only the cause
+     * and returns false. */
     bool (*call)(struct tval_call *c, const struct tval *self, const struct tval *args,
                  size_t args_count, struct tval *out, struct err *err);
 };
@@ -110,31 +117,38 @@ struct tval_method {
 struct tval_class {
     struct str name; /* as %T prints it: "template.KV" */
     enum tval_kind kind;
-    bool pointer;     /* name is *T: printf shows &{...} */
-    size_t stride;    /* lists: bytes of an element in the array at ref.p */
-    bool nil_missing; /* maps: a missing key gives nil; else the empty string */
-    /* Lists: element i (key untouched). Maps: entry i in sorted key order. */
+    bool pointer;     /* The type is *T, which printf shows as &{...}. */
+    size_t stride;    /* For lists, the size in bytes of an element at ref.p. */
+    bool nil_missing; /* For maps, a missing key yields nil instead of "". */
+
+    /* Returns element i of a list, leaving *key unchanged, or entry i of a map in key order. */
     void (*at)(const struct tval *self, size_t i, struct str *key, struct tval *value);
-    /* Maps: the value of a key; false if absent. */
+
+    /* Looks up a key in a map. Returns false if it is absent. */
     bool (*get)(const struct tval *self, struct str key, struct tval *value);
-    const struct tval_field *fields; /* structs, in Go's order; `ref.p` is handed to get */
+
+    /* The fields of a struct, in Go's order. Their getters receive ref.p. */
+    const struct tval_field *fields;
     size_t fields_count;
     const struct tval_method *methods;
     size_t methods_count;
-    /* fmt.Stringer; NULL: none. */
+
+    /* Implements fmt.Stringer. It may be NULL. */
     void (*string)(const struct tval *self, struct buf *out);
 };
 
 extern const struct tval_class tval_html_class; /* template.HTML, a TVAL_STR */
 extern const struct tval_class tval_url_class;  /* template.URL, a TVAL_STR */
-extern const struct tval_class
-    tval_int64_class; /* int64, which is not int: what Unix() and Milliseconds() give */
+
+/* Go's int64, which is distinct from int. Unix() and Milliseconds() return it. */
+extern const struct tval_class tval_int64_class;
 extern const struct tval_class tval_duration_class; /* time.Duration, a TVAL_INT of nanoseconds */
 extern const struct tval_class tval_month_class;    /* time.Month, a TVAL_INT */
 extern const struct tval_class tval_weekday_class;  /* time.Weekday, a TVAL_INT */
 extern const struct tval_class tval_time_class;     /* time.Time */
-extern const struct tval_class
-    tval_zone_class; /* *time.Location; ref.p is a struct zone, NULL for UTC (time.c has others) */
+
+/* *time.Location. ref.p is a struct zone, or NULL for UTC. See time.c for fixed offsets. */
+extern const struct tval_class tval_zone_class;
 extern const struct tval_class tval_strs_class; /* []string; ref.p is a struct str[] */
 extern const struct tval_class tval_list_class; /* []interface {}; ref.p is a struct tval[] */
 extern const struct tval_class
@@ -190,23 +204,30 @@ static inline struct tval tval_at_time(struct wire_time t, int32_t offset_s)
                           .v.time = { .t = t, .offset_s = offset_s } };
 }
 
-void tval_to_go_time(const struct tval *v, struct go_time *out); /* of a TVAL_TIME */
+/* Convert between a TVAL_TIME and a struct go_time. */
+void tval_to_go_time(const struct tval *v, struct go_time *out);
 struct tval tval_from_go_time(struct arena *a, const struct go_time *t);
 
-/* A TVAL_TIME as Go source: what GoString() gives and printf "%#v" shows. */
+/* Appends a TVAL_TIME in Go syntax, as GoString() and printf "%#v" do. */
 void tval_time_go_syntax(const struct tval *v, struct buf *out);
 
-/* The value as print and printf "%v" write it; nil is <nil>. */
+/* Appends the value as print and printf "%v" do. Nil is written as <nil>. */
 void tval_print(const struct tval *v, struct buf *out);
-/* The same with a pointer followed: what an action prints. */
+
+/* Like tval_print(), but dereferences a pointer, as an action does. */
 void tval_print_plain(const struct tval *v, struct buf *out);
-/* The value as encoding/json writes it, with HTML escaping and without a newline. Fails on NaN and infinities. */
+
+/* Appends the value as encoding/json does, with HTML escaping and without a newline. Fails on NaN
+ * and infinities. */
 MUST_CHECK bool tval_json(const struct tval *v, struct buf *out, struct err *err);
-MUST_CHECK bool tval_write_json(const struct tval *v, struct json_writer *w,
-                                struct err *err); /* as the next value of w */
-/* Go's type name, as %T prints it. */
+
+/* Like tval_json(), but writes the next value of w. */
+MUST_CHECK bool tval_write_json(const struct tval *v, struct json_writer *w, struct err *err);
+
+/* Returns the Go type name, as %T prints it. */
 struct str tval_type_name(const struct tval *v);
-/* Truth as `if` sees it. */
+
+/* Returns true if `if` treats the value as true. */
 bool tval_truth(const struct tval *v);
 
 #endif

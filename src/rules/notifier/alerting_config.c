@@ -1,3 +1,5 @@
+/* The YAML field tables and the validation of the `alerting` section. Error messages match those of
+ * Prometheus. */
 #include "rules/notifier/alerting_config.h"
 
 #include "discovery/target_address.h"
@@ -25,18 +27,21 @@ static const struct bind_scalar api_version_scalar = {
 
 static const struct bind alertmanager_fields[] = {
     BIND_INLINE(struct alertmanager_config, http, &http_client_config_inline_bind),
-    BIND_POINTER(struct alertmanager_config, sigv4, "sigv4", "Signing for AWS.", &sigv4_config_bind,
+    BIND_POINTER(struct alertmanager_config, sigv4, "sigv4",
+                 "Signs requests with AWS Signature Version 4.", &sigv4_config_bind,
                  .afresh = true),
-    BIND_STR(struct alertmanager_config, scheme, "scheme", "http or https.", .fallback = "http"),
-    BIND_STR(struct alertmanager_config, path_prefix, "path_prefix", "Before the path of the API."),
-    BIND_SCALAR(struct alertmanager_config, timeout_ms, "timeout", "Of a request.",
+    BIND_STR(struct alertmanager_config, scheme, "scheme",
+             "URL scheme of the requests: http or https.", .fallback = "http"),
+    BIND_STR(struct alertmanager_config, path_prefix, "path_prefix",
+             "Prefix for the path of the Alertmanager API."),
+    BIND_SCALAR(struct alertmanager_config, timeout_ms, "timeout", "Timeout for each request.",
                 &duration_scalar, .fallback = "10s"),
     BIND_SCALAR(struct alertmanager_config, api_version, "api_version", "v2.", &api_version_scalar,
                 .fallback = API_VERSION, .always = true),
     BIND_RELABEL(struct alertmanager_config, relabel, "relabel_configs",
-                 "Rules for the Alertmanagers found."),
+                 "Relabeling rules for the discovered Alertmanagers."),
     BIND_RELABEL(struct alertmanager_config, alert_relabel, "alert_relabel_configs",
-                 "Rules for alerts sent to these."),
+                 "Relabeling rules for the alerts that are sent to these Alertmanagers."),
     BIND_INLINE(struct alertmanager_config, discovery, &discovery_configs_bind),
 };
 
@@ -45,10 +50,12 @@ static bool alertmanager_check(struct binding *b, void *object, struct err *err)
     struct alertmanager_config *c = object;
     if (!discovery_configs_check(&c->discovery, err) || !http_client_config_check(b, &c->http, err))
         return false;
+
     if (c->sigv4 && (c->http.basic_auth || c->http.authorization || c->http.oauth2))
         return err_set(
             err, ERR_INVALID,
             "at most one of basic_auth, authorization, oauth2, & sigv4 must be configured");
+
     return (c->relabel_count || static_targets_check(&c->discovery, err)) &&
            relabel_rules_check_null(c->relabel, c->relabel_count,
                                     "empty or null Alertmanager target relabeling rule", err) &&
@@ -64,9 +71,10 @@ static const struct bind_type alertmanager_bind =
 
 static const struct bind alerting_fields[] = {
     BIND_RELABEL(struct alerting_config, alert_relabel, "alert_relabel_configs",
-                 "Rules for every alert."),
-    BIND_LIST(struct alerting_config, alertmanagers, "alertmanagers", "Where alerts are sent.",
-              &alertmanager_bind, .go_type = "config.AlertmanagerConfigs"),
+                 "Relabeling rules that apply to all alerts."),
+    BIND_LIST(struct alerting_config, alertmanagers, "alertmanagers",
+              "Alertmanagers that receive the alerts.", &alertmanager_bind,
+              .go_type = "config.AlertmanagerConfigs"),
 };
 
 static bool alerting_check(struct binding *b, void *object, struct err *err)
@@ -86,14 +94,17 @@ bool alerting_config_finish(struct alerting_config *c, enum name_validation name
 {
     if (!relabel_rules_finish(c->alert_relabel, c->alert_relabel_count, names, err))
         return false;
+
     for (size_t i = 0; i < c->alertmanagers_count; i++) {
         struct alertmanager_config *am = &c->alertmanagers[i];
         if (am->is_null)
             return err_set_at(err, ERR_INVALID, am->line, 0,
                               "empty or null section in alertmanagers");
+
         if (!relabel_rules_finish(am->alert_relabel, am->alert_relabel_count, names, err) ||
             !relabel_rules_finish(am->relabel, am->relabel_count, names, err))
             return false;
+
         http_client_config_resolve(&am->http, base, a);
         discovery_configs_resolve(&am->discovery, base, a);
     }

@@ -1,6 +1,8 @@
-/* The section `alerting`: which Alertmanagers are told what the rules find. Finished like a job (scrape/scrape_config.h);
- * immutable, in the configuration's arena.
- * Upstream: prometheus config/config.go (AlertingConfig), notifier/. */
+/* The `alerting` section of the Prometheus configuration, which selects the Alertmanagers that
+ * receive alerts.
+ *
+ * Like a scrape configuration, it is first bound from YAML and then completed by a finish function.
+ * After that it is immutable. It lives in the arena of the configuration. */
 #ifndef TOCSIN_RULES_NOTIFIER_ALERTING_CONFIG_H
 #define TOCSIN_RULES_NOTIFIER_ALERTING_CONFIG_H
 
@@ -15,21 +17,26 @@ struct alertmanager_config {
     uint32_t line;
     bool is_null;
     int64_t timeout_ms;
-    struct sigv4_config *sigv4; /* NULL: none */
+    struct sigv4_config *sigv4; /* NULL if requests are not signed. */
     struct http_client_config http;
     struct discovery_configs discovery;
-    struct relabel_rule *relabel, *alert_relabel; /* of targets; of the alerts sent to them */
+
+    /* `relabel` applies to the discovered targets, and `alert_relabel` to the alerts sent to them.
+     */
+    struct relabel_rule *relabel, *alert_relabel;
     size_t relabel_count, alert_relabel_count;
 };
 struct alerting_config {
-    struct relabel_rule *alert_relabel; /* of every alert, before the others */
+    /* Applied to every alert before the rules of each Alertmanager. */
+    struct relabel_rule *alert_relabel;
     size_t alert_relabel_count;
     struct alertmanager_config *alertmanagers;
     size_t alertmanagers_count;
 };
 extern const struct bind_type alerting_config_bind;
 
-/* Compiles relabeling for the names that `global` allows and makes paths below `base` absolute. */
+/* Compiles the relabeling rules with the given name validation scheme, and resolves relative paths
+ * against the directory `base`. Fails on an invalid rule or a null list entry. */
 MUST_CHECK bool alerting_config_finish(struct alerting_config *c, enum name_validation names,
                                        struct str base, struct arena *a, struct err *err);
 

@@ -1,3 +1,4 @@
+/* Relabels alerts and encodes them as JSON for version 2 of the Alertmanager API. */
 #include "rules/notifier/notifier.h"
 
 #include "base/json/writer.h"
@@ -8,17 +9,20 @@ static struct labels with_external(struct arena *a, struct labels ls, struct lab
     size_t n = 0;
     if (external.n == 0)
         return ls;
+
     struct label *v = arena_alloc_array(a, ls.n + external.n, sizeof *v);
     for (size_t i = 0; i < external.n; i++)
         v[n++] = external.v[i];
     for (size_t i = 0; i < ls.n; i++)
         v[n++] = ls.v[i];
-    return labels_normalize(v, n); /* the alert's own are last: they stay */
+
+    /* The alert's own labels come last, so they override the external labels. */
+    return labels_normalize(v, n);
 }
 
-size_t forward_relabel(const struct relabel_rule *rules, size_t rules_count, struct labels external,
-                       struct arena *a, const struct alert_spec *alerts, size_t n,
-                       struct alert_spec *out)
+size_t notifier_relabel(const struct relabel_rule *rules, size_t rules_count,
+                        struct labels external, struct arena *a, const struct alert_spec *alerts,
+                        size_t n, struct alert_spec *out)
 {
     size_t kept = 0;
     for (size_t i = 0; i < n; i++) {
@@ -30,7 +34,7 @@ size_t forward_relabel(const struct relabel_rule *rules, size_t rules_count, str
     return kept;
 }
 
-/* ---- texts ---- */
+/* ---- Encoding ---- */
 
 static void write_time(struct json_writer *w, struct str key, struct wire_time t)
 {
@@ -40,11 +44,12 @@ static void write_time(struct json_writer *w, struct str key, struct wire_time t
     buf_deinit(&b);
 }
 
-struct forward_text *forward_text_new(const struct alert_spec *alert)
+struct notifier_alert *notifier_alert_new(const struct alert_spec *alert)
 {
     struct buf b = { 0 };
     struct json_writer w;
     json_writer_init(&w, &b);
+
     jw_object(&w);
     if (alert->annotations.n) {
         jw_key(&w, STR("annotations"));
@@ -57,7 +62,8 @@ struct forward_text *forward_text_new(const struct alert_spec *alert)
     jw_key(&w, STR("labels"));
     labels_write_json(&w, alert->labels);
     jw_object_end(&w);
-    struct forward_text *t = mem_alloc(sizeof *t + b.n);
+
+    struct notifier_alert *t = mem_alloc(sizeof *t + b.n);
     t->refs = 1;
     t->n = b.n;
     memcpy(t->p, b.p, b.n);
@@ -65,7 +71,7 @@ struct forward_text *forward_text_new(const struct alert_spec *alert)
     return t;
 }
 
-void forward_text_release(struct forward_text *t)
+void notifier_alert_release(struct notifier_alert *t)
 {
     ASSERT(t->refs > 0);
     if (--t->refs == 0)

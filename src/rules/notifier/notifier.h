@@ -1,10 +1,15 @@
-/* Alerts on their way to the file's Alertmanagers, as values: what each is told, where they are, what waits. The edge that sends is
- * notifier_io.h.
+/* The I/O-free parts of sending alerts to the configured Alertmanagers: relabeling, target URLs,
+ * encoding and queues. notifier_io.h sends the requests.
  *
- *     alerts --external labels, alerting.alert_relabel_configs--> --alertmanagers[i].alert_relabel_configs--> text --> a queue for
- *     each Alertmanager --> batches
+ * An alert passes through these steps:
  *
- * Thread: pure; a queue has one owner. Upstream: prometheus notifier/. */
+ * 1. The external labels are added and alerting.alert_relabel_configs is applied.
+ * 2. For each entry of `alertmanagers`, its own alert_relabel_configs is applied.
+ * 3. The alert is encoded as JSON and added to the queue of each Alertmanager.
+ * 4. The queue is drained in batches.
+ *
+ * The functions may be called on any thread, but a queue and its alerts belong to one thread. The
+ * behavior follows the notifier package of Prometheus. */
 #ifndef TOCSIN_RULES_NOTIFIER_NOTIFIER_H
 #define TOCSIN_RULES_NOTIFIER_NOTIFIER_H
 
@@ -15,39 +20,48 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* External labels where an alert has none of that name, then the rules. What is left goes to `out` (room for n), its labels in the
- * arena; returns how many. */
-size_t forward_relabel(const struct relabel_rule *rules, size_t rules_count, struct labels external,
-                       struct arena *a, const struct alert_spec *alerts, size_t n,
-                       struct alert_spec *out);
+/* Adds the external labels that each alert lacks, and applies the relabeling rules. Writes the
+ * alerts that are not dropped to `out`, which has room for n, and returns their number. New labels
+ * are allocated in the arena. */
+size_t notifier_relabel(const struct relabel_rule *rules, size_t rules_count,
+                        struct labels external, struct arena *a, const struct alert_spec *alerts,
+                        size_t n, struct alert_spec *out);
 
-/* Where the Alertmanagers of a section are: the URLs to post to, each once, and those that relabeling dropped. In the arena. */
-struct forward_places {
+/* The distinct URLs to which alerts are posted, and the URLs that relabeling dropped. */
+struct notifier_targets {
     struct str *urls, *dropped;
     size_t urls_count, dropped_count;
 };
-/* Groups that name no valid address are left out, with the first of them in err (may be ERR_NONE afterwards). */
-void forward_places(const struct alertmanager_config *c, const struct target_set *set,
-                    struct arena *a, struct forward_places *out, struct err *err);
 
-/* An alert as the API takes it, encoded once for all who are told. */
-struct forward_text {
+/* Converts discovered target groups to URLs, allocated in the arena. A group with an invalid
+ * address is skipped and sets `err`. Otherwise `err` is left unchanged. */
+void notifier_targets_build(const struct alertmanager_config *c, const struct target_set *set,
+                            struct arena *a, struct notifier_targets *out, struct err *err);
+
+/* An alert encoded as JSON for the Alertmanager API. Queues share it by reference count. */
+struct notifier_alert {
     unsigned refs;
     size_t n;
     char p[];
 };
-struct forward_text *forward_text_new(const struct alert_spec *alert);
-void forward_text_release(struct forward_text *t);
 
-/* What one Alertmanager still has to be told, oldest first. At most `capacity`: then the oldest go. */
-struct forward_queue {
-    struct forward_text **v; /* a ring */
+/* Encodes an alert. The caller owns the single reference. */
+struct notifier_alert *notifier_alert_new(const struct alert_spec *alert);
+void notifier_alert_release(struct notifier_alert *t);
+
+/* The unsent alerts for one Alertmanager, oldest first. Initialize it by setting `capacity` in a
+ * zeroed struct. */
+struct notifier_queue {
+    struct notifier_alert **v; /* A ring buffer with `room` slots. */
     size_t first, n, room, capacity;
 };
-size_t forward_queue_add(struct forward_queue *q, struct forward_text *const *texts,
-                         size_t n); /* how many were dropped */
-size_t forward_queue_take(struct forward_queue *q, size_t most,
-                          struct buf *body); /* a JSON array; how many are in it */
-void forward_queue_deinit(struct forward_queue *q);
+
+/* Appends and retains n alerts. If that exceeds the capacity, the oldest alerts are dropped.
+ * Returns the number dropped. */
+size_t notifier_queue_add(struct notifier_queue *q, struct notifier_alert *const *texts, size_t n);
+
+/* Removes up to `most` alerts, appends them to `body` as a JSON array, and returns their number. */
+size_t notifier_queue_pop_batch(struct notifier_queue *q, size_t most, struct buf *body);
+void notifier_queue_deinit(struct notifier_queue *q);
 
 #endif

@@ -1,9 +1,14 @@
-/* The sending of alerts to the file's Alertmanagers: discovery finds them, each has a queue and one request at a time, of at most
- * `batch` alerts. Nothing is sent twice: what an Alertmanager does not take is counted as dropped, and the rules say it again.
+/* Sends alerts to the configured Alertmanagers.
  *
- * Queues of Alertmanagers that stay survive a reload. One that is gone gets what still waits for it.
+ * Service discovery finds the Alertmanagers. Each one has a queue and at most one request in
+ * flight, with up to `batch` alerts. A failed request is not retried. Its alerts are counted as
+ * dropped, and the rules resend them later.
  *
- * Thread: its loop's. Metrics: prometheus_notifications_*. Upstream: prometheus notifier/. */
+ * An Alertmanager that is still configured after a reload keeps its queue. One that was removed
+ * still receives the alerts that are already queued.
+ *
+ * All functions must be called on the thread of the event loop. The module exports
+ * prometheus_notifications_* and follows the notifier package of Prometheus. */
 #ifndef TOCSIN_RULES_NOTIFIER_NOTIFIER_IO_H
 #define TOCSIN_RULES_NOTIFIER_NOTIFIER_IO_H
 
@@ -13,30 +18,43 @@
 #include "rules/notifier/notifier.h"
 
 struct loop;
-struct forward_io;
-struct forward_io_options {
+struct notifier_io;
+struct notifier_io_options {
     struct loop *loop;
     struct fs *fs;
     struct str user_agent;
-    size_t queue_capacity, batch; /* alerts */
+    size_t queue_capacity, batch; /* Numbers of alerts. `batch` must be positive. */
     struct discovery_stats *discovery_stats;
     struct metric_registry *registry;
-    bool is_ruler;            /* metrics also by the names that Thanos's ruler has for them */
-    void (*moved)(void *arg); /* forward_io_places() has changed */
+    bool is_ruler; /* Also export the metrics under the names of the Thanos ruler. */
+
+    /* Called when the result of notifier_io_targets() may have changed. */
+    void (*moved)(void *arg);
     void *arg;
-    /* Of the configuration snapshot that forward_io_apply() is given. */
+
+    /* Retain and release the configuration snapshot that is passed to notifier_io_apply(). */
     void (*retain)(void *owner);
     void (*release)(void *owner);
 };
-struct forward_io *forward_io_new(const struct forward_io_options *options);
-void forward_io_free(struct forward_io *f); /* what still waits is dropped; NULL is fine */
 
-void forward_io_apply(struct forward_io *f, const struct alerting_config *c, void *owner);
-/* Alerts that forward_relabel() has been through with the rules for all. */
-void forward_io_send(struct forward_io *f, const struct alert_spec *alerts, size_t n);
-/* Nothing waits, nothing is on its way. */
-bool forward_io_idle(const struct forward_io *f);
-/* All that are told now, and all that relabeling dropped; in the arena. */
-void forward_io_places(const struct forward_io *f, struct arena *a, struct forward_places *out);
+/* Creates a notifier without Alertmanagers and registers its metrics. Copies the options. */
+struct notifier_io *notifier_io_new(const struct notifier_io_options *options);
+
+/* Cancels all requests, drops the queued alerts and frees the notifier. Accepts NULL. */
+void notifier_io_free(struct notifier_io *f);
+
+/* Applies a configuration. `owner` keeps `c` alive and is retained while `c` is in use. */
+void notifier_io_apply(struct notifier_io *f, const struct alerting_config *c, void *owner);
+
+/* Queues copies of the alerts for every Alertmanager. The caller has already applied the external
+ * labels and the global rules with notifier_relabel(). */
+void notifier_io_send(struct notifier_io *f, const struct alert_spec *alerts, size_t n);
+
+/* Returns true if no alert is queued and no request is in flight. */
+bool notifier_io_idle(const struct notifier_io *f);
+
+/* Copies the URLs of the active and the dropped Alertmanagers to the arena. */
+void notifier_io_targets(const struct notifier_io *f, struct arena *a,
+                         struct notifier_targets *out);
 
 #endif

@@ -1,4 +1,5 @@
-/* From what discovery says to URLs: labels of the target, of its group, and __scheme__, __alerts_path__, relabelled. */
+/* Converts discovered targets to Alertmanager URLs. The labels of a target and its group are
+ * combined with __scheme__ and __alerts_path__, relabeled, and assembled into a URL. */
 #include "rules/notifier/notifier.h"
 
 #include "base/url/url.h"
@@ -11,8 +12,9 @@ static struct str post_path(struct arena *a, const struct alertmanager_config *c
     return http_path_clean(a, arena_concat(a, parts, ARRAY_LEN(parts)));
 }
 
-/* As upstream does it: the section's scheme and path replace a target's, and labels of the group replace those, where the target
- * has none of that name. */
+/* Returns the labels of a target before relabeling. As in Prometheus, the configured scheme and
+ * path override the target's labels. A group label overrides both, unless the target has a label
+ * with that name. */
 static struct labels labels_of(struct arena *a, const struct alertmanager_config *c,
                                struct str path, const struct target_group *g, struct labels target)
 {
@@ -20,8 +22,10 @@ static struct labels labels_of(struct arena *a, const struct alertmanager_config
     struct label *v = arena_alloc_array(a, g->labels.n + target.n + 2, sizeof *v);
     for (size_t i = 0; i < target.n; i++)
         v[n++] = target.v[i];
+
     v[n++] = (struct label){ STR("__scheme__"), c->scheme };
     v[n++] = (struct label){ STR("__alerts_path__"), path };
+
     for (size_t i = 0; i < g->labels.n; i++)
         if (!labels_has(target, g->labels.v[i].name))
             v[n++] = g->labels.v[i];
@@ -36,36 +40,40 @@ static struct str url_of(struct arena *a, struct labels ls)
     return http_url_text(a, &u);
 }
 
+/* Adds the URLs of one target group to `out`, or none of them if an address is invalid. */
 static void add_group(const struct alertmanager_config *c, struct str path,
-                      const struct target_group *g, struct arena *a, struct forward_places *out,
+                      const struct target_group *g, struct arena *a, struct notifier_targets *out,
                       struct err *err)
 {
-    struct forward_places before = *out;
+    struct notifier_targets before = *out;
     for (size_t i = 0; i < g->targets_count; i++) {
         struct labels ls = labels_of(a, c, path, g, g->targets[i]), relabelled;
         if (!relabel_apply(c->relabel, c->relabel_count, ls, a, &relabelled)) {
             out->dropped[out->dropped_count++] = url_of(a, ls);
             continue;
         }
+
         if (!target_address_check(labels_get(relabelled, STR("__address__")), err)) {
-            *out = before; /* upstream leaves the whole group out */
+            *out = before; /* Prometheus also skips the whole group. */
             return;
         }
+
         struct str url = url_of(a, relabelled);
         if (!str_among(out->urls, out->urls_count, url))
             out->urls[out->urls_count++] = url;
     }
 }
 
-void forward_places(const struct alertmanager_config *c, const struct target_set *set,
-                    struct arena *a, struct forward_places *out, struct err *err)
+void notifier_targets_build(const struct alertmanager_config *c, const struct target_set *set,
+                            struct arena *a, struct notifier_targets *out, struct err *err)
 {
     size_t n = 0;
     struct str path = post_path(a, c);
     for (size_t i = 0; i < set->groups_count; i++)
         n += set->groups[i]->targets_count;
-    *out = (struct forward_places){ .urls = arena_alloc_array(a, n, sizeof *out->urls),
-                                    .dropped = arena_alloc_array(a, n, sizeof *out->dropped) };
+    *out = (struct notifier_targets){ .urls = arena_alloc_array(a, n, sizeof *out->urls),
+                                      .dropped = arena_alloc_array(a, n, sizeof *out->dropped) };
+
     for (size_t i = 0; i < set->groups_count; i++)
         add_group(c, path, set->groups[i], a, out, err);
     ASSERT(out->urls_count + out->dropped_count <= n);

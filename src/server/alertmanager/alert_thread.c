@@ -1,6 +1,9 @@
-/* What arrives is a mail; it becomes an event of the keeper's, whose effects are performed at once: mail for other threads, jobs for
- * the disk thread, answers, lines of log. Each turn of the loop ends in end_turn(): what the keeper has gathered for the disk
- * leaves, and the timer is armed for its deadline. */
+/* The event loop of the alert thread. Each incoming message becomes an event for the alert engine,
+ * and the engine's effects are performed immediately: messages to other threads, disk jobs, API
+ * responses and log lines.
+ *
+ * Each loop iteration that processed an event ends in end_iteration(), which submits the buffered
+ * journal records and arms the timer for the engine's next deadline. */
 #include "server/alertmanager/alert_thread_int.h"
 
 #include "base/log.h"
@@ -13,18 +16,22 @@
 
 #include <unistd.h>
 
-#define INBOX_MAX        65536
-#define TURN_LEAD_MS     3000 /* before a turn comes, enough for a push/pull */
-#define TURN_LEAD_MS_MIN 600
-#define CLAIMS_GAP_MS    10    /* between batches of claims */
-#define LAST_SNAPSHOT_MS 20000 /* that the end waits for the disk; Kubernetes kills after 30 s */
+#define INBOX_MAX 65536
+
+/* The time allowed for a push/pull exchange before a peer wait ends. */
+#define EXCHANGE_LEAD_MS     3000
+#define EXCHANGE_LEAD_MS_MIN 600
+#define LEASE_BATCH_GAP_MS   10 /* The minimum interval between batches of lease messages. */
+
+/* The longest that shutdown waits for the disk. Kubernetes kills the process after 30 seconds. */
+#define LAST_SNAPSHOT_MS 20000
 
 enum mail_kind {
-    MAIL_ASK,
+    MAIL_REQUEST,
     MAIL_RESULT,
     MAIL_MEMBERS,
     MAIL_DELIVER,
-    MAIL_HEARD,
+    MAIL_PULL_DONE,
     MAIL_CONFIG,
     MAIL_CALL,
     MAIL_QUIESCE,
@@ -33,12 +40,12 @@ enum mail_kind {
 struct alert_mail {
     struct mail mail;
     enum mail_kind kind;
-    bool in_arena; /* not ours to free */
-    struct api_ask *ask;
-    uint64_t heard;
+    bool in_arena; /* The message lives in the request's arena and must not be freed. */
+    struct api_op *request;
+    uint64_t pull_id;
     struct notify_result result;
-    struct arena arena; /* texts of result, members, key */
-    struct claim_members members;
+    struct arena arena; /* Holds the strings of result, members and key. */
+    struct lease_members members;
     bool settled;
     struct str key;
     struct buf bytes;
@@ -57,9 +64,9 @@ static void mail_free(struct alert_mail *m)
     mem_free(m);
 }
 
-struct keeper_now alert_thread_now(struct alert_thread *t)
+struct engine_time alert_thread_now(struct alert_thread *t)
 {
-    return (struct keeper_now){ loop_now(t->loop), clock_agreed() };
+    return (struct engine_time){ loop_now(t->loop), clock_cluster() };
 }
 
 /* ---- effects ---- */
@@ -80,7 +87,7 @@ static void log_notice(const struct notify_notice *n)
                  LOG_STR("aggrGroup", n->group_key), LOG_INT("attempts", n->attempts),
                  LOG_STR("err", n->err));
         return;
-    case NOTIFY_NOTICE_REFUSED:
+    case NOTIFY_NOTICE_DELIVERY_FAILED:
         return;
     case NOTIFY_NOTICE_RECOVERED:
     case NOTIFY_NOTICE_SENT:
@@ -93,23 +100,23 @@ static void log_notice(const struct notify_notice *n)
         log_debug("flushing", LOG_STR("component", STR("dispatcher")),
                   LOG_STR("aggrGroup", n->group_key), LOG_INT("num_alerts", n->alerts));
         return;
-    case NOTIFY_NOTICE_HANGS:
-        log_warn("Notify attempt hangs: the receiver takes much longer than usual",
+    case NOTIFY_NOTICE_STALLED:
+        log_warn("Notification attempt is taking much longer than usual",
                  LOG_STR("component", STR("dispatcher")), LOG_STR("receiver", n->receiver),
                  LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key));
         return;
-    case NOTIFY_NOTICE_ANSWERS_AGAIN:
-        log_info("Notify attempt answered: the receiver does not hang any more",
+    case NOTIFY_NOTICE_RESPONSIVE:
+        log_info("Receiver is responding again after a stalled notification attempt",
                  LOG_STR("component", STR("dispatcher")), LOG_STR("receiver", n->receiver),
                  LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key));
         return;
-    case NOTIFY_NOTICE_ALERT_REFUSED:
+    case NOTIFY_NOTICE_ALERT_REJECTED:
         log_error("error on set alert", LOG_STR("err", n->err));
         return;
     }
 }
 
-/* For --log.silences. */
+/* Logs a silence change for --log.silences. */
 static void log_silence(const struct silence_change *c)
 {
     static const char *const words[] = { [SILENCE_CREATED] = "create silence",
@@ -123,12 +130,15 @@ static void log_silence(const struct silence_change *c)
         buf_printf(&matchers, "%s%.*s%.*s%.*s", i ? "," : "", STR_ARG(m->name), STR_ARG(op),
                    STR_ARG(m->value));
     }
+
     rfc3339_write_nano(&starts, (struct wire_time){ s->starts_at.s, 0 }, 0);
     rfc3339_write_nano(&ends, (struct wire_time){ s->ends_at.s, 0 }, 0);
+
     log_info(words[c->kind], LOG_STR("component", STR("silences")), LOG_STR("Id", s->id),
              LOG_STR("CreatedBy", s->created_by), LOG_STR("Comment", s->comment),
              LOG_STR("StartsAt", buf_view(&starts)), LOG_STR("EndsAt", buf_view(&ends)),
              LOG_STR("Matchers", buf_view(&matchers)));
+
     buf_deinit(&matchers);
     buf_deinit(&starts);
     buf_deinit(&ends);
@@ -136,24 +146,29 @@ static void log_silence(const struct silence_change *c)
 
 static void broadcast(struct alert_thread *t, struct str key, struct str record, bool relay)
 {
-    if (t->mesh)
-        mesh_thread_broadcast(t->mesh, key, record, relay);
+    if (t->gossip)
+        gossip_thread_broadcast(t->gossip, key, record, relay);
 }
 
-/* States are compared so long before a turn, and again after two thirds of that. Who goes first has had time to speak by then, also
- * where the peer timeout is short. */
-static int64_t turn_lead_ms(const struct alert_thread *t)
+/* Returns how long before the end of a peer wait the state is exchanged. The exchange repeats after
+ * two thirds of this time. The lead shrinks with a short peer timeout, so that the preceding
+ * replica has had time to notify. */
+static int64_t exchange_lead_ms(const struct alert_thread *t)
 {
     int64_t ms = t->process->options->cluster_peer_timeout_ns / 1000000 * 3 / 4;
-    return ms > TURN_LEAD_MS ? TURN_LEAD_MS : ms < TURN_LEAD_MS_MIN ? TURN_LEAD_MS_MIN : ms;
+    return ms > EXCHANGE_LEAD_MS       ? EXCHANGE_LEAD_MS
+           : ms < EXCHANGE_LEAD_MS_MIN ? EXCHANGE_LEAD_MS_MIN
+                                       : ms;
 }
 
-/* Whoever stands behind us decides a peer timeout after us whether it has heard of what we said. */
-static mono_ms before_next_turn(const struct alert_thread *t)
+/* Returns the time at which to push the notification log. The next replica decides whether to
+ * notify one peer timeout after this one, and it must have the entry by then. */
+static mono_ms log_push_time(const struct alert_thread *t)
 {
-    int64_t turn_ms = t->process->options->cluster_peer_timeout_ns / 1000000;
-    return mono_add(t->logged_at,
-                    turn_ms > 2 * TURN_LEAD_MS ? turn_ms - TURN_LEAD_MS : turn_ms / 2);
+    int64_t peer_timeout_ms = t->process->options->cluster_peer_timeout_ns / 1000000;
+    return mono_add(t->logged_at, peer_timeout_ms > 2 * EXCHANGE_LEAD_MS
+                                      ? peer_timeout_ms - EXCHANGE_LEAD_MS
+                                      : peer_timeout_ms / 2);
 }
 
 static void perform_notify(struct alert_thread *t, struct notify_effect *e)
@@ -168,116 +183,118 @@ static void perform_notify(struct alert_thread *t, struct notify_effect *e)
         break;
     case NOTIFY_RECORD:
         t->logged_at = loop_now(t->loop);
-        if (t->has_upstream && !t->show_at.ms)
-            t->show_at = before_next_turn(t);
+        if (t->has_upstream && !t->push_log_at.ms)
+            t->push_log_at = log_push_time(t);
         broadcast(t, STR("nfl"), e->bytes, false);
         break;
     case NOTIFY_RECORD_AGAIN:
         broadcast(t, STR("nfl"), e->bytes, false);
         break;
-    case NOTIFY_CLAIM:
-        if (t->mesh)
-            claim_outbox_add(&t->claims, e->to, &e->claim);
+    case NOTIFY_LEASE:
+        if (t->gossip)
+            lease_outbox_add(&t->leases, e->to, &e->lease);
         break;
-    case NOTIFY_HEAR:
-        if (t->mesh)
-            mesh_thread_hear(t->mesh, e->hear);
+    case NOTIFY_SYNC:
+        if (t->gossip)
+            gossip_thread_pull_state(t->gossip, e->sync_id);
         break;
     case NOTIFY_NOTICE:
         log_notice(&e->notice);
-        history_log_notice(t->history, clock_agreed_ms(), &e->notice);
+        history_log_notice(t->history, clock_cluster_ms(), &e->notice);
         break;
     }
 }
 
-static void perform_kept(struct alert_thread *t, struct keeper_effect *e)
+static void perform_engine_effect(struct alert_thread *t, struct engine_effect *e)
 {
     switch (e->kind) {
-    case KEEPER_ANSWER:
-        alert_thread_answer_kept(e->ask);
+    case ENGINE_EFFECT_RESPONSE:
+        alert_thread_respond_write(e->request);
         break;
-    case KEEPER_BROADCAST:
-    case KEEPER_RELAY:
-        broadcast(t, e->key, e->bytes, e->kind == KEEPER_RELAY);
+    case ENGINE_EFFECT_BROADCAST:
+    case ENGINE_EFFECT_RELAY:
+        broadcast(t, e->key, e->bytes, e->kind == ENGINE_EFFECT_RELAY);
         break;
-    case KEEPER_DISK:
+    case ENGINE_EFFECT_DISK_JOB:
         t->disk_mail[e->job->kind].job = e->job;
         disk_thread_post(t->disk, &t->disk_mail[e->job->kind]);
         break;
-    case KEEPER_CHANGED:
-        alert_rounds_soon(t);
+    case ENGINE_EFFECT_SILENCE:
+        periodic_status_changed(t);
         if (t->process->options->log_silences)
             log_silence(&e->change);
-        history_log_silence(t->history, clock_agreed_ms(), &e->change);
+        history_log_silence(t->history, clock_cluster_ms(), &e->change);
         if (t->recorder && e->change.kind != SILENCE_EXPIRED_NOW)
-            events_silence(&t->events, clock_agreed(), e->change.silence,
+            events_silence(&t->events, clock_cluster(), e->change.silence,
                            e->change.kind == SILENCE_UPDATED);
         break;
-    case KEEPER_ALERT:
-        history_log_alert(t->history, clock_agreed_ms(), e->alert, e->fires, e->ended);
+    case ENGINE_EFFECT_ALERT:
+        history_log_alert(t->history, clock_cluster_ms(), e->alert, e->fires, e->ended);
         break;
-    case KEEPER_LOG:
+    case ENGINE_EFFECT_LOG:
         if (log_enabled(e->level))
             log_write(e->level, __FILE__, __LINE__, e->text, e->fields, e->fields_count);
         break;
     }
 }
 
-static void turn_soon(struct alert_thread *t)
+static void schedule_iteration_end(struct alert_thread *t)
 {
-    if (t->turn_due)
+    if (t->iteration_end_due)
         return;
-    t->turn_due = true;
-    loop_defer(t->loop, &t->turn);
+    t->iteration_end_due = true;
+    loop_defer(t->loop, &t->iteration_end);
 }
 
 void alert_thread_perform(struct alert_thread *t)
 {
-    struct keeper_out *out = keeper_out(t->keeper);
+    struct engine_output *out = alert_engine_output(t->engine);
     for (size_t i = 0; i < out->notify.n; i++)
         perform_notify(t, &out->notify.v[i]);
     for (size_t i = 0; i < out->n; i++)
-        perform_kept(t, &out->v[i]);
-    keeper_out_reset(t->keeper);
+        perform_engine_effect(t, &out->v[i]);
+    alert_engine_output_reset(t->engine);
     history_log_catch_up(t->history);
-    turn_soon(t);
+    schedule_iteration_end(t);
 }
 
 static void feed(struct alert_thread *t, const struct dispatch_event *ev)
 {
-    keeper_feed(t->keeper, alert_thread_now(t), ev);
+    alert_engine_dispatch_event(t->engine, alert_thread_now(t), ev);
     alert_thread_perform(t);
 }
 
-/* Whatever comes first after a pause: the dispatcher must not act on what it knew before. */
-static void mind_pauses(struct alert_thread *t)
+/* Reports a suspension of the process to the dispatcher. This runs before other events, so that the
+ * dispatcher does not act on stale state. */
+static void check_suspension(struct alert_thread *t)
 {
-    uint64_t pauses = t->mesh ? mesh_thread_pauses(t->mesh, loop_now(t->loop)) : 0;
+    uint64_t pauses = t->gossip ? gossip_thread_pauses(t->gossip, loop_now(t->loop)) : 0;
     if (pauses == t->pauses)
         return;
     t->pauses = pauses;
-    node_cards_paused(t->cards, loop_now(t->loop));
+    peer_status_paused(t->peer_status, loop_now(t->loop));
     feed(t, &(struct dispatch_event){ .kind = DISPATCH_PAUSED });
 }
 
 static void step_tick(void *arg)
 {
     struct alert_thread *t = arg;
-    mind_pauses(t);
-    keeper_step(t->keeper, alert_thread_now(t));
+    check_suspension(t);
+    alert_engine_step(t->engine, alert_thread_now(t));
     alert_thread_perform(t);
 }
 
-static void disk_done(void *arg, struct keeper_job *job)
+static void disk_done(void *arg, struct engine_job *job)
 {
     struct alert_thread *t = arg;
-    keeper_job_done(t->keeper, alert_thread_now(t), job);
+    alert_engine_job_done(t->engine, alert_thread_now(t), job);
     alert_thread_perform(t);
 }
 
+/* Completes a reload once the dispatcher has routed all stored alerts. */
 static void applied(struct alert_thread *t)
 {
-    if (!t->applying || !dispatch_loaded(keeper_dispatch(t->keeper)))
+    if (!t->applying || !dispatch_loaded(alert_engine_dispatch(t->engine)))
         return;
     struct alert_mail *m = t->applying;
     t->applying = NULL;
@@ -286,15 +303,16 @@ static void applied(struct alert_thread *t)
     mail_free(m);
 }
 
-static void turn_tick(void *arg)
+static void exchange_tick(void *arg)
 {
     struct alert_thread *t = arg;
-    t->turn_told = loop_now(t->loop);
-    bool again = t->has_upstream &&
-                 mono_before(t->turn_told, before_next_turn(t)); /* something was said meanwhile */
-    t->show_at = again ? before_next_turn(t) : (mono_ms){ 0 };
-    mesh_thread_before_turn(t->mesh);
-    turn_soon(t);
+    t->exchanged_at = loop_now(t->loop);
+
+    /* A recent notification needs another exchange later. */
+    bool again = t->has_upstream && mono_before(t->exchanged_at, log_push_time(t));
+    t->push_log_at = again ? log_push_time(t) : (mono_ms){ 0 };
+    gossip_thread_before_peer_wait_end(t->gossip);
+    schedule_iteration_end(t);
 }
 
 void alert_thread_arm(struct alert_thread *t, struct loop_timer *timer, mono_ms due)
@@ -305,66 +323,72 @@ void alert_thread_arm(struct alert_thread *t, struct loop_timer *timer, mono_ms 
         loop_timer_at(t->loop, timer, due);
 }
 
-/* Shortly before a notification that waits for its turn is decided, and again while others follow. */
-static void arm_turn(struct alert_thread *t)
+/* Schedules a state exchange shortly before the next peer wait ends. Exchanges are rate-limited
+ * when many waits end in succession. */
+static void arm_exchange_timer(struct alert_thread *t)
 {
-    mono_ms due = mono_add(dispatch_next_turn(keeper_dispatch(t->keeper)), -turn_lead_ms(t));
-    mono_ms earliest = mono_add(t->turn_told, turn_lead_ms(t) * 2 / 3);
-    if (t->show_at.ms)
-        due = mono_min(due, t->show_at);
-    alert_thread_arm(t, &t->turn_timer, mono_before(due, earliest) ? earliest : due);
+    mono_ms due =
+        mono_add(dispatch_next_dedup_time(alert_engine_dispatch(t->engine)), -exchange_lead_ms(t));
+    mono_ms earliest = mono_add(t->exchanged_at, exchange_lead_ms(t) * 2 / 3);
+    if (t->push_log_at.ms)
+        due = mono_min(due, t->push_log_at);
+    alert_thread_arm(t, &t->exchange_timer, mono_before(due, earliest) ? earliest : due);
 }
 
-static void claims_tick(void *arg)
+static void leases_tick(void *arg)
 {
     struct alert_thread *t = arg;
-    t->claims_sent = loop_now(t->loop);
-    claim_outbox_flush(&t->claims);
+    t->leases_sent_at = loop_now(t->loop);
+    lease_outbox_flush(&t->leases);
 }
 
-static void send_claims(struct alert_thread *t)
+/* Sends the queued lease messages now, or later if a batch was sent too recently. */
+static void send_leases(struct alert_thread *t)
 {
-    if (claim_outbox_is_empty(&t->claims))
+    if (lease_outbox_is_empty(&t->leases))
         return;
-    mono_ms due = mono_add(t->claims_sent, CLAIMS_GAP_MS);
+    mono_ms due = mono_add(t->leases_sent_at, LEASE_BATCH_GAP_MS);
     if (mono_before(loop_now(t->loop), due))
-        loop_timer_at(t->loop, &t->claims_timer, due);
+        loop_timer_at(t->loop, &t->leases_timer, due);
     else
-        claims_tick(t);
+        leases_tick(t);
 }
 
-static void publish_trouble(struct alert_thread *t)
+/* Copies the engine's disk error to where alert_thread_is_ready() can read it. */
+static void publish_disk_error(struct alert_thread *t)
 {
-    struct str trouble = keeper_trouble(t->keeper);
-    if (str_eq(trouble, buf_view(&t->trouble)))
+    struct str disk_error = alert_engine_disk_error(t->engine);
+    if (str_eq(disk_error, buf_view(&t->disk_error)))
         return;
-    lock_take(&t->lock);
-    buf_reset(&t->trouble);
-    buf_str(&t->trouble, trouble);
-    lock_give(&t->lock);
+    mutex_lock(&t->lock);
+    buf_reset(&t->disk_error);
+    buf_str(&t->disk_error, disk_error);
+    mutex_unlock(&t->lock);
 }
 
-/* The end of each turn in which something happened. */
-static void end_turn(void *arg)
+/* Runs at the end of each loop iteration that processed an event. */
+static void end_iteration(void *arg)
 {
     struct alert_thread *t = arg;
-    keeper_flush(t->keeper, alert_thread_now(t));
+    alert_engine_flush(t->engine, alert_thread_now(t));
     alert_thread_perform(t);
-    t->turn_due = false;
-    send_claims(t);
+    t->iteration_end_due = false;
+
+    send_leases(t);
     applied(t);
-    alert_thread_answer_groups(t, false);
-    publish_trouble(t);
+    alert_thread_respond_groups(t, false);
+    publish_disk_error(t);
     if (t->events.lines.n)
-        event_recorder_take(t->recorder, &t->events.lines);
-    if (keeper_is_done(t->keeper))
+        event_recorder_submit(t->recorder, &t->events.lines);
+
+    if (alert_engine_is_done(t->engine))
         loop_stop(t->loop);
-    alert_thread_arm(t, &t->step_timer, keeper_deadline(t->keeper));
-    if (t->mesh)
-        arm_turn(t);
+    alert_thread_arm(t, &t->step_timer, alert_engine_deadline(t->engine));
+    if (t->gossip)
+        arm_exchange_timer(t);
 }
 
-/* ---- mail ---- */
+/* ---- messages ---- */
 
 static void configure(struct alert_thread *t, struct alert_mail *m)
 {
@@ -372,42 +396,45 @@ static void configure(struct alert_thread *t, struct alert_mail *m)
         t->applying->applied(t->applying->arg);
     mail_free(t->applying);
     t->applying = m;
+
     t->config_hash = m->config->hash;
-    alert_rounds_soon(t);
-    if (t->recorder && !t->begun) /* not before: it would find no outputs */
-        events_startup(&t->events, clock_agreed(), STR(VERSION_OF_ALERTMANAGER), STR("(tocsin)"));
+    periodic_status_changed(t);
+    if (t->recorder && !t->begun) /* The recorder has no outputs before the first configuration. */
+        events_startup(&t->events, clock_cluster(), STR(VERSION_OF_ALERTMANAGER), STR("(tocsin)"));
     t->begun = true;
     feed(t, &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = m->config });
 }
 
-/* Threads that wait for a disk that hangs cannot be joined. What was acknowledged is in the journal. */
-static void stop_late(void *arg)
+/* Exits when the final snapshot times out, because a thread that is blocked on the disk cannot be
+ * joined. All acknowledged changes are in the journal. */
+static void stop_timed_out(void *arg)
 {
     (void)arg;
-    log_error("The disk does not take the last snapshots; the next start reads the journal");
+    log_error("Timed out writing the final snapshots; the next start will replay the journal");
     _exit(1);
 }
 
 static void begin_stop(struct alert_thread *t)
 {
     loop_timer_in(t->loop, &t->stop_timer, LAST_SNAPSHOT_MS);
-    alert_thread_answer_groups(t, true);
-    keeper_stop(t->keeper, alert_thread_now(t));
+    alert_thread_respond_groups(t, true);
+    alert_engine_stop(t->engine, alert_thread_now(t));
     alert_thread_perform(t);
 }
 
-static void hear(struct alert_thread *t, struct alert_mail *m)
+/* Routes a peer's message by its key. */
+static void receive_from_peer(struct alert_thread *t, struct alert_mail *m)
 {
-    if (str_starts(m->key, STR(HISTORY_MESH_KEY))) {
-        history_log_hear(t->history, clock_agreed_ms(), m->key, buf_view(&m->bytes));
-    } else if (str_eq(m->key, STR(NODE_CARDS_MESH_KEY))) {
-        node_cards_hear(t->cards, loop_now(t->loop), wire_time_to_ms(clock_machine()),
-                        mesh_thread_name(t->mesh), buf_view(&m->bytes));
-        alert_rounds_clock(t);
+    if (str_starts(m->key, STR(HISTORY_GOSSIP_KEY))) {
+        history_log_receive(t->history, clock_cluster_ms(), m->key, buf_view(&m->bytes));
+    } else if (str_eq(m->key, STR(PEER_STATUS_GOSSIP_KEY))) {
+        peer_status_receive(t->peer_status, loop_now(t->loop), wire_time_to_ms(clock_system()),
+                            gossip_thread_name(t->gossip), buf_view(&m->bytes));
+        periodic_update_clock(t);
     } else {
         if (str_eq(m->key, STR("sil")))
-            alert_rounds_soon(t);
-        keeper_hear(t->keeper, alert_thread_now(t), m->key, &m->bytes);
+            periodic_status_changed(t);
+        alert_engine_receive(t->engine, alert_thread_now(t), m->key, &m->bytes);
         alert_thread_perform(t);
     }
 }
@@ -416,30 +443,31 @@ static void deliver(void *arg, struct mail *mail)
 {
     struct alert_thread *t = arg;
     struct alert_mail *m = container_of(mail, struct alert_mail, mail);
-    mind_pauses(t);
+    check_suspension(t);
     switch (m->kind) {
-    case MAIL_ASK:
-        alert_thread_handle_ask(t, m->ask); /* m is gone now */
+    case MAIL_REQUEST:
+        /* The message is in the request's arena and may be freed by this call. */
+        alert_thread_handle_request(t, m->request);
         return;
     case MAIL_RESULT:
         feed(t, &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &m->result });
         break;
     case MAIL_MEMBERS:
-        history_log_members(t->history, clock_agreed_ms(), &m->members);
+        history_log_members(t->history, clock_cluster_ms(), &m->members);
         t->events.position = u32_from_size(m->members.self);
         t->has_upstream = false;
         for (size_t i = 0; i < m->members.n; i++)
             t->has_upstream =
-                t->has_upstream || !(m->members.v[i].claims || m->members.v[i].absent);
-        alert_rounds_newcomer(t);
+                t->has_upstream || !(m->members.v[i].uses_leases || m->members.v[i].absent);
+        periodic_peer_joined(t);
         feed(t, &(struct dispatch_event){
                     .kind = DISPATCH_PEERS, .members = &m->members, .settled = m->settled });
         break;
     case MAIL_DELIVER:
-        hear(t, m);
+        receive_from_peer(t, m);
         break;
-    case MAIL_HEARD:
-        keeper_heard(t->keeper, alert_thread_now(t), m->heard);
+    case MAIL_PULL_DONE:
+        alert_engine_pull_done(t->engine, alert_thread_now(t), m->pull_id);
         alert_thread_perform(t);
         break;
     case MAIL_CONFIG:
@@ -449,7 +477,7 @@ static void deliver(void *arg, struct mail *mail)
         m->run(t, m->arg);
         break;
     case MAIL_QUIESCE:
-        alert_rounds_end(t); /* while the mesh still carries the good-bye */
+        periodic_stop(t); /* Announce the departure while gossip is still running. */
         feed(t, &(struct dispatch_event){ .kind = DISPATCH_STOP });
         break;
     case MAIL_STOP:
@@ -467,23 +495,24 @@ static struct alert_mail *mail_new(enum mail_kind kind)
     return m;
 }
 
-/* For mail that is not refused for being too much: its number is bounded by what it answers. */
+/* Posts a message regardless of the inbox limit, for kinds whose number is bounded elsewhere. If
+ * the inbox is closed, it frees the message and returns false. */
 static bool post(struct alert_thread *t, struct alert_mail *m)
 {
-    bool taken = mailbox_post_answer(t->inbox, &m->mail);
-    if (!taken)
+    bool posted = mailbox_post_response(t->inbox, &m->mail);
+    if (!posted)
         mail_free(m);
-    return taken;
+    return posted;
 }
 
-void alert_thread_ask(struct alert_thread *t, struct api_ask *q)
+void alert_thread_submit(struct alert_thread *t, struct api_op *q)
 {
     struct alert_mail *m = ARENA_NEW(q->arena, struct alert_mail);
-    m->kind = MAIL_ASK;
+    m->kind = MAIL_REQUEST;
     m->in_arena = true;
-    m->ask = q;
+    m->request = q;
     if (!mailbox_post(t->inbox, &m->mail))
-        alert_thread_answer_unavailable(q);
+        alert_thread_respond_unavailable(q);
 }
 
 void alert_thread_result(struct alert_thread *t, struct notify_result *r)
@@ -491,8 +520,10 @@ void alert_thread_result(struct alert_thread *t, struct notify_result *r)
     struct alert_mail *m = mail_new(MAIL_RESULT);
     m->result = *r;
     m->result.data = NULL;
-    m->result.error = r->error.n ? arena_str(&m->arena, r->error)
-                                 : STR_EMPTY; /* thousands may wait, mostly with nothing to tell */
+
+    /* Thousands of results may be queued, so avoid allocating for those without an error. */
+    m->result.error = r->error.n ? arena_str(&m->arena, r->error) : STR_EMPTY;
+
     if (r->data_count) {
         struct nflog_value *data = arena_alloc_array(&m->arena, r->data_count, sizeof *data);
         for (size_t i = 0; i < r->data_count; i++) {
@@ -502,6 +533,7 @@ void alert_thread_result(struct alert_thread *t, struct notify_result *r)
         }
         m->result.data = data;
     }
+
     mail_bundle_add(&t->results, &m->mail);
 }
 
@@ -516,21 +548,21 @@ void alert_thread_results_end(struct alert_thread *t)
     t->results = (struct mail_bundle){ 0 };
 }
 
-void alert_thread_members(struct alert_thread *t, const struct claim_members *members, bool settled)
+void alert_thread_members(struct alert_thread *t, const struct lease_members *members, bool settled)
 {
     struct alert_mail *m = mail_new(MAIL_MEMBERS);
-    struct claim_member *v = arena_alloc_array(&m->arena, members->n, sizeof *v);
+    struct lease_member *v = arena_alloc_array(&m->arena, members->n, sizeof *v);
     for (size_t i = 0; i < members->n; i++) {
         v[i] = members->v[i];
         v[i].name = arena_str(&m->arena, members->v[i].name);
     }
-    m->members = (struct claim_members){ v, members->n, members->self };
+    m->members = (struct lease_members){ v, members->n, members->self };
     m->settled = settled;
     (void)post(t, m);
 }
 
-/* Can what a peer says under the key be decoded? */
-static bool can_merge(const struct replica *r, struct str bytes)
+/* Returns false and logs a warning if a peer's records for the replicated state are malformed. */
+static bool can_merge(const struct replicated_state *r, struct str bytes)
 {
     struct err err = { 0 };
     if (!r || r->check(bytes, &err))
@@ -542,8 +574,8 @@ static bool can_merge(const struct replica *r, struct str bytes)
 
 void alert_thread_deliver(struct alert_thread *t, struct str key, struct str bytes)
 {
-    if (!can_merge(keeper_replica(t->keeper, key),
-                   bytes)) /* on the sender's thread: it is not this one's time */
+    /* Validate on the caller's thread to save time on the alert thread. */
+    if (!can_merge(alert_engine_replicated_state(t->engine, key), bytes))
         return;
     struct alert_mail *m = mail_new(MAIL_DELIVER);
     m->key = arena_str(&m->arena, key);
@@ -551,10 +583,10 @@ void alert_thread_deliver(struct alert_thread *t, struct str key, struct str byt
     (void)post(t, m);
 }
 
-void alert_thread_heard(struct alert_thread *t, uint64_t id)
+void alert_thread_pull_done(struct alert_thread *t, uint64_t id)
 {
-    struct alert_mail *m = mail_new(MAIL_HEARD);
-    m->heard = id;
+    struct alert_mail *m = mail_new(MAIL_PULL_DONE);
+    m->pull_id = id;
     (void)post(t, m);
 }
 
@@ -580,27 +612,27 @@ void alert_thread_configure(struct alert_thread *t, const struct dispatch_config
 static void probe(struct alert_thread *t, void *arg)
 {
     (void)arg;
-    keeper_probe(t->keeper, alert_thread_now(t));
+    alert_engine_probe_disk(t->engine, alert_thread_now(t));
     alert_thread_perform(t);
 }
 
 bool alert_thread_is_ready(struct alert_thread *t, struct buf *why)
 {
-    lock_take(&t->lock);
-    bool ready = t->trouble.n == 0;
-    buf_str(why, buf_view(&t->trouble));
-    lock_give(&t->lock);
+    mutex_lock(&t->lock);
+    bool ready = t->disk_error.n == 0;
+    buf_str(why, buf_view(&t->disk_error));
+    mutex_unlock(&t->lock);
     return alert_thread_call(t, probe, NULL) && ready;
 }
 
 /* ---- start ---- */
 
-static struct keeper *make_keeper(struct alert_thread *t)
+static struct alert_engine *create_engine(struct alert_thread *t)
 {
     const struct options *flags = t->process->options;
     const struct features *f = &t->process->features;
     const int64_t ms = 1000000;
-    struct keeper_options k = {
+    struct alert_engine_options k = {
         .alerts = { .per_alertname_limit = flags->alerts_per_alertname_limit,
                     .names_in_metrics = feature_on(f, FEATURE_ALERT_NAMES_IN_METRICS) },
         .silences = { .retention_ms = flags->data_retention_ns / ms,
@@ -609,37 +641,40 @@ static struct keeper *make_keeper(struct alert_thread *t)
                       .mode = features_matcher_mode(f) },
         .retention_ms = flags->data_retention_ns / ms,
         .dispatch = { .start_delay_ms = flags->dispatch_start_delay_ns / ms,
-                      .peer_timeout_ms = t->mesh ? flags->cluster_peer_timeout_ns / ms : 0,
+                      .peer_timeout_ms = t->gossip ? flags->cluster_peer_timeout_ns / ms : 0,
                       .receiver_names_in_metrics = feature_on(f, FEATURE_RECEIVER_NAME_IN_METRICS),
                       .group_keys_in_metrics = feature_on(f, FEATURE_GROUP_KEY_IN_METRICS),
                       .events = t->recorder ? &t->events : NULL },
         .maintenance_ms = flags->data_maintenance_interval_ns / ms,
         .alerts_gc_ms = flags->alerts_gc_interval_ns / ms,
-        .clustered = t->mesh != NULL,
+        .clustered = t->gossip != NULL,
     };
     rng_seed(&k.dispatch.rng, t->process->seed);
     rng_seed(&k.rng, t->process->seed ^ UINT64_C(0x9e3779b97f4a7c15));
-    return keeper_new(&k, clock_mono());
+    return alert_engine_new(&k, clock_mono());
 }
 
 static void register_metrics(struct alert_thread *t)
 {
     struct metric_registry *r = t->process->registry;
     const struct features *f = &t->process->features;
-    struct alert_store *alerts = keeper_alerts(t->keeper);
-    struct dispatch *d = keeper_dispatch(t->keeper);
+    struct alert_store *alerts = alert_engine_alerts(t->engine);
+    struct dispatch *d = alert_engine_dispatch(t->engine);
+
     if (feature_on(f, FEATURE_ALERT_NAMES_IN_METRICS))
         metric_registry_add(r, alert_metrics_named, alert_metrics_named_count,
                             alert_store_stats(alerts), NULL, NULL);
     else
         metric_registry_add(r, alert_metrics, alert_metrics_count, alert_store_stats(alerts), NULL,
                             NULL);
+
     metric_registry_add(r, silence_metrics, silence_metrics_count,
-                        silence_store_stats(keeper_silences(t->keeper)), NULL, NULL);
-    metric_registry_add(r, nflog_metrics, nflog_metrics_count, nflog_stats(keeper_nflog(t->keeper)),
-                        NULL, NULL);
+                        silence_store_stats(alert_engine_silences(t->engine)), NULL, NULL);
+    metric_registry_add(r, nflog_metrics, nflog_metrics_count,
+                        nflog_stats(alert_engine_nflog(t->engine)), NULL, NULL);
     metric_registry_add(r, inhibit_metrics, inhibit_metrics_count, dispatch_inhibit_stats(d), NULL,
                         NULL);
+
     if (feature_on(f, FEATURE_GROUP_KEY_IN_METRICS))
         metric_registry_add(r, dispatch_metrics_keyed, dispatch_metrics_keyed_count,
                             dispatch_stats(d), NULL, NULL);
@@ -652,31 +687,36 @@ static void register_metrics(struct alert_thread *t)
     else
         metric_registry_add(r, notify_metrics, notify_metrics_count, dispatch_notify_stats(d), NULL,
                             NULL);
-    metric_registry_add(r, keeper_metrics, keeper_metrics_count, keeper_stats(t->keeper), NULL,
-                        NULL);
+
+    metric_registry_add(r, alert_engine_metrics, alert_engine_metrics_count,
+                        alert_engine_stats(t->engine), NULL, NULL);
 }
 
 static void run(void *arg)
 {
     struct alert_thread *t = arg;
-    alert_thread_perform(t); /* what was found at start is told */
-    if (!t->mesh) {
-        const struct claim_member self = { .name = STR("self"), .claims = true };
-        const struct claim_members alone = { &self, 1, 0 };
+    alert_thread_perform(t); /* Emit the log lines from restoring the state. */
+    if (!t->gossip) {
+        const struct lease_member self = { .name = STR("self"), .uses_leases = true };
+        const struct lease_members alone = { &self, 1, 0 };
         feed(t, &(struct dispatch_event){
                     .kind = DISPATCH_PEERS, .members = &alone, .settled = true });
     }
-    alert_rounds_begin(t);
+
+    periodic_start(t);
     loop_run(t->loop);
-    mailbox_close(t->inbox); /* what is still queued is answered */
+
+    mailbox_close(t->inbox); /* Closing the inbox processes the messages that are still queued. */
     disk_thread_stop(t->disk);
-    keeper_end(t->keeper);
+    alert_engine_reject_pending(t->engine);
     alert_thread_perform(t);
+
     if (t->recorder) {
-        events_shutdown(&t->events, clock_agreed());
-        event_recorder_take(t->recorder, &t->events.lines);
+        events_shutdown(&t->events, clock_cluster());
+        event_recorder_submit(t->recorder, &t->events.lines);
     }
-    dispatch_set_history(keeper_dispatch(t->keeper), NULL);
+
+    dispatch_set_history(alert_engine_dispatch(t->engine), NULL);
     history_log_stop(t->history);
     t->history = NULL;
     loop_thread_stop(&t->reader);
@@ -685,45 +725,51 @@ static void run(void *arg)
 static bool start(struct alert_thread *t, struct err *err)
 {
     const struct process *p = t->process;
-    struct buf owner = { 0 }; /* who has the folder, for those who come second */
+    struct buf owner = { 0 }; /* Identifies this process in the lock file. */
     buf_printf(&owner, "process %ld on %.*s\n", (long)getpid(),
                STR_ARG(p->hostname.n ? p->hostname : STR("this host")));
-    bool ok = keeper_open(t->keeper, p->fs, p->options->storage_path, buf_view(&owner),
-                          alert_thread_now(t), err) &&
+    bool ok = alert_engine_open(t->engine, p->fs, p->options->storage_path, buf_view(&owner),
+                                alert_thread_now(t), err) &&
               (t->disk = disk_thread_start(t->loop, disk_done, t, err)) != NULL &&
               (t->history = history_log_start(t->loop, p->fs, p->options->storage_path,
                                               p->options->history_retention_ms, err)) != NULL;
     buf_deinit(&owner);
     if (!ok)
         return false;
+
     register_metrics(t);
-    dispatch_set_history(keeper_dispatch(t->keeper), history_log_core(t->history));
-    if (t->mesh)
-        history_log_on_news(t->history, mesh_thread_send, t->mesh);
+    dispatch_set_history(alert_engine_dispatch(t->engine), history_log_core(t->history));
+    if (t->gossip)
+        history_log_set_sender(t->history, gossip_thread_send, t->gossip);
     return loop_thread_start(&t->reader, "reader", loop_new("reader"), err) &&
            thread_start(&t->thread, "alert", run, t, err);
 }
 
 struct alert_thread *alert_thread_start(const struct process *p, struct send_thread *send,
-                                        struct mesh_thread *mesh, struct event_recorder *recorder,
-                                        struct err *err)
+                                        struct gossip_thread *gossip,
+                                        struct event_recorder *recorder, struct err *err)
 {
     struct alert_thread *t = MEM_NEW(struct alert_thread);
-    *t = (struct alert_thread){ .process = p, .send = send, .mesh = mesh, .recorder = recorder };
+    *t =
+        (struct alert_thread){ .process = p, .send = send, .gossip = gossip, .recorder = recorder };
     t->events.instance = p->hostname;
-    t->claims = (struct claim_outbox){ .send = mesh_thread_claim, .arg = mesh };
-    lock_init(&t->lock);
-    t->keeper = make_keeper(t);
-    t->cards = node_cards_new(p->options->cluster_reconnect_timeout_ns / 1000000);
+    t->leases = (struct lease_outbox){ .send = gossip_thread_send_lease, .arg = gossip };
+    mutex_init(&t->lock);
+
+    t->engine = create_engine(t);
+    t->peer_status = peer_status_table_new(p->options->cluster_reconnect_timeout_ns / 1000000);
     t->loop = loop_new_timed("alert");
     t->inbox = mailbox_new(t->loop, "alert", INBOX_MAX, deliver, t);
-    t->turn = (struct loop_call){ .run = end_turn, .arg = t };
+
+    t->iteration_end = (struct loop_call){ .run = end_iteration, .arg = t };
     t->step_timer = (struct loop_timer){ .fire = step_tick, .arg = t };
-    t->turn_timer = (struct loop_timer){ .fire = turn_tick, .arg = t };
-    t->claims_timer = (struct loop_timer){ .fire = claims_tick, .arg = t };
-    t->stop_timer = (struct loop_timer){ .fire = stop_late, .arg = t };
+    t->exchange_timer = (struct loop_timer){ .fire = exchange_tick, .arg = t };
+    t->leases_timer = (struct loop_timer){ .fire = leases_tick, .arg = t };
+    t->stop_timer = (struct loop_timer){ .fire = stop_timed_out, .arg = t };
+
     if (start(t, err))
         return t;
+
     loop_thread_stop(&t->reader);
     history_log_stop(t->history);
     disk_thread_stop(t->disk);
@@ -749,12 +795,13 @@ void alert_thread_free(struct alert_thread *t)
     mailbox_free(t->inbox);
     loop_free(t->loop);
     loop_free(t->reader.loop);
-    keeper_free(t->keeper);
-    claim_outbox_deinit(&t->claims);
+    alert_engine_free(t->engine);
+
+    lease_outbox_deinit(&t->leases);
     mem_free(t->groups_waiting);
     mail_free(t->applying);
-    buf_deinit(&t->trouble);
-    node_cards_free(t->cards);
+    buf_deinit(&t->disk_error);
+    peer_status_table_free(t->peer_status);
     buf_deinit(&t->events.lines);
     mem_free(t);
 }

@@ -1,8 +1,12 @@
-/* The alert thread: it runs the keeper (cluster/engine.h), which owns the alert store, silences, notification log, inhibition and
- * dispatch. Everybody else asks it by mail: the API (server/api/backend.h), the send thread (results), the disk thread (what is written),
- * the mesh (what peers say), main (a new configuration). It never waits for any of them.
+/* The alert thread runs the alert engine (cluster/engine.h), which owns the alerts, the silences,
+ * the notification log, inhibition and dispatch.
  *
- * Thread: start and stop on main; the posting functions on any. */
+ * Other threads communicate with it through messages: API requests (server/api/backend.h), results
+ * from the send thread, finished jobs from the disk thread, peer data from the gossip thread, and
+ * new configurations from the main thread. The alert thread never waits for any of them.
+ *
+ * The main thread starts and stops it. The functions that post a message may be called on any
+ * thread. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_ALERT_THREAD_H
 #define TOCSIN_SERVER_ALERTMANAGER_ALERT_THREAD_H
 
@@ -16,41 +20,54 @@
 
 struct alert_thread;
 struct event_recorder;
-struct mesh_thread;
+struct gossip_thread;
 struct send_thread;
 
-/* Reads the directory and starts the thread; its effects go to the other three. Without a mesh it is settled and alone from the start,
- * without a recorder nobody wants to know what happens. Errors: those of keeper_open(). */
+/* Restores the storage directory and starts the thread. Without a gossip thread, the node runs
+ * standalone and is settled from the start. The recorder may also be NULL. Returns NULL with err
+ * set if alert_engine_open() fails or a thread cannot be started. */
 MUST_CHECK struct alert_thread *alert_thread_start(const struct process *p,
                                                    struct send_thread *send,
-                                                   struct mesh_thread *mesh,
+                                                   struct gossip_thread *gossip,
                                                    struct event_recorder *recorder,
                                                    struct err *err);
-/* A new configuration; main keeps it alive until `applied` has been called (on the alert thread, once all stored alerts are
- * routed) or the thread has stopped. */
+
+/* Activates a configuration. `applied` is called on the alert thread once all stored alerts are
+ * routed. The caller keeps config alive until then, or until the thread has stopped. */
 void alert_thread_configure(struct alert_thread *t, const struct dispatch_config *config,
                             void (*applied)(void *arg), void *arg);
-void alert_thread_ask(struct alert_thread *t, struct api_ask *q); /* any thread */
-/* On the send thread. Copied; results are not seen before alert_thread_results_end(), which wakes the alert thread once. */
+
+/* Submits an API request. Its done callback reports the result, which is ERR_UNAVAILABLE if the
+ * inbox is full or closed. */
+void alert_thread_submit(struct alert_thread *t, struct api_op *q);
+
+/* Queues a copy of an attempt's result. alert_thread_results_end() delivers the queued results with
+ * a single wakeup. Both must be called on the send thread. */
 void alert_thread_result(struct alert_thread *t, struct notify_result *r);
 void alert_thread_results_end(struct alert_thread *t);
-/* From the mesh. Bytes are copied. */
-void alert_thread_members(struct alert_thread *t, const struct claim_members *members,
+
+/* Reports the current cluster members. The list is copied. */
+void alert_thread_members(struct alert_thread *t, const struct lease_members *members,
                           bool settled);
+
+/* Delivers a copy of a peer's message. Malformed records are logged and dropped. */
 void alert_thread_deliver(struct alert_thread *t, struct str key, struct str bytes);
-void alert_thread_heard(
-    struct alert_thread *t,
-    uint64_t id); /* what was delivered before is the answer to mesh_thread_hear() */
-/* Has `run` called on the alert thread; false once that has stopped. Any thread. */
+
+/* Reports that the state requested by gossip_thread_pull_state() has been delivered. */
+void alert_thread_pull_done(struct alert_thread *t, uint64_t id);
+
+/* Schedules `run` on the alert thread. Returns false if the thread has stopped. */
 MUST_CHECK bool alert_thread_call(struct alert_thread *t,
                                   void (*run)(struct alert_thread *t, void *arg), void *arg);
 
-/* Would a silence be accepted now? If not, `why` gets the reason. An idle node's disk is tried by the way. Any thread. */
+/* Returns true if a silence would be accepted now, and otherwise appends the reason to why. On an
+ * idle node, it also triggers a test write. */
 bool alert_thread_is_ready(struct alert_thread *t, struct buf *why);
 
-/* No more flushes begin; what is in flight may still end and is recorded. */
+/* Stops new flushes. Attempts in flight may still finish and are recorded. */
 void alert_thread_quiesce(struct alert_thread *t);
-/* Final snapshots are written; joins. Asks that are still waiting are answered with ERR_UNAVAILABLE. */
+
+/* Writes the final snapshots and joins the thread. Pending requests fail with ERR_UNAVAILABLE. */
 void alert_thread_stop(struct alert_thread *t);
 void alert_thread_free(struct alert_thread *t);
 

@@ -1,6 +1,6 @@
-/* What the files of the alert thread share: alert_thread.c is the thread, api_backend.c answers the API, gossip_thread.c has a side there.
- *
- * Thread: the alert thread. */
+/* The state of the alert thread, shared by alert_thread.c, api_backend.c, periodic.c and the parts
+ * of gossip_thread.c that run on it. Unless noted, everything here must be used on the alert
+ * thread. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_ALERT_THREAD_INT_H
 #define TOCSIN_SERVER_ALERTMANAGER_ALERT_THREAD_INT_H
 
@@ -19,68 +19,98 @@
 struct alert_thread {
     const struct process *process;
     struct send_thread *send;
-    struct mesh_thread *mesh;        /* NULL: no cluster */
-    struct event_recorder *recorder; /* NULL: none */
+    struct gossip_thread *gossip;    /* NULL if clustering is disabled. */
+    struct event_recorder *recorder; /* NULL if the event recorder is disabled. */
     struct loop *loop;
     struct thread thread;
     struct mailbox *inbox;
-    struct mail_bundle results; /* the send thread's, of its turn */
-    struct keeper *keeper;
+
+    /* Owned by the send thread, which collects the results of one loop iteration here. */
+    struct mail_bundle results;
+    struct alert_engine *engine;
     struct disk_thread *disk;
-    struct disk_mail disk_mail[KEEPER_JOBS];
-    struct loop_call turn;
-    bool turn_due;
-    struct loop_timer step_timer, turn_timer, claims_timer, stop_timer;
-    mono_ms turn_told; /* when the mesh was last told that a turn comes */
-    bool
-        has_upstream; /* members that know nothing of claims, and send and hear the log by chance */
-    mono_ms logged_at,
-        show_at; /* the last notification of ours; when they are shown it, before their turn comes. 0: not */
-    uint64_t pauses; /* that the dispatcher knows of */
-    /* Where answers are worked on that take long: sums over all alerts, walks through the history. However many pages are open, no
-     * notification waits for them. */
+    struct disk_mail disk_mail[ENGINE_JOB_KINDS];
+    struct loop_call iteration_end;
+    bool iteration_end_due;
+    struct loop_timer step_timer, exchange_timer, leases_timer, stop_timer;
+
+    /* The last time that a state exchange was requested ahead of the end of a peer wait. */
+    mono_ms exchanged_at;
+
+    /* Some members are Alertmanagers. They do not support leases and exchange the notification log
+     * only by random gossip. */
+    bool has_upstream;
+
+    /* logged_at is the time of this node's last notification. show_at is the time to push the log
+     * to Alertmanager peers before their peer wait ends, or 0. */
+    mono_ms logged_at, push_log_at;
+    uint64_t pauses; /* The number of process suspensions that were reported to the dispatcher. */
+
+    /* Runs slow API responses, such as aggregations over all alerts and history scans, so that they
+     * never delay a notification. */
     struct loop_thread reader;
     struct history_log *history;
     struct event_lines events;
-    bool begun;                                                /* a configuration has come */
-    struct loop_timer round_timer, soon_timer, newcomer_timer; /* periodic.c */
-    struct node_cards *cards;
-    mono_ms clock_holds; /* until when the time that most replicas last agreed on does */
-    bool
-        clock_compared; /* there has been such a time; before, it is this machine's at the start that holds */
-    int64_t clock_off_ms; /* that the log knows of */
+    bool begun; /* The first configuration has arrived. */
+    struct loop_timer round_timer, soon_timer, new_peer_timer; /* Used by periodic.c. */
+    struct peer_status_table *peer_status;
+    mono_ms cluster_time_until; /* The last cluster time stays valid until this time. */
+
+    /* A cluster time has been established. Until then, the local time at startup is used. */
+    bool clock_compared;
+    int64_t clock_off_ms; /* The clock offset at the last check, used to log only changes. */
     uint64_t config_hash;
-    struct claim_outbox claims;
-    mono_ms claims_sent;             /* when a batch went last */
-    struct api_ask **groups_waiting; /* until the dispatcher has loaded */
+    struct lease_outbox leases;
+    mono_ms leases_sent_at; /* The time at which the last batch of lease messages was sent. */
+
+    /* API requests that wait until the dispatcher has routed all alerts. */
+    struct api_op **groups_waiting;
     size_t groups_waiting_count, groups_waiting_capacity;
-    struct alert_mail *applying; /* a configuration whose alerts are being routed */
-    struct lock lock;            /* guards trouble. Rank: leaf */
-    struct buf trouble;
+    struct alert_mail *applying; /* The configuration whose alerts are being routed. */
+
+    /* A leaf lock that protects the disk error text below, which other threads read. */
+    struct mutex lock;
+    struct buf disk_error;
 };
 
-struct keeper_now alert_thread_now(struct alert_thread *t);
-/* Performs what the keeper has decided, and has the turn ended. */
+/* Returns the loop's monotonic time and the cluster time. */
+struct engine_time alert_thread_now(struct alert_thread *t);
+
+/* Performs the engine's effects and schedules the end-of-iteration work. */
 void alert_thread_perform(struct alert_thread *t);
-void alert_thread_arm(struct alert_thread *t, struct loop_timer *timer,
-                      mono_ms due); /* or stops it, if that is never */
+
+/* Arms the timer for `due`, or stops it if that is MONO_NEVER. */
+void alert_thread_arm(struct alert_thread *t, struct loop_timer *timer, mono_ms due);
 void alert_thread_cluster(struct alert_thread *t, struct arena *a, struct api_cluster *out);
 
-/* Rounds (periodic.c): every 15 s the other replicas hear how this one is. */
-void alert_rounds_begin(struct alert_thread *t);
-void alert_rounds_soon(
-    struct alert_thread *t); /* what others were told of this replica has changed */
-void alert_rounds_newcomer(
-    struct alert_thread *t); /* whoever is new hears how this one is, and what its rules say */
-void alert_rounds_clock(struct alert_thread *t); /* another replica's clock was heard */
-void alert_rounds_end(struct alert_thread *t);   /* says good-bye */
-void alert_rounds_nodes(struct alert_thread *t, struct api_ask *q);
+/* Starts the periodic tasks (periodic.c), which broadcast this replica's status every 15 seconds.
+ */
+void periodic_start(struct alert_thread *t);
 
-void alert_thread_answer_unavailable(struct api_ask *q);
-void alert_thread_handle_ask(struct alert_thread *t, struct api_ask *q);
-void alert_thread_answer_groups(
-    struct alert_thread *t,
-    bool stopping); /* who waits for the dispatcher to have loaded, if it has */
-void alert_thread_answer_kept(struct keeper_ask *ask);
+/* Schedules an early broadcast because this replica's status has changed. */
+void periodic_status_changed(struct alert_thread *t);
+
+/* Schedules a broadcast of this replica's status and of its rules' alerts for a new peer. */
+void periodic_peer_joined(struct alert_thread *t);
+
+/* Recomputes the cluster time, for example after a peer has reported its clock. */
+void periodic_update_clock(struct alert_thread *t);
+
+/* Stops the periodic tasks and announces that this replica is leaving. */
+void periodic_stop(struct alert_thread *t);
+
+/* Fills the request's list of nodes. */
+void periodic_list_nodes(struct alert_thread *t, struct api_op *q);
+
+/* The API backend (api_backend.c). */
+void alert_thread_respond_unavailable(struct api_op *q);
+void alert_thread_handle_request(struct alert_thread *t, struct api_op *q);
+
+/* Responds to the waiting requests for alert groups if the dispatcher has loaded. If stopping is
+ * set, they fail instead. */
+void alert_thread_respond_groups(struct alert_thread *t, bool stopping);
+
+/* Completes the API request behind a finished engine request. */
+void alert_thread_respond_write(struct engine_request *request);
 
 #endif

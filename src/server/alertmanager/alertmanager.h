@@ -1,6 +1,5 @@
-/* The alert half: the threads that receive, gossip, decide and send, wired to each other, and the configuration that they act on.
- *
- * Thread: start, quiesce, stop on main; ask on any. */
+/* The Alertmanager component. It starts and connects the alert, gossip and send threads, and owns
+ * their compiled configuration. Unless noted, functions must be called on the main thread. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_ALERTMANAGER_H
 #define TOCSIN_SERVER_ALERTMANAGER_ALERTMANAGER_H
 
@@ -8,26 +7,39 @@
 #include "server/alertmanager/gossip_thread.h"
 #include "server/api/api.h"
 
-struct alert_half;
-/* Restores the stores, binds the mesh and starts the threads. Nothing is notified and nobody joined before the first
- * configuration is committed. *out is to be stopped and freed after a failure, too: its metrics may be read until then. */
-MUST_CHECK bool alert_half_start(const struct process *p, const struct mesh_thread_options *mesh,
-                                 struct alert_half **out, struct err *err);
-void alert_half_tell(void *alert_half, struct str key,
-                     struct str bytes); /* to the mesh, if there is one; any thread */
-void alert_half_ask(void *alert_half, struct api_ask *q); /* any thread */
-/* Would a silence be accepted now? If not, `why` gets the reason. Any thread. */
-bool alert_half_is_ready(struct alert_half *h, struct buf *why);
-/* What this node's own rules are to the alert store of every node (alert/store.h, voices). */
-uint64_t alert_half_source(const struct alert_half *h);
-/* Provides the route labels that the API reports for a group; see api.h. */
-struct labels alert_half_route_labels(void *arg, struct arena *a, const struct dispatch_view *v,
-                                      const struct dispatch_group_row *g);
+struct alertmanager;
 
-/* The end, in this order; NULL is fine in each. */
-void alert_half_quiesce(struct alert_half *h,
-                        int64_t drain_ms);  /* no more flushes; attempts in flight may end */
-void alert_half_stop(struct alert_half *h); /* leaves the cluster, writes the snapshots */
-void alert_half_free(struct alert_half *h); /* once no request is held any more */
+/* Restores the stores, binds the cluster port and starts the threads. The component neither
+ * notifies nor joins the cluster before the first configuration is committed. *out is set even on
+ * failure, because its metrics stay registered; the caller must stop and free it. */
+MUST_CHECK bool alertmanager_start(const struct process *p,
+                                   const struct gossip_thread_options *gossip,
+                                   struct alertmanager **out, struct err *err);
+
+/* Broadcasts bytes under key if clustering is enabled. It may be called on any thread. */
+void alertmanager_broadcast(void *alertmanager, struct str key, struct str bytes);
+
+/* Submits an API request to the alert thread. It may be called on any thread. */
+void alertmanager_submit(void *alertmanager, struct api_op *q);
+
+/* Returns true if the node has joined the cluster and would accept a silence. Otherwise it appends
+ * the reason to why. It may be called on any thread. */
+bool alertmanager_is_ready(struct alertmanager *am, struct buf *why);
+
+/* Returns the alert source ID of this node's rules (see alert/store.h). */
+uint64_t alertmanager_source(const struct alertmanager *am);
+/* Provides the route labels that the API reports for a group; see api.h. */
+struct labels alertmanager_route_labels(void *arg, struct arena *a, const struct dispatch_view *v,
+                                        const struct dispatch_group_row *g);
+
+/* Stops new flushes and waits up to drain_ms for attempts in flight. Shutdown calls this function
+ * and the next two in order. All three accept NULL. */
+void alertmanager_quiesce(struct alertmanager *am, int64_t drain_ms);
+
+/* Leaves the cluster, writes the snapshots and stops the threads. */
+void alertmanager_stop(struct alertmanager *am);
+
+/* Frees the component. No API request may still be in progress. */
+void alertmanager_free(struct alertmanager *am);
 
 #endif

@@ -1,11 +1,11 @@
-/* What the API asks of the alert thread (server/api/backend.h). Questions are answered at once, from views; what changes something is
- * the keeper's to answer. */
+/* Handles API requests (server/api/backend.h) on the alert thread. Reads are served from immutable
+ * views. Writes are passed to the alert engine, which responds once they are persisted. */
 #include "server/alertmanager/alert_thread_int.h"
 
 #include "base/mem.h"
 #include "server/alertmanager/gossip_thread.h"
 
-static void answer(struct api_ask *q, bool ok)
+static void respond(struct api_op *q, bool ok)
 {
     q->ok = ok;
     q->done(q);
@@ -13,13 +13,15 @@ static void answer(struct api_ask *q, bool ok)
 
 static void read_view(void *arg)
 {
-    answer(arg, true);
+    respond(arg, true);
 }
 
-static void answer_with_view(struct alert_thread *t, struct api_ask *q)
+/* Completes a request that carries a view. A slow request is completed on the reader thread,
+ * because its callback builds the response. */
+static void respond_with_view(struct alert_thread *t, struct api_op *q)
 {
     if (!q->takes_long) {
-        answer(q, true);
+        respond(q, true);
         return;
     }
     struct loop_call *call = ARENA_NEW(q->arena, struct loop_call);
@@ -27,154 +29,161 @@ static void answer_with_view(struct alert_thread *t, struct api_ask *q)
     loop_post(t->reader.loop, call);
 }
 
-void alert_thread_answer_unavailable(struct api_ask *q)
+void alert_thread_respond_unavailable(struct api_op *q)
 {
     err_set(&q->err, ERR_UNAVAILABLE, "the server is shutting down");
-    answer(q, false);
+    respond(q, false);
 }
 
-/* ---- changes ---- */
+/* ---- writes ---- */
 
-static void ask_keeper(struct alert_thread *t, struct api_ask *q, enum keeper_what what)
+static void submit_write(struct alert_thread *t, struct api_op *q, enum engine_request_kind what)
 {
-    struct keeper_ask *ask = ARENA_NEW(q->arena, struct keeper_ask);
-    *ask = (struct keeper_ask){ .what = what,
-                                .user = q,
-                                .specs = q->specs,
-                                .specs_count = q->specs_count,
-                                .silence = &q->silence_spec,
-                                .id = q->id,
-                                .id_out = q->id_out,
-                                .err = &q->err };
-    keeper_ask(t->keeper, alert_thread_now(t), ask);
+    struct engine_request *request = ARENA_NEW(q->arena, struct engine_request);
+    *request = (struct engine_request){ .kind = what,
+                                        .user = q,
+                                        .specs = q->specs,
+                                        .specs_count = q->specs_count,
+                                        .silence = &q->silence_spec,
+                                        .id = q->id,
+                                        .id_out = q->id_out,
+                                        .err = &q->err };
+    alert_engine_submit(t->engine, alert_thread_now(t), request);
     alert_thread_perform(t);
 }
 
-void alert_thread_answer_kept(struct keeper_ask *ask)
+void alert_thread_respond_write(struct engine_request *request)
 {
-    answer(ask->user, ask->ok);
+    respond(request->user, request->ok);
 }
 
-/* ---- questions ---- */
+/* ---- reads ---- */
 
-void alert_thread_answer_groups(struct alert_thread *t, bool stopping)
+void alert_thread_respond_groups(struct alert_thread *t, bool stopping)
 {
-    struct dispatch *d = keeper_dispatch(t->keeper);
+    struct dispatch *d = alert_engine_dispatch(t->engine);
     if (!t->groups_waiting_count || (!stopping && !dispatch_loaded(d)))
         return;
+
     size_t n = t->groups_waiting_count;
     t->groups_waiting_count = 0;
     for (size_t i = 0; i < n; i++) {
-        struct api_ask *q = t->groups_waiting[i];
+        struct api_op *q = t->groups_waiting[i];
         if (stopping) {
-            alert_thread_answer_unavailable(q);
+            alert_thread_respond_unavailable(q);
             continue;
         }
         q->now = alert_thread_now(t).wall;
         q->view = dispatch_view(d, q->now, true);
-        answer_with_view(t, q);
+        respond_with_view(t, q);
     }
 }
 
-static void wait_for_groups(struct alert_thread *t, struct api_ask *q)
+static void wait_for_groups(struct alert_thread *t, struct api_op *q)
 {
     MEM_RESERVE(t->groups_waiting, t->groups_waiting_capacity, t->groups_waiting_count + 1);
     t->groups_waiting[t->groups_waiting_count++] = q;
-    alert_thread_answer_groups(t, false);
+    alert_thread_respond_groups(t, false);
 }
 
-static void get_silence(struct alert_thread *t, struct api_ask *q)
+static void get_silence(struct alert_thread *t, struct api_op *q)
 {
-    const struct silence *s = silence_store_get(keeper_silences(t->keeper), q->id);
+    const struct silence *s = silence_store_get(alert_engine_silences(t->engine), q->id);
     if (s)
         q->silence = silence_retain(s);
     else
         err_set(&q->err, ERR_NOT_FOUND, "silence not found");
-    answer(q, s != NULL);
+    respond(q, s != NULL);
 }
 
 void alert_thread_cluster(struct alert_thread *t, struct arena *a, struct api_cluster *out)
 {
-    if (t->mesh)
-        mesh_thread_status(t->mesh, a, out);
+    if (t->gossip)
+        gossip_thread_status(t->gossip, a, out);
     else
         *out = (struct api_cluster){ .status = STR("disabled") };
 }
 
-static void look_up_way(struct alert_thread *t, struct keeper_now now, struct api_way *way)
+/* Fills in the next flush of an alert's group and, for each integration, the last notification and
+ * whether it included the alert. */
+static void fill_notification_state(struct alert_thread *t, struct engine_time now,
+                                    struct api_alert_route *path)
 {
-    struct nflog *log = keeper_nflog(t->keeper);
+    struct nflog *log = alert_engine_nflog(t->engine);
     struct arena a;
-    mono_ms next =
-        dispatch_next_flush(keeper_dispatch(t->keeper), way->route, labels_fingerprint(way->group));
-    way->next_flush =
+    mono_ms next = dispatch_next_flush(alert_engine_dispatch(t->engine), path->route,
+                                       labels_fingerprint(path->group));
+    path->next_flush =
         mono_before(next, MONO_NEVER) ? wire_time_to_ms(now.wall) + next.ms - now.mono.ms : 0;
+
     arena_init(&a, ARENA_NO_LIMIT);
-    for (size_t i = 0; i < way->logged_count; i++, arena_reset(&a)) {
-        struct api_logged *l = &way->logged[i];
+    for (size_t i = 0; i < path->logged_count; i++, arena_reset(&a)) {
+        struct api_nflog_entry *l = &path->logged[i];
         struct nflog_entry e;
-        if (!nflog_timestamp(log, l->key, &e.timestamp) ||
-            !nflog_query(log, &a, l->key, &e)) /* a query in vain counts as an error */
+
+        /* Check for the entry first, because a query that finds nothing is counted as an error. */
+        if (!nflog_timestamp(log, l->key, &e.timestamp) || !nflog_query(log, &a, l->key, &e))
             continue;
         l->at = wire_time_to_ms(e.timestamp);
         for (size_t k = 0; k < e.firing_count; k++)
-            l->has_alert |= e.firing[k] == way->alert;
+            l->has_alert |= e.firing[k] == path->alert;
     }
     arena_deinit(&a);
 }
 
-void alert_thread_handle_ask(struct alert_thread *t, struct api_ask *q)
+void alert_thread_handle_request(struct alert_thread *t, struct api_op *q)
 {
-    struct keeper_now now = alert_thread_now(t);
-    if (keeper_is_stopping(t->keeper)) {
-        alert_thread_answer_unavailable(q);
+    struct engine_time now = alert_thread_now(t);
+    if (alert_engine_is_stopping(t->engine)) {
+        alert_thread_respond_unavailable(q);
         return;
     }
+
     q->now = now.wall;
-    switch (q->what) {
+    switch (q->type) {
     case API_PUT_ALERTS:
-        ask_keeper(t, q, KEEPER_PUT_ALERTS);
+        submit_write(t, q, ENGINE_PUT_ALERTS);
         return;
     case API_ALERTS:
-        q->view = dispatch_view(keeper_dispatch(t->keeper), q->now, false);
-        answer(q, true);
+        q->view = dispatch_view(alert_engine_dispatch(t->engine), q->now, false);
+        respond(q, true);
         return;
     case API_GROUPS:
         wait_for_groups(t, q);
         return;
     case API_SILENCES:
-        q->silences = silence_store_view(keeper_silences(t->keeper));
-        answer_with_view(t, q);
+        q->silences = silence_store_view(alert_engine_silences(t->engine));
+        respond_with_view(t, q);
         return;
     case API_SILENCE_GET:
         get_silence(t, q);
         return;
     case API_SILENCE_SET:
-        ask_keeper(t, q, KEEPER_SET_SILENCE);
+        submit_write(t, q, ENGINE_SET_SILENCE);
         return;
     case API_SILENCE_EXPIRE:
-        ask_keeper(t, q, KEEPER_EXPIRE_SILENCE);
+        submit_write(t, q, ENGINE_EXPIRE_SILENCE);
         return;
     case API_STATUS:
         alert_thread_cluster(t, q->arena, &q->cluster);
-        answer(q, true);
+        respond(q, true);
         return;
     case API_NODES:
-        alert_rounds_nodes(t, q);
-        answer(q, true);
+        periodic_list_nodes(t, q);
+        respond(q, true);
         return;
     case API_HISTORY:
         q->history = history_log_view(t->history, wire_time_to_ms(q->now));
-        for (size_t i = 0; i < q->ways_count; i++)
-            look_up_way(t, now, q->ways[i]);
-        answer_with_view(t, q);
+        for (size_t i = 0; i < q->alert_routes_count; i++)
+            fill_notification_state(t, now, q->alert_routes[i]);
+        respond_with_view(t, q);
         return;
     case API_COLLECT:
-        keeper_collect(t->keeper, now);
-        answer(q, true);
+        alert_engine_update_gauges(t->engine, now);
+        respond(q, true);
         return;
-    case API_RELOAD: /* the main thread's */
-        alert_thread_answer_unavailable(q);
+    case API_RELOAD: /* The main thread handles reloads. */
+        alert_thread_respond_unavailable(q);
         return;
     }
 }

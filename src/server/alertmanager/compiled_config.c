@@ -1,5 +1,6 @@
-/* From configuration structs to what the cores take. Nothing is checked here that config/ has checked; what can still fail are
- * templates (files) and receivers whose material is read once. */
+/* Converts the parsed configuration into the structures that the dispatcher and the notifiers use.
+ * The configuration is already validated, so the main causes of failure are template files and
+ * files that receivers read at load time. */
 #include "server/alertmanager/compiled_config.h"
 
 #include "base/log.h"
@@ -16,7 +17,7 @@
 
 static void destroy(void *context)
 {
-    struct generation *g = context;
+    struct compiled_config *g = context;
     route_tree_release(g->routes);
     template_set_release(g->templates);
     config_release(g->config);
@@ -29,7 +30,7 @@ static bool read_secret(struct str path, struct buf *out, struct err *err)
     return fs_read_file(fs_posix(), path, SECRET_FILE_BYTES_MAX, out, err);
 }
 
-static bool parse_templates(struct generation *g, struct fs *fs, struct err *err)
+static bool parse_templates(struct compiled_config *g, struct fs *fs, struct err *err)
 {
     bool ok = true;
     g->templates = default_templates_new();
@@ -38,32 +39,34 @@ static bool parse_templates(struct generation *g, struct fs *fs, struct err *err
     return ok || err_wrap(err, "failed to parse templates");
 }
 
-static void build_receiver(struct generation *g, const struct config_receiver *from,
+static void build_receiver(struct compiled_config *g, const struct config_receiver *from,
                            struct notify_receiver *to)
 {
     size_t total = 0;
     for (size_t k = 0; k < RECEIVER_KINDS; k++)
         total += from->kinds[k].n;
     struct notify_integration *v = arena_alloc_array(&g->arena, total, sizeof *v);
+
     size_t n = 0;
     for (size_t k = 0; k < RECEIVER_KINDS; k++)
         for (size_t i = 0; i < from->kinds[k].n; i++) {
             const void *config = config_receiver_integration(from, (enum receiver_kind)k, i);
             const struct receiver_common *common = config;
-            v[n++] = (struct notify_integration){ .row = receiver_rows[k],
+            v[n++] = (struct notify_integration){ .type = receiver_types[k],
                                                   .config = config,
-                                                  .name = receiver_rows[k]->name,
+                                                  .name = receiver_types[k]->name,
                                                   .idx = u32_from_size(i),
                                                   .send_resolved = common->send_resolved,
                                                   .alerts_max =
-                                                      receiver_rows[k]->alerts_max
-                                                          ? receiver_rows[k]->alerts_max(config)
+                                                      receiver_types[k]->alerts_max
+                                                          ? receiver_types[k]->alerts_max(config)
                                                           : 0 };
         }
     *to = (struct notify_receiver){ .name = from->name, .v = v, .n = n };
 }
 
-static void build_receivers(struct generation *g, struct str external_url)
+/* Builds the receivers that a route refers to. */
+static void build_receivers(struct compiled_config *g, struct str external_url)
 {
     const struct config *c = g->config;
     struct notify_receiver *v = arena_alloc_array(&g->arena, c->receivers_count, sizeof *v);
@@ -74,9 +77,10 @@ static void build_receivers(struct generation *g, struct str external_url)
     g->receivers.external_url = arena_str(&g->arena, external_url);
 }
 
-/* What a receiver reads once, and what it could not send with. `checked` is the HTTP block that was looked at last: most
- * receivers share the global one. */
-static bool load_receiver(struct generation *g, size_t kind, void *config,
+/* Checks an integration's TLS configuration and loads the files that it reads once. *checked is the
+ * last HTTP configuration that was checked, which saves work because most integrations share the
+ * global one. */
+static bool load_receiver(struct compiled_config *g, size_t kind, void *config,
                           const struct http_client_config **checked, struct err *err)
 {
     const struct receiver_common *common = config;
@@ -85,10 +89,11 @@ static bool load_receiver(struct generation *g, size_t kind, void *config,
         return err_wrap(err, "line %u", common->line);
     if (common->http_config)
         *checked = common->http_config;
-    return !receiver_rows[kind]->load || receiver_rows[kind]->load(config, &g->env, &g->arena, err);
+    return !receiver_types[kind]->load ||
+           receiver_types[kind]->load(config, &g->env, &g->arena, err);
 }
 
-static bool load_receivers(struct generation *g, struct err *err)
+static bool load_receivers(struct compiled_config *g, struct err *err)
 {
     const struct http_client_config *checked = NULL;
     bool ok = true;
@@ -97,13 +102,13 @@ static bool load_receivers(struct generation *g, struct err *err)
         for (size_t k = 0; ok && r->used && k < RECEIVER_KINDS; k++) {
             char *at = r->kinds[k].v;
             for (size_t n = 0; ok && n < r->kinds[k].n; n++)
-                ok = load_receiver(g, k, at + n * receiver_rows[k]->bind.size, &checked, err);
+                ok = load_receiver(g, k, at + n * receiver_types[k]->bind.size, &checked, err);
         }
     }
     return ok;
 }
 
-static bool build_routes(struct generation *g, struct err *err)
+static bool build_routes(struct compiled_config *g, struct err *err)
 {
     const struct config *c = g->config;
     size_t count = c->time_intervals_count + c->mute_time_intervals_count, n = 0;
@@ -116,12 +121,13 @@ static bool build_routes(struct generation *g, struct err *err)
         windows[n] =
             (struct notify_window){ c->time_intervals[i].name, c->time_intervals[i].compiled,
                                     c->time_intervals[i].intervals_count };
+
     const struct route_env env = { g->receivers.v, g->receivers.n, windows, n };
     g->routes = route_tree_new(c->route, &env, err);
     return g->routes != NULL;
 }
 
-static void build_rules(struct generation *g)
+static void build_rules(struct compiled_config *g)
 {
     const struct config *c = g->config;
     struct inhibit_rule *v = arena_alloc_array(&g->arena, c->inhibit_rules_count, sizeof *v);
@@ -131,15 +137,17 @@ static void build_rules(struct generation *g)
     g->dispatch.rules_count = c->inhibit_rules_count;
 }
 
-struct generation *generation_new(struct config *config, const struct generation_options *options,
-                                  struct err *err)
+struct compiled_config *compiled_config_new(struct config *config,
+                                            const struct compiled_config_options *options,
+                                            struct err *err)
 {
-    struct generation *g = MEM_NEW(struct generation);
+    struct compiled_config *g = MEM_NEW(struct compiled_config);
     arena_init(&g->arena, ARENA_NO_LIMIT);
     g->config = config;
     atomic_init(&g->receivers.refs, 1);
     g->receivers.context = g;
     g->receivers.free = destroy;
+
     bool ok = parse_templates(g, options->fs, err);
     if (ok) {
         build_receivers(g, options->external_url);
@@ -153,9 +161,10 @@ struct generation *generation_new(struct config *config, const struct generation
         ok = build_routes(g, err) && load_receivers(g, err);
     }
     if (!ok) {
-        generation_release(g);
+        compiled_config_release(g);
         return NULL;
     }
+
     g->dispatch.routes = g->routes;
     g->dispatch.receivers = &g->receivers;
     g->dispatch.resolve_timeout_ms = config->global.resolve_timeout_ms;
@@ -163,24 +172,25 @@ struct generation *generation_new(struct config *config, const struct generation
     return g;
 }
 
-void generation_release(struct generation *g)
+void compiled_config_release(struct compiled_config *g)
 {
     if (g)
         notify_receivers_release(&g->receivers);
 }
 
-struct generation *generation_of(struct notify_receivers *r)
+struct compiled_config *compiled_config_of(struct notify_receivers *r)
 {
     return r->context;
 }
 
-void generation_log(const struct generation *g, int64_t retention_ms)
+void compiled_config_log_warnings(const struct compiled_config *g, int64_t retention_ms)
 {
     for (size_t i = 0; i < g->config->receivers_count; i++)
         if (!g->config->receivers[i].used)
             log_info("Receiver is unused because no route names it",
                      LOG_STR("component", STR("configuration")),
                      LOG_STR("receiver", g->config->receivers[i].name));
+
     for (size_t i = 0; i < route_tree_count(g->routes); i++) {
         const struct route *r = route_tree_at(g->routes, i);
         if (r->repeat_interval_ms > retention_ms)

@@ -1,8 +1,11 @@
-/* One configuration made ready to run: routes compiled, receivers built, templates parsed, rules bound. Built completely beside the
- * running one; a failure leaves that one alone. Immutable and counted: an attempt in flight keeps its generation over a
- * reload. What counts is the `receivers` inside; the generation goes with its last reference.
+/* A configuration that is ready to run, with compiled routes, receivers, templates and inhibition
+ * rules.
  *
- * Thread: made on main; shared by all. */
+ * It is built completely alongside the active one, so a failed reload changes nothing. It is
+ * immutable and reference-counted, which lets an attempt in flight keep its configuration across a
+ * reload. The reference count is the one in `receivers`.
+ *
+ * The main thread creates it, and any thread may use it. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_COMPILED_CONFIG_H
 #define TOCSIN_SERVER_ALERTMANAGER_COMPILED_CONFIG_H
 
@@ -13,7 +16,7 @@
 #include "model/template/template.h"
 #include "server/config/config.h"
 
-struct generation {
+struct compiled_config {
     struct config *config;
     struct template_set *templates;
     struct notify_receivers receivers;
@@ -23,19 +26,21 @@ struct generation {
     struct arena arena;
 };
 
-struct generation_options {
+struct compiled_config_options {
     struct str external_url, hostname;
     struct fs *fs;
 };
 
-/* Takes the reference of config over, also when it fails. The caller holds one reference: generation_release(). */
-MUST_CHECK struct generation *generation_new(struct config *config,
-                                             const struct generation_options *options,
-                                             struct err *err);
-void generation_release(struct generation *g);
-/* The generation that these receivers belong to. */
-struct generation *generation_of(struct notify_receivers *r);
-/* What the log says about it once it runs: unused receivers, odd intervals. */
-void generation_log(const struct generation *g, int64_t retention_ms);
+/* Compiles a configuration. It takes over the caller's reference to config, even on failure.
+ * Returns a reference for compiled_config_release(), or NULL with err set. */
+MUST_CHECK struct compiled_config *compiled_config_new(
+    struct config *config, const struct compiled_config_options *options, struct err *err);
+void compiled_config_release(struct compiled_config *g);
+
+/* Returns the compiled configuration that contains these receivers, without retaining it. */
+struct compiled_config *compiled_config_of(struct notify_receivers *r);
+
+/* Logs unused receivers and intervals that will not behave as configured. */
+void compiled_config_log_warnings(const struct compiled_config *g, int64_t retention_ms);
 
 #endif

@@ -1,4 +1,5 @@
-/* One loop, one mailbox, jobs in order. The owner never waits: it posts and is told. */
+/* The disk thread. Jobs arrive in one mailbox and return through another, so the owner never
+ * blocks. */
 #include "server/alertmanager/disk_thread.h"
 
 #include "base/mem.h"
@@ -10,7 +11,7 @@ struct disk_thread {
     struct loop *loop;
     struct loop_thread thread;
     struct mailbox *inbox, *outbox;
-    void (*done)(void *arg, struct keeper_job *job);
+    void (*done)(void *arg, struct engine_job *job);
     void *arg;
 };
 
@@ -18,21 +19,24 @@ static void perform(void *arg, struct mail *mail)
 {
     struct disk_thread *d = arg;
     struct disk_mail *m = container_of(mail, struct disk_mail, mail);
-    while (keeper_job_step(m->job))
-        if (mailbox_post_answer(d->inbox, &m->mail))
-            return; /* the rest comes after what others have posted; at the end nobody posts, and it is done here */
-    if (!mailbox_post_answer(d->outbox, &m->mail))
+
+    /* Requeue an unfinished job behind the others. During shutdown the inbox is closed, and the job
+     * is finished here. */
+    while (engine_job_step(m->job))
+        if (mailbox_post_response(d->inbox, &m->mail))
+            return;
+    if (!mailbox_post_response(d->outbox, &m->mail))
         ASSERT(!"the owner of the disk thread stops it before it closes its own mailbox");
 }
 
-static void answered(void *arg, struct mail *m)
+static void deliver_completion(void *arg, struct mail *m)
 {
     struct disk_thread *d = arg;
     d->done(d->arg, container_of(m, struct disk_mail, mail)->job);
 }
 
 struct disk_thread *disk_thread_start(struct loop *owner,
-                                      void (*done)(void *arg, struct keeper_job *job), void *arg,
+                                      void (*done)(void *arg, struct engine_job *job), void *arg,
                                       struct err *err)
 {
     struct disk_thread *d = MEM_NEW(struct disk_thread);
@@ -40,7 +44,7 @@ struct disk_thread *disk_thread_start(struct loop *owner,
     d->done = done;
     d->arg = arg;
     d->inbox = mailbox_new(d->loop, "disk", JOBS_MAX, perform, d);
-    d->outbox = mailbox_new(owner, "disk-done", JOBS_MAX, answered, d);
+    d->outbox = mailbox_new(owner, "disk-done", JOBS_MAX, deliver_completion, d);
     if (loop_thread_start(&d->thread, "disk", d->loop, err))
         return d;
     disk_thread_stop(d);
@@ -49,15 +53,16 @@ struct disk_thread *disk_thread_start(struct loop *owner,
 
 void disk_thread_post(struct disk_thread *d, struct disk_mail *m)
 {
-    /* The owner has at most one batch, one sync and one snapshot under way. */
-    if (!mailbox_post_answer(d->inbox, &m->mail))
+    /* The queue is bounded, because the owner has at most one write, one sync and one snapshot
+     * outstanding. */
+    if (!mailbox_post_response(d->inbox, &m->mail))
         ASSERT(!"posted to a disk thread that was stopped");
 }
 
 static void end_loop(void *arg)
 {
     struct disk_thread *d = arg;
-    mailbox_close(d->inbox); /* what is queued is performed first */
+    mailbox_close(d->inbox); /* Closing the inbox performs the jobs that are still queued. */
     loop_stop(d->loop);
 }
 
@@ -66,7 +71,9 @@ void disk_thread_stop(struct disk_thread *d)
     if (!d)
         return;
     loop_thread_stop_by(&d->thread, end_loop, d);
-    mailbox_close(d->outbox); /* delivers the last answers, on the owner's thread: ours */
+
+    /* This delivers the last completions on the calling thread, which is the owner's. */
+    mailbox_close(d->outbox);
     mailbox_free(d->outbox);
     mailbox_free(d->inbox);
     loop_free(d->loop);

@@ -1,7 +1,8 @@
-/* The disk thread: the keeper's jobs (cluster/engine.h), off everybody else's path. A disk that hangs delays acknowledgements,
- * never a probe, a flush or a webhook.
+/* The disk thread performs the alert engine's jobs (cluster/engine.h). A stalled disk therefore
+ * delays acknowledgements, but never a probe, a flush or a notification.
  *
- * Jobs are done in order, but for those of several parts: others go in between. Thread: post from the owner's loop. */
+ * Jobs run in the order in which they were posted, except that other jobs may run between the parts
+ * of a snapshot. The functions must be called on the owner's thread. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_DISK_THREAD_H
 #define TOCSIN_SERVER_ALERTMANAGER_DISK_THREAD_H
 
@@ -10,17 +11,22 @@
 #include "io/os/loop.h"
 #include "io/os/mailbox.h"
 
-struct disk_mail { /* the owner's, one for each job that may be out */
+/* The message that carries a job. The owner provides one for each job that may be outstanding. */
+struct disk_mail {
     struct mail mail;
-    struct keeper_job *job;
+    struct engine_job *job;
 };
 
 struct disk_thread;
-/* Answers go to `done` on `owner`'s loop. */
+
+/* Starts the thread. `done` is called on the owner's loop for each finished job. Returns NULL with
+ * err set on failure. */
 MUST_CHECK struct disk_thread *disk_thread_start(struct loop *owner,
-                                                 void (*done)(void *arg, struct keeper_job *job),
+                                                 void (*done)(void *arg, struct engine_job *job),
                                                  void *arg, struct err *err);
 void disk_thread_post(struct disk_thread *d, struct disk_mail *m);
-void disk_thread_stop(struct disk_thread *d); /* after the jobs that were posted; joins */
+
+/* Finishes the posted jobs, joins the thread and frees it. d may be NULL. */
+void disk_thread_stop(struct disk_thread *d);
 
 #endif

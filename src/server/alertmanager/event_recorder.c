@@ -1,5 +1,8 @@
-/* R1  An output is freed when it is closed and nothing of it is under way.
- * R2  A post (one request with its events) is gathered, waits, is under way or waits for its next attempt; the latter two are `busy`. */
+/* The event recorder's thread and outputs. The code maintains these invariants:
+ *
+ * - R1: An output is freed once it is closed and has no unsent events.
+ * - R2: A post, which is one webhook request with its events, is being filled, queued, in flight,
+ *   or waiting for a retry. The last two states count as `busy`. */
 #include "server/alertmanager/event_recorder.h"
 
 #include "base/log.h"
@@ -13,15 +16,15 @@
 
 #include <stdio.h>
 
-#define LETTERS_MAX    1024
-#define POSTS_MAX      1024 /* that wait, of one webhook */
+#define INBOX_MAX      1024
+#define POSTS_MAX      1024 /* The most queued posts per webhook. */
 #define DRAIN_MS       5000
 #define BACKOFF_MAX_MS 30000
 #define POST_BYTES_MAX (1 << 20)
 
-struct letter {
+struct recorder_message {
     struct mail mail;
-    const struct config *config; /* NULL: lines */
+    const struct config *config; /* A new configuration, or NULL if the message carries events. */
     struct buf lines;
 };
 struct post {
@@ -36,12 +39,14 @@ struct post {
 struct output {
     struct output *next;
     struct event_recorder *r;
-    const struct config *config; /* retained: the settings are its */
-    struct str name;             /* as metrics have it */
+    const struct config *config; /* Retained, because it owns the output's settings. */
+    struct str name;             /* The value of the `output` label in metrics. */
     struct buf name_text;
     const struct event_file_output *file;
     const struct event_webhook_output *webhook;
-    struct kafka_producer *kafka; /* none of them: standard output */
+
+    /* If file, webhook and kafka are all NULL, the output is standard output. */
+    struct kafka_producer *kafka;
     struct post *gathering, *waiting, **last, *under_way;
     size_t waiting_count;
     int64_t busy;
@@ -54,7 +59,7 @@ struct recorder_stats {
 };
 struct event_recorder {
     struct fs *fs;
-    struct str instance; /* this host's name */
+    struct str instance; /* The host name. */
     struct loop *loop;
     struct loop_thread thread;
     struct mailbox *inbox;
@@ -92,6 +97,8 @@ static void post_free(struct post *p)
     mem_free(p);
 }
 
+/* Frees the closed outputs that have drained (R1), and stops the loop after the last one during
+ * shutdown. */
 static void close_if_done(struct event_recorder *r)
 {
     for (struct output **at = &r->outputs; *at;) {
@@ -100,6 +107,7 @@ static void close_if_done(struct event_recorder *r)
             at = &o->next;
             continue;
         }
+
         *at = o->next;
         kafka_producer_close(o->kafka, DRAIN_MS);
         config_release(o->config);
@@ -123,7 +131,7 @@ static void post_end(struct post *p)
     post_free(p);
 }
 
-static void post_over(struct post *p)
+static void post_finish(struct post *p)
 {
     struct output *o = p->output;
     post_end(p);
@@ -138,6 +146,7 @@ static void post_send(void *arg)
     http_client_send(p->output->r->http, &p->call);
 }
 
+/* Handles a webhook's response by finishing the post or scheduling a retry. */
 static void post_done(void *arg, const struct http_result *res)
 {
     struct post *p = arg;
@@ -145,21 +154,24 @@ static void post_done(void *arg, const struct http_result *res)
     int64_t tries = o->webhook->max_retries > 0 ? o->webhook->max_retries : 3;
     int64_t wait_ms = o->webhook->retry_backoff_ms > 0 ? o->webhook->retry_backoff_ms : 500;
     if (res->arrived && res->status / 100 == 2) {
-        post_over(p);
+        post_finish(p);
         return;
     }
+
     if (++p->attempts >= tries || o->r->stopping) {
-        log_error("Events were not taken by a webhook, and are dropped",
+        log_error("Failed to send events to webhook, dropping them",
                   LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
                   LOG_INT("events", p->events), LOG_INT("status", res->status), LOG_ERR(&res->err));
-        post_over(p);
+        post_finish(p);
         return;
     }
+
     for (int64_t i = 1; i < p->attempts && wait_ms < BACKOFF_MAX_MS; i++)
         wait_ms *= 2;
     loop_timer_in(o->r->loop, &p->timer, wait_ms < BACKOFF_MAX_MS ? wait_ms : BACKOFF_MAX_MS);
 }
 
+/* Starts queued posts, up to the webhook's concurrency limit. */
 static void send_waiting(struct output *o)
 {
     static const struct http_header headers[] = { { STR_INIT("Content-Type"),
@@ -174,6 +186,7 @@ static void send_waiting(struct output *o)
         o->busy++;
         p->next = o->under_way;
         o->under_way = p;
+
         p->timer = (struct loop_timer){ .fire = post_send, .arg = p };
         p->call = (struct http_call){ .method = STR("POST"),
                                       .url = c->url,
@@ -189,6 +202,7 @@ static void send_waiting(struct output *o)
     }
 }
 
+/* Queues the post that is being filled, or drops it if the queue is full. */
 static void flush(void *arg)
 {
     struct output *o = arg;
@@ -199,17 +213,20 @@ static void flush(void *arg)
     o->gathering = NULL;
     if (o->webhook->batch)
         buf_byte(&p->body, ']');
+
     if (o->waiting_count == POSTS_MAX) {
         counter_add(metric_vec_counter(o->r->stats.output_drops, &o->name), p->events);
         post_free(p);
         return;
     }
+
     *o->last = p;
     o->last = &p->next;
     o->waiting_count++;
     send_waiting(o);
 }
 
+/* Adds an event to the webhook's current post, and flushes it at the batch limits. */
 static void post_event(struct output *o, struct str json)
 {
     const struct event_webhook_output *c = o->webhook;
@@ -217,6 +234,7 @@ static void post_event(struct output *o, struct str json)
     size_t events_max = !c->batch ? 1 : c->batch_max_events > 0 ? (size_t)c->batch_max_events : 100;
     if (o->gathering && o->gathering->body.n + json.n + 2 > bytes_max)
         flush(o);
+
     if (!o->gathering) {
         o->gathering = MEM_NEW(struct post);
         o->gathering->output = o;
@@ -224,6 +242,7 @@ static void post_event(struct output *o, struct str json)
             loop_timer_in(o->r->loop, &o->flush,
                           c->batch_flush_interval_ms > 0 ? c->batch_flush_interval_ms : 100);
     }
+
     struct post *p = o->gathering;
     if (c->batch)
         buf_byte(&p->body, p->events ? ',' : '[');
@@ -239,18 +258,19 @@ static void kafka_failed(void *arg, struct str category, struct str why)
     struct output *o = arg;
     const struct str labels[] = { o->name, category };
     counter_add_shared(metric_vec_counter(o->r->stats.kafka_errors, labels), 1);
-    log_warn("Kafka did not take an event", LOG_STR("component", STR("eventrecorder")),
+    log_warn("Failed to deliver event to Kafka", LOG_STR("component", STR("eventrecorder")),
              LOG_STR("output", o->name), LOG_STR("err", why));
 }
 
-/* Keyed by this host's name, so that one partition has its events in their order. */
+/* Sends an event with the host name as its key, so that a host's events stay ordered in one
+ * partition. */
 static void produce(struct output *o, struct str json)
 {
     if (!kafka_producer_send(o->kafka, o->r->instance, json))
         counter_add(metric_vec_counter(o->r->stats.output_drops, &o->name), 1);
 }
 
-/* "kafka:a:9092,b:9092/topic" */
+/* Formats the output's name, for example "kafka:a:9092,b:9092/topic". */
 static void name_kafka(struct buf *b, const struct event_kafka_output *c)
 {
     struct str *v = mem_alloc_array(c->brokers.n, sizeof *v);
@@ -265,7 +285,8 @@ static void name_kafka(struct buf *b, const struct event_kafka_output *c)
 
 /* ---- files, standard output ---- */
 
-static bool append(struct event_recorder *r, struct str path, struct str text, struct err *err)
+static bool append_to_file(struct event_recorder *r, struct str path, struct str text,
+                           struct err *err)
 {
     struct fs_file *f = NULL;
     bool ok = r->fs->open(r->fs, path, FS_WRITE | FS_CREATE | FS_APPEND, &f, err) &&
@@ -277,7 +298,7 @@ static bool append(struct event_recorder *r, struct str path, struct str text, s
 
 /* ---- lines ---- */
 
-static void count(struct output *o, enum event_type type, size_t bytes, bool ok)
+static void count_event(struct output *o, enum event_type type, size_t bytes, bool ok)
 {
     const struct str labels[] = { event_type_name(type), o->name,
                                   ok ? STR("success") : STR("error") };
@@ -286,6 +307,7 @@ static void count(struct output *o, enum event_type type, size_t bytes, bool ok)
         counter_add(metric_vec_counter(o->r->stats.bytes, labels), bytes);
 }
 
+/* Writes a batch of events to one output. Files and standard output get a single write. */
 static void write_lines(struct output *o, struct str lines)
 {
     struct event_recorder *r = o->r;
@@ -295,31 +317,35 @@ static void write_lines(struct output *o, struct str lines)
     struct str json;
     bool ok = true;
     const bool one_by_one = o->webhook || o->kafka;
-    for (struct str rest = lines; !one_by_one && events_take(&rest, &type, &json);) {
+
+    for (struct str rest = lines; !one_by_one && events_next(&rest, &type, &json);) {
         buf_str(&text, json);
         buf_byte(&text, '\n');
     }
+
     if (o->file)
-        ok = append(r, o->file->path, buf_view(&text), &err);
+        ok = append_to_file(r, o->file->path, buf_view(&text), &err);
     else if (!one_by_one)
         ok = (fwrite(buf_view(&text).p, 1, text.n, stdout) == text.n && fflush(stdout) == 0) ||
-             err_set(&err, ERR_IO, "standard output does not take it");
+             err_set(&err, ERR_IO, "failed to write to standard output");
     if (!ok)
         log_error("Failed to write event", LOG_STR("component", STR("eventrecorder")),
                   LOG_STR("output", o->name), LOG_ERR(&err));
-    while (events_take(&lines, &type, &json)) {
+
+    while (events_next(&lines, &type, &json)) {
         if (o->webhook)
             post_event(o, json);
         else if (o->kafka)
             produce(o, json);
-        count(o, type, json.n + !one_by_one, ok);
+        count_event(o, type, json.n + !one_by_one, ok);
     }
     buf_deinit(&text);
 }
 
 /* ---- outputs ---- */
 
-/* Without what may be secret: user, password, parameters. */
+/* Formats the output's name. It omits the user, password, query and fragment, which may be secret.
+ */
 static void name_webhook(struct buf *b, struct str url)
 {
     size_t end = str_find_byte(url, '?'), fragment = str_find_byte(url, '#');
@@ -333,10 +359,10 @@ static void name_webhook(struct buf *b, struct str url)
                STR_ARG(str_from(url, at == STR_NPOS ? host : host + at + 1)));
 }
 
-static struct output *add(struct event_recorder *r, const struct config *c,
-                          const struct event_file_output *file,
-                          const struct event_webhook_output *webhook,
-                          const struct event_kafka_output *kafka)
+static struct output *add_output(struct event_recorder *r, const struct config *c,
+                                 const struct event_file_output *file,
+                                 const struct event_webhook_output *webhook,
+                                 const struct event_kafka_output *kafka)
 {
     struct output *o = MEM_NEW(struct output);
     *o = (struct output){ .next = r->outputs,
@@ -347,6 +373,7 @@ static struct output *add(struct event_recorder *r, const struct config *c,
                           .flush = { .fire = flush, .arg = o } };
     o->last = &o->waiting;
     r->outputs = o;
+
     if (file)
         buf_printf(&o->name_text, "file:%.*s", STR_ARG(file->path));
     else if (webhook)
@@ -362,7 +389,7 @@ static struct output *add(struct event_recorder *r, const struct config *c,
 static void add_kafka(struct event_recorder *r, const struct config *config,
                       const struct event_kafka_output *c)
 {
-    struct output *o = add(r, config, NULL, NULL, c);
+    struct output *o = add_output(r, config, NULL, NULL, c);
     struct err err = { 0 };
     const struct kafka_producer_options options = {
         .brokers = c->brokers,
@@ -375,9 +402,11 @@ static void add_kafka(struct event_recorder *r, const struct config *config,
         .failed = kafka_failed,
         .arg = o,
     };
+
     o->kafka = kafka_producer_open(&options, &err);
     if (o->kafka)
         return;
+
     log_error("Failed to create kafka event recorder output",
               LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
               LOG_ERR(&err));
@@ -399,63 +428,64 @@ static void configure(struct event_recorder *r, const struct config *c)
     const struct event_recorder_config *e = c->event_recorder;
     close_outputs(r);
     for (size_t i = 0; e && i < e->file_outputs_count; i++)
-        add(r, c, &e->file_outputs[i], NULL, NULL);
+        add_output(r, c, &e->file_outputs[i], NULL, NULL);
     for (size_t i = 0; e && i < e->webhook_outputs_count; i++)
-        add(r, c, NULL, &e->webhook_outputs[i], NULL);
+        add_output(r, c, NULL, &e->webhook_outputs[i], NULL);
     for (size_t i = 0; e && i < e->kafka_outputs_count; i++)
         if (str_eq(e->kafka_outputs[i].format, STR("json")))
             add_kafka(r, c, &e->kafka_outputs[i]);
     for (size_t i = 0; e && i < e->stdout_outputs_count; i++)
-        add(r, c, NULL, NULL, NULL);
+        add_output(r, c, NULL, NULL, NULL);
 }
 
-/* ---- mail ---- */
+/* ---- messages ---- */
 
-static void letter_free(struct letter *letter)
+static void message_free(struct recorder_message *message)
 {
-    config_release(letter->config);
-    buf_deinit(&letter->lines);
-    mem_free(letter);
+    config_release(message->config);
+    buf_deinit(&message->lines);
+    mem_free(message);
 }
 
 static void deliver(void *arg, struct mail *m)
 {
     struct event_recorder *r = arg;
-    struct letter *letter = container_of(m, struct letter, mail);
-    if (letter->config)
-        configure(r, letter->config);
-    for (struct output *o = r->outputs; o && !letter->config; o = o->next)
+    struct recorder_message *message = container_of(m, struct recorder_message, mail);
+    if (message->config)
+        configure(r, message->config);
+    for (struct output *o = r->outputs; o && !message->config; o = o->next)
         if (!o->closed)
-            write_lines(o, buf_view(&letter->lines));
+            write_lines(o, buf_view(&message->lines));
     gauge_set(&r->stats.queue_length, (double)mailbox_count(r->inbox));
-    letter_free(letter);
+    message_free(message);
 }
 
 void event_recorder_configure(struct event_recorder *r, const struct config *c)
 {
-    struct letter *letter = MEM_NEW(struct letter);
-    letter->config = config_retain(c);
-    if (!mailbox_post_answer(r->inbox, &letter->mail))
-        letter_free(letter);
+    struct recorder_message *message = MEM_NEW(struct recorder_message);
+    message->config = config_retain(c);
+    if (!mailbox_post_response(r->inbox, &message->mail))
+        message_free(message);
 }
 
-void event_recorder_take(struct event_recorder *r, struct buf *lines)
+void event_recorder_submit(struct event_recorder *r, struct buf *lines)
 {
-    struct letter *letter = MEM_NEW(struct letter);
+    struct recorder_message *message = MEM_NEW(struct recorder_message);
     enum event_type type;
     struct str json, rest = buf_view(lines);
-    letter->lines = *lines;
+    message->lines = *lines;
     *lines = (struct buf){ 0 };
-    if (mailbox_post(r->inbox, &letter->mail))
+    if (mailbox_post(r->inbox, &message->mail))
         return;
-    while (events_take(&rest, &type, &json)) {
+
+    while (events_next(&rest, &type, &json)) {
         struct str name = event_type_name(type);
         counter_add_shared(metric_vec_counter(r->stats.dropped, &name), 1);
     }
-    letter_free(letter);
+    message_free(message);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void drained(void *arg)
 {
@@ -465,13 +495,14 @@ static void drained(void *arg)
 static void begin_stop(void *arg)
 {
     struct event_recorder *r = arg;
-    mailbox_close(r->inbox); /* what is queued is written first */
+    mailbox_close(r->inbox); /* Closing the inbox writes the events that are still queued. */
     r->stopping = true;
     loop_timer_in(r->loop, &r->drained, DRAIN_MS);
     close_outputs(r);
 }
 
-/* All but the requests under way, which the client ends. */
+/* Drops queued posts and those that wait for a retry. The HTTP client ends the requests in flight.
+ */
 static void drop_posts(struct event_recorder *r, struct output *o)
 {
     for (struct post *p; (p = o->waiting) != NULL;) {
@@ -495,11 +526,13 @@ struct event_recorder *event_recorder_start(const struct process *p, struct err 
     r->instance = p->hostname;
     metric_stats_init(metrics, ARRAY_LEN(metrics), &r->stats);
     r->drained = (struct loop_timer){ .fire = drained, .arg = r };
+
     r->loop = loop_new("events");
-    r->inbox = mailbox_new(r->loop, "events", LETTERS_MAX, deliver, r);
+    r->inbox = mailbox_new(r->loop, "events", INBOX_MAX, deliver, r);
     r->http =
         http_client_new(r->loop, &(struct http_client_options){
                                      .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER) });
+
     if (loop_thread_start(&r->thread, "events", r->loop, err)) {
         metric_registry_add(p->registry, metrics, ARRAY_LEN(metrics), &r->stats, NULL, NULL);
         return r;
@@ -516,6 +549,7 @@ void event_recorder_stop(struct event_recorder *r)
     for (struct output *o = r->outputs; o; o = o->next)
         drop_posts(r, o);
     close_if_done(r);
+
     http_client_free(r->http);
     ASSERT(!r->outputs);
     mailbox_free(r->inbox);

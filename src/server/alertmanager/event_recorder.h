@@ -1,11 +1,13 @@
-/* `event_recorder`: lines of dispatch/notify/events.h go to files, webhooks, Kafka and standard output. A thread of its own does it, so that none of
- * them holds up an alert; what it cannot take is dropped and counted.
+/* Implements the `event_recorder` configuration: it writes events (dispatch/notify/events.h) to
+ * files, webhooks, Kafka and standard output. It has its own thread, so no output can delay an
+ * alert. Events that do not fit into a queue are dropped and counted.
  *
- * A file is opened for each batch: one that was moved away is begun anew. A webhook has so many requests at a time, further
- * attempts after a wait that doubles, and a bounded line before it. After a reload the webhooks of before still send what they have;
- * what Kafka has not taken then within seconds is dropped.
+ * A file is opened for each batch, so it is recreated after log rotation. A webhook has a limited
+ * number of concurrent requests, a bounded queue, and retries with exponential backoff. After a
+ * reload, the old webhooks still send their queued events, and old Kafka producers get a few
+ * seconds to deliver theirs.
  *
- * Thread: any, unless said. */
+ * The functions may be called on any thread. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_EVENT_RECORDER_H
 #define TOCSIN_SERVER_ALERTMANAGER_EVENT_RECORDER_H
 
@@ -16,11 +18,18 @@
 #include "server/lifecycle/process.h"
 
 struct event_recorder;
+
+/* Starts the thread without any outputs. Returns NULL with err set on failure. */
 MUST_CHECK struct event_recorder *event_recorder_start(const struct process *p, struct err *err);
-/* What is queued is still sent, for a few seconds. Joins. NULL is fine. */
+
+/* Sends queued events for up to a few seconds, joins the thread and frees the recorder. r may be
+ * NULL. */
 void event_recorder_stop(struct event_recorder *r);
-/* The outputs from now on; takes a reference of its own. */
+
+/* Replaces the outputs with those of c. The recorder retains c. */
 void event_recorder_configure(struct event_recorder *r, const struct config *c);
-void event_recorder_take(struct event_recorder *r, struct buf *lines); /* taken over: empty then */
+
+/* Queues encoded events. It takes over the buffer's content and leaves it empty. */
+void event_recorder_submit(struct event_recorder *r, struct buf *lines);
 
 #endif

@@ -1,10 +1,13 @@
-/* Two sides of one struct. The *mesh side* (callbacks of gossip_io, on the mesh loop) turns what comes into mail for the alert
- * thread and keeps who is a member; the *alert side* (run by alert_thread_call, on the alert thread) encodes states, reads
- * alerts that peers tell, and runs the repair of alerts (cluster/alert_sync.h).
+/* Connects gossip to the alert thread. The code in this file runs on two threads, which use
+ * separate fields of one struct.
  *
- *     peers --deliver--> mesh side --mail--> alert side --gossip_io_broadcast / _send / _state_take--> peers
+ * The gossip side consists of the gossip_io callbacks. It posts incoming data to the alert thread
+ * and tracks the members. The alert side runs through alert_thread_call(). It encodes the full
+ * state, merges alerts from peers, and drives the alert sync (cluster/alert_sync.h).
  *
- * The lock guards what the status shows. Rank: leaf. */
+ *      peers --deliver--> gossip side --message--> alert side --gossip_io--> peers
+ *
+ * The lock is a leaf lock that protects only the cluster status. */
 #include "server/alertmanager/gossip_thread.h"
 
 #include "alert/record.h"
@@ -24,36 +27,48 @@
 
 #include <stdlib.h>
 
-#define NEWS_ALERTS_MAX   1000        /* merged in one slice */
-#define STATE_SLICE_BYTES (64 * 1024) /* of a state for a peer, a turn */
+#define MERGE_ALERTS_MAX 1000 /* The most alerts that are merged in one slice. */
+
+/* The amount of state that is encoded for a peer in one slice. */
+#define STATE_SLICE_BYTES (64 * 1024)
 #define LINK_KEY          "tocsin.link"
 #define LEAVE_MS          12000
-#define ALERTS_HEARD_MS   500 /* an exchange of alerts that differ a little takes a few round trips */
 
-struct mesh_thread {
+/* The time allowed for an alert sync with few differences, which takes a few round trips. */
+#define ALERT_SYNC_WAIT_MS 500
+
+struct gossip_thread {
     const struct process *process;
-    struct mesh_thread_options o;
+    struct gossip_thread_options o;
     struct loop *loop;
     struct loop_thread thread;
-    struct mesh mesh;
+    struct gossip_service service;
     struct alert_thread *alerts;
     struct alert_sync_stats sync_stats;
     atomic_bool started;
 
-    /* mesh side */
-    bool closed;    /* who speaks here has a secret; fixed at start */
-    uint64_t run;   /* tells this process from earlier ones of its name; never 0 */
-    uint64_t heard; /* told to the alert thread when heard_timer fires */
-    struct loop_timer heard_timer;
-    struct map
-        tocsin; /* struct tocsin_member by name: who understands our keys, while it is a member or keeps its turn */
+    /* The fields from here to leave_timer belong to the gossip side. closed is true if peers must
+     * authenticate; it is fixed at startup. */
+    bool closed;
+
+    /* A random ID that distinguishes this process from earlier ones with the same name. It is never
+     * 0. */
+    uint64_t process_id;
+
+    /* The ID of the state pull to report as complete when the timer below fires. */
+    uint64_t pull_id;
+    struct loop_timer pull_timer;
+
+    /* Maps names to struct tocsin_member, for tocsin peers that are members or that failed recently
+     * and still hold a position. */
+    struct map tocsin;
     struct loop_timer leave_timer;
 
-    struct lock lock; /* guards status */
+    struct mutex lock; /* Protects status and status_arena. */
     struct arena status_arena;
     struct api_cluster status;
 
-    /* alert side */
+    /* The remaining fields belong to the alert side. */
     struct alert_sync *sync;
     struct alert_sync_out sync_out;
     struct loop_timer sync_timer;
@@ -63,30 +78,35 @@ struct mesh_thread {
 
 struct tocsin_member {
     struct buf name;
-    bool here;     /* a member; else it failed a short time ago */
-    uint64_t link; /* the source that its rules are when they tell by HTTP; 0: it has not said */
-    uint64_t run;  /* of its process; 0: it has not said since it became a member */
+    bool up; /* False if the peer failed recently. */
+
+    /* The source ID of the peer's rules when they send alerts over HTTP, or 0 if unknown. */
+    uint64_t link;
+    uint64_t
+        process_id; /* The ID of the peer's process, or 0 if it has not sent one since it joined. */
 };
 
-/* What the mesh side asks of the alert side. */
+/* A task that the gossip side passes to the alert side. */
 struct request {
-    struct mesh_thread *m;
-    struct buf key, bytes; /* or a member's name in key */
+    struct gossip_thread *m;
+    struct buf key, bytes; /* A message. For membership events, key holds the peer's name. */
     bool up;
     uint64_t link;
-    /* How far alerts are read; or a state that is wanted, and how far it is written: finished parts in bytes. */
+
+    /* The progress of a sliced task: the offset in a message of alerts, or the position in a
+     * requested state. Finished parts of the state are in bytes. */
     uint64_t tag, cursor;
     size_t part;
     struct buf part_data;
 };
 
-/* Whether alerts and claims are told to others and heard from them. Any thread. */
-static bool shares_alerts(const struct mesh_thread *m)
+/* Returns true if tocsin's own messages are sent and accepted. It may be called on any thread. */
+static bool shares_alerts(const struct gossip_thread *m)
 {
-    return mesh_shares(m->process, m->closed);
+    return gossip_may_share_state(m->process, m->closed);
 }
 
-static struct request *request_new(struct mesh_thread *m)
+static struct request *request_new(struct gossip_thread *m)
 {
     struct request *r = MEM_NEW(struct request);
     r->m = m;
@@ -107,7 +127,7 @@ static void on_alert_side(struct request *r, void (*run)(struct alert_thread *t,
         request_free(r);
 }
 
-/* ---- the alert side: repair of alerts ---- */
+/* ---- alert side: alert sync ---- */
 
 static struct alert_sync_entry entry_of(const struct alert_slot *s)
 {
@@ -115,7 +135,9 @@ static struct alert_sync_entry entry_of(const struct alert_slot *s)
                                       wire_time_to_ms(s->updated_at) };
 }
 
-static bool counts(const struct alert_slot *s, wall_ms now, bool *resolved)
+/* Returns true if the alert is part of the digest, which covers firing and recently resolved
+ * alerts. */
+static bool is_in_digest(const struct alert_slot *s, wall_ms now, bool *resolved)
 {
     wall_ms ends = wire_time_to_ms(s->ends_at);
     *resolved = ends <= now;
@@ -124,24 +146,24 @@ static bool counts(const struct alert_slot *s, wall_ms now, bool *resolved)
 
 static void sync_hashes(void *arg, wall_ms now, uint64_t out[ALERT_SYNC_BUCKETS])
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     uint32_t cursor = 0;
     struct alert_slot *s;
     bool resolved;
     memset(out, 0, ALERT_SYNC_BUCKETS * sizeof *out);
-    while ((s = alert_store_next(keeper_alerts(m->alerts->keeper), &cursor)) != NULL)
-        if (counts(s, now, &resolved))
+    while ((s = alert_store_next(alert_engine_alerts(m->alerts->engine), &cursor)) != NULL)
+        if (is_in_digest(s, now, &resolved))
             out[s->fp >> 56] ^= alert_sync_mix(s->fp, resolved);
 }
 
 static void sync_list(void *arg, wall_ms now, unsigned bucket,
                       void (*visit)(void *visit_arg, struct alert_sync_entry e), void *visit_arg)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     uint32_t cursor = 0;
     struct alert_slot *s;
     (void)now;
-    while ((s = alert_store_next(keeper_alerts(m->alerts->keeper), &cursor)) != NULL)
+    while ((s = alert_store_next(alert_engine_alerts(m->alerts->engine), &cursor)) != NULL)
         if (s->fp >> 56 == bucket)
             visit(visit_arg, entry_of(s));
 }
@@ -150,10 +172,11 @@ static void sync_expiring(void *arg, wall_ms now, wall_ms before, size_t max,
                           void (*visit)(void *visit_arg, struct alert_sync_entry e),
                           void *visit_arg)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     uint32_t cursor = 0;
     struct alert_slot *s;
-    while (max > 0 && (s = alert_store_next(keeper_alerts(m->alerts->keeper), &cursor)) != NULL) {
+    while (max > 0 &&
+           (s = alert_store_next(alert_engine_alerts(m->alerts->engine), &cursor)) != NULL) {
         wall_ms ends = wire_time_to_ms(s->ends_at);
         if (ends > now && ends <= before) {
             visit(visit_arg, entry_of(s));
@@ -164,8 +187,8 @@ static void sync_expiring(void *arg, wall_ms now, wall_ms before, size_t max,
 
 static bool sync_lookup(void *arg, uint64_t fp, struct alert_sync_entry *e)
 {
-    struct mesh_thread *m = arg;
-    struct alert_slot *s = alert_store_get(keeper_alerts(m->alerts->keeper), fp);
+    struct gossip_thread *m = arg;
+    struct alert_slot *s = alert_store_get(alert_engine_alerts(m->alerts->engine), fp);
     if (!s || !s->listed)
         return false;
     *e = entry_of(s);
@@ -174,8 +197,8 @@ static bool sync_lookup(void *arg, uint64_t fp, struct alert_sync_entry *e)
 
 static bool sync_encode(void *arg, uint64_t fp, struct buf *out)
 {
-    struct mesh_thread *m = arg;
-    struct alert_slot *s = alert_store_get(keeper_alerts(m->alerts->keeper), fp);
+    struct gossip_thread *m = arg;
+    struct alert_slot *s = alert_store_get(alert_engine_alerts(m->alerts->engine), fp);
     if (!s || !s->listed)
         return false;
     buf_reset(&m->scratch);
@@ -185,11 +208,11 @@ static bool sync_encode(void *arg, uint64_t fp, struct buf *out)
     return true;
 }
 
-static void sync_step(struct mesh_thread *m, const struct alert_sync_event *ev)
+static void sync_step(struct gossip_thread *m, const struct alert_sync_event *ev)
 {
-    alert_sync_step(m->sync, loop_now(m->alerts->loop), clock_agreed_ms(), ev, &m->sync_out);
+    alert_sync_step(m->sync, loop_now(m->alerts->loop), clock_cluster_ms(), ev, &m->sync_out);
     for (size_t i = 0; i < m->sync_out.count && shares_alerts(m); i++)
-        (void)gossip_io_send(m->mesh.io, m->sync_out.msgs[i].to, m->sync_out.msgs[i].key,
+        (void)gossip_io_send(m->service.io, m->sync_out.msgs[i].to, m->sync_out.msgs[i].key,
                              m->sync_out.msgs[i].bytes);
     alert_sync_out_reset(&m->sync_out);
     alert_thread_arm(m->alerts, &m->sync_timer, alert_sync_deadline(m->sync));
@@ -205,46 +228,52 @@ static void merge_alerts(struct alert_thread *t, struct dispatch_alert *slice, s
 {
     if (*n == 0)
         return;
-    keeper_merge_alerts(t->keeper, alert_thread_now(t), slice, *n);
+    alert_engine_merge_alerts(t->engine, alert_thread_now(t), slice, *n);
     alert_thread_perform(t);
     *n = 0;
 }
 
-/* Alerts that a peer tells: one slice; what cannot be read ends the message. Returns how many bytes are done. */
-static size_t merge_news(struct mesh_thread *m, struct str bytes)
+/* Merges one slice of a peer's alert records and returns the number of bytes consumed. A malformed
+ * record discards the rest of the message. */
+static size_t merge_alert_records(struct gossip_thread *m, struct str bytes)
 {
-    struct dispatch_alert slice[NEWS_ALERTS_MAX];
+    struct dispatch_alert slice[MERGE_ALERTS_MAX];
     struct str rest = bytes, record;
     struct err err = { 0 };
     size_t n = 0, records = 0;
     bool failed = false;
     arena_reset(&m->record_arena);
-    for (; !failed && records < NEWS_ALERTS_MAX && pb_delimited(&rest, &record, &failed);
+
+    for (; !failed && records < MERGE_ALERTS_MAX && pb_delimited(&rest, &record, &failed);
          records++) {
         struct alert_record *r = ARENA_NEW(&m->record_arena, struct alert_record);
         if (!alert_record_parse(&m->record_arena, record, r, &err)) {
-            log_debug("an alert from a peer cannot be read", LOG_ERR(&err));
-            counter_add(&m->sync_stats.refused, 1);
+            log_debug("Failed to decode alert from peer", LOG_ERR(&err));
+            counter_add(&m->sync_stats.rejected, 1);
             failed = true;
         } else if (r->kind == ALERT_RECORD_WHOLE) {
             slice[n++] = (struct dispatch_alert){ .spec = &r->alert };
-        } else if (r->kind == ALERT_RECORD_VOICES) {
-            merge_alerts(m->alerts, slice, &n); /* they may be of these */
-            keeper_hear_voices(m->alerts->keeper, alert_thread_now(m->alerts), r);
+        } else if (r->kind == ALERT_RECORD_SOURCES) {
+            /* The source updates may refer to the alerts in the current slice. */
+            merge_alerts(m->alerts, slice, &n);
+            alert_engine_merge_sources(m->alerts->engine, alert_thread_now(m->alerts), r);
             alert_thread_perform(m->alerts);
         }
     }
+
     merge_alerts(m->alerts, slice, &n);
-    return failed || records < NEWS_ALERTS_MAX ? bytes.n : bytes.n - rest.n;
+    return failed || records < MERGE_ALERTS_MAX ? bytes.n : bytes.n - rest.n;
 }
 
 static void on_own_message(struct alert_thread *t, void *arg)
 {
     struct request *r = arg;
     (void)t;
-    if (str_eq(buf_view(&r->key), STR(ALERT_SYNC_NEWS))) {
-        r->cursor += merge_news(r->m, str_from(buf_view(&r->bytes), (size_t)r->cursor));
-        if (r->cursor < r->bytes.n) { /* others have their turn */
+    if (str_eq(buf_view(&r->key), STR(ALERT_SYNC_RECORDS))) {
+        r->cursor += merge_alert_records(r->m, str_from(buf_view(&r->bytes), (size_t)r->cursor));
+
+        /* Requeue the rest, so that other messages are processed in between. */
+        if (r->cursor < r->bytes.n) {
             on_alert_side(r, on_own_message);
             return;
         }
@@ -257,16 +286,18 @@ static void on_own_message(struct alert_thread *t, void *arg)
     request_free(r);
 }
 
-/* What its rules said dies with a process: the next one would never say that it has ended. Nor has that one heard what ours say. */
-static void on_run_ended(struct alert_thread *t, void *arg)
+/* Removes the alert sources of a peer process that has ended, because its successor would never
+ * resolve their alerts. It also schedules a broadcast of this node's sources, which the successor
+ * lacks. */
+static void on_peer_process_ended(struct alert_thread *t, void *arg)
 {
     struct request *r = arg;
     const uint64_t sources[] = { alert_source_of_node(buf_view(&r->key)), r->link };
     for (size_t i = 0; i < (r->link ? 2 : 1); i++) {
-        keeper_silence_source(t->keeper, alert_thread_now(t), sources[i]);
+        alert_engine_remove_source(t->engine, alert_thread_now(t), sources[i]);
         alert_thread_perform(t);
     }
-    alert_rounds_newcomer(t);
+    periodic_peer_joined(t);
     request_free(r);
 }
 
@@ -280,12 +311,13 @@ static void on_peer(struct alert_thread *t, void *arg)
     request_free(r);
 }
 
-/* FullState {1 parts: Part {1 key, 2 data}}. An empty state has no data field. A slice a call: there may be 100,000. */
+/* Encodes FullState {1 parts: Part {1 key, 2 data}} for a peer. An empty state has no data field.
+ * Each call encodes one slice and requeues itself, because there may be 100,000 records. */
 static void on_need_state(struct alert_thread *t, void *arg)
 {
     static const struct str keys[] = { STR_INIT("sil"), STR_INIT("nfl") };
     struct request *r = arg;
-    const struct replica *from = keeper_replica(t->keeper, keys[r->part]);
+    const struct replicated_state *from = alert_engine_replicated_state(t->engine, keys[r->part]);
     if (!from->encode(from->state, &r->cursor, STATE_SLICE_BYTES, &r->part_data)) {
         size_t begin = pb_begin(&r->bytes, 1);
         pb_write_str(&r->bytes, 1, keys[r->part]);
@@ -296,44 +328,46 @@ static void on_need_state(struct alert_thread *t, void *arg)
         r->cursor = 0;
         r->part++;
     }
+
     if (r->part < ARRAY_LEN(keys)) {
         on_alert_side(r, on_need_state);
         return;
     }
-    gossip_io_state_take(r->m->mesh.io, r->tag, &r->bytes);
+    gossip_io_provide_state(r->m->service.io, r->tag, &r->bytes);
     request_free(r);
 }
 
-/* ---- spreading: called on the alert thread ---- */
+/* ---- sending, on the alert thread ---- */
 
-struct str mesh_thread_name(const struct mesh_thread *m)
+struct str gossip_thread_name(const struct gossip_thread *m)
 {
-    return gossip_io_name(m->mesh.io);
+    return gossip_io_name(m->service.io);
 }
 
-void mesh_thread_broadcast(struct mesh_thread *m, struct str key, struct str record, bool relay)
+void gossip_thread_broadcast(struct gossip_thread *m, struct str key, struct str record, bool relay)
 {
     if (!gossip_key_is_own(key) || shares_alerts(m))
-        (void)gossip_io_broadcast(m->mesh.io, key, record, relay);
+        (void)gossip_io_broadcast(m->service.io, key, record, relay);
 }
 
-void mesh_thread_send(void *mesh_thread, struct str to, struct str key, struct str bytes)
+void gossip_thread_send(void *gossip_thread, struct str to, struct str key, struct str bytes)
 {
-    struct mesh_thread *m = mesh_thread;
+    struct gossip_thread *m = gossip_thread;
     if (to.n == 0)
-        mesh_thread_broadcast(m, key, bytes, false);
+        gossip_thread_broadcast(m, key, bytes, false);
     else if (shares_alerts(m))
-        (void)gossip_io_send(m->mesh.io, to, key, bytes);
+        (void)gossip_io_send(m->service.io, to, key, bytes);
 }
 
-void mesh_thread_claim(void *mesh_thread, struct str to, struct str bytes)
+void gossip_thread_send_lease(void *gossip_thread, struct str to, struct str bytes)
 {
-    mesh_thread_send(mesh_thread, to, STR(CLAIMS_MESH_KEY), bytes);
+    gossip_thread_send(gossip_thread, to, STR(LEASE_GOSSIP_KEY), bytes);
 }
 
-/* ---- the mesh side ---- */
+/* ---- gossip side ---- */
 
-static uint64_t own_link(const struct mesh_thread *m)
+/* Returns the source ID that this node's alerts get when they are posted over HTTP. */
+static uint64_t own_link(const struct gossip_thread *m)
 {
     struct buf b = { 0 };
     buf_printf(&b, "%.*s/graph?g0.expr=", STR_ARG(m->process->external_url));
@@ -342,67 +376,78 @@ static uint64_t own_link(const struct mesh_thread *m)
     return link;
 }
 
-/* Of two members the one that learns of the other last is heard for sure, so it asks back. */
-static void tell_link(struct mesh_thread *m, struct str to, bool asks)
+/* Sends this node's source ID and process ID to a peer. A peer drops messages from a node that it
+ * does not know yet, so the sender can request a reply. The node that learns of the other last then
+ * completes the exchange. */
+static void send_link(struct gossip_thread *m, struct str to, bool wants_reply)
 {
     struct buf b = { 0 };
     uvarint_write(&b, own_link(m));
-    uvarint_write(&b, asks);
-    uvarint_write(&b, m->run);
-    buf_str(&b, mesh_thread_name(m));
-    mesh_thread_send(m, to, STR(LINK_KEY), buf_view(&b));
+    uvarint_write(&b, wants_reply);
+    uvarint_write(&b, m->process_id);
+    buf_str(&b, gossip_thread_name(m));
+    gossip_thread_send(m, to, STR(LINK_KEY), buf_view(&b));
     buf_deinit(&b);
 }
 
-static void end_run(struct mesh_thread *m, struct tocsin_member *of)
+static void end_peer_process(struct gossip_thread *m, struct tocsin_member *of)
 {
     struct request *r = request_new(m);
     buf_str(&r->key, buf_view(&of->name));
     r->link = of->link;
-    of->run = 0;
-    on_alert_side(r, on_run_ended);
+    of->process_id = 0;
+    on_alert_side(r, on_peer_process_ended);
 }
 
-static void hear_link(struct mesh_thread *m, struct str rest)
+static void receive_link(struct gossip_thread *m, struct str rest)
 {
-    uint64_t link, asks, run;
-    if (!uvarint_take(&rest, &link) || !uvarint_take(&rest, &asks) || !uvarint_take(&rest, &run))
+    uint64_t link, wants_reply, run;
+    if (!uvarint_take(&rest, &link) || !uvarint_take(&rest, &wants_reply) ||
+        !uvarint_take(&rest, &run))
         return;
     struct tocsin_member *from = map_get(&m->tocsin, rest);
     if (!from)
         return;
-    if (from->run && from->run != run) /* it was back before anybody missed it */
-        end_run(m, from);
-    from->run = run;
-    from->link = link == own_link(m)
-                     ? 0
-                     : link; /* replicas behind one address are one source, which lives on */
-    if (asks)
-        tell_link(m, rest, false);
+
+    if (from->process_id &&
+        from->process_id != run) /* The peer restarted before its failure was detected. */
+        end_peer_process(m, from);
+    from->process_id = run;
+
+    /* Replicas behind one external URL share a source, which must survive the failure of one of
+     * them. */
+    from->link = link == own_link(m) ? 0 : link;
+    if (wants_reply)
+        send_link(m, rest, false);
 }
 
+/* Routes a message from a peer by its key. */
 static void deliver(void *arg, struct str key, struct str bytes, bool full)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     (void)full;
     if (gossip_key_is_own(key) && !shares_alerts(m)) {
-        counter_add(&m->sync_stats.refused, 1);
+        counter_add(&m->sync_stats.rejected, 1);
         return;
     }
+
     if (str_eq(key, STR(LINK_KEY))) {
-        hear_link(m, bytes);
+        receive_link(m, bytes);
         return;
     }
+
     for (size_t i = 0; i < m->o.other_keys.n; i++) {
         if (str_eq(key, m->o.other_keys.v[i])) {
             m->o.other(m->o.arg, key, bytes);
             return;
         }
     }
-    if (!str_eq(key, STR(ALERT_SYNC_NEWS)) && !alert_sync_key(key)) {
+
+    if (!str_eq(key, STR(ALERT_SYNC_RECORDS)) && !alert_sync_key(key)) {
         alert_thread_deliver(m->alerts, key, bytes);
         return;
     }
+
     struct request *r = request_new(m);
     buf_str(&r->key, key);
     buf_str(&r->bytes, bytes);
@@ -411,41 +456,44 @@ static void deliver(void *arg, struct str key, struct str bytes, bool full)
 
 static void need_state(void *arg, uint64_t tag, bool own)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     struct request *r = request_new(m);
-    (void)own; /* those go their own way: alert_sync */
+    (void)own; /* tocsin's own state is exchanged by the alert sync instead. */
     r->tag = tag;
     on_alert_side(r, on_need_state);
 }
 
-static void member(void *arg, struct str name, bool joined, bool tocsin, bool is_self)
+/* Tracks tocsin peers as they join and leave. */
+static void on_member(void *arg, struct str name, bool joined, bool tocsin, bool is_self)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     struct tocsin_member *known = map_get(&m->tocsin, name);
     bool wanted = joined && tocsin && shares_alerts(m);
-    if ((known && known->here) == wanted)
+    if ((known && known->up) == wanted)
         return;
+
     if (!known) {
         known = MEM_NEW(struct tocsin_member);
         buf_str(&known->name, name);
         map_put(&m->tocsin, buf_view(&known->name), known);
     }
-    known->here = wanted;
+    known->up = wanted;
+
     if (is_self)
         return;
     if (!wanted)
-        end_run(m, known);
+        end_peer_process(m, known);
     struct request *r = request_new(m);
     buf_str(&r->key, name);
     r->up = wanted;
     on_alert_side(r, on_peer);
     if (wanted)
-        tell_link(m, name, true);
+        send_link(m, name, true);
 }
 
-static void keep_status(struct mesh_thread *m, const struct peer_view *v)
+static void store_status(struct gossip_thread *m, const struct peer_view *v)
 {
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     arena_reset(&m->status_arena);
     struct api_peer *peers = arena_alloc_array(&m->status_arena, v->members_count, sizeof *peers);
     for (size_t i = 0; i < v->members_count; i++)
@@ -456,25 +504,27 @@ static void keep_status(struct mesh_thread *m, const struct peer_view *v)
                                       .peers = peers,
                                       .peers_count = v->members_count,
                                       .failed_count = v->failed_count };
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
 }
 
-static int by_text(const void *a, const void *b)
+static int compare_names(const void *a, const void *b)
 {
     return str_cmp(*(const struct str *)a, *(const struct str *)b);
 }
 
-static bool has_turn(const struct peer_view *v, struct str name)
+static bool has_position(const struct peer_view *v, struct str name)
 {
-    return v->turns_count && bsearch(&name, v->turns, v->turns_count, sizeof name, by_text);
+    return v->send_order_count &&
+           bsearch(&name, v->send_order, v->send_order_count, sizeof name, compare_names);
 }
 
-/* Who is no member and keeps no turn is nobody. True if there was one: a map cannot be changed while it is walked. */
-static bool forget_one(struct mesh_thread *m, const struct peer_view *v)
+/* Removes one peer that is no longer a member and holds no position, and returns true if it found
+ * one. The map cannot be modified during iteration, so the caller repeats the call. */
+static bool forget_one(struct gossip_thread *m, const struct peer_view *v)
 {
     struct tocsin_member *t;
     for (size_t cursor = 0; (t = map_next(&m->tocsin, &cursor)) != NULL;) {
-        if (!t->here && !has_turn(v, buf_view(&t->name))) {
+        if (!t->up && !has_position(v, buf_view(&t->name))) {
             map_remove(&m->tocsin, buf_view(&t->name));
             buf_deinit(&t->name);
             mem_free(t);
@@ -484,29 +534,32 @@ static bool forget_one(struct mesh_thread *m, const struct peer_view *v)
     return false;
 }
 
-static void view(void *arg, const struct peer_view *v)
+/* Publishes a new membership view to the status API and the alert thread. */
+static void on_view(void *arg, const struct peer_view *v)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     struct arena arena;
-    keep_status(m, v);
+    store_status(m, v);
+
     arena_init(&arena, ARENA_NO_LIMIT);
-    struct claim_member *members = arena_alloc_array(&arena, v->turns_count, sizeof *members);
+    struct lease_member *members = arena_alloc_array(&arena, v->send_order_count, sizeof *members);
     while (forget_one(m, v))
         continue;
-    for (size_t i = 0; i < v->turns_count; i++) {
-        const struct tocsin_member *t = map_get(&m->tocsin, v->turns[i]);
-        members[i] = (struct claim_member){ v->turns[i], i == v->turn || (t && t->here),
-                                            i != v->turn && t && !t->here };
+    for (size_t i = 0; i < v->send_order_count; i++) {
+        const struct tocsin_member *t = map_get(&m->tocsin, v->send_order[i]);
+        members[i] = (struct lease_member){ v->send_order[i], i == v->send_position || (t && t->up),
+                                            i != v->send_position && t && !t->up };
     }
-    const struct claim_members all = { members, v->turns_count, v->turn };
+
+    const struct lease_members all = { members, v->send_order_count, v->send_position };
     if (v->members_count)
         alert_thread_members(m->alerts, &all, v->ready);
     arena_deinit(&arena);
 }
 
-static void started(void *arg, const struct err *err)
+static void on_started(void *arg, const struct err *err)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     if (!err || err->code == ERR_NONE) {
         atomic_store(&m->started, true);
         return;
@@ -515,84 +568,89 @@ static void started(void *arg, const struct err *err)
     m->o.fatal(m->o.arg);
 }
 
-bool mesh_thread_has_joined(struct mesh_thread *m)
+bool gossip_thread_has_joined(struct gossip_thread *m)
 {
     return atomic_load(&m->started);
 }
 
-uint64_t mesh_thread_pauses(const struct mesh_thread *m, mono_ms now)
+uint64_t gossip_thread_pauses(const struct gossip_thread *m, mono_ms now)
 {
-    return gossip_io_pauses(m->mesh.io, now);
+    return gossip_io_pauses(m->service.io, now);
 }
 
-static void tell_heard(void *arg)
+static void report_pull_done(void *arg)
 {
-    struct mesh_thread *m = arg;
-    alert_thread_heard(m->alerts, m->heard);
+    struct gossip_thread *m = arg;
+    alert_thread_pull_done(m->alerts, m->pull_id);
 }
 
-/* Silences and log entries are here. Alerts come by an exchange of their own, which began at the same time. */
-static void compared(void *arg, uint64_t tag)
+/* Called when a push/pull exchange has delivered silences and notification log entries. The alert
+ * sync started at the same time, and gets a little longer to finish. */
+static void on_compared(void *arg, uint64_t tag)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     if (tag == 0)
         return;
-    m->heard = tag;
-    loop_timer_in(m->loop, &m->heard_timer, ALERTS_HEARD_MS);
+    m->pull_id = tag;
+    loop_timer_in(m->loop, &m->pull_timer, ALERT_SYNC_WAIT_MS);
 }
 
-static void left(void *arg)
+static void on_left(void *arg)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     loop_stop(m->loop);
 }
 
 static void leave_timed_out(void *arg)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     log_warn("leaving the cluster took too long", LOG_STR("component", STR("cluster")));
     loop_stop(m->loop);
 }
 
-/* ---- start and end ---- */
+/* ---- lifecycle ---- */
 
-/* A locked front door with an open one beside it is worth a warning. */
-static void tell_what_is_open(const struct mesh_thread *m)
+/* Logs that the cluster port is unauthenticated. This is a warning if the web API requires
+ * authentication. */
+static void log_unauthenticated(const struct gossip_thread *m)
 {
-    LOG_AT(web_access_guarded(m->process->web) ? LOG_WARN : LOG_INFO,
-           shares_alerts(m) ? "The cluster has no secret: who reaches its port can read and change "
-                              "alerts, silences and what is notified"
-                            : "The cluster has no secret: who reaches its port can read and change "
-                              "silences and what is notified",
+    LOG_AT(web_access_requires_auth(m->process->web) ? LOG_WARN : LOG_INFO,
+           shares_alerts(m) ? "The cluster has no secret: anyone who can reach its port can read "
+                              "and change alerts, silences and the notification log"
+
+                            : "The cluster has no secret: anyone who can reach its port can read "
+                              "and change silences and the notification log",
            LOG_STR("component", STR("cluster")),
            LOG_STR("address", m->process->options->cluster_listen_address),
            LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
 }
 
-static bool open_mesh(struct mesh_thread *m, struct err *err)
+static bool open_gossip(struct gossip_thread *m, struct err *err)
 {
     const struct process *p = m->process;
     struct gossip_io_options io = gossip_io_options_default();
-    if (!mesh_options_fill(p->options, p->fs, &io, err))
+    if (!gossip_options_fill(p->options, p->fs, &io, err))
         return false;
-    m->closed = io.closed;
+
+    m->closed = io.authenticated;
     io.plain = !shares_alerts(m);
     io.loop = m->loop;
     io.events = (struct gossip_io_events){ .deliver = deliver,
                                            .need_state = need_state,
-                                           .member = member,
-                                           .view = view,
-                                           .started = started,
-                                           .left = left,
-                                           .compared = compared,
+                                           .member = on_member,
+                                           .view = on_view,
+                                           .started = on_started,
+                                           .left = on_left,
+                                           .compared = on_compared,
                                            .arg = m };
+
     if (!m->closed)
-        tell_what_is_open(m);
-    if (!mesh_open(&m->mesh, p, &io, err))
+        log_unauthenticated(m);
+    if (!gossip_service_open(&m->service, p, &io, err))
         return false;
 
     const struct alert_sync_config sync = {
-        .name = mesh_thread_name(m),
+        .name = gossip_thread_name(m),
         .seed = p->seed,
         .store = { .arg = m,
                    .bucket_hashes = sync_hashes,
@@ -602,53 +660,59 @@ static bool open_mesh(struct mesh_thread *m, struct err *err)
                    .encode = sync_encode },
     };
     m->sync = alert_sync_new(&sync, &m->sync_stats);
+
     metric_registry_add(p->registry, alert_sync_metrics, alert_sync_metrics_count, &m->sync_stats,
                         NULL, NULL);
     if (io.tls_server)
         metric_registry_add(p->registry, gossip_io_metrics, gossip_io_metrics_count,
-                            &m->mesh.io_stats, NULL, NULL);
-    struct str warning = gossip_io_warning(m->mesh.io);
+                            &m->service.io_stats, NULL, NULL);
+
+    struct str warning = gossip_io_warning(m->service.io);
     if (warning.n)
         log_warn("the advertised address may not be reachable by the peers",
                  LOG_STR("component", STR("cluster")), LOG_STR("warning", warning));
     return true;
 }
 
-struct mesh_thread *mesh_thread_start(const struct process *p,
-                                      const struct mesh_thread_options *options, struct err *err)
+struct gossip_thread *gossip_thread_start(const struct process *p,
+                                          const struct gossip_thread_options *options,
+                                          struct err *err)
 {
-    struct mesh_thread *m = MEM_NEW(struct mesh_thread);
+    struct gossip_thread *m = MEM_NEW(struct gossip_thread);
     m->process = p;
     m->o = *options;
-    crypto_random(&m->run, sizeof m->run);
-    m->run |= 1;
-    lock_init(&m->lock);
+    crypto_random(&m->process_id, sizeof m->process_id);
+    m->process_id |= 1;
+
+    mutex_init(&m->lock);
     arena_init(&m->status_arena, ARENA_NO_LIMIT);
     arena_init(&m->record_arena, ARENA_NO_LIMIT);
-    m->loop = loop_new_timed("mesh");
-    m->heard_timer = (struct loop_timer){ .fire = tell_heard, .arg = m };
+    m->loop = loop_new_timed("gossip");
+    m->pull_timer = (struct loop_timer){ .fire = report_pull_done, .arg = m };
     m->sync_timer = (struct loop_timer){ .fire = sync_tick, .arg = m };
     m->status = (struct api_cluster){ .status = STR("settling") };
-    if (open_mesh(m, err))
+
+    if (open_gossip(m, err))
         return m;
-    mesh_thread_free(m);
+    gossip_thread_free(m);
     return NULL;
 }
 
-/* Somebody waits, so nothing was heard of who goes first: it is dead or slow, or its word was lost. A peer of upstream's kind
- * sends its log at 1,400 bytes each 200 ms, to one member or another. What was sent meanwhile is asked for before it would be
- * sent again. */
-void mesh_thread_before_turn(struct mesh_thread *m)
+/* A notification that is still waiting has seen no log entry from the preceding replica. That
+ * replica may be down or slow, or its entry may be lost or queued: an Alertmanager gossips only
+ * 1,400 bytes every 200 ms. Pulling the state first avoids a duplicate notification. */
+void gossip_thread_before_peer_wait_end(struct gossip_thread *m)
 {
-    (void)gossip_io_compare(m->mesh.io, 0);
+    (void)gossip_io_compare(m->service.io, 0);
 }
 
-void mesh_thread_hear(struct mesh_thread *m, uint64_t id)
+void gossip_thread_pull_state(struct gossip_thread *m, uint64_t id)
 {
-    const struct alert_sync_event hurry = { .kind = ALERT_SYNC_HURRY };
-    sync_step(m, &hurry);
-    (void)gossip_io_compare(
-        m->mesh.io, id); /* not taken: the alert thread waits no longer than DISPATCH_HEAR_MS */
+    const struct alert_sync_event resumed = { .kind = ALERT_SYNC_RESUMED };
+    sync_step(m, &resumed);
+
+    /* If the request is dropped, the dispatcher stops waiting after its own timeout. */
+    (void)gossip_io_compare(m->service.io, id);
 }
 
 static void arm_sync(struct alert_thread *t, void *arg)
@@ -657,18 +721,18 @@ static void arm_sync(struct alert_thread *t, void *arg)
     sync_tick(arg);
 }
 
-bool mesh_thread_join(struct mesh_thread *m, struct alert_thread *alerts, struct err *err)
+bool gossip_thread_join(struct gossip_thread *m, struct alert_thread *alerts, struct err *err)
 {
     m->alerts = alerts;
-    bool asked = alert_thread_call(alerts, arm_sync, m);
-    ASSERT(asked); /* it was started a moment ago */
-    gossip_io_start(m->mesh.io);
-    return loop_thread_start(&m->thread, "mesh", m->loop, err);
+    bool posted = alert_thread_call(alerts, arm_sync, m);
+    ASSERT(posted); /* The alert thread is still running at this point. */
+    gossip_io_start(m->service.io);
+    return loop_thread_start(&m->thread, "gossip", m->loop, err);
 }
 
-void mesh_thread_status(struct mesh_thread *m, struct arena *a, struct api_cluster *out)
+void gossip_thread_status(struct gossip_thread *m, struct arena *a, struct api_cluster *out)
 {
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     struct api_peer *peers = arena_alloc_array(a, m->status.peers_count, sizeof *peers);
     for (size_t i = 0; i < m->status.peers_count; i++)
         peers[i] = (struct api_peer){ arena_str(a, m->status.peers[i].name),
@@ -678,48 +742,52 @@ void mesh_thread_status(struct mesh_thread *m, struct arena *a, struct api_clust
                                  .peers = peers,
                                  .peers_count = m->status.peers_count,
                                  .failed_count = m->status.failed_count };
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
 }
 
-void mesh_thread_reload(struct mesh_thread *m)
+void gossip_thread_reload(struct gossip_thread *m)
 {
     struct err err = { 0 };
     if (m->process->options->cluster_secret_key_file.n == 0)
         return;
-    struct gossip_keyring *k = mesh_options_keys(m->process->options, m->process->fs, &err);
+    struct gossip_keyring *k =
+        gossip_options_load_keyring(m->process->options, m->process->fs, &err);
     if (!k)
-        log_error("The cluster's key file is bad; the keys in use stay", LOG_ERR(&err));
-    else if (!gossip_io_set_keyring(m->mesh.io, k))
+        log_error("Failed to reload the cluster key file, keeping the current keys", LOG_ERR(&err));
+    else if (!gossip_io_set_keyring(m->service.io, k))
         gossip_keyring_free(k);
 }
 
 static void begin_leave(void *arg)
 {
-    struct mesh_thread *m = arg;
+    struct gossip_thread *m = arg;
     m->leave_timer = (struct loop_timer){ .fire = leave_timed_out, .arg = m };
     loop_timer_in(m->loop, &m->leave_timer, LEAVE_MS);
-    if (!gossip_io_leave(m->mesh.io))
+    if (!gossip_io_leave(m->service.io))
         loop_stop(m->loop);
 }
 
-void mesh_thread_leave(struct mesh_thread *m)
+void gossip_thread_leave(struct gossip_thread *m)
 {
     if (m)
         loop_thread_stop_by(&m->thread, begin_leave, m);
 }
 
-void mesh_thread_free(struct mesh_thread *m)
+void gossip_thread_free(struct gossip_thread *m)
 {
     struct tocsin_member *t;
     if (!m)
         return;
+
+    /* The alert thread's loop has stopped but outlives this struct, so remove the timer from it. */
     if (m->alerts)
-        loop_timer_stop(m->alerts->loop,
-                        &m->sync_timer); /* that loop outlives this struct, and runs no more */
-    mesh_close(&m->mesh);
+        loop_timer_stop(m->alerts->loop, &m->sync_timer);
+
+    gossip_service_close(&m->service);
     loop_free(m->loop);
     alert_sync_free(m->sync);
     alert_sync_out_deinit(&m->sync_out);
+
     for (size_t cursor = 0; (t = map_next(&m->tocsin, &cursor)) != NULL;) {
         buf_deinit(&t->name);
         mem_free(t);
@@ -728,6 +796,6 @@ void mesh_thread_free(struct mesh_thread *m)
     arena_deinit(&m->record_arena);
     arena_deinit(&m->status_arena);
     buf_deinit(&m->scratch);
-    lock_deinit(&m->lock);
+    mutex_deinit(&m->lock);
     mem_free(m);
 }

@@ -1,10 +1,12 @@
-/* The mesh thread: gossip's edge on a loop of its own, and the table that ties its keys to the alert thread's states. Failure
- * detection never waits for work here: bytes to merge go to the alert thread by mail.
+/* The gossip thread runs the gossip protocol on its own loop and connects its keys to the state on
+ * the alert thread. Received data is posted to the alert thread, so merging never delays failure
+ * detection.
  *
- * Upstream's records, silences and log entries, travel as upstream has them. Tocsin's own, alerts and claims, travel in a mesh
- * that has a secret; in one that has none only as long as the web API is open as well (docs/security.md).
+ * Silences and notification log entries use Alertmanager's wire format. tocsin's own messages, such
+ * as alerts and leases, are exchanged if the cluster has a secret. Without a secret, they are
+ * exchanged only if the web API is unauthenticated too (see docs/security.md).
  *
- * Thread: start, wait, leave on main; the spreading functions on the alert thread; status on any. */
+ * The main thread starts, joins and leaves. The alert thread sends, unless noted. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_GOSSIP_THREAD_H
 #define TOCSIN_SERVER_ALERTMANAGER_GOSSIP_THREAD_H
 
@@ -12,43 +14,68 @@
 #include "server/api/backend.h"
 #include "server/lifecycle/process.h"
 
-struct mesh_thread;
-struct mesh_thread_options {
-    void (*fatal)(
-        void *arg); /* joining cannot succeed: the process should end. On the mesh thread */
-    struct str_list
-        other_keys; /* of another part of the process, which broadcasts them. What peers tell comes on the mesh thread */
+struct gossip_thread;
+struct gossip_thread_options {
+    /* Called on the gossip thread if joining cannot succeed. The process should exit. */
+    void (*fatal)(void *arg);
+
+    /* Keys that belong to another component. Their messages are passed to `other` on the gossip
+     * thread. */
+    struct str_list other_keys;
     void (*other)(void *arg, struct str key, struct str bytes);
     void *arg;
 };
-/* Binds the sockets; nothing is sent before mesh_thread_join(). Errors: an address that cannot be bound or advertised. */
-MUST_CHECK struct mesh_thread *mesh_thread_start(const struct process *p,
-                                                 const struct mesh_thread_options *options,
-                                                 struct err *err);
-/* Begins to join its peers; from now on what they say goes to `alerts`. */
-MUST_CHECK bool mesh_thread_join(struct mesh_thread *m, struct alert_thread *alerts,
-                                 struct err *err);
-bool mesh_thread_has_joined(
-    struct mesh_thread *m); /* it has a peer's state, or has tried all; any thread */
-struct str mesh_thread_name(const struct mesh_thread *m); /* this node's in the mesh; any thread */
-/* relay: heard from a peer and news here. Any thread. */
-void mesh_thread_broadcast(struct mesh_thread *m, struct str key, struct str record, bool relay);
-void mesh_thread_send(void *mesh_thread, struct str to, struct str key,
-                      struct str bytes); /* to: one tocsin member, or empty: all */
-void mesh_thread_claim(void *mesh_thread, struct str to,
-                       struct str bytes); /* the same, under the key of claims */
-/* Asks peers for what was missed; alert_thread_heard(id) when they have told. */
-void mesh_thread_hear(struct mesh_thread *m, uint64_t id);
-void mesh_thread_before_turn(
-    struct mesh_thread
-        *m); /* of a notification that waits for it: time to hear what peers have sent */
-uint64_t mesh_thread_pauses(const struct mesh_thread *m,
-                            mono_ms now); /* gossip_io_pauses(); any thread */
-void mesh_thread_status(struct mesh_thread *m, struct arena *a, struct api_cluster *out);
-void mesh_thread_reload(struct mesh_thread *m); /* key file */
-/* Leaves the cluster (10 s at most) and joins the thread; NULL is fine. The alert thread must still run: peers may ask for
- * state until the end. */
-void mesh_thread_leave(struct mesh_thread *m);
-void mesh_thread_free(struct mesh_thread *m); /* once the alert thread has stopped; NULL is fine */
+
+/* Binds the sockets. Nothing is sent before gossip_thread_join(). Returns NULL with err set if, for
+ * example, an address cannot be bound or advertised. */
+MUST_CHECK struct gossip_thread *gossip_thread_start(const struct process *p,
+                                                     const struct gossip_thread_options *options,
+                                                     struct err *err);
+
+/* Starts the thread and begins to join the peers. Their messages are delivered to `alerts`. */
+MUST_CHECK bool gossip_thread_join(struct gossip_thread *m, struct alert_thread *alerts,
+                                   struct err *err);
+
+/* Returns true once a peer's state has arrived or all peers have been tried. It may be called on
+ * any thread. */
+bool gossip_thread_has_joined(struct gossip_thread *m);
+
+/* Returns this node's name in the cluster. It may be called on any thread. */
+struct str gossip_thread_name(const struct gossip_thread *m);
+
+/* Broadcasts a record. relay is true if it came from a peer and changed the local state. It may be
+ * called on any thread. */
+void gossip_thread_broadcast(struct gossip_thread *m, struct str key, struct str record,
+                             bool relay);
+
+/* Sends a message to the named tocsin peer, or to all if `to` is empty. */
+void gossip_thread_send(void *gossip_thread, struct str to, struct str key, struct str bytes);
+
+/* Like gossip_thread_send(), with the key for lease messages. */
+void gossip_thread_send_lease(void *gossip_thread, struct str to, struct str bytes);
+
+/* Requests missed state from the peers. alert_thread_pull_done() is called with id once it has been
+ * delivered. */
+void gossip_thread_pull_state(struct gossip_thread *m, uint64_t id);
+
+/* Starts a push/pull exchange because the peer wait of a notification is about to end. */
+void gossip_thread_before_peer_wait_end(struct gossip_thread *m);
+
+/* Returns the number of process suspensions; see gossip_io_pauses(). It may be called on any
+ * thread. */
+uint64_t gossip_thread_pauses(const struct gossip_thread *m, mono_ms now);
+
+/* Copies the cluster status into the arena. It may be called on any thread. */
+void gossip_thread_status(struct gossip_thread *m, struct arena *a, struct api_cluster *out);
+
+/* Reloads the key file. On failure, it logs an error and keeps the current keys. */
+void gossip_thread_reload(struct gossip_thread *m);
+
+/* Leaves the cluster, with a timeout, and joins the thread. m may be NULL. The alert thread must
+ * still be running, because peers may request state until the end. */
+void gossip_thread_leave(struct gossip_thread *m);
+
+/* Frees m, which may be NULL. The alert thread must have stopped. */
+void gossip_thread_free(struct gossip_thread *m);
 
 #endif

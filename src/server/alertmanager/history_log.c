@@ -1,3 +1,5 @@
+/* Converts alert thread events into history events, exchanges them with peers, and appends them to
+ * the history file. Events are batched for HISTORY_DELAY_MS before they are sent and written. */
 #include "server/alertmanager/history_log.h"
 
 #include "base/log.h"
@@ -9,35 +11,43 @@
 #include "silence/ack.h"
 
 #define FILE_BYTES_MAX  (HISTORY_BYTES_MAX / 2)
-#define LETTERS_MAX     64
-#define ANNOTATIONS_MAX 512                 /* bytes of them that a change shows */
-#define SHARED_MAX      ((size_t)256 << 10) /* of a moment; the notification log tells the rest */
+#define INBOX_MAX       64
+#define ANNOTATIONS_MAX 512 /* The most bytes of annotations that a change event shows. */
 
-struct letter {
+/* The most bytes to broadcast per batch. Peers see the remaining notifications in the notification
+ * log. */
+#define SHARED_MAX ((size_t)256 << 10)
+
+struct history_message {
     struct mail mail;
     struct buf bytes;
 };
 struct history_log {
     struct history *history;
-    int64_t retention_ms;      /* 0: it is off */
-    struct loop *owner, *loop; /* the alert thread's; the writer's */
+    int64_t retention_ms;      /* The history is disabled if this is 0. */
+    struct loop *owner, *loop; /* The loops of the alert thread and of the writer thread. */
     struct loop_timer timer;
     struct mailbox *inbox;
     struct loop_thread thread;
     struct arena arena;
-    struct buf early_asks;     /* each behind its length */
-    struct buf receiver, list; /* of the event in the making */
-    struct str_list members;   /* names that were there last, in memory of their own */
-    struct arena names;
-    struct str self;   /* one of them; empty: there is no cluster */
-    struct buf shared; /* for the other replicas */
-    history_tell_fn *tell;
-    void *tell_arg;
 
-    struct fs *fs; /* from here on the writer's */
+    /* Length-prefixed requests from peers that are not known as members yet. */
+    struct buf early_requests;
+    struct buf receiver, list; /* Scratch buffers for the event that is being built. */
+    struct str_list members;   /* The names of the current members, allocated in `names`. */
+    struct arena names;
+    struct str self;   /* This node's name, or empty without a cluster. */
+    struct buf shared; /* Encoded events that wait to be broadcast. */
+    history_send_fn *send;
+    void *send_arg;
+
+    struct fs *fs; /* The remaining fields belong to the writer thread. */
     struct buf path, old_path;
     struct fs_file *file;
-    uint64_t size; /* of whole events: a torn end is cut off, or nothing behind it could be read */
+
+    /* The length of the complete events in the file. A torn tail is truncated, because it would
+     * hide later events. */
+    uint64_t size;
     bool failing;
 };
 
@@ -53,6 +63,7 @@ static bool append(struct history_log *l, struct str bytes, struct err *err)
             return false;
         l->size = 0;
     }
+
     if (!l->file && !(l->fs->open(l->fs, path, FS_WRITE | FS_CREATE, &l->file, err) &&
                       l->fs->truncate(l->fs, l->file, l->size, err)))
         return false;
@@ -62,20 +73,20 @@ static bool append(struct history_log *l, struct str bytes, struct err *err)
     return true;
 }
 
-static void write_letter(void *arg, struct mail *m)
+static void write_message(void *arg, struct mail *m)
 {
     struct history_log *l = arg;
-    struct letter *letter = container_of(m, struct letter, mail);
+    struct history_message *message = container_of(m, struct history_message, mail);
     struct err err = { 0 };
-    bool ok = append(l, buf_view(&letter->bytes), &err);
+    bool ok = append(l, buf_view(&message->bytes), &err);
     if (!ok && !l->failing)
-        log_warn("The log of events cannot be written; it goes on in memory", LOG_ERR(&err));
+        log_warn("Failed to write the history file, events are kept in memory only", LOG_ERR(&err));
     l->failing = !ok;
-    buf_deinit(&letter->bytes);
-    mem_free(letter);
+    buf_deinit(&message->bytes);
+    mem_free(message);
 }
 
-/* Returns how many bytes of the file are good. */
+/* Loads a history file and returns the length of its valid prefix. */
 static size_t restore(struct history_log *l, struct str path)
 {
     size_t good = 0;
@@ -84,34 +95,37 @@ static size_t restore(struct history_log *l, struct str path)
     if (fs_read_file(l->fs, path, HISTORY_BYTES_MAX, &bytes, &err))
         good = history_restore(l->history, buf_view(&bytes));
     else if (err.code != ERR_NOT_FOUND)
-        log_warn("The log of events cannot be read", LOG_STR("file", path), LOG_ERR(&err));
+        log_warn("Failed to read the history file", LOG_STR("file", path), LOG_ERR(&err));
     buf_deinit(&bytes);
     return good;
 }
 
-/* ---- what happens ---- */
+/* ---- events ---- */
 
-static void tell_others(struct history_log *l)
+static void broadcast_events(struct history_log *l)
 {
     if (l->shared.n)
-        l->tell(l->tell_arg, STR_EMPTY, STR(HISTORY_MESH_KEY), buf_view(&l->shared));
+        l->send(l->send_arg, STR_EMPTY, STR(HISTORY_GOSSIP_KEY), buf_view(&l->shared));
     buf_reset(&l->shared);
 }
 
-static void post_news(void *arg)
+/* Broadcasts the new events and passes them to the writer thread. */
+static void flush_events(void *arg)
 {
     struct history_log *l = arg;
-    tell_others(l);
-    history_forget(l->history, clock_agreed_ms() - l->retention_ms);
-    struct letter *letter = MEM_NEW(struct letter);
-    history_take(l->history, &letter->bytes);
-    if (letter->bytes.n && mailbox_post(l->inbox, &letter->mail))
+    broadcast_events(l);
+    history_drop_before(l->history, clock_cluster_ms() - l->retention_ms);
+    struct history_message *message = MEM_NEW(struct history_message);
+    history_drain(l->history, &message->bytes);
+    if (message->bytes.n && mailbox_post(l->inbox, &message->mail))
         return;
-    buf_deinit(&letter->bytes); /* the disk has stood still for long: memory has it */
-    mem_free(letter);
+
+    /* There is nothing to write, or the writer is stalled and the events stay in memory only. */
+    buf_deinit(&message->bytes);
+    mem_free(message);
 }
 
-static void added(struct history_log *l)
+static void schedule_flush(struct history_log *l)
 {
     if (!timer_is_armed(&l->timer.entry))
         loop_timer_in(l->owner, &l->timer, HISTORY_DELAY_MS);
@@ -124,85 +138,89 @@ struct history *history_log_core(struct history_log *l)
 
 void history_log_catch_up(struct history_log *l)
 {
-    if (l && history_has_news(l->history))
-        added(l);
+    if (l && history_has_unsaved(l->history))
+        schedule_flush(l);
 }
 
-/* Of this replica's doing, and of interest to the others. */
+/* Adds an event that originates on this replica, and queues it for broadcast. */
 static void add_own(struct history_log *l, struct history_event *e)
 {
     e->node = l->self;
     history_add(l->history, e);
-    if (l->tell && l->members.n > 1 && l->shared.n < SHARED_MAX)
+    if (l->send && l->members.n > 1 && l->shared.n < SHARED_MAX)
         history_write(&l->shared, e);
-    added(l);
+    schedule_flush(l);
 }
 
-void history_log_on_news(struct history_log *l, history_tell_fn *tell, void *arg)
+void history_log_set_sender(struct history_log *l, history_send_fn *send, void *arg)
 {
-    l->tell = tell;
-    l->tell_arg = arg;
+    l->send = send;
+    l->send_arg = arg;
 }
 
-/* An ask: since when (varint), and who asks. Who had left sees us a moment before we see it, and nothing can be sent to it till then. */
-static void answer(struct history_log *l, struct str ask)
+/* Responds to a request, which consists of a varint start time and the requester's name. A
+ * rejoining peer may send it before this node sees it as a member. Such a request is kept until the
+ * next membership change, because no response can be sent yet. */
+static void respond(struct history_log *l, struct str request)
 {
     enum { EARLY_BYTES_MAX = 4096 };
-    const struct str whole = ask;
+    const struct str whole = request;
     struct buf events = { 0 };
     wall_ms since;
-    if (!l->tell || !varint_take(&ask, &since) || ask.n == 0)
+    if (!l->send || !varint_take(&request, &since) || request.n == 0)
         return;
-    if (!str_among(l->members.v, l->members.n, ask)) {
-        if (l->early_asks.n > EARLY_BYTES_MAX)
-            buf_reset(&l->early_asks);
+
+    if (!str_among(l->members.v, l->members.n, request)) {
+        if (l->early_requests.n > EARLY_BYTES_MAX)
+            buf_reset(&l->early_requests);
         if (whole.n < EARLY_BYTES_MAX) {
-            uvarint_write(&l->early_asks, whole.n);
-            buf_str(&l->early_asks, whole);
+            uvarint_write(&l->early_requests, whole.n);
+            buf_str(&l->early_requests, whole);
         }
         return;
     }
-    history_tell(l->history, l->self, since, &events);
+
+    history_encode_since(l->history, l->self, since, &events);
     if (events.n)
-        l->tell(l->tell_arg, ask, STR(HISTORY_MESH_KEY), buf_view(&events));
+        l->send(l->send_arg, request, STR(HISTORY_GOSSIP_KEY), buf_view(&events));
     buf_deinit(&events);
 }
 
-static void answer_early_asks(struct history_log *l)
+static void respond_to_early_requests(struct history_log *l)
 {
-    struct buf asks = l->early_asks;
+    struct buf requests = l->early_requests;
     uint64_t n;
-    l->early_asks = (struct buf){ 0 };
-    for (struct str rest = buf_view(&asks); uvarint_take(&rest, &n); rest = str_from(rest, n))
-        answer(l, str_sub(rest, 0, n));
-    buf_deinit(&asks);
+    l->early_requests = (struct buf){ 0 };
+    for (struct str rest = buf_view(&requests); uvarint_take(&rest, &n); rest = str_from(rest, n))
+        respond(l, str_sub(rest, 0, n));
+    buf_deinit(&requests);
 }
 
-void history_log_hear(struct history_log *l, wall_ms now, struct str key, struct str bytes)
+void history_log_receive(struct history_log *l, wall_ms now, struct str key, struct str bytes)
 {
     if (l->retention_ms == 0)
         return;
-    if (str_eq(key, STR(HISTORY_ASK_KEY))) {
-        answer(l, bytes);
+    if (str_eq(key, STR(HISTORY_REQUEST_KEY))) {
+        respond(l, bytes);
         return;
     }
-    history_hear(l->history, now, bytes);
-    added(l);
+    history_merge(l->history, now, bytes);
+    schedule_flush(l);
 }
 
-/* Whoever was away, or this one, has missed what the others did. */
-static void ask_who_came(struct history_log *l, const struct str *names, size_t n)
+/* Requests from each new peer the events since the last one that is known from it. */
+static void request_missed_events(struct history_log *l, const struct str *names, size_t n)
 {
     wall_ms *since = mem_alloc_array(n, sizeof *since);
-    struct buf ask = { 0 };
-    history_known(l->history, names, n, since);
+    struct buf request = { 0 };
+    history_latest_by_peer(l->history, names, n, since);
     for (size_t i = 0; i < n; i++) {
-        buf_reset(&ask);
-        varint_write(&ask, since[i]);
-        buf_str(&ask, l->self);
-        l->tell(l->tell_arg, names[i], STR(HISTORY_ASK_KEY), buf_view(&ask));
+        buf_reset(&request);
+        varint_write(&request, since[i]);
+        buf_str(&request, l->self);
+        l->send(l->send_arg, names[i], STR(HISTORY_REQUEST_KEY), buf_view(&request));
     }
-    buf_deinit(&ask);
+    buf_deinit(&request);
     mem_free(since);
 }
 
@@ -210,8 +228,9 @@ void history_log_notice(struct history_log *l, wall_ms now, const struct notify_
 {
     bool sent = n->kind == NOTIFY_NOTICE_SENT || n->kind == NOTIFY_NOTICE_RECOVERED;
     if (l->retention_ms == 0 ||
-        (!sent && n->kind != NOTIFY_NOTICE_RETRY && n->kind != NOTIFY_NOTICE_REFUSED))
+        (!sent && n->kind != NOTIFY_NOTICE_RETRY && n->kind != NOTIFY_NOTICE_DELIVERY_FAILED))
         return;
+
     buf_reset(&l->receiver);
     buf_str(&l->receiver, n->receiver);
     buf_byte(&l->receiver, '/');
@@ -219,8 +238,9 @@ void history_log_notice(struct history_log *l, wall_ms now, const struct notify_
     buf_reset(&l->list);
     for (size_t i = 0; i < n->listed_count; i++)
         history_list_add(&l->list, n->listed[i].fp, n->listed[i].resolved);
+
     struct history_event e = {
-        .kind = sent ? HISTORY_SENT : HISTORY_REFUSED,
+        .kind = sent ? HISTORY_SENT : HISTORY_FAILED,
         .at = now,
         .group = n->group_key,
         .text = n->err,
@@ -228,7 +248,7 @@ void history_log_notice(struct history_log *l, wall_ms now, const struct notify_
         .count = n->alerts,
         .seconds = n->seconds,
         .resolved = n->resolved,
-        .cut = n->cut,
+        .truncated = n->cut,
         .list = buf_view(&l->list),
     };
     add_own(l, &e);
@@ -249,7 +269,7 @@ static void add_change(struct history_log *l, wall_ms now, const struct alert *a
     buf_c(&text, "to ");
     labels_write(&text, alert_annotations(a, &l->arena));
     size_t n = text.n < ANNOTATIONS_MAX ? text.n : ANNOTATIONS_MAX;
-    while (n < text.n && (text.p[n] & 0xc0) == 0x80) /* inside a character */
+    while (n < text.n && (text.p[n] & 0xc0) == 0x80) /* Do not truncate inside a UTF-8 sequence. */
         n--;
     history_add(l->history, &(struct history_event){ .kind = HISTORY_CHANGED,
                                                      .at = now,
@@ -263,6 +283,7 @@ void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a
 {
     if (l->retention_ms == 0)
         return;
+
     arena_reset(&l->arena);
     bool fired = history_last_of(l->history, a->fp) != HISTORY_RESOLVED;
     double age = (double)(now - (fires ? wire_time_to_ms(a->starts_at) : ended)) / 1000;
@@ -273,6 +294,7 @@ void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a
                                      .at = now,
                                      .labels = alert_labels(a, &l->arena),
                                      .seconds = age });
+
     if (fires && history_note_annotations(l->history, a->fp, annotations_hash(a)))
         add_change(l, now, a);
     history_log_catch_up(l);
@@ -311,13 +333,14 @@ void history_log_silence(struct history_log *l, wall_ms now, const struct silenc
     struct buf text = { 0 };
     struct ack ack;
     enum history_kind kind =
-        c->kind == SILENCE_EXPIRED_NOW ? HISTORY_SILENCE_OVER : HISTORY_SILENCED;
+        c->kind == SILENCE_EXPIRED_NOW ? HISTORY_SILENCE_EXPIRED : HISTORY_SILENCED;
     if (l->retention_ms == 0)
         return;
     if (ack_decode(s, &ack)) {
         add_ack(l, now, &ack, kind);
         return;
     }
+
     buf_printf(&text, "%sby %.*s: %.*s", c->kind == SILENCE_UPDATED ? "changed " : "",
                STR_ARG(s->created_by), STR_ARG(s->comment));
     for (size_t i = 0; s->sets_count && i < s->sets[0].n; i++) {
@@ -327,69 +350,76 @@ void history_log_silence(struct history_log *l, wall_ms now, const struct silenc
                    STR_ARG(m->value));
     }
     buf_str(&text, s->sets_count ? STR(")") : STR_EMPTY);
-    if (c->kind != SILENCE_EXPIRED_NOW) { /* that it runs out is nobody's doing, and no event */
+
+    /* Natural expiry produces no event, so this event states the end time. */
+    if (c->kind != SILENCE_EXPIRED_NOW) {
         buf_c(&text, " until ");
         rfc3339_write_ms(&text, s->ends_at);
     }
+
     add_own(l, &(struct history_event){
                    .kind = kind, .at = now, .group = s->id, .text = buf_view(&text) });
     buf_deinit(&text);
 }
 
-/* Is it in `names`? Both lists of members are in the order of their names, and *at is where the last question ended: there may be
- * thousands, with news of each. */
-static bool has_next(const struct str *names, size_t n, size_t *at, struct str name)
+/* Returns true if name is in the sorted array. *at is the position where the previous search ended,
+ * so comparing two sorted lists of thousands of members takes linear time. */
+static bool sorted_contains(const struct str *names, size_t n, size_t *at, struct str name)
 {
     while (*at < n && str_cmp(names[*at], name) < 0)
         ++*at;
     return *at < n && str_eq(names[*at], name);
 }
 
-void history_log_members(struct history_log *l, wall_ms now, const struct claim_members *members)
+void history_log_members(struct history_log *l, wall_ms now, const struct lease_members *members)
 {
     if (l->retention_ms == 0)
         return;
+
     struct arena texts;
     arena_init(&texts, ARENA_NO_LIMIT);
     struct str *names = arena_alloc_array(&texts, members->n, sizeof *names),
-               *came = mem_alloc_array(members->n, sizeof *came);
-    size_t came_count = 0, before = 0, after = 0;
+               *joined = mem_alloc_array(members->n, sizeof *joined);
+    size_t joined_count = 0, before = 0, after = 0;
     for (size_t i = 0; i < members->n; i++) {
         names[i] = arena_str(&texts, members->v[i].name);
-        bool is_new = !has_next(l->members.v, l->members.n, &before, names[i]);
+        bool is_new = !sorted_contains(l->members.v, l->members.n, &before, names[i]);
         if (l->members.n && is_new)
             history_add(l->history, &(struct history_event){
                                         .kind = HISTORY_JOINED, .at = now, .text = names[i] });
-        if (i != members->self && members->v[i].claims && is_new)
-            came[came_count++] = names[i];
+        if (i != members->self && members->v[i].uses_leases && is_new)
+            joined[joined_count++] = names[i];
     }
+
     for (size_t i = 0; i < l->members.n; i++)
-        if (!has_next(names, members->n, &after, l->members.v[i]))
+        if (!sorted_contains(names, members->n, &after, l->members.v[i]))
             history_add(l->history, &(struct history_event){
                                         .kind = HISTORY_LEFT, .at = now, .text = l->members.v[i] });
+
     arena_deinit(&l->names);
     l->members = (struct str_list){ names, members->n };
     l->names = texts;
     l->self = members->n ? names[members->self] : STR_EMPTY;
-    if (l->tell && came_count)
-        ask_who_came(l, came, came_count);
-    answer_early_asks(l);
-    mem_free(came);
-    added(l);
+
+    if (l->send && joined_count)
+        request_missed_events(l, joined, joined_count);
+    respond_to_early_requests(l);
+    mem_free(joined);
+    schedule_flush(l);
 }
 
 struct history_view *history_log_view(struct history_log *l, wall_ms now)
 {
-    history_forget(l->history, now - l->retention_ms);
+    history_drop_before(l->history, now - l->retention_ms);
     return history_view(l->history);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void stop_loop(void *arg)
 {
     struct history_log *l = arg;
-    mailbox_close(l->inbox); /* what is queued is written first */
+    mailbox_close(l->inbox); /* Closing the inbox writes the events that are still queued. */
     loop_stop(l->loop);
 }
 
@@ -401,16 +431,18 @@ struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct 
     l->history = history_new(0);
     l->owner = owner;
     l->fs = fs;
-    l->timer = (struct loop_timer){ .fire = post_news, .arg = l };
+    l->timer = (struct loop_timer){ .fire = flush_events, .arg = l };
     arena_init(&l->arena, ARENA_NO_LIMIT);
     buf_printf(&l->path, "%.*s/history", STR_ARG(dir));
     buf_printf(&l->old_path, "%.*s/history.old", STR_ARG(dir));
+
     if (retention_ms) {
         restore(l, buf_view(&l->old_path));
         l->size = restore(l, buf_view(&l->path));
     }
+
     l->loop = loop_new("history");
-    l->inbox = mailbox_new(l->loop, "history", LETTERS_MAX, write_letter, l);
+    l->inbox = mailbox_new(l->loop, "history", INBOX_MAX, write_message, l);
     if (loop_thread_start(&l->thread, "history", l->loop, err))
         return l;
     history_log_stop(l);
@@ -422,19 +454,21 @@ void history_log_stop(struct history_log *l)
     if (!l)
         return;
     loop_timer_stop(l->owner, &l->timer);
-    post_news(l);
+    flush_events(l);
     loop_thread_stop_by(&l->thread, stop_loop, l);
+
     mailbox_free(l->inbox);
     loop_free(l->loop);
     if (l->file)
         l->fs->close(l->fs, l->file);
+
     history_free(l->history);
     arena_deinit(&l->arena);
     arena_deinit(&l->names);
     buf_deinit(&l->shared);
     buf_deinit(&l->receiver);
     buf_deinit(&l->list);
-    buf_deinit(&l->early_asks);
+    buf_deinit(&l->early_requests);
     buf_deinit(&l->path);
     buf_deinit(&l->old_path);
     mem_free(l);

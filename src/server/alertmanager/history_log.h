@@ -1,8 +1,12 @@
-/* The log of what happened (alert/history/history.h), fed with what the alert thread does, and its file: `<storage.path>/history` and,
- * once that is half as large as memory, the one before it as `history.old`. A thread of its own writes, a moment after the event:
- * a killed process loses less than HISTORY_DELAY_MS of it, a disk that hangs holds nobody.
+/* Records the alert thread's events in the alert history (alert/history/history.h), shares them
+ * with peers, and persists them.
  *
- * Thread: the alert thread's, but for start and stop. */
+ * Events are appended to `<storage.path>/history`. When that file reaches half of the in-memory
+ * limit, it is renamed to `history.old`. A separate thread writes shortly after each event, so a
+ * stalled disk blocks nothing and a crash loses about HISTORY_DELAY_MS of events.
+ *
+ * Except for history_log_start() and history_log_stop(), the functions must be called on the alert
+ * thread. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_HISTORY_LOG_H
 #define TOCSIN_SERVER_ALERTMANAGER_HISTORY_LOG_H
 
@@ -15,28 +19,46 @@
 #include "io/os/loop.h"
 
 #define HISTORY_DELAY_MS 200
-#define HISTORY_MESH_KEY                                                                           \
-    "tocsin.event" /* what the other replicas are told: notifications and silences */
-#define HISTORY_ASK_KEY "tocsin.event.ask" /* one that has come is asked what it did meanwhile */
+
+/* Carries notification and silence events to the other replicas. */
+#define HISTORY_GOSSIP_KEY "tocsin.event"
+
+/* Requests the events that a peer recorded while the two nodes were disconnected. */
+#define HISTORY_REQUEST_KEY "tocsin.event.ask"
 
 struct history_log;
-/* Reads the files; a damaged or unreadable one is told and left behind. Before `owner` runs. retention_ms 0: nothing is kept. */
+
+/* Loads the files and starts the writer thread. An unreadable file is logged and skipped, and a
+ * corrupt tail is discarded. Call it before the owner loop runs. A retention_ms of 0 disables the
+ * history. Returns NULL with err set on failure. */
 MUST_CHECK struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir,
                                                  int64_t retention_ms, struct err *err);
-/* `tell` gets, on the alert thread, what is for the other replicas: for one, or, if `to` is empty, for all. */
-typedef void history_tell_fn(void *arg, struct str to, struct str key, struct str bytes);
-void history_log_on_news(struct history_log *l, history_tell_fn *tell, void *arg);
-void history_log_hear(struct history_log *l, wall_ms now, struct str key,
-                      struct str bytes);      /* from one of them */
-void history_log_stop(struct history_log *l); /* writes what is left; NULL is fine */
 
+/* Sends a message to the named replica, or to all if `to` is empty. It is called on the alert
+ * thread. */
+typedef void history_send_fn(void *arg, struct str to, struct str key, struct str bytes);
+void history_log_set_sender(struct history_log *l, history_send_fn *send, void *arg);
+
+/* Processes a peer's message with one of the two keys above. */
+void history_log_receive(struct history_log *l, wall_ms now, struct str key, struct str bytes);
+
+/* Writes the remaining events, joins the thread and frees l, which may be NULL. */
+void history_log_stop(struct history_log *l);
+
+/* These functions record the outcome of a notification, a change of an alert or a silence, and a
+ * change of membership. */
 void history_log_notice(struct history_log *l, wall_ms now, const struct notify_notice *n);
 void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires,
                        wall_ms ended);
 void history_log_silence(struct history_log *l, wall_ms now, const struct silence_change *c);
-void history_log_members(struct history_log *l, wall_ms now, const struct claim_members *members);
+void history_log_members(struct history_log *l, wall_ms now, const struct lease_members *members);
+
+/* Drops events past the retention and returns a view, which the caller frees with
+ * history_view_free(). */
 struct history_view *history_log_view(struct history_log *l, wall_ms now);
-/* For a core that adds events itself; NULL if none are kept. After its steps history_log_catch_up() sends them to the file. */
+
+/* Returns the history for code that adds events directly, or NULL if it is disabled. Call
+ * history_log_catch_up() afterwards to schedule the write. */
 struct history *history_log_core(struct history_log *l);
 void history_log_catch_up(struct history_log *l);
 

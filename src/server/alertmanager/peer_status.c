@@ -1,5 +1,9 @@
-/* A card on the wire: a version (1), then as varints config, silences, silences_count, alerts_count, clock (zigzag), leaving, then name,
- * address, version and trouble, each with its length, then a byte 1 if its clock is the agreed one. */
+/* Encodes and stores peer status messages. A message consists of:
+ *
+ * 1. Varints: version (1), config, silences, silences_count, alerts_count, clock (zigzag) and
+ *    leaving.
+ * 2. Length-prefixed strings: name, address, version and the current problem.
+ * 3. A byte with the value 1, present only if the clock matches the cluster time. */
 #include "server/alertmanager/peer_status.h"
 
 #include "base/mem.h"
@@ -8,64 +12,74 @@
 
 #include <stdlib.h>
 
-#define CARD_VERSION 1
-#define TEXT_MAX     512
-#define SAME_MS      2000 /* two readings of a clock that did not jump differ by less */
-#define BACKLOG_MS   5000 /* cards that have lain about are read within so long */
-#define CLOCK_AGE_MS (4 * NODE_CARD_MS) /* who is silent for longer has no say */
+#define STATUS_VERSION 1
+#define TEXT_MAX       512
 
-struct card {
+/* Two readings of a clock that has not jumped differ by less than this. */
+#define SAME_MS 2000
+
+/* Messages that were queued during a suspension are processed within this time. */
+#define BACKLOG_MS 5000
+
+/* The clock of a peer that has not been seen for this long is ignored. */
+#define CLOCK_AGE_MS (4 * PEER_STATUS_INTERVAL_MS)
+
+struct peer_entry {
     struct buf texts;
-    struct api_node n; /* its texts in `texts` */
-    mono_ms heard;
+    struct api_node n; /* Its strings point into `texts`. */
+    mono_ms last_seen;
     bool has_clock, agreed;
-    wall_ms clock;     /* its wall time when our monotonic clock was 0 */
-    wall_ms clock_new; /* by the last cards, which may have lain about */
+    wall_ms clock; /* The peer's accepted wall time at local monotonic time 0. */
+
+    /* The same value according to the latest message, which may have been delayed. */
+    wall_ms clock_new;
     mono_ms new_since;
 };
-struct node_cards {
+struct peer_status_table {
     int64_t missing_ms;
     mono_ms backlog_until;
-    struct card **v;
+    struct peer_entry **v;
     size_t n;
 };
 
-static void put_text(struct buf *out, struct str s)
+static void encode_text(struct buf *out, struct str s)
 {
     s = str_sub(s, 0, s.n < TEXT_MAX ? s.n : TEXT_MAX);
     uvarint_write(out, s.n);
     buf_str(out, s);
 }
 
-void node_card_write(struct buf *out, const struct api_node *n, wall_ms now, bool agreed,
-                     bool leaving)
+void peer_status_encode(struct buf *out, const struct api_node *n, wall_ms now, bool agreed,
+                        bool leaving)
 {
-    const uint64_t numbers[] = { CARD_VERSION,    n->config,
+    const uint64_t numbers[] = { STATUS_VERSION,  n->config,
                                  n->silences,     n->silences_count,
                                  n->alerts_count, zigzag_encode(now),
                                  leaving };
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         uvarint_write(out, numbers[i]);
-    put_text(out, n->name);
-    put_text(out, n->address);
-    put_text(out, n->version);
-    put_text(out, n->trouble);
+    encode_text(out, n->name);
+    encode_text(out, n->address);
+    encode_text(out, n->version);
+    encode_text(out, n->problem);
     if (agreed)
         buf_byte(out, 1);
 }
 
-static bool take_text(struct str *s, struct str *text)
+static bool decode_text(struct str *s, struct str *text)
 {
     return uvarint_take_str(s, text) && text->n <= TEXT_MAX;
 }
 
-static bool read_card(struct str s, struct api_node *n, wall_ms *clock, bool *agreed, bool *leaving)
+static bool decode_status(struct str s, struct api_node *n, wall_ms *clock, bool *agreed,
+                          bool *leaving)
 {
     uint64_t v[7];
     *n = (struct api_node){ .tocsin = true };
     for (size_t i = 0; i < ARRAY_LEN(v); i++)
         if (!uvarint_take(&s, &v[i]))
             return false;
+
     n->config = v[1];
     n->silences = v[2];
     n->silences_count = v[3];
@@ -74,121 +88,128 @@ static bool read_card(struct str s, struct api_node *n, wall_ms *clock, bool *ag
     *leaving = v[6] != 0;
     if (*clock < 0 || *clock / 1000 >= PB_TIME_UPDATED_MAX)
         return false;
-    bool ok = v[0] == CARD_VERSION && take_text(&s, &n->name) && take_text(&s, &n->address) &&
-              take_text(&s, &n->version) && take_text(&s, &n->trouble) && n->name.n;
+
+    bool ok = v[0] == STATUS_VERSION && decode_text(&s, &n->name) && decode_text(&s, &n->address) &&
+              decode_text(&s, &n->version) && decode_text(&s, &n->problem) && n->name.n;
     *agreed = s.n && s.p[0] == 1;
     return ok;
 }
 
-struct node_cards *node_cards_new(int64_t missing_ms)
+struct peer_status_table *peer_status_table_new(int64_t missing_ms)
 {
-    struct node_cards *c = MEM_NEW(struct node_cards);
-    c->missing_ms = missing_ms;
-    return c;
+    struct peer_status_table *table = MEM_NEW(struct peer_status_table);
+    table->missing_ms = missing_ms;
+    return table;
 }
 
-static void drop(struct node_cards *c, size_t i)
+static void remove_entry(struct peer_status_table *table, size_t i)
 {
-    buf_deinit(&c->v[i]->texts);
-    mem_free(c->v[i]);
-    c->v[i] = c->v[--c->n];
+    buf_deinit(&table->v[i]->texts);
+    mem_free(table->v[i]);
+    table->v[i] = table->v[--table->n];
 }
 
-void node_cards_free(struct node_cards *c)
+void peer_status_table_free(struct peer_status_table *table)
 {
-    while (c && c->n)
-        drop(c, 0);
-    if (c)
-        mem_free(c->v);
-    mem_free(c);
+    while (table && table->n)
+        remove_entry(table, 0);
+    if (table)
+        mem_free(table->v);
+    mem_free(table);
 }
 
-static size_t find(const struct node_cards *c, struct str name)
+static size_t find_entry(const struct peer_status_table *table, struct str name)
 {
     size_t i = 0;
-    while (i < c->n && !str_eq(c->v[i]->n.name, name))
+    while (i < table->n && !str_eq(table->v[i]->n.name, name))
         i++;
     return i;
 }
 
-static size_t oldest(const struct node_cards *c)
+static size_t least_recently_seen(const struct peer_status_table *table)
 {
     size_t at = 0;
-    for (size_t i = 1; i < c->n; i++)
-        if (mono_before(c->v[i]->heard, c->v[at]->heard))
+    for (size_t i = 1; i < table->n; i++)
+        if (mono_before(table->v[i]->last_seen, table->v[at]->last_seen))
             at = i;
     return at;
 }
 
-/* The texts of n, copied into the card's own memory. */
-static void keep(struct card *card, struct api_node n)
+/* Stores n in the entry and copies its strings. */
+static void store_status(struct peer_entry *entry, struct api_node n)
 {
-    struct str *texts[] = { &n.name, &n.address, &n.version, &n.trouble };
+    struct str *texts[] = { &n.name, &n.address, &n.version, &n.problem };
     size_t at = 0;
-    buf_reset(&card->texts);
+    buf_reset(&entry->texts);
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        buf_str(&card->texts, *texts[i]);
+        buf_str(&entry->texts, *texts[i]);
     for (size_t i = 0; i < ARRAY_LEN(texts); at += texts[i]->n, i++)
-        *texts[i] = str_of(card->texts.p + at, texts[i]->n);
-    card->n = n;
+        *texts[i] = str_of(entry->texts.p + at, texts[i]->n);
+    entry->n = n;
 }
 
-static bool is_same(wall_ms a, wall_ms b)
+static bool clocks_match(wall_ms a, wall_ms b)
 {
     return a - b < SAME_MS && b - a < SAME_MS;
 }
 
-/* A card that has lain about reads like one from a clock that is behind. So a clock has jumped only when a card that comes a while later
- * says so, too, or ours agrees. */
-static void read_clock(const struct node_cards *c, struct card *card, wall_ms at_zero, wall_ms own)
+/* Updates a peer's clock. A delayed message looks like one from a clock that is behind. A jump is
+ * therefore accepted only if a message at least BACKLOG_MS later confirms it, or if it matches the
+ * local clock. */
+static void update_clock(const struct peer_status_table *table, struct peer_entry *entry,
+                         wall_ms at_zero, wall_ms own)
 {
-    const mono_ms now = card->heard;
-    if (!is_same(at_zero, card->clock_new))
-        card->new_since = now;
-    card->clock_new = at_zero;
-    bool believed = card->has_clock ? now.ms - card->new_since.ms >= BACKLOG_MS
-                                    : !mono_before(now, c->backlog_until);
-    if (believed || is_same(at_zero, own)) {
-        card->clock = at_zero;
-        card->has_clock = true;
+    const mono_ms now = entry->last_seen;
+    if (!clocks_match(at_zero, entry->clock_new))
+        entry->new_since = now;
+    entry->clock_new = at_zero;
+    bool confirmed = entry->has_clock ? now.ms - entry->new_since.ms >= BACKLOG_MS
+                                      : !mono_before(now, table->backlog_until);
+    if (confirmed || clocks_match(at_zero, own)) {
+        entry->clock = at_zero;
+        entry->has_clock = true;
     }
 }
 
-void node_cards_paused(struct node_cards *c, mono_ms now)
+void peer_status_paused(struct peer_status_table *table, mono_ms now)
 {
-    c->backlog_until = mono_add(now, BACKLOG_MS);
+    table->backlog_until = mono_add(now, BACKLOG_MS);
 }
 
-void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str self,
-                     struct str text)
+void peer_status_receive(struct peer_status_table *table, mono_ms now, wall_ms wall,
+                         struct str self, struct str text)
 {
     struct api_node n;
     wall_ms clock;
     bool agreed, leaving;
-    if (!read_card(text, &n, &clock, &agreed, &leaving) || str_eq(n.name, self))
+    if (!decode_status(text, &n, &clock, &agreed, &leaving) || str_eq(n.name, self))
         return;
-    for (size_t k = c->n; k-- > 0;)
-        if (n.address.n && str_eq(c->v[k]->n.address, n.address) &&
-            !str_eq(c->v[k]->n.name, n.name))
-            drop(c, k);
-    size_t i = find(c, n.name);
+
+    for (size_t k = table->n; k-- > 0;)
+        if (n.address.n && str_eq(table->v[k]->n.address, n.address) &&
+            !str_eq(table->v[k]->n.name, n.name))
+            remove_entry(table, k);
+
+    size_t i = find_entry(table, n.name);
     if (leaving) {
-        if (i < c->n)
-            drop(c, i);
+        if (i < table->n)
+            remove_entry(table, i);
         return;
     }
-    if (i == c->n && c->n == NODE_CARDS_MAX)
-        drop(c, oldest(c));
-    if (i >= c->n) {
-        i = c->n;
-        c->v = mem_realloc_array(c->v, ++c->n, sizeof *c->v);
-        c->v[i] = MEM_NEW(struct card);
+
+    if (i == table->n && table->n == PEER_STATUS_PEERS_MAX)
+        remove_entry(table, least_recently_seen(table));
+    if (i >= table->n) {
+        i = table->n;
+        table->v = mem_realloc_array(table->v, ++table->n, sizeof *table->v);
+        table->v[i] = MEM_NEW(struct peer_entry);
     }
+
     n.clock_ms = clock - wall;
-    keep(c->v[i], n);
-    c->v[i]->heard = now;
-    read_clock(c, c->v[i], clock - now.ms, wall - now.ms);
-    c->v[i]->agreed = agreed && is_same(c->v[i]->clock, clock - now.ms);
+    store_status(table->v[i], n);
+    table->v[i]->last_seen = now;
+    update_clock(table, table->v[i], clock - now.ms, wall - now.ms);
+    table->v[i]->agreed = agreed && clocks_match(table->v[i]->clock, clock - now.ms);
 }
 
 static int by_value(const void *a, const void *b)
@@ -197,33 +218,34 @@ static int by_value(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-static bool has_say(const struct card *card, mono_ms now)
+static bool has_recent_clock(const struct peer_entry *entry, mono_ms now)
 {
-    return card->has_clock && now.ms - card->heard.ms < CLOCK_AGE_MS;
+    return entry->has_clock && now.ms - entry->last_seen.ms < CLOCK_AGE_MS;
 }
 
-bool node_cards_clock(const struct node_cards *c, mono_ms now, wall_ms wall, int64_t apart_ms,
-                      wall_ms *at_zero)
+bool peer_status_majority_clock(const struct peer_status_table *table, mono_ms now, wall_ms wall,
+                                int64_t apart_ms, wall_ms *at_zero)
 {
-    wall_ms *v = mem_alloc_array(c->n + 1, sizeof *v);
+    wall_ms *v = mem_alloc_array(table->n + 1, sizeof *v);
     size_t n = 0, same = 0;
     v[n++] = wall - now.ms;
-    for (size_t i = 0; i < c->n; i++)
-        if (has_say(c->v[i], now))
-            v[n++] = c->v[i]->clock;
+    for (size_t i = 0; i < table->n; i++)
+        if (has_recent_clock(table->v[i], now))
+            v[n++] = table->v[i]->clock;
+
     qsort(v, n, sizeof *v, by_value);
-    *at_zero = v[n / 2]; /* of a majority, if there is one */
+    *at_zero = v[n / 2]; /* If a majority agrees, the median belongs to it. */
     for (size_t i = 0; i < n; i++)
         same += v[i] - *at_zero < apart_ms && *at_zero - v[i] < apart_ms;
     mem_free(v);
     return n > 1 && same > n / 2;
 }
 
-bool node_cards_agreed_clock(const struct node_cards *c, mono_ms now, wall_ms *at_zero)
+bool peer_status_cluster_time(const struct peer_status_table *table, mono_ms now, wall_ms *at_zero)
 {
-    for (size_t i = 0; i < c->n; i++) {
-        if (c->v[i]->agreed && has_say(c->v[i], now)) {
-            *at_zero = c->v[i]->clock;
+    for (size_t i = 0; i < table->n; i++) {
+        if (table->v[i]->agreed && has_recent_clock(table->v[i], now)) {
+            *at_zero = table->v[i]->clock;
             return true;
         }
     }
@@ -235,18 +257,19 @@ static int by_name(const void *a, const void *b)
     return str_cmp(((const struct api_node *)a)->name, ((const struct api_node *)b)->name);
 }
 
-static struct api_node copy_of(struct arena *a, const struct card *card, mono_ms now)
+static struct api_node copy_of(struct arena *a, const struct peer_entry *entry, mono_ms now)
 {
-    struct api_node n = card->n;
+    struct api_node n = entry->n;
     n.name = arena_str(a, n.name);
     n.address = arena_str(a, n.address);
     n.version = arena_str(a, n.version);
-    n.trouble = arena_str(a, n.trouble);
-    n.heard_ms = now.ms - card->heard.ms;
+    n.problem = arena_str(a, n.problem);
+    n.last_seen_age_ms = now.ms - entry->last_seen.ms;
     return n;
 }
 
-/* A member has its name; or its address: it was started again under another name. */
+/* Returns true if a member has the node's name, or has its address because it restarted under a new
+ * name. */
 static bool is_replaced(const struct api_cluster *members, const struct api_node *n)
 {
     for (size_t i = 0; i < members->peers_count; i++)
@@ -256,40 +279,42 @@ static bool is_replaced(const struct api_cluster *members, const struct api_node
     return false;
 }
 
-static struct api_node node_of(struct node_cards *c, struct arena *a, mono_ms now,
+static struct api_node node_of(struct peer_status_table *table, struct arena *a, mono_ms now,
                                const struct api_peer *peer, const struct api_node *self)
 {
-    size_t at = find(c, peer->name);
+    size_t at = find_entry(table, peer->name);
     struct api_node n = str_eq(peer->name, self->name) ? *self
-                        : at < c->n                    ? copy_of(a, c->v[at], now)
+                        : at < table->n                ? copy_of(a, table->v[at], now)
                                                        : (struct api_node){ .name = peer->name };
     n.address = peer->address;
-    n.here = true;
+    n.up = true;
     return n;
 }
 
-void node_cards_list(struct node_cards *c, struct arena *a, mono_ms now,
-                     const struct api_cluster *members, const struct api_node *self,
-                     struct api_ask *q)
+void peer_status_list(struct peer_status_table *table, struct arena *a, mono_ms now,
+                      const struct api_cluster *members, const struct api_node *self,
+                      struct api_op *q)
 {
-    struct api_node *v = arena_alloc_array(a, members->peers_count + c->n + 1, sizeof *v);
+    struct api_node *v = arena_alloc_array(a, members->peers_count + table->n + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < members->peers_count; i++)
-        v[n++] = node_of(c, a, now, &members->peers[i], self);
-    if (!is_replaced(members, self)) { /* no cluster, or it has not begun */
+        v[n++] = node_of(table, a, now, &members->peers[i], self);
+    if (!is_replaced(members, self)) { /* Clustering is disabled or has not started yet. */
         v[n] = *self;
-        v[n++].here = true;
+        v[n++].up = true;
     }
-    for (size_t i = 0; i < c->n;) {
-        const struct card *card = c->v[i];
-        if (now.ms - card->heard.ms > c->missing_ms) {
-            drop(c, i);
+
+    for (size_t i = 0; i < table->n;) {
+        const struct peer_entry *entry = table->v[i];
+        if (now.ms - entry->last_seen.ms > table->missing_ms) {
+            remove_entry(table, i);
             continue;
         }
-        if (!is_replaced(members, &card->n))
-            v[n++] = copy_of(a, card, now);
+        if (!is_replaced(members, &entry->n))
+            v[n++] = copy_of(a, entry, now);
         i++;
     }
+
     qsort(v, n, sizeof *v, by_name);
     q->nodes = v;
     q->nodes_count = n;

@@ -1,5 +1,6 @@
-/* What the alert thread does now and then. A round tells the other replicas how this one is (peer_status.h) and which alerts its rules
- * have ended in vain. */
+/* The periodic tasks of the alert thread. They maintain the cluster time, broadcast this replica's
+ * status (peer_status.h), react to memory pressure, and rebroadcast resolutions from local rules
+ * for alerts that other sources keep firing. */
 #include "server/alertmanager/alert_thread_int.h"
 
 #include "base/log.h"
@@ -9,16 +10,18 @@
 #include <stdlib.h>
 
 #define CLOCK_HOLDS_MS 3600000
-#define CLOCK_FIRST_MS 10000 /* for peers to say what time it is */
-#define NEWCOMER_MS    1000  /* for a new member to fetch the alerts that voices are of */
+#define CLOCK_FIRST_MS 10000 /* The time that peers have after startup to report their clocks. */
 
-/* ---- how this replica is ---- */
+/* The time that a new peer gets to fetch the alerts that source updates refer to. */
+#define NEW_PEER_DELAY_MS 1000
 
-/* Of the silences that are not over: equal where the same are known, in whatever order they came. */
+/* ---- status of this replica ---- */
+
+/* Counts and hashes the silences that have not expired. The hash does not depend on their order. */
 static void count_silences(struct alert_thread *t, struct api_node *n)
 {
-    struct wire_time now = clock_agreed();
-    struct silence_view *v = silence_store_view(keeper_silences(t->keeper));
+    struct wire_time now = clock_cluster();
+    struct silence_view *v = silence_store_view(alert_engine_silences(t->engine));
     for (size_t i = 0; i < v->n; i++) {
         const struct silence *s = v->v[i];
         if (silence_state_at(s, now) == SILENCE_EXPIRED)
@@ -29,15 +32,15 @@ static void count_silences(struct alert_thread *t, struct api_node *n)
     silence_view_release(v);
 }
 
-static struct api_node self(struct alert_thread *t, const struct api_cluster *cluster)
+static struct api_node local_status(struct alert_thread *t, const struct api_cluster *cluster)
 {
     struct api_node n = { .name = cluster->name,
                           .self = true,
                           .tocsin = true,
                           .version = STR(TOCSIN_VERSION),
                           .config = t->config_hash,
-                          .alerts_count = alert_store_count(keeper_alerts(t->keeper)),
-                          .trouble = keeper_trouble(t->keeper) };
+                          .alerts_count = alert_store_count(alert_engine_alerts(t->engine)),
+                          .problem = alert_engine_disk_error(t->engine) };
     count_silences(t, &n);
     for (size_t i = 0; i < cluster->peers_count; i++)
         if (str_eq(cluster->peers[i].name, n.name))
@@ -45,141 +48,148 @@ static struct api_node self(struct alert_thread *t, const struct api_cluster *cl
     return n;
 }
 
-static void send_card(struct alert_thread *t, bool leaving)
+static void broadcast_status(struct alert_thread *t, bool leaving)
 {
-    struct buf card = { 0 };
+    struct buf message = { 0 };
     struct api_cluster cluster;
     struct arena a;
-    if (!t->mesh)
+    if (!t->gossip)
         return;
+
     arena_init(&a, ARENA_NO_LIMIT);
-    mesh_thread_status(t->mesh, &a, &cluster);
-    const struct api_node n = self(t, &cluster);
+    gossip_thread_status(t->gossip, &a, &cluster);
+    const struct api_node n = local_status(t, &cluster);
+
     if (cluster.peers_count > 1) {
-        wall_ms now = wire_time_to_ms(clock_machine());
-        bool agreed = t->clock_compared && mono_before(loop_now(t->loop), t->clock_holds) &&
-                      llabs(clock_agreed_ms() - now) < CLOCK_DIFFERS_MS;
-        node_card_write(&card, &n, now, agreed, leaving);
-        mesh_thread_broadcast(t->mesh, STR(NODE_CARDS_MESH_KEY), buf_view(&card), false);
+        wall_ms now = wire_time_to_ms(clock_system());
+        bool agreed = t->clock_compared && mono_before(loop_now(t->loop), t->cluster_time_until) &&
+                      llabs(clock_cluster_ms() - now) < CLOCK_DIFFERS_MS;
+        peer_status_encode(&message, &n, now, agreed, leaving);
+        gossip_thread_broadcast(t->gossip, STR(PEER_STATUS_GOSSIP_KEY), buf_view(&message), false);
     }
-    buf_deinit(&card);
+
+    buf_deinit(&message);
     arena_deinit(&a);
 }
 
-void alert_rounds_nodes(struct alert_thread *t, struct api_ask *q)
+void periodic_list_nodes(struct alert_thread *t, struct api_op *q)
 {
     alert_thread_cluster(t, q->arena, &q->cluster);
-    const struct api_node n = self(t, &q->cluster);
-    node_cards_list(t->cards, q->arena, loop_now(t->loop), &q->cluster, &n, q);
+    const struct api_node n = local_status(t, &q->cluster);
+    peer_status_list(t->peer_status, q->arena, loop_now(t->loop), &q->cluster, &n, q);
 }
 
 /* ---- clocks ---- */
 
-/* What most agreed on holds when others fall silent, or when two are left of whom one has jumped; but not for ever. Who has just
- * started, and finds no majority, takes it from one who remembers it. */
-void alert_rounds_clock(struct alert_thread *t)
+/* The last cluster time stays valid for CLOCK_HOLDS_MS without a majority, for example when peers
+ * fail or one of two remaining clocks jumps. A node that has just started and finds no majority
+ * adopts the cluster time of a peer that still has it. */
+void periodic_update_clock(struct alert_thread *t)
 {
     mono_ms now = loop_now(t->loop);
     wall_ms at_zero;
-    if (node_cards_clock(t->cards, now, wire_time_to_ms(clock_machine()), CLOCK_DIFFERS_MS,
-                         &at_zero) ||
-        (!t->clock_compared && node_cards_agreed_clock(t->cards, now, &at_zero))) {
+    if (peer_status_majority_clock(t->peer_status, now, wire_time_to_ms(clock_system()),
+                                   CLOCK_DIFFERS_MS, &at_zero) ||
+        (!t->clock_compared && peer_status_cluster_time(t->peer_status, now, &at_zero))) {
         t->clock_compared = true;
-        t->clock_holds = mono_add(now, CLOCK_HOLDS_MS);
-        clock_agree(at_zero);
-    } else if (mono_before(t->clock_holds, now)) {
-        clock_agree(CLOCK_UNKNOWN);
+        t->cluster_time_until = mono_add(now, CLOCK_HOLDS_MS);
+        clock_cluster_set(at_zero);
+    } else if (mono_before(t->cluster_time_until, now)) {
+        clock_cluster_set(CLOCK_UNKNOWN);
     }
-    int64_t off_ms = clock_agreed_ms() - wire_time_to_ms(clock_machine());
+
+    int64_t off_ms = clock_cluster_ms() - wire_time_to_ms(clock_system());
     off_ms = llabs(off_ms) < CLOCK_DIFFERS_MS ? 0 : off_ms;
-    gauge_set(&keeper_stats(t->keeper)->clock_off_seconds, (double)off_ms / 1000);
+    gauge_set(&alert_engine_stats(t->engine)->clock_off_seconds, (double)off_ms / 1000);
     if (off_ms && !t->clock_off_ms)
-        log_warn("This machine's clock differs from that of most replicas; alerts and silences go "
-                 "by theirs. Run NTP on all",
+        log_warn("Local clock differs from the majority of replicas, using the cluster time for "
+                 "alerts and silences. Run NTP on all replicas",
                  LOG_F64("seconds", -(double)off_ms / 1000));
     else if (!off_ms && t->clock_off_ms)
-        log_info("This machine's clock agrees with that of most replicas again");
+        log_info("Local clock agrees with the majority of replicas again");
     t->clock_off_ms = off_ms;
 }
 
-/* ---- rounds ---- */
+/* ---- timers ---- */
 
-/* A silence that begins or ends by itself changes the card: it is told then, not at the next round. */
-static void mind_next_edge(struct alert_thread *t)
+/* Schedules an early status broadcast if a silence starts or ends before the next regular one. */
+static void schedule_silence_transition(struct alert_thread *t)
 {
-    struct wire_time now = clock_agreed(),
-                     edge = silence_store_next_edge(keeper_silences(t->keeper), now);
-    if (wire_time_cmp(edge, wire_time_add_ms(now, NODE_CARD_MS)) < 0 &&
+    struct wire_time now = clock_cluster(),
+                     transition =
+                         silence_store_next_transition(alert_engine_silences(t->engine), now);
+    if (wire_time_cmp(transition, wire_time_add_ms(now, PEER_STATUS_INTERVAL_MS)) < 0 &&
         !timer_is_armed(&t->soon_timer.entry))
-        loop_timer_in(t->loop, &t->soon_timer, wire_time_sub_ns(edge, now) / 1000000 + 1);
+        loop_timer_in(t->loop, &t->soon_timer, wire_time_sub_ns(transition, now) / 1000000 + 1);
 }
 
-static void round_tick(void *arg)
+static void status_tick(void *arg)
 {
     struct alert_thread *t = arg;
-    alert_rounds_clock(t);
-    send_card(t, false);
-    mind_next_edge(t);
+    periodic_update_clock(t);
+    broadcast_status(t, false);
+    schedule_silence_transition(t);
     if (atomic_exchange(t->process->wants_memory, false)) {
-        keeper_feed(t->keeper, alert_thread_now(t),
-                    &(struct dispatch_event){ .kind = DISPATCH_SHORT });
+        alert_engine_dispatch_event(t->engine, alert_thread_now(t),
+                                    &(struct dispatch_event){ .kind = DISPATCH_LOW_MEMORY });
         alert_thread_perform(t);
     }
 }
 
-static void repeat_voice(struct alert_thread *t, enum alert_repeat which)
+static void rebroadcast_source(struct alert_thread *t, enum alert_repeat which)
 {
-    if (!t->mesh)
+    if (!t->gossip)
         return;
-    keeper_repeat_voice(t->keeper, alert_thread_now(t),
-                        alert_source_of_node(mesh_thread_name(t->mesh)), which);
+    alert_engine_rebroadcast_source(t->engine, alert_thread_now(t),
+                                    alert_source_of_node(gossip_thread_name(t->gossip)), which);
     alert_thread_perform(t);
 }
 
 static void regular_tick(void *arg)
 {
-    round_tick(arg);
-    repeat_voice(arg, ALERT_REPEAT_ENDS);
+    status_tick(arg);
+    rebroadcast_source(arg, ALERT_REPEAT_ENDS);
 }
 
-static void newcomer_tick(void *arg)
+static void new_peer_tick(void *arg)
 {
-    repeat_voice(arg, ALERT_REPEAT_ALL);
+    rebroadcast_source(arg, ALERT_REPEAT_ALL);
 }
 
-void alert_rounds_begin(struct alert_thread *t)
+void periodic_start(struct alert_thread *t)
 {
     t->round_timer = (struct loop_timer){ .fire = regular_tick, .arg = t };
-    t->soon_timer = (struct loop_timer){ .fire = round_tick, .arg = t };
-    t->newcomer_timer = (struct loop_timer){ .fire = newcomer_tick, .arg = t };
-    loop_timer_every(t->loop, &t->round_timer, NODE_CARD_MS);
-    if (t->mesh &&
-        t->process->options->cluster_peers.n) { /* a jump before they are heard is one, too */
-        t->clock_holds = mono_add(clock_mono(), CLOCK_FIRST_MS);
-        clock_agree(clock_wall_ms() - clock_mono().ms);
+    t->soon_timer = (struct loop_timer){ .fire = status_tick, .arg = t };
+    t->new_peer_timer = (struct loop_timer){ .fire = new_peer_tick, .arg = t };
+    loop_timer_every(t->loop, &t->round_timer, PEER_STATUS_INTERVAL_MS);
+
+    /* Pin the current time, so that a clock jump before the first peer message is also detected. */
+    if (t->gossip && t->process->options->cluster_peers.n) {
+        t->cluster_time_until = mono_add(clock_mono(), CLOCK_FIRST_MS);
+        clock_cluster_set(clock_wall_ms() - clock_mono().ms);
     }
 }
 
-void alert_rounds_soon(struct alert_thread *t)
+void periodic_status_changed(struct alert_thread *t)
 {
     if (t->soon_timer.fire && !timer_is_armed(&t->soon_timer.entry))
-        loop_timer_in(t->loop, &t->soon_timer, NODE_CARD_SOON_MS);
+        loop_timer_in(t->loop, &t->soon_timer, PEER_STATUS_DELAY_MS);
 }
 
-void alert_rounds_newcomer(struct alert_thread *t)
+void periodic_peer_joined(struct alert_thread *t)
 {
-    alert_rounds_soon(t);
+    periodic_status_changed(t);
     if (t->soon_timer.fire)
-        loop_timer_in(t->loop, &t->newcomer_timer, NEWCOMER_MS);
+        loop_timer_in(t->loop, &t->new_peer_timer, NEW_PEER_DELAY_MS);
 }
 
-void alert_rounds_end(struct alert_thread *t)
+void periodic_stop(struct alert_thread *t)
 {
     if (!t->soon_timer.fire)
         return;
     loop_timer_stop(t->loop, &t->round_timer);
     loop_timer_stop(t->loop, &t->soon_timer);
-    loop_timer_stop(t->loop, &t->newcomer_timer);
+    loop_timer_stop(t->loop, &t->new_peer_timer);
     t->soon_timer.fire = NULL;
-    send_card(t, true);
+    broadcast_status(t, true);
 }

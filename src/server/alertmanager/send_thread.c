@@ -1,4 +1,5 @@
-/* One loop; attempts and cancellations come by mail, in order, so that a cancellation never overtakes its attempt. */
+/* The send thread. Attempts and cancellations share one mailbox, so a cancellation never overtakes
+ * its attempt. */
 #include "server/alertmanager/send_thread.h"
 
 #include "base/mem.h"
@@ -15,7 +16,7 @@
 
 struct send_mail {
     struct mail mail;
-    bool cancel, unless_left;
+    bool cancel, unless_sent;
     uint64_t id;
     struct notify_attempt attempt;
 };
@@ -27,38 +28,39 @@ struct send_thread {
     struct notify_io *io;
     struct alert_thread *const *alerts;
     atomic_size_t in_flight;
-    size_t answered; /* in this turn */
+    size_t results_count; /* The number of results in the current loop iteration. */
     struct loop_call turn_end;
 };
 
 static const struct receiver_env *env_of(struct notify_receivers *r)
 {
-    return &generation_of(r)->env;
+    return &compiled_config_of(r)->env;
 }
 
-static void result(void *arg, struct notify_result *r)
+static void on_result(void *arg, struct notify_result *r)
 {
     struct send_thread *s = arg;
     alert_thread_result(*s->alerts, r);
-    if (s->answered++ == 0)
-        loop_at_turn_end(s->loop, &s->turn_end);
+    if (s->results_count++ == 0)
+        loop_at_iteration_end(s->loop, &s->turn_end);
 }
 
-static void end_turn(void *arg)
+/* Posts the results of a loop iteration to the alert thread as one batch. */
+static void post_results(void *arg)
 {
     struct send_thread *s = arg;
-    if (s->answered == 0)
+    if (s->results_count == 0)
         return;
     alert_thread_results_end(*s->alerts);
-    atomic_fetch_sub(&s->in_flight, s->answered);
-    s->answered = 0;
+    atomic_fetch_sub(&s->in_flight, s->results_count);
+    s->results_count = 0;
 }
 
 static void deliver(void *arg, struct mail *m)
 {
     struct send_thread *s = arg;
     struct send_mail *mail = container_of(m, struct send_mail, mail);
-    if (mail->unless_left)
+    if (mail->unless_sent)
         notify_io_withdraw(s->io, mail->id);
     else if (mail->cancel)
         notify_io_cancel(s->io, mail->id);
@@ -72,17 +74,19 @@ struct send_thread *send_thread_start(const struct process *p, struct alert_thre
 {
     struct send_thread *s = MEM_NEW(struct send_thread);
     s->alerts = alerts;
-    s->turn_end = (struct loop_call){ .run = end_turn, .arg = s };
-    s->loop = loop_new_timed("send");
-    s->inbox = mailbox_new(s->loop, "send", INBOX_MAX, deliver, s);
+    s->turn_end = (struct loop_call){ .run = post_results, .arg = s };
+    s->loop = loop_new_timed("notify");
+    s->inbox = mailbox_new(s->loop, "notify", INBOX_MAX, deliver, s);
     s->io = notify_io_new(s->loop, &(struct notify_io_options){
                                        .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
                                        .env = env_of,
-                                       .result = result,
+                                       .result = on_result,
                                        .arg = s });
+
     metric_registry_add(p->registry, http_client_metric_descs, http_client_metric_descs_count,
                         http_client_stats(notify_io_client(s->io)), NULL, NULL);
-    if (loop_thread_start(&s->thread, "send", s->loop, err))
+
+    if (loop_thread_start(&s->thread, "notify", s->loop, err))
         return s;
     send_thread_stop(s);
     send_thread_free(s);
@@ -94,22 +98,25 @@ void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a)
     struct send_mail *m = MEM_NEW(struct send_mail);
     m->attempt = *a;
     atomic_fetch_add(&s->in_flight, 1);
-    if (mailbox_post_answer(
-            s->inbox, &m->mail)) /* bounded by the groups, each of which waits for its answer */
+
+    /* The inbox limit does not apply. The number of attempts is bounded by the groups, which wait
+     * for their results. */
+    if (mailbox_post_response(s->inbox, &m->mail))
         return;
+
     notification_release(m->attempt.n);
     notify_receivers_release(m->attempt.receivers);
     mem_free(m);
     atomic_fetch_sub(&s->in_flight, 1);
 }
 
-void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_left)
+void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_sent)
 {
     struct send_mail *m = MEM_NEW(struct send_mail);
     m->cancel = true;
-    m->unless_left = unless_left;
+    m->unless_sent = unless_sent;
     m->id = attempt;
-    if (!mailbox_post_answer(s->inbox, &m->mail))
+    if (!mailbox_post_response(s->inbox, &m->mail))
         mem_free(m);
 }
 
@@ -125,7 +132,7 @@ void send_thread_stop(struct send_thread *s)
     loop_thread_stop(&s->thread);
     mailbox_close(s->inbox);
     notify_io_free(s->io);
-    end_turn(s); /* what was cancelled now */
+    post_results(s); /* Post the results of the attempts that were just cancelled. */
 }
 
 void send_thread_free(struct send_thread *s)

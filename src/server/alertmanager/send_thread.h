@@ -1,5 +1,7 @@
-/* The send thread: renders and performs attempts (dispatch/notify/notify_io.h) on a loop of its own and posts what came of them to the
- * alert thread. Thread: start and stop on main; attempt and cancel from the alert thread. */
+/* The send thread renders and performs notification attempts (dispatch/notify/notify_io.h) on its
+ * own loop, and posts the results to the alert thread.
+ *
+ * The main thread starts and stops it. The alert thread submits and cancels attempts. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_SEND_THREAD_H
 #define TOCSIN_SERVER_ALERTMANAGER_SEND_THREAD_H
 
@@ -8,17 +10,27 @@
 #include "server/lifecycle/process.h"
 
 struct send_thread;
-/* *alerts is there by the first attempt. */
+
+/* Starts the thread. *alerts must be set before the first attempt. Returns NULL with err set on
+ * failure. */
 MUST_CHECK struct send_thread *send_thread_start(const struct process *p,
                                                  struct alert_thread *const *alerts,
                                                  struct err *err);
-void send_thread_attempt(struct send_thread *s,
-                         const struct notify_attempt *a); /* takes its references over */
-void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_left);
-size_t send_thread_in_flight(const struct send_thread *s); /* any thread */
-void send_thread_stop(
-    struct send_thread *s); /* what is in flight ends cancelled; joins; NULL is fine */
-void send_thread_free(
-    struct send_thread *s); /* after stop, when nobody can post any more; NULL is fine */
+
+/* Queues an attempt and takes over its references to the notification and the receivers. */
+void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a);
+
+/* Cancels an attempt. If unless_sent is set, an attempt whose request has already been sent
+ * continues. */
+void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_sent);
+
+/* Returns the number of attempts without a posted result. It may be called on any thread. */
+size_t send_thread_in_flight(const struct send_thread *s);
+
+/* Joins the thread and cancels the attempts in flight. s may be NULL. */
+void send_thread_stop(struct send_thread *s);
+
+/* Frees a stopped thread once no other thread can post to it. s may be NULL. */
+void send_thread_free(struct send_thread *s);
 
 #endif

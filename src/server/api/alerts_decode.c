@@ -1,8 +1,9 @@
-/* Reading alerts. The JSON reader walks the body once; labels and annotations of one alert are collected in two arrays that
- * are used again for the next, and copied to the arena once their number is known.
+/* Decodes posted alerts in one pass over the body. The labels and annotations of an alert are
+ * collected in two reusable arrays and copied to the arena once their number is known.
  *
- * Members are matched as Go's encoding/json does, without regard to case; the last of equal members wins, and sets add up.
- * Bounds: the body's size (the server's), PAIRS_MAX pairs in one set. */
+ * Member names are case-insensitive, as in Go's encoding/json. If a member is repeated, the last
+ * value applies, except that label sets are merged. The HTTP server limits the body size, and
+ * PAIRS_MAX limits the size of a set. */
 #include "server/api/alerts_decode.h"
 
 #include "base/buf.h"
@@ -25,19 +26,19 @@ struct posted {
     struct str generator_url;
 };
 
-struct reading {
+struct decoder {
     struct json_reader json;
     struct arena *arena;
-    const struct alerts_in_rules *rules;
+    const struct alerts_decode_options *rules;
     struct pairs labels, annotations;
     struct buf errors;
-    struct alerts_in *out;
+    struct decoded_alerts *out;
     struct alert_spec *specs;
     size_t capacity;
 };
 
-/* What url.ParseRequestURI takes, once the fragment is cut off. Of a query, which may be as long as a rule, it asks only that
- * it has no control character. */
+/* Returns true if Go's url.ParseRequestURI would accept s without its fragment. The query can be as
+ * long as a rule expression, so it is only checked for control characters. */
 static bool uri_valid(struct arena *a, struct str s)
 {
     struct http_url url;
@@ -49,8 +50,9 @@ static bool uri_valid(struct arena *a, struct str s)
     return http_url_parse_request(a, str_sub(s, 0, str_find_byte(s, '?')), &url, &err);
 }
 
-/* False: it is null. */
-static bool pairs_read(struct reading *r, struct pairs *ps)
+/* Appends the members of a JSON object to ps. Returns false if the value is null, which clears the
+ * set. */
+static bool pairs_read(struct decoder *r, struct pairs *ps)
 {
     struct json_reader *j = &r->json;
     struct str key;
@@ -58,6 +60,7 @@ static bool pairs_read(struct reading *r, struct pairs *ps)
         ps->n = 0;
         return false;
     }
+
     jr_object(j);
     while (jr_member(j, &key)) {
         struct str value = STR_EMPTY;
@@ -71,7 +74,7 @@ static bool pairs_read(struct reading *r, struct pairs *ps)
     return true;
 }
 
-static bool posted_read(struct reading *r, struct posted *p)
+static bool posted_read(struct decoder *r, struct posted *p)
 {
     struct json_reader *j = &r->json;
     struct str key;
@@ -96,7 +99,8 @@ static bool posted_read(struct reading *r, struct posted *p)
     return !j->failed;
 }
 
-/* Annotations may have empty values; labels_normalize would drop them. */
+/* Sorts annotations by name and keeps the last of any duplicates. labels_normalize() is unsuitable
+ * because it drops empty values. */
 static struct labels sorted_annotations(struct pairs *ps)
 {
     for (size_t i = 1; i < ps->n; i++) {
@@ -106,6 +110,7 @@ static struct labels sorted_annotations(struct pairs *ps)
             ps->v[k] = ps->v[k - 1];
         ps->v[k] = one;
     }
+
     size_t n = 0;
     for (size_t i = 0; i < ps->n; i++) {
         if (n && str_eq(ps->v[n - 1].name, ps->v[i].name))
@@ -140,7 +145,7 @@ static bool alert_valid(const struct alert_spec *spec, bool classic, struct err 
     return set_valid(spec->annotations, "annotations", classic, err);
 }
 
-static struct labels pairs_keep(struct arena *a, struct labels ls)
+static struct labels copy_pairs(struct arena *a, struct labels ls)
 {
     if (ls.n == 0)
         return (struct labels){ 0 };
@@ -149,9 +154,11 @@ static struct labels pairs_keep(struct arena *a, struct labels ls)
     return (struct labels){ v, ls.n };
 }
 
-static void alert_make(struct reading *r, const struct posted *p)
+/* Applies the default times to a decoded alert, validates it, and appends it or its error to the
+ * result. */
+static void add_alert(struct decoder *r, const struct posted *p)
 {
-    const struct alerts_in_rules *rules = r->rules;
+    const struct alerts_decode_options *rules = r->rules;
     struct alert_spec spec = {
         .labels = labels_normalize(r->labels.v, r->labels.n),
         .annotations = sorted_annotations(&r->annotations),
@@ -163,6 +170,7 @@ static void alert_make(struct reading *r, const struct posted *p)
         .starts_offset_s = p->starts_offset_s,
         .ends_offset_s = p->ends_offset_s,
     };
+
     if (!p->has_starts) {
         spec.starts_at = p->has_ends ? p->ends_at : rules->now;
         spec.starts_offset_s = p->has_ends ? p->ends_offset_s : 0;
@@ -172,10 +180,12 @@ static void alert_make(struct reading *r, const struct posted *p)
         spec.ends_offset_s = 0;
         spec.timeout = true;
     }
+
     if (wire_time_cmp(spec.ends_at, rules->now) > 0)
         r->out->firing++;
     else
         r->out->resolved++;
+
     struct err err = { 0 };
     if (!alert_valid(&spec, rules->classic_names, &err)) {
         r->out->invalid++;
@@ -184,57 +194,63 @@ static void alert_make(struct reading *r, const struct posted *p)
         buf_str(&r->errors, err_text(&err));
         return;
     }
-    spec.labels = pairs_keep(r->arena, spec.labels);
-    spec.annotations = pairs_keep(r->arena, spec.annotations);
+
+    spec.labels = copy_pairs(r->arena, spec.labels);
+    spec.annotations = copy_pairs(r->arena, spec.annotations);
     ARENA_RESERVE(r->arena, r->specs, r->capacity, r->out->specs_count + 1);
     r->out->specs = r->specs;
     r->specs[r->out->specs_count++] = spec;
 }
 
-/* The first objection of the framework to one alert: it refuses the whole body for it. */
-static void check_posted(struct reading *r, const struct posted *p, size_t index,
-                         struct api_refusal *first)
+/* Checks one alert against the schema and records the error in *first. Such an error rejects the
+ * whole body. */
+static void check_schema(struct decoder *r, const struct posted *p, size_t index,
+                         struct api_rejection *first)
 {
     struct arena *a = r->arena;
     if (p->generator_url.n && !uri_valid(a, p->generator_url))
-        api_refuse(first, 422, 601,
+        api_reject(first, 422, 601,
                    arena_printf(a, "%zu.generatorURL in body must be of type uri: %s", index,
                                 api_quoted(a, p->generator_url)));
     else if (!p->has_labels)
-        api_refuse(first, 422, 602, arena_printf(a, "%zu.labels in body is required", index));
+        api_reject(first, 422, 602, arena_printf(a, "%zu.labels in body is required", index));
 }
 
-static bool walk(struct reading *r, struct str body, struct api_refusal *refusal)
+/* Decodes the array of alerts. A JSON syntax error takes precedence over a schema error. */
+static bool decode_alerts(struct decoder *r, struct str body, struct api_rejection *rejection)
 {
     struct json_reader *j = &r->json;
-    struct api_refusal first = { 0 };
+    struct api_rejection first = { 0 };
     struct err err = { 0 };
+
     json_reader_init(j, body, r->arena);
-    bool is_list = !jr_take_null(j) && jr_array(j); /* null is Go's empty one */
+    bool is_list = !jr_take_null(j) && jr_array(j); /* Go decodes null as an empty list. */
     for (size_t index = 0; is_list && jr_element(j); index++) {
         struct posted p = { 0 };
         if (!posted_read(r, &p))
             break;
         if (!first.status)
-            check_posted(r, &p, index, &first);
+            check_schema(r, &p, index, &first);
         if (!first.status)
-            alert_make(r, &p);
+            add_alert(r, &p);
     }
+
     if (!jr_finish_first(j, &err))
-        return api_refuse(
-            refusal, 400, 400,
+        return api_reject(
+            rejection, 400, 400,
             arena_printf(r->arena, "parsing alerts body from \"\" failed, because %s", err.text));
-    return !first.status || api_refuse(refusal, first.status, first.code, first.message);
+    return !first.status || api_reject(rejection, first.status, first.code, first.message);
 }
 
-bool alerts_in_parse(struct arena *a, struct str body, const struct alerts_in_rules *rules,
-                     struct alerts_in *out, struct api_refusal *refusal)
+bool alerts_decode(struct arena *a, struct str body, const struct alerts_decode_options *rules,
+                   struct decoded_alerts *out, struct api_rejection *rejection)
 {
-    *out = (struct alerts_in){ 0 };
+    *out = (struct decoded_alerts){ 0 };
     if (str_trim(body).n == 0)
-        return api_refuse(refusal, 422, 602, STR("alerts in body is required"));
-    struct reading r = { .arena = a, .rules = rules, .out = out };
-    bool ok = walk(&r, body, refusal);
+        return api_reject(rejection, 422, 602, STR("alerts in body is required"));
+
+    struct decoder r = { .arena = a, .rules = rules, .out = out };
+    bool ok = decode_alerts(&r, body, rejection);
     if (ok)
         out->errors = arena_str(a, buf_view(&r.errors));
     buf_deinit(&r.errors);

@@ -1,8 +1,11 @@
-/* The body of POST /api/v2/alerts: bytes to what the store takes, with upstream's checks and words.
+/* Decodes and validates the body of POST /api/v2/alerts, with the same error texts as Alertmanager.
  *
- * Two kinds of refusal: what the framework of upstream refuses (an object {"code":N,"message":...}, nothing is stored), and
- * what the handler refuses (a JSON string; the valid alerts are stored all the same).
- * Nothing is allocated but from the arena. Thread: any. Upstream: api/v2/api.go postAlertsHandler, go-openapi's validation. */
+ * There are two kinds of errors. A schema error rejects the whole body with
+ * {"code":N,"message":...}, and nothing is stored. A validation error rejects one alert and is
+ * reported as a JSON string, while the valid alerts are still stored.
+ *
+ * All results are allocated in the arena. The decoder may be called on any thread. The
+ * corresponding upstream code is postAlertsHandler in api/v2/api.go and go-openapi's validation. */
 #ifndef TOCSIN_SERVER_API_ALERTS_DECODE_H
 #define TOCSIN_SERVER_API_ALERTS_DECODE_H
 
@@ -16,24 +19,25 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct alerts_in {
-    const struct alert_spec
-        *specs; /* the valid ones, in order; they borrow from the body and the arena */
+struct decoded_alerts {
+    /* The valid alerts in request order. They borrow from the body and the arena. */
+    const struct alert_spec *specs;
     size_t specs_count;
-    size_t firing, resolved; /* received, counted before validation */
+    size_t firing, resolved; /* These counts include invalid alerts. */
     size_t invalid;
-    struct str errors; /* of the handler's kind, joined by newlines; empty: none */
+    struct str errors; /* Validation errors, separated by newlines. Empty if there are none. */
 };
 
-struct alerts_in_rules {
+struct alerts_decode_options {
     struct wire_time now;
     int64_t resolve_timeout_ms;
-    bool classic_names; /* feature classic-mode */
+    bool classic_names; /* Set by the classic-mode feature flag. */
 };
 
-/* False: refused by the framework, *refusal says how; its text lives in the arena. */
-MUST_CHECK bool alerts_in_parse(struct arena *a, struct str body,
-                                const struct alerts_in_rules *rules, struct alerts_in *out,
-                                struct api_refusal *refusal);
+/* Decodes body into *out. On a schema error, returns false and sets *rejection, whose message is in
+ * the arena. */
+MUST_CHECK bool alerts_decode(struct arena *a, struct str body,
+                              const struct alerts_decode_options *rules, struct decoded_alerts *out,
+                              struct api_rejection *rejection);
 
 #endif

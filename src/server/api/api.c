@@ -1,4 +1,5 @@
-/* What the handlers of both APIs share: the end of a call, answers as JSON, questions to the backend, parameters. */
+/* Helpers that the handlers of both APIs share: ending a call, writing JSON responses, submitting
+ * backend operations and parsing parameters. */
 #include "server/api/api.h"
 
 #include "base/crypto/hash.h"
@@ -8,7 +9,7 @@
 #include "server/api/v1.h"
 #include "server/config/config.h"
 
-/* ---- answers ---- */
+/* ---- Responses ---- */
 
 void api_finish(struct api_call *c)
 {
@@ -18,16 +19,16 @@ void api_finish(struct api_call *c)
     c->finish(c);
 }
 
-void api_answer_json(struct api_call *c, int status, struct str body)
+void api_respond_json(struct api_call *c, int status, struct str body)
 {
     http_response_text(c->res, status, STR("application/json"), body);
     api_finish(c);
 }
 
-static void answer_written(struct api_call *c, int status)
+static void respond_with_json_body(struct api_call *c, int status)
 {
     http_response_set_header(c->res, STR("Content-Type"), STR("application/json"));
-    api_answer_empty(c, status);
+    api_respond_empty(c, status);
 }
 
 void api_body_begin(struct api_call *c, struct json_writer *w)
@@ -38,63 +39,65 @@ void api_body_begin(struct api_call *c, struct json_writer *w)
 void api_body_end(struct api_call *c)
 {
     buf_byte(&c->res->body, '\n');
-    answer_written(c, 200);
+    respond_with_json_body(c, 200);
 }
 
-/* Of the body, not of a version: silences and the clock have a say in it, and the next request may reach another replica. Weak, since the
- * body may yet be packed. */
+/* The ETag is a hash of the body rather than a version number, because the body also depends on
+ * silences and the time, and the next request may reach another replica. It is weak because the
+ * body may still be compressed. */
 void api_body_end_tagged(struct api_call *c)
 {
     buf_byte(&c->res->body, '\n');
     struct str tag = arena_printf(c->req->arena, "W/\"%016llx\"",
                                   (unsigned long long)hash_xxh64(buf_view(&c->res->body)));
     http_response_header(c->res, STR("ETag"), tag);
+
     if (str_contains(http_request_header(c->req, STR("If-None-Match")),
                      str_from(tag, strlen("W/")))) {
         buf_reset(&c->res->body);
-        api_answer_empty(c, 304);
+        api_respond_empty(c, 304);
     } else {
-        answer_written(c, 200);
+        respond_with_json_body(c, 200);
     }
 }
 
-void api_answer_string(struct api_call *c, int status, struct str text)
+void api_respond_string(struct api_call *c, int status, struct str text)
 {
     struct json_writer w;
     api_body_begin(c, &w);
     jw_str(&w, text);
     buf_byte(w.out, '\n');
-    answer_written(c, status);
+    respond_with_json_body(c, status);
 }
 
-bool api_answer_bad(struct api_call *c, struct str text)
+bool api_respond_bad(struct api_call *c, struct str text)
 {
-    api_answer_string(c, 400, text);
+    api_respond_string(c, 400, text);
     return false;
 }
 
-void api_answer_failure(struct api_call *c, int status, const char *what, struct str why)
+void api_respond_failure(struct api_call *c, int status, const char *what, struct str why)
 {
     log_error(what, LOG_STR("component", STR("api")), LOG_STR("version", STR("v2")),
               LOG_STR("path", c->req->path), LOG_STR("method", c->req->method),
               LOG_STR("err", why));
-    api_answer_string(c, status, why);
+    api_respond_string(c, status, why);
 }
 
-void api_answer_empty(struct api_call *c, int status)
+void api_respond_empty(struct api_call *c, int status)
 {
     c->res->status = status;
     api_finish(c);
 }
 
-bool api_answer_error(struct api_call *c, int status, struct str text)
+bool api_respond_error(struct api_call *c, int status, struct str text)
 {
-    http_answer_error(c->res, status, text);
+    http_respond_error(c->res, status, text);
     api_finish(c);
     return false;
 }
 
-void api_answer_refusal(struct api_call *c, const struct api_refusal *r)
+void api_respond_rejection(struct api_call *c, const struct api_rejection *r)
 {
     struct json_writer w;
     api_body_begin(c, &w);
@@ -102,17 +105,17 @@ void api_answer_refusal(struct api_call *c, const struct api_refusal *r)
     jw_kv_i64(&w, STR("code"), r->code);
     jw_kv(&w, STR("message"), r->message);
     jw_object_end(&w);
-    answer_written(c, r->status);
+    respond_with_json_body(c, r->status);
 }
 
-void api_answer_pull(struct api_call *c, http_body_pull *pull, void *arg, void (*end)(void *arg))
+void api_respond_stream(struct api_call *c, http_body_pull *pull, void *arg, void (*end)(void *arg))
 {
     if (!http_header_get(c->res->headers, c->res->headers_count, STR("Content-Type")).n)
         http_response_header(c->res, STR("Content-Type"), STR("application/json"));
     c->res->pull = pull;
     c->res->pull_arg = arg;
     c->res->pull_end = end;
-    api_answer_empty(c, 200);
+    api_respond_empty(c, 200);
 }
 
 void api_write_labels(struct json_writer *w, struct str key, struct labels ls)
@@ -130,23 +133,23 @@ void api_write_time(struct json_writer *w, struct str key, struct wire_time t)
     w->need_comma = true;
 }
 
-void api_ask(struct api_call *c, enum api_question what, void (*done)(struct api_ask *q))
+void api_submit(struct api_call *c, enum api_op_type what, void (*done)(struct api_op *q))
 {
-    c->ask.what = what;
-    c->ask.done = done;
-    c->ask.user = c;
-    c->ask.arena = c->req->arena;
-    c->ask.now = c->agreed;
-    c->api->backend.ask(c->api->backend.arg, &c->ask);
+    c->op.type = what;
+    c->op.done = done;
+    c->op.user = c;
+    c->op.arena = c->req->arena;
+    c->op.now = c->cluster_now;
+    c->api->backend.submit(c->api->backend.arg, &c->op);
 }
 
-bool api_ask_ok(struct api_ask *q, int status, void (*end)(void *state))
+bool api_op_ok(struct api_op *q, int status, void (*end)(void *state))
 {
     if (q->ok)
         return true;
     if (end)
         end(q->state);
-    api_answer_string(q->user, q->err.code == ERR_UNAVAILABLE ? 503 : status, err_text(&q->err));
+    api_respond_string(q->user, q->err.code == ERR_UNAVAILABLE ? 503 : status, err_text(&q->err));
     return false;
 }
 
@@ -154,7 +157,7 @@ bool api_ask_ok(struct api_ask *q, int status, void (*end)(void *state))
 
 bool api_param_bool(const struct api_call *c, struct str name, bool fallback)
 {
-    static const struct str truths[] = {
+    static const struct str true_values[] = {
         STR_INIT("1"),       STR_INIT("t"),        STR_INIT("true"), STR_INIT("y"),
         STR_INIT("yes"),     STR_INIT("ok"),       STR_INIT("on"),   STR_INIT("enabled"),
         STR_INIT("checked"), STR_INIT("selected"),
@@ -162,8 +165,9 @@ bool api_param_bool(const struct api_call *c, struct str name, bool fallback)
     struct str value = http_param_last(&c->params, name);
     if (value.n == 0)
         return fallback;
-    for (size_t i = 0; i < ARRAY_LEN(truths); i++)
-        if (str_eq_nocase(value, truths[i]))
+
+    for (size_t i = 0; i < ARRAY_LEN(true_values); i++)
+        if (str_eq_nocase(value, true_values[i]))
             return true;
     return false;
 }
@@ -174,6 +178,7 @@ bool api_param_matchers(struct api_call *c, struct str name, struct matchers *ou
     const struct str_list texts = http_param_all(a, &c->params, name);
     size_t effort = 0;
     *out = (struct matchers){ .v = arena_alloc_array(a, texts.n, sizeof *out->v) };
+
     for (size_t i = 0; i < texts.n; i++) {
         if (!matcher_parse(a, c->api->mode, texts.v[i], &out->v[i], NULL, err) ||
             !regex_spend(&effort, out->v[out->n++].re, err)) {
@@ -187,5 +192,5 @@ bool api_param_matchers(struct api_call *c, struct str name, struct matchers *ou
 bool api_param_filter(struct api_call *c, struct matchers *out)
 {
     struct err err = { 0 };
-    return api_param_matchers(c, STR("filter"), out, &err) || api_answer_bad(c, err_text(&err));
+    return api_param_matchers(c, STR("filter"), out, &err) || api_respond_bad(c, err_text(&err));
 }

@@ -1,11 +1,13 @@
-/* The HTTP APIs as pure handlers: request value to response value. An endpoint is a row of a route table (v1.c, v2.c, or
- * server/web/web.c for what is beside them) and a function in a file of its own.
+/* The HTTP APIs as handlers that turn a request value into a response value. An endpoint consists
+ * of an entry in a route table (v1.c, v2.c, or server/web/web.c for all other paths) and a handler
+ * function.
  *
- * A handler answers exactly once, by one of the api_answer_*() and v1_*() functions: at once, from the backend's thread that it
- * asked (backend.h), or on a query thread (v1_run). The call is gone then: nothing of it may be touched afterwards. Large bodies
- * are pulled in pieces.
+ * A handler responds exactly once, through one of the api_respond_*() or v1_*() functions. It may
+ * do so immediately, from the backend thread that completed its operation (backend.h), or on a
+ * query thread. Responding ends the call, so the handler must not access the call afterwards. The
+ * HTTP server pulls large bodies in chunks.
  *
- * Thread: handlers run on any thread; what they need lives in the request's arena. */
+ * Handlers may run on any thread. They keep their state in the request's arena. */
 #ifndef TOCSIN_SERVER_API_API_H
 #define TOCSIN_SERVER_API_API_H
 
@@ -21,124 +23,170 @@
 struct api_v1;
 struct api_v1_job;
 
-/* One request on its way; made by app from an exchange. */
+/* One request in progress. The HTTP router creates it. */
 struct api_call {
     const struct http_request *req;
     struct http_response *res;
-    struct http_params params;     /* of the query string and of a form */
-    struct http_route_match route; /* http_route_param(&c->route, STR("silenceID")) */
-    struct str base;               /* what stands before the paths of this API: "/prefix/api/v1" */
-    struct wire_time now;          /* one for the whole request */
-    struct wire_time
-        agreed;      /* the same by the clock that alerts and silences go by (io/os/clock_io.h) */
-    struct str user; /* who asks, as a login proxy says (io/http/proxy_auth.h); empty: unknown */
-    void (*finish)(struct api_call *c); /* hands the response over; c is gone afterwards */
-    void *carrier;                      /* app's: the exchange */
-    struct api *api;                    /* the alert half */
-    struct api_v1 *v1;                  /* the Prometheus half */
-    const struct config *config;        /* retained while the call lasts; may be NULL */
-    struct api_ask ask;
-    struct api_v1_job *job; /* v1.h; NULL: none */
+    struct http_params params;     /* Parameters from the query string and from a form body. */
+    struct http_route_match route; /* The matched route and its path parameters. */
+    struct str base;               /* The path prefix of this API, such as "/prefix/api/v1". */
+    struct wire_time now;          /* The wall-clock time, read once per request. */
+
+    /* The same instant in cluster time, which alerts and silences use. */
+    struct wire_time cluster_now;
+    struct str user; /* The user that an authenticating proxy reported, or empty if unknown. */
+
+    /* Passes the response to the HTTP server and invalidates c. */
+    void (*finish)(struct api_call *c);
+    void *carrier;     /* Private state of the HTTP router. */
+    struct api *api;   /* The Alertmanager component, or NULL if it does not run. */
+    struct api_v1 *v1; /* The Prometheus component, or NULL if it does not run. */
+
+    /* The configuration, retained until the call ends. It may be NULL. */
+    const struct config *config;
+    struct api_op op;
+    struct api_v1_job *job; /* The query job (v1.h), or NULL if the call has none. */
 };
 
-/* A row of a route table: { { "GET,POST", "/query" }, v1_query }. */
+/* An entry of a route table, such as { { "GET,POST", "/query" }, v1_query }. */
 struct api_route {
     struct http_route at;
     void (*handle)(struct api_call *c);
-    unsigned flags; /* the table's own */
+    unsigned flags; /* Each table defines its own flags. */
 };
-static inline const struct api_route *api_call_route(
-    const struct api_call *c) /* of a call that was routed */
+
+/* Returns the table entry of a call that has been routed successfully. */
+static inline const struct api_route *api_call_route(const struct api_call *c)
 {
     return (const struct api_route *)(const void *)c->route.route;
 }
 
+/* Counters behind alertmanager_alerts_received_total and alertmanager_alerts_invalid_total. */
 struct api_stats {
-    struct counter received_firing, received_resolved,
-        invalid; /* alertmanager_alerts_received_total, _invalid_total */
+    struct counter received_firing, received_resolved, invalid;
 };
 extern const struct metric_desc api_metrics[];
 extern const size_t api_metrics_count;
 
+/* A command-line flag with its current and default values. */
 struct api_flag {
     struct str name, value, fallback;
 };
 
+/* The dependencies of the /api/v2 handlers. */
 struct api {
     struct api_backend backend;
     enum matcher_mode mode;
-    struct str version, revision; /* versionInfo: upstream's number, our revision */
-    int64_t ack_max_age_ms;       /* the lifetime of a new acknowledgement */
-    /* The rendered route labels of a group, from the alerts that it holds now; NULL: none are shown. */
+
+    /* Reported as versionInfo: the compatible upstream version and tocsin's revision. */
+    struct str version, revision;
+    int64_t ack_max_age_ms; /* the lifetime of a new acknowledgement */
+
+    /* Renders the route labels of a group from its current alerts, allocating in a. If the callback
+     * is NULL, responses have no route labels. */
     struct labels (*route_labels)(void *arg, struct arena *a, const struct dispatch_view *v,
                                   const struct dispatch_group_row *g);
     void *route_labels_arg;
-    const struct api_flag *flags; /* by name */
+    const struct api_flag *flags; /* Sorted by name. */
     size_t flags_count;
     struct api_stats stats;
 };
 
-/* Answers a request below /api/v2; `path` is what follows it, plain (http_path_plain): "/alerts". Every answer carries the CORS
- * and cache headers. */
+/* Handles a request below /api/v2. path is the normalized remainder, such as "/alerts". Every
+ * response carries the CORS and cache headers. */
 void api_v2_handle(struct api_call *c, struct str path);
 
-/* ---- shared by the handlers' files ---- */
+/* ---- Helpers for handlers ---- */
 
-void api_finish(struct api_call *c); /* releases job and configuration, and finishes */
-void api_answer_json(struct api_call *c, int status,
-                     struct str body); /* body is JSON already; copied */
-/* 200 with the JSON that is written in between, and a newline. */
+/* Ends the call: releases its job and configuration and sends the response. */
+void api_finish(struct api_call *c);
+
+/* Responds with a copy of body, which must be JSON. */
+void api_respond_json(struct api_call *c, int status, struct str body);
+
+/* api_body_begin() points w at the response body. api_body_end() appends a newline and responds
+ * with status 200. */
 void api_body_begin(struct api_call *c, struct json_writer *w);
 void api_body_end(struct api_call *c);
-void api_body_end_tagged(struct api_call *c); /* with an ETag; 304 to who has it */
-void api_answer_string(struct api_call *c, int status,
-                       struct str text); /* a JSON string and a newline */
-void api_answer_empty(struct api_call *c, int status);
-bool api_answer_error(struct api_call *c, int status,
-                      struct str text); /* plain text, as http_answer_error(); always false */
-bool api_answer_bad(struct api_call *c, struct str text); /* 400 with a JSON string; always false */
-/* The same as a string, and in the log as `what`: who sends alerts seldom shows why they were refused. */
-void api_answer_failure(struct api_call *c, int status, const char *what, struct str why);
-void api_answer_refusal(struct api_call *c,
-                        const struct api_refusal *r); /* {"code":..,"message":..} */
-/* JSON, unless the response has a type already. */
-void api_answer_pull(struct api_call *c, http_body_pull *pull, void *arg, void (*end)(void *arg));
-void api_write_labels(struct json_writer *w, struct str key, struct labels ls);
-void api_write_time(struct json_writer *w, struct str key,
-                    struct wire_time t); /* as /api/v2 has them: UTC, milliseconds */
-/* Asks the backend; done is called with q->user set to the call. */
-void api_ask(struct api_call *c, enum api_question what, void (*done)(struct api_ask *q));
-/* False: the backend failed. Then `end` (may be NULL) was given q->state, and the call is answered: 503 if it may pass, else `status`. */
-MUST_CHECK bool api_ask_ok(struct api_ask *q, int status, void (*end)(void *state));
 
-/* Parameters of v2 as go-openapi reads them: 1 t true y yes ok on enabled checked selected in any case are true; an empty
- * value counts as absent; of a repeated parameter the last counts. */
+/* Like api_body_end(), but adds an ETag, and responds with 304 if If-None-Match contains it. */
+void api_body_end_tagged(struct api_call *c);
+
+/* Responds with text as a JSON string, followed by a newline. */
+void api_respond_string(struct api_call *c, int status, struct str text);
+
+/* Sets the status and ends the call without adding to the body. */
+void api_respond_empty(struct api_call *c, int status);
+
+/* Responds with a plain-text error. Always returns false. */
+bool api_respond_error(struct api_call *c, int status, struct str text);
+
+/* Responds with status 400 and text as a JSON string. Always returns false. */
+bool api_respond_bad(struct api_call *c, struct str text);
+
+/* Responds with why as a JSON string and logs it under the message what. The log entry matters
+ * because clients that send alerts rarely display the response. */
+void api_respond_failure(struct api_call *c, int status, const char *what, struct str why);
+
+/* Responds with {"code":...,"message":...}. */
+void api_respond_rejection(struct api_call *c, const struct api_rejection *r);
+
+/* Responds with status 200 and a streamed body. The HTTP server calls pull for each chunk and end
+ * once when it is done. The content type defaults to JSON. */
+void api_respond_stream(struct api_call *c, http_body_pull *pull, void *arg,
+                        void (*end)(void *arg));
+
+/* Writes a label set as an object member. */
+void api_write_labels(struct json_writer *w, struct str key, struct labels ls);
+
+/* Writes a time as an object member, in RFC 3339 format with milliseconds, in UTC. */
+void api_write_time(struct json_writer *w, struct str key, struct wire_time t);
+
+/* Submits the call's operation to the backend. done is called with q->user set to the call. */
+void api_submit(struct api_call *c, enum api_op_type what, void (*done)(struct api_op *q));
+
+/* Returns true if the backend operation succeeded. Otherwise it calls end (if not NULL) with
+ * q->state, responds with 503 for ERR_UNAVAILABLE or with status for other errors, and returns
+ * false. */
+MUST_CHECK bool api_op_ok(struct api_op *q, int status, void (*end)(void *state));
+
+/* Reads a boolean parameter as go-openapi does. The values 1, t, true, y, yes, ok, on, enabled,
+ * checked and selected are true, in any case. An empty value counts as absent. If the parameter is
+ * repeated, the last value applies. */
 bool api_param_bool(const struct api_call *c, struct str name, bool fallback);
-/* Every `name` parameter as one matcher. False: *err has upstream's words. */
+
+/* Parses each value of the parameter as one matcher. The caller releases *out with
+ * matchers_deinit(). On failure, err has upstream's error text. */
 MUST_CHECK bool api_param_matchers(struct api_call *c, struct str name, struct matchers *out,
                                    struct err *err);
-MUST_CHECK bool api_param_filter(struct api_call *c,
-                                 struct matchers *out); /* those of `filter`. False: answered */
 
+/* Parses the filter parameters in the same way. On failure, responds with 400 and returns false. */
+MUST_CHECK bool api_param_filter(struct api_call *c, struct matchers *out);
+
+/* Handlers of Alertmanager's API v2 (v2/alerts.c and v2/silences.c). */
 void api_get_alerts(struct api_call *c);
 void api_get_groups(struct api_call *c);
 void api_get_silences(struct api_call *c);
 void api_get_silence(struct api_call *c);
 void api_post_silences(struct api_call *c);
 void api_delete_silence(struct api_call *c);
-void api_answer_no_silence(struct api_call *c); /* there is none by the id in the path */
-void api_post_acks(struct api_call *c);         /* acks.c */
-/* summary.c */
-void api_get_session(struct api_call *c); /* also without the alert half */
+
+/* Responds that the silence in the path does not exist: 404, or 422 if the ID is not a UUID. */
+void api_respond_no_silence(struct api_call *c);
+void api_post_acks(struct api_call *c);
+
+/* Handlers below /api/v2/tocsin, in v2/. api_get_session() also works without the Alertmanager
+ * component. */
+void api_get_session(struct api_call *c);
 void api_get_flags(struct api_call *c);
 void api_get_summary(struct api_call *c);
 void api_get_group_alerts(struct api_call *c);
 void api_get_match(struct api_call *c);
-void api_get_events(struct api_call *c); /* events.c */
-void api_get_routes(struct api_call *c); /* counts.c */
+void api_get_events(struct api_call *c);
+void api_get_routes(struct api_call *c);
 void api_get_mutes(struct api_call *c);
-void api_get_day(struct api_call *c);
-void api_get_why(struct api_call *c);     /* why.c */
-void api_get_cluster(struct api_call *c); /* cluster.c */
+void api_get_activity(struct api_call *c);
+void api_get_why(struct api_call *c);
+void api_get_cluster(struct api_call *c);
 
 #endif

@@ -1,8 +1,10 @@
-/* What the API asks of those who own the state. app/ carries each question to its owner's thread and back; a test answers on
- * the spot. A question is an intrusive struct in the request's arena: filled by the handler, given to ask(), answered by
- * calling done exactly once, before ask() returns or later, on any thread.
+/* The interface between the API handlers and the owners of alerts, silences and cluster state.
  *
- * Ownership: what an answer retains (views, silences) is the handler's to release. */
+ * A handler fills in an operation, which lives in the request's arena, and submits it. The backend
+ * passes it to the thread that owns the state and calls done exactly once, on any thread, possibly
+ * before the submit function returns. Tests complete operations synchronously.
+ *
+ * The handler must release the views and silences that a result retains. */
 #ifndef TOCSIN_SERVER_API_BACKEND_H
 #define TOCSIN_SERVER_API_BACKEND_H
 
@@ -18,73 +20,84 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-enum api_question {
-    API_PUT_ALERTS,  /* in: specs */
-    API_ALERTS,      /* out: view, retained, without groups; NULL before the first configuration */
-    API_GROUPS,      /* out: view, retained, with groups, once the dispatcher has loaded */
-    API_SILENCES,    /* out: silences, retained */
-    API_SILENCE_GET, /* in: id; out: silence retained, or not ok */
-    API_SILENCE_SET, /* in: silence_spec; out: id_out */
+/* Operation types, with the fields of the operation that each one reads (in) and sets (out). */
+enum api_op_type {
+    API_PUT_ALERTS, /* in: specs */
+    API_ALERTS,   /* out: a retained view without groups, or NULL before the first configuration. */
+    API_GROUPS,   /* out: a retained view with groups, once the dispatcher has loaded. */
+    API_SILENCES, /* out: silences, retained */
+    API_SILENCE_GET,    /* in: id; out: the retained silence. Fails if it does not exist. */
+    API_SILENCE_SET,    /* in: silence_spec; out: id_out */
     API_SILENCE_EXPIRE, /* in: id */
     API_STATUS,         /* out: cluster */
-    API_NODES,          /* out: cluster, nodes: self and whoever is or should be there, by name */
-    API_HISTORY,        /* out: history; in and out: ways */
-    API_COLLECT,        /* gauges that need a walk are brought up to date */
+    /* out: cluster, and nodes with this replica and all live or failed peers, by name. */
+    API_NODES,
+    API_HISTORY, /* out: history; in and out: alert_routes. */
+    API_COLLECT, /* Updates the gauges that require a scan of the state. */
     API_RELOAD,
 };
 
 struct api_peer {
     struct str name, address;
 };
-struct api_cluster {              /* in the arena of the request */
+struct api_cluster {              /* The cluster status, allocated in the request's arena. */
     struct str name, status;      /* "ready", "settling", "disabled" */
-    const struct api_peer *peers; /* by name */
+    const struct api_peer *peers; /* Sorted by name. */
     size_t peers_count;
-    size_t
-        failed_count; /* addresses that are tried again and again: of members that failed, and of peers that were never met */
+
+    /* The number of addresses that are being retried: failed members and peers that were never
+     * reached. */
+    size_t failed_count;
 };
 
-struct api_node { /* one replica */
+struct api_node { /* The status of one replica. */
     struct str name, address;
-    bool self, here;  /* here: a member now; else it was one, and did not say good-bye */
-    bool tocsin;      /* it tells of itself; all below is 0 otherwise */
-    int64_t heard_ms; /* since it did */
+    bool self, up; /* up is false for a former member that failed instead of leaving. */
+
+    /* True if the peer sends status messages. Otherwise all following fields are zero. */
+    bool tocsin;
+    int64_t last_seen_age_ms; /* The age of its last status message. */
     struct str version;
-    uint64_t config;   /* hash of its configuration */
-    uint64_t silences; /* the same of those that are not over */
+    uint64_t config;   /* A hash of its configuration. */
+    uint64_t silences; /* A hash of its unexpired silences. */
     uint64_t silences_count, alerts_count;
-    int64_t clock_ms;   /* its clock before ours */
-    struct str trouble; /* why it would refuse a silence; empty: it would not */
+    int64_t clock_ms;   /* How far its clock is ahead of the local clock. */
+    struct str problem; /* The reason why it would reject a new silence, or empty. */
 };
 
-struct api_logged { /* what the notification log has of one integration of a group */
+struct api_nflog_entry { /* The notification log entry for one integration of a group. */
     struct str key;
-    wall_ms at;     /* out: when it was last notified, here or elsewhere; 0: never */
-    bool has_alert; /* out: the alert was in that notification, firing */
+    wall_ms at;     /* out: the time of the last notification by any replica, or 0. */
+    bool has_alert; /* out: that notification included the alert as firing. */
 };
-struct api_way {    /* one alert at one of its routes */
-    uint64_t alert; /* labels_nflog_hash() */
+struct api_alert_route { /* One alert on one of its matching routes. */
+    uint64_t alert;      /* labels_nflog_hash() */
     const struct route *route;
     struct labels group;
-    wall_ms next_flush; /* out; 0: there is no such group */
-    struct api_logged *logged;
+    wall_ms next_flush; /* out: 0 if the group does not exist. */
+    struct api_nflog_entry *logged;
     size_t logged_count;
 };
 
-struct api_ask {
-    enum api_question what;
-    void (*done)(struct api_ask *q);
-    bool
-        takes_long; /* done() does, with groups, silences or the history: it is not called on their owner's thread */
+/* One backend operation with its inputs and results. */
+struct api_op {
+    enum api_op_type type;
+    void (*done)(struct api_op *q);
+
+    /* Set if done is slow. For groups, silences and the history, the backend then calls it outside
+     * the owner's thread. */
+    bool takes_long;
     void *user;
-    struct arena *arena; /* for the answer's texts */
+    struct arena *arena; /* Holds the strings of the result. */
     struct wire_time now;
 
+    /* Inputs. */
     const struct alert_spec *specs;
     size_t specs_count;
     struct str id;
     struct silence_spec silence_spec;
 
+    /* Results. */
     bool ok;
     struct err err;
     struct dispatch_view *view;
@@ -95,16 +108,18 @@ struct api_ask {
     const struct api_node *nodes;
     size_t nodes_count;
     struct history_view *history;
-    struct api_way **ways;
-    size_t ways_count;
+    struct api_alert_route **alert_routes;
+    size_t alert_routes_count;
 
-    void *state; /* the handler's own */
+    void *state; /* Private state of the handler. */
 };
 
 struct api_backend {
     void *arg;
-    void (*ask)(void *arg, struct api_ask *q);
-    const struct config *(*config)(void *arg); /* the running one, retained: config_release() */
+    void (*submit)(void *arg, struct api_op *q);
+
+    /* Returns the active configuration. The caller releases it with config_release(). */
+    const struct config *(*config)(void *arg);
     struct wire_time started;
 };
 

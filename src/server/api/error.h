@@ -1,4 +1,5 @@
-/* What upstream's API framework (go-openapi) refuses before a handler sees it: {"code":N,"message":"..."}, no newline. */
+/* Errors that upstream's API framework, go-openapi, returns before a handler runs. The body is
+ * {"code":N,"message":"..."} without a trailing newline. */
 #ifndef TOCSIN_SERVER_API_ERROR_H
 #define TOCSIN_SERVER_API_ERROR_H
 
@@ -7,22 +8,23 @@
 
 #include <stdbool.h>
 
-struct api_refusal {
-    int status; /* 0: none */
+struct api_rejection {
+    int status; /* The HTTP status, or 0 if there is no error. */
     int code;
     struct str message;
 };
 
-/* As Go's %q, for such messages. */
+/* Quotes s like Go's %q. The result is allocated in a. */
 static inline const char *api_quoted(struct arena *a, struct str s)
 {
     return go_quote_in(a, s).p;
 }
 
-/* Always false, so that `return api_refuse(...)` reads well. The message must live as long as the request. */
-static inline bool api_refuse(struct api_refusal *r, int status, int code, struct str message)
+/* Fills in *r and returns false, so that callers can return the result directly. The message must
+ * live as long as the request. */
+static inline bool api_reject(struct api_rejection *r, int status, int code, struct str message)
 {
-    *r = (struct api_refusal){ status, code, message };
+    *r = (struct api_rejection){ status, code, message };
     return false;
 }
 

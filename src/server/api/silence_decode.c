@@ -1,6 +1,7 @@
-/* Reading one silence. Members are optional while reading; what is missing is refused afterwards in the order in which
- * upstream's generated code asks: comment, createdBy, endsAt, matchers (each: isRegex, name, value), startsAt.
- * Bounds: the body's size (the server's), MATCHERS_MAX. */
+/* Decodes one posted silence. All members are optional during decoding. Afterwards, the first
+ * missing member is reported in upstream's order: comment, createdBy, endsAt, matchers (isRegex,
+ * name and value of each), startsAt. The HTTP server limits the body size, and MATCHERS_MAX and
+ * ANNOTATIONS_MAX limit the lists. */
 #include "server/api/silence_decode.h"
 
 #include "base/json/reader.h"
@@ -16,14 +17,14 @@ struct posted_matcher {
 
 struct posted {
     bool has_comment, has_created_by, has_starts, has_ends, has_matchers;
-    struct silence_spec spec; /* but for its matchers and annotations */
+    struct silence_spec spec; /* The matchers and annotations are collected separately. */
     struct posted_matcher *matchers;
     size_t matchers_count;
     struct label *annotations;
     size_t annotations_count;
 };
 
-/* False: it is null. */
+/* Reads a string. Returns false if the value is null or not a string. */
 static bool read_str(struct json_reader *j, struct str *s)
 {
     return !jr_take_null(j) && jr_str(j, s);
@@ -54,6 +55,7 @@ static bool read_matchers(struct json_reader *j, struct posted *p)
     p->matchers_count = 0;
     if (jr_take_null(j) || !jr_array(j))
         return false;
+
     while (jr_element(j)) {
         if (p->matchers_count == MATCHERS_MAX)
             return jr_fail(j, "more than %d matchers", MATCHERS_MAX);
@@ -64,6 +66,7 @@ static bool read_matchers(struct json_reader *j, struct posted *p)
     return true;
 }
 
+/* Reads annotations into an array that is sorted by name. The last of any duplicates applies. */
 static bool read_annotations(struct json_reader *j, struct posted *p)
 {
     struct str key;
@@ -71,6 +74,7 @@ static bool read_annotations(struct json_reader *j, struct posted *p)
         p->annotations_count = 0;
         return true;
     }
+
     jr_object(j);
     while (jr_member(j, &key)) {
         struct str value = STR_EMPTY;
@@ -79,6 +83,7 @@ static bool read_annotations(struct json_reader *j, struct posted *p)
             return jr_fail(j, "more than %d annotations", ANNOTATIONS_MAX);
         if (!p->annotations)
             p->annotations = arena_alloc_array(j->arena, ANNOTATIONS_MAX, sizeof *p->annotations);
+
         size_t at = p->annotations_count;
         while (at > 0 && str_cmp(p->annotations[at - 1].name, key) > 0)
             at--;
@@ -119,6 +124,7 @@ static void read_silence(struct json_reader *j, struct posted *p)
     }
 }
 
+/* Returns the path of the first missing required member, or an empty string. */
 static struct str first_missing(struct arena *a, const struct posted *p)
 {
     if (!p->has_comment)
@@ -129,6 +135,7 @@ static struct str first_missing(struct arena *a, const struct posted *p)
         return STR("endsAt");
     if (!p->has_matchers)
         return STR("matchers");
+
     for (size_t i = 0; i < p->matchers_count; i++) {
         const struct posted_matcher *m = &p->matchers[i];
         const char *missing = !m->has_regex   ? "isRegex"
@@ -155,35 +162,39 @@ static struct matchers *matchers_of(struct arena *a, const struct posted *p)
     return set;
 }
 
-bool silence_in_parse(struct arena *a, struct str body, struct silence_spec *spec,
-                      struct api_refusal *refusal)
+bool silence_decode(struct arena *a, struct str body, struct silence_spec *spec,
+                    struct api_rejection *rejection)
 {
     struct json_reader j;
     struct posted p = { .spec = { .id = STR_EMPTY, .sets_count = 1 } };
     struct err err = { 0 };
     if (str_trim(body).n == 0)
-        return api_refuse(refusal, 422, 602, STR("silence in body is required"));
+        return api_reject(rejection, 422, 602, STR("silence in body is required"));
+
     json_reader_init(&j, body, a);
     if (!jr_take_null(&j))
         read_silence(&j, &p);
     if (!jr_finish_first(&j, &err))
-        return api_refuse(
-            refusal, 400, 400,
+        return api_reject(
+            rejection, 400, 400,
             arena_printf(a, "parsing silence body from \"\" failed, because %s", err.text));
+
     struct str missing = first_missing(a, &p);
     bool before_matchers = !p.has_comment || !p.has_created_by || !p.has_ends;
     if (p.has_matchers && p.matchers_count == 0 && !before_matchers)
-        return api_refuse(refusal, 422, 612, STR("matchers in body should have at least 1 items"));
+        return api_reject(rejection, 422, 612,
+                          STR("matchers in body should have at least 1 items"));
     if (missing.n)
-        return api_refuse(refusal, 422, 602,
+        return api_reject(rejection, 422, 602,
                           arena_printf(a, "%.*s in body is required", STR_ARG(missing)));
+
     *spec = p.spec;
     spec->sets = matchers_of(a, &p);
     spec->annotations = (struct labels){ p.annotations, p.annotations_count };
     return true;
 }
 
-bool silence_in_check(const struct silence_spec *spec, struct wire_time now, struct err *err)
+bool silence_check_times(const struct silence_spec *spec, struct wire_time now, struct err *err)
 {
     if (wire_time_cmp(spec->starts_at, spec->ends_at) >= 0)
         return err_set(err, ERR_INVALID,

@@ -1,5 +1,6 @@
-/* The body of POST /api/v2/silences: bytes to what the store takes, refused in upstream's words.
- * Thread: any. Upstream: api/v2/api.go postSilencesHandler. */
+/* Decodes and validates the body of POST /api/v2/silences, with the same error texts as
+ * Alertmanager (postSilencesHandler in api/v2/api.go). The functions may be called on any thread.
+ */
 #ifndef TOCSIN_SERVER_API_SILENCE_DECODE_H
 #define TOCSIN_SERVER_API_SILENCE_DECODE_H
 
@@ -11,11 +12,14 @@
 
 #include <stdbool.h>
 
-/* The framework's half: JSON, required members, formats. *spec borrows from the body and the arena. */
-MUST_CHECK bool silence_in_parse(struct arena *a, struct str body, struct silence_spec *spec,
-                                 struct api_refusal *refusal);
-/* The handler's checks before the store is asked: "Failed to create silence: ...". */
-MUST_CHECK bool silence_in_check(const struct silence_spec *spec, struct wire_time now,
-                                 struct err *err);
+/* Decodes body and checks the schema: JSON syntax, required members and formats. *spec borrows from
+ * the body and the arena. On failure, sets *rejection. */
+MUST_CHECK bool silence_decode(struct arena *a, struct str body, struct silence_spec *spec,
+                               struct api_rejection *rejection);
+
+/* Checks that the silence starts before it ends and does not end in the past. Fails with
+ * ERR_INVALID. */
+MUST_CHECK bool silence_check_times(const struct silence_spec *spec, struct wire_time now,
+                                    struct err *err);
 
 #endif

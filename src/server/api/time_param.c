@@ -1,5 +1,5 @@
-/* Numbers are taken as Go's ParseFloat does, and rounded to milliseconds. Of date-times nearly all are RFC 3339; the others are
- * tried layout by layout, as upstream does it with all. */
+/* Time parameters. Numbers are parsed like Go's ParseFloat and rounded to milliseconds. Date-times
+ * take a fast path for RFC 3339; other forms are tried against a list of layouts. */
 #include "server/api/time_param.h"
 
 #include "base/json/reader.h"
@@ -13,7 +13,7 @@
 static bool seconds_parse(struct str s, double *v)
 {
     struct buf plain = { 0 };
-    for (size_t i = 0; i < s.n; i++) /* underscores may stand between digits */
+    for (size_t i = 0; i < s.n; i++) /* Go allows underscores between digits. */
         if (s.p[i] != '_' || i == 0 || i + 1 == s.n || !ascii_is_digit(s.p[i - 1]) ||
             !ascii_is_digit(s.p[i + 1]))
             buf_byte(&plain, s.p[i]);
@@ -26,9 +26,10 @@ bool api_duration_parse(struct str s, int64_t *ms, struct err *err)
 {
     double v;
     bool is_number = seconds_parse(s, &v);
-    if (is_number &&
-        !(fabs(v * 1e9) >
-          0x1p63)) { /* by way of nanoseconds, as upstream on amd64: 1.025 is 1024, NaN is negative */
+
+    /* Convert through nanoseconds to get upstream's results on amd64: 1.025 s becomes 1024 ms, and
+     * NaN becomes negative. */
+    if (is_number && !(fabs(v * 1e9) > 0x1p63)) {
         *ms = (fabs(v * 1e9) < 0x1p63 ? (int64_t)(v * 1e9) : INT64_MIN) / 1000000;
         return true;
     }
@@ -43,6 +44,7 @@ bool api_time_parse(struct str s, wall_ms *ms)
     double v, whole;
     struct wire_time t;
     int32_t offset;
+
     if (seconds_parse(s, &v)) {
         v = round(modf(isnan(v) ? 0 : v, &whole) * 1000);
         v += whole * 1000;
@@ -51,23 +53,25 @@ bool api_time_parse(struct str s, wall_ms *ms)
                                           : (int64_t)v;
         return true;
     }
-    /* Clients without a range send the ends of Go's time, whose years are no RFC 3339. */
+
+    /* Go clients send these extreme times for an open range. Their years are not valid RFC 3339. */
     if (str_eq(s, STR("-292273086-05-16T16:47:06Z")) ||
         str_eq(s, STR("292277025-08-18T07:12:54.999999999Z"))) {
         *ms = s.p[0] == '-' ? API_TIME_MIN : API_TIME_MAX;
         return true;
     }
+
     if (!rfc3339_parse(s, &t, &offset))
         return false;
     *ms = wire_time_to_ms(t);
     return true;
 }
 
-/* An offset can lead out of the years 0 to 9999, and no client could read a list with such a time. */
+/* Checks that t lies in the years 0 to 9999. A zone offset can move a time outside them, and
+ * clients could not parse a response that contained it. */
 static bool in_range(struct wire_time t, struct err *err)
 {
-    static const int64_t least = -62167219200,
-                         most = 253402300799; /* 0000-01-01, 9999-12-31T23:59:59 */
+    static const int64_t least = -62167219200, most = 253402300799;
     return (t.s >= least && t.s <= most) ||
            err_set(err, ERR_INVALID, "year outside of range [0,9999]");
 }
@@ -84,13 +88,16 @@ bool api_datetime_parse(struct str s, struct wire_time *t, int32_t *offset_s, st
         "2006-01-02",
     };
     struct go_time parsed;
+
     if (s.n == 0) {
         *t = (struct wire_time){ 0, 0 };
         *offset_s = 0;
         return true;
     }
+
     if (rfc3339_parse(s, t, offset_s))
         return in_range(*t, err);
+
     for (size_t i = 0; i < ARRAY_LEN(layouts); i++) {
         if (!go_time_parse(str_c(layouts[i]), s, &parsed, err))
             continue;
@@ -115,6 +122,6 @@ void api_datetime_write(struct buf *b, struct wire_time t, int32_t offset_s)
     if (offset_s == 0)
         return;
     int minutes = (offset_s < 0 ? -offset_s : offset_s) / 60;
-    buf_truncate(b, b->n - 1); /* the Z */
+    buf_truncate(b, b->n - 1); /* Replace the trailing Z. */
     buf_printf(b, "%c%02d:%02d", offset_s < 0 ? '-' : '+', minutes / 60, minutes % 60);
 }

@@ -1,4 +1,5 @@
-/* The way to an endpoint of /api/v1. Each stands in a file of v1/, and has a row in v1/routes_int.h. */
+/* Routes requests below /api/v1 and manages the end of their jobs. The endpoints are implemented in
+ * v1/ and listed in v1/routes_int.h. */
 #include "server/api/v1.h"
 
 #include "server/api/v1/v1_int.h"
@@ -8,7 +9,7 @@ static const struct api_route routes[] = { V1_ROUTES(ROW) };
 
 static void others_handle(struct api_call *c);
 
-/* Before those, with api_v1.others: a querier over other stores says whatever those say. */
+/* On a querier, these routes take precedence and return the merged responses of its stores. */
 static const struct api_route others[] = {
     [API_V1_RULES] = { { "GET", "/rules" }, others_handle, 0 },
     [API_V1_ALERTS] = { { "GET", "/alerts" }, others_handle, 0 },
@@ -23,9 +24,10 @@ static void others_work(struct api_call *c)
     struct json_writer w;
     struct err err;
     json_writer_init(&w, &data);
+
     if (c->v1->others(c->v1->stores_arg, c, (enum api_v1_others)(api_call_route(c) - others), &w,
                       &warnings, &err))
-        v1_answer(c, buf_view(&data), &warnings);
+        v1_respond(c, buf_view(&data), &warnings);
     else
         v1_bad(c, "%s", err.text);
     buf_deinit(&data);
@@ -43,15 +45,17 @@ bool v1_is_served(const struct api_v1 *v, unsigned flags)
     return !(flags & absent);
 }
 
-static void cross_origin(const struct api_v1 *v, const struct http_request *req,
-                         struct http_response *res)
+static void add_cors_headers(const struct api_v1 *v, const struct http_request *req,
+                             struct http_response *res)
 {
     struct str origin = http_request_header(req, STR("Origin"));
     if (v->no_cors)
         return;
+
     http_response_header(res, STR("Vary"), STR("Origin"));
     if (origin.n == 0)
         return;
+
     http_response_header(res, STR("Access-Control-Allow-Headers"),
                          STR("Accept, Authorization, Content-Type, Origin"));
     http_response_header(res, STR("Access-Control-Allow-Methods"), STR("GET, POST, OPTIONS"));
@@ -60,16 +64,17 @@ static void cross_origin(const struct api_v1 *v, const struct http_request *req,
         http_response_header(res, STR("Access-Control-Allow-Origin"), origin);
 }
 
-static void answer_unrouted(struct api_call *c, enum http_route_result found)
+static void respond_unrouted(struct api_call *c, enum http_route_result found)
 {
-    http_answer_unrouted(c->res, c->req, found, &c->route, c->base);
+    http_respond_unrouted(c->res, c->req, found, &c->route, c->base);
     api_finish(c);
 }
 
+/* Calls the route's handler if the endpoint is available in the current role and state. */
 static void handle(struct api_call *c, const struct api_route *r)
 {
     if (!(r->flags & V1_NO_CORS))
-        cross_origin(c->v1, c->req, c->res);
+        add_cors_headers(c->v1, c->req, c->res);
     if (c->v1->is_starting && !(r->flags & V1_EARLY)) {
         http_response_header(c->res, STR("X-Prometheus-Stopping"), STR("false"));
         http_response_text(c->res, 503, STR("text/plain; charset=utf-8"),
@@ -78,7 +83,7 @@ static void handle(struct api_call *c, const struct api_route *r)
     } else if (c->v1->is_agent && (r->flags & V1_SERVER)) {
         v1_error(c, 422, "execution", "unavailable with Prometheus Agent");
     } else if (!v1_is_served(c->v1, r->flags)) {
-        answer_unrouted(c, HTTP_ROUTE_NOT_FOUND);
+        respond_unrouted(c, HTTP_ROUTE_NOT_FOUND);
     } else {
         r->handle(c);
     }
@@ -87,10 +92,11 @@ static void handle(struct api_call *c, const struct api_route *r)
 void api_v1_handle(struct api_call *c, struct str path)
 {
     if (str_eq(c->req->method, STR("OPTIONS"))) {
-        cross_origin(c->v1, c->req, c->res);
-        api_answer_empty(c, 204);
+        add_cors_headers(c->v1, c->req, c->res);
+        api_respond_empty(c, 204);
         return;
     }
+
     enum http_route_result found = HTTP_ROUTE_FOUND;
     if (!c->v1->others || http_route(HTTP_ROUTES(others), c->req->method, path, c->req->arena,
                                      &c->route) != HTTP_ROUTE_FOUND)
@@ -98,7 +104,7 @@ void api_v1_handle(struct api_call *c, struct str path)
     if (found == HTTP_ROUTE_FOUND)
         handle(c, api_call_route(c));
     else
-        answer_unrouted(c, found);
+        respond_unrouted(c, found);
 }
 
 void api_v1_handle_ruler(struct api_call *c, struct str path)
@@ -113,7 +119,7 @@ void api_v1_handle_ruler(struct api_call *c, struct str path)
     if (found == HTTP_ROUTE_FOUND)
         v1_ruler(c);
     else
-        answer_unrouted(c, found);
+        respond_unrouted(c, found);
 }
 
 void api_v1_work(struct api_call *c)
@@ -121,28 +127,29 @@ void api_v1_work(struct api_call *c)
     c->job->work(c);
 }
 
-void api_v1_refuse(struct api_call *c, const char *why)
+void api_v1_reject(struct api_call *c, const char *why)
 {
     v1_error(c, 503, "unavailable", "%s", why);
 }
 
-bool v1_hold(struct api_call *c, size_t bytes, struct err *err)
+bool v1_account_memory(struct api_call *c, size_t bytes, struct err *err)
 {
     struct api_v1_job *j = c->job;
     if (atomic_load_explicit(&j->stop, memory_order_relaxed))
         return err_set(err, ERR_TIMEOUT, "query timed out in query execution");
     j->held_bytes = bytes;
     return !c->v1->budget.max_bytes ||
-           promql_budget_book(&c->v1->budget, &j->booked_bytes, bytes, err);
+           promql_budget_reserve(&c->v1->budget, &j->reserved_bytes, bytes, err);
 }
 
-/* Around a body that outlives its job. */
+/* Wraps a streamed body, which outlives its job, and releases the memory reservation when the body
+ * ends. */
 struct held_body {
     http_body_pull *pull;
     void (*end)(void *arg);
     void *arg;
     struct promql_budget *budget;
-    size_t booked_bytes;
+    size_t reserved_bytes;
 };
 
 static bool pull_held(void *arg, struct buf *out, bool *done)
@@ -156,18 +163,21 @@ static void end_held(void *arg)
     struct held_body *b = arg;
     if (b->end)
         b->end(b->arg);
-    promql_budget_keep(b->budget, &b->booked_bytes, 0);
+    promql_budget_shrink(b->budget, &b->reserved_bytes, 0);
 }
 
-static void pass_holdings_on(struct api_call *c)
+/* Moves the job's memory reservation to the streamed body, or releases it if there is none. */
+static void transfer_reservation(struct api_call *c)
 {
     struct http_response *res = c->res;
-    promql_budget_keep(&c->v1->budget, &c->job->booked_bytes, res->pull ? c->job->held_bytes : 0);
-    if (c->job->booked_bytes == 0)
+    promql_budget_shrink(&c->v1->budget, &c->job->reserved_bytes,
+                         res->pull ? c->job->held_bytes : 0);
+    if (c->job->reserved_bytes == 0)
         return;
+
     struct held_body *b = ARENA_NEW(c->req->arena, struct held_body);
     *b = (struct held_body){ res->pull, res->pull_end, res->pull_arg, &c->v1->budget,
-                             c->job->booked_bytes };
+                             c->job->reserved_bytes };
     res->pull = pull_held;
     res->pull_end = end_held;
     res->pull_arg = b;
@@ -180,7 +190,8 @@ void api_v1_end(struct api_call *c)
         return;
     if (j->ended)
         j->ended(c);
-    pass_holdings_on(c);
+    transfer_reservation(c);
+
     promql_expr_free(j->expr);
     for (size_t i = 0; i < j->sets_count; i++)
         matchers_deinit(&j->sets[i]);

@@ -1,5 +1,6 @@
-/* /api/v2: the table of its endpoints, what is checked before they are asked, and those that need no list. The order of the
- * checks is go-openapi's: path, method, Accept (of what has no body), Content-Type, parameters, body. */
+/* The route table of /api/v2, the checks that precede every handler, and the small endpoints. The
+ * checks run in go-openapi's order: path, method, Accept (for requests without a body),
+ * Content-Type, parameters, body. */
 #include "server/api/api.h"
 
 #include "base/crypto/ids.h"
@@ -37,9 +38,10 @@ static void get_receivers(struct api_call *c)
     struct err err = { 0 };
     if (!api_param_matchers(c, STR("receiver_matchers"), &labels, &err)) {
         err_wrap(&err, "failed to parse receiver_matchers param");
-        api_answer_string(c, 400, err_text(&err));
+        api_respond_string(c, 400, err_text(&err));
         return;
     }
+
     struct json_writer w;
     api_body_begin(c, &w);
     jw_array(&w);
@@ -68,19 +70,22 @@ static void write_cluster(struct json_writer *w, const struct api_cluster *clust
     jw_object_end(w);
 }
 
-static void status_done(struct api_ask *q)
+static void on_status(struct api_op *q)
 {
     struct api_call *c = q->user;
     struct buf text = { 0 };
     struct json_writer w;
+
     api_body_begin(c, &w);
     jw_object(&w);
     write_cluster(&w, &q->cluster);
+
     jw_key_object(&w, STR("config"));
     if (c->config)
         config_dump(c->config, &text);
     jw_kv(&w, STR("original"), buf_view(&text));
     jw_object_end(&w);
+
     api_write_time(&w, STR("uptime"), c->api->backend.started);
     jw_key_object(&w, STR("versionInfo"));
     jw_kv(&w, STR("branch"), STR("HEAD"));
@@ -91,54 +96,58 @@ static void status_done(struct api_ask *q)
     jw_kv(&w, STR("version"), c->api->version);
     jw_object_end(&w);
     jw_object_end(&w);
+
     buf_deinit(&text);
     api_body_end(c);
 }
 
 static void get_status(struct api_call *c)
 {
-    api_ask(c, API_STATUS, status_done);
+    api_submit(c, API_STATUS, on_status);
 }
 
-static void put_done(struct api_ask *q)
+static void on_alerts_stored(struct api_op *q)
 {
     struct api_call *c = q->user;
-    const struct alerts_in *in = c->ask.state;
+    const struct decoded_alerts *in = c->op.state;
     if (!q->ok)
-        api_answer_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500, "Failed to create alerts",
-                           err_text(&q->err));
+        api_respond_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500,
+                            "Failed to create alerts", err_text(&q->err));
     else if (in->errors.n)
-        api_answer_failure(c, 400, "Failed to validate alerts", in->errors);
+        api_respond_failure(c, 400, "Failed to validate alerts", in->errors);
     else
-        api_answer_empty(c, 200);
+        api_respond_empty(c, 200);
 }
 
 static void post_alerts(struct api_call *c)
 {
-    struct alerts_in *in = ARENA_NEW(c->req->arena, struct alerts_in);
-    struct api_refusal refusal = { 0 };
-    const struct alerts_in_rules rules = {
-        .now = c->agreed,
+    struct decoded_alerts *in = ARENA_NEW(c->req->arena, struct decoded_alerts);
+    struct api_rejection rejection = { 0 };
+    const struct alerts_decode_options rules = {
+        .now = c->cluster_now,
         .resolve_timeout_ms = c->config ? c->config->global.resolve_timeout_ms : 5 * 60 * 1000,
         .classic_names = c->api->mode == MATCHER_CLASSIC,
     };
-    if (!alerts_in_parse(c->req->arena, c->req->body, &rules, in, &refusal)) {
-        api_answer_refusal(c, &refusal);
+
+    if (!alerts_decode(c->req->arena, c->req->body, &rules, in, &rejection)) {
+        api_respond_rejection(c, &rejection);
         return;
     }
+
     counter_add_shared(&c->api->stats.received_firing, in->firing);
     counter_add_shared(&c->api->stats.received_resolved, in->resolved);
     counter_add_shared(&c->api->stats.invalid, in->invalid);
-    c->ask.specs = in->specs;
-    c->ask.specs_count = in->specs_count;
-    c->ask.state = in;
+
+    c->op.specs = in->specs;
+    c->op.specs_count = in->specs_count;
+    c->op.state = in;
     if (in->specs_count == 0) {
-        c->ask.ok = true;
-        c->ask.user = c;
-        put_done(&c->ask);
+        c->op.ok = true;
+        c->op.user = c;
+        on_alerts_stored(&c->op);
         return;
     }
-    api_ask(c, API_PUT_ALERTS, put_done);
+    api_submit(c, API_PUT_ALERTS, on_alerts_stored);
 }
 
 /* ---- routing ---- */
@@ -162,22 +171,22 @@ static const struct api_route routes[] = {
     { { "GET", "/tocsin/events" }, api_get_events, 0 },
     { { "GET", "/tocsin/routes" }, api_get_routes, 0 },
     { { "GET", "/tocsin/mutes" }, api_get_mutes, 0 },
-    { { "GET", "/tocsin/day" }, api_get_day, 0 },
+    { { "GET", "/tocsin/activity" }, api_get_activity, 0 },
     { { "GET", "/tocsin/why" }, api_get_why, 0 },
     { { "GET", "/tocsin/cluster" }, api_get_cluster, 0 },
 };
 
-static bool method_allowed_across(struct str method)
+static bool cors_method_allowed(struct str method)
 {
     return str_eq_nocase(method, STR("GET")) || str_eq_nocase(method, STR("POST")) ||
            str_eq_nocase(method, STR("HEAD")) || str_eq_nocase(method, STR("OPTIONS"));
 }
 
-static void cross_origin(const struct http_request *req, struct http_response *res)
+static void add_cors_headers(const struct http_request *req, struct http_response *res)
 {
     http_response_set_header(res, STR("Cache-Control"), STR("no-store"));
     http_response_header(res, STR("Vary"), STR("Origin"));
-    if (http_request_header(req, STR("Origin")).n && method_allowed_across(req->method))
+    if (http_request_header(req, STR("Origin")).n && cors_method_allowed(req->method))
         http_response_header(res, STR("Access-Control-Allow-Origin"), STR("*"));
 }
 
@@ -197,7 +206,8 @@ static bool header_list_allowed(struct str list)
     return true;
 }
 
-/* rs/cors answers every preflight with 204; what is not allowed gets no Allow headers. */
+/* Responds to a CORS preflight request. Like the rs/cors package, it always returns 204 and omits
+ * the Allow headers if the request is not permitted. */
 static void preflight(struct api_call *c)
 {
     const struct http_request *req = c->req;
@@ -207,23 +217,25 @@ static void preflight(struct api_call *c)
     http_response_header(
         res, STR("Vary"),
         STR("Origin, Access-Control-Request-Method, Access-Control-Request-Headers"));
-    bool allowed = method_allowed_across(method);
+
+    bool allowed = cors_method_allowed(method);
     if (http_request_header(req, STR("Origin")).n && allowed && header_list_allowed(headers)) {
         http_response_header(res, STR("Access-Control-Allow-Origin"), STR("*"));
         http_response_header(res, STR("Access-Control-Allow-Methods"), method);
         if (headers.n)
             http_response_header(res, STR("Access-Control-Allow-Headers"), headers);
     }
-    api_answer_empty(c, 204);
+    api_respond_empty(c, 204);
 }
 
-static void refuse(struct api_call *c, int status, int code, struct str message)
+static void reject(struct api_call *c, int status, int code, struct str message)
 {
-    api_answer_refusal(c, &(struct api_refusal){ status, code, message });
+    api_respond_rejection(c, &(struct api_rejection){ status, code, message });
 }
 
-/* "GET, OPTIONS, POST" as the framework says it: "GET,POST". */
-static void refuse_method(struct api_call *c)
+/* Responds with 405. go-openapi lists the allowed methods without OPTIONS and without spaces, as in
+ * "GET,POST". */
+static void reject_method(struct api_call *c)
 {
     struct arena *a = c->req->arena;
     struct str rest = c->route.allowed, one, allowed = STR_EMPTY;
@@ -231,8 +243,9 @@ static void refuse_method(struct api_call *c)
         if (!str_eq(str_trim(one), STR("OPTIONS")))
             allowed = arena_printf(a, "%.*s%s%.*s", STR_ARG(allowed), allowed.n ? "," : "",
                                    STR_ARG(str_trim(one)));
+
     http_response_header(c->res, STR("Allow"), allowed);
-    refuse(c, 405, 405,
+    reject(c, 405, 405,
            arena_printf(a, "method %.*s is not allowed, but [%.*s] are", STR_ARG(c->req->method),
                         STR_ARG(allowed)));
 }
@@ -246,41 +259,45 @@ static bool accepts_json(const struct http_request *req)
     return !http_request_has_header(req, STR("Accept"));
 }
 
-static bool sends_json(struct api_call *c)
+/* Returns true if the request body is declared as JSON. Otherwise it responds with an error. */
+static bool check_content_type(struct api_call *c)
 {
     struct str type = http_request_header(c->req, STR("Content-Type"));
     struct http_media_type media;
     struct err err = { 0 };
     if (type.n == 0)
         type = STR("application/octet-stream");
+
     if (!http_media_type_parse(c->req->arena, type, &media, &err) ||
         (str_find_byte(media.type, '/') == STR_NPOS &&
          !err_set(&err, ERR_INVALID, "mediatype: malformed: \"%.*s\" has no subtype",
                   STR_ARG(media.type)))) {
-        refuse(c, 400, 400,
+        reject(c, 400, 400,
                arena_printf(c->req->arena,
                             "parsing Content-Type header from \"%.*s\" failed, because %s",
                             STR_ARG(type), err.text));
         return false;
     }
+
     if (str_eq(media.type, STR("application/json")))
         return true;
-    refuse(c, 415, 415,
+    reject(c, 415, 415,
            arena_printf(c->req->arena,
                         "unsupported media type \"%.*s\", only [application/json] are allowed",
                         STR_ARG(media.type)));
     return false;
 }
 
-/* The id's form is looked at last: a peer may have brought a silence with any id, and that has to be found and ended, too. */
-void api_answer_no_silence(struct api_call *c)
+/* The ID format is checked only after the lookup has failed. A peer may have replicated a silence
+ * with any ID, and clients must be able to read and expire it. */
+void api_respond_no_silence(struct api_call *c)
 {
     struct str id = http_route_param(&c->route, STR("silenceID"));
     struct arena *a = c->req->arena;
     if (uuid_valid(id))
-        api_answer_empty(c, 404);
+        api_respond_empty(c, 404);
     else
-        refuse(c, 422, 601,
+        reject(c, 422, 601,
                arena_printf(a, "silenceID in path must be of type uuid: %s", api_quoted(a, id)));
 }
 
@@ -292,31 +309,36 @@ static struct str upper(struct arena *a, struct str s)
     return str_of(p, s.n);
 }
 
-void api_v2_handle(struct api_call *c, struct str asked)
+void api_v2_handle(struct api_call *c, struct str requested)
 {
     struct arena *a = c->req->arena;
-    struct str path = asked;
-    if (path.n > 1 &&
-        path.p[path.n - 1] == '/') /* the framework's router looks for the cleaned path */
+    struct str path = requested;
+
+    /* go-openapi's router ignores a trailing slash. */
+    if (path.n > 1 && path.p[path.n - 1] == '/')
         path.n--;
+
     c->config = c->api->backend.config(c->api->backend.arg);
     if (str_eq(c->req->method, STR("OPTIONS")) &&
         http_request_header(c->req, STR("Access-Control-Request-Method")).n) {
         preflight(c);
         return;
     }
-    cross_origin(c->req, c->res);
+
+    add_cors_headers(c->req, c->res);
     enum http_route_result found =
         http_route_exact(HTTP_ROUTES(routes), upper(a, c->req->method), path, a, &c->route);
-    bool has_body = c->req->body.n >
-                    0; /* its type is then offered for the answer, too: Accept does not matter */
+
+    /* go-openapi ignores Accept if the request has a body, because it offers the body's type for
+     * the response. */
+    bool has_body = c->req->body.n > 0;
     if (found == HTTP_ROUTE_NOT_FOUND)
-        refuse(c, 404, 404, arena_printf(a, "path /api/v2%.*s was not found", STR_ARG(asked)));
+        reject(c, 404, 404, arena_printf(a, "path /api/v2%.*s was not found", STR_ARG(requested)));
     else if (found != HTTP_ROUTE_FOUND)
-        refuse_method(c);
+        reject_method(c);
     else if (!has_body && !accepts_json(c->req))
-        refuse(c, 406, 406,
+        reject(c, 406, 406,
                STR("unsupported media type requested, only [application/json] are available"));
-    else if (!has_body || sends_json(c))
+    else if (!has_body || check_content_type(c))
         api_call_route(c)->handle(c);
 }

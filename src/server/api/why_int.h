@@ -1,18 +1,23 @@
-/* What the rules of this process add to the account of an alert that the alert half does not have. */
+/* Explains a missing alert from the state of this process's alerting rules, for GET
+ * /api/v2/tocsin/why. */
 #ifndef TOCSIN_SERVER_API_WHY_INT_H
 #define TOCSIN_SERVER_API_WHY_INT_H
 
 #include "server/api/listing_int.h"
 
 struct why_rule {
-    struct labels
-        labels; /* as they would come to the alert half; without a rule, those that the filter spells */
-    struct str
-        words; /* "holds since ...", "fails: ..."; empty: no rule of that name makes such an alert */
-    bool holds; /* the labels are those of an alert that the rule has */
+    /* The labels after alert relabeling. If no rule applies, these are the labels from the filter.
+     */
+    struct labels labels;
+
+    /* The rule's state, such as "has matched since ...". Empty if no rule could produce the alert.
+     */
+    struct str description;
+    bool is_active; /* True if the labels belong to a pending or firing alert of the rule. */
 };
 
-/* Of the rules that have the filter's alertname, the one that comes nearest to an alert that matches. In the request's arena. */
+/* Among the rules with the filter's alertname, finds the one that is closest to producing a
+ * matching alert. The result is allocated in the request's arena. */
 struct why_rule why_rule_find(const struct api_call *c, struct listing *l);
 
 #endif

@@ -1,17 +1,23 @@
-/* Composing the configuration: the tables of the folders become one table of the file; what only the whole can decide is
- * checked here, in upstream's order, because the first objection is the one that users see:
+/* Combines the binding tables of all modules into one table for the file, and performs the checks
+ * that involve several sections. Users see only the first error, so the checks run in upstream's
+ * order:
  *
- *   decoding (the binder: type errors together, or the first failed check of an object in document order)
- *   -> pair rules of global -> receivers in order: name is unique, each integration inherits and is checked
- *   -> there is a route; the root's rules -> undefined receivers -> names of intervals are unique -> undefined intervals
- *   -> `continue` of the root.
+ * 1. Decoding: all type errors together, or the first failed check of an object in document order.
+ * 2. Mutually exclusive keys of `global`.
+ * 3. Each receiver: its name is unique, and each integration inherits defaults and is valid.
+ * 4. The root route exists and is valid, and all routes name defined receivers.
+ * 5. Time interval names are unique, and all routes name defined intervals.
+ * 6. The root route does not set `continue`.
  *
- * C1  A snapshot is built completely, then handed out; nothing changes it after that but its count.
- * C2  Everything it shows is in its arena or in its document; what the arena cannot give back (regexes, zones) hangs on
- *     `cleanups`, which also run when a load fails.
- * C3  File names of http_config blocks are resolved once, before receivers share the global block.
+ * The loader maintains these invariants:
  *
- * The decoded sections land in a struct of their own first: the binder clears what it fills. */
+ * - C1: A snapshot is complete before it is returned. Afterwards only its reference count changes.
+ * - C2: All its data is in its arena or its documents. Other resources (regular expressions, time
+ *   zones) are registered in `cleanups`, which also run when a load fails.
+ * - C3: File names in http_config blocks are resolved once, before receivers share the global
+ *   block.
+ *
+ * The sections are first decoded into a separate struct, because the binder clears its target. */
 #include "server/config/config.h"
 
 #include "base/bytes.h"
@@ -32,20 +38,21 @@
       .count_offset = offsetof(struct config_receiver, kinds[kind_].n) },
 
 static const struct bind receiver_fields[] = {
-    BIND_STR(struct config_receiver, name, "name", "What routes call it.", .always = true,
-             .required = "missing name in receiver"),
+    BIND_STR(struct config_receiver, name, "name", "Name by which routes refer to the receiver.",
+             .always = true, .required = "missing name in receiver"),
     BIND_STR_MAP(struct config_receiver, labels_map, "labels",
-                 "Labels of the receiver; `name` is always one."),
+                 "Labels of the receiver. The label `name` is always added."),
     RECEIVERS(KIND)
 };
 
-/* The labels with `name`, sorted, in both forms. */
+/* Adds the `name` label and stores the sorted labels both as a map and as a label set. */
 static bool receiver_check(struct binding *b, void *object, struct err *err)
 {
     struct config_receiver *r = object;
     struct str_pair *pairs = arena_alloc_array(b->arena, r->labels_map.n + 1, sizeof *pairs);
     struct label *labels = arena_alloc_array(b->arena, r->labels_map.n + 1, sizeof *labels);
     size_t n = 0;
+
     for (size_t i = 0; i < r->labels_map.n; i++) {
         struct str_pair pair = r->labels_map.v[i];
         if (str_eq(pair.key, STR("name")) && !str_eq(pair.value, r->name))
@@ -55,6 +62,7 @@ static bool receiver_check(struct binding *b, void *object, struct err *err)
         if (!str_eq(pair.key, STR("name")))
             pairs[n++] = pair;
     }
+
     pairs[n++] = (struct str_pair){ STR("name"), r->name };
     str_map_sort(pairs, n);
     for (size_t i = 0; i < n; i++)
@@ -71,42 +79,43 @@ const struct bind_type config_receiver_bind =
 
 /* ---- The file ---- */
 
-#define TRACING_ROW                                                                                \
+#define TRACING_FIELD                                                                              \
     BIND_POINTER(struct config, tracing, "tracing", "Export of traces.", &tracing_config_bind,     \
                  .afresh = true, .inactive = "accepted, but traces are not exported")
-#define ALERTMANAGER_ROWS(global_)                                                                 \
-    BIND_OBJECT(struct config, global, "global", "What other sections inherit.", &(global_),       \
+#define ALERTMANAGER_FIELDS(global_)                                                               \
+    BIND_OBJECT(struct config, global, "global", "Defaults for other sections.", &(global_),       \
                 .always = true, .afresh = true),                                                   \
-        BIND_POINTER(struct config, route, "route", "Who is notified of what.",                    \
+        BIND_POINTER(struct config, route, "route", "The routing tree for notifications.",         \
                      &route_config_bind),                                                          \
-        BIND_LIST(struct config, inhibit_rules, "inhibit_rules", "Which alerts mute others.",      \
-                  &inhibit_rule_config_bind, .go_type = "[]config.InhibitRule"),                   \
-        BIND_LIST(struct config, receivers, "receivers", "Who can be notified.",                   \
+        BIND_LIST(struct config, inhibit_rules, "inhibit_rules",                                   \
+                  "Rules by which alerts mute other alerts.", &inhibit_rule_config_bind,           \
+                  .go_type = "[]config.InhibitRule"),                                              \
+        BIND_LIST(struct config, receivers, "receivers", "Notification receivers.",                \
                   &config_receiver_bind, .go_type = "[]config.Receiver"),                          \
         BIND_STRS(struct config, templates, "templates", "Globs of template files.",               \
                   .always = true),                                                                 \
         BIND_LIST(struct config, mute_time_intervals, "mute_time_intervals",                       \
-                  "Old form of time_intervals.", &mute_named_interval_bind,                        \
+                  "Deprecated form of time_intervals.", &mute_named_interval_bind,                 \
                   .go_type = "[]config.MuteTimeInterval"),                                         \
         BIND_LIST(struct config, time_intervals, "time_intervals", "Named intervals, for routes.", \
                   &named_interval_bind, .go_type = "[]config.TimeInterval"),                       \
-        TRACING_ROW,                                                                               \
+        TRACING_FIELD,                                                                             \
         BIND_POINTER(struct config, event_recorder, "event_recorder",                              \
                      "Record of events (feature event-recorder).", &event_recorder_config_bind)
 
 static const struct bind config_fields[] = {
-    ALERTMANAGER_ROWS(global_config_bind),
+    ALERTMANAGER_FIELDS(global_config_bind),
     BIND_INLINE(struct config, prometheus, &prometheus_sections_bind),
     BIND_INLINE(struct config, prometheus, &prometheus_remote_bind),
 };
 static const struct bind alertmanager_config_fields[] = {
-    ALERTMANAGER_ROWS(alertmanager_global_config_bind),
+    ALERTMANAGER_FIELDS(alertmanager_global_config_bind),
 };
 static const struct bind prometheus_config_fields[] = {
-    BIND_OBJECT(struct config, global, "global", "What other sections inherit.",
+    BIND_OBJECT(struct config, global, "global", "Defaults for other sections.",
                 &prometheus_global_config_bind, .always = true),
     BIND_INLINE(struct config, prometheus, &prometheus_sections_bind),
-    TRACING_ROW,
+    TRACING_FIELD,
     BIND_INLINE(struct config, prometheus, &prometheus_remote_bind),
 };
 const struct bind_type config_bind =
@@ -116,7 +125,7 @@ const struct bind_type alertmanager_config_bind =
 const struct bind_type prometheus_config_bind =
     BIND_TYPE("config.plain", struct config, prometheus_config_fields);
 
-/* ---- Which halves ---- */
+/* ---- Detecting the components ---- */
 
 static bool any_key(const struct yaml_node *root, const struct str *keys, size_t n)
 {
@@ -150,21 +159,21 @@ static bool has_prometheus_section(const struct yaml_node *root)
             global_config_names_prometheus(yaml_get(root, STR("global"))));
 }
 
-/* ---- Checks of the whole ---- */
+/* ---- Checks across sections ---- */
 
 static bool finish_integrations(struct config *c, struct config_receiver *r,
                                 enum receiver_kind kind, struct str base, struct err *err)
 {
-    const struct receiver_row *row = receiver_rows[kind];
+    const struct receiver_type *type = receiver_types[kind];
     for (size_t i = 0; i < r->kinds[kind].n; i++) {
-        void *integration = (char *)r->kinds[kind].v + i * row->bind.size;
+        void *integration = (char *)r->kinds[kind].v + i * type->bind.size;
         struct receiver_common *common = integration;
         uint32_t line = common->line;
         if (common->is_null)
-            return err_set_at(err, ERR_INVALID, line, 0, "missing %s config", row->name);
-        if (common->http_config && !row->keeps_paths)
+            return err_set_at(err, ERR_INVALID, line, 0, "missing %s config", type->name);
+        if (common->http_config && !type->keeps_paths)
             http_client_config_resolve(common->http_config, base, &c->arena);
-        if (!row->finish(integration, &c->global.receivers, &c->arena, err)) {
+        if (!type->finish(integration, &c->global.receivers, &c->arena, err)) {
             err->line = line;
             return false;
         }
@@ -202,8 +211,8 @@ static bool name_is_known(const void *arg, struct str name)
     return map_get(arg, name) != NULL;
 }
 
-static bool check_alert_half(struct config *c, struct config_cursor *cursor, struct map *intervals,
-                             struct err *err)
+static bool check_alertmanager_config(struct config *c, struct config_cursor *cursor,
+                                      struct map *intervals, struct err *err)
 {
     config_cursor_set(cursor, NULL); /* The keys of `global` may come from several files. */
     if (!receiver_defaults_check(&c->global.receivers, err) ||
@@ -249,9 +258,9 @@ static void mark_used(const struct route_config *route, const struct map *receiv
 static void use_integrations(struct config *c, struct config_receiver *r)
 {
     for (size_t k = 0; k < RECEIVER_KINDS; k++) {
-        const struct receiver_row *row = receiver_rows[k];
-        for (size_t i = 0; row->use && i < r->kinds[k].n; i++)
-            row->use((char *)r->kinds[k].v + i * row->bind.size, &c->arena);
+        const struct receiver_type *type = receiver_types[k];
+        for (size_t i = 0; type->use && i < r->kinds[k].n; i++)
+            type->use((char *)r->kinds[k].v + i * type->bind.size, &c->arena);
     }
 }
 
@@ -287,7 +296,7 @@ static void resolve_paths(struct config *c, struct config_cursor *cursor)
             http_tls_config_resolve(events->kafka_outputs[i].tls_config, base, &c->arena);
 }
 
-/* What the sections need before they can be checked against each other. */
+/* Applies the global defaults that the checks across sections depend on. */
 static void prepare(struct config *c, const struct config_options *options,
                     struct config_cursor *cursor)
 {
@@ -298,6 +307,7 @@ static void prepare(struct config *c, const struct config_options *options,
     }
     http_client_config_resolve(global->http_config, config_cursor_global(cursor, "http_config"),
                                &c->arena);
+
     struct scrape_settings *scrape = &c->global.prometheus.scrape;
     if (scrape->extra_metrics == TRISTATE_ABSENT)
         scrape->extra_metrics = options->extra_scrape_metrics ? TRISTATE_TRUE : TRISTATE_FALSE;
@@ -307,10 +317,11 @@ static void prepare(struct config *c, const struct config_options *options,
     global_config_fill(&c->global);
 }
 
-static bool compose_alert_half(struct config *c, struct config_cursor *cursor, struct err *err)
+static bool finish_alertmanager_config(struct config *c, struct config_cursor *cursor,
+                                       struct err *err)
 {
     struct map intervals = { 0 };
-    bool ok = check_alert_half(c, cursor, &intervals, err);
+    bool ok = check_alertmanager_config(c, cursor, &intervals, err);
     if (ok) {
         mark_used(c->route, &c->receivers_by_name);
         for (size_t i = 0; i < c->receivers_count; i++)
@@ -337,8 +348,8 @@ static void config_free(struct config *c)
     mem_free(c);
 }
 
-/* The decoded sections into c, whose own members (memory, names) stay. */
-static void take_sections(struct config *c, const struct config *sections)
+/* Copies the decoded sections into c and preserves its arena and sources. */
+static void adopt_sections(struct config *c, const struct config *sections)
 {
     struct config own = *c;
     *c = *sections;
@@ -348,17 +359,18 @@ static void take_sections(struct config *c, const struct config *sections)
     atomic_init(&c->refs, 1);
 }
 
-/* Type errors name their lines themselves. */
-static void notice_place(struct notices *notices, struct str field, const struct err *err)
+/* Adds a notice with the location of an error. Type errors contain their own line numbers and have
+ * no err->line. */
+static void notice_location(struct notices *notices, struct str field, const struct err *err)
 {
     if (err->line)
-        notice_add(notices, NOTICE_PLACE, err->line, NULL, 0, "%.*s%s%s", STR_ARG(field),
+        notice_add(notices, NOTICE_LOCATION, err->line, NULL, 0, "%.*s%s%s", STR_ARG(field),
                    field.n ? ": " : "", err->text);
 }
 
-static bool finish_prometheus_half(struct config *c, const struct yaml_node *root,
-                                   const struct config_options *options,
-                                   struct config_cursor *cursor, struct err *err)
+static bool finish_prometheus_config(struct config *c, const struct yaml_node *root,
+                                     const struct config_options *options,
+                                     struct config_cursor *cursor, struct err *err)
 {
     const struct yaml_node *global = yaml_get(root, STR("global"));
     const struct prometheus_compose with = { .global = &c->global.prometheus,
@@ -367,10 +379,11 @@ static bool finish_prometheus_half(struct config *c, const struct yaml_node *roo
                                              .environment = options->environment,
                                              .binding = cursor->binding,
                                              .files = &c->files };
-    if (!global ||
-        bind_is_null(
-            global)) /* upstream's defaults say more than those of a `global` that is there */
+
+    /* Prometheus sets the default escaping scheme only if `global` is absent. */
+    if (!global || bind_is_null(global))
         c->global.prometheus.scrape.escaping = name_escaping_text(ESCAPE_ALLOW_UTF8);
+
     if (c->tracing && c->tracing->tls_config)
         http_tls_config_resolve(c->tracing->tls_config, config_cursor_section(cursor, "tracing"),
                                 &c->arena);
@@ -382,7 +395,7 @@ static bool bind_sections(struct binding *b, const struct yaml_node *root, struc
 {
     bool ok = bind_document(b, &config_bind, root, sections, err);
     if (!ok)
-        notice_place(b->notices, b->field, err);
+        notice_location(b->notices, b->field, err);
     return ok;
 }
 
@@ -450,23 +463,23 @@ static bool load(struct config *c, const struct config_options *options,
     if (!parse_sources(c, cursor, &root, err) ||
         !bind_sections(cursor->binding, root, &sections, err))
         return false;
-    take_sections(c, &sections);
+    adopt_sections(c, &sections);
     c->hash = hash_inputs(cursor);
 
     /* A component runs if any of the files would start it. */
     c->prometheus.present = options->tsdb_path_given;
     for (size_t i = 0; i < c->sources_count; i++) {
         c->prometheus.present |= has_prometheus_section(c->sources[i].doc.root);
-        c->alert_half |= has_alert_section(c->sources[i].doc.root);
+        c->has_alertmanager |= has_alert_section(c->sources[i].doc.root);
     }
-    c->alert_half |= !c->prometheus.present;
-    if (c->alert_half && (!root || bind_is_null(root)))
+    c->has_alertmanager |= !c->prometheus.present;
+    if (c->has_alertmanager && (!root || bind_is_null(root)))
         return err_set(err, ERR_INVALID, "no route provided in config");
 
     prepare(c, options, cursor);
-    if ((c->alert_half && !compose_alert_half(c, cursor, err)) ||
-        (c->prometheus.present && !finish_prometheus_half(c, root, options, cursor, err))) {
-        notice_place(cursor->binding->notices, STR_EMPTY, err);
+    if ((c->has_alertmanager && !finish_alertmanager_config(c, cursor, err)) ||
+        (c->prometheus.present && !finish_prometheus_config(c, root, options, cursor, err))) {
+        notice_location(cursor->binding->notices, STR_EMPTY, err);
         return false;
     }
     resolve_paths(c, cursor);
@@ -540,7 +553,7 @@ const void *config_receiver_integration(const struct config_receiver *r, enum re
                                         size_t i)
 {
     ASSERT(i < r->kinds[kind].n);
-    return (const char *)r->kinds[kind].v + i * receiver_rows[kind]->bind.size;
+    return (const char *)r->kinds[kind].v + i * receiver_types[kind]->bind.size;
 }
 
 const struct config_receiver *config_receiver_find(const struct config *c, struct str name)
@@ -548,13 +561,15 @@ const struct config_receiver *config_receiver_find(const struct config *c, struc
     return map_get(&c->receivers_by_name, name);
 }
 
-/* Dozens of fields are plain text and may be a URL, so their passwords are found in what is written. */
+/* Appends text and masks the passwords of URLs. Dozens of plain string fields may hold a URL, so
+ * the finished dump is scanned instead of each field. */
 static void append_without_passwords(struct buf *out, struct str text)
 {
     for (size_t at; (at = str_find(text, STR("://"))) != STR_NPOS;) {
         size_t begin = at + strlen("://"), end = begin;
         while (end < text.n && !strchr("/?# \n", text.p[end]))
             end++;
+
         struct str authority = str_sub(text, begin, end - begin);
         size_t colon = str_find_byte(authority, ':'), host = str_rfind_byte(authority, '@');
         bool has_password = host != STR_NPOS && colon < host;
@@ -584,11 +599,13 @@ void config_dump(const struct config *c, struct buf *out)
 void config_prometheus_dump(const struct config *c, const struct tsdb_retention_config *retention,
                             struct buf *out)
 {
+    /* Copy only the fields to dump, because other threads modify refs. */
     struct config shown = { .global = c->global,
                             .tracing = c->tracing,
-                            .prometheus = c->prometheus }; /* not refs, which others count */
+                            .prometheus = c->prometheus };
     struct tsdb_config tsdb = { .out_of_order_time_window_ms = 0 };
     struct tsdb_retention_config of_flags = *retention;
+
     if (c->prometheus.storage.tsdb)
         tsdb = *c->prometheus.storage.tsdb;
     if (!tsdb.retention)
@@ -601,6 +618,6 @@ double config_hash(struct str text)
 {
     uint8_t sum[MD5_BYTES + 2];
     hash_md5(text, sum);
-    sum[6] = sum[7] = 0; /* 48 bits: a float64 holds them exactly */
+    sum[6] = sum[7] = 0; /* A float64 represents 48 bits exactly. */
     return (double)get_le64(sum);
 }

@@ -1,13 +1,15 @@
-/* The configuration: the sections of alertmanager.yml and prometheus.yml, read from one or more files (server/config/sources.h) into one
- * immutable, reference-counted snapshot.
- * Its sections decide what runs. Every folder owns its struct and its table; here they are composed,
- * checked against each other in upstream's order, and finished (defaults inherited, paths made absolute).
+/* The configuration: the sections of alertmanager.yml and prometheus.yml, loaded from one or more
+ * files (server/config/sources.h) into an immutable, reference-counted snapshot. The sections that
+ * are present decide which components run.
  *
- *     struct config *c;
- *     if (config_load(text, &options, &c, &notices, &err)) { ...; config_release(c); }
+ * Each module defines its own struct and binding table. This module combines them, checks them
+ * against each other in upstream's order, applies inherited defaults and resolves relative paths.
  *
- * Ownership: everything a snapshot shows lives in it. Thread: made by one, then shared by all.
- * Upstream: alertmanager config/config.go, prometheus config/config.go. */
+ *      struct config *c;
+ *      if (config_load(text, &options, &c, &notices, &err)) { ...; config_release(c); }
+ *
+ * A snapshot owns all its data. One thread builds it, and afterwards all threads may read it. The
+ * corresponding upstream code is config/config.go in Alertmanager and in Prometheus. */
 #ifndef TOCSIN_SERVER_CONFIG_CONFIG_H
 #define TOCSIN_SERVER_CONFIG_CONFIG_H
 
@@ -40,18 +42,23 @@
 struct config_options {
     struct str path; /* config_input.path for config_load(); config_load_files() ignores it */
     enum matcher_mode matcher_mode;
-    struct fs *
-        fs; /* time zones, scrape_config_files; NULL: zone names are not checked, no files are read */
-    struct zone *local_zone;   /* of the location "Local"; NULL: UTC */
-    bool start_zeros;          /* of all jobs */
-    bool extra_scrape_metrics; /* where the file does not say */
-    bool
-        tsdb_path_given; /* --storage.tsdb.path: the Prometheus half runs even without a section of its own */
-    struct str (*environment)(
-        const char *name); /* for $NAME in external labels; empty: not set. NULL: nothing is */
+
+    /* Used for time zones and scrape_config_files. If it is NULL, zone names are not checked and no
+     * files are read. */
+    struct fs *fs;
+    struct zone *local_zone;   /* The zone for the location "Local". NULL means UTC. */
+    bool start_zeros;          /* Enables start timestamp zero ingestion for all jobs. */
+    bool extra_scrape_metrics; /* The default if the file does not set it. */
+
+    /* With --storage.tsdb.path, the Prometheus component runs even without any of its sections. */
+    bool tsdb_path_given;
+
+    /* Resolves $NAME in external labels and returns an empty string if it is unset. If the callback
+     * is NULL, all variables are unset. */
+    struct str (*environment)(const char *name);
 };
 
-/* The list of one kind: n structs of receiver_rows[kind]->bind.size bytes. */
+/* The integrations of one kind: n structs of receiver_types[kind]->bind.size bytes. */
 struct config_integrations {
     void *v;
     size_t n;
@@ -61,46 +68,49 @@ struct config_receiver {
     uint32_t line;
     bool is_null;
     struct str_map labels_map;
-    struct labels labels; /* with "name" */
-    bool used;            /* by a route */
+    struct labels labels; /* Includes the "name" label. */
+    bool used;            /* Whether any route refers to the receiver. */
     struct config_integrations kinds[RECEIVER_KINDS];
 };
-/* The i-th integration of a kind. */
+
+/* Returns the i-th integration of a kind. i must be in range. */
 const void *config_receiver_integration(const struct config_receiver *r, enum receiver_kind kind,
                                         size_t i);
 
 struct config {
     atomic_uint refs;
     struct arena arena;
-    struct config_source *
-        sources; /* The files, in the order given. Strings and trees are borrowed from their documents. */
+
+    /* The files, in the order given. Strings and trees are borrowed from their documents. */
+    struct config_source *sources;
     size_t sources_count;
 
-    bool alert_half; /* a section of Alertmanager is there */
+    bool has_alertmanager; /* Whether the Alertmanager component runs. */
     struct global_config global;
-    struct route_config *route; /* NULL without the alert half */
+    struct route_config *route; /* NULL without the Alertmanager component. */
     struct inhibit_rule_config *inhibit_rules;
     size_t inhibit_rules_count;
     struct config_receiver *receivers;
     size_t receivers_count;
-    struct str_list templates; /* globs, resolved against the directory of their file */
+    struct str_list templates; /* Glob patterns, resolved against the directory of their file. */
     struct named_interval_config *mute_time_intervals, *time_intervals;
     size_t mute_time_intervals_count, time_intervals_count;
-    struct tracing_config *tracing;               /* NULL: none */
-    struct event_recorder_config *event_recorder; /* NULL: none */
+    struct tracing_config *tracing;               /* NULL if absent. */
+    struct event_recorder_config *event_recorder; /* NULL if absent. */
 
     struct prometheus_config prometheus;
 
-    struct config_file *files; /* further files that were read */
+    struct config_file *files; /* The files loaded from scrape_config_files. */
     struct map receivers_by_name;
-    struct bind_cleanup *cleanups; /* references that the arena cannot give back */
+    struct bind_cleanup *cleanups; /* Releases the resources that live outside the arena. */
     /* alertmanager_config_hash: the first six bytes, little endian, of the MD5 of the files' text. Beside other files, a file that
      * configures only the Prometheus component is left out: replicas often differ in its external labels. */
     double hash;
 };
 
-/* *out has one reference. Notices are appended, on failure too (hints); may be NULL. Errors: ERR_INVALID in upstream's
- * words, ERR_LIMIT. */
+/* Loads a configuration from one file's text. On success, *out holds one reference. Warnings and
+ * hints are appended to notices, which may be NULL, even on failure. Fails with ERR_INVALID and
+ * upstream's error text, or with ERR_LIMIT. */
 MUST_CHECK bool config_load(struct str text, const struct config_options *options,
                             struct config **out, struct notices *notices, struct err *err);
 /* Loads `count` files, at least one, as one configuration. The inputs are copied. The result and the errors are those of
@@ -108,25 +118,34 @@ MUST_CHECK bool config_load(struct str text, const struct config_options *option
 MUST_CHECK bool config_load_files(const struct config_input *inputs, size_t count,
                                   const struct config_options *options, struct config **out,
                                   struct err *err);
-/* Any thread; NULL is fine. */
+
+/* Add and drop a reference. Both accept NULL and may be called on any thread. */
 const struct config *config_retain(const struct config *c);
 void config_release(const struct config *c);
-/* The same for folders that count references to an owner whose type they do not know. */
+
+/* The same operations as callbacks, for modules that do not know struct config. */
 void config_owner_retain(void *config);
 void config_owner_release(void *config);
 
-const struct config_receiver *config_receiver_find(const struct config *c,
-                                                   struct str name); /* NULL if unknown */
-/* The effective configuration of the alert half as YAML, secrets as <secret>: config.original of the status API. */
+/* Returns the receiver with this name, or NULL. */
+const struct config_receiver *config_receiver_find(const struct config *c, struct str name);
+
+/* Appends the effective Alertmanager configuration as YAML, with secrets shown as <secret>. The
+ * status API returns it as config.original. */
 void config_dump(const struct config *c, struct buf *out);
-/* The same of the Prometheus half: what /api/v1/status/config shows. `retention` is what the flags say; it is shown where the
- * file says nothing. */
+
+/* Appends the effective Prometheus configuration for /api/v1/status/config. retention holds the
+ * flag values, which are shown if the file sets no retention. */
 void config_prometheus_dump(const struct config *c, const struct tsdb_retention_config *retention,
                             struct buf *out);
+
+/* Returns the value of alertmanager_config_hash for text. */
 double config_hash(struct str text);
 
-/* The table of the whole file, for generators; what the dump of each half shows. */
+/* Binding tables for the whole file and for a receiver, also used to generate documentation. */
 extern const struct bind_type config_bind, config_receiver_bind;
+
+/* Binding tables for the dump of each component. */
 extern const struct bind_type alertmanager_config_bind, prometheus_config_bind;
 
 #endif

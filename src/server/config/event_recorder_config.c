@@ -1,4 +1,5 @@
-/* The table of `event_recorder`. What is not given stays 0 and is not shown; its default is in the row's text. */
+/* The binding tables and validation of the `event_recorder` section. An omitted field stays 0 and
+ * is left out of the dump. Its description states the default. */
 #include "server/config/event_recorder_config.h"
 
 #include "io/http/config_types.h"
@@ -6,7 +7,7 @@
 
 static const struct bind file_fields[] = {
     BIND_STR(struct event_file_output, path, "path",
-             "File of JSON lines; opened again when it is moved away.",
+             "File of JSON lines. It is reopened after it has been moved.",
              .required = "event_recorder file output requires a path"),
 };
 static const struct bind_type file_bind =
@@ -17,18 +18,21 @@ static const struct bind_type file_bind =
     BIND_SCALAR(struct event_webhook_output, field_##_ms, #field_, __VA_ARGS__)
 
 static const struct bind webhook_fields[] = {
-    WEBHOOK(BIND_SECRET, url, "Where to post.",
+    WEBHOOK(BIND_SECRET, url, "URL that receives the events.",
             .required = "event_recorder webhook output requires a url"),
     WEBHOOK(BIND_POINTER, http_config, "HTTP client settings.", &http_client_config_bind,
             .afresh = true),
-    DURATION(timeout, "Bound of one request; 10s.", &duration_scalar),
-    WEBHOOK(BIND_I64, workers, "Requests at a time; 4."),
-    WEBHOOK(BIND_I64, max_retries, "Further attempts after a failed one; 3."),
-    DURATION(retry_backoff, "Wait before the first of them; 500ms; doubles.", &duration_scalar),
-    WEBHOOK(BIND_BOOL, batch, "Several events in one request."),
-    WEBHOOK(BIND_I64, batch_max_events, "Most events of a batch; 100."),
-    WEBHOOK(BIND_I64, batch_max_bytes, "Most bytes of a batch; 1 MiB."),
-    DURATION(batch_flush_interval, "Longest wait for more events; 100ms.", &duration_scalar),
+    DURATION(timeout, "Timeout of one request. Defaults to 10s.", &duration_scalar),
+    WEBHOOK(BIND_I64, workers, "Number of concurrent requests. Defaults to 4."),
+    WEBHOOK(BIND_I64, max_retries, "Number of retries after a failed request. Defaults to 3."),
+    DURATION(retry_backoff,
+             "Delay before the first retry, doubled for each further one. Defaults to 500ms.",
+             &duration_scalar),
+    WEBHOOK(BIND_BOOL, batch, "Send several events in one request."),
+    WEBHOOK(BIND_I64, batch_max_events, "Maximum number of events in a batch. Defaults to 100."),
+    WEBHOOK(BIND_I64, batch_max_bytes, "Maximum size of a batch in bytes. Defaults to 1 MiB."),
+    DURATION(batch_flush_interval, "Maximum time to wait for more events. Defaults to 100ms.",
+             &duration_scalar),
 };
 
 static bool webhook_check(struct binding *b, void *object, struct err *err)
@@ -56,12 +60,13 @@ static const struct bind_type webhook_bind =
 static const struct bind kafka_fields[] = {
     KAFKA(BIND_STRS, brokers, "Brokers, host:port."),
     KAFKA(BIND_STR, topic, "Topic.", .required = "event_recorder kafka output requires a topic"),
-    KAFKA(BIND_STR, client_id, "Client identifier; alertmanager."),
+    KAFKA(BIND_STR, client_id, "Client identifier. Defaults to alertmanager."),
     KAFKA(BIND_STR, format, "Events are sent as json only.", .fallback = "json"),
     KAFKA(BIND_STR, acks, "Acknowledgements to wait for: none, leader (if not given) or all."),
     KAFKA(BIND_STR, compression, "none (if not given), gzip, snappy, lz4 or zstd."),
-    KAFKA(BIND_I64, buffer_size, "Events that may wait; 1024."),
-    KAFKA(BIND_POINTER, tls_config, "TLS settings; plain text without.", &http_tls_config_bind),
+    KAFKA(BIND_I64, buffer_size, "Maximum number of queued events. Defaults to 1024."),
+    KAFKA(BIND_POINTER, tls_config, "TLS settings. Without them, the connection is unencrypted.",
+          &http_tls_config_bind),
 };
 
 static bool is_one_of(struct str value, const struct str *known, size_t n)
@@ -75,12 +80,14 @@ static bool kafka_check(struct binding *b, void *object, struct err *err)
     static const struct str codecs[] = { STR_INIT("none"), STR_INIT("gzip"), STR_INIT("snappy"),
                                          STR_INIT("lz4"), STR_INIT("zstd") };
     struct event_kafka_output *c = object;
+
     if (c->brokers.n == 0)
         return err_set(err, ERR_INVALID, "event_recorder kafka: at least one broker is required");
     for (size_t i = 0; i < c->brokers.n; i++)
         if (c->brokers.v[i].n == 0)
             return err_set(err, ERR_INVALID,
                            "event_recorder kafka: broker entries must be non-empty");
+
     if (!is_one_of(c->acks, acks, ARRAY_LEN(acks)))
         return err_set(
             err, ERR_INVALID,
@@ -89,6 +96,7 @@ static bool kafka_check(struct binding *b, void *object, struct err *err)
     if (!is_one_of(c->compression, codecs, ARRAY_LEN(codecs)))
         return err_set(err, ERR_INVALID, "event_recorder kafka: unknown compression \"%.*s\"",
                        STR_ARG(c->compression));
+
     if (c->format.n == 0)
         c->format = STR("json");
     if (str_eq(c->format, STR("protobuf")))

@@ -1,4 +1,4 @@
-/* `event_recorder` (feature event-recorder): where events go. */
+/* The `event_recorder` section, which lists the outputs of the event-recorder feature. */
 #ifndef TOCSIN_SERVER_CONFIG_EVENT_RECORDER_CONFIG_H
 #define TOCSIN_SERVER_CONFIG_EVENT_RECORDER_CONFIG_H
 
@@ -6,14 +6,14 @@
 #include "io/http/client_config.h"
 
 struct event_file_output {
-    struct str path; /* resolved against the directory of the file */
+    struct str path; /* Resolved against the directory of the configuration file. */
 };
 struct event_webhook_output {
-    struct str url; /* secret */
+    struct str url; /* This value is a secret. */
     struct http_client_config *http_config;
     int64_t timeout_ms;
     int64_t workers, max_retries;
-    int64_t retry_backoff_ms; /* doubles */
+    int64_t retry_backoff_ms; /* Doubles after each retry. */
     bool batch;
     int64_t batch_max_events, batch_max_bytes;
     int64_t batch_flush_interval_ms;

@@ -1,5 +1,5 @@
-/* The tables of `global`. The keys of the two halves stand side by side; which of them a dump shows is the choice of the
- * type it is printed with. */
+/* The binding tables of `global`. The keys of both components share one mapping, and the binding
+ * type passed to the dump decides which of them it shows. */
 #include "server/config/global_config.h"
 
 #include "base/utf8.h"
@@ -10,58 +10,62 @@
 #define SCRAPE_INTERVAL_DEFAULT_MS (60 * 1000)
 #define SCRAPE_TIMEOUT_DEFAULT_MS  (10 * 1000)
 
-#define ROW(kind_, field_, key_, ...)                                                              \
+#define FIELD(kind_, field_, key_, ...)                                                            \
     kind_(struct prometheus_global_config, field_, key_, __VA_ARGS__)
-#define PROMETHEUS_KEY(type_, member_, kind_, ...) ROW(kind_, member_, __VA_ARGS__),
-#define LIMIT(field_, key_, doc_)                  ROW(BIND_U64, scrape.limits.field_, key_, doc_, .go_type = "uint")
+#define PROMETHEUS_KEY(type_, member_, kind_, ...) FIELD(kind_, member_, __VA_ARGS__),
+#define LIMIT(field_, key_, doc_)                                                                  \
+    FIELD(BIND_U64, scrape.limits.field_, key_, doc_, .go_type = "uint")
 
 static const struct bind prometheus_fields[] = {
-    ROW(BIND_SCALAR, scrape.interval_ms, "scrape_interval", "How often targets are scraped.",
-        &duration_scalar, .fallback = "1m"),
-    ROW(BIND_SCALAR, scrape.timeout_ms, "scrape_timeout",
-        "When a scrape is given up; 10s, at most the interval.", &duration_scalar),
-    ROW(BIND_STRS, scrape.protocols, "scrape_protocols", "Formats to negotiate, best first.",
-        .go_type = "[]config.ScrapeProtocol"),
+    FIELD(BIND_SCALAR, scrape.interval_ms, "scrape_interval", "How often targets are scraped.",
+          &duration_scalar, .fallback = "1m"),
+    FIELD(BIND_SCALAR, scrape.timeout_ms, "scrape_timeout",
+          "Timeout of a scrape. Defaults to 10s and cannot exceed the interval.", &duration_scalar),
+    FIELD(BIND_STRS, scrape.protocols, "scrape_protocols", "Formats to negotiate, best first.",
+          .go_type = "[]config.ScrapeProtocol"),
     PROMETHEUS_GLOBAL_KEYS(PROMETHEUS_KEY)
-        ROW(BIND_STR, scrape.failure_log_file, "scrape_failure_log_file",
-            "File of the scrape failure log."),
-    ROW(BIND_STR_MAP, external_labels, "external_labels",
-        "Labels of this server, for other systems; $NAME is the environment's.", .afresh = true),
-    ROW(BIND_SCALAR, scrape.limits.body_size_bytes, "body_size_limit",
-        "Largest body of a scrape; 0: none.", &size_scalar),
-    LIMIT(samples, "sample_limit", "Most samples of a scrape; 0: none."),
-    LIMIT(targets, "target_limit", "Most targets of a job; 0: none."),
-    LIMIT(labels, "label_limit", "Most labels of a sample; 0: none."),
-    LIMIT(label_name_length, "label_name_length_limit", "Longest label name; 0: none."),
-    LIMIT(label_value_length, "label_value_length_limit", "Longest label value; 0: none."),
+        FIELD(BIND_STR, scrape.failure_log_file, "scrape_failure_log_file",
+              "File of the scrape failure log."),
+    FIELD(BIND_STR_MAP, external_labels, "external_labels",
+          "Labels added when talking to external systems. $NAME expands an environment variable.",
+          .afresh = true),
+    FIELD(BIND_SCALAR, scrape.limits.body_size_bytes, "body_size_limit",
+          "Maximum size of a scrape response. 0 means no limit.", &size_scalar),
+    LIMIT(samples, "sample_limit", "Maximum number of samples per scrape. 0 means no limit."),
+    LIMIT(targets, "target_limit", "Maximum number of targets per job. 0 means no limit."),
+    LIMIT(labels, "label_limit", "Maximum number of labels per sample. 0 means no limit."),
+    LIMIT(label_name_length, "label_name_length_limit",
+          "Maximum length of a label name. 0 means no limit."),
+    LIMIT(label_value_length, "label_value_length_limit",
+          "Maximum length of a label value. 0 means no limit."),
     LIMIT(keep_dropped_targets, "keep_dropped_targets",
-          "How many dropped targets are remembered; 0: all."),
-    ROW(BIND_SCALAR, scrape.validation, "metric_name_validation_scheme", "utf8 or legacy.",
-        &name_validation_scalar),
-    ROW(BIND_STR, scrape.escaping, "metric_name_escaping_scheme",
-        "allow-utf-8, underscores, dots or values."),
-    ROW(BIND_TRISTATE, scrape.native_histograms, "scrape_native_histograms",
-        "Whether native histograms are taken."),
-    ROW(BIND_TRISTATE, scrape.classic_to_nhcb, "convert_classic_histograms_to_nhcb",
-        "Store classic histograms as native ones."),
-    ROW(BIND_TRISTATE, scrape.always_classic_histograms, "always_scrape_classic_histograms",
-        "Keep classic histograms beside native ones."),
-    ROW(BIND_TRISTATE, scrape.extra_metrics, "extra_scrape_metrics",
-        "Report limits and timeouts of scrapes as series."),
+          "Maximum number of dropped targets to keep in memory. 0 means no limit."),
+    FIELD(BIND_SCALAR, scrape.validation, "metric_name_validation_scheme", "utf8 or legacy.",
+          &name_validation_scalar),
+    FIELD(BIND_STR, scrape.escaping, "metric_name_escaping_scheme",
+          "allow-utf-8, underscores, dots or values."),
+    FIELD(BIND_TRISTATE, scrape.native_histograms, "scrape_native_histograms",
+          "Whether native histograms are ingested."),
+    FIELD(BIND_TRISTATE, scrape.classic_to_nhcb, "convert_classic_histograms_to_nhcb",
+          "Store classic histograms as native ones."),
+    FIELD(BIND_TRISTATE, scrape.always_classic_histograms, "always_scrape_classic_histograms",
+          "Keep classic histograms beside native ones."),
+    FIELD(BIND_TRISTATE, scrape.extra_metrics, "extra_scrape_metrics",
+          "Report limits and timeouts of scrapes as series."),
 };
 static const struct bind_type prometheus_global_bind =
     BIND_TYPE("config.plain", struct prometheus_global_config, prometheus_fields);
 
 #define ALERTMANAGER_KEY(type_, member_, kind_, ...)                                               \
     kind_(struct global_config, member_, __VA_ARGS__),
-#define ALERT_HALF                                                                                 \
+#define ALERTMANAGER_FIELDS                                                                        \
     ALERTMANAGER_GLOBAL_KEYS(ALERTMANAGER_KEY)                                                     \
     BIND_INLINE(struct global_config, receivers, &receiver_defaults_bind)
-#define PROMETHEUS_HALF BIND_INLINE(struct global_config, prometheus, &prometheus_global_bind)
+#define PROMETHEUS_FIELDS BIND_INLINE(struct global_config, prometheus, &prometheus_global_bind)
 
-static const struct bind global_fields[] = { ALERT_HALF, PROMETHEUS_HALF };
-static const struct bind alertmanager_fields[] = { ALERT_HALF };
-static const struct bind prometheus_only_fields[] = { PROMETHEUS_HALF };
+static const struct bind global_fields[] = { ALERTMANAGER_FIELDS, PROMETHEUS_FIELDS };
+static const struct bind alertmanager_fields[] = { ALERTMANAGER_FIELDS };
+static const struct bind prometheus_only_fields[] = { PROMETHEUS_FIELDS };
 
 static size_t count_prometheus_keys(const struct yaml_node *global)
 {
@@ -81,7 +85,8 @@ bool global_config_names_alertmanager(const struct yaml_node *global)
     return global && global->n > count_prometheus_keys(global);
 }
 
-/* What upstream has as a pointer is always shown, the others only when they are on. */
+/* Normalizes the boolean options for the dump. Prometheus always shows scrape_native_histograms,
+ * and shows the others only if they are enabled. */
 static void fill_switches(struct scrape_settings *s)
 {
     s->native_histograms = s->native_histograms == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_FALSE;
@@ -125,6 +130,7 @@ static bool global_check(struct binding *b, void *object, struct err *err)
     struct global_config *g = object;
     const struct scrape_settings *s = &g->prometheus.scrape;
     (void)b;
+
     global_config_fill(g);
     if (!check_external_labels(&g->prometheus, err))
         return false;
@@ -144,6 +150,7 @@ void prometheus_global_expand(struct prometheus_global_config *g,
     struct str_pair *pairs = arena_alloc_array(a, n, sizeof *pairs);
     struct label *labels = arena_alloc_array(a, n, sizeof *labels);
     struct buf value = { 0 };
+
     for (size_t i = 0; i < n; i++) {
         buf_reset(&value);
         environment_expand(g->external_labels.v[i].value, environment, notices, &value);
@@ -152,6 +159,7 @@ void prometheus_global_expand(struct prometheus_global_config *g,
             labels[kept++] = (struct label){ pairs[i].key, pairs[i].value };
     }
     buf_deinit(&value);
+
     g->external_labels = (struct str_map){ n ? pairs : NULL, n };
     g->external = (struct labels){ labels, kept };
 }

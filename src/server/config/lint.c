@@ -35,14 +35,14 @@ static bool parse_template(struct str name, struct str text, struct err *err)
     return ok;
 }
 
-static void check_template_text(struct linter *l, const struct bind *row,
+static void check_template_text(struct linter *l, const struct bind *entry,
                                 const struct yaml_node *node)
 {
     struct err err = { 0 };
-    if (!str_contains(node->text, STR("{{")) || parse_template(str_c(row->key), node->text, &err))
+    if (!str_contains(node->text, STR("{{")) || parse_template(str_c(entry->key), node->text, &err))
         return;
 
-    if (row->secret) /* The parser's message may quote part of the value. */
+    if (entry->secret) /* The parser's message may quote part of the value. */
         err_set(&err, ERR_INVALID, "the value is not a valid template");
     report_at(l, node, &err);
 }
@@ -98,35 +98,37 @@ static void check_rule_file(struct linter *l, const struct yaml_node *node)
 }
 
 /* Returns the table entry for `key`, searching inlined tables too, or NULL. */
-static const struct bind *find_row(const struct bind_type *type, struct str key)
+static const struct bind *find_entry(const struct bind_type *type, struct str key)
 {
-    for (const struct bind *row = type->fields; row < type->fields + type->fields_count; row++) {
+    for (const struct bind *entry = type->fields; entry < type->fields + type->fields_count;
+         entry++) {
         const struct bind *inlined =
-            row->kind == BIND_KIND_INLINE ? find_row(row->type, key) : NULL;
+            entry->kind == BIND_KIND_INLINE ? find_entry(entry->type, key) : NULL;
         if (inlined)
             return inlined;
-        if (str_eq(str_c(row->key), key))
-            return row;
+        if (str_eq(str_c(entry->key), key))
+            return entry;
     }
     return NULL;
 }
 
 /* Checks one string of the field that `row` describes. */
-static void check_string(struct linter *l, const struct bind *row, const struct yaml_node *node)
+static void check_string(struct linter *l, const struct bind *entry, const struct yaml_node *node)
 {
     /* An object that may be written as a string, such as Jira's summary, stores that string in its
      * first field. */
-    if (row->templated || (row->type && row->type->fields_count && row->type->fields[0].templated))
-        check_template_text(l, row, node);
-    else if (row == find_row(&config_bind, STR("templates")))
+    if (entry->templated ||
+        (entry->type && entry->type->fields_count && entry->type->fields[0].templated))
+        check_template_text(l, entry, node);
+    else if (entry == find_entry(&config_bind, STR("templates")))
         check_template_files(l, node);
-    else if (row == find_row(&config_bind, STR("rule_files")))
+    else if (entry == find_entry(&config_bind, STR("rule_files")))
         check_rule_file(l, node);
 }
 
-static void walk(struct linter *l, const struct bind *row, const struct yaml_node *node);
+static void walk(struct linter *l, const struct bind *entry, const struct yaml_node *node);
 
-static void walk_mapping(struct linter *l, const struct bind *row, const struct yaml_node *node)
+static void walk_mapping(struct linter *l, const struct bind *entry, const struct yaml_node *node)
 {
     /* A YAML merge can supply a key more than once. Only the last value is used. */
     struct map last = { 0 };
@@ -135,7 +137,7 @@ static void walk_mapping(struct linter *l, const struct bind *row, const struct 
 
     size_t length = l->field.n;
     for (const struct yaml_pair *pair = node->pairs; pair < node->pairs + node->n; pair++) {
-        const struct bind *child = row->type ? find_row(row->type, pair->key->text) : row;
+        const struct bind *child = entry->type ? find_entry(entry->type, pair->key->text) : entry;
         if (!child || map_get(&last, pair->key->text) != pair)
             continue;
 
@@ -147,17 +149,17 @@ static void walk_mapping(struct linter *l, const struct bind *row, const struct 
 }
 
 /* Visits the strings below `node`, which is the value of `row` or a part of that value. */
-static void walk(struct linter *l, const struct bind *row, const struct yaml_node *node)
+static void walk(struct linter *l, const struct bind *entry, const struct yaml_node *node)
 {
     if (node->kind == YAML_STRING)
-        check_string(l, row, node);
+        check_string(l, entry, node);
     else if (node->kind == YAML_MAPPING && node->n)
-        walk_mapping(l, row, node);
+        walk_mapping(l, entry, node);
 
     size_t length = l->field.n;
     for (size_t i = 0; node->kind == YAML_SEQUENCE && i < node->n; i++) {
         buf_printf(&l->field, "[%zu]", i);
-        walk(l, row, node->items[i]);
+        walk(l, entry, node->items[i]);
         buf_truncate(&l->field, length);
     }
 }

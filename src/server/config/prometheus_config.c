@@ -1,5 +1,6 @@
-/* The order is upstream's, because the first objection is the one that users see: patterns of files, jobs in order with
- * their names, alerting, remote write and read; then external labels and otlp; then paths; then the files of jobs. */
+/* Binds and checks the sections of prometheus.yml. Users see only the first error, so the checks
+ * run in upstream's order: file patterns, jobs and their names, alerting, remote write and read,
+ * external labels, otlp, paths, and finally scrape_config_files. */
 #include "server/config/prometheus_config.h"
 
 #include "base/glob.h"
@@ -26,6 +27,7 @@ static bool retention_check(struct binding *b, void *object, struct err *err)
     (void)b;
     c->time_ms.set = c->time_ms.v != 0;
     c->size_bytes.set = c->size_bytes.v != 0;
+
     if (c->size_bytes.v < 0) {
         struct buf text = { 0 };
         size_write(&text, c->size_bytes.v);
@@ -56,20 +58,21 @@ static const struct bind_type chunk_encoding_bind = BIND_TYPE(
     "config.plain", struct chunk_encoding, chunk_encoding_fields, .title = "chunk_encoding");
 
 static const struct bind tsdb_fields[] = {
-    /* Upstream's struct has this beside the key that counts, and shows it. */
+    /* Prometheus has this field next to out_of_order_time_window and shows it in its dump. */
     BIND_I64(struct tsdb_config, out_of_order_shown_ms, "outofordertimewindow",
-             "What `out_of_order_time_window` comes to, in milliseconds; not read.",
+             "The value of `out_of_order_time_window` in milliseconds. It is ignored on input.",
              .always = true),
     BIND_SCALAR(struct tsdb_config, out_of_order_time_window_ms, "out_of_order_time_window",
-                "How late samples may come.", &duration_scalar),
+                "How far out of order a sample may be.", &duration_scalar),
     BIND_F64(struct tsdb_config, stale_series_compaction_threshold,
              "stale_series_compaction_threshold",
-             "Part of stale series at which the head is compacted early.",
+             "Fraction of stale series at which the head is compacted early.",
              .inactive = "accepted, but stale series stay until their block is written"),
     BIND_OBJECT(struct tsdb_config, chunk_encoding_floats, "chunk_encoding", "Encodings of chunks.",
                 &chunk_encoding_bind, .inactive = "accepted, but floats are written as xor"),
-    BIND_POINTER(struct tsdb_config, retention, "retention", "What is kept; goes before the flags.",
-                 &retention_bind, .afresh = true),
+    BIND_POINTER(struct tsdb_config, retention, "retention",
+                 "Retention limits. They take precedence over the flags.", &retention_bind,
+                 .afresh = true),
 };
 _Static_assert(sizeof(struct chunk_encoding) == sizeof(struct str),
                "chunk_encoding is the text alone");
@@ -92,7 +95,8 @@ static bool tsdb_check(struct binding *b, void *object, struct err *err)
 static const struct bind_type tsdb_bind = BIND_TYPE("config.plain", struct tsdb_config, tsdb_fields,
                                                     .title = "tsdb", .check = tsdb_check);
 
-/* Their room is made at once, and a reload must not end the process for want of it. */
+/* Limits max_exemplars. The buffer is allocated all at once, and a reload must not abort the
+ * process because memory runs out. */
 static bool exemplars_check(struct binding *b, void *object, struct err *err)
 {
     enum { EXEMPLARS_MAX = 100000000 };
@@ -137,24 +141,24 @@ static const struct bind sections_fields[] = {
     SECTION(BIND_STRS, rule_files, "Files of rules; the last part of a path may be a pattern."),
     SECTION(BIND_STRS, scrape_config_files,
             "Files of scrape_configs; the last part of a path may be a pattern."),
-    SECTION(BIND_LIST, scrape_configs, "Jobs: what is scraped.", &scrape_config_bind,
+    SECTION(BIND_LIST, scrape_configs, "Scrape jobs.", &scrape_config_bind,
             .go_type = "[]*config.ScrapeConfig"),
-    SECTION(BIND_OBJECT, storage, "Storage that may change at run time.", &storage_bind),
+    SECTION(BIND_OBJECT, storage, "Storage settings that can be reloaded.", &storage_bind),
 };
 const struct bind_type prometheus_sections_bind =
     BIND_TYPE("config.plain", struct prometheus_config, sections_fields);
 
 static const struct bind remote_fields[] = {
-    SECTION(BIND_LIST, remote_write, "Where samples are sent to.", &remote_write_config_bind,
+    SECTION(BIND_LIST, remote_write, "Remote write endpoints.", &remote_write_config_bind,
             .go_type = "[]*config.RemoteWriteConfig"),
-    SECTION(BIND_LIST, remote_read, "Where samples are read from.", &remote_read_config_bind,
+    SECTION(BIND_LIST, remote_read, "Remote read endpoints.", &remote_read_config_bind,
             .go_type = "[]*config.RemoteReadConfig"),
-    SECTION(BIND_OBJECT, otlp, "How OTLP metrics are taken.", &otlp_config_bind, .afresh = true),
+    SECTION(BIND_OBJECT, otlp, "Settings of the OTLP receiver.", &otlp_config_bind, .afresh = true),
 };
 const struct bind_type prometheus_remote_bind =
     BIND_TYPE("config.plain", struct prometheus_config, remote_fields);
 
-/* ---- Files of jobs ---- */
+/* ---- scrape_config_files ---- */
 
 struct scrape_file {
     struct scrape_config *scrape_configs;
@@ -171,7 +175,9 @@ static const struct bind_type scrape_file_bind =
 struct jobs {
     struct prometheus_config *p;
     const struct prometheus_compose *with;
-    struct map files_by_name; /* job name -> const char *: where it is, in words */
+
+    /* Maps a job name to a C string that names its file, for error messages. */
+    struct map files_by_name;
     size_t capacity;
 };
 
@@ -190,6 +196,7 @@ static bool add_file_jobs(struct jobs *j, struct str path, struct scrape_file *f
         struct scrape_config *job = &f->scrape_configs[i];
         if (!scrape_config_finish(job, &j->with->global->scrape, base, a, err))
             return false;
+
         const char *first = map_get(&j->files_by_name, job->job_name);
         if (first)
             return err_set_at(err, ERR_INVALID, job->line, 0,
@@ -210,14 +217,15 @@ static bool read_scrape_file(struct jobs *j, struct str path, struct err *err)
     struct buf text = { 0 };
     file->next = *j->with->files;
     *j->with->files = file;
+
     bool ok = fs_read_file(j->with->fs, path, CONFIG_BYTES_MAX, &text, err) &&
               yaml_parse(&file->doc, buf_view(&text), err) &&
               bind_document(b, &scrape_file_bind, file->doc.root, f, err) &&
               add_file_jobs(j, arena_str(b->arena, path), f, err);
     buf_deinit(&text);
-    if (!ok && err->line) { /* it is no line of the main file */
-        notice_add(b->notices, NOTICE_PLACE, 0, NULL, 0, "%.*s: line %u: %.*s%s%s", STR_ARG(path),
-                   err->line, STR_ARG(b->field), b->field.n ? ": " : "", err->text);
+    if (!ok && err->line) { /* The line number refers to this file, not to the main file. */
+        notice_add(b->notices, NOTICE_LOCATION, 0, NULL, 0, "%.*s: line %u: %.*s%s%s",
+                   STR_ARG(path), err->line, STR_ARG(b->field), b->field.n ? ": " : "", err->text);
         err->line = 0;
     }
     return ok || err_wrap(err, "%s", bind_quote(path).text);
@@ -265,14 +273,15 @@ struct str_list config_resolve_globs(struct arena *a, struct str base, struct st
 
 static bool finish_jobs(struct jobs *j, struct err *err)
 {
-    static const char here[] = "main config file";
-    const struct prometheus_compose *with = j->with;
-    struct str base = config_cursor_section(with->cursor, "scrape_configs");
+    static const char main_file[] = "main config file";
+    const struct prometheus_compose *context = j->with;
+    struct str base = config_cursor_section(context->cursor, "scrape_configs");
     for (size_t i = 0; i < j->p->scrape_configs_count; i++) {
         struct scrape_config *job = &j->p->scrape_configs[i];
-        if (!scrape_config_finish(job, &with->global->scrape, base, with->binding->arena, err))
+        if (!scrape_config_finish(job, &context->global->scrape, base, context->binding->arena,
+                                  err))
             return false;
-        if (map_put(&j->files_by_name, job->job_name, (void *)(uintptr_t)here))
+        if (map_put(&j->files_by_name, job->job_name, (void *)(uintptr_t)main_file))
             return err_set_at(err, ERR_INVALID, job->line, 0,
                               "found multiple scrape configs with job name %s",
                               bind_quote(job->job_name).text);
@@ -284,11 +293,11 @@ static bool finish_jobs(struct jobs *j, struct err *err)
 static bool finish(struct jobs *j, struct err *err)
 {
     struct prometheus_config *p = j->p;
-    const struct prometheus_compose *with = j->with;
-    struct arena *a = with->binding->arena;
+    const struct prometheus_compose *context = j->with;
+    struct arena *a = context->binding->arena;
     enum name_validation names =
-        str_eq(with->global->scrape.validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
-    struct config_cursor *cursor = with->cursor;
+        str_eq(context->global->scrape.validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
+    struct config_cursor *cursor = context->cursor;
 
     struct str rules_base = config_cursor_section(cursor, "rule_files");
     if (!check_globs(p->rule_files, "rule", err))
@@ -304,7 +313,7 @@ static bool finish(struct jobs *j, struct err *err)
         return false;
 
     config_cursor_global(cursor, "external_labels");
-    prometheus_global_expand(with->global, with->environment, a, with->binding->notices);
+    prometheus_global_expand(context->global, context->environment, a, context->binding->notices);
     config_cursor_section(cursor, "otlp");
     if (!otlp_config_finish(&p->otlp, names, err))
         return false;
@@ -315,19 +324,20 @@ static bool finish(struct jobs *j, struct err *err)
     return read_scrape_files(j, err);
 }
 
-bool prometheus_config_finish(struct prometheus_config *p, const struct prometheus_compose *with,
+bool prometheus_config_finish(struct prometheus_config *p, const struct prometheus_compose *context,
                               struct err *err)
 {
-    struct jobs j = { .p = p, .with = with };
+    struct jobs j = { .p = p, .with = context };
     if (p->runtime.gogc == 0)
         p->runtime.gogc = 75;
-    struct prometheus_global_config *global = with->global;
-    struct arena *a = with->binding->arena;
-    global->query_log_file = http_join_dir(a, config_cursor_global(with->cursor, "query_log_file"),
-                                           global->query_log_file);
+    struct prometheus_global_config *global = context->global;
+    struct arena *a = context->binding->arena;
+    global->query_log_file = http_join_dir(
+        a, config_cursor_global(context->cursor, "query_log_file"), global->query_log_file);
     global->scrape.failure_log_file =
-        http_join_dir(a, config_cursor_global(with->cursor, "scrape_failure_log_file"),
+        http_join_dir(a, config_cursor_global(context->cursor, "scrape_failure_log_file"),
                       global->scrape.failure_log_file);
+
     bool ok = finish(&j, err);
     map_deinit(&j.files_by_name);
     return ok;

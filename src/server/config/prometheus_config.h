@@ -1,7 +1,8 @@
-/* prometheus.yml's sections, composed of the tables of the folders that own them.
+/* The sections of prometheus.yml, combined from the binding tables of the modules that own them.
+ * The corresponding upstream code is Prometheus's config/config.go.
  *
- * After config_load() everything is finished: jobs have what they inherit, relabeling is compiled, paths are absolute.
- * Upstream: prometheus config/config.go. */
+ * After config_load(), jobs have their inherited defaults, relabeling rules are compiled and paths
+ * are resolved. */
 #ifndef TOCSIN_SERVER_CONFIG_PROMETHEUS_CONFIG_H
 #define TOCSIN_SERVER_CONFIG_PROMETHEUS_CONFIG_H
 
@@ -13,7 +14,7 @@
 #include "server/config/global_config.h"
 #include "server/config/sources.h"
 
-struct tsdb_retention_config { /* 0 is not set */
+struct tsdb_retention_config { /* A value of 0 means that the limit is not set. */
     struct opt_i64 time_ms;
     struct opt_i64 size_bytes;
     double percentage;
@@ -21,27 +22,30 @@ struct tsdb_retention_config { /* 0 is not set */
 struct tsdb_config {
     int64_t out_of_order_time_window_ms, out_of_order_shown_ms;
     double stale_series_compaction_threshold;
-    struct str chunk_encoding_floats;        /* "", "xor", "xor2" */
-    struct tsdb_retention_config *retention; /* NULL: none */
+    struct str chunk_encoding_floats;        /* Empty, "xor" or "xor2". */
+    struct tsdb_retention_config *retention; /* NULL if absent. */
 };
 struct exemplars_config {
     int64_t max_exemplars;
 };
 struct storage_config {
-    struct tsdb_config *tsdb;           /* NULL: none */
-    struct exemplars_config *exemplars; /* NULL: none */
+    struct tsdb_config *tsdb;           /* NULL if absent. */
+    struct exemplars_config *exemplars; /* NULL if absent. */
 };
 struct runtime_config {
     int64_t gogc;
 };
 
 struct prometheus_config {
-    bool present; /* any of its sections is there, or tsdb_path_given */
+    /* Whether the Prometheus component runs: one of its sections exists, or tsdb_path_given is set.
+     */
+    bool present;
     struct runtime_config runtime;
     struct alerting_config alerting;
-    struct str_list rule_files,
-        scrape_config_files;              /* paths and globs; looked up by who reads them */
-    struct scrape_config *scrape_configs; /* of the main file */
+
+    /* Paths and glob patterns. The modules that read the files expand them. */
+    struct str_list rule_files, scrape_config_files;
+    struct scrape_config *scrape_configs; /* The jobs of the main file. */
     size_t scrape_configs_count;
     struct storage_config storage;
     struct remote_write_config *remote_write;
@@ -54,7 +58,9 @@ struct prometheus_config {
     const struct scrape_config **jobs;
     size_t jobs_count;
 };
-/* The keys of the main file, in upstream's order; between the two stands `tracing`, which both halves have. */
+
+/* The keys of the main file in upstream's order. There are two tables because `tracing`, which both
+ * components share, comes between them. */
 extern const struct bind_type prometheus_sections_bind, prometheus_remote_bind;
 
 /* A file of scrape_config_files, which the snapshot borrows from. */
@@ -63,23 +69,28 @@ struct config_file {
     struct config_file *next;
 };
 
-/* What finishing needs beside the sections themselves. */
+/* The context that prometheus_config_finish() needs. */
 struct prometheus_compose {
     struct prometheus_global_config *global;
-    struct config_cursor *cursor;                /* finds the file that defines each section */
-    struct fs *fs;                               /* NULL: scrape_config_files are not read */
-    struct str (*environment)(const char *name); /* NULL: nothing is set */
-    struct binding *binding;                     /* arena, notices, cleanups */
-    struct config_file **files; /* those read, also when it fails: the caller's to free */
-};
-struct str_list config_resolve_globs(struct arena *a, struct str base,
-                                     struct str_list globs); /* against that directory */
+    struct config_cursor *cursor;                /* Finds the file that defines each section. */
+    struct fs *fs;                               /* If NULL, scrape_config_files are not read. */
+    struct str (*environment)(const char *name); /* If NULL, all variables are unset. */
+    struct binding *binding;                     /* Provides the arena, notices and cleanups. */
 
-/* Checks the sections against each other in upstream's order and finishes them. */
+    /* Receives the files that were read. The caller frees them, even on failure. */
+    struct config_file **files;
+};
+
+/* Returns a copy of globs with relative patterns resolved against the directory base. */
+struct str_list config_resolve_globs(struct arena *a, struct str base, struct str_list globs);
+
+/* Checks the sections against each other in upstream's order, applies defaults, resolves paths and
+ * loads scrape_config_files. */
 MUST_CHECK bool prometheus_config_finish(struct prometheus_config *p,
                                          const struct prometheus_compose *with, struct err *err);
 
-/* An agent scrapes and sends: it has neither rules, alerts nor anybody who asks. ERR_INVALID names the section. */
+/* Rejects the sections that agent mode does not support: alerting, rule_files and remote_read.
+ * Fails with ERR_INVALID and names the section. */
 MUST_CHECK bool prometheus_config_check_agent(const struct prometheus_config *p, struct err *err);
 
 #endif

@@ -1,4 +1,4 @@
-/* One glob at a time; later files replace earlier definitions, as the set does it. */
+/* Loads template files. A definition in a later file replaces an earlier one with the same name. */
 #include "server/config/template_files.h"
 
 #include "base/buf.h"

@@ -1,6 +1,5 @@
-/* The `templates` section as files: a glob's files, in lexical order, into a template set, each under its base name.
- *
- * Thread: any. Upstream: alertmanager template.FromGlobs. */
+/* Loads the files of the `templates` section, like Alertmanager's template.FromGlobs. The function
+ * may be called on any thread. */
 #ifndef TOCSIN_SERVER_CONFIG_TEMPLATE_FILES_H
 #define TOCSIN_SERVER_CONFIG_TEMPLATE_FILES_H
 
@@ -11,7 +10,8 @@
 
 #include <stdbool.h>
 
-/* No match is fine. Errors: a bad pattern, a file that cannot be read or parsed. */
+/* Parses the files that match glob into set, in lexical order and each under its base name. A
+ * pattern may match nothing. Fails if the pattern is invalid or a file cannot be read or parsed. */
 MUST_CHECK bool template_files_parse(struct template_set *set, struct fs *fs, struct str glob,
                                      struct err *err);
 

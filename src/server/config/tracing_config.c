@@ -1,4 +1,4 @@
-/* The table of `tracing`. */
+/* The binding table and validation of the `tracing` section. */
 #include "server/config/tracing_config.h"
 
 #include "longterm/remote/remote_config.h"
@@ -28,10 +28,10 @@ static const struct bind header_fields[] = {
 };
 
 static enum bind_result header_read_text(struct binding *b, const struct yaml_node *node,
-                                         void *object, bool *taken)
+                                         void *object, bool *handled)
 {
-    *taken = node->kind != YAML_MAPPING && node->kind != YAML_SEQUENCE;
-    return *taken ? bind_read_str(b, node, &((struct tracing_header *)object)->text) : BIND_OK;
+    *handled = node->kind != YAML_MAPPING && node->kind != YAML_SEQUENCE;
+    return *handled ? bind_read_str(b, node, &((struct tracing_header *)object)->text) : BIND_OK;
 }
 
 static bool header_emit_text(struct yaml_emitter *e, const void *object)
@@ -46,17 +46,19 @@ static const struct bind_type header_bind =
     BIND_TYPE("config.Header", struct tracing_header, header_fields, .title = "headers",
               .parse_short = header_read_text, .emit_short = header_emit_text);
 
-#define ROW(kind_, field_, ...) kind_(struct tracing_config, field_, #field_, __VA_ARGS__)
+#define FIELD(kind_, field_, ...) kind_(struct tracing_config, field_, #field_, __VA_ARGS__)
 
 static const struct bind fields[] = {
-    ROW(BIND_SCALAR, client_type, "grpc or http.", &client_type_scalar, .fallback = "grpc"),
-    ROW(BIND_STR, endpoint, "Where spans go.", .required = "tracing endpoint must be set"),
-    ROW(BIND_F64, sampling_fraction, "Part of traces that is kept, 0 to 1."),
-    ROW(BIND_BOOL, insecure, "No TLS."),
-    ROW(BIND_POINTER, tls_config, "TLS settings.", &http_tls_config_bind),
-    ROW(BIND_MAP, headers, "Further headers.", &header_bind, .go_type = "map[string]config.Header"),
-    ROW(BIND_STR, compression, "gzip."),
-    BIND_SCALAR(struct tracing_config, timeout_ms, "timeout", "Bound of one export.",
+    FIELD(BIND_SCALAR, client_type, "grpc or http.", &client_type_scalar, .fallback = "grpc"),
+    FIELD(BIND_STR, endpoint, "Endpoint that receives spans.",
+          .required = "tracing endpoint must be set"),
+    FIELD(BIND_F64, sampling_fraction, "Fraction of traces to sample, from 0 to 1."),
+    FIELD(BIND_BOOL, insecure, "No TLS."),
+    FIELD(BIND_POINTER, tls_config, "TLS settings.", &http_tls_config_bind),
+    FIELD(BIND_MAP, headers, "Additional headers.", &header_bind,
+          .go_type = "map[string]config.Header"),
+    FIELD(BIND_STR, compression, "gzip."),
+    BIND_SCALAR(struct tracing_config, timeout_ms, "timeout", "Timeout of one export.",
                 &duration_scalar),
 };
 
@@ -73,6 +75,7 @@ static bool check(struct binding *b, void *object, struct err *err)
             return err_set(err, ERR_INVALID, "%.*s is a reserved header. It must not be changed",
                            STR_ARG(name));
     }
+
     if (c->compression.n && !str_eq(c->compression, STR("gzip")))
         return err_set(err, ERR_INVALID,
                        "invalid compression type %.*s provided, valid options: gzip",

@@ -1,17 +1,19 @@
-/* `tracing`: accepted and checked, but nothing is exported; a notice says so. Shared by both halves. */
+/* The `tracing` section of both components. tocsin validates it but does not export traces, and
+ * reports this in a notice. */
 #ifndef TOCSIN_SERVER_CONFIG_TRACING_CONFIG_H
 #define TOCSIN_SERVER_CONFIG_TRACING_CONFIG_H
 
 #include "base/yaml/bind.h"
 #include "io/http/client_config.h"
 
-/* A header of Alertmanager's form, or a plain text as Prometheus has it. */
+/* A header, either in Alertmanager's structured form or as the plain string that Prometheus uses.
+ */
 struct tracing_header {
     struct str name, text;
     struct str_list values, secrets, files;
 };
 struct tracing_config {
-    struct str client_type; /* grpc, http */
+    struct str client_type; /* Either "grpc" or "http". */
     struct str endpoint;
     double sampling_fraction;
     bool insecure;

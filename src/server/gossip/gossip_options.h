@@ -1,4 +1,5 @@
-/* The flags --cluster.* as options of the mesh, with its secrets read from their files. Thread: any. */
+/* Configures and opens the gossip driver from the --cluster.* flags, and loads the key and TLS
+ * files that they name. The functions may be called on any thread. */
 #ifndef TOCSIN_SERVER_GOSSIP_GOSSIP_OPTIONS_H
 #define TOCSIN_SERVER_GOSSIP_GOSSIP_OPTIONS_H
 
@@ -8,19 +9,27 @@
 #include "server/lifecycle/process.h"
 #include "server/options/options.h"
 
-/* All that flags say. ERR_*: a key or TLS file is bad, and nothing has to be released. */
-MUST_CHECK bool mesh_options_fill(const struct options *o, struct fs *fs,
-                                  struct gossip_io_options *io, struct err *err);
-void mesh_options_release(struct gossip_io_options *io); /* if no mesh is opened with them */
-/* Whether tocsin's own records are told to members and heard from them: the mesh must be no way around the web port's passwords.
- * closed: as in struct gossip_io_options. */
-bool mesh_shares(const struct process *p, bool closed);
+/* Fills *io from the flags and loads the secrets. If a key or TLS file is invalid, it returns false
+ * with err, and nothing needs to be released. */
+MUST_CHECK bool gossip_options_fill(const struct options *o, struct fs *fs,
+                                    struct gossip_io_options *io, struct err *err);
 
-/* A mesh by these flags, with its statistics. Certificates, keys and CAs of --cluster.tls-config whose files change are in use within
- * MESH_TLS_MS: rotation needs no restart, as upstream, which reads the pair for each handshake. */
-#define MESH_TLS_MS 2000
-struct mesh {
-    struct gossip_io *io; /* NULL: not open */
+/* Releases the secrets of options that were not used to open a driver. */
+void gossip_options_release(struct gossip_io_options *io);
+
+/* Returns whether tocsin's own records may be exchanged with peers. Unauthenticated gossip must not
+ * offer a way around the web server's authentication. `authenticated` is the field of struct
+ * gossip_io_options. */
+bool gossip_may_share_state(const struct process *p, bool authenticated);
+
+/* How often the TLS files are checked for changes. */
+#define GOSSIP_TLS_RELOAD_MS 2000
+
+/* A gossip driver with its statistics. It reloads the certificates, keys and CAs of
+ * --cluster.tls-config when their files change, so rotation needs no restart. Alertmanager achieves
+ * that by reading them for each handshake. */
+struct gossip_service {
+    struct gossip_io *io; /* NULL until the driver is open. */
     struct gossip_stats stats;
     struct peer_stats peer_stats;
     struct gossip_io_stats io_stats;
@@ -29,14 +38,20 @@ struct mesh {
     struct loop *loop;
     struct tls_client *tls_client;
     struct tls_server *tls_server;
-    bool tls_failed; /* the last look, and the log knows */
+    bool tls_failed; /* The last TLS reload failed, and the error has been logged. */
     struct loop_timer tls_timer;
 };
-/* Takes over `io`, which has its flags, its events and a loop that does not run yet. Binds; sends nothing. */
-MUST_CHECK bool mesh_open(struct mesh *m, const struct process *p, struct gossip_io_options *io,
-                          struct err *err);
-void mesh_close(struct mesh *m); /* the loop runs no more, and is still there; zeroed is fine */
-MUST_CHECK struct gossip_keyring *mesh_options_keys(const struct options *o, struct fs *fs,
-                                                    struct err *err);
+
+/* Binds the gossip port and registers the metrics, without sending anything. `io` must have its
+ * flags, its callbacks and a loop that is not running yet. Takes ownership of its secrets. */
+MUST_CHECK bool gossip_service_open(struct gossip_service *m, const struct process *p,
+                                    struct gossip_io_options *io, struct err *err);
+
+/* Frees the driver. The loop must have stopped but still exist. *m may be zeroed. */
+void gossip_service_close(struct gossip_service *m);
+
+/* Loads --cluster.secret-key-file. Returns a keyring that the caller owns, or NULL with err. */
+MUST_CHECK struct gossip_keyring *gossip_options_load_keyring(const struct options *o,
+                                                              struct fs *fs, struct err *err);
 
 #endif

@@ -1,7 +1,8 @@
-/* --config.auto-reload: asks for a reload when the configuration, or a file that it names, has another content than at the last look: rule
- * files, scrape_config_files and, as the alert half reads them too, templates. And again, as long as the last one failed.
+/* Implements --config.auto-reload, like Prometheus's config/reload.go.
  *
- * Thread: main. Upstream: prometheus config/reload.go. */
+ * A timer requests a reload when the content of a configuration file, rule file,
+ * scrape_config_files entry or notification template has changed. It also repeats a reload that
+ * failed. The functions must be called on the main thread. */
 #ifndef TOCSIN_SERVER_LIFECYCLE_AUTO_RELOAD_H
 #define TOCSIN_SERVER_LIFECYCLE_AUTO_RELOAD_H
 
@@ -9,10 +10,16 @@
 #include "server/lifecycle/reload.h"
 
 struct auto_reload;
-/* `first` was read a moment ago. Before any other participant is added: what those read must not be newer than what is remembered of it. */
+
+/* Starts watching the files of `first`, which has just been loaded. Must be called before any other
+ * reload participant is added, so that the recorded checksums are never newer than the content that
+ * the participants read. */
 struct auto_reload *auto_reload_new(const struct process *p, const struct config *first);
-void auto_reload_reading(
-    struct auto_reload *a); /* the configuration is about to be read again; NULL is fine */
-void auto_reload_free(struct auto_reload *a); /* after reload_free; NULL is fine */
+
+/* Records the checksums of the configuration files just before they are read. a may be NULL. */
+void auto_reload_reading(struct auto_reload *a);
+
+/* Must be called after reload_free(). a may be NULL. */
+void auto_reload_free(struct auto_reload *a);
 
 #endif

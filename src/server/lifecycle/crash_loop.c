@@ -1,5 +1,9 @@
-/* tocsin.life has 13 bytes: the stage, the deaths and the machine's kills for memory (struct life), big-endian. It is locked, so that a
- * second process on the folder leaves it alone, and never synced: the death of the machine is none of the process. */
+/* Memory monitoring and crash loop detection.
+ *
+ * The file tocsin.life has 13 bytes, in big-endian order: the stage (1 byte), the number of
+ * consecutive crashes (4) and the host's count of OOM kills (8). It is locked so that a second
+ * process in the same directory leaves it alone. It is never synced, because a failure of the host
+ * is not a crash of the process. A clean shutdown removes it. */
 #include "server/lifecycle/crash_loop.h"
 
 #include "base/bytes.h"
@@ -12,109 +16,119 @@
 
 #include <malloc.h>
 
-#define LOOK_EVERY_MS 100
-#define TRIM_EVERY_MS 5000
+#define CHECK_INTERVAL_MS 100
+#define TRIM_EVERY_MS     5000
 
-enum { AT_STAGE = 0, AT_DEATHS = 1, AT_OOM_KILLS = 5, LIFE_BYTES = 13 };
+enum { AT_STAGE = 0, AT_CRASHES = 1, AT_OOM_KILLS = 5, STATE_BYTES = 13 };
 
-struct protection_stats {
-    struct gauge shedding, protective;
+struct load_control_stats {
+    struct gauge shedding, safe_mode;
 };
 
-struct protection {
+struct load_control {
     const struct process *process;
     struct tsdb *const *db;
-    struct protection_stats stats; /* what other threads go by, too */
-    atomic_bool holds_rules;
+
+    /* Other threads also read their decisions from these gauges. */
+    struct load_control_stats stats;
+    atomic_bool rules_paused;
 
     struct shedding shedding;
     mono_ms trimmed_at;
 
     struct buf path;
-    struct fs_file *file; /* NULL: deaths are not counted */
-    struct life life;
-    struct rebirth birth;
-    struct loop_timer look, rules_back, all_back, forget;
+    struct fs_file *file; /* NULL if crashes are not counted. */
+    struct server_run_state state;
+    struct startup_policy policy;
+    struct loop_timer memory_timer, resume_rules_timer, safe_mode_timer, reset_timer;
 };
 
 static const struct metric_desc metrics[] = {
-    METRIC(GAUGE, struct protection_stats, shedding, "tocsin_memory_shedding",
+    METRIC(GAUGE, struct load_control_stats, shedding, "tocsin_load_shedding_level",
            "Load shedding level under --memory.limit: 0 is normal, 1 rejects queries, 2 also "
            "rejects new series."),
-    METRIC(GAUGE, struct protection_stats, protective, "tocsin_protective_mode",
+    METRIC(GAUGE, struct load_control_stats, safe_mode, "tocsin_safe_mode",
            "1 while the server runs in safe mode after consecutive crashes."),
 };
 
-const char *protection_refuses_queries(const struct protection *p)
+const char *load_control_query_error(const struct load_control *p)
 {
-    if (p && gauge_get(&p->stats.protective) > 0)
-        return "protective mode: the server died several times in a row, and answers no queries "
-               "for some minutes or until a reload";
+    if (p && gauge_get(&p->stats.safe_mode) > 0)
+        return "safe mode: the server crashed repeatedly and rejects queries for several minutes "
+               "or until a reload";
     return p && gauge_get(&p->stats.shedding) > 0
-               ? "the server is close to its --memory.limit and answers no queries"
+               ? "the server is close to its --memory.limit and rejects queries"
                : NULL;
 }
 
-bool protection_holds_rules(const struct protection *p)
+bool load_control_rules_paused(const struct load_control *p)
 {
-    return p && atomic_load(&p->holds_rules);
+    return p && atomic_load(&p->rules_paused);
 }
 
 /* ---- memory ---- */
 
-static void look(void *arg)
+/* Measures memory use and applies a changed load shedding level. */
+static void check_memory(void *arg)
 {
-    static const char *const says[] = {
-        [SHED_NOTHING] = "There is memory again: nothing is refused",
-        [SHED_QUERIES] = "Memory is short: queries are refused; rules and alerts go on",
+    static const char *const messages[] = {
+        [SHED_NOTHING] = "Memory usage is back to normal, load shedding has stopped",
+        [SHED_QUERIES] = "Memory usage is high, rejecting queries; rules and alerts continue",
         [SHED_SERIES] =
-            "Memory is short: queries and new series are refused; rules and alerts go on",
+            "Memory usage is high, rejecting queries and new series; rules and alerts continue",
     };
-    struct protection *p = arg;
+
+    struct load_control *p = arg;
     mono_ms now = clock_mono();
     if (p->shedding.level != SHED_NOTHING && now.ms - p->trimmed_at.ms >= TRIM_EVERY_MS) {
-        malloc_trim(0); /* else what was freed counts on */
+        malloc_trim(0); /* Freed memory counts as used until it is returned to the kernel. */
         p->trimmed_at = now;
         atomic_store(p->process->wants_memory, true);
     }
+
     uint64_t used = process_own_memory_bytes();
     if (!shedding_step(&p->shedding, now, used, tsdb_vacant_bytes(*p->db)))
         return;
+
     enum shed_level level = p->shedding.level;
-    log_warn(says[level], LOG_INT("used_bytes", used),
+    log_warn(messages[level], LOG_INT("used_bytes", used),
              LOG_INT("limit_bytes", p->shedding.limit_bytes));
     tsdb_cap_series(*p->db, level == SHED_SERIES);
     gauge_set(&p->stats.shedding, level);
 }
 
-/* ---- deaths ---- */
+/* ---- crashes ---- */
 
-static bool store(struct protection *p, const uint8_t *bytes, size_t n)
+static bool write_state(struct load_control *p, const uint8_t *bytes, size_t n)
 {
-    struct err ignored; /* a full disk is told by others */
+    struct err ignored; /* Other modules report a full disk. */
     return p->file && p->process->fs->write(p->process->fs, p->file, 0, bytes, n, &ignored);
 }
 
-static void save(struct protection *p)
+static void save(struct load_control *p)
 {
-    uint8_t bytes[LIFE_BYTES] = { [AT_STAGE] = (uint8_t)p->life.stage };
-    put_be32(bytes + AT_DEATHS, p->life.deaths);
-    put_be64(bytes + AT_OOM_KILLS, p->life.oom_kills);
-    store(p, bytes, sizeof bytes);
+    uint8_t bytes[STATE_BYTES] = { [AT_STAGE] = (uint8_t)p->state.stage };
+    put_be32(bytes + AT_CRASHES, p->state.crashes);
+    put_be64(bytes + AT_OOM_KILLS, p->state.oom_kills);
+    write_state(p, bytes, sizeof bytes);
 }
 
-static void crashed(void *arg)
+/* Marks the run as crashed. Called from the crash handler. */
+static void on_crash(void *arg)
 {
-    store(arg, &(const uint8_t){ LIFE_CRASHED }, 1);
+    write_state(arg, &(const uint8_t){ RUN_STAGE_CRASHED }, 1);
 }
 
-static struct life open_life(struct protection *p)
+/* Opens and locks the state file, and returns the previous run's state. It is zero if there is
+ * none. */
+static struct server_run_state open_state_file(struct load_control *p)
 {
     struct fs *fs = p->process->fs;
     struct fs_file *f;
-    struct err ignored; /* the store will meet the same */
-    uint8_t bytes[LIFE_BYTES] = { 0 };
+    struct err ignored; /* The TSDB will encounter and report the same error. */
+    uint8_t bytes[STATE_BYTES] = { 0 };
     size_t got;
+
     buf_printf(&p->path, "%.*s/tocsin.life", STR_ARG(p->process->options->tsdb_path));
     if (fs->open(fs, buf_view(&p->path), FS_READ | FS_WRITE | FS_CREATE, &f, &ignored)) {
         if (fs->lock(fs, f, &ignored) && fs->read(fs, f, 0, bytes, sizeof bytes, &got, &ignored))
@@ -122,98 +136,106 @@ static struct life open_life(struct protection *p)
         else
             fs->close(fs, f);
     }
-    return (struct life){ (enum life_stage)bytes[AT_STAGE], get_be32(bytes + AT_DEATHS),
-                          get_be64(bytes + AT_OOM_KILLS) };
+    return (struct server_run_state){ (enum server_run_stage)bytes[AT_STAGE],
+                                      get_be32(bytes + AT_CRASHES),
+                                      get_be64(bytes + AT_OOM_KILLS) };
 }
 
-static void rules_back(void *arg)
+static void resume_rules(void *arg)
 {
-    struct protection *p = arg;
-    atomic_store(&p->holds_rules, false);
+    struct load_control *p = arg;
+    atomic_store(&p->rules_paused, false);
 }
 
-static void all_back(void *arg)
+static void end_safe_mode(void *arg)
 {
-    struct protection *p = arg;
-    if (gauge_get(&p->stats.protective) > 0)
-        log_info("Protective mode has ended");
-    rules_back(p);
-    gauge_set(&p->stats.protective, 0);
+    struct load_control *p = arg;
+    if (gauge_get(&p->stats.safe_mode) > 0)
+        log_info("Safe mode has ended");
+    resume_rules(p);
+    gauge_set(&p->stats.safe_mode, 0);
 }
 
-static void forget(void *arg)
+static void reset_crash_count(void *arg)
 {
-    struct protection *p = arg;
-    p->life.deaths = 0;
+    struct load_control *p = arg;
+    p->state.crashes = 0;
     save(p);
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
+/* The first configuration starts the timers that end safe mode. Any later one ends it immediately.
+ */
 static void commit(void *arg, void *prepared, struct reload_commit *rc)
 {
-    struct protection *p = arg;
+    struct load_control *p = arg;
     (void)prepared;
-    if (p->life.stage == LIFE_RUNNING || p->birth.queries_ms == 0) {
-        all_back(p);
+    if (p->state.stage == RUN_STAGE_RUNNING || p->policy.queries_ms == 0) {
+        end_safe_mode(p);
     } else {
-        loop_timer_in(p->process->loop, &p->rules_back, p->birth.rules_ms);
-        loop_timer_in(p->process->loop, &p->all_back, p->birth.queries_ms);
+        loop_timer_in(p->process->loop, &p->resume_rules_timer, p->policy.rules_ms);
+        loop_timer_in(p->process->loop, &p->safe_mode_timer, p->policy.queries_ms);
     }
-    if (p->life.stage == LIFE_STARTING) {
-        p->life.stage = LIFE_RUNNING;
+
+    if (p->state.stage == RUN_STAGE_STARTING) {
+        p->state.stage = RUN_STAGE_RUNNING;
         save(p);
-        loop_timer_in(p->process->loop, &p->forget, PROTECT_FORGET_MS);
+        loop_timer_in(p->process->loop, &p->reset_timer, SAFE_MODE_RESET_MS);
         if (p->shedding.limit_bytes)
-            loop_timer_every(p->process->loop, &p->look, LOOK_EVERY_MS);
+            loop_timer_every(p->process->loop, &p->memory_timer, CHECK_INTERVAL_MS);
     }
     reload_committed(rc);
 }
 
-struct protection *protection_new(const struct process *process, uint64_t limit_bytes,
-                                  struct tsdb *const *db)
+struct load_control *load_control_new(const struct process *process, uint64_t limit_bytes,
+                                      struct tsdb *const *db)
 {
-    struct protection *p = MEM_NEW(struct protection);
+    struct load_control *p = MEM_NEW(struct load_control);
     p->process = process;
     p->db = db;
     p->shedding.limit_bytes = limit_bytes;
-    p->look = (struct loop_timer){ .fire = look, .arg = p };
-    p->rules_back = (struct loop_timer){ .fire = rules_back, .arg = p };
-    p->all_back = (struct loop_timer){ .fire = all_back, .arg = p };
-    p->forget = (struct loop_timer){ .fire = forget, .arg = p };
+
+    p->memory_timer = (struct loop_timer){ .fire = check_memory, .arg = p };
+    p->resume_rules_timer = (struct loop_timer){ .fire = resume_rules, .arg = p };
+    p->safe_mode_timer = (struct loop_timer){ .fire = end_safe_mode, .arg = p };
+    p->reset_timer = (struct loop_timer){ .fire = reset_crash_count, .arg = p };
     metric_registry_add(process->registry, metrics, ARRAY_LEN(metrics), &p->stats, NULL, NULL);
     reload_add(process->reload, &(const struct reload_participant){ .arg = p, .commit = commit });
 
-    const struct life last = open_life(p);
+    const struct server_run_state last = open_state_file(p);
     uint64_t oom_kills = machine_oom_kills();
-    p->birth = rebirth_after(&last, oom_kills);
-    p->life = (struct life){ LIFE_STARTING, p->birth.deaths, oom_kills };
+    p->policy = startup_policy_choose(&last, oom_kills);
+    p->state = (struct server_run_state){ RUN_STAGE_STARTING, p->policy.crashes, oom_kills };
     save(p);
-    crash_watch(crashed, p);
-    if (p->birth.deaths >= PROTECT_DEATHS) {
-        gauge_set(&p->stats.protective, 1);
-        atomic_store(&p->holds_rules, p->birth.rules_ms > 0);
-        log_error("Starting in protective mode: no rules and no queries until the log is read, and "
-                  "for these times after it; a reload ends that",
-                  LOG_INT("deaths", p->birth.deaths), LOG_CSTR("last", p->birth.cause),
-                  LOG_INT("rules_seconds", p->birth.rules_ms / 1000),
-                  LOG_INT("queries_seconds", p->birth.queries_ms / 1000));
+    crash_watch(on_crash, p);
+
+    if (p->policy.crashes >= SAFE_MODE_CRASHES) {
+        gauge_set(&p->stats.safe_mode, 1);
+        atomic_store(&p->rules_paused, p->policy.rules_ms > 0);
+        log_error("Starting in safe mode: rules and queries are paused during WAL replay and for "
+                  "the given times afterwards, or until a reload",
+                  LOG_INT("deaths", p->policy.crashes), LOG_CSTR("last", p->policy.cause),
+                  LOG_INT("rules_seconds", p->policy.rules_ms / 1000),
+                  LOG_INT("queries_seconds", p->policy.queries_ms / 1000));
     }
     return p;
 }
 
-void protection_free(struct protection *p)
+void load_control_free(struct load_control *p)
 {
     struct err err;
     if (!p)
         return;
     crash_unwatch();
-    struct loop_timer *timers[] = { &p->look, &p->rules_back, &p->all_back, &p->forget };
+    struct loop_timer *timers[] = { &p->memory_timer, &p->resume_rules_timer, &p->safe_mode_timer,
+                                    &p->reset_timer };
     for (size_t i = 0; i < ARRAY_LEN(timers); i++)
         loop_timer_stop(p->process->loop, timers[i]);
+
     if (p->file) {
         if (!p->process->fs->remove(p->process->fs, buf_view(&p->path), &err))
-            log_debug("The count of deaths cannot be removed", LOG_ERR(&err));
+            log_debug("Failed to remove the crash counter file", LOG_ERR(&err));
         p->process->fs->close(p->process->fs, p->file);
     }
     buf_deinit(&p->path);

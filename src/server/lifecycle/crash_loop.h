@@ -1,22 +1,33 @@
-/* --memory.limit and protective mode at work: measures, keeps the count of deaths in <storage.tsdb.path>/tocsin.life, and says in the log and by
- * metrics what load_shedding.h has decided. Those who are held back ask here.
+/* Enforces --memory.limit and safe mode. The module measures memory use, counts consecutive crashes
+ * in <storage.tsdb.path>/tocsin.life, and logs and exports the decisions of load_shedding.h. The
+ * query and rule engines consult it before they start work.
  *
- * Thread: main; the two questions on any. One in a process. */
+ * A process has one instance. It is created and freed on the main thread. The last two functions
+ * may be called on any thread. */
 #ifndef TOCSIN_SERVER_LIFECYCLE_CRASH_LOOP_H
 #define TOCSIN_SERVER_LIFECYCLE_CRASH_LOOP_H
 
 #include "server/lifecycle/process.h"
 #include "tsdb/tsdb.h"
 
-struct protection;
-/* Before the store opens; *db is open by the first configuration, which ends the start, as a further one ends protective mode. If the
- * file cannot be kept, deaths are not counted. limit_bytes 0: none. */
-struct protection *protection_new(const struct process *process, uint64_t limit_bytes,
-                                  struct tsdb *const *db);
-void protection_free(struct protection *p); /* an orderly end; NULL is fine */
+struct load_control;
+
+/* Reads the previous run's state and enters safe mode if necessary. Must be called before the TSDB
+ * opens. *db must be open by the time the first configuration is applied, which ends startup. A
+ * later reload ends safe mode. If the state file cannot be opened, crashes are not counted. A
+ * limit_bytes of 0 disables load shedding. */
+struct load_control *load_control_new(const struct process *process, uint64_t limit_bytes,
+                                      struct tsdb *const *db);
+
+/* Records a clean shutdown and frees the instance. p may be NULL. */
+void load_control_free(struct load_control *p);
 
 /* NULL holds nothing back. */
-const char *protection_refuses_queries(const struct protection *p); /* why; NULL: it does not */
-bool protection_holds_rules(const struct protection *p);
+
+/* Returns a static error text if queries must be rejected, otherwise NULL. p may be NULL. */
+const char *load_control_query_error(const struct load_control *p);
+
+/* Returns whether safe mode has paused rule evaluation. p may be NULL. */
+bool load_control_rules_paused(const struct load_control *p);
 
 #endif

@@ -1,4 +1,4 @@
-/* The numbers are told in docs/operate.md. */
+/* The policies for load shedding and safe mode. docs/operate.md documents the thresholds. */
 #include "server/lifecycle/load_shedding.h"
 
 #define MARGIN_PERCENT 5
@@ -7,8 +7,9 @@ static const double begins_at_percent[] = { [SHED_QUERIES] = 80, [SHED_SERIES] =
 
 bool shedding_step(struct shedding *s, mono_ms now, uint64_t used_bytes, uint64_t vacant_bytes)
 {
-    uint64_t forgiven = vacant_bytes < s->limit_bytes / 5 ? vacant_bytes : s->limit_bytes / 5;
-    double percent = 100 * ((double)used_bytes - (double)forgiven) / (double)s->limit_bytes;
+    uint64_t discounted = vacant_bytes < s->limit_bytes / 5 ? vacant_bytes : s->limit_bytes / 5;
+    double percent = 100 * ((double)used_bytes - (double)discounted) / (double)s->limit_bytes;
+
     enum shed_level before = s->level;
     if (s->level < SHED_SERIES && percent >= begins_at_percent[s->level + 1]) {
         s->level++;
@@ -21,19 +22,22 @@ bool shedding_step(struct shedding *s, mono_ms now, uint64_t used_bytes, uint64_
     return s->level != before;
 }
 
-struct rebirth rebirth_after(const struct life *last, uint64_t oom_kills)
+struct startup_policy startup_policy_choose(const struct server_run_state *last, uint64_t oom_kills)
 {
-    bool killed = last->stage == LIFE_STARTING || last->stage == LIFE_RUNNING;
-    bool starved = killed && oom_kills > last->oom_kills;
-    struct rebirth r = { .deaths = last->deaths + 1 };
-    if (!starved && last->stage != LIFE_CRASHED) {
-        r.cause = "killed while starting"; /* rules and queries had no part in that */
-        return last->stage == LIFE_STARTING ? r : (struct rebirth){ 0 };
+    bool killed = last->stage == RUN_STAGE_STARTING || last->stage == RUN_STAGE_RUNNING;
+    bool oom_killed = killed && oom_kills > last->oom_kills;
+    struct startup_policy r = { .crashes = last->crashes + 1 };
+
+    if (!oom_killed && last->stage != RUN_STAGE_CRASHED) {
+        /* Rules and queries do not run during startup, so pausing them would not help. */
+        r.cause = "killed while starting";
+        return last->stage == RUN_STAGE_STARTING ? r : (struct startup_policy){ 0 };
     }
-    r.cause = starved ? "out of memory" : "crash";
-    if (r.deaths >= PROTECT_DEATHS) {
-        r.queries_ms = PROTECT_QUERIES_MS;
-        r.rules_ms = (r.deaths - PROTECT_DEATHS) % 2 == 0 ? PROTECT_RULES_MS : 0;
+
+    r.cause = oom_killed ? "out of memory" : "crash";
+    if (r.crashes >= SAFE_MODE_CRASHES) {
+        r.queries_ms = SAFE_MODE_QUERIES_MS;
+        r.rules_ms = (r.crashes - SAFE_MODE_CRASHES) % 2 == 0 ? SAFE_MODE_RULES_MS : 0;
     }
     return r;
 }

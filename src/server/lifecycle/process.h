@@ -1,7 +1,8 @@
-/* What the parts of a server have in common, and those of a ruler. Each keeps the pointer that it is started with; whoever reads the
- * configuration adds itself to `reload` then.
+/* The context that all components of a server or a ruler share. A component keeps the pointer that
+ * it was started with. If it uses the configuration, it registers with `reload` at startup.
  *
- * Thread: filled on main before the parts start; read on any. */
+ * The main thread fills in the struct before the components start. After that, any thread may read
+ * it. */
 #ifndef TOCSIN_SERVER_LIFECYCLE_PROCESS_H
 #define TOCSIN_SERVER_LIFECYCLE_PROCESS_H
 
@@ -16,25 +17,30 @@
 struct process {
     const struct options *options;
     struct features features;
-    bool is_ruler; /* of Thanos's kind */
+    bool is_ruler; /* The process runs as a Thanos ruler. */
     struct str hostname, external_url;
     struct str_list
         listen_addresses; /* The bound addresses of the web server, as "ip:port". A ruler has none. */
     uint64_t seed;
     struct fs *fs;
-    struct loop *loop; /* main's */
+    struct loop *loop; /* The main thread's loop. */
     struct reload *reload;
-    const struct web_access *web; /* who may talk to the server; a ruler has none */
+    const struct web_access *web; /* The web server's access control. NULL in a ruler. */
     struct metric_registry *registry;
-    atomic_bool *
-        wants_memory; /* set again and again while it is short; the alert half takes it back, and lets go what it can */
 
-    struct { /* the alert half, for the other one; zeroed if it does not run */
-        void (*ask)(void *arg, struct api_ask *q);
-        void (*tell)(void *arg, struct str key,
-                     struct str bytes); /* to the other replicas, by its mesh */
+    /* Set repeatedly while memory is low. The Alertmanager component clears it and frees what it
+     * can. */
+    atomic_bool *wants_memory;
+
+    /* The interface of the Alertmanager component for the Prometheus component. It is zeroed if
+     * that component does not run. */
+    struct {
+        void (*request)(void *arg, struct api_op *q);
+
+        /* Broadcasts a message to the other replicas by gossip. */
+        void (*broadcast)(void *arg, struct str key, struct str bytes);
         void *arg;
-        uint64_t source; /* what this node's rules are to it */
+        uint64_t source; /* The alert source ID of the local rule engine. */
     } alerts;
 };
 

@@ -1,10 +1,13 @@
-/*     idle --ask--> loading --all prepared--> committing --all committed--> idle
- *                      \--refused: dropped in reverse order--> idle
+/* The state machine of a reload.
  *
- * R1  Nothing is committed before everybody has prepared.
- * R2  `config` changes only when the last participant has committed.
- * R3  An ask is answered by a reload that read the file after the ask came.
- * R4  After reload_stop() nobody is asked to prepare or commit, though the loop may still run: participants are going. */
+ *   idle --request--> loading --all prepared--> committing --all committed--> idle
+ *                        \--rejected: drop in reverse order--> idle
+ *
+ * - No participant commits before all have prepared.
+ * - `config` changes only when the last participant has committed.
+ * - A request is completed by a reload that read the files after the request arrived.
+ * - After reload_stop(), no participant is called to prepare or commit, even if the loop still
+ *   runs, because participants are being freed. */
 #include "server/lifecycle/reload.h"
 
 #include "base/lock.h"
@@ -23,90 +26,95 @@ struct reload {
     struct reload_commit commits[PARTICIPANTS_MAX];
     size_t count;
 
-    struct lock lock;            /* guards `config` and the five after it. Rank: leaf */
-    const struct config *config; /* in force */
-    struct api_ask **asks;       /* since the running reload began */
-    size_t asks_count;
+    struct mutex lock;           /* Protects `config` and the five fields after it. Rank: leaf. */
+    const struct config *config; /* The active configuration. */
+    struct api_op **requests;    /* The requests that arrived since the current reload began. */
+    size_t requests_count;
     bool wanted, queued, stopped;
 
     struct loop_call begin_call;
     bool running, first;
     struct config *next;
-    size_t committing; /* participants that are not through */
-    struct api_ask **answering;
-    size_t answering_count;
+    size_t committing; /* The number of participants that have not finished their commit. */
+    struct api_op **serving;
+    size_t serving_count;
     struct err err;
     wall_ms succeeded_at;
 };
 
-static void queue(struct reload *r)
+/* Schedules a reload if one was requested and none is scheduled or running. */
+static void schedule_reload(struct reload *r)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     bool post = r->wanted && !r->queued && !r->running && r->config;
     r->queued = r->queued || post;
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
     if (post)
         loop_post(r->o.loop, &r->begin_call);
 }
 
-static void answer(struct reload *r, bool ok)
+/* Completes the requests that the current reload serves. */
+static void complete_requests(struct reload *r, bool ok)
 {
-    struct api_ask **asks = r->answering;
-    size_t n = r->answering_count;
-    r->answering = NULL;
-    r->answering_count = 0;
+    struct api_op **requests = r->serving;
+    size_t n = r->serving_count;
+    r->serving = NULL;
+    r->serving_count = 0;
     for (size_t i = 0; i < n; i++) {
-        asks[i]->ok = ok;
+        requests[i]->ok = ok;
         if (!ok)
-            asks[i]->err = r->err;
-        asks[i]->done(asks[i]);
+            requests[i]->err = r->err;
+        requests[i]->done(requests[i]);
     }
-    mem_free(asks);
+    mem_free(requests);
 }
 
-static void end(struct reload *r, bool ok)
+static void finish_reload(struct reload *r, bool ok)
 {
     if (ok)
         r->succeeded_at = clock_wall_ms();
     for (size_t i = 0; i < r->count; i++)
         if (r->participants[i].ended)
             r->participants[i].ended(r->participants[i].arg, ok, r->succeeded_at);
-    lock_take(&r->lock);
+
+    mutex_lock(&r->lock);
     r->running = false;
-    lock_give(&r->lock);
-    answer(r, ok);
-    queue(r); /* whatever was asked for meanwhile */
+    mutex_unlock(&r->lock);
+    complete_requests(r, ok);
+    schedule_reload(r); /* Serve requests that arrived in the meantime. */
 }
 
-static void refuse(struct reload *r, const char *what)
+static void reject_config(struct reload *r, const char *what)
 {
     log_error(what, LOG_STR("component", STR("configuration")), LOG_STR("file", r->o.path),
               LOG_ERR(&r->err));
-    end(r, false);
+    finish_reload(r, false);
 }
 
 static void warn_of_secret(void *arg, struct str field, const struct err *err)
 {
     (void)arg;
-    log_error("A secret cannot be read: what needs it will fail", LOG_STR("field", field),
-              LOG_ERR(err));
+    log_error("Failed to read a secret file, so requests that need it will fail",
+              LOG_STR("field", field), LOG_ERR(err));
 }
 
 static void all_committed(struct reload *r)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     const struct config *old = r->config;
     r->config = r->next;
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
+
     r->next = NULL;
     config_release(old);
     secret_files_check(r->config, warn_of_secret, NULL);
     log_info("Completed loading of configuration file", LOG_STR("component", STR("configuration")),
              LOG_STR("file", r->o.path));
+
     if (r->first)
         loop_stop(r->o.loop);
     r->first = false;
-    end(r, true);
+    finish_reload(r, true);
 }
 
 static void one_committed(void *arg)
@@ -122,7 +130,8 @@ void reload_committed(struct reload_commit *commit)
     loop_post(commit->reload->o.loop, &commit->done);
 }
 
-/* Takes the reference of c over. */
+/* Checks and prepares c in all participants, and rolls back if one fails. Takes over the reference
+ * to c. */
 static bool prepare_all(struct reload *r, struct config *c)
 {
     for (size_t i = 0; i < r->count; i++) {
@@ -131,6 +140,7 @@ static bool prepare_all(struct reload *r, struct config *c)
         if ((!p->check || p->check(c, &r->err)) &&
             (!p->prepare || p->prepare(p->arg, c, &r->prepared[i], &r->err)))
             continue;
+
         while (i-- > 0)
             if (r->participants[i].drop)
                 r->participants[i].drop(r->participants[i].arg, r->prepared[i]);
@@ -143,7 +153,8 @@ static bool prepare_all(struct reload *r, struct config *c)
 
 static void commit_all(struct reload *r)
 {
-    r->committing = r->count + 1; /* one for this function: nobody ends the reload under it */
+    /* The extra count keeps the reload from ending while this loop runs. */
+    r->committing = r->count + 1;
     for (size_t i = 0; i < r->count; i++) {
         const struct reload_participant *p = &r->participants[i];
         r->commits[i] = (struct reload_commit){ .reload = r,
@@ -157,33 +168,35 @@ static void commit_all(struct reload *r)
     one_committed(r);
 }
 
-/* Lock held. */
-static void take_asks(struct reload *r)
+/* Assigns the waiting requests to the current reload. The caller holds the lock. */
+static void collect_requests(struct reload *r)
 {
-    r->answering = r->asks;
-    r->answering_count = r->asks_count;
-    r->asks = NULL;
-    r->asks_count = 0;
+    r->serving = r->requests;
+    r->serving_count = r->requests_count;
+    r->requests = NULL;
+    r->requests_count = 0;
 }
 
-static void begin(void *arg)
+static void begin_reload(void *arg)
 {
     struct reload *r = arg;
     struct config *c = NULL;
     if (r->stopped)
         return;
-    lock_take(&r->lock);
+
+    mutex_lock(&r->lock);
     r->queued = r->wanted = false;
     r->running = true;
-    take_asks(r);
-    lock_give(&r->lock);
+    collect_requests(r);
+    mutex_unlock(&r->lock);
+
     r->err = (struct err){ 0 };
     log_info("Loading configuration file", LOG_STR("component", STR("configuration")),
              LOG_STR("file", r->o.path));
     if (!r->o.load(r->o.arg, &c, &r->err))
-        refuse(r, "Loading configuration file failed");
+        reject_config(r, "Loading configuration file failed");
     else if (!prepare_all(r, c))
-        refuse(r, "one or more config change subscribers failed to apply new config");
+        reject_config(r, "one or more config change subscribers failed to apply new config");
     else
         commit_all(r);
 }
@@ -196,34 +209,37 @@ bool reload_first(struct reload *r, struct config *c, struct err *err)
         r->running = false;
         return false;
     }
+
     commit_all(r);
     if (r->first)
         loop_run(r->o.loop);
     return true;
 }
 
-void reload_ask(struct reload *r, struct api_ask *q)
+void reload_request(struct reload *r, struct api_op *q)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     const bool stopped = r->stopped;
     if (q && !stopped) {
-        r->asks = mem_realloc_array(r->asks, r->asks_count + 1, sizeof(struct api_ask *));
-        r->asks[r->asks_count++] = q;
+        r->requests =
+            mem_realloc_array(r->requests, r->requests_count + 1, sizeof(struct api_op *));
+        r->requests[r->requests_count++] = q;
     }
     r->wanted = !stopped;
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
+
     if (q && stopped) {
         q->ok = err_set(&q->err, ERR_UNAVAILABLE, STOPPED);
         q->done(q);
     }
-    queue(r);
+    schedule_reload(r);
 }
 
 const struct config *reload_config(struct reload *r)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     const struct config *c = config_retain(r->config);
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
     return c;
 }
 
@@ -239,8 +255,8 @@ struct reload *reload_new(const struct reload_options *options)
 {
     struct reload *r = MEM_NEW(struct reload);
     r->o = *options;
-    lock_init(&r->lock);
-    r->begin_call = (struct loop_call){ .run = begin, .arg = r };
+    mutex_init(&r->lock);
+    r->begin_call = (struct loop_call){ .run = begin_reload, .arg = r };
     return r;
 }
 
@@ -256,12 +272,12 @@ void reload_stop(struct reload *r)
     if (!r)
         return;
     err_set(&r->err, ERR_UNAVAILABLE, STOPPED);
-    answer(r, false);
-    lock_take(&r->lock);
+    complete_requests(r, false);
+    mutex_lock(&r->lock);
     r->stopped = true;
-    take_asks(r);
-    lock_give(&r->lock);
-    answer(r, false);
+    collect_requests(r);
+    mutex_unlock(&r->lock);
+    complete_requests(r, false);
 }
 
 void reload_free(struct reload *r)
@@ -271,6 +287,6 @@ void reload_free(struct reload *r)
     reload_stop(r);
     config_release(r->next);
     config_release(r->config);
-    lock_deinit(&r->lock);
+    mutex_deinit(&r->lock);
     mem_free(r);
 }

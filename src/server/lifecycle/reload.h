@@ -1,12 +1,12 @@
-/* One configuration becomes the running one, or nothing changes. Everything that reads the file is a participant: all of them
- * prepare (may fail, has no effect that anyone could see), then all commit (cannot fail). The first configuration goes the
- * same way, so that a start is a reload of nothing.
+/* Applies a configuration atomically, in two phases. Every module that uses the configuration is a
+ * participant. First all participants prepare, which may fail and has no visible effect. Then all
+ * commit, which cannot fail. The first configuration is applied in the same way.
  *
- * Participants keep what did not change: targets on their schedule, rule groups with their state, connections. They are
- * asked in the order in which they were added. Whoever asks for a reload while one runs gets the next one, which reads the
- * file again.
+ * Participants are called in the order in which they were added. They preserve what has not
+ * changed, such as scrape schedules, rule state and connections. A request that arrives during a
+ * reload is served by the next reload, which reads the files again.
  *
- * Thread: main, except where "any" is said. */
+ * The functions must be called on the main thread unless documented otherwise. */
 #ifndef TOCSIN_SERVER_LIFECYCLE_RELOAD_H
 #define TOCSIN_SERVER_LIFECYCLE_RELOAD_H
 
@@ -18,52 +18,75 @@
 
 struct reload;
 
-/* One participant's turn to put into force what it prepared. */
+/* Identifies one participant's commit in progress. */
 struct reload_commit {
     struct reload *reload;
-    const struct config *config; /* what was prepared for; valid until reload_committed() */
+
+    /* The configuration being applied. Valid until reload_committed(). */
+    const struct config *config;
     struct loop_call done;
 };
 
+/* The callbacks of a participant. Each of them may be NULL. */
 struct reload_participant {
     void *arg;
-    bool (*check)(const struct config *c, struct err *err); /* false: `c` is refused. May be NULL */
-    /* Then builds what `c` needs beside what runs; *prepared is the participant's own, and NULL is fine. A participant that keeps
-     * texts of `c` retains it. NULL: nothing to build. */
+
+    /* Validates `c`. Returning false rejects it. */
+    bool (*check)(const struct config *c, struct err *err);
+
+    /* Builds what `c` requires without disturbing the active configuration. *prepared belongs to
+     * the participant and may be NULL. A participant that keeps strings of `c` must retain it. */
     bool (*prepare)(void *arg, const struct config *c, void **prepared, struct err *err);
-    /* Puts it into force, at once or later, and then calls reload_committed(commit), once. NULL: nothing to do. */
+
+    /* Activates the prepared state, now or later, and then calls reload_committed(commit) exactly
+     * once. */
     void (*commit)(void *arg, void *prepared, struct reload_commit *commit);
-    void (*drop)(void *arg,
-                 void *prepared); /* another one refused; may be NULL if nothing is ever prepared */
-    /* Reports the result for metrics and status; `at` is when a reload last succeeded. May be NULL. */
+
+    /* Frees the prepared state because a later participant rejected the configuration. */
+    void (*drop)(void *arg, void *prepared);
+
+    /* Reports the result for metrics and status. `at` is the time of the last successful reload. */
     void (*ended)(void *arg, bool ok, wall_ms at);
 };
 
 struct reload_options {
-    struct loop *loop; /* main's */
-    /* Reads and checks the file. *c has one reference. */
+    struct loop *loop; /* The main thread's loop. */
+
+    /* Reads and validates the configuration. On success, the caller owns one reference to *c. */
     bool (*load)(void *arg, struct config **c, struct err *err);
     void *arg;
-    struct str path; /* for the log */
+    struct str path; /* Used in log messages. */
 };
 struct reload *reload_new(const struct reload_options *options);
-/* Before any participant or the web server ends. No reload begins any more: asks that wait, and later ones, are answered with
- * ERR_UNAVAILABLE. The configuration stays. NULL is fine. */
-void reload_stop(struct reload *r);
-void reload_free(struct reload *r); /* nobody asks for the configuration any more; NULL is fine */
-void reload_add(struct reload *r,
-                const struct reload_participant *p); /* copied; before the first configuration */
 
-/* Applies the first configuration, whose reference it takes over, and returns when all have committed, or with err when one
- * refused. Runs the loop meanwhile. */
+/* Prevents further reloads. Pending and later requests fail with ERR_UNAVAILABLE, and the active
+ * configuration stays available. Must be called before any participant or the web server stops. r
+ * may be NULL. */
+void reload_stop(struct reload *r);
+
+/* Frees r, which may be NULL. No thread may use it afterwards. */
+void reload_free(struct reload *r);
+
+/* Registers a copy of a participant. Must be called before the first configuration is applied. */
+void reload_add(struct reload *r, const struct reload_participant *p);
+
+/* Applies the first configuration and takes over its reference. Runs the loop until all
+ * participants have committed. Returns false with err if one rejects it. */
 MUST_CHECK bool reload_first(struct reload *r, struct config *c, struct err *err);
-/* Asks for a reload; q (may be NULL) is answered when it has ended. Any thread. */
-void reload_ask(struct reload *r, struct api_ask *q);
-/* A participant is through. Any thread. */
+
+/* Requests a reload. If q is not NULL, it is completed when the reload has ended. May be called on
+ * any thread. */
+void reload_request(struct reload *r, struct api_op *q);
+
+/* Reports that a participant has finished its commit. May be called on any thread. */
 void reload_committed(struct reload_commit *commit);
-/* The configuration in force, retained; NULL before the first. Any thread. */
+
+/* Returns the active configuration, which the caller must release, or NULL before the first. May be
+ * called on any thread. */
 const struct config *reload_config(struct reload *r);
-/* Its external labels, in the arena. False: there is none yet. Any thread. */
+
+/* Copies the active external labels into the arena. Returns false if there is no configuration yet.
+ * May be called on any thread. */
 bool reload_external_labels(struct reload *r, struct arena *a, struct labels *out);
 
 #endif

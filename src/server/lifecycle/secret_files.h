@@ -1,7 +1,8 @@
-/* Files of secrets and certificates, in all sections. Upstream reads most when it needs them, and so do we; but who has to be told of one
- * that cannot be read should hear of it when the configuration is loaded, not at night.
+/* Checks that the secret and certificate files of all configuration sections are readable.
  *
- * Thread: main. */
+ * Like upstream, tocsin reads most of these files only when it needs them. This check lets the
+ * operator learn of an unreadable file when the configuration is loaded, instead of when a
+ * notification fails. It must be called on the main thread. */
 #ifndef TOCSIN_SERVER_LIFECYCLE_SECRET_FILES_H
 #define TOCSIN_SERVER_LIFECYCLE_SECRET_FILES_H
 
@@ -9,8 +10,10 @@
 #include "base/str.h"
 #include "server/config/config.h"
 
-/* Calls `say` for each that is in use and cannot be read: `receivers[2].slack_configs[0].api_url_file`, and why. */
+/* Calls `report` for each file that is in use and unreadable, with the error and a field path such
+ * as `receivers[2].slack_configs[0].api_url_file`. */
 void secret_files_check(const struct config *c,
-                        void (*say)(void *arg, struct str field, const struct err *err), void *arg);
+                        void (*report)(void *arg, struct str field, const struct err *err),
+                        void *arg);
 
 #endif

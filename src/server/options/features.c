@@ -1,4 +1,4 @@
-/* One table; a row without a feature is a name that is taken and changes nothing. */
+/* The table of feature names. An entry with the feature NONE is accepted but has no effect. */
 #include "server/options/features.h"
 
 #include "base/compiler.h"
@@ -10,7 +10,7 @@ static const struct {
     const char *name;
     enum feature feature;
     const char *warning;
-} rows[] = {
+} known_features[] = {
     { "alert-names-in-metrics", FEATURE_ALERT_NAMES_IN_METRICS,
       "Alert metrics have an alertname label" },
     { "receiver-name-in-metrics", FEATURE_RECEIVER_NAME_IN_METRICS,
@@ -77,17 +77,18 @@ static const struct {
 
 static void parse_one(struct features *f, struct str name)
 {
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        if (!str_eq(name, str_c(rows[i].name)))
+    for (size_t i = 0; i < ARRAY_LEN(known_features); i++) {
+        if (!str_eq(name, str_c(known_features[i].name)))
             continue;
-        if (rows[i].feature != NONE)
-            f->on |= 1u << rows[i].feature;
+        if (known_features[i].feature != NONE)
+            f->on |= 1u << known_features[i].feature;
         else
-            log_warn(rows[i].warning ? rows[i].warning
-                                     : "This feature is accepted and has no effect here",
+            log_warn(known_features[i].warning ? known_features[i].warning
+                                               : "This feature is accepted and has no effect here",
                      LOG_STR("feature", name));
         return;
     }
+
     if (name.n)
         f->unknown = name;
 }
@@ -102,6 +103,7 @@ bool features_parse(struct features *f, struct str_list lists, struct err *err)
         while (str_split(&rest, ',', &name))
             parse_one(f, name);
     }
+
     if (feature_on(f, FEATURE_CLASSIC_MODE) && feature_on(f, FEATURE_UTF8_STRICT_MODE))
         return err_set(err, ERR_INVALID, "cannot have both classic and UTF-8 modes enabled");
     return true;
@@ -127,7 +129,7 @@ enum matcher_mode features_matcher_mode(const struct features *f)
 
 void features_log(const struct features *f)
 {
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        if (rows[i].feature != NONE && feature_on(f, rows[i].feature))
-            log_warn(rows[i].warning);
+    for (size_t i = 0; i < ARRAY_LEN(known_features); i++)
+        if (known_features[i].feature != NONE && feature_on(f, known_features[i].feature))
+            log_warn(known_features[i].warning);
 }

@@ -1,4 +1,5 @@
-/* --enable-feature: the names of both programs. Upstream: alertmanager featurecontrol, prometheus cmd/prometheus. */
+/* Parses --enable-feature, which accepts the feature names of both Alertmanager and Prometheus. The
+ * functions have no shared state. */
 #ifndef TOCSIN_SERVER_OPTIONS_FEATURES_H
 #define TOCSIN_SERVER_OPTIONS_FEATURES_H
 
@@ -17,7 +18,7 @@ enum feature {
     FEATURE_UTF8_STRICT_MODE,
     FEATURE_AUTO_GOMEMLIMIT,
     FEATURE_EVENT_RECORDER,
-    /* Prometheus's, from here on */
+    /* The remaining features come from Prometheus. */
     FEATURE_EXEMPLAR_STORAGE,
     FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN,
     FEATURE_PROMQL_EXPERIMENTAL_FUNCTIONS,
@@ -36,20 +37,26 @@ enum feature {
 };
 
 struct features {
-    uint32_t on;        /* bit by enum feature */
-    struct str unknown; /* a name that neither program has; empty: none */
+    uint32_t on;        /* One bit for each enum feature. */
+    struct str unknown; /* The last unrecognized name, or empty. */
 };
 static inline bool feature_on(const struct features *f, enum feature which)
 {
     return (f->on >> which & 1u) != 0;
 }
-/* Lists of comma-separated names. Prometheus's names that mean nothing here are taken. */
+
+/* Parses lists of comma-separated names. Prometheus features that have no effect in tocsin are
+ * accepted with a warning. Returns false with ERR_INVALID if both matcher modes are selected. */
 MUST_CHECK bool features_parse(struct features *f, struct str_list lists, struct err *err);
-/* A name that nobody knows ends an Alertmanager: ERR_INVALID "unknown option 'x' for --enable-feature". A Prometheus, whose names come and go
- * with its versions, warns. */
+
+/* Handles an unknown feature name. Without the Prometheus component, it fails with ERR_INVALID, as
+ * Alertmanager does. Otherwise it only logs a warning, as Prometheus does, whose feature names
+ * change between versions. */
 MUST_CHECK bool features_check_names(const struct features *f, bool has_prometheus,
                                      struct err *err);
 enum matcher_mode features_matcher_mode(const struct features *f);
-void features_log(const struct features *f); /* one warning each */
+
+/* Logs one warning for each enabled feature. */
+void features_log(const struct features *f);
 
 #endif

@@ -1,3 +1,4 @@
+/* Converts the parsed values of flags back to text. */
 #include "server/options/flag_list.h"
 
 #include "base/num.h"
@@ -74,11 +75,12 @@ const struct api_flag *flag_list(struct arena *a, const struct command *c, const
     struct err err = { 0 };
     bool ok = command_line_parse(&(struct command_line){ .arena = a, .values = &defaults }, c, 1,
                                  argv, &err);
-    ASSERT(ok); /* no flag is required */
+    ASSERT(ok); /* Parsing cannot fail, because no flag is required. */
+
     const struct http_param *given = flag_values(a, c, o, count),
-                            *usual = flag_values(a, c, &defaults, count);
+                            *default_values = flag_values(a, c, &defaults, count);
     struct api_flag *v = arena_alloc_array(a, *count, sizeof *v);
     for (size_t i = 0; i < *count; i++)
-        v[i] = (struct api_flag){ given[i].name, given[i].value, usual[i].value };
+        v[i] = (struct api_flag){ given[i].name, given[i].value, default_values[i].value };
     return v;
 }

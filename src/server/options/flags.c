@@ -52,9 +52,9 @@ static const struct flag flags[] = {
       .placeholder = "PATH"),
     F(STR, web_user_header, "web.user-header", "",
       "Request header in which an authenticating proxy passes the user name. That user becomes the "
-      "author of silences. Requires --web.user-header-from.",
+      "author of silences. Requires --web.trusted-proxies.",
       .placeholder = "NAME"),
-    F(STR, web_user_header_from, "web.user-header-from", "",
+    F(STR, web_user_header_from, "web.trusted-proxies", "",
       "Addresses or networks of the authenticating proxy, separated by commas. --web.user-header "
       "is ignored in requests from other clients.",
       .placeholder = "CIDR,..."),
@@ -266,7 +266,7 @@ static const struct flag flags[] = {
       "Store OpenTelemetry metrics that clients post to /api/v1/otlp/v1/metrics."),
     F(PROM_DURATION, remote_flush_deadline_ms, "storage.remote.flush-deadline", "1m",
       "How long shutdown waits for remote write to send the remaining samples."),
-    F(BYTES, remote_log_max_bytes, "storage.remote.keep-log", "4GB",
+    F(BYTES, remote_log_max_bytes, "storage.remote.max-wal-size", "4GB",
       "Size up to which the WAL is retained for a remote write endpoint that has fallen behind. "
       "Older samples are sent from the blocks."),
     F(I64, remote_read_sample_limit, "storage.remote.read-sample-limit", "50000000",
@@ -389,7 +389,7 @@ static const struct flag flags[] = {
     F(PROM_DURATION, agent_retention_min_ms, "storage.agent.retention.min-time", "5m",
       "The WAL is truncated once its samples have been sent.", .inactive = true),
     F(PROM_DURATION, agent_retention_max_ms, "storage.agent.retention.max-time", "4h",
-      "--storage.remote.keep-log limits the WAL by size instead.", .inactive = true),
+      "--storage.remote.max-wal-size limits the WAL by size instead.", .inactive = true),
     F(BOOL, agent_checkpoint_from_memory, "storage.agent.checkpoint-from-in-memory-series", "false",
       "Checkpoints are not configurable.", .inactive = true),
     F(I64, agent_checkpoint_batch, "storage.agent.checkpoint-batch-size", "1000",

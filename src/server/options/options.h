@@ -1,5 +1,8 @@
-/* What the command line of `tocsin` says: the flags of Alertmanager 0.34 and of Prometheus 3.14 in one struct. Filled by
- * server/options/flags.c, read by app/. Texts live as long as the process. Durations: *_ns Go durations, *_ms Prometheus's. */
+/* The parsed command line of `tocsin`, which combines the flags of Alertmanager 0.34 and Prometheus
+ * 3.14. The table in flags.c describes each field.
+ *
+ * Strings live as long as the process. Fields that end in _ns are parsed as Go durations, and those
+ * that end in _ms as Prometheus durations. */
 #ifndef TOCSIN_SERVER_OPTIONS_OPTIONS_H
 #define TOCSIN_SERVER_OPTIONS_OPTIONS_H
 
@@ -10,11 +13,12 @@
 #include <stdint.h>
 
 struct options {
-    /* both halves */
-    struct str_list config_files;                                 /* At least one. */
+
+    /* Flags for both components. There is at least one configuration file. */
+    struct str_list config_files;
     bool storage_path_on_command_line, tsdb_path_on_command_line; /* See server/data_dirs.h. */
-    bool config_check; /* --config.check, --dry-run: say what would run, and end */
-    struct str_list web_listen_addresses; /* empty: :9093 and/or :9090 by what runs */
+    bool config_check;                                            /* --config.check or --dry-run. */
+    struct str_list web_listen_addresses; /* If empty, each component uses its default port. */
     bool web_systemd_socket;
     struct str web_config_file;
     struct str web_external_url;
@@ -24,11 +28,11 @@ struct options {
     int64_t web_timeout_ns;
     struct str_list enable_features;
     struct str log_level, log_format;
-    int64_t memory_limit_bytes; /* 0: none */
+    int64_t memory_limit_bytes; /* 0 means no limit. */
     bool sandbox;
     double auto_gomemlimit_ratio;
 
-    /* the alert half */
+    /* The Alertmanager component. */
     struct str storage_path;
     int64_t data_retention_ns;
     int64_t history_retention_ms;
@@ -42,7 +46,7 @@ struct options {
     int64_t dispatch_maintenance_interval_ns;
     int64_t dispatch_start_delay_ns;
 
-    /* the mesh */
+    /* Gossip. */
     struct str cluster_listen_address;
     struct str cluster_advertise_address;
     struct str cluster_peer_name;
@@ -60,10 +64,10 @@ struct options {
     struct str cluster_tls_config;
     bool cluster_allow_insecure_public;
     struct str cluster_label;
-    struct str cluster_secret_key_file; /* this and the next: tocsin's own */
+    struct str cluster_secret_key_file; /* This flag and the next exist only in tocsin. */
     bool cluster_require_secret;
 
-    /* the Prometheus half */
+    /* The Prometheus component. */
     bool config_auto_reload;
     int64_t config_auto_reload_interval_ms;
     int64_t web_read_timeout_ms;
@@ -76,8 +80,10 @@ struct options {
     bool web_enable_remote_write_receiver;
     struct str_list web_remote_write_messages;
     bool web_enable_otlp_receiver;
-    struct str ruler_path;       /* rules over the API; empty: none */
-    bool ha_enable, ha_fill_gap; /* the HA tracker: pairs that push the same */
+    struct str ruler_path; /* Empty disables the ruler API. */
+
+    /* The HA tracker, which deduplicates remote write from pairs of senders. */
+    bool ha_enable, ha_fill_gap;
     int64_t ha_update_timeout_ms, ha_update_jitter_ms, ha_failover_timeout_ms, ha_clusters_max;
     struct str ha_cluster_label;
     struct str_list ha_replica_labels;
@@ -85,13 +91,14 @@ struct options {
     int64_t web_search_max_limit;
     struct str tsdb_path;
     bool tsdb_path_given;
-    /* --agent: these take the place of the store's own (main.c). */
+
+    /* With --agent, main.c copies these over the corresponding TSDB fields. */
     bool agent, agent_wal_compression, agent_no_lockfile;
     struct str agent_path, agent_wal_compression_type;
     int64_t agent_wal_segment_bytes, agent_truncate_ms, agent_retention_min_ms,
         agent_retention_max_ms, agent_checkpoint_batch;
     bool agent_checkpoint_from_memory;
-    int64_t tsdb_retention_ms; /* 0: not given */
+    int64_t tsdb_retention_ms; /* 0 if the flag is not set. */
     int64_t tsdb_retention_bytes;
     bool tsdb_no_lockfile;
     int64_t tsdb_head_chunks_write_queue_size;
@@ -102,9 +109,10 @@ struct options {
     struct str tsdb_wal_compression_type;
     int64_t tsdb_samples_per_chunk, tsdb_compaction_delay_max_percent, tsdb_block_reload_ms;
     bool tsdb_allow_overlapping_compaction;
-    struct str objstore_config,
-        objstore_config_file; /* a bucket for the store's blocks, in YAML; both empty: none */
-    struct str grpc_address;  /* StoreAPI; empty: not served */
+
+    /* The bucket for TSDB blocks, in YAML. If both are empty, nothing is uploaded. */
+    struct str objstore_config, objstore_config_file;
+    struct str grpc_address; /* Empty disables the StoreAPI. */
     struct str grpc_cert_file, grpc_key_file, grpc_client_ca_file, grpc_min_tls_version;
     int64_t remote_flush_deadline_ms;
     int64_t remote_log_max_bytes;
@@ -116,8 +124,9 @@ struct options {
     int64_t alertmanager_queue_capacity, alertmanager_batch_size;
     bool alertmanager_drain_on_shutdown;
     int64_t query_lookback_delta_ms, query_timeout_ms;
-    struct str_list
-        query_replica_labels; /* what external labels of replicas differ in; none: they are not asked */
+
+    /* The external labels that distinguish replicas. If empty, replicas are not queried. */
+    struct str_list query_replica_labels;
     int64_t query_max_concurrency, query_max_samples;
     bool scrape_adjust_timestamps;
     int64_t scrape_timestamp_tolerance_ns;
@@ -126,6 +135,6 @@ struct options {
     int64_t auto_gomemlimit_refresh_ms;
 };
 
-extern const struct command tocsin_command; /* server/options/flags.c */
+extern const struct command tocsin_command; /* Defined in flags.c. */
 
 #endif

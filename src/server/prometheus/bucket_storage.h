@@ -1,10 +1,12 @@
-/* What only the bucket still has, read back: queries and rules reach as far back as it does. A storage over the one here; the bucket is asked for what
- * is older than that or missing between its blocks, and for this server's own blocks only.
+/* A storage that extends local storage with the blocks in the object storage bucket, for queries
+ * and rules. The bucket is read only for time ranges before or between the local blocks, and only
+ * this server's own blocks are used.
  *
- * Of blocks of several resolutions a fifth of a query's step is the coarsest that is read, by functions that can do with aggregates. A bucket that
- * fails costs a warning and its part of the answer.
+ * Downsampled blocks are used for functions that work on aggregates, at a resolution no coarser
+ * than a fifth of the query step. If the bucket fails, the query gets a warning and lacks that
+ * data.
  *
- * Thread: any for the storage. */
+ * Any thread may use the storage. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_BUCKET_STORAGE_H
 #define TOCSIN_SERVER_PROMETHEUS_BUCKET_STORAGE_H
 
@@ -13,8 +15,9 @@
 #include "server/lifecycle/reload.h"
 #include "tsdb/tsdb.h"
 
-/* `reload` has the external labels, which say whose blocks are read. Writes go to the one here. It lives in the arena. */
-struct storage *bucket_reading_storage(struct arena *a, struct tsdb *db,
-                                       const struct store_source *bucket, struct reload *reload);
+/* Creates the storage in the arena. `reload` provides the external labels that identify this
+ * server's blocks. Appends go to db. */
+struct storage *bucket_storage_new(struct arena *a, struct tsdb *db,
+                                   const struct store_source *bucket, struct reload *reload);
 
 #endif

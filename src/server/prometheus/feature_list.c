@@ -1,3 +1,5 @@
+/* Collects the features of the server, PromQL, templates and service discovery, and writes them as
+ * JSON grouped by category. */
 #include "server/prometheus/feature_list.h"
 
 #include "base/json/writer.h"
@@ -10,13 +12,13 @@
 
 #define FEATURES_MAX 400
 
-struct row {
+struct feature_entry {
     const char *category;
     struct str name;
     bool on;
 };
 struct list {
-    struct row v[FEATURES_MAX];
+    struct feature_entry v[FEATURES_MAX];
     size_t n;
 };
 
@@ -24,7 +26,7 @@ static void add(void *arg, const char *category, struct str name, bool on)
 {
     struct list *l = arg;
     ASSERT(l->n < FEATURES_MAX);
-    l->v[l->n++] = (struct row){ category, name, on };
+    l->v[l->n++] = (struct feature_entry){ category, name, on };
 }
 
 static void add_function(void *arg, struct str name)
@@ -37,10 +39,10 @@ static void add_mechanism(void *arg, struct str name, bool built)
     add(arg, "service_discovery_providers", name, built);
 }
 
-/* What stands in no other table. */
+/* Adds the features that no other module lists. */
 static void add_server(struct list *l, const struct options *o, const struct features *f)
 {
-    const struct row rows[] = {
+    const struct feature_entry entries[] = {
         { "api", STR("admin"), o->web_enable_admin_api },
         { "api", STR("exclude_alerts"), true },
         { "api", STR("label_values_match"), true },
@@ -78,13 +80,14 @@ static void add_server(struct list *l, const struct options *o, const struct fea
         { "ui", STR("ui_v2"), false },
         { "ui", STR("ui_v3"), true },
     };
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        add(l, rows[i].category, rows[i].name, rows[i].on);
+
+    for (size_t i = 0; i < ARRAY_LEN(entries); i++)
+        add(l, entries[i].category, entries[i].name, entries[i].on);
 }
 
-static int by_place(const void *x, const void *y)
+static int by_category_and_name(const void *x, const void *y)
 {
-    const struct row *a = x, *b = y;
+    const struct feature_entry *a = x, *b = y;
     int order = str_cmp(str_c(a->category), str_c(b->category));
     return order ? order : str_cmp(a->name, b->name);
 }
@@ -95,11 +98,13 @@ struct str feature_list_json(struct arena *a, const struct options *o, const str
     struct list *l = MEM_NEW(struct list);
     struct buf out = { 0 };
     struct json_writer w;
+
     add_server(l, o, f);
     promql_list_features(promql, add, l);
     template_list_functions(TEMPLATE_PROMETHEUS, add_function, l);
     discovery_list_kinds(add_mechanism, l);
-    qsort(l->v, l->n, sizeof *l->v, by_place);
+    qsort(l->v, l->n, sizeof *l->v, by_category_and_name);
+
     json_writer_init(&w, &out);
     jw_object(&w);
     for (size_t i = 0; i < l->n; i++) {
@@ -113,6 +118,7 @@ struct str feature_list_json(struct arena *a, const struct options *o, const str
     }
     jw_object_end(&w);
     jw_object_end(&w);
+
     struct str json = arena_str_take(a, &out);
     mem_free(l);
     return json;

@@ -1,5 +1,6 @@
-/* What this server can do and has switched on, as /api/v1/features says it: clients ask it what they may use. Collected from the
- * tables of the folders that do it. Upstream: prometheus util/features. */
+/* Builds the response of /api/v1/features, which lets clients discover the supported and enabled
+ * features. The list is collected from the tables of the implementing modules. The corresponding
+ * upstream code is util/features. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_FEATURE_LIST_H
 #define TOCSIN_SERVER_PROMETHEUS_FEATURE_LIST_H
 
@@ -7,7 +8,8 @@
 #include "server/options/features.h"
 #include "server/options/options.h"
 
-/* {"api":{"admin":false,..},..}, sorted, in the arena. `promql`: enum promql_features. */
+/* Returns sorted JSON of the form {"api":{"admin":false,...},...}, allocated in the arena. `promql`
+ * is a set of enum promql_features flags. May be called on any thread. */
 struct str feature_list_json(struct arena *a, const struct options *o, const struct features *f,
                              unsigned promql);
 

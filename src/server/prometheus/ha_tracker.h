@@ -1,22 +1,31 @@
-/* The HA tracker as a part of the process: it is asked by requests, tells the mesh, and keeps its elections in a file, so that a restart
- * overturns none. The mesh is that of the alert half, or where there is none, one of its own by the same flags.
+/* Runs the HA tracker in the server. The service checks remote write requests, broadcasts elections
+ * to peers and saves them in a file, so that a restart does not change them. It uses the gossip
+ * cluster of the Alertmanager component or, if that does not run, starts its own with the same
+ * flags.
  *
- * Thread: start, stop on main; the rest on any. */
+ * Start and stop must be called on the main thread. The other functions may be called on any
+ * thread. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_HA_TRACKER_H
 #define TOCSIN_SERVER_PROMETHEUS_HA_TRACKER_H
 
 #include "longterm/remote/receive.h"
 #include "server/lifecycle/process.h"
 
-#define HA_TRACKING_MESH_KEY "tocsin.ha"
+#define HA_SERVICE_GOSSIP_KEY "tocsin.ha"
 
-struct ha_tracking;
-MUST_CHECK bool ha_tracking_start(const struct process *p, struct ha_tracking **out,
-                                  struct err *err);
-void ha_tracking_stop(struct ha_tracking *h); /* NULL is fine */
+struct ha_service;
 
-void ha_tracking_heard(struct ha_tracking *h, struct str bytes); /* from a peer */
-void ha_tracking_join(struct ha_tracking *h,
-                      struct receiver_options *r); /* a receiver with these options asks it */
+/* Loads the saved elections and starts the service's thread. *out must be stopped even after a
+ * failure. */
+MUST_CHECK bool ha_service_start(const struct process *p, struct ha_service **out, struct err *err);
+
+/* Saves the elections and frees h, which may be NULL. */
+void ha_service_stop(struct ha_service *h);
+
+/* Merges elections received from a peer. */
+void ha_service_receive(struct ha_service *h, struct str bytes);
+
+/* Sets the fields of *r that make a receiver consult this tracker. */
+void ha_service_attach(struct ha_service *h, struct receiver_options *r);
 
 #endif

@@ -1,6 +1,6 @@
-/* What /api/v1 needs to know is put together here; queries are handed to the query threads (query_pool.c). The store's
- * maintenance (head to blocks, checkpoints, merging, retention) runs once a minute on a thread of
- * its own. */
+/* Starts, connects and stops the parts of the Prometheus component, and fills in the state that
+ * /api/v1 uses. Queries run in the query pools (query_pool.c). TSDB maintenance (head compaction,
+ * checkpoints, block compaction and retention) runs once a minute on its own thread. */
 #include "server/prometheus/prometheus.h"
 
 #include "base/mem.h"
@@ -32,33 +32,34 @@
 #include <unistd.h>
 
 #define MAINTENANCE_MS 60000
-#define AGENT_KEEP_MS                                                                              \
-    (30 * 60 * 1000) /* what an agent has in memory is from the last one and a half of these */
+
+/* The block duration in agent mode. The head holds up to one and a half times this range. */
+#define AGENT_KEEP_MS        (30 * 60 * 1000)
 #define RETENTION_DEFAULT_MS ((int64_t)15 * 24 * 3600 * 1000)
 #define EXEMPLARS_DEFAULT    100000
 
-struct prometheus_half_stats {
+struct prometheus_stats {
     struct gauge build_info, reload_ok, reload_time, retention_percentage;
 };
 
-struct prometheus_half {
-    struct prometheus_half_options o;
+struct prometheus {
+    struct prometheus_options o;
     const struct process *process; /* o's */
     struct arena arena;
     struct tsdb *db;
-    struct prometheus_half_stats stats;
+    struct prometheus_stats stats;
     struct api_v1 api;
     struct api_queries queries;
     struct discovery_stats *discovery;
     struct alert_delivery *delivery;
-    struct api_rules *api_rules; /* NULL: without --ruler.path */
+    struct api_rules *api_rules; /* NULL without --ruler.path. */
     struct rules_thread *rules;
-    struct scraping *scraping;
-    struct remote_sending *sending;
+    struct scrape_manager *scraping;
+    struct remote_write_service *sending;
     struct remote_reader *reader;
-    struct ha_tracking *pairs;
-    struct shipping *shipping;
-    struct replica_reading *replicas; /* NULL: they are not asked */
+    struct ha_service *pairs;
+    struct shipper_service *shipping;
+    struct replica_storage *replicas; /* NULL if queries do not read from replicas. */
     struct store_api store_api;
     struct loop *loop;
     struct thread thread;
@@ -68,35 +69,34 @@ struct prometheus_half {
 
 static const struct metric_desc metrics[] = {
     METRIC(
-        GAUGE, struct prometheus_half_stats, build_info, "prometheus_build_info",
+        GAUGE, struct prometheus_stats, build_info, "prometheus_build_info",
         "Always 1. The labels give the Prometheus release that tocsin is compatible with and "
         "tocsin's own revision.",
         "branch=HEAD,goarch=" VERSION_ARCH
         ",goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_PROMETHEUS),
-    METRIC(GAUGE, struct prometheus_half_stats, reload_ok,
-           "prometheus_config_last_reload_successful",
+    METRIC(GAUGE, struct prometheus_stats, reload_ok, "prometheus_config_last_reload_successful",
            "1 if the latest attempt to load the configuration succeeded, 0 if the previous "
            "configuration is still in use."),
-    METRIC(GAUGE, struct prometheus_half_stats, reload_time,
+    METRIC(GAUGE, struct prometheus_stats, reload_time,
            "prometheus_config_last_reload_success_timestamp_seconds",
            "Unix time at which the active configuration was loaded."),
     METRIC(
-        GAUGE, struct prometheus_half_stats, retention_percentage,
+        GAUGE, struct prometheus_stats, retention_percentage,
         "prometheus_tsdb_retention_limit_percentage",
         "Share of the file system, in percent, above which old blocks are deleted; 0 if not set."),
 };
 
-/* ---- settings: the file's section wins over the flags ---- */
+/* ---- settings: the configuration file overrides the flags ---- */
 
 struct settings {
     int64_t retention_ms, out_of_order_ms;
-    uint64_t retention_bytes; /* of samples, whichever way it was given */
-    int64_t size_bytes;       /* as it was given */
-    double percentage;        /* of the disk; goes before the size */
+    uint64_t retention_bytes; /* The effective size limit, from either of the next two fields. */
+    int64_t size_bytes;       /* The configured size limit. */
+    double percentage; /* The limit as a percentage of the file system. It overrides size_bytes. */
     size_t exemplars_max;
 };
 
-/* What the disk has in all; 0: it does not say. */
+/* Returns the total size of the file system that holds path, or 0 if it is unknown. */
 static uint64_t disk_bytes(struct str path)
 {
     struct buf b = { 0 };
@@ -107,24 +107,27 @@ static uint64_t disk_bytes(struct str path)
     return bytes;
 }
 
-static struct settings settings_of(const struct prometheus_half *p, const struct config *c)
+static struct settings settings_of(const struct prometheus *p, const struct config *c)
 {
     const struct options *o = p->process->options;
     const struct storage_config *st = &c->prometheus.storage;
     const struct tsdb_retention_config *retention = st->tsdb ? st->tsdb->retention : NULL;
     struct settings s = { .out_of_order_ms = st->tsdb ? st->tsdb->out_of_order_time_window_ms : 0 };
+
     s.size_bytes = o->tsdb_retention_bytes > 0 ? o->tsdb_retention_bytes : 0;
     s.retention_ms = o->tsdb_retention_ms || o->tsdb_retention_bytes ? o->tsdb_retention_ms
                                                                      : RETENTION_DEFAULT_MS;
-    if (retention) { /* without any bound: for ever */
+    if (retention) { /* A retention section without limits keeps data forever. */
         s.retention_ms = retention->time_ms.set ? retention->time_ms.v : 0;
         s.size_bytes = retention->size_bytes.set ? retention->size_bytes.v : 0;
         s.percentage = retention->percentage;
     }
+
     s.retention_bytes = (uint64_t)s.size_bytes;
     uint64_t disk = s.percentage > 0 ? disk_bytes(o->tsdb_path) : 0;
     if (disk)
         s.retention_bytes = (uint64_t)((double)disk * s.percentage / 100);
+
     int64_t exemplars = st->exemplars ? st->exemplars->max_exemplars : EXEMPLARS_DEFAULT;
     s.exemplars_max = feature_on(&p->process->features, FEATURE_EXEMPLAR_STORAGE) && exemplars > 0
                           ? (size_t)exemplars
@@ -132,7 +135,7 @@ static struct settings settings_of(const struct prometheus_half *p, const struct
     return s;
 }
 
-static void show_retention(struct prometheus_half *p, const struct settings *s)
+static void publish_retention(struct prometheus *p, const struct settings *s)
 {
     atomic_store(&p->api.retention_ms, s->retention_ms);
     atomic_store(&p->api.retention_bytes, s->size_bytes);
@@ -145,12 +148,13 @@ static uint64_t memory_limit(const struct options *o)
     return o->memory_limit_bytes > 0 ? (uint64_t)o->memory_limit_bytes : 0;
 }
 
-static bool open_store(struct prometheus_half *p, struct err *err)
+static bool open_store(struct prometheus *p, struct err *err)
 {
     const struct options *o = p->process->options;
     if (!fs_mkdir_all(p->process->fs, o->tsdb_path, err))
         return false;
-    p->queries.protection = protection_new(p->process, memory_limit(o), &p->db);
+
+    p->queries.load_control = load_control_new(p->process, memory_limit(o), &p->db);
     struct settings s = settings_of(p, p->o.config);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     const struct tsdb_options t = {
@@ -164,30 +168,31 @@ static bool open_store(struct prometheus_half *p, struct err *err)
         .exemplars_max = s.exemplars_max,
         .snapshot_on_shutdown =
             feature_on(&p->process->features, FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN),
-        .log_only = o->agent,
+        .agent_mode = o->agent,
         .no_overlap_compaction = !o->tsdb_allow_overlapping_compaction,
         .no_lock = o->tsdb_no_lockfile,
         .compression = !o->tsdb_wal_compression                            ? TSDB_PLAIN
                        : str_eq(o->tsdb_wal_compression_type, STR("zstd")) ? TSDB_ZSTD
                                                                            : TSDB_SNAPPY,
         .wal_segment_bytes = (uint64_t)o->tsdb_wal_segment_bytes,
-        .log_max_bytes = o->remote_log_max_bytes > 0 ? (uint64_t)o->remote_log_max_bytes : 0,
+        .wal_max_bytes = o->remote_log_max_bytes > 0 ? (uint64_t)o->remote_log_max_bytes : 0,
         .seed = p->process->seed,
         .replay = p->o.replay,
         .replay_threads = cpus > 1 ? (unsigned)cpus - 1 : 0,
-        .is_held = shipping_holds,
+        .is_held = shipper_service_holds_block,
         .held_arg = p->shipping,
     };
-    show_retention(p, &s);
+
+    publish_retention(p, &s);
     return tsdb_open(&t, clock_wall_ms(), &p->db, err);
 }
 
 /* ---- reload ---- */
 
-/* What is prepared is the file of the query log. */
+/* The only fallible step of a reload here is opening the query log file. */
 static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
 {
-    struct prometheus_half *p = arg;
+    struct prometheus *p = arg;
     struct fs_file *query_log;
     bool ok = query_log_open(p->queries.log, c->global.prometheus.query_log_file, &query_log, err);
     *prepared = query_log;
@@ -196,23 +201,23 @@ static bool prepare(void *arg, const struct config *c, void **prepared, struct e
 
 static void drop(void *arg, void *prepared)
 {
-    query_log_drop(((struct prometheus_half *)arg)->queries.log, prepared);
+    query_log_drop(((struct prometheus *)arg)->queries.log, prepared);
 }
 
 static void commit(void *arg, void *prepared, struct reload_commit *rc)
 {
-    struct prometheus_half *p = arg;
+    struct prometheus *p = arg;
     const struct settings s = settings_of(p, rc->config);
     tsdb_reconfigure(p->db, s.out_of_order_ms, s.retention_ms, s.retention_bytes, s.exemplars_max);
-    show_retention(p, &s);
+    publish_retention(p, &s);
     atomic_store(&p->api.interval_ms, rc->config->global.prometheus.evaluation_interval_ms);
-    query_log_to(p->queries.log, prepared);
+    query_log_set_file(p->queries.log, prepared);
     reload_committed(rc);
 }
 
 static void ended(void *arg, bool ok, wall_ms at)
 {
-    struct prometheus_half *p = arg;
+    struct prometheus *p = arg;
     gauge_set(&p->stats.reload_ok, ok);
     gauge_set(&p->stats.reload_time, (double)at / 1000);
     atomic_store(&p->api.reload_ok, ok);
@@ -224,13 +229,13 @@ static void ended(void *arg, bool ok, wall_ms at)
 
 static void maintain(void *arg)
 {
-    struct prometheus_half *p = arg;
+    struct prometheus *p = arg;
     tsdb_maintain(p->db, clock_wall_ms(), &p->stopping);
 }
 
 static void run(void *arg)
 {
-    struct prometheus_half *p = arg;
+    struct prometheus *p = arg;
     const int64_t every_ms = p->process->options->tsdb_block_reload_ms;
     loop_timer_every(p->loop, &p->timer,
                      every_ms > 0 && every_ms < MAINTENANCE_MS ? every_ms : MAINTENANCE_MS);
@@ -253,8 +258,9 @@ unsigned prometheus_promql_features(const struct features *f)
     return on;
 }
 
-/* People's queries may hold half of the memory that there is, at most PROMQL_MEMORY_MAX: rules, scrapes and the alert half go on
- * whatever they ask. */
+/* Returns the memory budget of API queries: half of the available memory, and at most
+ * PROMQL_MEMORY_MAX. The remainder keeps rules, scrapes and the Alertmanager component running
+ * under any query load. */
 static size_t queries_memory(struct fs *fs, uint64_t limit)
 {
     struct buf text = { 0 };
@@ -269,14 +275,15 @@ static size_t queries_memory(struct fs *fs, uint64_t limit)
     return machine / 2 < PROMQL_MEMORY_MAX ? (size_t)(machine / 2) : PROMQL_MEMORY_MAX;
 }
 
-static bool ask_replicas(struct prometheus_half *p, struct err *err)
+static bool start_replica_storage(struct prometheus *p, struct err *err)
 {
     struct storage_status head;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     storage_status(tsdb_storage(p->db), 0, &a, &head);
     arena_deinit(&a);
-    const struct replica_reading_options o = {
+
+    const struct replica_storage_options o = {
         .process = p->process,
         .inner = p->api.storage,
         .last = head.maxt,
@@ -284,25 +291,29 @@ static bool ask_replicas(struct prometheus_half *p, struct err *err)
         .interval_ms = p->o.config->global.prometheus.scrape.interval_ms,
         .retention_ms = atomic_load(&p->api.retention_ms)
     };
-    if (!replica_reading_start(&o, &p->replicas, err))
+
+    if (!replica_storage_start(&o, &p->replicas, err))
         return false;
     if (p->replicas)
-        p->api.storage = replica_reading_storage(p->replicas);
+        p->api.storage = replica_storage_get(p->replicas);
     return true;
 }
 
-static bool start_queries(struct prometheus_half *p, struct err *err)
+/* Stacks the storages that queries read (local, bucket, remote read, replicas) and starts the
+ * worker pools. */
+static bool start_queries(struct prometheus *p, struct err *err)
 {
     const struct options *o = p->process->options;
     p->api.local = tsdb_storage(p->db);
     struct store_source bucket;
-    const bool has_bucket = shipping_source(p->shipping, &bucket);
-    p->reader = remote_reading_start(
+    const bool has_bucket = shipper_service_source(p->shipping, &bucket);
+    p->reader = remote_storage_start(
         p->process,
-        has_bucket ? bucket_reading_storage(&p->arena, p->db, &bucket, p->process->reload)
+        has_bucket ? bucket_storage_new(&p->arena, p->db, &bucket, p->process->reload)
                    : p->api.local,
         &p->stopping);
     p->api.storage = remote_reader_storage(p->reader);
+
     p->api.read_samples_max =
         o->remote_read_sample_limit > 0 ? (uint64_t)o->remote_read_sample_limit : 0;
     p->api.read_frame_bytes =
@@ -314,46 +325,52 @@ static bool start_queries(struct prometheus_half *p, struct err *err)
     p->api.budget.max_bytes = queries_memory(p->process->fs, memory_limit(o));
     p->api.samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0;
     atomic_store(&p->api.interval_ms, p->o.config->global.prometheus.evaluation_interval_ms);
+
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
-    const struct queries_options q = { .concurrency = o->query_max_concurrency > 0
-                                                          ? (size_t)o->query_max_concurrency
-                                                          : 1,
-                                       .rule_threads = cpus > 2 ? (size_t)cpus : 2,
-                                       .registry = p->process->registry };
+    const struct query_pool_options q = { .concurrency = o->query_max_concurrency > 0
+                                                             ? (size_t)o->query_max_concurrency
+                                                             : 1,
+                                          .rule_threads = cpus > 2 ? (size_t)cpus : 2,
+                                          .registry = p->process->registry };
     p->queries.log =
         query_log_new(p->process->fs, o->tsdb_path, q.concurrency, p->process->registry);
     p->api.run = api_queries_run;
     p->api.run_arg = &p->queries;
-    const struct queries_options w = { .concurrency = cpus > 2 ? (size_t)cpus : 2,
-                                       .thread_name = "remote-write" };
-    const struct queries_options r = { .thread_name = "remote-read",
-                                       .concurrency = o->remote_read_concurrent_limit > 0
-                                                          ? (size_t)o->remote_read_concurrent_limit
-                                                          : QUERIES_RUNNING_MAX };
-    return ask_replicas(p, err) && queries_start(&q, &p->queries.pools[API_V1_QUERIES], err) &&
-           queries_start(&w, &p->queries.pools[API_V1_WRITES], err) &&
-           queries_start(&r, &p->queries.pools[API_V1_READS], err);
+
+    const struct query_pool_options w = { .concurrency = cpus > 2 ? (size_t)cpus : 2,
+                                          .thread_name = "remote-write" };
+    const struct query_pool_options r = { .thread_name = "remote-read",
+                                          .concurrency =
+                                              o->remote_read_concurrent_limit > 0
+                                                  ? (size_t)o->remote_read_concurrent_limit
+                                                  : QUERIES_RUNNING_MAX };
+
+    return start_replica_storage(p, err) &&
+           query_pool_start(&q, &p->queries.pools[API_V1_QUERIES], err) &&
+           query_pool_start(&w, &p->queries.pools[API_V1_WRITES], err) &&
+           query_pool_start(&r, &p->queries.pools[API_V1_READS], err);
 }
 
 /* ---- rules ---- */
 
-static bool open_api_rules(struct prometheus_half *p, struct err *err)
+static bool open_api_rules(struct prometheus *p, struct err *err)
 {
     if (p->process->options->ruler_path.n == 0 || p->process->options->agent)
         return true;
     if (!api_rules_start(p->process, p->api.features, &p->api_rules, err))
         return false;
-    p->api.client_rules = api_rules_ask;
+    p->api.client_rules = api_rules_handle_request;
     p->api.client_rules_arg = p->api_rules;
     return true;
 }
 
-static bool start_rules(struct prometheus_half *p, struct err *err)
+static bool start_rules(struct prometheus *p, struct err *err)
 {
     p->discovery = discovery_stats_new(p->process->registry);
     p->delivery = alert_delivery_start(p->process, p->discovery, err);
     if (!p->delivery || !open_api_rules(p, err))
         return false;
+
     const struct rules_thread_options rules = {
         .process = p->process,
         .features = p->api.features,
@@ -363,10 +380,11 @@ static bool start_rules(struct prometheus_half *p, struct err *err)
         .sink = alert_delivery_sink(p->delivery),
         .api = p->api_rules,
     };
+
     p->rules = rules_thread_start(&rules, err);
     p->api.rules = rules_thread_list;
     p->api.rules_arg = p->rules;
-    p->api.alertmanagers = alert_delivery_places;
+    p->api.alertmanagers = alert_delivery_targets;
     p->api.alertmanagers_arg = p->delivery;
     return p->rules &&
            (!p->api_rules || api_rules_join(p->api_rules, rules_thread_refresh, p->rules, err));
@@ -374,35 +392,35 @@ static bool start_rules(struct prometheus_half *p, struct err *err)
 
 /* ---- scraping ---- */
 
-static void describe_outside(struct prometheus_half *p)
+static void describe_external_url(struct prometheus *p)
 {
     const struct str_list *own = &p->process->options->web_listen_addresses;
     struct str address = own->n ? own->v[0] : STR(":9090");
-    struct http_url outside;
+    struct http_url external_url;
     struct err ignored;
-    p->api.pools = scraping_pools(p->scraping);
+    p->api.pools = scrape_manager_pools(p->scraping);
     p->api.own_port = str_from(address, str_rfind_byte(address, ':') + 1);
-    if (http_url_parse(&p->arena, p->process->external_url, &outside, &ignored)) {
-        p->api.external_scheme = outside.scheme;
-        p->api.external_host = outside.host;
+    if (http_url_parse(&p->arena, p->process->external_url, &external_url, &ignored)) {
+        p->api.external_scheme = external_url.scheme;
+        p->api.external_host = external_url.host;
     }
 }
 
-static bool start_scraping(struct prometheus_half *p, struct err *err)
+static bool start_scraping(struct prometheus *p, struct err *err)
 {
-    if (!scraping_start(p->process, tsdb_storage(p->db), p->discovery, &p->scraping, err))
+    if (!scrape_manager_start(p->process, tsdb_storage(p->db), p->discovery, &p->scraping, err))
         return false;
-    remote_sending_targets(p->sending, scraping_pools(p->scraping));
-    describe_outside(p);
+    remote_write_set_scrape_pools(p->sending, scrape_manager_pools(p->scraping));
+    describe_external_url(p);
     return true;
 }
 
 static bool is_on_disk(void *db, struct err *err)
 {
-    return tsdb_catch_up(db, err);
+    return tsdb_flush_buffered(db, err);
 }
 
-static bool start_receiving(struct prometheus_half *p, struct err *err)
+static bool start_receiving(struct prometheus *p, struct err *err)
 {
     struct receiver_options r = {
         .storage = p->api.local,
@@ -413,50 +431,53 @@ static bool start_receiving(struct prometheus_half *p, struct err *err)
         .type_and_unit = feature_on(&p->process->features, FEATURE_TYPE_AND_UNIT_LABELS),
         .start_zeros = feature_on(&p->process->features, FEATURE_START_ZEROS)
     };
+
     if (p->process->options->ha_enable) {
-        if (!ha_tracking_start(p->process, &p->pairs, err))
+        if (!ha_service_start(p->process, &p->pairs, err))
             return false;
-        ha_tracking_join(p->pairs, &r);
+        ha_service_attach(p->pairs, &r);
     }
     p->api.receiver = receiver_new(&r);
     return true;
 }
 
-static const struct str mesh_keys[] = { STR_INIT(HA_TRACKING_MESH_KEY),
-                                        STR_INIT(API_RULES_MESH_KEY) };
-const struct str_list prometheus_half_mesh_keys = { mesh_keys, ARRAY_LEN(mesh_keys) };
+static const struct str gossip_keys[] = { STR_INIT(HA_SERVICE_GOSSIP_KEY),
+                                          STR_INIT(API_RULES_GOSSIP_KEY) };
+const struct str_list prometheus_gossip_keys = { gossip_keys, ARRAY_LEN(gossip_keys) };
 
-void prometheus_half_heard(struct prometheus_half *p, struct str key, struct str bytes)
+void prometheus_receive_gossip(struct prometheus *p, struct str key, struct str bytes)
 {
-    if (p->pairs && str_eq(key, STR(HA_TRACKING_MESH_KEY)))
-        ha_tracking_heard(p->pairs, bytes);
-    else if (p->api_rules && str_eq(key, STR(API_RULES_MESH_KEY)))
-        api_rules_heard(p->api_rules, bytes);
+    if (p->pairs && str_eq(key, STR(HA_SERVICE_GOSSIP_KEY)))
+        ha_service_receive(p->pairs, bytes);
+    else if (p->api_rules && str_eq(key, STR(API_RULES_GOSSIP_KEY)))
+        api_rules_receive(p->api_rules, bytes);
 }
 
-static bool start_store_api(struct prometheus_half *p, struct err *err)
+static bool start_store_api(struct prometheus *p, struct err *err)
 {
     p->store_api = (struct store_api){ .process = p->process,
                                        .api = &p->api,
-                                       .protection = p->queries.protection };
+                                       .protection = p->queries.load_control };
     return store_api_start(&p->store_api, err);
 }
 
-struct api_v1 *prometheus_half_api(struct prometheus_half *p)
+struct api_v1 *prometheus_api(struct prometheus *p)
 {
     return &p->api;
 }
 
-/* ---- start and end ---- */
+/* ---- lifecycle ---- */
 
-/* Prometheus shows what it has made of its flags at the start: a sidecar, and whoever asks how far back the data goes, count on that. */
-static void describe_flags(struct prometheus_half *p)
+/* Publishes the flags with their effective values, as Prometheus does. The Thanos sidecar and
+ * clients that look up the retention depend on that. */
+static void describe_flags(struct prometheus *p)
 {
     static const struct str address = STR_INIT("0.0.0.0:9090"),
                             messages[] = { STR_INIT("prometheus.WriteRequest"),
                                            STR_INIT("io.prometheus.write.v2.Request") };
     const struct settings s = settings_of(p, p->o.config);
     struct options o = *p->process->options;
+
     o.tsdb_retention_ms = s.retention_ms;
     o.tsdb_retention_bytes = s.size_bytes;
     o.web_route_prefix = p->o.route_prefix.n ? p->o.route_prefix : STR("/");
@@ -466,10 +487,11 @@ static void describe_flags(struct prometheus_half *p)
         o.web_listen_addresses = (struct str_list){ &address, 1 };
     if (o.web_remote_write_messages.n == 0)
         o.web_remote_write_messages = (struct str_list){ messages, ARRAY_LEN(messages) };
+
     p->api.flags = flag_values(&p->arena, &tocsin_command, &o, &p->api.flags_count);
 }
 
-static void describe_server(struct prometheus_half *p)
+static void describe_server(struct prometheus *p)
 {
     char cwd[4096];
     p->api.registry = p->process->registry;
@@ -488,7 +510,7 @@ static void describe_server(struct prometheus_half *p)
     p->api.started = p->o.started;
 }
 
-/* *out stays NULL if all are allowed. */
+/* Compiles the CORS origin pattern. *out is not changed if all origins are allowed. */
 static bool allow_origins(const struct options *o, struct regex **out, struct err *err)
 {
     return str_eq(o->web_cors_origin, STR(".*")) ||
@@ -496,42 +518,45 @@ static bool allow_origins(const struct options *o, struct regex **out, struct er
            err_wrap(err, "web.cors.origin");
 }
 
-bool prometheus_half_check(const struct options *o, struct fs *fs, struct err *err)
+bool prometheus_check(const struct options *o, struct fs *fs, struct err *err)
 {
     struct regex *origins = NULL;
     bool ok = allow_origins(o, &origins, err) && store_api_check(o, fs, err);
     regex_release(origins);
     if (ok && o->query_replica_labels.n && (o->grpc_address.n == 0 || o->grpc_cert_file.n))
-        return err_set(err, ERR_INVALID,
-                       "--query.replica-label: replicas are asked at the port of --grpc-address, "
-                       "which has to be given, and without TLS");
+        return err_set(
+            err, ERR_INVALID,
+            "--query.replica-label: querying replicas requires --grpc-address without TLS");
     return ok;
 }
 
-static bool start(struct prometheus_half *p, struct err *err)
+static bool start(struct prometheus *p, struct err *err)
 {
-    if (!shipping_open(p->process, &p->shipping, err))
+    if (!shipper_service_open(p->process, &p->shipping, err))
         return false;
     if (!open_store(p, err))
         return err_wrap(err, "opening storage failed");
+
     tsdb_register_metrics(p->db, p->process->registry);
     metric_registry_add(p->process->registry, metrics, ARRAY_LEN(metrics), &p->stats, NULL, NULL);
     gauge_set(&p->stats.build_info, 1);
+
     if (!allow_origins(p->process->options, &p->api.cors_origin, err) || !start_queries(p, err) ||
         !thread_start(&p->thread, "tsdb", run, p, err))
         return false;
+
     reload_add(p->process->reload,
                &(struct reload_participant){
                    .arg = p, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
-    return start_receiving(p, err) && remote_sending_start(p->process, p->db, &p->sending, err) &&
-           start_rules(p, err) && start_scraping(p, err) && shipping_start(p->shipping, err) &&
-           start_store_api(p, err);
+    return start_receiving(p, err) && remote_write_start(p->process, p->db, &p->sending, err) &&
+           start_rules(p, err) && start_scraping(p, err) &&
+           shipper_service_start(p->shipping, err) && start_store_api(p, err);
 }
 
-bool prometheus_half_start(const struct prometheus_half_options *options,
-                           struct prometheus_half **out, struct err *err)
+bool prometheus_start(const struct prometheus_options *options, struct prometheus **out,
+                      struct err *err)
 {
-    struct prometheus_half *p = *out = MEM_NEW(struct prometheus_half);
+    struct prometheus *p = *out = MEM_NEW(struct prometheus);
     p->o = *options;
     p->process = options->process;
     arena_init(&p->arena, ARENA_NO_LIMIT);
@@ -541,45 +566,51 @@ bool prometheus_half_start(const struct prometheus_half_options *options,
     return start(p, err);
 }
 
-void prometheus_half_quiesce(struct prometheus_half *p, int64_t drain_ms)
+void prometheus_quiesce(struct prometheus *p, int64_t drain_ms)
 {
     if (!p)
         return;
     atomic_store(&p->stopping, true);
-    store_server_stop(p->store_api.server); /* its clients ask for rules, too */
+
+    /* The StoreAPI also serves rules, so it must stop first. */
+    store_server_stop(p->store_api.server);
     api_rules_stop(p->api_rules);
     rules_thread_stop(p->rules);
     alert_delivery_stop(p->delivery, drain_ms);
-    replica_reading_quiesce(p->replicas);
+    replica_storage_quiesce(p->replicas);
+
     p->store_api.server = NULL;
     p->rules = NULL;
     p->delivery = NULL;
 }
 
-void prometheus_half_stop(struct prometheus_half *p)
+void prometheus_stop(struct prometheus *p)
 {
     if (!p)
         return;
-    prometheus_half_quiesce(p, 0);
-    shipping_stop(p->shipping);
+    prometheus_quiesce(p, 0);
+    shipper_service_stop(p->shipping);
     loop_stop(p->loop);
     thread_join(&p->thread);
+
     for (size_t i = 0; i < ARRAY_LEN(p->queries.pools); i++)
-        queries_stop(p->queries.pools[i]);
+        query_pool_stop(p->queries.pools[i]);
     receiver_free(p->api.receiver);
-    ha_tracking_stop(p->pairs);
+    ha_service_stop(p->pairs);
     api_rules_free(p->api_rules);
-    replica_reading_stop(p->replicas);
+    replica_storage_stop(p->replicas);
     remote_reader_free(p->reader);
     query_log_free(p->queries.log);
+
     if (p->sending)
-        remote_sending_targets(p->sending, NULL);
-    scraping_stop(p->scraping);
-    remote_sending_stop(p->sending);
+        remote_write_set_scrape_pools(p->sending, NULL);
+    scrape_manager_stop(p->scraping);
+    remote_write_stop(p->sending);
     discovery_stats_free(p->discovery);
+
     tsdb_close(p->db);
-    protection_free(p->queries.protection);
-    shipping_free(p->shipping);
+    load_control_free(p->queries.load_control);
+    shipper_service_free(p->shipping);
     loop_free(p->loop);
     regex_release(p->api.cors_origin);
     arena_deinit(&p->arena);

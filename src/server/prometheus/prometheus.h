@@ -1,6 +1,7 @@
-/* The Prometheus half: the store, its background thread, the query threads, and what /api/v1 needs of them.
+/* The Prometheus component. It owns the TSDB and its maintenance thread, the query pools, scraping,
+ * rules, remote storage and the state behind /api/v1.
  *
- * Thread: start, reload and stop on main. */
+ * All functions must be called on the main thread unless stated otherwise. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_PROMETHEUS_H
 #define TOCSIN_SERVER_PROMETHEUS_PROMETHEUS_H
 
@@ -14,29 +15,39 @@
 #include "server/options/features.h"
 #include "server/options/options.h"
 
-unsigned prometheus_promql_features(const struct features *f); /* enum promql_features */
+/* Converts the enabled features to a set of enum promql_features flags. */
+unsigned prometheus_promql_features(const struct features *f);
 
-/* The flags that it would not start with; nothing is opened. */
-MUST_CHECK bool prometheus_half_check(const struct options *o, struct fs *fs, struct err *err);
+/* Fails if the component could not start with these flags. It opens no storage or listener. */
+MUST_CHECK bool prometheus_check(const struct options *o, struct fs *fs, struct err *err);
 
-struct prometheus_half;
-struct prometheus_half_options {
+struct prometheus;
+struct prometheus_options {
     const struct process *process;
-    const struct config *config; /* the first; during the start only */
-    struct str route_prefix;     /* "/a"; empty: none */
+    const struct config *config; /* The initial configuration. It is used only during the start. */
+    struct str route_prefix;     /* For example "/a", or empty. */
     struct wire_time started;
-    struct storage_opening *replay; /* how far opening has come */
+    struct storage_opening *replay; /* Receives the progress of opening the TSDB. */
 };
-/* Opens the store (replay and repair included) and starts the threads. The flags are checked. *out is to be stopped after a failure,
- * too: its metrics are in the registry, which may be read until then. */
-MUST_CHECK bool prometheus_half_start(const struct prometheus_half_options *options,
-                                      struct prometheus_half **out, struct err *err);
-struct api_v1 *prometheus_half_api(struct prometheus_half *p);
-/* What this half tells to itself in other replicas, and hears from there. Any thread */
-extern const struct str_list prometheus_half_mesh_keys;
-void prometheus_half_heard(struct prometheus_half *p, struct str key, struct str bytes);
-/* The end, in this order: no more StoreAPI and rules, and what they found is told; then the rest. NULL is fine in both. */
-void prometheus_half_quiesce(struct prometheus_half *p, int64_t drain_ms);
-void prometheus_half_stop(struct prometheus_half *p); /* closes the store; frees */
+
+/* Opens the TSDB, including WAL replay and repair, and starts the threads. The flags must have been
+ * checked. *out must be stopped even after a failure, because the registry may read its metrics
+ * until then. */
+MUST_CHECK bool prometheus_start(const struct prometheus_options *options, struct prometheus **out,
+                                 struct err *err);
+struct api_v1 *prometheus_api(struct prometheus *p);
+
+/* The gossip keys under which this component exchanges messages with its peers. */
+extern const struct str_list prometheus_gossip_keys;
+
+/* Handles a gossip message with one of those keys. May be called on any thread. */
+void prometheus_receive_gossip(struct prometheus *p, struct str key, struct str bytes);
+
+/* The first step of shutdown: stops the StoreAPI and rule evaluation, and allows drain_ms for
+ * delivering pending alerts. p may be NULL. */
+void prometheus_quiesce(struct prometheus *p, int64_t drain_ms);
+
+/* The second step: stops everything else, closes the TSDB and frees p, which may be NULL. */
+void prometheus_stop(struct prometheus *p);
 
 #endif

@@ -1,4 +1,5 @@
-/* A reload is in force with the next query; those that run keep the entries that they began with. */
+/* A reload takes effect with the next query. Running queries keep the remote_read entries that they
+ * started with. */
 #include "server/prometheus/remote_storage.h"
 
 #include "base/version.h"
@@ -7,7 +8,7 @@
 #include "io/os/fs_posix.h"
 #include "server/config/config.h"
 
-bool remote_reading_check(const struct config *c, struct err *err)
+bool remote_storage_check(const struct config *c, struct err *err)
 {
     for (size_t i = 0; i < c->prometheus.remote_read_count; i++)
         if (!tls_check_client_config(&c->prometheus.remote_read[i].http, fs_posix(), err))
@@ -24,7 +25,7 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
     reload_committed(rc);
 }
 
-struct remote_reader *remote_reading_start(const struct process *p, struct storage *local,
+struct remote_reader *remote_storage_start(const struct process *p, struct storage *local,
                                            const _Atomic bool *stop)
 {
     struct remote_reader *r = remote_reader_new(
@@ -35,6 +36,6 @@ struct remote_reader *remote_reading_start(const struct process *p, struct stora
                                          .release = config_owner_release,
                                          .stop = stop });
     reload_add(p->reload, &(struct reload_participant){
-                              .arg = r, .check = remote_reading_check, .commit = commit });
+                              .arg = r, .check = remote_storage_check, .commit = commit });
     return r;
 }

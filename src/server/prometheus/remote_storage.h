@@ -1,6 +1,5 @@
-/* Remote read as a part of the process: queries and rules read through one storage, which follows the configuration.
- *
- * Thread: main. */
+/* Connects remote read to the configuration. Queries and rules read through one storage, which
+ * follows reloads. The functions must be called on the main thread. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_REMOTE_STORAGE_H
 #define TOCSIN_SERVER_PROMETHEUS_REMOTE_STORAGE_H
 
@@ -8,10 +7,12 @@
 #include "server/lifecycle/process.h"
 #include "server/lifecycle/reload.h"
 
-/* Whether the far ends of the file could be asked: their TLS files are there. */
-MUST_CHECK bool remote_reading_check(const struct config *c, struct err *err);
-/* Adds itself to the reload. remote_reader_free() ends it. */
-struct remote_reader *remote_reading_start(const struct process *p, struct storage *local,
+/* Fails if the TLS files of a remote_read entry are unusable. */
+MUST_CHECK bool remote_storage_check(const struct config *c, struct err *err);
+
+/* Creates the reader and registers it for reloads. The caller frees it with remote_reader_free().
+ */
+struct remote_reader *remote_storage_start(const struct process *p, struct storage *local,
                                            const _Atomic bool *stop);
 
 #endif

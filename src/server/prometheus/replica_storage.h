@@ -1,32 +1,43 @@
-/* What replicas scraped while this server was away: a storage over the one here, which for those times asks the other members of the mesh, by
- * StoreAPI. A replica's external labels are ours but for those that --query.replica-label names.
+/* A storage that fills this server's downtime with the samples that its replicas scraped. For those
+ * periods it queries the other cluster members through the StoreAPI. A replica has the same
+ * external labels as this server, except for those named by --query.replica-label.
  *
- * Who is a member is asked of the alert half; a member is a store at the port of our own --grpc-address. When this server was away is found out at each
- * start, from the last sample that is there, and kept in <data>/away: a line each, "<from> <to>" in ms.
+ * The Alertmanager component provides the list of members, and each is contacted at the port of the
+ * local --grpc-address. Downtime is detected at each start from the newest stored sample. It is
+ * recorded in <data>/away, one line "<from> <to>" per period, in Unix milliseconds.
  *
- * People's queries only: rules do not wait for others. A replica that fails costs a warning.
+ * Only API queries use this storage, so rules never wait for a replica. A failing replica results
+ * in a warning.
  *
- * Thread: start, quiesce and stop on main; the storage any. */
+ * Start, quiesce and stop must be called on the main thread. Any thread may use the storage. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_REPLICA_STORAGE_H
 #define TOCSIN_SERVER_PROMETHEUS_REPLICA_STORAGE_H
 
 #include "model/storage/storage.h"
 #include "server/lifecycle/process.h"
 
-struct replica_reading;
-struct replica_reading_options {
+struct replica_storage;
+struct replica_storage_options {
     const struct process *process;
     struct storage *inner;
-    wall_ms last, now;    /* the last sample in the store (INT64_MIN: none), and now */
-    int64_t interval_ms;  /* of scrapes */
-    int64_t retention_ms; /* what is older is not missed; 0: nothing is too old */
+
+    /* The newest stored timestamp (INT64_MIN if there is none), and the current time. */
+    wall_ms last, now;
+    int64_t interval_ms;  /* The scrape interval. */
+    int64_t retention_ms; /* Older downtime is ignored. 0 means no limit. */
 };
-/* *out is NULL if no label is named, or there is no alert half. */
-MUST_CHECK bool replica_reading_start(const struct replica_reading_options *o,
-                                      struct replica_reading **out, struct err *err);
-struct storage *replica_reading_storage(struct replica_reading *r);
-void replica_reading_quiesce(
-    struct replica_reading *r); /* the alert half ends: it is not asked any more. NULL is fine */
-void replica_reading_stop(struct replica_reading *r); /* no querier is open; NULL is fine */
+
+/* Records the latest downtime and starts discovering replicas. *out is NULL if no replica label is
+ * set or the Alertmanager component does not run. */
+MUST_CHECK bool replica_storage_start(const struct replica_storage_options *o,
+                                      struct replica_storage **out, struct err *err);
+struct storage *replica_storage_get(struct replica_storage *r);
+
+/* Stops requesting members from the Alertmanager component. Call it before that component stops. r
+ * may be NULL. */
+void replica_storage_quiesce(struct replica_storage *r);
+
+/* Frees r, which may be NULL. No querier may be open. */
+void replica_storage_stop(struct replica_storage *r);
 
 #endif

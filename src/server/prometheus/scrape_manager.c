@@ -1,5 +1,6 @@
-/* A configuration comes in three steps, all on the thread "targets": the files of failed scrapes are exchanged, the pools
- * learn of their jobs, discovery learns of its consumers. What discovery then finds goes to the pools. */
+/* A configuration is applied on the "targets" thread in three steps: the scrape failure logs are
+ * replaced, the scrape pools get their jobs, and service discovery gets its consumers. Discovered
+ * targets are then passed to the pools. */
 #include "server/prometheus/scrape_manager.h"
 
 #include "base/json/writer.h"
@@ -23,14 +24,14 @@ struct failure_logs {
     size_t n;
 };
 
-struct scraping {
+struct scrape_manager {
     struct fs *fs;
     struct scrape_stats stats;
     struct loop *loop;
     struct loop_thread thread;
     struct scraper *scraper;
     struct discovery *discovery;
-    struct lock logs_lock; /* guards the files of failed scrapes; taken alone */
+    struct mutex logs_lock; /* Protects `logs`. It is never held together with another lock. */
     struct failure_logs logs;
 };
 
@@ -54,7 +55,7 @@ static struct failure_log *log_at(struct failure_logs logs, struct str path)
     return NULL;
 }
 
-/* Opened again with every configuration, so that files can be rotated. */
+/* Opens the scrape failure logs. Every reload opens them again, so that they can be rotated. */
 static bool open_logs(struct fs *fs, const struct config *c, struct failure_logs *out,
                       struct err *err)
 {
@@ -70,6 +71,7 @@ static bool open_logs(struct fs *fs, const struct config *c, struct failure_logs
         }
         logs.v[logs.n++] = (struct failure_log){ { mem_dup(path.p, path.n), path.n }, file };
     }
+
     *out = logs;
     return true;
 }
@@ -77,12 +79,13 @@ static bool open_logs(struct fs *fs, const struct config *c, struct failure_logs
 static void scrape_failed(void *arg, const struct scrape_config *job, const struct target *t,
                           struct str why)
 {
-    struct scraping *s = arg;
+    struct scrape_manager *s = arg;
     struct buf line = { 0 }, now = { 0 };
     struct json_writer w;
     struct err err = { 0 };
     if (job->failure_log_file.n == 0)
         return;
+
     rfc3339_write_ms(&now, clock_wall());
     json_writer_init(&w, &line);
     jw_object(&w);
@@ -93,12 +96,13 @@ static void scrape_failed(void *arg, const struct scrape_config *job, const stru
     jw_kv(&w, STR("target"), t->url);
     jw_object_end(&w);
     buf_byte(&line, '\n');
-    lock_take(&s->logs_lock);
+
+    mutex_lock(&s->logs_lock);
     const struct failure_log *l = log_at(s->logs, job->failure_log_file);
     if (l && !s->fs->write(s->fs, l->file, 0, line.p, line.n, &err))
-        log_error("Cannot write to the log of failed scrapes", LOG_STR("file", l->path),
-                  LOG_ERR(&err));
-    lock_give(&s->logs_lock);
+        log_error("Failed to write to scrape failure log", LOG_STR("file", l->path), LOG_ERR(&err));
+    mutex_unlock(&s->logs_lock);
+
     buf_deinit(&line);
     buf_deinit(&now);
 }
@@ -107,13 +111,13 @@ static void scrape_failed(void *arg, const struct scrape_config *job, const stru
 
 static void discovered(void *arg, struct str job, const struct target_set *set)
 {
-    struct scraping *s = arg;
+    struct scrape_manager *s = arg;
     scrape_pools_update(scraper_pools(s->scraper), job, set);
     target_set_release(set);
 }
 
 struct change {
-    struct scraping *s;
+    struct scrape_manager *s;
     struct loop_call call;
     struct failure_logs logs;
     struct reload_commit *commit;
@@ -122,12 +126,13 @@ struct change {
 static void apply(void *arg)
 {
     struct change *ch = arg;
-    struct scraping *s = ch->s;
+    struct scrape_manager *s = ch->s;
     const struct config *c = ch->commit->config;
     const struct prometheus_config *p = &c->prometheus;
     void *owner = (void *)(uintptr_t)c;
     struct scrape_job **jobs = mem_alloc_array(p->jobs_count, sizeof(struct scrape_job *));
     struct discovery_consumer *consumers = mem_alloc_array(p->jobs_count, sizeof *consumers);
+
     for (size_t i = 0; i < p->jobs_count; i++) {
         const struct scrape_config *job = p->jobs[i];
         config_retain(c);
@@ -138,19 +143,22 @@ static void apply(void *arg)
                                                     .release = config_owner_release,
                                                     .owner = owner };
     }
-    lock_take(&s->logs_lock);
+
+    mutex_lock(&s->logs_lock);
     close_logs(s->fs, s->logs);
     s->logs = ch->logs;
-    lock_give(&s->logs_lock);
+    mutex_unlock(&s->logs_lock);
+
     scrape_pools_apply(scraper_pools(s->scraper), jobs, p->jobs_count);
     discovery_apply(s->discovery, consumers, p->jobs_count);
+
     mem_free(jobs);
     mem_free(consumers);
     reload_committed(ch->commit);
     mem_free(ch);
 }
 
-bool scraping_check(const struct config *c, struct err *err)
+bool scrape_manager_check(const struct config *c, struct err *err)
 {
     for (size_t i = 0; i < c->prometheus.jobs_count; i++) {
         const struct scrape_config *job = c->prometheus.jobs[i];
@@ -162,7 +170,7 @@ bool scraping_check(const struct config *c, struct err *err)
 
 static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
 {
-    struct scraping *s = arg;
+    struct scrape_manager *s = arg;
     struct failure_logs logs;
     if (!open_logs(s->fs, c, &logs, err))
         return false;
@@ -175,35 +183,37 @@ static bool prepare(void *arg, const struct config *c, void **prepared, struct e
 static void drop(void *arg, void *prepared)
 {
     struct change *ch = prepared;
-    close_logs(((struct scraping *)arg)->fs, ch->logs);
+    close_logs(((struct scrape_manager *)arg)->fs, ch->logs);
     mem_free(ch);
 }
 
 static void commit(void *arg, void *prepared, struct reload_commit *rc)
 {
-    struct scraping *s = arg;
+    struct scrape_manager *s = arg;
     struct change *ch = prepared;
     ch->commit = rc;
     loop_post(s->loop, &ch->call);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void collect(void *stats, void *arg)
 {
-    struct scraping *s = arg;
+    struct scrape_manager *s = arg;
     scrape_pools_collect(scraper_pools(s->scraper), stats);
 }
 
-bool scraping_start(const struct process *p, struct storage *storage, struct discovery_stats *stats,
-                    struct scraping **out, struct err *err)
+bool scrape_manager_start(const struct process *p, struct storage *storage,
+                          struct discovery_stats *stats, struct scrape_manager **out,
+                          struct err *err)
 {
     const struct options *o = p->options;
-    struct scraping *s = *out = MEM_NEW(struct scraping);
+    struct scrape_manager *s = *out = MEM_NEW(struct scrape_manager);
     s->fs = p->fs;
-    lock_init(&s->logs_lock);
+    mutex_init(&s->logs_lock);
     metric_stats_init(scrape_metrics, scrape_metrics_count, &s->stats);
     s->loop = loop_new_timed("targets");
+
     const struct scraper_options scraper = {
         .storage = storage,
         .stats = &s->stats,
@@ -227,24 +237,26 @@ bool scraping_start(const struct process *p, struct storage *storage, struct dis
         .updated = discovered,
         .arg = s,
     };
+
     if (!scraper_start(&scraper, &s->scraper, err))
         return false;
     metric_registry_add(p->registry, scrape_metrics, scrape_metrics_count, &s->stats, collect, s);
     s->discovery = discovery_new(&discovery);
+
     reload_add(p->reload, &(struct reload_participant){ .arg = s,
-                                                        .check = scraping_check,
+                                                        .check = scrape_manager_check,
                                                         .prepare = prepare,
                                                         .commit = commit,
                                                         .drop = drop });
     return loop_thread_start(&s->thread, "targets", s->loop, err);
 }
 
-struct scrape_pools *scraping_pools(struct scraping *s)
+struct scrape_pools *scrape_manager_pools(struct scrape_manager *s)
 {
     return scraper_pools(s->scraper);
 }
 
-void scraping_stop(struct scraping *s)
+void scrape_manager_stop(struct scrape_manager *s)
 {
     if (!s)
         return;
@@ -252,7 +264,7 @@ void scraping_stop(struct scraping *s)
     discovery_free(s->discovery);
     scraper_stop(s->scraper);
     close_logs(s->fs, s->logs);
-    lock_deinit(&s->logs_lock);
+    mutex_deinit(&s->logs_lock);
     loop_free(s->loop);
     metric_stats_deinit(scrape_metrics, scrape_metrics_count, &s->stats);
     mem_free(s);

@@ -1,7 +1,7 @@
-/* Scraping as a part of the process: service discovery and the lists of targets on a thread of their own ("targets"), the
- * scraping threads behind them, and the files of scrape_failure_log_file.
+/* The scrape manager runs service discovery and the target lists on the "targets" thread. It also
+ * owns the scrape threads and the files of scrape_failure_log_file.
  *
- * Thread: start, reload and stop on main. */
+ * Start, reload and stop happen on the main thread. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_SCRAPE_MANAGER_H
 #define TOCSIN_SERVER_PROMETHEUS_SCRAPE_MANAGER_H
 
@@ -12,13 +12,19 @@
 #include "server/lifecycle/process.h"
 #include "server/lifecycle/reload.h"
 
-struct scraping;
-/* Nothing is scraped before the first configuration. scraping_stop() in any case. */
-MUST_CHECK bool scraping_start(const struct process *p, struct storage *storage,
-                               struct discovery_stats *stats, struct scraping **out,
-                               struct err *err);
-MUST_CHECK bool scraping_check(const struct config *c, struct err *err); /* what it would refuse */
-struct scrape_pools *scraping_pools(struct scraping *s);
-void scraping_stop(struct scraping *s); /* before the storage goes; NULL is fine */
+struct scrape_manager;
+
+/* Starts the threads. Scraping begins when the first configuration is applied. *out must be stopped
+ * even after a failure. */
+MUST_CHECK bool scrape_manager_start(const struct process *p, struct storage *storage,
+                                     struct discovery_stats *stats, struct scrape_manager **out,
+                                     struct err *err);
+
+/* Fails if no HTTP client can be built for one of the scrape configurations. */
+MUST_CHECK bool scrape_manager_check(const struct config *c, struct err *err);
+struct scrape_pools *scrape_manager_pools(struct scrape_manager *s);
+
+/* Stops scraping and frees s, which may be NULL. Call it before the storage is closed. */
+void scrape_manager_stop(struct scrape_manager *s);
 
 #endif

@@ -1,7 +1,8 @@
-/* The bucket of --objstore.config-file as a part of the process. The store's blocks go there: shipper/ on a thread of its own, "ship". One that is not
- * there yet neither falls to retention nor is merged into another. And what only the bucket has is looked through, for who reads it back.
+/* Connects the server to the bucket of --objstore.config-file. The "ship" thread uploads TSDB
+ * blocks and periodically lists the bucket, so that queries can read from it. A block is neither
+ * deleted by retention nor compacted before it has been uploaded.
  *
- * Thread: main; shipping_holds() any. */
+ * All functions must be called on the main thread unless stated otherwise. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_SHIPPER_H
 #define TOCSIN_SERVER_PROMETHEUS_SHIPPER_H
 
@@ -11,23 +12,37 @@
 #include "server/options/options.h"
 #include "tsdb/tsdb.h"
 
-struct shipping;
-/* Before the store opens. Without a bucket there is nothing to start, and only somebody else's list of uploads is heeded. With one,
- * a configuration without external labels is refused. */
-MUST_CHECK bool shipping_open(const struct process *p, struct shipping **out, struct err *err);
-MUST_CHECK bool shipping_start(struct shipping *s, struct err *err);
-void shipping_stop(struct shipping *s); /* uploads are cut short */
-void shipping_free(struct shipping *s); /* after the store was closed; NULL is fine */
+struct shipper_service;
 
-/* The bucket that the flags name, not asked yet; *out is NULL if they name none. With a configuration (may be NULL) that does not say whose samples
- * these are it is an error, too; objstore_free() in any case. */
+/* Creates the service. Call it before the TSDB is opened. Without a bucket, the service only honors
+ * the upload list of an external shipper. With a bucket, configurations without external labels are
+ * rejected. */
+MUST_CHECK bool shipper_service_open(const struct process *p, struct shipper_service **out,
+                                     struct err *err);
+
+/* Starts the upload thread if there is a bucket. */
+MUST_CHECK bool shipper_service_start(struct shipper_service *s, struct err *err);
+
+/* Cancels uploads in progress and stops the thread. */
+void shipper_service_stop(struct shipper_service *s);
+
+/* Frees s, which may be NULL. Call it after the TSDB is closed. */
+void shipper_service_free(struct shipper_service *s);
+
 struct objstore;
-MUST_CHECK bool shipping_read(const struct options *o, const struct config *c, struct fs *fs,
-                              struct objstore **out, struct err *err);
 
-/* The blocks of the bucket. False: there is none. */
-bool shipping_source(struct shipping *s, struct store_source *out);
-bool shipping_holds(void *shipping, const struct ulid *u, int level,
-                    enum tsdb_end how); /* tsdb_options.is_held */
+/* Creates a client for the bucket that the flags name, without contacting it. *out is NULL if they
+ * name none. If c is not NULL, it must have external labels. The caller frees *out with
+ * objstore_free(), even after a failure. */
+MUST_CHECK bool shipper_service_open_bucket(const struct options *o, const struct config *c,
+                                            struct fs *fs, struct objstore **out, struct err *err);
+
+/* Sets *out to a source for the blocks in the bucket. Returns false if there is no bucket. */
+bool shipper_service_source(struct shipper_service *s, struct store_source *out);
+
+/* The tsdb_options.is_held callback: returns whether a block must not be compacted or deleted yet.
+ * May be called on any thread. */
+bool shipper_service_holds_block(void *shipping, const struct ulid *u, int level,
+                                 enum tsdb_end how);
 
 #endif

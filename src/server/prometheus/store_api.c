@@ -1,33 +1,38 @@
-/* What a question is answered with: one part, the store here, with the external labels of the configuration in force. */
+/* Each StoreAPI request is served from a single source: local storage, with the external labels of
+ * the active configuration. */
 #include "server/prometheus/store_api.h"
 
 #include "server/query/local_api.h"
 #include "server/query/store_server.h"
 
-#define CONCURRENT        20
-#define ANSWER_MEMORY_MAX ((size_t)1 << 30) /* labels of one answer */
+#define CONCURRENT 20
+
+/* The limit for the labels of one response. */
+#define RESPONSE_MEMORY_MAX ((size_t)1 << 30)
 
 static bool open_parts(void *arg, struct arena *a, const struct store_request *q,
                        struct store_part **v, size_t *n, struct strs *warnings, struct err *err)
 {
     struct store_api *s = arg;
     struct store_part *part = ARENA_NEW(a, struct store_part);
-    const char *refusal = protection_refuses_queries(s->protection);
+    const char *rejection = load_control_query_error(s->protection);
     (void)warnings;
-    if (refusal)
-        return err_set(err, ERR_UNAVAILABLE, "%s", refusal);
+
+    if (rejection)
+        return err_set(err, ERR_UNAVAILABLE, "%s", rejection);
     if (!reload_external_labels(s->process->reload, a, &part->external))
         return err_set(err, ERR_UNAVAILABLE, "the server is starting");
     if (q->without.n == 1 && str_eq(q->without.v[0], STR(STORE_API_AS_STORED)))
         part->external = (struct labels){ 0 };
     if (!storage_querier(s->api->local, a, q->mint, q->maxt, &part->querier, err))
         return false;
+
     *v = part;
     *n = 1;
     return true;
 }
 
-static void tell(void *arg, struct arena *a, struct store_info *out)
+static void describe_store(void *arg, struct arena *a, struct store_info *out)
 {
     struct store_api *s = arg;
     struct store_span *span = ARENA_NEW(a, struct store_span);
@@ -35,6 +40,7 @@ static void tell(void *arg, struct arena *a, struct store_info *out)
     span->maxt = INT64_MAX;
     if (!storage_start_time(s->api->local, &span->mint))
         span->mint = INT64_MIN;
+
     *out = (struct store_info){ .component = STR("sidecar"),
                                 .spans = span,
                                 .spans_count = known,
@@ -50,19 +56,19 @@ static void tell(void *arg, struct arena *a, struct store_info *out)
                                 .is_starting = !known };
 }
 
-/* Rules, targets and the like: what this server's own API says. */
+/* Serves rules, targets and similar requests from the server's own HTTP API. */
 static bool ask(void *arg, struct arena *a, struct str path_and_query, struct str *data,
                 struct labels *external, struct err *err)
 {
     struct store_api *s = arg;
     if (!reload_external_labels(s->process->reload, a, external))
         return err_set(err, ERR_UNAVAILABLE, "the server is starting");
-    return own_api_get(s->api, reload_config(s->process->reload), a, path_and_query, data, err);
+    return local_api_get(s->api, reload_config(s->process->reload), a, path_and_query, data, err);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
-static struct store_server_options port_of(const struct options *flags, struct fs *fs)
+static struct store_server_options server_options_of(const struct options *flags, struct fs *fs)
 {
     return (struct store_server_options){
         .address = flags->grpc_address,
@@ -72,24 +78,24 @@ static struct store_server_options port_of(const struct options *flags, struct f
         .min_tls_version = flags->grpc_min_tls_version,
         .fs = fs,
         .concurrency = CONCURRENT,
-        .memory_max = ANSWER_MEMORY_MAX,
+        .memory_max = RESPONSE_MEMORY_MAX,
     };
 }
 
 bool store_api_check(const struct options *flags, struct fs *fs, struct err *err)
 {
-    const struct store_server_options server = port_of(flags, fs);
+    const struct store_server_options server = server_options_of(flags, fs);
     return server.address.n == 0 || store_server_check(&server, err) ||
            err_wrap(err, "--grpc-address");
 }
 
 bool store_api_start(struct store_api *s, struct err *err)
 {
-    struct store_server_options server = port_of(s->process->options, s->process->fs);
+    struct store_server_options server = server_options_of(s->process->options, s->process->fs);
     if (server.address.n == 0)
         return true;
     server.source = (struct store_source){
-        .open = open_parts, .info = tell, .ask = ask, .arg = s, .is_leaf = true
+        .open = open_parts, .info = describe_store, .api_get = ask, .arg = s, .is_leaf = true
     };
     s->server = store_server_start(&server, err);
     return s->server || err_wrap(err, "--grpc-address");

@@ -1,6 +1,5 @@
-/* StoreAPI over the store of this server, on --grpc-address: Thanos's queriers see it as a sidecar.
- *
- * Thread: main. */
+/* Serves local storage through the Thanos StoreAPI on --grpc-address. Thanos queriers see the
+ * server as a sidecar. The functions must be called on the main thread. */
 #ifndef TOCSIN_SERVER_PROMETHEUS_STORE_API_H
 #define TOCSIN_SERVER_PROMETHEUS_STORE_API_H
 
@@ -10,18 +9,23 @@
 #include "server/lifecycle/process.h"
 #include "server/options/options.h"
 
-/* As the one replica label of a request: series are answered as they are stored, where else external labels would replace their own. */
+/* If this is the only replica label of a request, series are returned as stored. Otherwise external
+ * labels would replace series labels of the same name. */
 #define STORE_API_AS_STORED "__external__"
 
 struct store_api {
     const struct process *process;
-    struct api_v1 *api; /* whose `local` is answered with: what is here, without what others have */
-    const struct protection *protection;
-    struct store_server *server; /* for store_server_stop(); NULL: no address is given */
+
+    /* Requests read only its `local` storage, never data from other servers. */
+    struct api_v1 *api;
+    const struct load_control *protection;
+    struct store_server *server; /* Stop it with store_server_stop(). NULL if no address is set. */
 };
-MUST_CHECK bool store_api_check(const struct options *flags, struct fs *fs,
-                                struct err *err); /* its certificates */
-MUST_CHECK bool store_api_start(struct store_api *s,
-                                struct err *err); /* all but `server` is filled */
+
+/* Checks the TLS settings of the gRPC server. */
+MUST_CHECK bool store_api_check(const struct options *flags, struct fs *fs, struct err *err);
+
+/* Starts the server if an address is set. The caller must have set all fields except `server`. */
+MUST_CHECK bool store_api_start(struct store_api *s, struct err *err);
 
 #endif

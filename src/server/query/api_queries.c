@@ -1,16 +1,19 @@
+/* Adapts calls of the v1 API to jobs of the query pool. */
 #include "server/query/api_queries.h"
 
 #include "base/stopwatch.h"
 #include "base/url/ip.h"
 #include "io/http_server/http_server.h"
 
-/* In the arena of the request. */
+/* Allocated in the arena of the request. */
 struct api_query {
     struct query_job job;
     struct query_log *log;
-    const struct protection *protection; /* NULL: it is never shed */
+
+    /* NULL for writes and admin operations, which are never shed. */
+    const struct load_control *load_control;
     struct api_call *call;
-    size_t place; /* in the log */
+    size_t slot; /* The query's slot in the active query tracker. */
     struct stopwatch queued;
 };
 
@@ -31,7 +34,7 @@ static void write_origin(void *arg, struct json_writer *w)
     jw_object_end(w);
 }
 
-/* The call has its answer and is about to go, and with it q. */
+/* Logs the query after its response is complete. The call, and q with it, is freed afterwards. */
 static void ended(struct api_call *c)
 {
     struct api_query *q = c->job->runner;
@@ -46,7 +49,7 @@ static void ended(struct api_call *c)
                                        .queued_s = j->queued_s,
                                        .arg = c,
                                        .origin = write_origin };
-        query_log_end(q->log, q->place, &ran);
+        query_log_end(q->log, q->slot, &ran);
     }
     query_job_ended(&q->job);
 }
@@ -59,19 +62,21 @@ static void run(struct query_job *job)
     j->runner = q;
     j->ended = ended;
     if (j->is_query)
-        q->place = query_log_begin(q->log, promql_text(j->expr));
+        q->slot = query_log_begin(q->log, promql_text(j->expr));
     api_v1_work(q->call);
 }
 
-static void refuse(struct query_job *job, const char *why)
+static void reject(struct query_job *job, const char *why)
 {
-    api_v1_refuse(query_of(job)->call, why);
+    api_v1_reject(query_of(job)->call, why);
 }
 
 static bool is_wanted(struct query_job *job)
 {
-    struct http_exchange *x = query_of(job)->call->carrier; /* NULL: this process asks itself */
-    return (!x || !http_exchange_gone(x)) && !protection_refuses_queries(query_of(job)->protection);
+    /* x is NULL for a call from within this process. */
+    struct http_exchange *x = query_of(job)->call->carrier;
+    return (!x || !http_exchange_client_gone(x)) &&
+           !load_control_query_error(query_of(job)->load_control);
 }
 
 void api_queries_run(void *api_queries, struct api_call *c)
@@ -79,17 +84,20 @@ void api_queries_run(void *api_queries, struct api_call *c)
     const struct api_queries *to = api_queries;
     struct api_query *q = ARENA_NEW(c->req->arena, struct api_query);
     q->job = (struct query_job){ .run = run,
-                                 .refuse = refuse,
+                                 .reject = reject,
                                  .is_wanted = is_wanted,
                                  .stop = &c->job->stop,
                                  .timeout_ms = c->job->timeout_ms };
+
     q->log = to->log;
     q->call = c;
     q->queued = stopwatch_start();
-    q->protection = c->job->threads == API_V1_WRITES || c->job->is_upkeep ? NULL : to->protection;
-    const char *refusal = protection_refuses_queries(q->protection);
-    if (refusal)
-        refuse(&q->job, refusal);
+
+    q->load_control =
+        c->job->threads == API_V1_WRITES || c->job->is_admin ? NULL : to->load_control;
+    const char *rejection = load_control_query_error(q->load_control);
+    if (rejection)
+        reject(&q->job, rejection);
     else
-        queries_submit(to->pools[c->job->threads], &q->job);
+        query_pool_submit(to->pools[c->job->threads], &q->job);
 }

@@ -1,5 +1,5 @@
-/* What the API leaves to the query threads: its jobs in the pool, with their line in the query log.
- * Thread: any. */
+/* Runs the jobs of the v1 API in the query pools and records them in the query log. It may be
+ * called on any thread. */
 #ifndef TOCSIN_SERVER_QUERY_API_QUERIES_H
 #define TOCSIN_SERVER_QUERY_API_QUERIES_H
 
@@ -9,12 +9,14 @@
 #include "server/query/query_pool.h"
 
 struct api_queries {
-    struct queries *pools[API_V1_READS + 1];
+    struct query_pool *pools[API_V1_READS + 1];
     struct query_log *log;
-    struct protection *protection; /* NULL: nothing is ever held back */
+    struct load_control *load_control; /* If NULL, queries are never shed. */
 };
-/* Takes a call with a job over (api_v1.run): it is run, or refused when its client has gone, the pool ends or the server protects
- * itself. `api_queries` is a struct api_queries. */
+
+/* Takes over an API call that has a job; this is the api_v1.run callback. The job runs on a query
+ * thread. It is rejected if the client disconnects, the pool stops or the server is shedding load.
+ * `api_queries` points to a struct api_queries. */
 void api_queries_run(void *api_queries, struct api_call *c);
 
 #endif

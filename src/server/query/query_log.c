@@ -1,3 +1,5 @@
+/* Writes the query log as JSON lines in Prometheus's format, and maintains the query duration
+ * metrics. */
 #include "server/query/query_log.h"
 
 #include "base/lock.h"
@@ -11,13 +13,16 @@
 struct query_log_stats {
     struct gauge enabled;
     struct counter failures, samples;
-    struct metric_vec *duration, *duration_histogram; /* slice */
+
+    /* Both are labeled by "slice", the phase of the query. */
+    struct metric_vec *duration, *duration_histogram;
 };
 
 struct query_log {
     struct fs *fs;
-    struct active_log *active; /* NULL: has no folder, or could not be opened */
-    struct lock lock;          /* guards the file; taken alone */
+    struct active_query_tracker
+        *active;       /* NULL if there is no directory or the file could not be opened. */
+    struct mutex lock; /* Protects `file`. It is never held together with another lock. */
     struct fs_file *file;
     struct query_log_stats stats;
 };
@@ -40,7 +45,7 @@ static const struct metric_desc metrics[] = {
                     duration_bounds),
 };
 
-static void tell_left_query(void *arg, struct str json)
+static void log_unfinished_queries(void *arg, struct str json)
 {
     (void)arg;
     log_info("These queries didn't finish in prometheus' last run:", LOG_STR("queries", json));
@@ -59,11 +64,14 @@ struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots,
     struct query_log *l = MEM_NEW(struct query_log);
     struct err err = { 0 };
     l->fs = fs;
-    lock_init(&l->lock);
-    slots = slots < 2 * QUERIES_RUNNING_MAX ? slots
-                                            : 2 * QUERIES_RUNNING_MAX; /* the rest is for rules */
-    if (dir.n && !active_log_open(fs, dir, slots, tell_left_query, NULL, &l->active, &err))
+    mutex_init(&l->lock);
+
+    /* The slots beyond QUERIES_RUNNING_MAX are for rules. */
+    slots = slots < 2 * QUERIES_RUNNING_MAX ? slots : 2 * QUERIES_RUNNING_MAX;
+    if (dir.n &&
+        !active_query_tracker_open(fs, dir, slots, log_unfinished_queries, NULL, &l->active, &err))
         log_error("Error opening the log of active queries", LOG_ERR(&err));
+
     metric_stats_init(metrics, ARRAY_LEN(metrics), &l->stats);
     metric_registry_add(registry, metrics, ARRAY_LEN(metrics), &l->stats, NULL, NULL);
     return l;
@@ -73,10 +81,10 @@ void query_log_free(struct query_log *l)
 {
     if (!l)
         return;
-    query_log_to(l, NULL);
-    active_log_close(l->active);
+    query_log_set_file(l, NULL);
+    active_query_tracker_close(l->active);
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &l->stats);
-    lock_deinit(&l->lock);
+    mutex_deinit(&l->lock);
     mem_free(l);
 }
 
@@ -93,13 +101,13 @@ void query_log_drop(struct query_log *l, struct fs_file *file)
         l->fs->close(l->fs, file);
 }
 
-void query_log_to(struct query_log *l, struct fs_file *file)
+void query_log_set_file(struct query_log *l, struct fs_file *file)
 {
-    lock_take(&l->lock);
+    mutex_lock(&l->lock);
     query_log_drop(l, l->file);
     l->file = file;
     gauge_set(&l->stats.enabled, l->file != NULL);
-    lock_give(&l->lock);
+    mutex_unlock(&l->lock);
 }
 
 static void write_instant(struct json_writer *w, const char *key, int64_t ms)
@@ -110,7 +118,7 @@ static void write_instant(struct json_writer *w, const char *key, int64_t ms)
     buf_deinit(&text);
 }
 
-/* One line of JSON, as upstream's handler orders it. */
+/* Appends one line of JSON, with the members in Prometheus's order. */
 static void write_line(struct buf *line, const struct query_ran *q)
 {
     const struct api_v1_job measured = { .ran = *q->stats, .queued_s = q->queued_s };
@@ -120,12 +128,14 @@ static void write_line(struct buf *line, const struct query_ran *q)
     write_instant(&w, "time", clock_wall_ms());
     jw_kv(&w, STR("level"), STR("INFO"));
     jw_kv(&w, STR("msg"), STR("promql query logged"));
+
     jw_key_object(&w, STR("params"));
     write_instant(&w, "end", q->end_ms);
     jw_kv(&w, STR("query"), q->query);
     write_instant(&w, "start", q->start_ms);
     jw_kv_i64(&w, STR("step"), q->step_ms / 1000);
     jw_object_end(&w);
+
     if (q->failed)
         jw_kv(&w, STR("error"), err_text(q->failed));
     jw_key(&w, STR("stats"));
@@ -137,26 +147,28 @@ static void write_line(struct buf *line, const struct query_ran *q)
 
 size_t query_log_begin(struct query_log *l, struct str query)
 {
-    return l->active ? active_log_begin(l->active, query, clock_wall_ms()) : SIZE_MAX;
+    return l->active ? active_query_tracker_begin(l->active, query, clock_wall_ms()) : SIZE_MAX;
 }
 
-void query_log_end(struct query_log *l, size_t place, const struct query_ran *q)
+void query_log_end(struct query_log *l, size_t slot, const struct query_ran *q)
 {
     struct buf line = { 0 };
     struct err err = { 0 };
     if (l->active)
-        active_log_end(l->active, place);
+        active_query_tracker_end(l->active, slot);
+
     counter_add_shared(&l->stats.samples, q->stats->samples_total);
     measure(&l->stats, "queue_time", q->queued_s);
     measure(&l->stats, "prepare_time", q->stats->prepare_s);
     measure(&l->stats, "inner_eval", q->stats->inner_s);
     measure(&l->stats, "result_sort", q->stats->sort_s);
+
     if (gauge_get(&l->stats.enabled) == 0)
         return;
     write_line(&line, q);
-    lock_take(&l->lock);
+    mutex_lock(&l->lock);
     if (l->file && !l->fs->write(l->fs, l->file, 0, line.p, line.n, &err))
         counter_add_shared(&l->stats.failures, 1);
-    lock_give(&l->lock);
+    mutex_unlock(&l->lock);
     buf_deinit(&line);
 }

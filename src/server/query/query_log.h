@@ -1,7 +1,10 @@
-/* What queries leave behind: a line in the query log, if one is configured, and while they run an entry in queries.active, so that
- * the next process can tell what this one died of.
+/* Records PromQL queries in the query log, if one is configured, and in the engine's metrics. A
+ * running query also has an entry in queries.active, so that the next process can report which
+ * queries were running during a crash. This corresponds to Prometheus's promql/query_logger.go and
+ * QueryLogger.
  *
- * Thread: any; query_log_to and the ends on main. Upstream: prometheus promql/engine.go (QueryLogger), promql/query_logger.go. */
+ * Creating, freeing and switching files must happen on the main thread. The other functions may be
+ * called on any thread. */
 #ifndef TOCSIN_SERVER_QUERY_QUERY_LOG_H
 #define TOCSIN_SERVER_QUERY_QUERY_LOG_H
 
@@ -11,28 +14,43 @@
 #include "promql/promql.h"
 
 struct query_log;
+
+/* Creates a log without a file and registers its metrics. The active query tracker is stored in
+ * `dir` with `slots` entries, or is disabled if `dir` is empty. */
 struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots,
                                 struct metric_registry *registry);
-void query_log_free(struct query_log *l); /* NULL is fine */
-/* Opens a file beside the one that is written; NULL for an empty path. Relative to the process. */
+
+/* l may be NULL. */
+void query_log_free(struct query_log *l);
+
+/* Opens a file for appending, without using it yet. A relative path starts at the working
+ * directory. An empty path sets *file to NULL. */
 MUST_CHECK bool query_log_open(struct query_log *l, struct str path, struct fs_file **file,
                                struct err *err);
-void query_log_to(struct query_log *l,
-                  struct fs_file *file); /* takes it over and closes the one before; NULL: none */
-void query_log_drop(struct query_log *l,
-                    struct fs_file *file); /* it was opened in vain; NULL is fine */
 
-/* A place for query_log_end(). */
+/* Takes ownership of the file, logs to it and closes the previous one. NULL disables logging. */
+void query_log_set_file(struct query_log *l, struct fs_file *file);
+
+/* Closes a file that was opened but will not be used. file may be NULL. */
+void query_log_drop(struct query_log *l, struct fs_file *file);
+
+/* Marks a query as active and returns the slot to pass to query_log_end(). */
 size_t query_log_begin(struct query_log *l, struct str query);
+
+/* Describes a finished query. */
 struct query_ran {
     struct str query;
     int64_t start_ms, end_ms, step_ms;
-    const struct err *failed;         /* NULL: it gave a result */
-    const struct promql_stats *stats; /* without per_step */
+    const struct err *failed;         /* NULL on success. */
+    const struct promql_stats *stats; /* Without per-step statistics. */
     double queued_s;
     void *arg;
-    void (*origin)(void *arg, struct json_writer *w); /* writes who asked: a key and its value */
+
+    /* Writes one JSON member that identifies the client or rule group. */
+    void (*origin)(void *arg, struct json_writer *w);
 };
-void query_log_end(struct query_log *l, size_t place, const struct query_ran *q);
+
+/* Frees the slot, updates the metrics and writes the log entry. */
+void query_log_end(struct query_log *l, size_t slot, const struct query_ran *q);
 
 #endif

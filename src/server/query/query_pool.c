@@ -1,16 +1,20 @@
-/* A job's life:  any thread: submit -> a query thread: run -> ended, its asker goes on.
+/* The query threads and their watchdog.
  *
- * Query threads take from two queues, rules first, so that none idles while something waits that may run. The watch thread
- * sleeps while no job is there; else it looks at all of them every WATCH_MS: those whose time is over or that nobody wants are
- * told to stop, and those of them that still wait are refused by it.
+ * Query threads take jobs from two queues, rules first, so no thread is idle while a runnable job
+ * waits. The watchdog thread sleeps while there are no jobs, and otherwise checks all of them every
+ * WATCH_MS. It signals running jobs that have timed out or are no longer wanted, and rejects
+ * unwanted jobs that are still queued.
  *
- * Why a lock: queues and list of running jobs are touched for a few instructions by threads that would otherwise
- * have to pass each job through a loop twice, which costs more than a small query itself.
+ * A mutex protects the queues and the list of running jobs. It is held only briefly, whereas
+ * passing each job through an event loop twice would cost more than a small query.
  *
- * Q1  A job is in a queue, or in the list of those that run, or nobody but its thread knows it.
- * Q2  `busy` counts what is in any; waiting ones are refused at stop, running ones are stopped, so threads and queues end.
- * Q3  People hold at most `concurrency` threads, so `rule_threads` of them are always for rules.
- * Bounds: concurrency + rule_threads threads; waiting jobs are bounded by the connections of the server, and by groups. */
+ * - A job is in a queue, in the list of running jobs, or known only to its thread.
+ * - `busy` counts queued and running jobs. Stopping rejects the former and cancels the latter, so
+ *   all threads exit.
+ * - Client jobs occupy at most `concurrency` threads, which leaves `rule_threads` for rules.
+ *
+ * The number of waiting jobs is bounded by the server's connections and the number of rule groups.
+ */
 #include "server/query/query_pool.h"
 
 #include "base/lock.h"
@@ -22,8 +26,10 @@
 
 #include <time.h>
 
-#define WATCH_MS          100
-#define QUERY_STACK_BYTES ((size_t)8 << 20) /* expressions nest up to 1000 deep; touched lazily */
+#define WATCH_MS 100
+
+/* Expressions nest up to 1000 levels deep. Unused stack pages are never touched. */
+#define QUERY_STACK_BYTES ((size_t)8 << 20)
 
 struct query_stats {
     struct gauge running, concurrent_max;
@@ -34,13 +40,13 @@ struct job_queue {
     size_t n;
 };
 
-struct queries {
-    struct queries_options o;
-    struct lock lock;               /* guards all that follows; rank: above the HTTP server's */
-    pthread_cond_t work, watch;     /* something to run; something to watch */
-    struct job_queue rules, people; /* waiting */
+struct query_pool {
+    struct query_pool_options o;
+    struct mutex lock; /* Protects all following fields. Rank: above the HTTP server's lock. */
+    pthread_cond_t work, watch;      /* Wake a query thread and the watchdog, respectively. */
+    struct job_queue rules, clients; /* The waiting jobs. */
     struct query_job *running;
-    size_t people_running, busy, idle_threads, threads_count;
+    size_t clients_running, busy, idle_threads, threads_count;
     struct thread *threads;
     bool stopping;
     struct thread watch_thread;
@@ -54,7 +60,7 @@ static const struct metric_desc query_metrics[] = {
            "PromQL queries that may run at once before further ones have to wait."),
 };
 
-/* ---- queues; with the lock held ---- */
+/* ---- queues; the caller holds the lock ---- */
 
 static void queue_add(struct job_queue *q, struct query_job *j)
 {
@@ -64,9 +70,9 @@ static void queue_add(struct job_queue *q, struct query_job *j)
     q->n++;
 }
 
-/* Takes out what *link points at; `before` is the job before it. */
-static struct query_job *queue_take(struct job_queue *q, struct query_job **link,
-                                    struct query_job *before)
+/* Unlinks and returns the job at *link. `before` is its predecessor, or NULL. */
+static struct query_job *queue_remove(struct job_queue *q, struct query_job **link,
+                                      struct query_job *before)
 {
     struct query_job *j = *link;
     *link = j->next;
@@ -76,40 +82,40 @@ static struct query_job *queue_take(struct job_queue *q, struct query_job **link
     return j;
 }
 
-/* The next job that may run; NULL: none. */
-static struct query_job *take_next(struct queries *s)
+/* Dequeues the next job that may run, or returns NULL. */
+static struct query_job *dequeue_next(struct query_pool *s)
 {
     if (s->rules.first)
-        return queue_take(&s->rules, &s->rules.first, NULL);
-    if (s->people.first && s->people_running < s->o.concurrency)
-        return queue_take(&s->people, &s->people.first, NULL);
+        return queue_remove(&s->rules, &s->rules.first, NULL);
+    if (s->clients.first && s->clients_running < s->o.concurrency)
+        return queue_remove(&s->clients, &s->clients.first, NULL);
     return NULL;
 }
 
-static size_t runnable(const struct queries *s)
+static size_t runnable(const struct query_pool *s)
 {
-    size_t free = s->o.concurrency - s->people_running;
-    return s->rules.n + (s->people.n < free ? s->people.n : free);
+    size_t free = s->o.concurrency - s->clients_running;
+    return s->rules.n + (s->clients.n < free ? s->clients.n : free);
 }
 
-static void running_add(struct queries *s, struct query_job *j)
+static void running_add(struct query_pool *s, struct query_job *j)
 {
     j->previous = NULL;
     j->next = s->running;
     if (s->running)
         s->running->previous = j;
     s->running = j;
-    s->people_running += !j->is_rule;
+    s->clients_running += !j->is_rule;
 }
-static void running_remove(struct queries *s, struct query_job *j)
+static void running_remove(struct query_pool *s, struct query_job *j)
 {
     *(j->previous ? &j->previous->next : &s->running) = j->next;
     if (j->next)
         j->next->previous = j->previous;
-    s->people_running -= !j->is_rule;
+    s->clients_running -= !j->is_rule;
 }
 
-static void busy_change(struct queries *s, bool more)
+static void busy_change(struct query_pool *s, bool more)
 {
     s->busy = more ? s->busy + 1 : s->busy - 1;
     gauge_set(&s->stats.running, (double)s->busy);
@@ -121,24 +127,24 @@ void query_job_renew(struct query_job *j)
 {
     int timed_out = PROMQL_TIMED_OUT;
     atomic_store(&j->deadline_ms, clock_mono().ms + j->timeout_ms);
-    atomic_compare_exchange_strong(j->stop, &timed_out, PROMQL_GO_ON);
+    atomic_compare_exchange_strong(j->stop, &timed_out, PROMQL_CONTINUE);
 }
 
 void query_job_ended(struct query_job *j)
 {
-    struct queries *s = j->queries;
-    lock_take(&s->lock);
+    struct query_pool *s = j->pool;
+    mutex_lock(&s->lock);
     running_remove(s, j);
     busy_change(s, false);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
 static void run_thread(void *arg)
 {
-    struct queries *s = arg;
-    lock_take(&s->lock);
+    struct query_pool *s = arg;
+    mutex_lock(&s->lock);
     for (;;) {
-        struct query_job *j = take_next(s);
+        struct query_job *j = dequeue_next(s);
         if (!j && s->stopping)
             break;
         if (!j) {
@@ -147,17 +153,18 @@ static void run_thread(void *arg)
             s->idle_threads--;
             continue;
         }
+
         atomic_store(&j->deadline_ms, clock_mono().ms + j->timeout_ms);
         running_add(s, j);
-        lock_give(&s->lock);
-        j->run(j); /* j is gone */
-        lock_take(&s->lock);
+        mutex_unlock(&s->lock);
+        j->run(j); /* The job may have been freed when this returns. */
+        mutex_lock(&s->lock);
     }
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
-/* With the lock held, or before there is a second thread. */
-static bool make_thread(struct queries *s, struct err *err)
+/* Starts one more query thread. The caller holds the lock, or no query thread exists yet. */
+static bool make_thread(struct query_pool *s, struct err *err)
 {
     if (!thread_start_deep(&s->threads[s->threads_count],
                            s->o.thread_name ? s->o.thread_name : "query", QUERY_STACK_BYTES,
@@ -167,15 +174,15 @@ static bool make_thread(struct queries *s, struct err *err)
     return true;
 }
 
-/* ---- watching ---- */
+/* ---- watchdog ---- */
 
-static bool is_wanted(const struct queries *s, struct query_job *j)
+static bool is_wanted(const struct query_pool *s, struct query_job *j)
 {
     return !s->stopping && (!j->is_wanted || j->is_wanted(j));
 }
 
-/* With the lock held. */
-static void look_at_running(struct queries *s)
+/* Signals the running jobs that are unwanted or have timed out. The caller holds the lock. */
+static void interrupt_running(struct query_pool *s)
 {
     int64_t now_ms = clock_mono().ms;
     for (struct query_job *j = s->running; j; j = j->next) {
@@ -186,20 +193,20 @@ static void look_at_running(struct queries *s)
     }
 }
 
-/* Takes one job that nobody wants out of a queue; NULL: there is none. With the lock held. */
-static struct query_job *take_unwanted(struct queries *s, struct job_queue *q)
+/* Dequeues one job that is no longer wanted, or returns NULL. The caller holds the lock. */
+static struct query_job *dequeue_unwanted(struct query_pool *s, struct job_queue *q)
 {
     struct query_job *before = NULL;
     for (struct query_job **link = &q->first; *link; before = *link, link = &(*link)->next) {
         if (is_wanted(s, *link))
             continue;
         busy_change(s, false);
-        return queue_take(q, link, before);
+        return queue_remove(q, link, before);
     }
     return NULL;
 }
 
-static void watch_wait(struct queries *s)
+static void watch_wait(struct query_pool *s)
 {
     struct timespec until;
     clock_gettime(CLOCK_MONOTONIC, &until);
@@ -211,105 +218,112 @@ static void watch_wait(struct queries *s)
 
 static void watch_thread(void *arg)
 {
-    struct queries *s = arg;
-    lock_take(&s->lock);
+    struct query_pool *s = arg;
+    mutex_lock(&s->lock);
     while (!s->stopping || s->busy) {
         if (s->busy == 0) {
             pthread_cond_wait(&s->watch, &s->lock.m);
             continue;
         }
+
         watch_wait(s);
-        look_at_running(s);
+        interrupt_running(s);
         for (struct query_job *j;
-             (j = take_unwanted(s, &s->people)) || (j = take_unwanted(s, &s->rules));) {
-            lock_give(&s->lock);
-            j->refuse(j, "query was canceled in query queue");
-            lock_take(&s->lock);
+             (j = dequeue_unwanted(s, &s->clients)) || (j = dequeue_unwanted(s, &s->rules));) {
+            mutex_unlock(&s->lock);
+            j->reject(j, "query was canceled in query queue");
+            mutex_lock(&s->lock);
         }
     }
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
-bool queries_withdraw(struct queries *s, struct query_job *j)
+bool query_pool_withdraw(struct query_pool *s, struct query_job *j)
 {
-    struct job_queue *q = j->is_rule ? &s->rules : &s->people;
+    struct job_queue *q = j->is_rule ? &s->rules : &s->clients;
     struct query_job *before = NULL, **link = &q->first;
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     for (; *link && *link != j; link = &(*link)->next)
         before = *link;
-    bool waits = *link != NULL;
-    if (waits) {
-        (void)queue_take(q, link, before);
+    bool was_queued = *link != NULL;
+    if (was_queued) {
+        (void)queue_remove(q, link, before);
         busy_change(s, false);
     }
-    lock_give(&s->lock);
-    return waits;
+    mutex_unlock(&s->lock);
+    return was_queued;
 }
 
-void queries_submit(struct queries *s, struct query_job *j)
+void query_pool_submit(struct query_pool *s, struct query_job *j)
 {
     struct err err = { 0 };
-    j->queries = s;
-    lock_take(&s->lock);
-    bool refused = s->stopping;
-    if (!refused) {
-        queue_add(j->is_rule ? &s->rules : &s->people, j);
+    j->pool = s;
+    mutex_lock(&s->lock);
+    bool rejected = s->stopping;
+    if (!rejected) {
+        queue_add(j->is_rule ? &s->rules : &s->clients, j);
         if (s->busy == 0)
             pthread_cond_signal(&s->watch);
         busy_change(s, true);
         if (runnable(s) > s->idle_threads &&
             s->threads_count < s->o.concurrency + s->o.rule_threads && !make_thread(s, &err))
-            log_warn("No more threads for queries", LOG_INT("threads", s->threads_count),
+            log_warn("Failed to start another query thread", LOG_INT("threads", s->threads_count),
                      LOG_ERR(&err));
         pthread_cond_signal(&s->work);
     }
-    lock_give(&s->lock);
-    if (refused)
-        j->refuse(j, "the server is shutting down");
+    mutex_unlock(&s->lock);
+
+    if (rejected)
+        j->reject(j, "the server is shutting down");
 }
 
-/* ---- start and end ---- */
+/* ---- life cycle ---- */
 
-bool queries_start(const struct queries_options *o, struct queries **out, struct err *err)
+bool query_pool_start(const struct query_pool_options *o, struct query_pool **out, struct err *err)
 {
-    struct queries *s = MEM_NEW(struct queries);
+    struct query_pool *s = MEM_NEW(struct query_pool);
     pthread_condattr_t attr;
     s->o = *o;
     s->o.concurrency = o->concurrency < 1                     ? 1
                        : o->concurrency > QUERIES_RUNNING_MAX ? QUERIES_RUNNING_MAX
                                                               : o->concurrency;
     s->threads = mem_alloc_array(s->o.concurrency + s->o.rule_threads, sizeof *s->threads);
-    lock_init(&s->lock);
+
+    mutex_init(&s->lock);
     pthread_condattr_init(&attr);
     pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
     pthread_cond_init(&s->work, NULL);
     pthread_cond_init(&s->watch, &attr);
     pthread_condattr_destroy(&attr);
+
     gauge_set(&s->stats.concurrent_max, (double)s->o.concurrency);
     if (o->registry)
         metric_registry_add(o->registry, query_metrics, ARRAY_LEN(query_metrics), &s->stats, NULL,
                             NULL);
+
     *out = s;
     return thread_start(&s->watch_thread, "query-watch", watch_thread, s, err) &&
            make_thread(s, err);
 }
 
-void queries_stop(struct queries *s)
+void query_pool_stop(struct query_pool *s)
 {
     if (!s)
         return;
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     s->stopping = true;
-    look_at_running(s);
+    interrupt_running(s);
     pthread_cond_broadcast(&s->work);
     pthread_cond_signal(&s->watch);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
+
     for (size_t i = 0; i < s->threads_count; i++)
         thread_join(&s->threads[i]);
     thread_join(&s->watch_thread);
+
     pthread_cond_destroy(&s->work);
     pthread_cond_destroy(&s->watch);
-    lock_deinit(&s->lock);
+    mutex_deinit(&s->lock);
     mem_free(s->threads);
     mem_free(s);
 }

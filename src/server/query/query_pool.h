@@ -1,11 +1,12 @@
-/* The pool that runs queries, whoever asks: people through the API, rules, federation. A job is whatever has to be done on a query
- * thread; it waits for its turn, is watched while it runs, and is told to stop when its time is over or nobody wants it any more.
+/* A thread pool for queries from the API, federation and rule evaluation. A job waits in a queue,
+ * runs on a query thread, and is signaled to stop when it times out or its result is no longer
+ * wanted. The timeout starts when the job begins to run.
  *
- * At most `concurrency` jobs of people run at a time; further ones wait in the order of their arrival. Rules come first, and never
- * wait for people: `rule_threads` threads are never taken by others. Threads are made as they are needed and kept. A job's
- * timeout begins when it begins to run.
+ * At most `concurrency` client jobs run at a time, and further ones wait in order of arrival. Rule
+ * jobs have priority and never wait for client jobs, because `rule_threads` threads are reserved
+ * for them. Threads are created on demand and then kept.
  *
- * Thread: queries_submit on any; start and stop on main. */
+ * The pool is started and stopped on the main thread. Jobs may be submitted on any thread. */
 #ifndef TOCSIN_SERVER_QUERY_QUERY_POOL_H
 #define TOCSIN_SERVER_QUERY_QUERY_POOL_H
 
@@ -17,42 +18,53 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#define QUERIES_RUNNING_MAX 1024 /* of people, whatever `concurrency` says */
+#define QUERIES_RUNNING_MAX 1024 /* The upper bound for `concurrency`. */
 
-struct queries;
-struct queries_options {
+struct query_pool;
+struct query_pool_options {
     size_t concurrency, rule_threads;
-    struct metric_registry *registry; /* NULL: not measured */
-    const char *thread_name;          /* NULL: "query" */
+    struct metric_registry *registry; /* NULL disables metrics. */
+    const char *thread_name;          /* NULL means "query". */
 };
-MUST_CHECK bool queries_start(const struct queries_options *o, struct queries **out,
-                              struct err *err);
-/* What waits is refused, what runs is stopped. NULL is fine. */
-void queries_stop(struct queries *s);
 
-/* Embedded in the asker's own struct. */
+/* Starts a pool. *out is set even on failure, and the caller must stop it. */
+MUST_CHECK bool query_pool_start(const struct query_pool_options *o, struct query_pool **out,
+                                 struct err *err);
+
+/* Rejects waiting jobs, cancels running ones, joins the threads and frees the pool. s may be NULL.
+ */
+void query_pool_stop(struct query_pool *s);
+
+/* A job, which the submitter embeds in its own struct. */
 struct query_job {
-    void (*run)(
-        struct query_job *
-            j); /* on a query thread; calls query_job_ended() once, after which it may free the job */
-    void (*refuse)(struct query_job *j,
-                   const char *why); /* instead of run; the job is the asker's again */
-    bool (*is_wanted)(
-        struct query_job *j); /* asked now and then, on another thread; NULL: always */
-    _Atomic int *stop;        /* enum promql_stop, set from outside while it runs */
+    /* Runs on a query thread. It must call query_job_ended() once, and may then free the job. */
+    void (*run)(struct query_job *j);
+
+    /* Called instead of `run` for a rejected job, which then belongs to the submitter again. */
+    void (*reject)(struct query_job *j, const char *why);
+
+    /* Polled from another thread. Returning false cancels the job. May be NULL. */
+    bool (*is_wanted)(struct query_job *j);
+    _Atomic int *stop; /* The pool stores an enum promql_stop here to interrupt the running job. */
     int64_t timeout_ms;
     bool is_rule;
 
-    /* the pool's */
-    struct queries *queries;
+    /* The remaining fields are private to the pool. */
+    struct query_pool *pool;
     struct query_job *next, *previous;
     _Atomic int64_t deadline_ms;
 };
-void queries_submit(struct queries *s, struct query_job *j);
-/* Takes back a job that has not begun: true, and neither run nor refuse is called. */
-bool queries_withdraw(struct queries *s, struct query_job *j);
-void query_job_ended(struct query_job *j); /* nobody looks at it any more */
-/* For jobs that ask several queries: the time of the next one begins. On the job's thread. */
+
+/* Queues a job. If the pool is stopping, the job is rejected during this call. */
+void query_pool_submit(struct query_pool *s, struct query_job *j);
+
+/* Removes a job that has not started. If it returns true, none of the job's callbacks is called. */
+bool query_pool_withdraw(struct query_pool *s, struct query_job *j);
+
+/* Ends a running job. The pool does not access it afterwards. */
+void query_job_ended(struct query_job *j);
+
+/* Restarts the timeout, for a job that runs several queries. Must be called on the job's thread. */
 void query_job_renew(struct query_job *j);
 
 #endif

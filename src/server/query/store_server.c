@@ -1,3 +1,5 @@
+/* Connects the gRPC server to a query pool, and reloads its TLS certificate when the files change.
+ */
 #include "server/query/store_server.h"
 
 #include "base/log.h"
@@ -6,14 +8,15 @@
 #include "io/net/tls.h"
 #include "longterm/storeapi/reflection.h"
 
-#define DAY_MS ((int64_t)24 * 3600 * 1000) /* for who names no end */
+/* The timeout for a call that has no deadline. */
+#define DAY_MS ((int64_t)24 * 3600 * 1000)
 
 struct store_server {
     struct store_server_options o;
-    struct queries *queries;
+    struct query_pool *queries;
     struct grpc_server *grpc;
     struct tls_server_spec spec;
-    struct tls_server *tls; /* the gRPC loop's */
+    struct tls_server *tls; /* Used only on the gRPC server's loop. */
 };
 
 struct job {
@@ -37,12 +40,13 @@ static void run(struct query_job *base)
     int status;
     store_serve(&o->source, j->call->method, j->call->message, o->memory_max, &j->stop, send, j,
                 &status, &err);
+
     query_job_ended(base);
     grpc_call_finish(j->call, (enum grpc_status)status, status ? err_text(&err) : STR_EMPTY);
     mem_free(j);
 }
 
-static void refuse(struct query_job *base, const char *why)
+static void reject(struct query_job *base, const char *why)
 {
     struct job *j = container_of(base, struct job, base);
     grpc_call_finish(j->call, GRPC_UNAVAILABLE, str_c(why));
@@ -51,7 +55,7 @@ static void refuse(struct query_job *base, const char *why)
 
 static bool is_wanted(struct query_job *base)
 {
-    return !grpc_call_gone(container_of(base, struct job, base)->call);
+    return !grpc_call_is_cancelled(container_of(base, struct job, base)->call);
 }
 
 static void handle(void *arg, struct grpc_call *c)
@@ -59,30 +63,32 @@ static void handle(void *arg, struct grpc_call *c)
     struct store_server *s = arg;
     struct job *j = MEM_NEW(struct job);
     j->base = (struct query_job){ .run = run,
-                                  .refuse = refuse,
+                                  .reject = reject,
                                   .is_wanted = is_wanted,
                                   .stop = &j->stop,
                                   .timeout_ms = c->timeout_ms ? c->timeout_ms : DAY_MS };
     j->server = s;
     j->call = c;
-    queries_submit(s->queries, &j->base);
+    query_pool_submit(s->queries, &j->base);
 }
 
 /* ---- TLS ---- */
 
+/* Returns the retained TLS context for a new connection, after reloading it if its files have
+ * changed. */
 static struct tls_server *tls(void *arg)
 {
     struct store_server *s = arg;
     struct err err;
     if (tls_server_changed(s->tls)) {
-        struct tls_server *fresh = tls_server_load(&s->spec, s->o.fs, &err);
-        if (fresh) {
+        struct tls_server *loaded = tls_server_load(&s->spec, s->o.fs, &err);
+        if (loaded) {
             tls_server_release(s->tls);
-            s->tls = fresh;
+            s->tls = loaded;
         } else {
-            log_error("the certificate of the gRPC server has changed, and cannot be read; the old "
-                      "one stays in use",
-                      LOG_ERR(&err));
+            log_error(
+                "Failed to reload the changed gRPC server certificate, keeping the previous one",
+                LOG_ERR(&err));
         }
     }
     return tls_server_retain(s->tls);
@@ -113,6 +119,7 @@ static bool load_tls(struct store_server *s, struct err *err)
                    "when a client CA is used a server key and certificate must also be provided");
     if (o->cert_file.n == 0 || o->key_file.n == 0)
         return err_set(err, ERR_INVALID, "both server key and certificate must be provided");
+
     s->spec = (struct tls_server_spec){ .cert_file = o->cert_file,
                                         .key_file = o->key_file,
                                         .client_ca_file = o->client_ca_file,
@@ -132,14 +139,15 @@ bool store_server_check(const struct store_server_options *o, struct err *err)
     return ok;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 struct store_server *store_server_start(const struct store_server_options *o, struct err *err)
 {
     struct store_server *s = MEM_NEW(struct store_server);
     s->o = *o;
-    const struct queries_options q = { .concurrency = o->concurrency, .thread_name = "store" };
-    bool ok = load_tls(s, err) && queries_start(&q, &s->queries, err);
+    const struct query_pool_options q = { .concurrency = o->concurrency, .thread_name = "store" };
+    bool ok = load_tls(s, err) && query_pool_start(&q, &s->queries, err);
+
     const struct grpc_server_options g = { .address = o->address,
                                            .handle = handle,
                                            .arg = s,
@@ -153,6 +161,7 @@ struct store_server *store_server_start(const struct store_server_options *o, st
         buf_deinit(&at);
         return s;
     }
+
     store_server_stop(s);
     return NULL;
 }
@@ -163,7 +172,7 @@ void store_server_stop(struct store_server *s)
         return;
     if (s->grpc)
         grpc_server_stop(s->grpc);
-    queries_stop(s->queries);
+    query_pool_stop(s->queries);
     grpc_server_free(s->grpc);
     tls_server_release(s->tls);
     mem_free(s);

@@ -1,6 +1,6 @@
-/* StoreAPI on a gRPC port: calls become jobs of query threads of its own, where longterm/storeapi/serve.h answers them.
- *
- * Thread: start and stop on main. */
+/* Serves the Thanos StoreAPI on a gRPC port. Each call becomes a job in a dedicated query pool,
+ * where longterm/storeapi/serve.h handles it. The server is started and stopped on the main thread.
+ */
 #ifndef TOCSIN_SERVER_QUERY_STORE_SERVER_H
 #define TOCSIN_SERVER_QUERY_STORE_SERVER_H
 
@@ -9,22 +9,28 @@
 #include "server/query/query_pool.h"
 
 struct store_server_options {
-    struct str address; /* "0.0.0.0:10901" */
-    struct str cert_file, key_file, client_ca_file,
-        min_tls_version; /* --grpc-server-tls-*; no certificate: plain */
+    struct str address; /* For example, "0.0.0.0:10901". */
+
+    /* The --grpc-server-tls-* flags. Without a certificate, TLS is disabled. */
+    struct str cert_file, key_file, client_ca_file, min_tls_version;
     struct fs *fs;
     struct store_source source;
-    size_t concurrency; /* threads that answer */
-    size_t memory_max;  /* of one answer's labels */
+    size_t concurrency; /* The number of threads that serve calls. */
+    size_t memory_max;  /* The limit in bytes on the labels of one response. */
 };
-MUST_CHECK bool store_server_check(const struct store_server_options *o,
-                                   struct err *err); /* its certificates can be used */
+
+/* Checks that the TLS files can be loaded. */
+MUST_CHECK bool store_server_check(const struct store_server_options *o, struct err *err);
 struct store_server;
+
+/* Starts listening. Returns NULL with err on failure. The strings in *o must outlive the server. */
 MUST_CHECK struct store_server *store_server_start(const struct store_server_options *o,
                                                    struct err *err);
-void store_server_stop(struct store_server *s); /* calls under way end. NULL is fine */
 
-/* "1.2", as Thanos's flags write it: HTTP_TLS_12. 0: none of them. */
+/* Ends the calls in progress and frees the server. s may be NULL. */
+void store_server_stop(struct store_server *s);
+
+/* Converts a version such as "1.2" to its HTTP_TLS_* constant. Returns 0 for an unknown version. */
 int store_tls_version(struct str text);
 
 #endif

@@ -1,7 +1,5 @@
-/* Remote write as a part of the process: the sender (longterm/remote/sender_io.h) on a thread of its own, "remote", which hears of every
- * commit to the store.
- *
- * Thread: start and stop on main. */
+/* Runs the remote write sender (longterm/remote/sender_io.h) on its own thread, "remote", and
+ * notifies it of every TSDB commit. It is started and stopped on the main thread. */
 #ifndef TOCSIN_SERVER_REMOTE_WRITE_REMOTE_WRITE_H
 #define TOCSIN_SERVER_REMOTE_WRITE_REMOTE_WRITE_H
 
@@ -9,13 +7,18 @@
 #include "server/lifecycle/process.h"
 #include "tsdb/tsdb.h"
 
-struct remote_sending;
-/* Before anybody writes to the store. */
-MUST_CHECK bool remote_sending_start(const struct process *p, struct tsdb *db,
-                                     struct remote_sending **out, struct err *err);
-/* Whose targets say what metrics mean; NULL: they are about to go. */
-void remote_sending_targets(struct remote_sending *r, struct scrape_pools *pools);
-/* Once nobody writes any more: what is there is sent within --storage.remote.flush-deadline. NULL is fine. */
-void remote_sending_stop(struct remote_sending *r);
+struct remote_write_service;
+
+/* Starts the thread and registers for reloads. Must be called before the first write to the TSDB.
+ * *out is set even on failure, and the caller must stop it. */
+MUST_CHECK bool remote_write_start(const struct process *p, struct tsdb *db,
+                                   struct remote_write_service **out, struct err *err);
+
+/* Sets the scrape pools whose targets supply metric metadata. Pass NULL before freeing them. */
+void remote_write_set_scrape_pools(struct remote_write_service *r, struct scrape_pools *pools);
+
+/* Sends the remaining samples for up to --storage.remote.flush-deadline and frees the sender. All
+ * writes to the TSDB must have ended. r may be NULL. */
+void remote_write_stop(struct remote_write_service *r);
 
 #endif

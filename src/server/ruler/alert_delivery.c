@@ -1,7 +1,11 @@
-/* A batch comes on the thread that evaluated the rule, is relabelled there by the configuration in force, and parts: to the alert
- * thread as a question like any client's, and as mail to the loop of this file, which sends to other Alertmanagers.
+/* Relabels and routes batches of alerts from the rule engine.
  *
- * Bounds: INBOX_MAX batches wait for the loop; a batch that finds it full is dropped and told, and the rules say it again. */
+ * A batch is relabeled with the active configuration on the thread that evaluated the rule. One
+ * copy goes to the alert thread, as a request like that of an API client. Another goes through a
+ * mailbox to the notifier thread, which sends it to other Alertmanagers.
+ *
+ * At most INBOX_MAX batches wait in the mailbox. A further batch is dropped with a warning, and the
+ * rules resend its alerts later. */
 #include "server/ruler/alert_delivery.h"
 
 #include "base/lock.h"
@@ -24,23 +28,23 @@ struct alert_delivery {
     struct loop *loop;
     struct loop_thread thread;
     struct mailbox *inbox;
-    struct forward_io *io;
-    atomic_bool full; /* told once */
+    struct notifier_io *io;
+    atomic_bool full; /* The warning about a full mailbox has been logged. */
 
-    struct lock lock;                       /* guards the members that follow. Rank: leaf */
-    const struct config *config;            /* in force */
+    struct mutex lock;                      /* Protects the four following fields. Rank: leaf. */
+    const struct config *config;            /* The active configuration. */
     const struct alertmanager_config *self; /* In `config`; see find_self(). May be NULL. */
-    struct forward_places places;
-    struct arena places_arena;
+    struct notifier_targets targets;
+    struct arena targets_arena;
 
     struct reload_commit *commit;
     struct loop_call apply_call;
 };
 
-/* A batch on its way, with all that it points at. */
+/* A batch in transit, which owns all of its data. */
 struct batch {
     struct mail mail;
-    struct api_ask ask;
+    struct api_op request;
     struct arena arena;
     struct alert_spec *alerts;
     size_t n;
@@ -67,17 +71,18 @@ static struct batch *batch_new(const struct alert_spec *alerts, size_t n)
     return b;
 }
 
-/* ---- to the own dispatcher ---- */
+/* ---- delivery to the local dispatcher ---- */
 
-static void taken(struct api_ask *q)
+static void on_stored(struct api_op *q)
 {
     if (!q->ok && q->err.code != ERR_UNAVAILABLE)
-        log_warn("Alerts of rules were refused", LOG_ERR(&q->err));
+        log_warn("Failed to store alerts from rules", LOG_ERR(&q->err));
     batch_free(q->user);
 }
 
-/* As JSON would bring them: a template can cut a character in two. */
-static struct labels as_text(struct arena *a, struct labels ls)
+/* Replaces invalid UTF-8 in label values, as JSON encoding would. A template can split a character.
+ */
+static struct labels sanitize_utf8(struct arena *a, struct labels ls)
 {
     struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
     for (size_t i = 0; i < ls.n; i++) {
@@ -91,45 +96,48 @@ static struct labels as_text(struct arena *a, struct labels ls)
     return (struct labels){ v, ls.n };
 }
 
-/* The store gets only what the API would let in: peers and the journal could not read anything else. */
+/* Submits alerts to the local Alertmanager component. They must satisfy the API's validation,
+ * because peers and the journal could not decode them otherwise. */
 static void to_dispatcher(struct alert_delivery *d, const struct alert_spec *alerts, size_t n)
 {
     struct batch *b = batch_new(alerts, n);
-    b->ask = (struct api_ask){ .what = API_PUT_ALERTS,
-                               .done = taken,
-                               .user = b,
-                               .arena = &b->arena,
-                               .now = clock_agreed(),
-                               .specs = b->alerts };
-    int64_t off_ms = clock_off_ms(); /* rules go by clock_wall() */
+    b->request = (struct api_op){ .type = API_PUT_ALERTS,
+                                  .done = on_stored,
+                                  .user = b,
+                                  .arena = &b->arena,
+                                  .now = clock_cluster(),
+                                  .specs = b->alerts };
+
+    /* Rules use the local clock, and the alert store uses cluster time. */
+    int64_t offset_ms = clock_cluster_offset_ms();
     for (size_t i = 0; i < n; i++) {
         struct alert_spec s = b->alerts[i];
         if (s.labels.n == 0) {
-            log_warn("An alert of a rule has no label left after relabelling, and is dropped");
+            log_warn("Dropping an alert from a rule because it has no labels after relabeling");
             continue;
         }
-        s.labels = as_text(&b->arena, s.labels);
-        s.annotations = as_text(&b->arena, s.annotations);
-        s.starts_at = wire_time_add_ms(s.starts_at, off_ms);
-        s.ends_at = wire_time_add_ms(s.ends_at, off_ms);
-        s.updated_at = b->ask.now;
+        s.labels = sanitize_utf8(&b->arena, s.labels);
+        s.annotations = sanitize_utf8(&b->arena, s.annotations);
+        s.starts_at = wire_time_add_ms(s.starts_at, offset_ms);
+        s.ends_at = wire_time_add_ms(s.ends_at, offset_ms);
+        s.updated_at = b->request.now;
         s.source = d->process->alerts.source;
-        b->alerts[b->ask.specs_count++] = s;
+        b->alerts[b->request.specs_count++] = s;
     }
-    d->process->alerts.ask(d->process->alerts.arg, &b->ask);
+    d->process->alerts.request(d->process->alerts.arg, &b->request);
 }
 
-/* ---- to others ---- */
+/* ---- delivery to other Alertmanagers ---- */
 
 static void deliver(void *arg, struct mail *m)
 {
     struct alert_delivery *d = arg;
     struct batch *b = container_of(m, struct batch, mail);
-    forward_io_send(d->io, b->alerts, b->n);
+    notifier_io_send(d->io, b->alerts, b->n);
     batch_free(b);
 }
 
-static void to_others(struct alert_delivery *d, const struct alert_spec *alerts, size_t n)
+static void to_notifier(struct alert_delivery *d, const struct alert_spec *alerts, size_t n)
 {
     struct batch *b = batch_new(alerts, n);
     if (mailbox_post(d->inbox, &b->mail)) {
@@ -138,19 +146,20 @@ static void to_others(struct alert_delivery *d, const struct alert_spec *alerts,
     }
     batch_free(b);
     if (!atomic_exchange(&d->full, true))
-        log_warn("Too many alerts wait for the Alertmanagers, dropping some", LOG_INT("count", n));
+        log_warn("Alertmanager notifier queue is full, dropping alerts", LOG_INT("count", n));
 }
 
 /* ---- the sink ---- */
 
-/* As they would be on the wire. */
+/* Truncates a time to milliseconds, the precision that it has on the wire. */
 static struct wire_time to_ms(struct wire_time t)
 {
     return (struct wire_time){ t.s, t.ns / 1000000 * 1000000 };
 }
 
-/* Removes the labels that --query.replica-label names, so that all replicas produce the same alert. A label of that name which the
- * rule produced itself, in `own`, tells alerts apart and is kept. */
+/* Removes the labels that --query.replica-label names, so that all replicas produce the same alert.
+ * A label of that name which the rule produced itself, in `own`, distinguishes alerts and is kept.
+ */
 static struct labels drop_replica_labels(struct arena *a, struct labels ls, struct labels own,
                                          const struct str_list *names)
 {
@@ -165,24 +174,26 @@ static struct labels drop_replica_labels(struct arena *a, struct labels ls, stru
     return (struct labels){ v, n };
 }
 
+/* Implements the sink: relabels a batch and passes it to both destinations. */
 static void receive(void *arg, const struct alert_spec *alerts, size_t n)
 {
     struct alert_delivery *d = arg;
     struct arena a;
-    lock_take(&d->lock);
+    mutex_lock(&d->lock);
     const struct config *c = config_retain(d->config);
     const struct alertmanager_config *self = d->self;
-    lock_give(&d->lock);
+    mutex_unlock(&d->lock);
     if (!c)
         return;
+
     const struct alerting_config *alerting = &c->prometheus.alerting;
     arena_init_recycled(&a, ARENA_NO_LIMIT);
-    struct alert_spec *told = arena_alloc_array(&a, n, sizeof *told);
+    struct alert_spec *relabeled = arena_alloc_array(&a, n, sizeof *relabeled);
     size_t kept = 0;
     for (size_t i = 0; i < n; i++) {
-        struct alert_spec *out = &told[kept];
-        if (!forward_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
-                             c->global.prometheus.external, &a, &alerts[i], 1, out))
+        struct alert_spec *out = &relabeled[kept];
+        if (!notifier_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
+                              c->global.prometheus.external, &a, &alerts[i], 1, out))
             continue;
         out->labels = drop_replica_labels(&a, out->labels, alerts[i].labels,
                                           &d->process->options->query_replica_labels);
@@ -191,22 +202,24 @@ static void receive(void *arg, const struct alert_spec *alerts, size_t n)
         kept++;
     }
 
-    struct alert_spec *local = told;
+    struct alert_spec *local = relabeled;
     size_t local_count = kept;
     if (self) {
         local = arena_alloc_array(&a, kept, sizeof *local);
-        local_count = forward_relabel(self->alert_relabel, self->alert_relabel_count,
-                                      (struct labels){ 0 }, &a, told, kept, local);
+        local_count = notifier_relabel(self->alert_relabel, self->alert_relabel_count,
+                                       (struct labels){ 0 }, &a, relabeled, kept, local);
     }
-    if (local_count && d->process->alerts.ask)
+    if (local_count && d->process->alerts.request)
         to_dispatcher(d, local, local_count);
 
+    /* Pending alerts are for the local dispatcher only. */
     size_t others = 0;
     for (size_t i = 0; alerting->alertmanagers_count && i < kept; i++)
-        if (!told[i].pending)
-            told[others++] = told[i];
+        if (!relabeled[i].pending)
+            relabeled[others++] = relabeled[i];
     if (others)
-        to_others(d, told, others);
+        to_notifier(d, relabeled, others);
+
     arena_deinit(&a);
     config_release(c);
 }
@@ -216,18 +229,18 @@ const struct alert_sink *alert_delivery_sink(struct alert_delivery *d)
     return &d->sink;
 }
 
-/* ---- who is told ---- */
+/* ---- discovered Alertmanagers ---- */
 
-static void moved(void *arg)
+static void on_targets_changed(void *arg)
 {
     struct alert_delivery *d = arg;
-    lock_take(&d->lock);
-    arena_reset(&d->places_arena);
-    forward_io_places(d->io, &d->places_arena, &d->places);
-    lock_give(&d->lock);
+    mutex_lock(&d->lock);
+    arena_reset(&d->targets_arena);
+    notifier_io_targets(d->io, &d->targets_arena, &d->targets);
+    mutex_unlock(&d->lock);
 }
 
-static struct str *copy_texts(struct arena *a, const struct str *v, size_t n)
+static struct str *copy_strings(struct arena *a, const struct str *v, size_t n)
 {
     struct str *out = arena_alloc_array(a, n, sizeof *out);
     for (size_t i = 0; i < n; i++)
@@ -235,14 +248,14 @@ static struct str *copy_texts(struct arena *a, const struct str *v, size_t n)
     return out;
 }
 
-void alert_delivery_places(void *alert_delivery, struct arena *a, struct forward_places *out)
+void alert_delivery_targets(void *alert_delivery, struct arena *a, struct notifier_targets *out)
 {
     struct alert_delivery *d = alert_delivery;
-    lock_take(&d->lock);
-    *out = d->places;
-    out->urls = copy_texts(a, d->places.urls, d->places.urls_count);
-    out->dropped = copy_texts(a, d->places.dropped, d->places.dropped_count);
-    lock_give(&d->lock);
+    mutex_lock(&d->lock);
+    *out = d->targets;
+    out->urls = copy_strings(a, d->targets.urls, d->targets.urls_count);
+    out->dropped = copy_strings(a, d->targets.dropped, d->targets.dropped_count);
+    mutex_unlock(&d->lock);
 }
 
 /* ---- configuration ---- */
@@ -277,7 +290,7 @@ static bool names_this_server(const struct process *p, const struct alertmanager
 static const struct alertmanager_config *find_self(const struct process *p,
                                                    const struct alerting_config *alerting)
 {
-    if (!p->alerts.ask)
+    if (!p->alerts.request)
         return NULL;
 
     for (size_t i = 0; i < alerting->alertmanagers_count; i++)
@@ -300,12 +313,14 @@ static void apply(void *arg)
     struct alert_delivery *d = arg;
     const struct config *c = config_retain(d->commit->config);
     const struct alertmanager_config *self = find_self(d->process, &c->prometheus.alerting);
-    forward_io_apply(d->io, &c->prometheus.alerting, (void *)(uintptr_t)c);
-    lock_take(&d->lock);
+    notifier_io_apply(d->io, &c->prometheus.alerting, (void *)(uintptr_t)c);
+
+    mutex_lock(&d->lock);
     const struct config *before = d->config;
     d->config = c;
     d->self = self;
-    lock_give(&d->lock);
+    mutex_unlock(&d->lock);
+
     config_release(before);
     reload_committed(d->commit);
 }
@@ -318,7 +333,7 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
     loop_post(d->loop, &d->apply_call);
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 struct alert_delivery *alert_delivery_start(const struct process *p,
                                             struct discovery_stats *discovery, struct err *err)
@@ -326,31 +341,33 @@ struct alert_delivery *alert_delivery_start(const struct process *p,
     const struct options *o = p->options;
     struct alert_delivery *d = MEM_NEW(struct alert_delivery);
     d->process = p;
-    d->sink =
-        (struct alert_sink){ .arg = d, .send = receive, .takes_pending = p->alerts.ask != NULL };
-    lock_init(&d->lock);
-    arena_init(&d->places_arena, ARENA_NO_LIMIT);
+    d->sink = (struct alert_sink){ .arg = d,
+                                   .send = receive,
+                                   .takes_pending = p->alerts.request != NULL };
+    mutex_init(&d->lock);
+    arena_init(&d->targets_arena, ARENA_NO_LIMIT);
     d->apply_call = (struct loop_call){ .run = apply, .arg = d };
-    d->loop = loop_new_timed("forward");
-    d->inbox = mailbox_new(d->loop, "forward", INBOX_MAX, deliver, d);
-    d->io = forward_io_new(&(struct forward_io_options){
+
+    d->loop = loop_new_timed("notifier");
+    d->inbox = mailbox_new(d->loop, "notifier", INBOX_MAX, deliver, d);
+    d->io = notifier_io_new(&(struct notifier_io_options){
         .loop = d->loop,
         .fs = p->fs,
         .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
         .queue_capacity =
             o->alertmanager_queue_capacity > 0 ? (size_t)o->alertmanager_queue_capacity : 1,
-        .batch = o->alertmanager_batch_size > 0 ? (size_t)o->alertmanager_batch_size
-                                                : 256, /* the flag's default */
+        .batch = o->alertmanager_batch_size > 0 ? (size_t)o->alertmanager_batch_size : 256,
         .discovery_stats = discovery,
         .registry = p->registry,
         .is_ruler = p->is_ruler,
-        .moved = moved,
+        .moved = on_targets_changed,
         .arg = d,
         .retain = config_owner_retain,
         .release = config_owner_release });
+
     reload_add(p->reload, &(struct reload_participant){
                               .arg = d, .check = alert_delivery_check, .commit = commit });
-    if (loop_thread_start(&d->thread, "forward", d->loop, err))
+    if (loop_thread_start(&d->thread, "notifier", d->loop, err))
         return d;
     alert_delivery_stop(d, 0);
     return NULL;
@@ -358,7 +375,7 @@ struct alert_delivery *alert_delivery_start(const struct process *p,
 
 static bool is_idle(void *io)
 {
-    return forward_io_idle(io);
+    return notifier_io_idle(io);
 }
 
 void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms)
@@ -368,11 +385,11 @@ void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms)
     loop_thread_drain(&d->thread,
                       d->process->options->alertmanager_drain_on_shutdown ? drain_ms : 0, is_idle,
                       d->io);
-    mailbox_free(d->inbox); /* which hands on what it still has */
-    forward_io_free(d->io);
+    mailbox_free(d->inbox); /* This delivers the messages that are still queued. */
+    notifier_io_free(d->io);
     loop_free(d->loop);
     config_release(d->config);
-    arena_deinit(&d->places_arena);
-    lock_deinit(&d->lock);
+    arena_deinit(&d->targets_arena);
+    mutex_deinit(&d->lock);
     mem_free(d);
 }

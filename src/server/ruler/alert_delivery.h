@@ -1,8 +1,11 @@
-/* Where the alerts of this process's own rules go: to its dispatcher, and with that to every tocsin of the mesh, if the alert half
- * runs; and to the Alertmanagers that the file lists. Both are told the same: with the external labels, and after the rules of
- * alerting.alert_relabel_configs. The labels that --query.replica-label names are removed after those rules.
+/* Delivers the alerts of the local rule engine.
  *
- * Thread: start and stop on main; the sink on any. */
+ * If the Alertmanager component runs, alerts go to its dispatcher, which shares them with all
+ * tocsin peers. They also go to the Alertmanagers in the configuration. Both receive the same
+ * alerts, with external labels added and alerting.alert_relabel_configs applied. The labels that
+ * --query.replica-label names are removed after relabeling.
+ *
+ * The module is started and stopped on the main thread. The sink may be used on any thread. */
 #ifndef TOCSIN_SERVER_RULER_ALERT_DELIVERY_H
 #define TOCSIN_SERVER_RULER_ALERT_DELIVERY_H
 
@@ -13,15 +16,24 @@
 #include "server/lifecycle/reload.h"
 
 struct alert_delivery;
-/* Whether the Alertmanagers of the file could be told: their TLS files are there. */
+
+/* Checks that the TLS files of the configured Alertmanagers can be loaded. */
 MUST_CHECK bool alert_delivery_check(const struct config *c, struct err *err);
+
+/* Starts the notifier thread and registers for reloads. Returns NULL with err on failure. */
 MUST_CHECK struct alert_delivery *alert_delivery_start(const struct process *p,
                                                        struct discovery_stats *discovery,
                                                        struct err *err);
+
+/* Returns the sink for the rule engine, which is valid until alert_delivery_stop(). */
 const struct alert_sink *alert_delivery_sink(struct alert_delivery *d);
-/* The Alertmanagers that are told now; in the arena. Any thread. */
-void alert_delivery_places(void *alert_delivery, struct arena *a, struct forward_places *out);
-/* Once no rules run: what waits is sent, for at most drain_ms. NULL is fine. */
+
+/* Copies the URLs of the active and dropped Alertmanagers into the arena. May be called on any
+ * thread. */
+void alert_delivery_targets(void *alert_delivery, struct arena *a, struct notifier_targets *out);
+
+/* Sends queued alerts for up to drain_ms, if draining is enabled, and frees d. Rule evaluation must
+ * have stopped. d may be NULL. */
 void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms);
 
 #endif

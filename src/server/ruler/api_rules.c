@@ -1,6 +1,11 @@
-/* A1  A client has its answer when the change is on the disk. The lock is held for that long: whoever asks may wait.
- * A2  What peers say waits in `inbox` for a thread of its own, so that the mesh does not wait for the disk. What does not fit is said again.
- * A3  `groups` is written after the namespaces' files, and a start writes these anew: a crash in between leaves nothing half done. */
+/* Persistence and replication of the rule groups of the ruler API.
+ *
+ * - A client receives its response only after the change is on disk. The lock is held during the
+ *   write, so other callers may block.
+ * - Messages from peers wait in `inbox` for a dedicated thread, so that the gossip thread never
+ *   waits for the disk. Messages that do not fit are dropped, and peers send them again.
+ * - The file `groups` is written after the namespace files, and startup rewrites those from it. A
+ *   crash in between therefore leaves no partial change. */
 #include "server/ruler/api_rules.h"
 
 #include "base/lock.h"
@@ -17,11 +22,11 @@
 struct api_rules {
     const struct process *process;
     unsigned features;
-    struct lock lock; /* guards groups and their files. Rank: 1 */
+    struct mutex lock; /* Protects `groups` and its files. Rank: 1. */
     struct api_groups groups;
-    bool is_behind; /* `groups` on the disk is: the last save failed */
+    bool save_failed; /* The last save failed, so the file `groups` is outdated. */
 
-    struct lock inbox_lock; /* guards the three after it. Rank: leaf */
+    struct mutex inbox_lock; /* Protects the three following fields. Rank: leaf. */
     struct buf inbox;
     bool is_open, is_posted;
 
@@ -30,18 +35,20 @@ struct api_rules {
     struct loop *loop;
     struct loop_thread thread;
     struct loop_timer timer;
-    struct loop_call heard_call;
+    struct loop_call merge_call;
 };
 
-/* ---- the folder ---- */
+/* ---- persistence ---- */
 
-static bool write_space(struct api_rules *r, struct str space, struct err *err)
+/* Writes the rule file of a namespace, or removes it if the namespace is empty. */
+static bool write_namespace(struct api_rules *r, struct str space, struct err *err)
 {
     struct buf path = { 0 }, text = { 0 };
     struct err missing = { 0 };
     buf_printf(&path, "%.*s/", STR_ARG(r->process->options->ruler_path));
     api_groups_file_name(space, &path);
     buf_c(&path, ".yaml");
+
     bool ok = true;
     if (api_groups_write_yaml(&r->groups, space, STR("groups"), &text))
         ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&text), err);
@@ -53,7 +60,7 @@ static bool write_space(struct api_rules *r, struct str space, struct err *err)
     return ok;
 }
 
-/* With the lock. *any: something had changed. */
+/* Persists all unsaved changes and sets *any if there were some. The caller holds the lock. */
 static bool save(struct api_rules *r, bool *any, struct err *err)
 {
     struct buf path = { 0 }, all = { 0 };
@@ -62,17 +69,19 @@ static bool save(struct api_rules *r, bool *any, struct err *err)
     *any = false;
     while (api_groups_unsaved(&r->groups, &space)) {
         *any = true;
-        ok = ok && write_space(r, space, err);
+        ok = ok && write_namespace(r, space, err);
     }
-    if ((*any || r->is_behind) && ok) {
+
+    if ((*any || r->save_failed) && ok) {
         buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
         api_groups_write(&r->groups, &all);
         ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&all), err);
     }
+
     buf_deinit(&path);
     buf_deinit(&all);
-    r->is_behind = !ok;
-    return ok || err_wrap(err, "rules of the API cannot be kept");
+    r->save_failed = !ok;
+    return ok || err_wrap(err, "failed to persist ruler API groups");
 }
 
 static bool load(struct api_rules *r, struct err *err)
@@ -85,15 +94,16 @@ static bool load(struct api_rules *r, struct err *err)
     if (ok && !fs_read_file(r->process->fs, buf_view(&path), FILE_BYTES_MAX, &all, &missing) &&
         missing.code != ERR_NOT_FOUND)
         ok = err_copy(err, &missing);
-    ok = ok && api_groups_hear(&r->groups, buf_view(&all), clock_wall_ms(), &nothing, err);
-    if (ok &&
-        !save(
-            r, &any,
-            err)) { /* all of it is in `groups` already: a disk that is full does not end the start */
+
+    ok = ok && api_groups_receive(&r->groups, buf_view(&all), clock_wall_ms(), &nothing, err);
+
+    /* The file `groups` is already complete, so a full disk does not fail startup. */
+    if (ok && !save(r, &any, err)) {
         ok = err->code == ERR_LIMIT;
         if (ok)
-            log_warn("The files of the API's rules were not written anew", LOG_ERR(err));
+            log_warn("Failed to rewrite the rule files of the ruler API", LOG_ERR(err));
     }
+
     buf_deinit(&path);
     buf_deinit(&all);
     buf_deinit(&nothing);
@@ -102,56 +112,63 @@ static bool load(struct api_rules *r, struct err *err)
 
 /* ---- peers ---- */
 
-static void tell(struct api_rules *r, struct buf *news)
+/* Broadcasts the updates, if there are any, and frees the buffer. */
+static void broadcast_updates(struct api_rules *r, struct buf *updates)
 {
-    if (news->n && r->process->alerts.tell)
-        r->process->alerts.tell(r->process->alerts.arg, STR(API_RULES_MESH_KEY), buf_view(news));
-    buf_deinit(news);
+    if (updates->n && r->process->alerts.broadcast)
+        r->process->alerts.broadcast(r->process->alerts.arg, STR(API_RULES_GOSSIP_KEY),
+                                     buf_view(updates));
+    buf_deinit(updates);
 }
 
-void api_rules_heard(struct api_rules *r, struct str bytes)
+void api_rules_receive(struct api_rules *r, struct str bytes)
 {
-    lock_take(&r->inbox_lock);
+    mutex_lock(&r->inbox_lock);
     bool post = r->is_open && !r->is_posted;
     if (r->inbox.n + bytes.n <= INBOX_BYTES_MAX)
         buf_str(&r->inbox, bytes);
     r->is_posted = r->is_posted || post;
-    lock_give(&r->inbox_lock);
+    mutex_unlock(&r->inbox_lock);
     if (post)
-        loop_post(r->loop, &r->heard_call);
+        loop_post(r->loop, &r->merge_call);
 }
 
-static void merge_heard(void *arg)
+/* Merges and persists the queued messages from peers, and broadcasts any response. */
+static void merge_received(void *arg)
 {
     struct api_rules *r = arg;
-    struct buf answer = { 0 };
+    struct buf response = { 0 };
     struct err err = { 0 };
     bool any;
-    lock_take(&r->inbox_lock);
-    struct buf heard = r->inbox;
+
+    mutex_lock(&r->inbox_lock);
+    struct buf received = r->inbox;
     r->inbox = (struct buf){ 0 };
     r->is_posted = false;
-    lock_give(&r->inbox_lock);
-    lock_take(&r->lock);
-    if (!api_groups_hear(&r->groups, buf_view(&heard), clock_wall_ms(), &answer, &err))
-        log_debug("What a peer says cannot be read", LOG_ERR(&err));
+    mutex_unlock(&r->inbox_lock);
+
+    mutex_lock(&r->lock);
+    if (!api_groups_receive(&r->groups, buf_view(&received), clock_wall_ms(), &response, &err))
+        log_debug("Failed to decode rule groups received from peer", LOG_ERR(&err));
     if (!save(r, &any, &err))
-        log_error("What a peer says is in force, but not on the disk", LOG_ERR(&err));
-    lock_give(&r->lock);
-    buf_deinit(&heard);
-    tell(r, &answer);
+        log_error("Failed to persist rule groups received from peer", LOG_ERR(&err));
+    mutex_unlock(&r->lock);
+
+    buf_deinit(&received);
+    broadcast_updates(r, &response);
     if (any)
         r->changed(r->changed_arg);
 }
 
+/* Broadcasts a summary of the local groups, which lets peers detect missed updates. */
 static void summarize(void *arg)
 {
     struct api_rules *r = arg;
-    struct buf news = { 0 };
-    lock_take(&r->lock);
-    api_groups_summary(&r->groups, clock_wall_ms(), &news);
-    lock_give(&r->lock);
-    tell(r, &news);
+    struct buf updates = { 0 };
+    mutex_lock(&r->lock);
+    api_groups_summary(&r->groups, clock_wall_ms(), &updates);
+    mutex_unlock(&r->lock);
+    broadcast_updates(r, &updates);
 }
 
 /* ---- clients ---- */
@@ -159,14 +176,14 @@ static void summarize(void *arg)
 void api_rules_each(struct api_rules *r, void (*visit)(void *arg, const struct api_group *g),
                     void *arg)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     for (size_t i = 0; i < r->groups.n; i++)
         if (r->groups.v[i]->text.n)
             visit(arg, r->groups.v[i]);
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
 }
 
-static bool read_groups(struct api_rules *r, const struct api_v1_ruler_ask *q, struct buf *out,
+static bool read_groups(struct api_rules *r, const struct api_v1_ruler_request *q, struct buf *out,
                         struct err *err)
 {
     const struct api_group *one = api_groups_get(&r->groups, q->space, q->group);
@@ -175,6 +192,7 @@ static bool read_groups(struct api_rules *r, const struct api_v1_ruler_ask *q, s
             buf_str(out, one->text);
         return one || err_set(err, ERR_NOT_FOUND, "group does not exist");
     }
+
     struct str before = STR_EMPTY;
     for (size_t i = 0; i < r->groups.n; i++) {
         struct str space = r->groups.v[i]->space;
@@ -187,9 +205,9 @@ static bool read_groups(struct api_rules *r, const struct api_v1_ruler_ask *q, s
     return true;
 }
 
-/* Checked as a rule file is. */
-static bool set_group(struct api_rules *r, const struct api_v1_ruler_ask *q, struct buf *news,
-                      struct err *err)
+/* Validates a group like a rule file and stores it. */
+static bool set_group(struct api_rules *r, const struct api_v1_ruler_request *q,
+                      struct buf *updates, struct err *err)
 {
     const struct config *c = reload_config(r->process->reload);
     const bool legacy = c && str_eq(c->global.prometheus.scrape.validation, STR("legacy"));
@@ -199,14 +217,16 @@ static bool set_group(struct api_rules *r, const struct api_v1_ruler_ask *q, str
     struct rule_file f;
     struct buf text = { 0 };
     config_release(c);
+
     bool ok = rule_file_parse(&f, q->body, &options);
     for (size_t i = 0; i < f.errors_count; i++)
         if (i == 0 || !str_eq(f.errors[i], f.errors[i - 1]))
             buf_printf(&text, "%s%.*s", i ? ", " : "", STR_ARG(f.errors[i]));
+
     if (ok) {
         rule_file_write_group(&f, 0, &text);
         ok = api_groups_set(&r->groups, q->space, f.groups[0].name, buf_view(&text),
-                            clock_wall_ms(), news, err);
+                            clock_wall_ms(), updates, err);
     } else {
         err_set(err, ERR_INVALID, "%.*s", STR_ARG(buf_view(&text)));
     }
@@ -215,8 +235,8 @@ static bool set_group(struct api_rules *r, const struct api_v1_ruler_ask *q, str
     return ok;
 }
 
-static bool delete_groups(struct api_rules *r, const struct api_v1_ruler_ask *q, struct buf *news,
-                          struct err *err)
+static bool delete_groups(struct api_rules *r, const struct api_v1_ruler_request *q,
+                          struct buf *updates, struct err *err)
 {
     bool any = false, ok = true;
     for (size_t i = 0; ok && i < r->groups.n; i++) {
@@ -225,38 +245,44 @@ static bool delete_groups(struct api_rules *r, const struct api_v1_ruler_ask *q,
             (q->group.n && !str_eq(g->name, q->group)))
             continue;
         any = true;
-        ok = api_groups_set(&r->groups, g->space, g->name, STR_EMPTY, clock_wall_ms(), news, err);
+        ok =
+            api_groups_set(&r->groups, g->space, g->name, STR_EMPTY, clock_wall_ms(), updates, err);
     }
+
     if (!any)
         return err_set(err, ERR_NOT_FOUND, "%s does not exist",
                        q->group.n ? "group" : "group namespace");
     return ok;
 }
 
-bool api_rules_ask(void *api_rules, const struct api_v1_ruler_ask *q, struct buf *out,
-                   struct err *err)
+bool api_rules_handle_request(void *api_rules, const struct api_v1_ruler_request *q,
+                              struct buf *out, struct err *err)
 {
     struct api_rules *r = api_rules;
-    struct buf news = { 0 };
+    struct buf updates = { 0 };
     bool any = false, ok;
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     if (q->what == RULER_READ) {
         ok = read_groups(r, q, out, err);
     } else {
-        ok = q->what == RULER_SET ? set_group(r, q, &news, err) : delete_groups(r, q, &news, err);
-        if (!save(r, &any, err)) { /* "does not exist" has to be true on the disk, too */
+        ok = q->what == RULER_SET ? set_group(r, q, &updates, err)
+                                  : delete_groups(r, q, &updates, err);
+
+        /* Save even after an error, so that a "does not exist" response also holds on disk. */
+        if (!save(r, &any, err)) {
             err->code = ERR_IO;
-            ok = err_wrap(err, "in force, but not on this replica's disk");
+            ok = err_wrap(err, "the change was applied but not persisted on this replica");
         }
     }
-    lock_give(&r->lock);
-    tell(r, &news);
+    mutex_unlock(&r->lock);
+
+    broadcast_updates(r, &updates);
     if (any)
         r->changed(r->changed_arg);
     return ok;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 bool api_rules_start(const struct process *p, unsigned features, struct api_rules **out,
                      struct err *err)
@@ -265,11 +291,11 @@ bool api_rules_start(const struct process *p, unsigned features, struct api_rule
     *out = r;
     r->process = p;
     r->features = features;
-    lock_init(&r->lock);
-    lock_init(&r->inbox_lock);
+    mutex_init(&r->lock);
+    mutex_init(&r->inbox_lock);
     r->loop = loop_new_timed("ruler");
     r->timer = (struct loop_timer){ .fire = summarize, .arg = r };
-    r->heard_call = (struct loop_call){ .run = merge_heard, .arg = r };
+    r->merge_call = (struct loop_call){ .run = merge_received, .arg = r };
     return load(r, err);
 }
 
@@ -277,13 +303,13 @@ bool api_rules_join(struct api_rules *r, void (*changed)(void *arg), void *arg, 
 {
     r->changed = changed;
     r->changed_arg = arg;
-    if (r->process->alerts.tell)
+    if (r->process->alerts.broadcast)
         loop_timer_every(r->loop, &r->timer, SUMMARY_MS);
     if (!loop_thread_start(&r->thread, "ruler", r->loop, err))
         return false;
-    lock_take(&r->inbox_lock);
+    mutex_lock(&r->inbox_lock);
     r->is_open = true;
-    lock_give(&r->inbox_lock);
+    mutex_unlock(&r->inbox_lock);
     return true;
 }
 
@@ -291,9 +317,9 @@ void api_rules_stop(struct api_rules *r)
 {
     if (!r)
         return;
-    lock_take(&r->inbox_lock);
+    mutex_lock(&r->inbox_lock);
     r->is_open = false;
-    lock_give(&r->inbox_lock);
+    mutex_unlock(&r->inbox_lock);
     loop_thread_stop(&r->thread);
 }
 
@@ -305,7 +331,7 @@ void api_rules_free(struct api_rules *r)
     loop_free(r->loop);
     api_groups_deinit(&r->groups);
     buf_deinit(&r->inbox);
-    lock_deinit(&r->inbox_lock);
-    lock_deinit(&r->lock);
+    mutex_deinit(&r->inbox_lock);
+    mutex_deinit(&r->lock);
     mem_free(r);
 }

@@ -1,8 +1,11 @@
-/* Rules over the API (--ruler.path): groups that clients of Cortex's and Mimir's ruler send, kept on the disk and told to the other
- * replicas (rules/api_groups.h). Each namespace is a rule file in the folder, to be read; `groups` beside them has the times, and is what a
- * start reads.
+/* Stores the rule groups that clients manage through the ruler API of Cortex and Mimir
+ * (--ruler.path), and replicates them to peers (rules/api_groups.h).
  *
- * Thread: start, join, stop and free on main; the rest on any that may wait for the disk, but for api_rules_heard(). */
+ * Each namespace is written to the directory as a rule file, for operators to read. The file
+ * `groups` also holds the modification times and is the one that is loaded at startup.
+ *
+ * The start, join, stop and free functions must be called on the main thread. The others may be
+ * called on any thread, and all but api_rules_receive() may block on disk I/O. */
 #ifndef TOCSIN_SERVER_RULER_API_RULES_H
 #define TOCSIN_SERVER_RULER_API_RULES_H
 
@@ -10,22 +13,36 @@
 #include "server/api/v1.h"
 #include "server/lifecycle/process.h"
 
-#define API_RULES_MESH_KEY "tocsin.rules"
+#define API_RULES_GOSSIP_KEY "tocsin.rules"
 
 struct api_rules;
-/* Reads the folder, which is made if it is not there. `features`: enum promql_features. */
+
+/* Loads the stored groups, and creates the directory if necessary. `features` is a set of enum
+ * promql_features. *out is set even on failure, and the caller must free it. */
 MUST_CHECK bool api_rules_start(const struct process *p, unsigned features, struct api_rules **out,
                                 struct err *err);
-/* From now on peers are spoken to, and changed() is called when groups have changed. */
+
+/* Starts replication. From now on, changed() is called whenever the groups change. */
 MUST_CHECK bool api_rules_join(struct api_rules *r, void (*changed)(void *arg), void *arg,
                                struct err *err);
-void api_rules_stop(struct api_rules *r); /* changed() is called no more; NULL is fine */
-void api_rules_free(struct api_rules *r); /* NULL is fine */
 
-void api_rules_heard(struct api_rules *r, struct str bytes); /* from a peer; does not wait */
+/* Stops replication and its calls of changed(). r may be NULL. */
+void api_rules_stop(struct api_rules *r);
+
+/* r may be NULL. */
+void api_rules_free(struct api_rules *r);
+
+/* Queues a message from a peer. Does not block. */
+void api_rules_receive(struct api_rules *r, struct str bytes);
+
+/* Visits each existing group while the lock is held. */
 void api_rules_each(struct api_rules *r, void (*visit)(void *arg, const struct api_group *g),
                     void *arg);
-bool api_rules_ask(void *api_rules, const struct api_v1_ruler_ask *q, struct buf *out,
-                   struct err *err); /* api_v1.client_rules */
+
+/* Serves a request of the ruler API; this is the api_v1.client_rules callback. A read appends YAML
+ * to out. A change is persisted before the call returns. ERR_IO means that it was applied but could
+ * not be persisted. */
+bool api_rules_handle_request(void *api_rules, const struct api_v1_ruler_request *q,
+                              struct buf *out, struct err *err);
 
 #endif

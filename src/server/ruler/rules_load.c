@@ -1,3 +1,4 @@
+/* Parses rule files and the groups of the ruler API, and collects the resulting rule groups. */
 #include "server/ruler/rules_load.h"
 
 #include "base/glob.h"
@@ -14,8 +15,9 @@ static void add_group(struct rules_loaded *l, struct rule_group *g)
     l->groups[l->n++] = g;
 }
 
-static void say(struct rules_loaded *l, const struct rules_load_options *o, struct str file,
-                struct str error)
+/* Reports or logs an error in a rule file, and remembers the first one. */
+static void report_error(struct rules_loaded *l, const struct rules_load_options *o,
+                         struct str file, struct str error)
 {
     struct buf b = { 0 };
     buf_printf(&b, "%.*s: %.*s", STR_ARG(file), STR_ARG(error));
@@ -29,7 +31,7 @@ static void say(struct rules_loaded *l, const struct rules_load_options *o, stru
     buf_deinit(&b);
 }
 
-/* What is wrong is told here, all of it. */
+/* Parses a rule file, or a single group if is_group is set, and reports all of its errors. */
 static bool load_text(struct rules_loaded *l, struct str path, struct str text, bool is_group,
                       const struct rules_load_options *o)
 {
@@ -43,8 +45,9 @@ static bool load_text(struct rules_loaded *l, struct str path, struct str text, 
     struct rule_file f;
     struct err err = { 0 };
     bool ok = rule_file_parse(&f, text, &options);
-    if (f.doc.goes_on)
-        log_warn(RULE_FILE_GOES_ON, LOG_STR("file", path));
+    if (f.doc.has_more_documents)
+        log_warn(RULE_FILE_MULTIPLE_DOCUMENTS, LOG_STR("file", path));
+
     for (size_t i = 0; ok && i < f.groups_count; i++) {
         struct rule_group_spec spec =
             rule_file_spec(&f, i, path, global->evaluation_interval_ms, &f.arena);
@@ -57,10 +60,11 @@ static bool load_text(struct rules_loaded *l, struct str path, struct str text, 
         if (ok)
             add_group(l, g);
     }
+
     if (err.code != ERR_NONE)
-        say(l, o, path, err_text(&err));
+        report_error(l, o, path, err_text(&err));
     for (size_t i = 0; i < f.errors_count; i++)
-        say(l, o, path, f.errors[i]);
+        report_error(l, o, path, f.errors[i]);
     rule_file_deinit(&f);
     return ok;
 }
@@ -71,7 +75,7 @@ static bool load_file(struct rules_loaded *l, struct str path, const struct rule
     struct err err = { 0 };
     bool read = fs_read_file(o->fs, path, FILE_BYTES_MAX, &text, &err);
     if (!read)
-        say(l, o, path, err_text(&err));
+        report_error(l, o, path, err_text(&err));
     bool ok = read && load_text(l, path, buf_view(&text), false, o);
     buf_deinit(&text);
     return ok;
@@ -87,6 +91,7 @@ struct rules_loaded *rules_load(const struct config *c, const struct rules_load_
     l->config = config_retain(c);
     for (size_t i = 0; ok && i < c->prometheus.rule_files.n; i++)
         ok = glob_list(options->fs, c->prometheus.rule_files.v[i], &files, err);
+
     size_t failed = 0;
     struct str rest = buf_view(&files), file;
     while (ok && str_split(&rest, '\0', &file)) {
@@ -95,6 +100,7 @@ struct rules_loaded *rules_load(const struct config *c, const struct rules_load_
     }
     map_deinit(&seen);
     buf_deinit(&files);
+
     if (ok && failed == 0)
         return l;
     if (ok)
@@ -104,21 +110,21 @@ struct rules_loaded *rules_load(const struct config *c, const struct rules_load_
     return NULL;
 }
 
-/* ---- groups of the API ---- */
+/* ---- groups of the ruler API ---- */
 
-struct rules_loaded *rules_load_again(const struct config *c, const struct rule_list *in_force)
+struct rules_loaded *rules_load_from_active(const struct config *c, const struct rule_list *active)
 {
     struct rules_loaded *l = MEM_NEW(struct rules_loaded);
     l->config = config_retain(c);
-    for (size_t i = 0; i < in_force->n; i++)
-        if (!rule_group_of_api(in_force->v[i]))
-            add_group(l, rule_group_retain(in_force->v[i]));
+    for (size_t i = 0; i < active->n; i++)
+        if (!rule_group_is_from_api(active->v[i]))
+            add_group(l, rule_group_retain(active->v[i]));
     return l;
 }
 
 struct api_load {
     struct rules_loaded *to;
-    struct map files; /* of rule files */
+    struct map files; /* The names of the loaded rule files. */
     const struct rules_load_options *options;
 };
 
@@ -126,8 +132,10 @@ static void load_group(void *arg, const struct api_group *g)
 {
     struct api_load *l = arg;
     struct buf other = { 0 };
-    if (map_get(&l->files,
-                g->space)) /* a rule file has the name, and groups are told apart by it */
+
+    /* Groups are identified by file and name, so prefix a namespace that equals the name of a rule
+     * file. */
+    if (map_get(&l->files, g->space))
         buf_printf(&other, "api:%.*s", STR_ARG(g->space));
     (void)load_text(l->to, other.n ? buf_view(&other) : g->space, g->text, true, l->options);
     buf_deinit(&other);

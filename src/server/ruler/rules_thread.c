@@ -1,7 +1,10 @@
-/*     its turn comes            on a query thread             back on the loop
- *     rule_manager_next() --> job: rule_group_evaluate() --> rule_manager_done() --> the next deadline
+/* Schedules rule evaluations and applies new sets of rule groups.
  *
- * A turn holds the configuration that it runs by, so that a reload need not wait for evaluations of groups that stay. */
+ *   rules thread            query thread                 rules thread
+ *   rule_manager_next() --> rule_group_evaluate() -----> rule_manager_done() --> next deadline
+ *
+ * Each evaluation retains the configuration that it started with, so a reload does not have to wait
+ * for evaluations of unchanged groups. */
 #include "server/ruler/rules_thread.h"
 
 #include "base/lock.h"
@@ -12,9 +15,11 @@
 #include "io/os/loop_thread.h"
 #include "server/ruler/rules_load.h"
 
-#define HELD_ASK_MS   1000
-#define HELPERS_MAX   32
-#define HELPER_MS_MAX (INT64_C(1) << 40) /* the group's own job has the timeout */
+#define PAUSED_POLL_MS 1000
+#define HELPERS_MAX    32
+
+/* Effectively unlimited, because the group's own job enforces the timeout. */
+#define HELPER_MS_MAX (INT64_C(1) << 40)
 
 struct rules_thread {
     struct rules_thread_options o;
@@ -25,29 +30,34 @@ struct rules_thread {
     struct loop_timer timer;
     struct rule_stats *stats;
     struct rule_manager *manager;
-    const struct config *config; /* in force */
+    const struct config *config; /* The active configuration. */
     size_t working;
-    atomic_int slots; /* rules that may still run beside others of their groups */
+    atomic_int slots; /* The remaining budget of --rules.max-concurrent-evals. */
     atomic_bool stopping;
 
-    struct lock lock; /* guards `list`. Rank: leaf */
+    struct mutex lock; /* Protects `list`. Rank: leaf. */
     struct rule_list *list;
 
-    bool loaded;               /* main's: there was a configuration before */
-    struct rules_loaded *next; /* main's until apply_call runs, as is the one after it */
+    bool loaded; /* A configuration has been committed. Used only on the main thread. */
+
+    /* This field and the next belong to the main thread until apply_call runs. */
+    struct rules_loaded *next;
     struct reload_commit *next_commit;
-    struct reload_commit *commit; /* of the reload that is being put into force */
+    struct reload_commit *commit; /* The reload that is being applied. */
     struct loop_call apply_call, refresh_call;
-    atomic_bool refreshing;      /* refresh_call is posted */
-    struct rules_loaded *coming; /* of a reload; NULL: only groups of the API have changed */
-    bool pending;                /* a change waits until the manager has settled */
+    atomic_bool refreshing; /* refresh_call has been posted. */
+
+    /* The groups of a reload, or NULL if only the groups of the ruler API have changed. */
+    struct rules_loaded *incoming;
+    bool pending; /* A change is waiting for the manager to settle. */
 };
 
-struct turn {
+/* One evaluation or retirement of a group, as a job of the query pool. */
+struct evaluation {
     struct query_job job;
     struct rules_thread *rules;
     struct rule_work work;
-    struct rule_world world;
+    struct rule_env env;
     const struct config *config;
     _Atomic int stop;
     struct loop_call done_call;
@@ -63,7 +73,7 @@ static rule_time now_ns(void)
 
 static size_t query_begins(void *arg, struct str query)
 {
-    struct turn *t = arg;
+    struct evaluation *t = arg;
     query_job_renew(&t->job);
     return query_log_begin(t->rules->o.queries->log, query);
 }
@@ -77,9 +87,10 @@ static void write_origin(void *arg, struct json_writer *w)
     jw_object_end(w);
 }
 
+/* Logs a warning about a rule, or records a finished query in the query log. */
 static void report(void *arg, const struct rule_report *r)
 {
-    struct turn *t = arg;
+    struct evaluation *t = arg;
     static const struct promql_stats none;
     if (r->what) {
         log_warn(r->what, LOG_STR("component", STR("rule manager")), LOG_STR("file", r->file),
@@ -97,10 +108,10 @@ static void report(void *arg, const struct rule_report *r)
     query_log_end(t->rules->o.queries->log, r->begun, &ran);
 }
 
-/* Rules of one group that do not depend on each other: the thread of the group takes one after the other, and further jobs of the
- * pool help as far as --rules.max-concurrent-evals allows. */
-struct side_by_side {
-    struct lock lock; /* guards the three after it. Rank: leaf */
+/* A batch of independent rules of one group. The group's thread evaluates them one after another,
+ * and helper jobs share the work as far as --rules.max-concurrent-evals allows. */
+struct concurrent_batch {
+    struct mutex lock; /* Protects `next`, `n` and `helping`. Rank: leaf. */
     pthread_cond_t ended;
     size_t next, n, helping;
     void (*run)(void *ctx, size_t i);
@@ -108,45 +119,46 @@ struct side_by_side {
 };
 struct helper {
     struct query_job job;
-    struct side_by_side *of;
+    struct concurrent_batch *of;
 };
 
-static void help(struct side_by_side *s)
+/* Evaluates rules of the batch until none is left. */
+static void evaluate_batch(struct concurrent_batch *s)
 {
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     while (s->next < s->n) {
         size_t i = s->next++;
-        lock_give(&s->lock);
+        mutex_unlock(&s->lock);
         s->run(s->ctx, i);
-        lock_take(&s->lock);
+        mutex_lock(&s->lock);
     }
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
 static void helper_done(struct helper *h)
 {
-    struct side_by_side *s = h->of;
-    lock_take(&s->lock);
+    struct concurrent_batch *s = h->of;
+    mutex_lock(&s->lock);
     s->helping--;
     pthread_cond_signal(&s->ended);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
 }
 
 static void helper_run(struct query_job *job)
 {
     struct helper *h = container_of(job, struct helper, job);
-    help(h->of);
+    evaluate_batch(h->of);
     query_job_ended(job);
     helper_done(h);
 }
 
-static void helper_refuse(struct query_job *job, const char *why)
+static void helper_reject(struct query_job *job, const char *why)
 {
     (void)why;
     helper_done(container_of(job, struct helper, job));
 }
 
-static bool take_slot(struct rules_thread *r)
+static bool acquire_slot(struct rules_thread *r)
 {
     int slots = atomic_load(&r->slots);
     while (slots > 0 && !atomic_compare_exchange_weak(&r->slots, &slots, slots - 1))
@@ -154,81 +166,91 @@ static bool take_slot(struct rules_thread *r)
     return slots > 0;
 }
 
-static void side_by_side(void *arg, void (*run_one)(void *ctx, size_t i), void *ctx, size_t n)
+/* Calls run_one for each of n rules, concurrently if slots are free, and waits for all of them. */
+static void evaluate_concurrently(void *arg, void (*run_one)(void *ctx, size_t i), void *ctx,
+                                  size_t n)
 {
-    struct turn *t = arg;
+    struct evaluation *t = arg;
     struct rules_thread *r = t->rules;
     struct helper helpers[HELPERS_MAX];
-    struct side_by_side s = { .n = n, .run = run_one, .ctx = ctx };
-    lock_init(&s.lock);
+    struct concurrent_batch s = { .n = n, .run = run_one, .ctx = ctx };
+    mutex_init(&s.lock);
     pthread_cond_init(&s.ended, NULL);
-    while (s.helping + 1 < n && s.helping < HELPERS_MAX && take_slot(r))
+
+    while (s.helping + 1 < n && s.helping < HELPERS_MAX && acquire_slot(r))
         s.helping++;
     size_t helpers_count = s.helping;
     for (size_t i = 0; i < helpers_count; i++) {
         helpers[i] = (struct helper){ .job = { .run = helper_run,
-                                               .refuse = helper_refuse,
+                                               .reject = helper_reject,
                                                .stop = &t->stop,
                                                .timeout_ms = HELPER_MS_MAX,
                                                .is_rule = true },
                                       .of = &s };
-        queries_submit(r->o.queries->pools[API_V1_QUERIES], &helpers[i].job);
+        query_pool_submit(r->o.queries->pools[API_V1_QUERIES], &helpers[i].job);
     }
-    help(&s);
-    for (size_t i = 0; i < helpers_count; i++) /* all threads may be groups that wait for help */
-        if (queries_withdraw(r->o.queries->pools[API_V1_QUERIES], &helpers[i].job))
+
+    evaluate_batch(&s);
+
+    /* Withdraw helpers that have not started. Waiting for them could deadlock, because every thread
+     * may be running a group that waits for its helpers. */
+    for (size_t i = 0; i < helpers_count; i++)
+        if (query_pool_withdraw(r->o.queries->pools[API_V1_QUERIES], &helpers[i].job))
             helper_done(&helpers[i]);
-    lock_take(&s.lock);
+
+    mutex_lock(&s.lock);
     while (s.helping)
         pthread_cond_wait(&s.ended, &s.lock.m);
-    lock_give(&s.lock);
+    mutex_unlock(&s.lock);
+
     atomic_fetch_add(&r->slots, (int)helpers_count);
     pthread_cond_destroy(&s.ended);
-    lock_deinit(&s.lock);
+    mutex_deinit(&s.lock);
 }
 
 static void run(struct query_job *job)
 {
-    struct turn *t = container_of(job, struct turn, job);
+    struct evaluation *t = container_of(job, struct evaluation, job);
     if (t->work.retires)
-        rule_group_retire(t->work.group, &t->world, t->work.turn.at);
+        rule_group_retire(t->work.group, &t->env, t->work.tick.at);
     else
-        rule_group_evaluate(t->work.group, &t->world, &t->work.turn);
+        rule_group_evaluate(t->work.group, &t->env, &t->work.tick);
     query_job_ended(job);
     loop_post(t->rules->loop, &t->done_call);
 }
 
 static bool is_wanted(struct query_job *job)
 {
-    const struct turn *t = container_of(job, struct turn, job);
+    const struct evaluation *t = container_of(job, struct evaluation, job);
     return !atomic_load(&t->rules->stopping) &&
-           (t->work.retires || !rule_group_in_the_way(t->work.group));
+           (t->work.retires || !rule_group_should_cancel(t->work.group));
 }
 
-static void refuse(struct query_job *job, const char *why)
+static void reject(struct query_job *job, const char *why)
 {
-    struct turn *t = container_of(job, struct turn, job);
+    struct evaluation *t = container_of(job, struct evaluation, job);
     (void)why;
     loop_post(t->rules->loop, &t->done_call);
 }
 
 /* ---- the schedule ---- */
 
-static void done(void *arg);
+static void evaluation_done(void *arg);
 
 static void submit(struct rules_thread *r, const struct rule_work *work)
 {
     const struct options *o = r->o.process->options;
     const struct prometheus_global_config *global = &r->config->global.prometheus;
-    struct turn *t = MEM_NEW(struct turn);
+    struct evaluation *t = MEM_NEW(struct evaluation);
     t->rules = r;
     t->work = *work;
     t->config = config_retain(r->config);
-    t->done_call = (struct loop_call){ .run = done, .arg = t };
-    t->world = (struct rule_world){
+    t->done_call = (struct loop_call){ .run = evaluation_done, .arg = t };
+
+    t->env = (struct rule_env){
         .storage = r->o.storage,
-        .ask = r->o.ask,
-        .ask_arg = r->o.ask_arg,
+        .remote_query = r->o.query,
+        .remote_query_arg = r->o.query_arg,
         .sink = r->o.sink,
         .external_url = r->o.process->external_url,
         .path_prefix = r->path_prefix,
@@ -247,36 +269,42 @@ static void submit(struct rules_thread *r, const struct rule_work *work)
         .arg = t,
         .query_begins = query_begins,
         .report = report,
-        .side_by_side = r->o.concurrent ? side_by_side : NULL,
+        .run_concurrently = r->o.concurrent ? evaluate_concurrently : NULL,
     };
+
     t->job = (struct query_job){ .run = run,
-                                 .refuse = refuse,
+                                 .reject = reject,
                                  .is_wanted = is_wanted,
                                  .stop = &t->stop,
                                  .timeout_ms = o->query_timeout_ms,
                                  .is_rule = true };
+
     r->working++;
-    queries_submit(r->o.queries->pools[API_V1_QUERIES], &t->job);
+    query_pool_submit(r->o.queries->pools[API_V1_QUERIES], &t->job);
 }
 
+/* Submits all work that is due and sets the timer for the next deadline. */
 static void advance(void *arg)
 {
     struct rules_thread *r = arg;
     struct rule_work work;
     if (atomic_load(&r->stopping))
         return;
-    if (protection_holds_rules(r->o.queries->protection)) {
-        loop_timer_in(r->loop, &r->timer, HELD_ASK_MS);
+    if (load_control_rules_paused(r->o.queries->load_control)) {
+        loop_timer_in(r->loop, &r->timer, PAUSED_POLL_MS);
         return;
     }
+
     while (rule_manager_next(r->manager, now_ns(), &work))
         submit(r, &work);
+
     rule_time due = rule_manager_deadline(r->manager), now = now_ns();
     if (due != INT64_MAX)
         loop_timer_in(r->loop, &r->timer,
                       due > now ? (due - now + RULE_NS_PER_MS - 1) / RULE_NS_PER_MS : 0);
 }
 
+/* Completes the reload once its groups are active and the manager has settled. */
 static void end_commit(struct rules_thread *r)
 {
     struct reload_commit *commit = r->commit;
@@ -286,17 +314,17 @@ static void end_commit(struct rules_thread *r)
     reload_committed(commit);
 }
 
-static void put_in_force(struct rules_thread *r);
+static void apply_pending(struct rules_thread *r);
 
-static void done(void *arg)
+static void evaluation_done(void *arg)
 {
-    struct turn *t = arg;
+    struct evaluation *t = arg;
     struct rules_thread *r = t->rules;
     rule_manager_done(r->manager, now_ns(), t->work.group);
     config_release(t->config);
     mem_free(t);
     r->working--;
-    put_in_force(r);
+    apply_pending(r);
     if (atomic_load(&r->stopping) && r->working == 0)
         loop_stop(r->loop);
 }
@@ -310,7 +338,7 @@ static bool prepare(void *arg, const struct config *c, void **prepared, struct e
                                                 .features = r->o.features,
                                                 .seed = r->o.process->seed,
                                                 .restores = !r->loaded,
-                                                .of_ruler = r->o.ask != NULL };
+                                                .of_ruler = r->o.query != NULL };
     *prepared = rules_load(c, &options, err);
     return *prepared != NULL;
 }
@@ -321,30 +349,34 @@ static void drop(void *arg, void *prepared)
     rules_loaded_free(prepared);
 }
 
+/* Passes the groups from files and from the ruler API to the manager, and publishes the new list.
+ */
 static void apply_groups(struct rules_thread *r)
 {
     const struct config *before = r->config;
     const struct rules_load_options options = { .features = r->o.features,
                                                 .seed = r->o.process->seed,
                                                 .restores = !before };
-    struct rules_loaded *next = r->coming ? r->coming : rules_load_again(before, r->list);
-    r->coming = NULL;
+    struct rules_loaded *next = r->incoming ? r->incoming : rules_load_from_active(before, r->list);
+    r->incoming = NULL;
     r->config = config_retain(next->config);
     if (r->o.api)
         rules_load_api(next, r->o.api, &options);
+
     rule_manager_apply(r->manager, now_ns(), next->groups, next->n);
-    next->n = 0; /* they are the manager's */
+    next->n = 0; /* The manager now owns the groups. */
     rules_loaded_free(next);
-    lock_take(&r->lock);
+
+    mutex_lock(&r->lock);
     struct rule_list *old = r->list;
     r->list = rule_manager_list(r->manager);
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
     rule_list_release(old);
     config_release(before);
 }
 
-/* If anything waits for that, and can be: then goes on with the schedule. */
-static void put_in_force(struct rules_thread *r)
+/* Applies a pending change if the manager has settled, and continues the schedule. */
+static void apply_pending(struct rules_thread *r)
 {
     if (r->pending && rule_manager_settled(r->manager)) {
         r->pending = false;
@@ -357,20 +389,20 @@ static void put_in_force(struct rules_thread *r)
 static void apply(void *arg)
 {
     struct rules_thread *r = arg;
-    r->coming = r->next;
+    r->incoming = r->next;
     r->commit = r->next_commit;
     r->pending = true;
-    put_in_force(r);
+    apply_pending(r);
 }
 
 static void refresh(void *arg)
 {
     struct rules_thread *r = arg;
     atomic_store(&r->refreshing, false);
-    if (!r->config) /* the first configuration brings them */
+    if (!r->config) /* The first configuration will load the groups. */
         return;
     r->pending = true;
-    put_in_force(r);
+    apply_pending(r);
 }
 
 void rules_thread_refresh(void *rules_thread)
@@ -392,13 +424,13 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
 struct rule_list *rules_thread_list(void *rules_thread)
 {
     struct rules_thread *r = rules_thread;
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     struct rule_list *l = r->list ? rule_list_retain(r->list) : NULL;
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
     return l;
 }
 
-/* ---- life ---- */
+/* ---- life cycle ---- */
 
 struct rules_thread *rules_thread_start(const struct rules_thread_options *options, struct err *err)
 {
@@ -408,9 +440,10 @@ struct rules_thread *rules_thread_start(const struct rules_thread_options *optio
     struct err ignored;
     r->o = *options;
     arena_init(&r->arena, ARENA_NO_LIMIT);
-    lock_init(&r->lock);
+    mutex_init(&r->lock);
     r->path_prefix =
         http_url_parse(&r->arena, p->external_url, &url, &ignored) ? url.path : STR_EMPTY;
+
     r->loop = loop_new_timed("rules");
     atomic_init(&r->slots, p->options->rules_max_concurrent_evals < HELPERS_MAX
                                ? (int)p->options->rules_max_concurrent_evals
@@ -418,6 +451,7 @@ struct rules_thread *rules_thread_start(const struct rules_thread_options *optio
     r->timer = (struct loop_timer){ .fire = advance, .arg = r };
     r->apply_call = (struct loop_call){ .run = apply, .arg = r };
     r->refresh_call = (struct loop_call){ .run = refresh, .arg = r };
+
     r->stats = rule_stats_new(p->registry);
     r->manager = rule_manager_new(r->stats, r->o.sink, p->options->cluster_peers.n > 0);
     reload_add(p->reload, &(struct reload_participant){
@@ -446,10 +480,10 @@ void rules_thread_stop(struct rules_thread *r)
     rule_list_release(r->list);
     rule_stats_free(r->stats);
     loop_free(r->loop);
-    if (r->coming)
-        rules_loaded_free(r->coming);
+    if (r->incoming)
+        rules_loaded_free(r->incoming);
     config_release(r->config);
     arena_deinit(&r->arena);
-    lock_deinit(&r->lock);
+    mutex_deinit(&r->lock);
     mem_free(r);
 }

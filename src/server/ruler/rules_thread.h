@@ -1,7 +1,8 @@
-/* The rules thread: keeps the schedule of the rule groups (rules/manager.h) and takes part in reloads. Groups are evaluated as
- * jobs of the query pool, several at a time; what comes of them goes to the store and to the alert sink.
+/* The rules thread, which schedules rule groups (rules/manager.h) and takes part in reloads. Groups
+ * are evaluated concurrently as jobs of the query pool. Their results go to the storage and the
+ * alert sink.
  *
- * Thread: start and stop on main; rules_thread_list on any. */
+ * The thread is started and stopped on the main thread. */
 #ifndef TOCSIN_SERVER_RULER_RULES_THREAD_H
 #define TOCSIN_SERVER_RULER_RULES_THREAD_H
 
@@ -13,24 +14,38 @@
 struct rules_thread;
 struct rules_thread_options {
     const struct process *process;
-    struct str graph_before, graph_after; /* rule_world */
-    unsigned features;                    /* enum promql_features */
-    bool concurrent;                      /* feature concurrent-rule-eval */
+
+    /* The text around the expression in an alert's generator URL. */
+    struct str graph_before, graph_after;
+    unsigned features; /* A set of enum promql_features. */
+    bool concurrent;   /* The feature concurrent-rule-eval is enabled. */
     struct storage *storage;
-    /* rule_world.ask: of a ruler, whose files say what a partial answer is. NULL: `storage` is asked. */
-    bool (*ask)(void *ask_arg, struct arena *a, const struct rule_question *q,
-                struct rule_elements *out, struct err *err);
-    void *ask_arg;
+
+    /* Runs the queries of a Thanos ruler, whose rule files specify how partial responses are
+     * handled. If NULL, `storage` is queried. */
+    bool (*query)(void *query_arg, struct arena *a, const struct rule_remote_query *q,
+                  struct rule_elements *out, struct err *err);
+    void *query_arg;
     const struct api_queries *queries;
     const struct alert_sink *sink;
-    struct api_rules
-        *api; /* groups of the API, which are in force beside those of files; NULL: none */
+
+    /* The groups of the ruler API, which run alongside those from files. May be NULL. */
+    struct api_rules *api;
 };
+
+/* Starts the thread and registers for reloads. Returns NULL with err on failure. */
 MUST_CHECK struct rules_thread *rules_thread_start(const struct rules_thread_options *options,
                                                    struct err *err);
-struct rule_list *rules_thread_list(void *rules_thread); /* api_v1.rules */
-void rules_thread_refresh(void *rules_thread); /* groups of the API have changed. Any thread */
-/* Evaluations under way are stopped; the pool still runs. NULL is fine. */
+
+/* Returns the active groups, which the caller must release, or NULL before the first configuration.
+ * May be called on any thread. */
+struct rule_list *rules_thread_list(void *rules_thread);
+
+/* Reports that the groups of the ruler API have changed. May be called on any thread. */
+void rules_thread_refresh(void *rules_thread);
+
+/* Cancels evaluations in progress and frees the thread. The query pool must still be running. t may
+ * be NULL. */
 void rules_thread_stop(struct rules_thread *t);
 
 #endif

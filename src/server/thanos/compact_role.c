@@ -1,7 +1,10 @@
-/* `tocsin compact`: the compactor over one bucket, in the place of `thanos compact`. Once, or with --wait again and again.
+/* Implements `tocsin compact`, the replacement for `thanos compact`. It runs one round of the
+ * compactor, or repeats rounds with --wait.
  *
- * Rounds run on a thread of their own, so that signals, probes and /metrics never wait for one. Exit codes: 0 all is done; 1 something
- * failed, or a group was set aside. With --wait it goes on whatever happens, and thanos_compact_halted says that people are needed. */
+ * Rounds run on their own thread, so that they never delay signals, probes or /metrics. The exit
+ * code is 1 if an operation failed or a group was quarantined, and 0 otherwise. With --wait, the
+ * process continues after errors, and thanos_compact_halted shows that an operator must intervene.
+ */
 #include "server/thanos/role.h"
 
 #include "base/crypto/aead.h"
@@ -160,10 +163,10 @@ struct compact_role {
     struct series_retention *series_retention;
     size_t series_retention_count;
     struct compactor *compactor;
-    struct loop *loop; /* of the rounds */
+    struct loop *loop; /* The loop that runs the rounds. */
     struct loop_thread rounds;
     struct loop_timer next;
-    struct err err; /* of the start, or of the only round */
+    struct err err; /* The error of the startup or of the only round. */
     int64_t concurrency;
     bool failed;
 };
@@ -175,18 +178,21 @@ static void run_round(void *arg)
     struct compact_role *r = arg;
     struct err err = { 0 };
     const bool ok = compactor_round(r->compactor, &err);
-    if (atomic_load(&r->process.ending)) /* it was cut short */
+    if (atomic_load(&r->process.ending)) /* Shutdown interrupted the round. */
         return;
+
     if (!ok)
-        log_error("compaction round failed; what failed is tried again", LOG_ERR(&err));
-    if (compactor_aside(r->compactor))
-        log_error("groups or blocks are set aside: they need people",
-                  LOG_INT("count", compactor_aside(r->compactor)));
+        log_error("Compaction round failed", LOG_ERR(&err));
+    if (compactor_quarantined_count(r->compactor))
+        log_error("Groups or blocks are quarantined and require manual intervention",
+                  LOG_INT("count", compactor_quarantined_count(r->compactor)));
+
     if (r->o->wait) {
         loop_timer_in(r->loop, &r->next, r->o->wait_interval_ns / 1000000);
         return;
     }
-    r->failed = !ok || compactor_aside(r->compactor);
+
+    r->failed = !ok || compactor_quarantined_count(r->compactor);
     r->err = !ok ? err : (struct err){ 0 };
     role_process_end(&r->process);
 }
@@ -196,7 +202,7 @@ static void run_round(void *arg)
 #define LEAST_RAW_MS (40 * INT64_C(3600000))
 #define LEAST_5M_MS  (240 * INT64_C(3600000))
 
-static bool check(const struct compact_options_given *o, struct err *err)
+static bool check_options(const struct compact_options_given *o, struct err *err)
 {
     if (str_eq(o->dedup_func, STR("penalty")) && o->replica_labels.n == 0)
         return err_set(err, ERR_INVALID,
@@ -216,7 +222,7 @@ static bool check(const struct compact_options_given *o, struct err *err)
     return true;
 }
 
-/* "7d up{job="x"}" */
+/* Parses a --retention.series rule such as `7d up{job="x"}`. */
 static bool read_series_rule(struct arena *a, struct str text, struct series_retention *rule,
                              struct err *err)
 {
@@ -226,7 +232,7 @@ static bool read_series_rule(struct arena *a, struct str text, struct series_ret
                   : err_set(err, ERR_INVALID, "a duration and a selector are expected");
     rule->text = text;
     ok = ok && promql_parse_selector(a, selector, &rule->matchers, err);
-    if (ok && rule->matchers.n == 0) /* that is what --retention.resolution-raw is for */
+    if (ok && rule->matchers.n == 0) /* The --retention.resolution-* flags apply to all series. */
         ok = err_set(err, ERR_INVALID, "the selector has no matcher");
     return ok || err_wrap(err, "--retention.series=%.*s", STR_ARG(text));
 }
@@ -265,7 +271,8 @@ static bool make_compactor(struct compact_role *r, struct err *err)
     r->concurrency =
         o->concurrency > o->downsample_concurrency ? o->concurrency : o->downsample_concurrency;
     r->replica_labels = role_split_lists(r->process.arena, &o->replica_labels);
-    if (!read_series_rules(r, err) || !writable_folder(o->data_dir, err))
+
+    if (!read_series_rules(r, err) || !writable_dir(o->data_dir, err))
         return false;
     struct compactor_options c = {
         .bucket = r->bucket.bucket,
@@ -290,12 +297,14 @@ static bool make_compactor(struct compact_role *r, struct err *err)
         .delete_delay_ms = o->delete_delay_ms,
         .filter = { .delay_ms = o->consistency_delay_ns / 1000000 },
     };
+
     if (!role_time("min-time", o->min_time, &c.filter.mint, &c.filter.mint_moves, err) ||
         !role_time("max-time", o->max_time, &c.filter.maxt, &c.filter.maxt_moves, err) ||
         !role_selector_read(&r->selector, o->relabel, o->relabel_file, err))
         return false;
     c.filter.rules = r->selector.rules;
     c.filter.rules_count = r->selector.count;
+
     r->compactor = compactor_new(&c);
     metric_registry_add(r->process.registry, compactor_metrics, compactor_metrics_count,
                         compactor_stats(r->compactor), NULL, NULL);
@@ -304,11 +313,12 @@ static bool make_compactor(struct compact_role *r, struct err *err)
 
 static bool start(struct compact_role *r, struct err *err)
 {
-    if (!check(r->o, err) ||
+    if (!check_options(r->o, err) ||
         !role_bucket_open(&r->bucket, &r->o->bucket, r->process.registry, "compact",
                           (int)r->o->meta_concurrency, err) ||
         !make_compactor(r, err) || !role_process_open(&r->process, err))
         return false;
+
     log_info("starting compact node");
     role_process_ready(&r->process, true);
     loop_timer_in(r->loop, &r->next, 0);
@@ -321,6 +331,7 @@ static int run(const struct command_line *cl)
                               .loop = loop_new("compact"),
                               .next = { .fire = run_round, .arg = &r } };
     role_process_init(&r.process, cl);
+
     const bool started = start(&r, &r.err);
     if (started) {
         role_process_wait(&r.process);
@@ -328,8 +339,11 @@ static int run(const struct command_line *cl)
         bucket_stop(r.bucket.bucket);
         loop_thread_stop(&r.rounds);
     }
-    if (!started || (r.failed && r.err.code != ERR_NONE)) /* what was set aside has been told */
+
+    /* Quarantined groups have already been logged. */
+    if (!started || (r.failed && r.err.code != ERR_NONE))
         log_error("running compact failed", LOG_ERR(&r.err));
+
     role_process_close(&r.process);
     loop_free(r.loop);
     compactor_free(r.compactor);

@@ -1,4 +1,5 @@
-/* An answer is read whole, and its member "data" by who asked. */
+/* Sends blocking HTTP requests to Prometheus, and implements a querier on top of them. Each
+ * response is read completely before it is parsed. */
 #include "server/thanos/prometheus_api.h"
 
 #include "base/json/reader.h"
@@ -10,35 +11,37 @@
 #include "longterm/remote/querier_io.h"
 #include "longterm/storeapi/metadata_apis.h"
 
-#define ANSWER_BYTES_MAX ((size_t)256 << 20)
-#define FRAME_BYTES_MAX  ((uint64_t)50 << 20)
-#define QUERY_TIMEOUT_MS ((int64_t)5 * 60 * 1000)
-#define YEAR_9999_MS     INT64_C(253402300799999)
+#define RESPONSE_BYTES_MAX ((size_t)256 << 20)
+#define FRAME_BYTES_MAX    ((uint64_t)50 << 20)
+#define QUERY_TIMEOUT_MS   ((int64_t)5 * 60 * 1000)
+#define YEAR_9999_MS       INT64_C(253402300799999)
 
 struct prometheus_api {
-    struct prometheus_api_options o; /* its URL without a slash at the end */
+    struct prometheus_api_options o; /* The URL has no trailing slash. */
     struct remote_read_config read;
 };
 
-/* ---- one question ---- */
+/* ---- requests ---- */
 
-/* The body of whatever is answered. */
+/* Sends a request and returns the response body, whatever its status. */
 static bool request(struct prometheus_api *p, struct str method, struct str path,
                     int64_t timeout_ms, struct buf *body, int *status, struct err *err)
 {
     struct buf url = { 0 };
-    struct http_ending q = { 0 };
+    struct http_blocking_result q = { 0 };
     buf_printf(&url, "%.*s/%.*s", STR_ARG(p->o.url), STR_ARG(path));
     struct http_call call = { .method = method,
                               .url = buf_view(&url),
                               .config = p->o.http,
                               .timeout_ms = timeout_ms,
-                              .fail_if_cut = true,
-                              .response_bytes_max = ANSWER_BYTES_MAX,
+                              .fail_if_truncated = true,
+                              .response_bytes_max = RESPONSE_BYTES_MAX,
                               .body_into = body };
-    bool ended = http_blocking_ask(p->o.line, &call, p->o.stop, &q);
+
+    bool ended = http_blocking_request(p->o.client, &call, p->o.stop, &q);
     buf_deinit(&url);
     *status = q.status;
+
     if (ended && q.arrived)
         return true;
     if (ended)
@@ -55,7 +58,7 @@ static bool get_data(struct prometheus_api *p, struct arena *a, struct str path,
     bool ok = request(p, STR("GET"), arena_concat(a, (struct str[]){ STR("api/v1/"), path }, 2),
                       timeout_ms, &body, &status, err);
     struct str text = arena_str_take(a, &body);
-    return ok && store_topic_data(a, text, status, data, err);
+    return ok && metadata_api_data(a, text, status, data, err);
 }
 
 bool prometheus_api_get(struct prometheus_api *p, struct arena *a, struct str path_and_query,
@@ -64,9 +67,9 @@ bool prometheus_api_get(struct prometheus_api *p, struct arena *a, struct str pa
     return get_data(p, a, path_and_query, p->o.timeout_ms, data, err);
 }
 
-/* ---- who it is ---- */
+/* ---- configuration and status ---- */
 
-/* One member of an object of texts. */
+/* Reads one string member of a JSON object. */
 static bool member_text(struct arena *a, struct str json, struct str name, struct str *value,
                         struct err *err)
 {
@@ -91,6 +94,7 @@ bool prometheus_api_external_labels(struct prometheus_api *p, struct arena *a, s
     if (!prometheus_api_get(p, a, STR("status/config"), &data, err) ||
         !member_text(a, data, STR("yaml"), &yaml, err) || !yaml_parse(&doc, yaml, err))
         return false;
+
     const struct yaml_node *map =
         yaml_get(yaml_get(doc.root, STR("global")), STR("external_labels"));
     size_t n = map && map->kind == YAML_MAPPING ? map->n : 0;
@@ -113,12 +117,14 @@ bool prometheus_api_lowest_time(struct prometheus_api *p, int64_t *t, struct err
         buf_deinit(&body);
         return false;
     }
+
     bool found = false;
     for (rest = buf_view(&body); !found && str_split(&rest, '\n', &line);)
         found = str_starts(line, name) &&
                 num_parse_f64(str_trim(str_from(line, name.n)), &seconds, NULL);
     buf_deinit(&body);
-    /* A store without blocks says the greatest time there is. */
+
+    /* An empty TSDB reports the largest possible time. */
     *t = seconds < (double)YEAR_9999_MS / 1000 ? (int64_t)(seconds * 1000) : INT64_MIN;
     return found || err_set(err, ERR_UNAVAILABLE,
                             "the metrics of Prometheus (status %d) have no "
@@ -140,7 +146,7 @@ bool prometheus_api_reload(struct prometheus_api *p, struct err *err)
     return ok;
 }
 
-/* ---- what it has ---- */
+/* ---- querier ---- */
 
 struct api_querier {
     struct querier base;
@@ -153,42 +159,45 @@ static struct api_querier *querier_of(struct querier *q)
     return container_of(q, struct api_querier, base);
 }
 
-/* Times beyond what dates can say are left out: that is no limit. */
+/* Appends a time parameter. A time outside the range of dates is omitted, which means no limit. */
 static void add_time(struct buf *query, const char *name, int64_t t)
 {
     if (t > 0 && t <= YEAR_9999_MS)
         buf_printf(query, "&%s=%lld.%03lld", name, (long long)(t / 1000), (long long)(t % 1000));
 }
 
-/* Of the querier's range; *r is at the list that was answered. Nobody asks Prometheus for a range that ends before it begins. */
-static bool ask_list(struct querier *q, struct str path, const struct matchers *ms, size_t limit,
-                     struct json_reader *r, struct err *err)
+/* Requests a list for the querier's time range and positions *r at it. An empty range yields an
+ * empty list without a request. */
+static bool fetch_list(struct querier *q, struct str path, const struct matchers *ms, size_t limit,
+                       struct json_reader *r, struct err *err)
 {
-    struct buf question = { 0 }, selector = { 0 };
+    struct buf target = { 0 }, selector = { 0 };
     struct str data = STR("[]");
-    buf_printf(&question, "%.*s?", STR_ARG(path));
+
+    buf_printf(&target, "%.*s?", STR_ARG(path));
     if (ms && ms->n) {
         matchers_write(&selector, ms);
-        http_form_add(&question, "match[]", arena_str_take(q->arena, &selector));
+        http_form_add(&target, "match[]", arena_str_take(q->arena, &selector));
     }
-    add_time(&question, "start", q->mint);
-    add_time(&question, "end", q->maxt);
+    add_time(&target, "start", q->mint);
+    add_time(&target, "end", q->maxt);
     if (limit)
-        buf_printf(&question, "&limit=%zu", limit);
-    path = arena_str_take(q->arena, &question);
+        buf_printf(&target, "&limit=%zu", limit);
+    path = arena_str_take(q->arena, &target);
+
     bool ok = q->mint > q->maxt ||
               get_data(querier_of(q)->api, q->arena, path, QUERY_TIMEOUT_MS, &data, err);
     json_reader_init(r, data, q->arena);
     return ok;
 }
 
-static bool ask_texts(struct querier *q, struct str path, const struct matchers *ms, size_t limit,
-                      struct strs *out, struct err *err)
+static bool fetch_strings(struct querier *q, struct str path, const struct matchers *ms,
+                          size_t limit, struct strs *out, struct err *err)
 {
     struct json_reader r;
     size_t capacity = 0;
     *out = (struct strs){ 0 };
-    if (!ask_list(q, path, ms, limit, &r, err))
+    if (!fetch_list(q, path, ms, limit, &r, err))
         return false;
     if (str_eq(r.text, STR("null")))
         return true;
@@ -200,7 +209,7 @@ static bool ask_texts(struct querier *q, struct str path, const struct matchers 
 static bool label_names(struct querier *q, const struct matchers *ms, size_t limit,
                         struct strs *out, struct err *err)
 {
-    return ask_texts(q, STR("labels"), ms, limit, out, err);
+    return fetch_strings(q, STR("labels"), ms, limit, out, err);
 }
 
 static bool label_values(struct querier *q, struct str name, const struct matchers *ms,
@@ -210,10 +219,10 @@ static bool label_values(struct querier *q, struct str name, const struct matche
     buf_c(&path, "label/");
     http_path_escape(&path, name);
     buf_c(&path, "/values");
-    return ask_texts(q, arena_str_take(q->arena, &path), ms, limit, out, err);
+    return fetch_strings(q, arena_str_take(q->arena, &path), ms, limit, out, err);
 }
 
-/* ---- series of which only the labels are wanted ---- */
+/* ---- series without samples ---- */
 
 struct listed {
     struct series_set base;
@@ -257,7 +266,8 @@ static bool list_series(struct querier *q, const struct matchers *ms, struct ser
     struct listed *l = ARENA_NEW(q->arena, struct listed);
     l->base.ops = &listed_ops;
     *set = &l->base;
-    if (!ask_list(q, STR("series"), ms, 0, &r, err))
+
+    if (!fetch_list(q, STR("series"), ms, 0, &r, err))
         return false;
     for (jr_array(&r); jr_element(&r); l->n++) {
         ARENA_RESERVE(q->arena, l->v, capacity, l->n + 1);
@@ -289,7 +299,7 @@ static const struct querier_ops ops = { .select = select_series,
 struct querier *prometheus_api_querier(struct prometheus_api *p, struct arena *a, int64_t mint,
                                        int64_t maxt)
 {
-    const struct remote_querier_options o = { .http = p->o.line,
+    const struct remote_querier_options o = { .http = p->o.client,
                                               .config = &p->read,
                                               .stop = p->o.stop };
     struct api_querier *q = ARENA_NEW(a, struct api_querier);
@@ -299,7 +309,7 @@ struct querier *prometheus_api_querier(struct prometheus_api *p, struct arena *a
     return &q->base;
 }
 
-/* ---- life ---- */
+/* ---- creation ---- */
 
 struct prometheus_api *prometheus_api_new(struct arena *a, const struct prometheus_api_options *o)
 {

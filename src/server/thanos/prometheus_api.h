@@ -1,7 +1,8 @@
-/* The Prometheus beside a sidecar, asked over HTTP: who it is, and as a querier what it has. Series come by remote read, in chunks as they
- * are stored; names, values and series without samples from its API.
+/* The sidecar's HTTP client for Prometheus. Samples are fetched as chunks by remote read. Label
+ * names, label values and series without samples come from the HTTP API.
  *
- * Thread: any, which waits. Upstream: thanos pkg/promclient, pkg/store/prometheus.go. */
+ * The functions may be called on any thread and block it. Upstream: thanos pkg/promclient,
+ * pkg/store/prometheus.go. */
 #ifndef TOCSIN_SERVER_THANOS_PROMETHEUS_API_H
 #define TOCSIN_SERVER_THANOS_PROMETHEUS_API_H
 
@@ -13,28 +14,34 @@
 struct http_blocking;
 struct prometheus_api;
 struct prometheus_api_options {
-    struct http_blocking *line; /* outlives it, as all here */
-    struct str url;             /* http://localhost:9090, perhaps with a prefix */
+    /* Everything that the options point to must outlive the client. */
+    struct http_blocking *client;
+
+    /* The base URL, such as http://localhost:9090, with an optional path prefix. */
+    struct str url;
     const struct http_client_config *http;
-    int64_t timeout_ms;       /* of one question about itself */
-    const _Atomic bool *stop; /* true: what is under way ends */
+    int64_t timeout_ms;       /* The timeout of requests that do not read series or labels. */
+    const _Atomic bool *stop; /* Setting it cancels the requests in progress. */
 };
 struct prometheus_api *prometheus_api_new(struct arena *a, const struct prometheus_api_options *o);
 
-/* What its API says to GET <url>/api/v1/<path>: the member "data" as JSON, in the arena. An error has its words, and ERR_INVALID where it
- * found the question bad. */
+/* Sends GET <url>/api/v1/<path> and returns the JSON of the "data" member in the arena. An error
+ * includes the server's message, and is ERR_INVALID if the server rejected the request. */
 MUST_CHECK bool prometheus_api_get(struct prometheus_api *p, struct arena *a,
                                    struct str path_and_query, struct str *data, struct err *err);
 
 MUST_CHECK bool prometheus_api_external_labels(struct prometheus_api *p, struct arena *a,
                                                struct labels *out, struct err *err);
-/* Of the oldest sample; INT64_MIN while it has no block. */
+
+/* Returns the time of the oldest sample in milliseconds, or INT64_MIN if there is none yet. */
 MUST_CHECK bool prometheus_api_lowest_time(struct prometheus_api *p, int64_t *t, struct err *err);
-/* The value of a flag of its command line, in the arena; empty: it has none of that name. */
+
+/* Returns the value of a command-line flag of Prometheus in the arena, or an empty string if there
+ * is no such flag. */
 MUST_CHECK bool prometheus_api_flag(struct prometheus_api *p, struct arena *a, struct str name,
                                     struct str *value, struct err *err);
 
-/* POST <url>/-/reload. */
+/* Sends POST <url>/-/reload. */
 MUST_CHECK bool prometheus_api_reload(struct prometheus_api *p, struct err *err);
 
 struct querier *prometheus_api_querier(struct prometheus_api *p, struct arena *a, int64_t mint,

@@ -1,3 +1,4 @@
+/* Resolves the addresses of a ruler's queriers and sends queries to them. */
 #include "server/thanos/queriers.h"
 
 #include "base/lock.h"
@@ -14,8 +15,8 @@
 #include "server/thanos/query_response.h"
 #include "server/thanos/role.h"
 
-#define ANSWER_BYTES_MAX ((size_t)256 << 20)
-#define SERIES_A_MESSAGE 64
+#define RESPONSE_BYTES_MAX ((size_t)256 << 20)
+#define SERIES_PER_MESSAGE 64
 
 struct peer {
     const struct ruler_peers *given;
@@ -32,9 +33,10 @@ struct queriers {
     struct arena arena;
     struct peer *peers;
     struct queriers_stats stats;
-    atomic_size_t turn;
-    struct lock
-        lock; /* guards the names of all peers. Held while names are looked up, twice a minute. Rank: 20 */
+    atomic_size_t next_index;
+
+    /* Protects the resolved names of all peers, and is held during DNS lookups. Rank: 20. */
+    struct mutex lock;
 };
 
 static const struct metric_desc descs[] = {
@@ -49,9 +51,10 @@ static const struct metric_desc descs[] = {
            "Querier names that the ruler could not resolve."),
 };
 
-/* ---- one question ---- */
+/* ---- one query ---- */
 
-static void write_form(const struct queriers *s, const struct rule_question *q, struct buf *form)
+static void write_form(const struct queriers *s, const struct rule_remote_query *q,
+                       struct buf *form)
 {
     http_form_add(form, "query", q->query);
     buf_printf(form, "&time=%lld.%03lld", (long long)(q->at_ms / 1000),
@@ -60,12 +63,12 @@ static void write_form(const struct queriers *s, const struct rule_question *q, 
         buf_printf(form, "&dedup=true&partial_response=%s", q->partial ? "true" : "false");
 }
 
-static void tell_warnings(struct queriers *s, const struct rule_question *q,
-                          const struct str_list *warnings)
+static void report_warnings(struct queriers *s, const struct rule_remote_query *q,
+                            const struct str_list *warnings)
 {
     bool partial = false;
     for (size_t i = 0; i < warnings->n; i++) {
-        log_warn("a query has warnings", LOG_STR("warning", warnings->v[i]),
+        log_warn("Query returned a warning", LOG_STR("warning", warnings->v[i]),
                  LOG_STR("query", q->query));
         partial |= !str_starts(warnings->v[i], STR("PromQL "));
     }
@@ -76,15 +79,16 @@ static void tell_warnings(struct queriers *s, const struct rule_question *q,
             1);
 }
 
-static bool ask_one(struct queriers *s, const struct peer *p, struct str address,
-                    const struct rule_question *q, struct arena *a, struct rule_elements *out,
-                    struct err *err)
+static bool query_http(struct queriers *s, const struct peer *p, struct str address,
+                       const struct rule_remote_query *q, struct arena *a,
+                       struct rule_elements *out, struct err *err)
 {
     static const struct http_header form_type = { STR_INIT("Content-Type"),
                                                   STR_INIT("application/x-www-form-urlencoded") };
     struct buf form = { 0 }, body = { 0 };
     struct str_list warnings;
-    struct http_ending asking = { 0 };
+    struct http_blocking_result result = { 0 };
+
     write_form(s, q, &form);
     struct str prefix = str_trim_set(p->given->path_prefix, STR("/"));
     struct str url = arena_printf(a, "%.*s://%.*s%s%.*s/api/v1/query", STR_ARG(p->given->scheme),
@@ -96,8 +100,8 @@ static bool ask_one(struct queriers *s, const struct peer *p, struct str address
                               .body = buf_view(&form),
                               .config = &p->client.http,
                               .timeout_ms = s->o.timeout_ms,
-                              .fail_if_cut = true,
-                              .response_bytes_max = ANSWER_BYTES_MAX,
+                              .fail_if_truncated = true,
+                              .response_bytes_max = RESPONSE_BYTES_MAX,
                               .body_into = &body };
     if (s->o.get) {
         call.method = STR("GET");
@@ -105,69 +109,73 @@ static bool ask_one(struct queriers *s, const struct peer *p, struct str address
         call.headers_count = 0;
         call.body = STR_EMPTY;
     }
-    bool ended = http_blocking_ask(s->o.line, &call, s->o.stop, &asking), ok = false;
+
+    bool ended = http_blocking_request(s->o.client, &call, s->o.stop, &result), ok = false;
     if (!ended)
         err_set(err, ERR_CANCELLED, "the process ends");
-    else if (!asking.arrived)
-        *err = asking.err;
-    else if (!query_answer_read(a, arena_str(a, buf_view(&body)), out, &warnings, err))
-        err_wrap(err, "%.*s answers %d", STR_ARG(address), asking.status);
+    else if (!result.arrived)
+        *err = result.err;
+    else if (!query_response_read(a, arena_str(a, buf_view(&body)), out, &warnings, err))
+        err_wrap(err, "%.*s answers %d", STR_ARG(address), result.status);
     else
-        ok = asking.status / 100 == 2 ||
-             err_set(err, ERR_UNAVAILABLE, "%.*s answers %d", STR_ARG(address), asking.status);
+        ok = result.status / 100 == 2 ||
+             err_set(err, ERR_UNAVAILABLE, "%.*s answers %d", STR_ARG(address), result.status);
     if (ok)
-        tell_warnings(s, q, &warnings);
+        report_warnings(s, q, &warnings);
+
     buf_deinit(&form);
     buf_deinit(&body);
     return ok;
 }
 
-static bool ask_grpc(struct queriers *s, struct str address, const struct rule_question *q,
-                     struct arena *a, struct rule_elements *out, struct err *err)
+static bool query_grpc(struct queriers *s, struct str address, const struct rule_remote_query *q,
+                       struct arena *a, struct rule_elements *out, struct err *err)
 {
     const struct query_request given = { .query = q->query,
                                          .start_s = q->at_ms / 1000,
                                          .timeout_s = s->o.timeout_ms / 1000,
                                          .dedup = true,
                                          .partial = q->partial,
-                                         .batch = SERIES_A_MESSAGE };
+                                         .batch = SERIES_PER_MESSAGE };
     struct buf request = { 0 };
     query_request_write(&request, &given);
-    struct grpc_ask ask = { .target = address,
-                            .method = STR(QUERY_INSTANT),
-                            .message = buf_view(&request),
-                            .timeout_ms = s->o.timeout_ms,
-                            .bytes_max = ANSWER_BYTES_MAX };
+    struct grpc_request call = { .target = address,
+                                 .method = STR(QUERY_INSTANT),
+                                 .message = buf_view(&request),
+                                 .timeout_ms = s->o.timeout_ms,
+                                 .bytes_max = RESPONSE_BYTES_MAX };
+
     struct query_found found = { 0 };
-    bool ok = grpc_ask_all(s->grpc, &ask, 1, s->o.stop) ||
+    bool ok = grpc_request_all(s->grpc, &call, 1, s->o.stop) ||
               err_set(err, ERR_CANCELLED, "the process ends");
-    ok = ok && (ask.ok || err_copy(err, &ask.err));
-    struct str rest = buf_view(&ask.messages), message;
+    ok = ok && (call.ok || err_copy(err, &call.err));
+    struct str rest = buf_view(&call.messages), message;
     while (ok && grpc_next(&rest, &message))
         ok = query_found_read(a, message, &found, err);
+
     if (ok)
-        tell_warnings(s, q, &found.warnings);
+        report_warnings(s, q, &found.warnings);
     *out = (struct rule_elements){ found.v, found.n };
-    buf_deinit(&ask.messages);
+    buf_deinit(&call.messages);
     buf_deinit(&request);
     return ok;
 }
 
-/* ---- whom ---- */
+/* ---- addresses ---- */
 
-struct place {
-    const struct peer *peer; /* NULL: by gRPC */
+struct query_target {
+    const struct peer *peer; /* NULL for a gRPC querier. */
     struct str address;
 };
 
-/* What is configured and what the files say. */
+/* Returns the static addresses and those from discovery files. */
 static struct str_list addresses_of(const struct peer *p, struct arena *a)
 {
     struct str_list out = p->given->addresses;
     struct err err;
     for (size_t i = 0; i < p->given->files_count; i++)
-        if (!listed_targets(fs_posix(), a, &p->given->files[i].files, &out, &err))
-            log_warn("a file of queriers cannot be read", LOG_ERR(&err));
+        if (!sd_files_read_targets(fs_posix(), a, &p->given->files[i].files, &out, &err))
+            log_warn("Failed to read querier discovery file", LOG_ERR(&err));
     return out;
 }
 
@@ -183,53 +191,56 @@ static void refresh(struct queriers *s, struct peer *p)
     arena_deinit(&a);
 }
 
-static void add_places(struct arena *a, const struct names *names, const struct peer *peer,
-                       struct place *v, size_t *n)
+static void add_targets(struct arena *a, const struct names *names, const struct peer *peer,
+                        struct query_target *v, size_t *n)
 {
     for (size_t i = 0; i < names->found.n; i++)
-        v[(*n)++] = (struct place){ peer, arena_str(a, names->found.v[i]) };
+        v[(*n)++] = (struct query_target){ peer, arena_str(a, names->found.v[i]) };
 }
 
-static struct place *places_now(struct queriers *s, struct arena *a, size_t *n)
+static struct query_target *current_targets(struct queriers *s, struct arena *a, size_t *n)
 {
     size_t count = 0;
     *n = 0;
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     for (size_t i = 0; i < s->o.peers.n; i++) {
         refresh(s, &s->peers[i]);
         count += s->peers[i].names.found.n + s->peers[i].grpc_names.found.n;
     }
-    struct place *v = arena_alloc_array(a, count, sizeof *v);
+
+    struct query_target *v = arena_alloc_array(a, count, sizeof *v);
     for (size_t i = 0; i < s->o.peers.n; i++) {
-        add_places(a, &s->peers[i].names, &s->peers[i], v, n);
-        add_places(a, &s->peers[i].grpc_names, NULL, v, n);
+        add_targets(a, &s->peers[i].names, &s->peers[i], v, n);
+        add_targets(a, &s->peers[i].grpc_names, NULL, v, n);
     }
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
     return v;
 }
 
-bool queriers_ask(void *queriers, struct arena *a, const struct rule_question *q,
-                  struct rule_elements *out, struct err *err)
+bool queriers_query(void *queriers, struct arena *a, const struct rule_remote_query *q,
+                    struct rule_elements *out, struct err *err)
 {
     struct queriers *s = queriers;
-    size_t n, first = atomic_fetch_add(&s->turn, 1);
-    const struct place *places = places_now(s, a, &n);
+    size_t n, first = atomic_fetch_add(&s->next_index, 1);
+    const struct query_target *targets = current_targets(s, a, &n);
     err_set(err, ERR_UNAVAILABLE, "no address is known");
+
     for (size_t i = 0; i < n; i++) {
-        const struct place *p = &places[(first + i) % n];
-        if (p->peer ? ask_one(s, p->peer, p->address, q, a, out, err)
-                    : ask_grpc(s, p->address, q, a, out, err))
+        const struct query_target *p = &targets[(first + i) % n];
+        if (p->peer ? query_http(s, p->peer, p->address, q, a, out, err)
+                    : query_grpc(s, p->address, q, a, out, err))
             return true;
         if (err->code == ERR_CANCELLED)
             return false;
-        log_error("a querier does not answer", LOG_STR("address", p->address),
+        log_error("Request to querier failed", LOG_STR("address", p->address),
                   LOG_STR("query", q->query), LOG_ERR(err));
     }
+
     err->code = ERR_UNAVAILABLE;
     return err_wrap(err, "no query API server reachable");
 }
 
-/* ---- life ---- */
+/* ---- creation and destruction ---- */
 
 static bool peer_init(struct peer *p, const struct ruler_peers *given, struct queriers_stats *stats,
                       struct arena *a, struct err *err)
@@ -254,10 +265,11 @@ struct queriers *queriers_new(const struct queriers_options *o, struct err *err)
     struct queriers *s = MEM_NEW(struct queriers);
     s->o = *o;
     arena_init(&s->arena, ARENA_NO_LIMIT);
-    lock_init(&s->lock);
+    mutex_init(&s->lock);
     s->grpc = grpc_client_new();
     metric_stats_init(descs, ARRAY_LEN(descs), &s->stats);
     metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
+
     s->peers = arena_alloc_array(&s->arena, o->peers.n, sizeof *s->peers);
     for (size_t i = 0; i < o->peers.n; i++) {
         if (!peer_init(&s->peers[i], &o->peers.v[i], &s->stats, &s->arena, err)) {
@@ -278,7 +290,7 @@ void queriers_free(struct queriers *s)
     }
     metric_stats_deinit(descs, ARRAY_LEN(descs), &s->stats);
     grpc_client_free(s->grpc);
-    lock_deinit(&s->lock);
+    mutex_deinit(&s->lock);
     arena_deinit(&s->arena);
     mem_free(s);
 }

@@ -1,6 +1,8 @@
-/* The queriers that a ruler asks: instant queries over their HTTP API or gRPC, by turns; one that fails is made up for by the next.
+/* Sends the instant queries of a ruler to its queriers, over HTTP or gRPC. Queriers are used in
+ * round-robin order, and a failed query is retried on the next one.
  *
- * Thread: any, which waits. Upstream: thanos cmd/thanos/rule.go (queryFuncCreator), pkg/promclient. */
+ * Queries may run on any thread and block it. Upstream: thanos cmd/thanos/rule.go
+ * (queryFuncCreator), pkg/promclient. */
 #ifndef TOCSIN_SERVER_THANOS_QUERIERS_H
 #define TOCSIN_SERVER_THANOS_QUERIERS_H
 
@@ -10,21 +12,24 @@
 
 struct http_blocking;
 struct queriers_options {
-    struct ruler_peers_list peers; /* outlive it, as all here */
-    struct http_blocking *line;
-    bool get;                         /* GET, else POST */
-    bool plain;                       /* without what only Thanos's API knows */
-    int64_t dns_ms;                   /* names are looked up again */
-    int64_t timeout_ms;               /* of one question to one of them */
-    const _Atomic bool *stop;         /* true: what is under way ends */
-    struct metric_registry *registry; /* outlives it */
+    struct ruler_peers_list peers; /* Everything that the options point to must outlive the set. */
+    struct http_blocking *client;
+    bool get;                 /* Use GET instead of POST. */
+    bool plain;               /* Omit the parameters that are specific to Thanos. */
+    int64_t dns_ms;           /* The interval between DNS lookups. */
+    int64_t timeout_ms;       /* The timeout of one request to one querier. */
+    const _Atomic bool *stop; /* Setting it cancels the requests in progress. */
+    struct metric_registry *registry;
 };
 struct queriers;
 MUST_CHECK struct queriers *queriers_new(const struct queriers_options *o, struct err *err);
-void queriers_free(struct queriers *q); /* NULL is fine */
 
-/* rule_world.ask; ERR_UNAVAILABLE: none has answered. */
-bool queriers_ask(void *queriers, struct arena *a, const struct rule_question *q,
-                  struct rule_elements *out, struct err *err);
+/* Frees the set, which may be NULL. */
+void queriers_free(struct queriers *q);
+
+/* Runs a query for the rule engine. Fails with ERR_UNAVAILABLE if no querier returned a result, or
+ * with ERR_CANCELLED. */
+bool queriers_query(void *queriers, struct arena *a, const struct rule_remote_query *q,
+                    struct rule_elements *out, struct err *err);
 
 #endif

@@ -1,9 +1,10 @@
+/* Encodes and decodes thanos.Query requests and responses with base/wire/pb.h. */
 #include "server/thanos/query_message.h"
 
 #include "base/wire/pb.h"
 #include "longterm/remote/histogram.h"
 
-#define WARNINGS_MAX 20 /* there may be one for each series */
+#define WARNINGS_MAX 20 /* A response may have a warning for every series. */
 
 /* ---- requests ---- */
 
@@ -35,8 +36,8 @@ static const struct request_fields range_fields = { .start = 2,
                                                     .lookback = 14,
                                                     .batch = 17 };
 
-static void take_number(const struct request_fields *n, const struct pb_field *f,
-                        struct query_request *out)
+static void decode_varint_field(const struct request_fields *n, const struct pb_field *f,
+                                struct query_request *out)
 {
     const struct {
         uint32_t number;
@@ -58,7 +59,8 @@ static void take_number(const struct request_fields *n, const struct pb_field *f
         out->batch = (size_t)f->value;
 }
 
-#define SECONDS_MAX (INT64_MAX / 1000 / 8) /* so that sums of them, in milliseconds, fit */
+/* Sums of times in milliseconds must not overflow. */
+#define SECONDS_MAX (INT64_MAX / 1000 / 8)
 
 bool query_request_read(struct arena *a, bool is_range, struct str message,
                         struct query_request *out, struct err *err)
@@ -69,10 +71,11 @@ bool query_request_read(struct arena *a, bool is_range, struct str message,
     *out = (struct query_request){ .is_range = is_range };
     struct str *v = arena_alloc_array(a, pb_count(message, n->replica_label), sizeof *v);
     out->replica_labels.v = v;
+
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f)) {
         if (f.type == PB_VARINT)
-            take_number(n, &f, out);
+            decode_varint_field(n, &f, out);
         else if (f.type != PB_LEN)
             continue;
         else if (f.number == 1)
@@ -83,6 +86,7 @@ bool query_request_read(struct arena *a, bool is_range, struct str message,
             return err_set(err, ERR_INVALID, "%s are not served",
                            f.number == n->stores ? "store matchers" : "shards of a query");
     }
+
     const int64_t times[] = { out->start_s, out->end_s, out->step_s, out->resolution_s,
                               out->lookback_s };
     for (size_t i = 0; i < ARRAY_LEN(times); i++)
@@ -106,6 +110,7 @@ void query_request_write(struct buf *out, const struct query_request *q)
                     { n->dedup, q->dedup },
                     { n->partial, q->partial },
                     { n->batch, (int64_t)q->batch } };
+
     pb_write_str(out, 1, q->query);
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         if (numbers[i].number && numbers[i].v)
@@ -114,9 +119,9 @@ void query_request_write(struct buf *out, const struct query_request *q)
         pb_write_str(out, n->replica_label, q->replica_labels.v[i]);
 }
 
-/* ---- answers, written ---- */
+/* ---- encoding responses ---- */
 
-enum { ANSWER_WARNING = 1, ANSWER_SERIES = 2, ANSWER_BATCH = 4 };
+enum { RESPONSE_WARNING = 1, RESPONSE_SERIES = 2, RESPONSE_BATCH = 4 };
 
 static void write_series(struct buf *out, uint32_t number, const struct promql_series *s)
 {
@@ -144,15 +149,17 @@ void query_result_send(const struct promql_result *r, size_t batch,
     size_t n = r->type == PROMQL_SCALAR ? 1 : r->n;
     struct buf b = { 0 };
     bool wanted = true;
+
     for (size_t i = 0; wanted && i < r->warnings.n; i++, buf_reset(&b)) {
-        pb_write_str(&b, ANSWER_WARNING, r->warnings.v[i]);
+        pb_write_str(&b, RESPONSE_WARNING, r->warnings.v[i]);
         wanted = send(arg, buf_view(&b));
     }
+
     for (size_t i = 0; wanted && i < n; buf_reset(&b)) {
         if (batch <= 1) {
-            write_series(&b, ANSWER_SERIES, &v[i++]);
+            write_series(&b, RESPONSE_SERIES, &v[i++]);
         } else {
-            size_t at = pb_begin(&b, ANSWER_BATCH);
+            size_t at = pb_begin(&b, RESPONSE_BATCH);
             for (size_t k = 0; k < batch && i < n; k++)
                 write_series(&b, 1, &v[i++]);
             pb_end(&b, at);
@@ -162,7 +169,7 @@ void query_result_send(const struct promql_result *r, size_t batch,
     buf_deinit(&b);
 }
 
-/* ---- answers, read ---- */
+/* ---- decoding responses ---- */
 
 static bool read_label(struct arena *a, struct str message, struct label *out)
 {
@@ -213,6 +220,7 @@ static bool read_series(struct arena *a, struct str message, struct query_found 
     size_t n = 0;
     bool ok = true;
     struct label *v = arena_alloc_array(a, pb_count(message, 1), sizeof *v);
+
     pb_reader_init(&pb, message);
     while (ok && pb_next(&pb, &f)) {
         if (f.type != PB_LEN)
@@ -224,8 +232,9 @@ static bool read_series(struct arena *a, struct str message, struct query_found 
         else if (f.number == 4 && !read_histogram(a, f.bytes, &x->h, err))
             return false;
     }
+
     x->labels = labels_normalize(v, n);
-    return (ok && !pb.failed) || err_set(err, ERR_INVALID, "a damaged series");
+    return (ok && !pb.failed) || err_set(err, ERR_INVALID, "malformed series in query response");
 }
 
 static void add_warning(struct arena *a, struct query_found *out, struct str text)
@@ -246,7 +255,7 @@ static bool read_batch(struct arena *a, struct str message, struct query_found *
     for (struct str series; pb_next_bytes(&pb, 1, &series);)
         if (!read_series(a, series, out, err))
             return false;
-    return !pb.failed || err_set(err, ERR_INVALID, "a damaged batch of series");
+    return !pb.failed || err_set(err, ERR_INVALID, "malformed series batch in query response");
 }
 
 bool query_found_read(struct arena *a, struct str message, struct query_found *out, struct err *err)
@@ -256,12 +265,13 @@ bool query_found_read(struct arena *a, struct str message, struct query_found *o
     bool ok = true;
     pb_reader_init(&pb, message);
     while (ok && pb_next(&pb, &f)) {
-        if (f.type == PB_LEN && f.number == ANSWER_WARNING)
+        if (f.type == PB_LEN && f.number == RESPONSE_WARNING)
             add_warning(a, out, f.bytes);
-        else if (f.type == PB_LEN && f.number == ANSWER_SERIES)
+        else if (f.type == PB_LEN && f.number == RESPONSE_SERIES)
             ok = read_series(a, f.bytes, out, err);
-        else if (f.type == PB_LEN && f.number == ANSWER_BATCH)
+        else if (f.type == PB_LEN && f.number == RESPONSE_BATCH)
             ok = read_batch(a, f.bytes, out, err);
     }
-    return ok && (!pb.failed || err_set(err, ERR_INVALID, "the answer is no QueryResponse"));
+    return ok &&
+           (!pb.failed || err_set(err, ERR_INVALID, "the response is not a valid QueryResponse"));
 }

@@ -1,5 +1,8 @@
-/* thanos.Query: queries over gRPC, as messages, both ways: a ruler asks, a querier answers.
- * Pure. Thread: any. Upstream: thanos pkg/api/query/querypb/query.proto. */
+/* Encodes and decodes the messages of the thanos.Query gRPC service, which rulers call and queriers
+ * serve.
+ *
+ * The functions do no I/O and may be called on any thread. Upstream: thanos
+ * pkg/api/query/querypb/query.proto. */
 #ifndef TOCSIN_SERVER_THANOS_QUERY_MESSAGE_H
 #define TOCSIN_SERVER_THANOS_QUERY_MESSAGE_H
 
@@ -12,22 +15,25 @@
 struct query_request {
     bool is_range;
     struct str query;
-    int64_t start_s, end_s, step_s;              /* instant: start_s only; 0: now */
+    int64_t start_s, end_s, step_s; /* An instant query uses only start_s, where 0 means now. */
     int64_t timeout_s, resolution_s, lookback_s; /* 0: not given */
     struct str_list replica_labels;
     bool dedup, partial;
-    size_t batch; /* series in a message; 0: one */
+    size_t batch; /* The number of series per message; 0 means one. */
 };
-/* Borrows from the message. ERR_INVALID: damage, or it asks for some stores or a shard only, which is not done. */
+
+/* Decodes a request whose strings point into the message. Fails with ERR_INVALID if it is malformed
+ * or uses store matchers or sharding, which are unsupported. */
 MUST_CHECK bool query_request_read(struct arena *a, bool is_range, struct str message,
                                    struct query_request *out, struct err *err);
 void query_request_write(struct buf *out, const struct query_request *q);
 
-/* Calls send with one message after another, until it returns false: warnings, then series. */
+/* Sends the warnings and then the series, and stops early if `send` returns false. */
 void query_result_send(const struct promql_result *r, size_t batch,
                        bool (*send)(void *arg, struct str message), void *arg);
 
-/* What an instant query found; begins empty, and each message adds to it. In the arena. */
+/* The result of an instant query. Zero it, and pass it to query_found_read() for each response
+ * message. It is allocated from the arena. */
 struct query_found {
     struct rule_element *v;
     size_t n, capacity;

@@ -1,3 +1,4 @@
+/* Parses the Thanos parameters of a query request into view options. */
 #include "server/thanos/query_params.h"
 
 #include "base/json/reader.h"
@@ -33,6 +34,7 @@ static bool read_resolution(const struct http_params *ps, const struct query_def
                                                    : d->instant_resolution_ms;
         return true;
     }
+
     if (num_parse_f64(s, &seconds, NULL) && fabs(seconds) < 9e12)
         *out = (int64_t)(seconds * 1000);
     else if (!duration_parse(s, out, err))
@@ -45,7 +47,7 @@ static bool read_resolution(const struct http_params *ps, const struct query_def
                    "negative 'max_source_resolution' is not accepted. Try a positive integer");
 }
 
-/* From JSON to the message. */
+/* Converts the JSON of the shard_info parameter to an encoded ShardInfo. */
 static bool read_shard(const struct http_params *ps, struct arena *a, struct str *out,
                        struct err *err)
 {
@@ -56,6 +58,7 @@ static bool read_shard(const struct http_params *ps, struct arena *a, struct str
     bool by;
     if (text.n == 0)
         return true;
+
     json_reader_init(&r, text, a);
     jr_object(&r);
     while (jr_member(&r, &key)) {
@@ -71,6 +74,7 @@ static bool read_shard(const struct http_params *ps, struct arena *a, struct str
         else
             jr_skip(&r);
     }
+
     *out = arena_str_take(a, &message);
     return jr_finish(&r, err) || err_wrap(err, "'shard_info' parameter");
 }
@@ -101,6 +105,7 @@ bool query_params_read(const struct http_params *ps, const struct query_defaults
                                   .partial = d->partial,
                                   .replica_labels = labels.n ? labels : d->replica_labels,
                                   .store_match = match };
+
     return query_params_selectors(a, stores, match, &out->store_match_count, err) &&
            read_bool(ps, "dedup", &out->dedup, err) &&
            read_bool(ps, "partial_response", &out->partial, err) &&

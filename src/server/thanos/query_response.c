@@ -1,9 +1,10 @@
+/* Parses the JSON response to an instant query into samples and warnings. */
 #include "server/thanos/query_response.h"
 
 #include "base/json/reader.h"
 #include "base/num.h"
 
-#define WARNINGS_MAX 20 /* there may be one for each series */
+#define WARNINGS_MAX 20 /* A response may have a warning for every series. */
 
 struct element_list {
     struct rule_element *v;
@@ -17,7 +18,7 @@ static struct rule_element *add_element(struct arena *a, struct element_list *l)
     return &l->v[l->n++];
 }
 
-/* [time, "value"] */
+/* Parses a point of the form [time, "value"]. */
 static void read_point(struct json_reader *r, double *v)
 {
     struct str text = STR_EMPTY;
@@ -30,10 +31,11 @@ static void read_point(struct json_reader *r, double *v)
         else
             jr_str(r, &text);
     }
+
     if (n != 2)
         jr_fail(r, "a time and a value are expected");
     else if (!r->failed && !num_parse_f64(text, v, NULL))
-        jr_fail(r, "\"%.*s\" is no number", STR_ARG(text));
+        jr_fail(r, "\"%.*s\" is not a valid number", STR_ARG(text));
 }
 
 static void read_sample(struct json_reader *r, struct arena *a, struct element_list *l)
@@ -41,6 +43,7 @@ static void read_sample(struct json_reader *r, struct arena *a, struct element_l
     struct rule_element *x = add_element(a, l);
     struct str key;
     bool is_float = false;
+
     jr_object(r);
     while (jr_member(r, &key)) {
         if (str_eq(key, STR("metric"))) {
@@ -87,18 +90,19 @@ static void read_warnings(struct json_reader *r, struct arena *a, struct str_lis
             v[out->n++] = one;
 }
 
-bool query_answer_read(struct arena *a, struct str body, struct rule_elements *out,
-                       struct str_list *warnings, struct err *err)
+bool query_response_read(struct arena *a, struct str body, struct rule_elements *out,
+                         struct str_list *warnings, struct err *err)
 {
     struct json_reader r;
-    struct str key, type = STR_EMPTY, result = STR_EMPTY, said = STR_EMPTY;
+    struct str key, type = STR_EMPTY, result = STR_EMPTY, error_text = STR_EMPTY;
     struct element_list l = { 0 };
     *warnings = (struct str_list){ 0 };
+
     json_reader_init(&r, body, a);
     jr_object(&r);
     while (jr_member(&r, &key)) {
         if (str_eq(key, STR("error")) && jr_peek(&r) == JR_STRING) {
-            jr_str(&r, &said);
+            jr_str(&r, &error_text);
         } else if (str_eq(key, STR("warnings"))) {
             read_warnings(&r, a, warnings);
         } else if (str_eq(key, STR("data")) && jr_peek(&r) == JR_OBJECT) {
@@ -114,10 +118,12 @@ bool query_answer_read(struct arena *a, struct str body, struct rule_elements *o
             jr_skip(&r);
         }
     }
+
     if (!jr_finish(&r, err))
         return false;
-    if (said.n)
-        return err_set(err, ERR_INVALID, "%.*s", STR_ARG(said));
+    if (error_text.n)
+        return err_set(err, ERR_INVALID, "%.*s", STR_ARG(error_text));
+
     bool ok = read_result(a, type, result, &l, err);
     *out = (struct rule_elements){ l.v, l.n };
     return ok;

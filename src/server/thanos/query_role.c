@@ -1,5 +1,6 @@
-/* `tocsin query`: one query over many stores, in the place of `thanos query`: Prometheus's API with its own pages, and StoreAPI for queriers
- * above. */
+/* Implements `tocsin query`, the replacement for `thanos query`. It evaluates queries over many
+ * stores, and serves the Prometheus HTTP API, the web UI, and the StoreAPI for higher-level
+ * queriers. */
 #include "server/thanos/role.h"
 
 #include "base/log.h"
@@ -233,7 +234,8 @@ struct query_role {
 
 /* ---- requests ---- */
 
-/* Only the configured header counts: a proxy that sets it knows nothing of others. */
+/* Returns the tenant label of a request. Only the configured header is trusted, because a proxy
+ * that sets it does not filter other headers. */
 static struct label tenant_of(const struct query_options_given *o, const struct http_request *req)
 {
     const struct str named = http_request_header(req, o->tenant_header);
@@ -251,6 +253,7 @@ static bool choose_view(void *arg, struct api_call *c, struct err *err)
         o.tenant = tenant_of(r->o, c->req);
     j->view_sets = o.store_match;
     j->view_sets_count = o.store_match_count;
+
     if (ok) {
         j->storage = view_storage(&r->view, c->req->arena, &o);
         if (r->o->dynamic_lookback)
@@ -263,7 +266,7 @@ static void write_endpoint(struct json_writer *w, const struct endpoint *e)
 {
     jw_object(w);
     jw_kv(w, STR("name"), e->address);
-    jw_time(w, STR("lastCheck"), e->asked ? wire_time_from_ms(e->asked) : WIRE_TIME_ZERO);
+    jw_time(w, STR("lastCheck"), e->last_probe ? wire_time_from_ms(e->last_probe) : WIRE_TIME_ZERO);
     jw_key(w, STR("lastError"));
     if (e->error.n)
         jw_str(w, e->error);
@@ -286,7 +289,8 @@ static struct str kind_of(const struct endpoint *e)
 static void write_stores(void *arg, struct json_writer *w)
 {
     struct query_role *r = arg;
-    struct endpoints_view *v = endpoints_take(r->endpoints);
+    struct endpoints_view *v = endpoints_acquire(r->endpoints);
+
     jw_object(w);
     for (size_t i = 0; i < v->n; i++) {
         bool first = true;
@@ -304,9 +308,10 @@ static void write_stores(void *arg, struct json_writer *w)
     endpoints_release(v);
 }
 
-/* The place of a word in a list, whatever its case; the list is the messages' enumeration. */
-static bool choice(const struct api_call *c, const char *param, const char *what,
-                   const struct str *words, size_t n, uint64_t *out, struct err *err)
+/* Finds the value of a parameter in `words`, ignoring case. The index is the value of the protobuf
+ * enum. */
+static bool parse_choice(const struct api_call *c, const char *param, const char *what,
+                         const struct str *words, size_t n, uint64_t *out, struct err *err)
 {
     struct str given = http_param_get(&c->params, str_c(param));
     for (*out = 0; given.n && *out < n && !str_eq_nocase(given, words[*out]); ++*out)
@@ -315,11 +320,12 @@ static bool choice(const struct api_call *c, const char *param, const char *what
            err_set(err, ERR_INVALID, "invalid %s parameter %s='%.*s'", what, param, STR_ARG(given));
 }
 
-static struct str request_of(struct arena *a, uint64_t choice, struct str metric, int64_t limit)
+static struct str request_of(struct arena *a, uint64_t parse_choice, struct str metric,
+                             int64_t limit)
 {
     struct buf b = { 0 };
-    if (choice)
-        pb_write_u64(&b, 1, choice);
+    if (parse_choice)
+        pb_write_u64(&b, 1, parse_choice);
     if (metric.n)
         pb_write_str(&b, 1, metric);
     if (limit)
@@ -328,7 +334,7 @@ static struct str request_of(struct arena *a, uint64_t choice, struct str metric
 }
 
 static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_only,
-                        struct json_writer *w, struct view_topic *t, struct err *err)
+                        struct json_writer *w, struct view_api_result *t, struct err *err)
 {
     static const struct str types[] = { STR_INIT("all"), STR_INIT("alert"), STR_INIT("record") };
     struct arena *a = c->req->arena;
@@ -341,42 +347,44 @@ static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_on
         .files = http_param_all(c->req->arena, &c->params, STR("file[]")),
         .sets = sets
     };
+
     uint64_t type;
-    bool ok = choice(c, "type", "rules", types, ARRAY_LEN(types), &type, err) &&
+    bool ok = parse_choice(c, "type", "rules", types, ARRAY_LEN(types), &type, err) &&
               query_params_selectors(a, selectors, sets, &f.sets_count, err);
     if (ok) {
-        view_topic_ask(&r->view, a, TOPIC_RULES,
-                       request_of(a, alerts_only ? 1 : type, STR_EMPTY, 0), t);
+        view_api_request(&r->view, a, METADATA_API_RULES,
+                         request_of(a, alerts_only ? 1 : type, STR_EMPTY, 0), t);
         view_rules_write(a, t->v, t->n, &f, alerts_only, w);
     }
+
     for (size_t i = 0; i < f.sets_count; i++)
         matchers_deinit(&sets[i]);
     return ok;
 }
 
 static bool write_targets(struct query_role *r, struct api_call *c, struct json_writer *w,
-                          struct view_topic *t, struct err *err)
+                          struct view_api_result *t, struct err *err)
 {
     static const struct str states[] = { STR_INIT("any"), STR_INIT("active"), STR_INIT("dropped") };
     struct arena *a = c->req->arena;
     uint64_t state;
-    if (!choice(c, "state", "targets", states, ARRAY_LEN(states), &state, err))
+    if (!parse_choice(c, "state", "targets", states, ARRAY_LEN(states), &state, err))
         return false;
-    view_topic_ask(&r->view, a, TOPIC_TARGETS, request_of(a, state, STR_EMPTY, 0), t);
+    view_api_request(&r->view, a, METADATA_API_TARGETS, request_of(a, state, STR_EMPTY, 0), t);
     view_targets_write(a, t->v, t->n, &r->defaults.replica_labels, w);
     return true;
 }
 
 static bool write_metadata(struct query_role *r, struct api_call *c, struct json_writer *w,
-                           struct view_topic *t, struct err *err)
+                           struct view_api_result *t, struct err *err)
 {
     struct arena *a = c->req->arena;
     struct str given = http_param_get(&c->params, STR("limit"));
     int64_t limit = -1;
     if (given.n && (!num_parse_i64(given, 10, &limit) || limit > INT32_MAX || limit < INT32_MIN))
         return err_set(err, ERR_INVALID, "invalid metric metadata limit='%.*s'", STR_ARG(given));
-    view_topic_ask(&r->view, a, TOPIC_METADATA,
-                   request_of(a, 0, http_param_get(&c->params, STR("metric")), limit), t);
+    view_api_request(&r->view, a, METADATA_API_METADATA,
+                     request_of(a, 0, http_param_get(&c->params, STR("metric")), limit), t);
     view_metadata_write(a, t->v, t->n, limit, w);
     return true;
 }
@@ -384,12 +392,12 @@ static bool write_metadata(struct query_role *r, struct api_call *c, struct json
 static bool write_others(void *arg, struct api_call *c, enum api_v1_others what,
                          struct json_writer *w, struct str_list *warnings, struct err *err)
 {
-    struct view_topic t = { 0 };
+    struct view_api_result t = { 0 };
     bool ok = what == API_V1_TARGETS    ? write_targets(arg, c, w, &t, err)
               : what == API_V1_METADATA ? write_metadata(arg, c, w, &t, err)
                                         : write_rules(arg, c, what == API_V1_ALERTS, w, &t, err);
     *warnings = t.warnings;
-    view_topic_end(&t);
+    view_api_result_deinit(&t);
     return ok;
 }
 
@@ -399,7 +407,7 @@ static const struct config *no_config(void *arg)
     return NULL;
 }
 
-/* ---- StoreAPI for queriers above ---- */
+/* ---- StoreAPI for higher-level queriers ---- */
 
 static bool open_parts(void *arg, struct arena *a, const struct store_request *q,
                        struct store_part **parts, size_t *n, struct strs *warnings, struct err *err)
@@ -420,7 +428,7 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
 static void write_info(void *arg, struct arena *a, struct store_info *out)
 {
     struct query_role *r = arg;
-    struct endpoints_view *v = endpoints_take(r->endpoints);
+    struct endpoints_view *v = endpoints_acquire(r->endpoints);
     size_t count = 0;
     *out = (struct store_info){ .component = STR("query"),
                                 .has_store = true,
@@ -432,9 +440,11 @@ static void write_info(void *arg, struct arena *a, struct store_info *out)
                                 .strips_replicas = true,
                                 .mint = INT64_MAX,
                                 .maxt = INT64_MIN };
+
     for (size_t i = 0; i < v->n; i++)
         count += v->v[i].info.spans_count;
     out->spans = arena_alloc_array(a, count, sizeof *out->spans);
+
     for (size_t i = 0; i < v->n; i++) {
         const struct store_info *s = &v->v[i].info;
         if (!v->v[i].known || !s->has_store)
@@ -449,15 +459,15 @@ static void write_info(void *arg, struct arena *a, struct store_info *out)
     endpoints_release(v);
 }
 
-static bool ask(void *arg, struct arena *a, struct str path, struct str *data,
-                struct labels *external, struct err *err)
+static bool get_local_api(void *arg, struct arena *a, struct str path, struct str *data,
+                          struct labels *external, struct err *err)
 {
     struct query_role *r = arg;
     *external = (struct labels){ 0 };
-    return own_api_get(&r->web.api, NULL, a, path, data, err);
+    return local_api_get(&r->web.api, NULL, a, path, data, err);
 }
 
-/* ---- queries of rulers and queriers above ---- */
+/* ---- gRPC queries from rulers and other queriers ---- */
 
 static bool run_query(struct query_role *r, struct arena *a, const struct query_request *q,
                       const _Atomic int *stop, struct promql_result **out, struct err *err)
@@ -471,6 +481,7 @@ static bool run_query(struct query_role *r, struct arena *a, const struct query_
                                     .dedup = q->dedup,
                                     .partial = q->partial,
                                     .resolution_ms = resolution_ms };
+
     struct promql_run run = {
         .storage = view_storage(&r->view, a, &o),
         .start_ms = q->start_s ? q->start_s * 1000 : now_ms,
@@ -485,6 +496,7 @@ static bool run_query(struct query_role *r, struct arena *a, const struct query_
     if (q->is_range && (run.step_ms <= 0 || run.end_ms < run.start_ms))
         return err_set(err, ERR_INVALID, "a range from %lld to %lld by steps of %lld s",
                        (long long)q->start_s, (long long)q->end_s, (long long)q->step_s);
+
     struct promql_expr *e = promql_parse(q->query, r->web.api.features, err);
     bool ok = e && promql_run(e, &run, out, err);
     promql_expr_free(e);
@@ -500,6 +512,7 @@ static bool serve_query(void *arg, struct str method, struct str message, const 
     struct arena a;
     if (!is_range && !str_eq(method, STR(QUERY_INSTANT)))
         return false;
+
     arena_init(&a, ARENA_NO_LIMIT);
     if (!query_request_read(&a, is_range, message, &q, err)) {
         *status = GRPC_INVALID_ARGUMENT;
@@ -526,8 +539,9 @@ static bool add_endpoints(struct query_role *r, struct endpoints_options *e, str
                   { o->strict_stores, true, false }, { o->strict_groups, true, true } };
     for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
         for (size_t i = 0; i < kinds[k].given.n; i++)
-            if (!listed_add(r->process.arena, kinds[k].given.v[i], kinds[k].strict, kinds[k].group,
-                            kinds[k].strict ? &e->strict : &e->addresses, err))
+            if (!sd_files_add_endpoint(r->process.arena, kinds[k].given.v[i], kinds[k].strict,
+                                       kinds[k].group, kinds[k].strict ? &e->strict : &e->addresses,
+                                       err))
                 return false;
     return true;
 }
@@ -544,7 +558,7 @@ static bool check_tenancy(const struct query_options_given *o, struct err *err)
            err_set(err, ERR_INVALID, "--query.enforce-tenancy needs a --query.tenant-label-name");
 }
 
-static bool start_asking(struct query_role *r, struct err *err)
+static bool start_endpoints(struct query_role *r, struct err *err)
 {
     const struct query_options_given *o = r->o;
     const struct http_tls_config tls = { .ca_file = o->client_ca,
@@ -555,6 +569,7 @@ static bool start_asking(struct query_role *r, struct err *err)
                                          .min_version = store_tls_version(o->client_min_version) };
     if (o->client_tls && !(r->tls = tls_client_load(&tls, fs_posix(), err)))
         return false;
+
     r->client = grpc_client_new();
     struct endpoints_options e = {
         .files = { .fs = fs_posix(),
@@ -568,11 +583,12 @@ static bool start_asking(struct query_role *r, struct err *err)
         .tls = r->tls,
     };
     r->endpoints = add_endpoints(r, &e, err) ? endpoints_start(&e, err) : NULL;
+
     r->view = (struct view){ .endpoints = r->endpoints,
                              .client = r->client,
                              .tls = r->tls,
                              .timeout_ms = o->timeout_ms,
-                             .silence_ms = o->response_timeout_ms,
+                             .idle_timeout_ms = o->response_timeout_ms,
                              .by_interval = !str_eq(o->dedup_func, STR("penalty")) };
     r->defaults = (struct query_defaults){ .replica_labels = role_split_lists(r->process.arena,
                                                                               &o->replica_labels),
@@ -585,13 +601,14 @@ static bool start_asking(struct query_role *r, struct err *err)
 static bool start_queries(struct query_role *r, struct err *err)
 {
     const struct query_options_given *o = r->o;
-    const struct queries_options q = { .concurrency = o->concurrency > 0 ? (size_t)o->concurrency
-                                                                         : QUERIES_RUNNING_MAX,
-                                       .registry = r->process.registry };
+    const struct query_pool_options q = { .concurrency = o->concurrency > 0 ? (size_t)o->concurrency
+                                                                            : QUERIES_RUNNING_MAX,
+                                          .registry = r->process.registry };
     struct api_v1 *api = &r->web.api;
     role_web_init(&r->web, &r->process, &command,
                   o->web.route_prefix.n ? o->web.route_prefix : o->web.external_prefix,
                   o->web.cors_disabled, &o->features);
+
     api->lookback_ms = o->lookback_ns / 1000000;
     api->timeout_ms = o->timeout_ms;
     atomic_store(&api->interval_ms, o->interval_ms);
@@ -600,7 +617,7 @@ static bool start_queries(struct query_role *r, struct err *err)
     api->others = write_others;
     api->view_arg = api->stores_arg = r;
     r->web.control.backend.config = no_config;
-    return queries_start(&q, &r->web.queries.pools[API_V1_QUERIES], err);
+    return query_pool_start(&q, &r->web.queries.pools[API_V1_QUERIES], err);
 }
 
 static int run(const struct command_line *cl)
@@ -609,17 +626,19 @@ static int run(const struct command_line *cl)
     struct err err = { 0 };
     r->o = cl->values;
     role_process_init(&r->process, cl);
-    bool ok = start_queries(r, &err) && check_tenancy(r->o, &err) && start_asking(r, &err) &&
+
+    bool ok = start_queries(r, &err) && check_tenancy(r->o, &err) && start_endpoints(r, &err) &&
               role_process_open(&r->process, &err);
     if (ok)
         r->server = role_grpc_start(&r->o->grpc,
                                     (struct store_source){ .open = open_parts,
                                                            .info = write_info,
-                                                           .ask = ask,
+                                                           .api_get = get_local_api,
                                                            .query = serve_query,
                                                            .arg = r },
                                     r->o->concurrency, &err);
     ok = r->server != NULL;
+
     if (ok) {
         endpoints_wait(r->endpoints);
         role_process_ready(&r->process, true);
@@ -627,9 +646,10 @@ static int run(const struct command_line *cl)
     } else {
         log_error("running command failed", LOG_ERR(&err));
     }
+
     store_server_stop(r->server);
-    role_process_deafen(&r->process);
-    queries_stop(r->web.queries.pools[API_V1_QUERIES]);
+    role_process_stop_listening(&r->process);
+    query_pool_stop(r->web.queries.pools[API_V1_QUERIES]);
     role_process_close(&r->process);
     role_web_deinit(&r->web);
     endpoints_stop(r->endpoints);

@@ -1,5 +1,5 @@
-/* Sizes and times of the files are looked at every second, and their content when those have changed, or the interval is over: what is
- * compared is content, so that a file that was written again as it was reloads nothing. */
+/* Polls the sizes and modification times of the files every second. When they change, or the watch
+ * interval ends, it hashes the contents. Only changed contents cause a reload. */
 #include "server/thanos/reloader.h"
 
 #include "base/crypto/hash.h"
@@ -14,9 +14,9 @@
 #include <errno.h>
 #include <signal.h>
 
-#define LOOK_EVERY_MS  1000
-#define FILE_BYTES_MAX ((size_t)64 << 20)
-#define DEPTH_MAX      16
+#define POLL_INTERVAL_MS 1000
+#define FILE_BYTES_MAX   ((size_t)64 << 20)
+#define DEPTH_MAX        16
 
 struct reloader_stats {
     struct counter reloads, failures, applies, apply_failures;
@@ -42,8 +42,10 @@ static const struct metric_desc descs[] = {
 
 struct reloader {
     struct reloader_options o;
-    struct buf looks,
-        content; /* of the files when they were last looked at, and when Prometheus last took them */
+
+    /* The file sizes and times at the last check, and the content hashes at the last successful
+     * reload. */
+    struct buf file_stats, content;
     struct reloader_stats stats;
 };
 
@@ -60,13 +62,15 @@ static bool walk(struct reloader *r, struct str path, int depth, visit_file *vis
     struct buf names = { 0 };
     struct path below = { 0 };
     struct str rest, name;
+
     if (!fs->stat(fs, path, &st, err))
         return false;
     if (!st.is_dir)
         return visit(r, path, &st, out, err);
-    bool ok = depth < DEPTH_MAX
-                  ? fs->list(fs, path, &names, err)
-                  : err_set(err, ERR_LIMIT, "%.*s: folders are nested too deeply", STR_ARG(path));
+
+    bool ok = depth < DEPTH_MAX ? fs->list(fs, path, &names, err)
+                                : err_set(err, ERR_LIMIT, "%.*s: directories are nested too deeply",
+                                          STR_ARG(path));
     for (rest = buf_view(&names); ok && names_next(&rest, &name);)
         ok = walk(r, path_set(&below, "%.*s/%.*s", STR_ARG(path), STR_ARG(name)), depth + 1, visit,
                   out, err);
@@ -83,8 +87,8 @@ static bool walk_all(struct reloader *r, visit_file *visit, struct buf *out, str
     return ok;
 }
 
-static bool add_look(struct reloader *r, struct str path, const struct fs_stat *st, struct buf *out,
-                     struct err *err)
+static bool add_file_stat(struct reloader *r, struct str path, const struct fs_stat *st,
+                          struct buf *out, struct err *err)
 {
     (void)r;
     (void)err;
@@ -122,7 +126,7 @@ static bool write_output(struct reloader *r, struct err *err)
     return ok;
 }
 
-/* ---- telling Prometheus ---- */
+/* ---- triggering a reload ---- */
 
 static bool has_name(struct fs *fs, struct str pid, struct str name)
 {
@@ -147,10 +151,12 @@ static bool signal_process(struct reloader *r, struct err *err)
         buf_deinit(&names);
         return false;
     }
+
     for (rest = buf_view(&names); !pid && names_next(&rest, &name);)
         if (num_parse_u64(name, 10, &n) && has_name(r->o.fs, name, r->o.process_name))
             pid = n;
     buf_deinit(&names);
+
     if (!pid)
         return err_set(err, ERR_NOT_FOUND, "failed to find process matching \"%.*s\"",
                        STR_ARG(r->o.process_name));
@@ -158,12 +164,13 @@ static bool signal_process(struct reloader *r, struct err *err)
            err_errno(err, errno, "signal process %llu", (unsigned long long)pid);
 }
 
-static bool tell(struct reloader *r)
+static bool trigger_reload(struct reloader *r)
 {
     struct err err;
     counter_add(&r->stats.reloads, 1);
     bool ok = r->o.process_name.n ? signal_process(r, &err) : prometheus_api_reload(r->o.api, &err);
     gauge_set(&r->stats.ok, ok);
+
     if (ok) {
         gauge_set(&r->stats.at, (double)clock_wall_ms() / 1000);
         log_info("Reload triggered", LOG_STR("cfg_in", r->o.config_file),
@@ -177,7 +184,8 @@ static bool tell(struct reloader *r)
 
 /* ---- the thread ---- */
 
-/* False: Prometheus has not taken what is there; it is tried again. */
+/* Reloads Prometheus if the contents have changed. Returns false if the attempt must be repeated.
+ */
 static bool apply(struct reloader *r)
 {
     struct buf content = { 0 };
@@ -186,10 +194,13 @@ static bool apply(struct reloader *r)
     bool ok = walk_all(r, add_content, &content, &err) && write_output(r, &err);
     if (!ok) {
         counter_add(&r->stats.apply_failures, 1);
-        log_error("The files for Prometheus cannot be read or written", LOG_ERR(&err));
+        log_error("Failed to read or write the Prometheus configuration files", LOG_ERR(&err));
     }
-    ok = ok && (str_eq(buf_view(&content), buf_view(&r->content)) || tell(r));
-    buf_reset(&r->content); /* after a failure even the files that were taken last are news */
+
+    ok = ok && (str_eq(buf_view(&content), buf_view(&r->content)) || trigger_reload(r));
+
+    /* After a failure, the next attempt reloads even if the files were reverted. */
+    buf_reset(&r->content);
     if (ok)
         buf_str(&r->content, buf_view(&content));
     buf_deinit(&content);
@@ -200,24 +211,25 @@ void reloader_run(void *reloader)
 {
     struct reloader *r = reloader;
     int64_t since = 0, pause = 0;
-    while (http_blocking_pause(r->o.line, pause, r->o.stop)) {
+    while (http_blocking_pause(r->o.client, pause, r->o.stop)) {
         struct buf looks = { 0 };
-        struct err ignored; /* apply() tells it */
-        bool same = walk_all(r, add_look, &looks, &ignored) &&
-                    str_eq(buf_view(&looks), buf_view(&r->looks));
-        pause = LOOK_EVERY_MS;
+        struct err ignored; /* apply() logs the error. */
+        bool same = walk_all(r, add_file_stat, &looks, &ignored) &&
+                    str_eq(buf_view(&looks), buf_view(&r->file_stats));
+
+        pause = POLL_INTERVAL_MS;
         since += pause;
         if (!same || since >= r->o.watch_ms) {
             since = 0;
-            buf_reset(&r->looks);
+            buf_reset(&r->file_stats);
             if (apply(r))
-                buf_str(&r->looks, buf_view(&looks));
+                buf_str(&r->file_stats, buf_view(&looks));
             else
                 pause = r->o.retry_ms;
         }
         buf_deinit(&looks);
     }
-    buf_deinit(&r->looks);
+    buf_deinit(&r->file_stats);
     buf_deinit(&r->content);
 }
 

@@ -1,7 +1,8 @@
-/* Keeps the files of the Prometheus beside a sidecar in force: when its configuration or rules change, it is told to reload. $(NAME) in the
- * configuration is replaced from the environment on the way into the file that Prometheus reads.
+/* Makes the Prometheus next to a sidecar reload when its configuration or rule files change. The
+ * reloader can also write a copy of the configuration in which each $(NAME) is replaced from the
+ * environment.
  *
- * Thread: one of its own. Upstream: thanos pkg/reloader. */
+ * It runs on its own thread. Upstream: thanos pkg/reloader. */
 #ifndef TOCSIN_SERVER_THANOS_RELOADER_H
 #define TOCSIN_SERVER_THANOS_RELOADER_H
 
@@ -15,15 +16,21 @@ struct reloader_options {
     struct str config_file, output_file; /* may be empty */
     struct str_list rule_dirs;
     int64_t watch_ms, retry_ms;
-    struct str process_name; /* SIGHUP goes to this one; empty: asked over HTTP */
+
+    /* The process that receives SIGHUP. If empty, the reload is requested over HTTP. */
+    struct str process_name;
     struct prometheus_api *api;
-    struct http_blocking *line;
+    struct http_blocking *client;
     const _Atomic bool *stop;
     struct metric_registry *registry;
 };
 struct reloader;
+
+/* Creates a reloader in the arena, or returns NULL if there is nothing to watch. */
 struct reloader *reloader_new(
     struct arena *a, const struct reloader_options *o); /* NULL: there is nothing to watch */
-void reloader_run(void *reloader);                      /* until *stop */
+
+/* Watches the files until *stop is set. */
+void reloader_run(void *reloader);
 
 #endif

@@ -1,4 +1,5 @@
-/* What every role has: a loop that waits for signals, a listener with probes and metrics. */
+/* Implements the event loop, signal handling, HTTP listener and flag helpers that all roles share.
+ */
 #include "server/thanos/role.h"
 
 #include "base/crypto/aead.h"
@@ -40,7 +41,7 @@ static void on_signal(void *arg, int signo)
     struct role_process *p = arg;
     if (signo == SIGHUP) {
         if (p->reload)
-            reload_ask(p->reload, NULL);
+            reload_request(p->reload, NULL);
         return;
     }
     log_info("caught signal. Exiting.", LOG_INT("signal", signo));
@@ -58,7 +59,7 @@ void role_process_init(struct role_process *p, const struct command_line *cl)
 
 /* ---- HTTP ---- */
 
-static void answer_metrics(struct role_process *p, struct http_exchange *x)
+static void serve_metrics(struct role_process *p, struct http_exchange *x)
 {
     struct expfmt_choice choice = expfmt_negotiate(http_request_header(&x->request, STR("Accept")));
     x->response.status = 200;
@@ -71,23 +72,23 @@ static void handle(void *arg, struct http_exchange *x)
 {
     struct role_process *p = arg;
     struct str path = x->request.path;
-    const bool asks_ready = str_eq(path, STR("/-/ready"));
+    const bool is_ready_probe = str_eq(path, STR("/-/ready"));
     if (str_eq(path, STR("/metrics"))) {
-        answer_metrics(p, x);
-    } else if (asks_ready || str_eq(path, STR("/-/healthy"))) {
-        const bool ok = !asks_ready || atomic_load(&p->ready);
+        serve_metrics(p, x);
+    } else if (is_ready_probe || str_eq(path, STR("/-/healthy"))) {
+        const bool ok = !is_ready_probe || atomic_load(&p->ready);
         http_response_text(&x->response, ok ? 200 : 503, STR("text/plain; charset=utf-8"),
                            ok ? STR("OK") : STR("NOT OK"));
     } else if (p->web) {
         web_access_serve(p->web, x);
         return;
     } else {
-        http_answer_error(&x->response, 404, STR("404 page not found"));
+        http_respond_error(&x->response, 404, STR("404 page not found"));
     }
     http_exchange_finish(x);
 }
 
-static bool is_vital(const struct http_request *req)
+static bool is_probe_request(const struct http_request *req)
 {
     return str_starts(req->path, STR("/-/"));
 }
@@ -99,19 +100,22 @@ bool role_process_open(struct role_process *p, struct err *err)
     p->signals = signals_new(p->loop, on_signal, p, err);
     if (!p->signals)
         return false;
+
     p->access = web_access_open(fs_posix(), o->http_config, err);
     if (!p->access)
         return err_wrap(err, "--http.config");
+
     const struct http_listener listener = { .address = o->http_address, .fd = -1 };
     const struct http_server_config config = { .listeners = &listener,
                                                .listeners_count = 1,
                                                .hooks = web_access_hooks(p->access),
                                                .handle = handle,
                                                .arg = p,
-                                               .vital = is_vital };
+                                               .is_health_check = is_probe_request };
     p->server = http_server_new(&config, err);
     if (!p->server || !http_server_start(p->server, err))
         return false;
+
     log_info("listening for requests and metrics", LOG_CSTR("service", "http/server"),
              LOG_STR("address", http_server_address(p->server, 0)));
     return true;
@@ -123,18 +127,19 @@ void role_process_ready(struct role_process *p, bool ready)
         return;
     log_info("changing probe status", LOG_CSTR("status", ready ? "ready" : "not-ready"));
     if (ready)
-        (void)service_notify(STR("READY=1"));
+        (void)systemd_notify(STR("READY=1"));
 }
 
 void role_process_wait(struct role_process *p)
 {
-    if (!atomic_load(&p->ending)) /* a signal may have come while the loop ran for the start */
+    /* A signal may have arrived while the loop ran during startup. */
+    if (!atomic_load(&p->ending))
         loop_run(p->loop);
     atomic_store(&p->ready, false);
-    (void)service_notify(STR("STOPPING=1"));
+    (void)systemd_notify(STR("STOPPING=1"));
 }
 
-void role_process_deafen(struct role_process *p)
+void role_process_stop_listening(struct role_process *p)
 {
     if (!p->server)
         return;
@@ -145,7 +150,7 @@ void role_process_deafen(struct role_process *p)
 
 void role_process_close(struct role_process *p)
 {
-    role_process_deafen(p);
+    role_process_stop_listening(p);
     web_access_close(p->access);
     signals_free(p->signals);
     loop_free(p->loop);
@@ -165,23 +170,25 @@ void role_web_init(struct role_web *w, struct role_process *p, const struct comm
                               .features_json = STR("{}") };
     for (size_t i = 0; i < names.n; i++)
         w->api.features |= promql_feature(names.v[i]);
+
     w->api.flags = flag_values(p->arena, flags, p->options, &w->api.flags_count);
     w->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, p->registry);
-    w->door = (struct web){ .v1 = &w->api,
-                            .control = &w->control,
-                            .get_limit = INT32_MAX,
-                            .registry = p->registry,
-                            .version = STR(TOCSIN_VERSION),
-                            .prefix = web_prefix(p->arena, prefix) };
-    metric_stats_init(web_metrics, web_metrics_count, &w->door.stats);
-    web_open(&w->door);
-    p->web = &w->door;
+
+    w->router = (struct web){ .v1 = &w->api,
+                              .control = &w->control,
+                              .get_limit = INT32_MAX,
+                              .registry = p->registry,
+                              .version = STR(TOCSIN_VERSION),
+                              .prefix = web_prefix(p->arena, prefix) };
+    metric_stats_init(web_metrics, web_metrics_count, &w->router.stats);
+    web_open(&w->router);
+    p->web = &w->router;
 }
 
 void role_web_deinit(struct role_web *w)
 {
     query_log_free(w->queries.log);
-    metric_stats_deinit(web_metrics, web_metrics_count, &w->door.stats);
+    metric_stats_deinit(web_metrics, web_metrics_count, &w->router.stats);
 }
 
 static const struct bind client_fields[] = {
@@ -197,6 +204,7 @@ struct str_list role_split_lists(struct arena *a, const struct str_list *lists)
     for (size_t i = 0; i < lists->n; i++)
         for (size_t k = 0; k < lists->v[i].n; k++)
             commas += lists->v[i].p[k] == ',';
+
     struct str *v = arena_alloc_array(a, lists->n + commas, sizeof *v), part;
     for (size_t i = 0; i < lists->n; i++)
         for (struct str rest = lists->v[i]; str_split(&rest, ',', &part);)
@@ -239,6 +247,7 @@ bool role_time(const char *flag, struct str text, int64_t *t, bool *moves, struc
         *t = wire_time_to_ms(at);
         return true;
     }
+
     if (!duration_parse(back ? str_from(text, 1) : text, &ms, &ignored))
         return err_set(err, ERR_INVALID,
                        "--%s: \"%.*s\" is neither a time (RFC 3339) nor a duration", flag,

@@ -1,16 +1,20 @@
-/* Thanos's roles: `tocsin compact --wait ...` takes the flags of `thanos compact`, does its work and ends with its exit codes. A role
- * is a row in cmd/tocsin/roles.c; what all have in common (log, signals, listener, probes, /metrics) is here.
+/* Common code of the Thanos roles. A command such as `tocsin compact` accepts the flags of `thanos
+ * compact` and uses the same exit codes. Roles are listed in cmd/tocsin/roles.c. This file provides
+ * their logging flags, signal handling, HTTP listener, probes and /metrics.
  *
- *     struct x_options { struct role_options common; ... };        flags: ROLE_FLAGS(struct x_options, common), then its own
- *     int run(const struct command_line *cl)
- *         role_process_open(&p, &err)                              answers probes from now on, is not ready
- *         ... start threads ...
- *         role_process_ready(&p, true)
- *         role_process_wait(&p)                                    until a signal, or role_process_end()
- *         ... stop threads ...
- *         role_process_close(&p)
+ * The options of a role begin with struct role_options, and its flag table includes ROLE_FLAGS. Its
+ * run function follows this sequence:
  *
- * Thread: main, except where it says any. Upstream: thanos cmd/thanos, pkg/extkingpin, pkg/prober. */
+ *     role_process_init(&p, cl)
+ *     role_process_open(&p, &err)     serves probes, but is not ready yet
+ *     ... start threads ...
+ *     role_process_ready(&p, true)
+ *     role_process_wait(&p)           until a signal or role_process_end()
+ *     ... stop threads ...
+ *     role_process_close(&p)
+ *
+ * The functions run on the main thread unless noted otherwise. Upstream: thanos cmd/thanos,
+ * pkg/extkingpin, pkg/prober. */
 #ifndef TOCSIN_SERVER_THANOS_ROLE_H
 #define TOCSIN_SERVER_THANOS_ROLE_H
 
@@ -31,8 +35,12 @@ struct role {
     const char *name;            /* the first word of the command line */
     const char *help;            /* a one-line summary, a blank line, then details */
     const struct command *flags; /* a command without a name */
-    size_t options_bytes; /* of the struct that the flags fill; it begins with role_options */
-    int (*run)(const struct command_line *cl); /* cl->values are the options; exit code */
+
+    /* The size of the options struct, which begins with struct role_options. */
+    size_t options_bytes;
+
+    /* Runs the role with the options in cl->values and returns the exit code. */
+    int (*run)(const struct command_line *cl);
 };
 extern const struct role compact_role, sidecar_role, store_role, query_role, rule_role;
 
@@ -53,7 +61,9 @@ struct role_options {
       .fallback = (fallback_),                                                                     \
       .help = (help_),                                                                             \
       __VA_ARGS__ }
-/* Rows of the table of flags; `common` is the member of `type`. */
+
+/* Expands to the common entries of a flag table. `common` is the struct role_options member of
+ * `type`. */
 #define ROLE_FLAGS(type, common)                                                                   \
     FLAGS_HEADING("Logging"),                                                                      \
         ROLE_FLAG(type, ENUM, common.log_level, "log.level", "info", "Lowest severity to log.",    \
@@ -108,61 +118,82 @@ struct web_access;
 struct role_process {
     struct loop *loop;
     struct signals *signals;
-    struct metric_registry *registry; /* register before role_process_open() or from its thread */
+
+    /* Register metrics before role_process_open() or on the main thread. */
+    struct metric_registry *registry;
     struct http_server *server;
     struct web_access *access;
     struct loop_call end;
     const struct role_options *options;
-    struct arena *arena; /* the command line's, which lives as long as the process */
-    struct web
-        *web; /* takes all but /metrics, /-/healthy and /-/ready; NULL: there is nothing else */
-    struct reload *
-        reload; /* is asked at SIGHUP; NULL: nothing happens. Both are set before role_process_open() */
+    struct arena *arena; /* The arena of the command line, which lives as long as the process. */
+
+    /* Handles all paths except /metrics, /-/healthy and /-/ready; may be NULL. */
+    struct web *web;
+
+    /* Triggered by SIGHUP; may be NULL. Set this and `web` before role_process_open(). */
+    struct reload *reload;
     atomic_bool ready, ending;
 };
-/* Makes loop and registry. Cannot fail. */
-void role_process_init(struct role_process *p, const struct command_line *cl);
-MUST_CHECK bool role_process_open(struct role_process *p, struct err *err); /* binds and listens */
-void role_process_ready(struct role_process *p, bool ready);                /* any thread */
-void role_process_wait(struct role_process *p); /* until SIGTERM, SIGINT or role_process_end() */
-void role_process_end(struct role_process *p);  /* any thread, any number of times */
-void role_process_deafen(
-    struct role_process
-        *p); /* what handles requests is about to go: those under way end, and no more come */
-void role_process_close(
-    struct role_process *p); /* whatever was opened; threads that use the registry have ended */
 
-/* Prometheus's API and the pages, of roles that have them. */
+/* Creates the event loop and the metric registry. */
+void role_process_init(struct role_process *p, const struct command_line *cl);
+
+/* Installs the signal handlers and starts the HTTP server. */
+MUST_CHECK bool role_process_open(struct role_process *p, struct err *err);
+
+/* Sets the result of the readiness probe. May be called on any thread. */
+void role_process_ready(struct role_process *p, bool ready);
+
+/* Runs the event loop until SIGTERM, SIGINT or role_process_end(). */
+void role_process_wait(struct role_process *p);
+
+/* Makes role_process_wait() return. May be called repeatedly and on any thread. */
+void role_process_end(struct role_process *p);
+
+/* Stops the HTTP server after the requests in progress finish or the grace period ends. Call it
+ * before freeing anything that handlers use. */
+void role_process_stop_listening(struct role_process *p);
+
+/* Frees whatever was opened. Threads that use the registry must have ended. */
+void role_process_close(struct role_process *p);
+
+/* The Prometheus HTTP API and the web UI, for roles that serve them. */
 struct role_web {
-    struct web door;
+    struct web router;
     struct api control;
     struct api_v1 api;
     struct api_queries queries;
 };
-/* Fills what those have in common, and makes it the process's. `flags` have filled its options. */
+
+/* Initializes the common fields and installs the router in the process. `flags` is the table that
+ * filled the options of the process. */
 void role_web_init(struct role_web *w, struct role_process *p, const struct command *flags,
                    struct str prefix, bool no_cors, const struct str_list *features);
-void role_web_deinit(
-    struct role_web *w); /* once the process is deaf and the queries have stopped */
 
-/* How a peer is reached: --prometheus.http-client, http_config. */
+/* Call this after the HTTP server and the queries have stopped. */
+void role_web_deinit(struct role_web *w);
+
+/* HTTP client settings from --prometheus.http-client or an http_config section. */
 struct role_client {
     struct http_client_config http;
     const struct yaml_node *transport;
 };
 extern const struct bind_type role_client_bind;
 
-/* The parts of comma separated lists, all behind each other: "a,b" "c" is a, b, c. In the arena. */
+/* Splits comma-separated values into one list in the arena: "a,b" and "c" become a, b and c. */
 struct str_list role_split_lists(struct arena *a, const struct str_list *lists);
 
-/* What --FLAG says, or the file that --FLAG-file names, in the arena; empty: neither is given. ERR_INVALID: both are. */
+/* Returns, in the arena, the value of --FLAG or the contents of the file that --FLAG-file names.
+ * The result is empty if neither is given. Fails with ERR_INVALID if both are. */
 MUST_CHECK bool role_text(struct arena *a, const char *flag, struct str text, struct str file,
                           struct str *out, struct err *err);
-/* The same with $(NAME) from the environment. */
+
+/* Like role_text(), but also replaces each $(NAME) from the environment. */
 MUST_CHECK bool role_text_expanded(struct arena *a, const char *flag, struct str text,
                                    struct str file, struct str *out, struct err *err);
 
-/* A point in time as flags give it: RFC 3339, or a duration from now ("-2w"). Then it *moves, and *t is to be added to the time of day. */
+/* Parses a time flag into milliseconds. It is either an RFC 3339 timestamp or a duration such as
+ * "-2w". For a duration, *moves is set and *t is relative to the current time. */
 MUST_CHECK bool role_time(const char *flag, struct str text, int64_t *t, bool *moves,
                           struct err *err);
 

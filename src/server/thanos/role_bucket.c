@@ -21,12 +21,14 @@ bool role_bucket_open(struct role_bucket *b, const struct role_bucket_options *o
     if (ok && text.n == 0)
         ok = err_set(err, ERR_INVALID,
                      "either --objstore.config or --objstore.config-file is needed");
+
     if (ok)
         b->objstore = objstore_open(text, env_get, fs_posix(), STR("tocsin/" TOCSIN_VERSION), err);
     if (b->objstore) {
         b->bucket = objstore_bucket(b->objstore);
         bucket_register_metrics(b->bucket, registry, str_c(name));
     }
+
     arena_deinit(&arena);
     return b->objstore || err_wrap(err, "create bucket client");
 }
@@ -37,13 +39,15 @@ void role_bucket_close(struct role_bucket *b)
     *b = (struct role_bucket){ 0 };
 }
 
-/* ---- many at once ---- */
+/* ---- parallel execution ---- */
 
 void role_bucket_parallel(void *arg, size_t n, void (*one)(void *job, size_t i), void *job)
 {
     const struct role_bucket *b = arg;
+
+    /* A few reads do not justify a thread, so there is at most one for every four. */
     parallel_run("bucket", n / 4 < (size_t)b->concurrency ? n / 4 : (size_t)b->concurrency, n, one,
-                 job); /* a few are not worth a thread */
+                 job);
 }
 
 void role_workers(void *arg, size_t n, void (*one)(void *job, size_t i), void *job)
@@ -71,9 +75,10 @@ bool role_selector_read(struct role_selector *s, struct str text, struct str fil
     arena_init(&s->arena, ARENA_NO_LIMIT);
     if (!role_text_expanded(&s->arena, "selector.relabel-config", text, file, &yaml, err))
         return false;
+
     bool ok = yaml_parse(&s->doc, yaml, err);
     if (ok && s->doc.root) {
-        /* The text is a list; tables read objects. */
+        /* The document is a list, but the binding expects a mapping, so wrap it in one. */
         const struct yaml_node key = {
             .kind = YAML_STRING, .line = 1, .column = 1, .text = STR("rules")
         };
@@ -85,6 +90,7 @@ bool role_selector_read(struct role_selector *s, struct str text, struct str fil
         ok = bind_document(&b, &selector_bind, &root, &list, err) &&
              relabel_rules_finish(list.rules, list.rules_count, NAMES_UTF8, err);
     }
+
     s->rules = list.rules;
     s->count = list.rules_count;
     return ok || err_wrap(err, "--selector.relabel-config");

@@ -1,6 +1,7 @@
-/* The bucket of a role: --objstore.config and --objstore.config-file, and the relabeling rules that choose blocks in it.
+/* Opens the bucket of a role from --objstore.config or --objstore.config-file, and reads the
+ * relabeling rules that select its blocks.
  *
- * Thread: main; role_bucket_parallel() any. */
+ * The functions run on the main thread, except for the two bucket_parallel callbacks. */
 #ifndef TOCSIN_SERVER_THANOS_ROLE_BUCKET_H
 #define TOCSIN_SERVER_THANOS_ROLE_BUCKET_H
 
@@ -24,17 +25,24 @@ struct role_bucket_options {
 struct objstore;
 struct role_bucket {
     struct objstore *objstore;
-    struct bucket *bucket; /* NULL: none was configured, for roles that can do without */
+    struct bucket *bucket; /* NULL if the role runs without a bucket. */
     int concurrency;
 };
-/* `name` is the component's. The registry outlives it. ERR_INVALID: neither, or both, or a bad configuration. */
+
+/* Opens the bucket and registers its metrics under the component name `name`. The registry must
+ * outlive it. Fails with ERR_INVALID unless exactly one flag supplies a valid configuration. */
 MUST_CHECK bool role_bucket_open(struct role_bucket *b, const struct role_bucket_options *o,
                                  struct metric_registry *registry, const char *name,
                                  int concurrency, struct err *err);
-void role_bucket_close(struct role_bucket *b); /* no call is under way */
-bucket_parallel
-    role_bucket_parallel; /* small reads; its arg is the role_bucket: as many threads as `concurrency` says */
-bucket_parallel role_workers; /* long jobs; its arg is an int64_t: how many at once */
+
+/* Closes the bucket. No call on it may be in progress. */
+void role_bucket_close(struct role_bucket *b);
+
+/* Runs small reads on up to `concurrency` threads. Its argument is the struct role_bucket. */
+bucket_parallel role_bucket_parallel;
+
+/* Runs long jobs. Its argument points to an int64_t that limits their concurrency. */
+bucket_parallel role_workers;
 
 /* --selector.relabel-config, --selector.relabel-config-file: a list of rules. */
 struct role_selector {
@@ -45,6 +53,8 @@ struct role_selector {
 };
 MUST_CHECK bool role_selector_read(struct role_selector *s, struct str text, struct str file,
                                    struct err *err);
-void role_selector_release(struct role_selector *s); /* fine if it was never read */
+
+/* Frees the selector, which may also be merely zeroed. */
+void role_selector_release(struct role_selector *s);
 
 #endif

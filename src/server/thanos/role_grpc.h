@@ -1,4 +1,4 @@
-/* StoreAPI of a role: --grpc-address, its TLS and its limits. */
+/* The flags of a role's StoreAPI server: its address, TLS settings and limits. */
 #ifndef TOCSIN_SERVER_THANOS_ROLE_GRPC_H
 #define TOCSIN_SERVER_THANOS_ROLE_GRPC_H
 
@@ -44,6 +44,8 @@ struct role_grpc_options {
         ROLE_FLAG(type, GO_DURATION, grpc.age_ns, "grpc-server-max-connection-age", "60m",         \
                   "Connections have no maximum age.", .inactive = true)
 
+/* Starts the server for `source`, or returns NULL on failure. A concurrency of 0 selects the
+ * maximum. Call it on the main thread. */
 MUST_CHECK struct store_server *role_grpc_start(const struct role_grpc_options *o,
                                                 struct store_source source, int64_t concurrency,
                                                 struct err *err);

@@ -1,11 +1,13 @@
-/* `tocsin rule`: evaluates rules against queriers, in the place of `thanos rule`. What it finds goes to Alertmanagers and into a store of its own,
- * which queriers ask in turn, and whose blocks are shipped.
+/* Implements `tocsin rule`, the replacement for `thanos rule`. It evaluates rules through queriers,
+ * sends alerts to Alertmanagers, and writes series to a local TSDB, which it serves over the
+ * StoreAPI and uploads to a bucket.
  *
- *     rules thread --turn--> query threads --HTTP--> queriers
- *                                |--series--> store --StoreAPI--> queriers, --ship--> bucket
- *                                \--alerts--> forward --> Alertmanagers
+ *     rules thread --> query threads --HTTP or gRPC--> queriers
+ *                           |--series--> TSDB --> StoreAPI, shipper
+ *                           \--alerts--> notifier --> Alertmanagers
  *
- * All but the questions is a server's: its flags become the options and the configuration of one (ruler_config.h). */
+ * Except for the queries, it reuses the components of the server. Its flags are converted to server
+ * options and a configuration (see ruler_config.h). */
 #include "server/thanos/role.h"
 
 #include "base/log.h"
@@ -51,7 +53,7 @@ struct rule_options_given {
     int64_t query_files_ns, query_dns_ns, query_step_ns, alert_timeout_ns, alert_dns_ns,
         upload_concurrency;
     bool no_lock, wal_compression, x_functions, native_histograms, only_prometheus,
-        upload_compacted, ignore_block_size, go_on, skip_corrupted;
+        upload_compacted, ignore_block_size, allow_out_of_order, skip_corrupted;
 };
 
 #define F(kind, field, name, fallback, help, ...)                                                  \
@@ -149,7 +151,7 @@ static const struct flag flags[] = {
       .secret = true, .placeholder = "YAML"),
 
     ROLE_BUCKET_FLAGS(struct rule_options_given, bucket),
-    F(BOOL, go_on, "shipper.allow-out-of-order-uploads", "false",
+    F(BOOL, allow_out_of_order, "shipper.allow-out-of-order-uploads", "false",
       "Continue with newer blocks when an upload fails.", .hidden = true),
     F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json",
       "Name of the file in --data-dir that lists the uploaded blocks."),
@@ -215,18 +217,20 @@ struct rule_role {
     const struct rule_options_given *o;
     struct role_process process;
     struct role_bucket bucket;
-    struct options server_options; /* as a server's command line would have them */
+    struct options server_options; /* The equivalent options of a server. */
     struct process server;
     struct yaml_doc queriers_doc, alertmanagers_doc, relabel_doc, write_doc;
     struct labels labels;
-    struct buf config; /* the text */
-    struct http_blocking *line;
+    struct buf config; /* The generated prometheus.yml. */
+    struct http_blocking *http_client;
     struct queriers *queriers;
     struct shipper *shipper;
     struct tsdb *db;
+
+    /* Remote write is configured, so the TSDB keeps only the state of pending alerts. */
     bool
         is_stateless; /* --remote-write.config: the store only remembers for how long alerts have waited */
-    struct remote_sending *sending;
+    struct remote_write_service *sending;
     struct discovery_stats *discovery;
     struct alert_delivery *delivery;
     struct rules_thread *rules;
@@ -241,8 +245,8 @@ struct rule_role {
 
 static void count_group(void *arg, const struct rule_group_view *g)
 {
-    const struct str place[] = { g->file, g->name, g->partial ? STR("warn") : STR("abort") };
-    gauge_set(metric_vec_gauge(arg, place), (double)g->rules_count);
+    const struct str label_values[] = { g->file, g->name, g->partial ? STR("warn") : STR("abort") };
+    gauge_set(metric_vec_gauge(arg, label_values), (double)g->rules_count);
 }
 
 static void count_rules(void *stats, void *arg)
@@ -264,14 +268,14 @@ static const struct config *config_now(void *arg)
     return reload_config(((struct rule_role *)arg)->process.reload);
 }
 
-static void ask_control(void *arg, struct api_ask *q)
+static void handle_control(void *arg, struct api_op *q)
 {
     struct rule_role *r = arg;
-    if (q->what == API_RELOAD) {
-        reload_ask(r->process.reload, q);
+    if (q->type == API_RELOAD) {
+        reload_request(r->process.reload, q);
         return;
     }
-    q->ok = err_set(&q->err, ERR_UNAVAILABLE, "a ruler has none of that");
+    q->ok = err_set(&q->err, ERR_UNAVAILABLE, "this operation is not supported by a ruler");
     q->done(q);
 }
 
@@ -289,7 +293,7 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
     return storage_querier(r->web.api.local, a, q->mint, q->maxt, &part->querier, err);
 }
 
-static void tell(void *arg, struct arena *a, struct store_info *out)
+static void get_info(void *arg, struct arena *a, struct store_info *out)
 {
     struct rule_role *r = arg;
     struct store_span *span = ARENA_NEW(a, struct store_span);
@@ -311,12 +315,12 @@ static void tell(void *arg, struct arena *a, struct store_info *out)
                                 .has_status = true };
 }
 
-static bool ask(void *arg, struct arena *a, struct str path, struct str *data,
-                struct labels *external, struct err *err)
+static bool get_local_api(void *arg, struct arena *a, struct str path, struct str *data,
+                          struct labels *external, struct err *err)
 {
     struct rule_role *r = arg;
     *external = r->labels;
-    return own_api_get(&r->web.api, NULL, a, path, data, err);
+    return local_api_get(&r->web.api, NULL, a, path, data, err);
 }
 
 /* ---- background ---- */
@@ -326,7 +330,7 @@ static void maintain(void *arg)
     struct rule_role *r = arg;
     do
         tsdb_maintain(r->db, clock_wall_ms(), &r->stop);
-    while (http_blocking_pause(r->line, MAINTENANCE_MS, &r->stop));
+    while (http_blocking_pause(r->http_client, MAINTENANCE_MS, &r->stop));
 }
 
 static void upload(void *arg)
@@ -337,8 +341,8 @@ static void upload(void *arg)
     do
         if (!shipper_round(r->shipper, r->labels, clock_wall_ms(), &more, &err) &&
             err.code != ERR_CANCELLED)
-            log_warn("shipping blocks failed; it is tried again", LOG_ERR(&err));
-    while (http_blocking_pause(r->line, more ? 0 : SHIP_EVERY_MS, &r->stop));
+            log_warn("Failed to upload blocks, will retry", LOG_ERR(&err));
+    while (http_blocking_pause(r->http_client, more ? 0 : SHIP_EVERY_MS, &r->stop));
 }
 
 static bool is_held(void *arg, const struct ulid *u, int level, enum tsdb_end how)
@@ -358,6 +362,7 @@ static bool read_queriers(struct rule_role *r, struct ruler_peers_list *out, str
     if (!role_text_expanded(r->process.arena, "query.config", o->query_config, o->query_config_file,
                             &yaml, err))
         return false;
+
     if (yaml.n && (o->queries.n || o->query_files.n || o->grpc_queries.n))
         return err_set(err, ERR_INVALID,
                        "--query/--query.sd-files/--grpc-query-endpoint and --query.config* "
@@ -367,6 +372,7 @@ static bool read_queriers(struct rule_role *r, struct ruler_peers_list *out, str
                err_wrap(err, "query configuration");
     if (o->queries.n == 0 && o->query_files.n == 0 && o->grpc_queries.n == 0)
         return err_set(err, ERR_INVALID, "no query configuration parameter was given");
+
     out->v = arena_alloc_array(r->process.arena, o->queries.n + 2, sizeof *out->v);
     for (; out->n < o->queries.n; out->n++) {
         if (str_among(o->queries.v, out->n, o->queries.v[out->n]))
@@ -375,6 +381,7 @@ static bool read_queriers(struct rule_role *r, struct ruler_peers_list *out, str
         if (!ruler_querier_parse(r->process.arena, o->queries.v[out->n], &out->v[out->n], err))
             return false;
     }
+
     if (o->query_files.n) {
         struct ruler_files *files = ARENA_NEW(r->process.arena, struct ruler_files);
         files->files = o->query_files;
@@ -393,6 +400,7 @@ static bool read_alertmanagers(struct rule_role *r, struct ruler_peers_list *out
     if (!role_text_expanded(r->process.arena, "alertmanagers.config", o->alert_config,
                             o->alert_config_file, &yaml, err))
         return false;
+
     if (yaml.n && o->alertmanagers.n)
         return err_set(err, ERR_INVALID,
                        "--alertmanagers.url and --alertmanagers.config* parameters cannot be "
@@ -400,6 +408,7 @@ static bool read_alertmanagers(struct rule_role *r, struct ruler_peers_list *out
     if (yaml.n)
         return ruler_alertmanagers_read(r->process.arena, &r->alertmanagers_doc, yaml, out, err) ||
                err_wrap(err, "--alertmanagers.config");
+
     out->v = arena_alloc_array(r->process.arena, o->alertmanagers.n, sizeof *out->v);
     for (; out->n < o->alertmanagers.n; out->n++)
         if (!ruler_alertmanager_parse(r->process.arena, o->alertmanagers.v[out->n],
@@ -438,11 +447,13 @@ static bool write_config(struct rule_role *r, struct err *err)
         !role_text_expanded(r->process.arena, "alert.relabel-config", o->relabel, o->relabel_file,
                             &relabel, err))
         return false;
+
     if (relabel.n && !yaml_parse(&r->relabel_doc, relabel, err))
         return err_wrap(err, "--alert.relabel-config");
     c.relabel = r->relabel_doc.root;
     if (c.relabel && !bind_is_null(c.relabel) && c.relabel->kind != YAML_SEQUENCE)
         return err_set(err, ERR_INVALID, "--alert.relabel-config: a list of rules is expected");
+
     if (!read_remote_write(r, &c.remote_write, err))
         return false;
     ruler_config_write(&c, &r->config);
@@ -455,8 +466,10 @@ static bool load(void *arg, struct config **c, struct err *err)
     const struct config_options options = { .fs = fs_posix(), .tsdb_path_given = true };
     if (!config_load(buf_view(&r->config), &options, c, NULL, err))
         return false;
-    (*c)->prometheus.rule_files =
-        r->o->rule_files; /* not through the text: here folders may be patterns, too */
+
+    /* These patterns bypass the generated text, because they may also have wildcards in directory
+     * names. */
+    (*c)->prometheus.rule_files = r->o->rule_files;
     return true;
 }
 
@@ -467,7 +480,7 @@ static void reloaded(void *arg, bool ok, wall_ms at)
     gauge_set(&r->stats.reload_time, (double)at / 1000);
 }
 
-static void be_a_server(struct rule_role *r)
+static void init_server_options(struct rule_role *r)
 {
     const struct rule_options_given *o = r->o;
     r->server_options = (struct options){
@@ -482,6 +495,7 @@ static void be_a_server(struct rule_role *r)
         .tsdb_path = o->data_dir,
         .remote_flush_deadline_ms = DRAIN_MS,
     };
+
     r->process.reload = reload_new(&(struct reload_options){
         .loop = r->process.loop, .load = load, .arg = r, .path = STR("flags") });
     r->server = (struct process){ .options = &r->server_options,
@@ -499,7 +513,7 @@ static bool open_store(struct rule_role *r, struct err *err)
 {
     const struct rule_options_given *o = r->o;
     if (r->is_stateless) {
-        log_info("series go to remote write, not into a bucket");
+        log_info("Remote write is configured, block uploads are disabled");
     } else if (o->bucket.config.n == 0 && o->bucket.config_file.n == 0) {
         log_info("no supported bucket was configured, uploads will be disabled");
     } else {
@@ -510,11 +524,12 @@ static bool open_store(struct rule_role *r, struct err *err)
                                               .file_name = o->meta_file,
                                               .bucket = r->bucket.bucket,
                                               .source = STR("ruler"),
-                                              .go_on = o->go_on,
+                                              .allow_out_of_order = o->allow_out_of_order,
                                               .hashes = o->hash_func.n > 0,
                                               .registry = r->process.registry };
         r->shipper = shipper_new(&ship);
     }
+
     const struct tsdb_options t = { .fs = fs_posix(),
                                     .dir = o->data_dir,
                                     .block_ms = o->block_ms,
@@ -525,8 +540,9 @@ static bool open_store(struct rule_role *r, struct err *err)
                                     .seed = (uint64_t)clock_wall().ns,
                                     .is_held = is_held,
                                     .held_arg = r,
-                                    .log_only = r->is_stateless,
-                                    .log_max_bytes = r->is_stateless ? UINT64_C(4) << 30 : 0 };
+                                    .agent_mode = r->is_stateless,
+                                    .wal_max_bytes = r->is_stateless ? UINT64_C(4) << 30 : 0 };
+
     if (!fs_mkdir_all(fs_posix(), o->data_dir, err) || !tsdb_open(&t, clock_wall_ms(), &r->db, err))
         return err_wrap(err, "open TSDB");
     tsdb_register_metrics(r->db, r->process.registry);
@@ -540,7 +556,7 @@ static bool start_queries(struct rule_role *r, struct err *err)
     if (!read_queriers(r, &peers, err))
         return false;
     const struct queriers_options q = { .peers = peers,
-                                        .line = r->line,
+                                        .client = r->http_client,
                                         .get = str_eq(o->query_method, STR("GET")),
                                         .plain = o->only_prometheus,
                                         .dns_ms = o->query_dns_ns / 1000000,
@@ -548,10 +564,11 @@ static bool start_queries(struct rule_role *r, struct err *err)
                                         .stop = &r->stop,
                                         .registry = r->process.registry };
     r->queriers = queriers_new(&q, err);
-    const struct queries_options pool = { .concurrency = SERIES_CONCURRENT,
-                                          .rule_threads = SERIES_CONCURRENT,
-                                          .registry = r->process.registry };
-    return r->queriers && queries_start(&pool, &r->web.queries.pools[API_V1_QUERIES], err);
+
+    const struct query_pool_options pool = { .concurrency = SERIES_CONCURRENT,
+                                             .rule_threads = SERIES_CONCURRENT,
+                                             .registry = r->process.registry };
+    return r->queriers && query_pool_start(&pool, &r->web.queries.pools[API_V1_QUERIES], err);
 }
 
 static bool start_rules(struct rule_role *r, struct err *err)
@@ -560,12 +577,13 @@ static bool start_rules(struct rule_role *r, struct err *err)
                                           .features = r->web.api.features,
                                           .concurrent = r->o->concurrency > 1,
                                           .storage = tsdb_storage(r->db),
-                                          .ask = queriers_ask,
-                                          .ask_arg = r->queriers,
+                                          .query = queriers_query,
+                                          .query_arg = r->queriers,
                                           .queries = &r->web.queries };
-    if ((r->is_stateless && !remote_sending_start(&r->server, r->db, &r->sending, err)) ||
+    if ((r->is_stateless && !remote_write_start(&r->server, r->db, &r->sending, err)) ||
         !ruler_template_split(r->o->alert_template, &rules.graph_before, &rules.graph_after, err))
         return false;
+
     r->discovery = discovery_stats_new(r->process.registry);
     r->delivery = alert_delivery_start(&r->server, r->discovery, err);
     if (!r->delivery)
@@ -582,22 +600,23 @@ static bool open_web(struct rule_role *r, struct err *err)
     api->ruler = &r->labels;
     api->rules = rules_thread_list;
     api->rules_arg = r->rules;
-    api->alertmanagers = alert_delivery_places;
+    api->alertmanagers = alert_delivery_targets;
     api->alertmanagers_arg = r->delivery;
     r->web.control.backend =
-        (struct api_backend){ .arg = r, .ask = ask_control, .config = config_now };
-    r->web.door.lifecycle_open = true;
+        (struct api_backend){ .arg = r, .submit = handle_control, .config = config_now };
+    r->web.router.lifecycle_open = true;
     return role_process_open(&r->process, err);
 }
 
 static bool start(struct rule_role *r, struct err *err)
 {
     struct config *c;
-    be_a_server(r);
+    init_server_options(r);
     role_web_init(&r->web, &r->process, &command, r->o->web.route_prefix, r->o->web.cors_disabled,
                   &r->o->features);
     reload_add(r->process.reload, &(struct reload_participant){ .arg = r, .ended = reloaded });
     metric_registry_add(r->process.registry, descs, ARRAY_LEN(descs), &r->stats, count_rules, r);
+
     if (!ruler_labels_parse(r->process.arena, &r->o->labels, &r->labels, err) ||
         !write_config(r, err) || !load(r, &c, err))
         return false;
@@ -608,8 +627,9 @@ static bool start(struct rule_role *r, struct err *err)
     }
     if (!reload_first(r->process.reload, c, err))
         return false;
+
     const struct store_source source = {
-        .open = open_parts, .info = tell, .ask = ask, .arg = r, .is_leaf = true
+        .open = open_parts, .info = get_info, .api_get = get_local_api, .arg = r, .is_leaf = true
     };
     r->store = role_grpc_start(&r->o->grpc, source, SERIES_CONCURRENT, err);
     return r->store && thread_start(&r->maintainer, "compact", maintain, r, err) &&
@@ -620,16 +640,18 @@ static void stop(struct rule_role *r)
 {
     reload_stop(r->process.reload);
     store_server_stop(r->store);
-    role_process_deafen(&r->process);
+    role_process_stop_listening(&r->process);
     atomic_store(&r->stop, true);
     if (r->bucket.bucket)
         bucket_stop(r->bucket.bucket);
+
     rules_thread_stop(r->rules);
     alert_delivery_stop(r->delivery, DRAIN_MS);
-    remote_sending_stop(r->sending);
-    queries_stop(r->web.queries.pools[API_V1_QUERIES]);
+    remote_write_stop(r->sending);
+    query_pool_stop(r->web.queries.pools[API_V1_QUERIES]);
     thread_join(&r->maintainer);
     thread_join(&r->uploader);
+
     reload_free(r->process.reload);
     tsdb_close(r->db);
     role_process_close(&r->process);
@@ -638,7 +660,7 @@ static void stop(struct rule_role *r)
     queriers_free(r->queriers);
     shipper_free(r->shipper);
     role_bucket_close(&r->bucket);
-    http_blocking_free(r->line);
+    http_blocking_free(r->http_client);
     metric_stats_deinit(descs, ARRAY_LEN(descs), &r->stats);
     struct yaml_doc *const docs[] = { &r->queriers_doc, &r->alertmanagers_doc, &r->relabel_doc,
                                       &r->write_doc };
@@ -654,7 +676,8 @@ static int run(const struct command_line *cl)
     r->o = cl->values;
     metric_stats_init(descs, ARRAY_LEN(descs), &r->stats);
     role_process_init(&r->process, cl);
-    r->line = http_blocking_new("rule", STR("thanos-rule/" TOCSIN_VERSION));
+    r->http_client = http_blocking_new("rule", STR("thanos-rule/" TOCSIN_VERSION));
+
     bool ok = start(r, &err);
     if (ok) {
         role_process_ready(&r->process, true);

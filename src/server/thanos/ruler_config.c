@@ -1,3 +1,4 @@
+/* Parses the querier and Alertmanager settings of a ruler, and generates its prometheus.yml. */
 #include "server/thanos/ruler_config.h"
 
 #include "base/num.h"
@@ -15,14 +16,14 @@ static const struct bind files_fields[] = {
     BIND_STRS(struct ruler_files, files, "files",
               "Files of addresses; the last part of a path may be a pattern."),
     BIND_SCALAR(struct ruler_files, refresh_ms, "refresh_interval",
-                "How often they are read again.", &duration_scalar, .fallback = "5m"),
+                "How often to read the files again.", &duration_scalar, .fallback = "5m"),
 };
 static const struct bind_type files_bind =
     BIND_TYPE("clientconfig.HTTPFileSDConfig", struct ruler_files, files_fields);
 
 #define PEERS_ROWS                                                                                 \
     BIND_TREE(struct ruler_peers, http, "http_config",                                             \
-              "How they are reached: credentials, TLS, a proxy.",                                  \
+              "HTTP client settings: credentials, TLS and proxy.",                                 \
               .go_type = "clientconfig.HTTPClientConfig"),                                         \
         BIND_STRS(struct ruler_peers, addresses, "static_configs", "Addresses."),                  \
         BIND_LIST(struct ruler_peers, files, "file_sd_configs", "Files of addresses.",             \
@@ -37,15 +38,15 @@ static const struct bind_type grpc_bind =
     BIND_TYPE("clientconfig.GRPCConfig", struct ruler_grpc, grpc_fields);
 static const struct bind querier_fields[] = {
     PEERS_ROWS,
-    BIND_OBJECT(struct ruler_peers, grpc, "grpc_config", "Queriers that are asked by gRPC.",
+    BIND_OBJECT(struct ruler_peers, grpc, "grpc_config", "Queriers that are called over gRPC.",
                 &grpc_bind),
 };
 static const struct bind_type querier_bind =
     BIND_TYPE("clientconfig.Config", struct ruler_peers, querier_fields);
 static const struct bind alertmanager_fields[] = {
     PEERS_ROWS,
-    BIND_SCALAR(struct ruler_peers, timeout_ms, "timeout", "Of a request.", &duration_scalar,
-                .fallback = "10s"),
+    BIND_SCALAR(struct ruler_peers, timeout_ms, "timeout", "Timeout of one request.",
+                &duration_scalar, .fallback = "10s"),
     BIND_STR(struct ruler_peers, api_version, "api_version", "v2.", .fallback = "v2"),
 };
 static const struct bind_type alertmanager_bind =
@@ -79,6 +80,7 @@ bool ruler_alertmanagers_read(struct arena *a, struct yaml_doc *doc, struct str 
 {
     if (!yaml_parse(doc, yaml, err))
         return false;
+
     const struct yaml_node *root = doc->root;
     if (root && !bind_is_null(root) && root->kind != YAML_MAPPING)
         return err_set_at(err, ERR_INVALID, root->line, 0,
@@ -88,6 +90,7 @@ bool ruler_alertmanagers_read(struct arena *a, struct yaml_doc *doc, struct str 
             return err_set_at(err, ERR_INVALID, root->pairs[i].key->line, 0,
                               "line %u: field %.*s not found in type alert.AlertingConfig",
                               root->pairs[i].key->line, STR_ARG(root->pairs[i].key->text));
+
     if (!read_list(a, &alertmanager_bind, yaml_get(root, STR("alertmanagers")), out, err))
         return false;
     for (size_t i = 0; i < out->n; i++)
@@ -97,8 +100,8 @@ bool ruler_alertmanagers_read(struct arena *a, struct yaml_doc *doc, struct str 
     return true;
 }
 
-static void take_url(struct arena *a, const struct http_url *u, struct str scheme, struct str host,
-                     struct ruler_peers *out)
+static void peers_from_url(struct arena *a, const struct http_url *u, struct str scheme,
+                           struct str host, struct ruler_peers *out)
 {
     struct str *address = ARENA_NEW(a, struct str);
     *address = host;
@@ -124,7 +127,7 @@ bool ruler_querier_parse(struct arena *a, struct str address, struct ruler_peers
         return err_set(err, ERR_INVALID,
                        "--query: \"%.*s\" is not supported scheme for address \"%.*s\"",
                        STR_ARG(u.scheme), STR_ARG(address));
-    take_url(a, &u, u.scheme, u.host, out);
+    peers_from_url(a, &u, u.scheme, u.host, out);
     return true;
 }
 
@@ -137,6 +140,7 @@ bool ruler_alertmanager_parse(struct arena *a, struct str url, int64_t timeout_m
     if (u.scheme.n == 0 || u.host.n == 0)
         return err_set(err, ERR_INVALID, "alertmanagers.url contains empty %s",
                        u.scheme.n ? "host" : "scheme");
+
     size_t plus = str_find_byte(u.scheme, '+');
     struct str scheme = u.scheme, host = u.host;
     if (plus != STR_NPOS) {
@@ -146,7 +150,8 @@ bool ruler_alertmanager_parse(struct arena *a, struct str url, int64_t timeout_m
         host = arena_printf(a, "%.*s%.*s%s", STR_ARG(how), STR_ARG(u.host),
                             bare ? ":" ALERTMANAGER_PORT : "");
     }
-    take_url(a, &u, scheme, host, out);
+
+    peers_from_url(a, &u, scheme, host, out);
     out->timeout_ms = timeout_ms;
     return true;
 }
@@ -219,7 +224,7 @@ static void duration(struct yaml_emitter *e, const char *k, int64_t ms)
     buf_deinit(&b);
 }
 
-/* A text in which some bytes mean something, for which there is a byte to put before them. */
+/* Emits a string with the escape character `before` inserted before each byte in `special`. */
 static void escaped(struct yaml_emitter *e, struct str v, struct str special, char before)
 {
     struct buf b = { 0 };
@@ -239,6 +244,7 @@ static void write_global(struct yaml_emitter *e, const struct ruler_config *c)
     duration(e, "evaluation_interval", c->interval_ms);
     if (c->query_offset_ms)
         duration(e, "rule_query_offset", c->query_offset_ms);
+
     key(e, "external_labels");
     yaml_emit_map(e);
     for (size_t i = 0; i < c->labels.n; i++) {
@@ -249,7 +255,8 @@ static void write_global(struct yaml_emitter *e, const struct ruler_config *c)
     yaml_emit_map_end(e);
 }
 
-/* A ruler's labels win over those of an alert, other than a server's. */
+/* Writes the alert relabeling rules. Unlike in Prometheus, the external labels of a ruler override
+ * those of an alert. */
 static void write_relabeling(struct yaml_emitter *e, const struct ruler_config *c)
 {
     key_list(e, "alert_relabel_configs");
@@ -260,6 +267,7 @@ static void write_relabeling(struct yaml_emitter *e, const struct ruler_config *
         escaped(e, c->dropped.v[i], STR("\\.+*?()|[]{}^$"), '\\');
         yaml_emit_map_end(e);
     }
+
     for (size_t i = 0; i < c->labels.n; i++) {
         if (str_list_has(&c->dropped, c->labels.v[i].name))
             continue;
@@ -269,6 +277,7 @@ static void write_relabeling(struct yaml_emitter *e, const struct ruler_config *
         escaped(e, c->labels.v[i].value, STR("$"), '$');
         yaml_emit_map_end(e);
     }
+
     for (size_t i = 0; c->relabel && i < c->relabel->n; i++)
         yaml_emit_tree(e, c->relabel->items[i]);
     yaml_emit_list_end(e);
@@ -283,6 +292,7 @@ static void write_access(struct yaml_emitter *e, const struct ruler_peers *p)
         yaml_emit_str(e, member->key->text);
         yaml_emit_tree(e, member->value);
     }
+
     if (p->user.n == 0)
         return;
     key(e, "basic_auth");
@@ -297,7 +307,7 @@ static bool is_service(struct str address)
     return str_starts(address, STR("dnssrv+")) || str_starts(address, STR("dnssrvnoa+"));
 }
 
-static bool is_looked_up(struct str address)
+static bool needs_lookup(struct str address)
 {
     return is_service(address) || str_starts(address, STR("dns+"));
 }
@@ -314,8 +324,9 @@ static void write_name(struct yaml_emitter *e, struct str address)
     if (colon != STR_NPOS) {
         int64_t port;
         key(e, "port");
-        yaml_emit_i64(
-            e, num_parse_i64(str_from(name, colon + 1), 10, &port) ? port : 0); /* 0 is refused */
+
+        /* An invalid port becomes 0, which the configuration loader rejects. */
+        yaml_emit_i64(e, num_parse_i64(str_from(name, colon + 1), 10, &port) ? port : 0);
     }
     yaml_emit_map_end(e);
 }
@@ -326,16 +337,18 @@ static void write_addresses(struct yaml_emitter *e, const struct ruler_peers *p)
     yaml_emit_map(e);
     key_list(e, "targets");
     for (size_t i = 0; i < p->addresses.n; i++)
-        if (!is_looked_up(p->addresses.v[i]))
+        if (!needs_lookup(p->addresses.v[i]))
             yaml_emit_str(e, p->addresses.v[i]);
     yaml_emit_list_end(e);
     yaml_emit_map_end(e);
     yaml_emit_list_end(e);
+
     key_list(e, "dns_sd_configs");
     for (size_t i = 0; i < p->addresses.n; i++)
-        if (is_looked_up(p->addresses.v[i]))
+        if (needs_lookup(p->addresses.v[i]))
             write_name(e, p->addresses.v[i]);
     yaml_emit_list_end(e);
+
     key_list(e, "file_sd_configs");
     for (size_t i = 0; i < p->files_count; i++) {
         yaml_emit_map(e);
@@ -365,6 +378,7 @@ void ruler_config_write(const struct ruler_config *c, struct buf *out)
     struct yaml_emitter *e = yaml_emitter_new(out);
     yaml_emit_map(e);
     write_global(e, c);
+
     key(e, "alerting");
     yaml_emit_map(e);
     write_relabeling(e, c);
@@ -373,6 +387,7 @@ void ruler_config_write(const struct ruler_config *c, struct buf *out)
         write_alertmanager(e, &c->alertmanagers.v[i]);
     yaml_emit_list_end(e);
     yaml_emit_map_end(e);
+
     if (c->remote_write) {
         key(e, "remote_write");
         yaml_emit_tree(e, c->remote_write);

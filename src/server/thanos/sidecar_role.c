@@ -1,7 +1,9 @@
-/* `tocsin sidecar`: beside a Prometheus, in the place of `thanos sidecar`. It answers StoreAPI with what Prometheus has, and ships its blocks.
+/* Implements `tocsin sidecar`, the replacement for `thanos sidecar`. It serves the data of a
+ * Prometheus over the StoreAPI and uploads its blocks.
  *
- * Two threads beside the loop: one asks Prometheus who it is every --prometheus.get_config_interval, one looks for new blocks. StoreAPI is
- * served once the external labels are known, and the process is ready for as long as Prometheus answers and has some. */
+ * One thread polls Prometheus every --prometheus.get_config_interval, one uploads new blocks, and
+ * one runs the reloader. The StoreAPI starts once the external labels are known. The process is
+ * ready while Prometheus responds and has external labels. */
 #include "server/thanos/role.h"
 
 #include "base/lock.h"
@@ -18,7 +20,7 @@
 #include "server/thanos/role_bucket.h"
 #include "server/thanos/role_grpc.h"
 
-#define GLANCE_EVERY_MS   250
+#define DIR_POLL_MS       250
 #define SHIP_EVERY_MS     30000
 #define SERIES_CONCURRENT 20
 
@@ -28,7 +30,7 @@ struct sidecar_options {
     struct role_bucket_options bucket;
     struct str url, client, client_file, tsdb_path, min_time, meta_file, hash_func;
     int64_t ready_timeout_ns, config_interval_ns, config_timeout_ns;
-    bool upload_compacted, ignore_block_size, go_on, skip_corrupted;
+    bool upload_compacted, ignore_block_size, allow_out_of_order, skip_corrupted;
     int64_t upload_concurrency;
     struct str request_log, request_log_file;
     struct str reload_config, reload_output, reload_method, reload_process;
@@ -86,7 +88,7 @@ static const struct flag flags[] = {
       "Upload even though Prometheus has local compaction enabled and may merge a block before it "
       "is uploaded.",
       .hidden = true),
-    F(BOOL, go_on, "shipper.allow-out-of-order-uploads", "false",
+    F(BOOL, allow_out_of_order, "shipper.allow-out-of-order-uploads", "false",
       "Continue with newer blocks when an upload fails.", .hidden = true),
     F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json",
       "Name of the file in the TSDB directory that lists the uploaded blocks."),
@@ -116,12 +118,13 @@ static const struct command command = {
 };
 
 struct sidecar_stats {
-    struct gauge up, heard;
+    struct gauge up, last_heartbeat;
 };
 static const struct metric_desc descs[] = {
     METRIC(GAUGE, struct sidecar_stats, up, "thanos_sidecar_prometheus_up",
            "1 if Prometheus responded to the sidecar's latest health check, otherwise 0."),
-    METRIC(GAUGE, struct sidecar_stats, heard, "thanos_sidecar_last_heartbeat_success_time_seconds",
+    METRIC(GAUGE, struct sidecar_stats, last_heartbeat,
+           "thanos_sidecar_last_heartbeat_success_time_seconds",
            "Unix time at which Prometheus last responded to the sidecar's health check."),
 };
 
@@ -131,23 +134,23 @@ struct sidecar {
     struct role_bucket bucket;
     struct yaml_doc client_doc;
     struct role_client client;
-    struct http_blocking *line;
+    struct http_blocking *http_client;
     struct prometheus_api *api;
     struct shipper *shipper;
     struct store_server *server;
     bool cannot_serve;
     struct reloader *reloader;
     struct thread watcher, uploader, reloading;
-    struct loop_call known; /* the external labels are */
+    struct loop_call known; /* Posted when the external labels are first known. */
     struct sidecar_stats stats;
     int64_t mint_given;
     bool mint_moves;
-    struct lock lock;     /* guards what follows. Rank: 10 */
-    struct labels labels; /* labels_dup() */
+    struct mutex lock;    /* Protects `labels` and `mint`. Rank: 10. */
+    struct labels labels; /* Owned; created by labels_dup(). */
     int64_t mint;
     _Atomic bool stop, serving;
-    bool flags_fit, told; /* the watcher's */
-    struct err failed;    /* what was logged last */
+    bool flags_valid, start_posted; /* These fields belong to the watcher thread. */
+    struct err failed;              /* The error that was logged last. */
 };
 
 /* ---- StoreAPI ---- */
@@ -159,11 +162,11 @@ static wall_ms min_time(const struct sidecar *s)
 
 static struct labels copy_identity(struct sidecar *s, struct arena *a, int64_t *mint)
 {
-    lock_take(&s->lock);
+    mutex_lock(&s->lock);
     struct labels ls = labels_copy(a, s->labels);
     if (mint)
         *mint = s->mint > min_time(s) ? s->mint : min_time(s);
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
     return ls;
 }
 
@@ -182,7 +185,7 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
     return true;
 }
 
-static void tell(void *arg, struct arena *a, struct store_info *out)
+static void get_info(void *arg, struct arena *a, struct store_info *out)
 {
     struct sidecar *s = arg;
     struct store_span *span = ARENA_NEW(a, struct store_span);
@@ -202,38 +205,43 @@ static void tell(void *arg, struct arena *a, struct store_info *out)
                                 .has_status = true };
 }
 
-static bool ask(void *arg, struct arena *a, struct str path, struct str *data,
-                struct labels *external, struct err *err)
+static bool get_prometheus_api(void *arg, struct arena *a, struct str path, struct str *data,
+                               struct labels *external, struct err *err)
 {
     struct sidecar *s = arg;
     *external = copy_identity(s, a, NULL);
     return prometheus_api_get(s->api, a, path, data, err);
 }
 
-/* On the loop: the first labels have come. */
+/* Starts the StoreAPI server on the main loop once the external labels are known. */
 static void serve(void *arg)
 {
     struct sidecar *s = arg;
     struct err err;
-    const struct store_source source = {
-        .open = open_parts, .info = tell, .ask = ask, .arg = s, .is_leaf = true
-    };
+    const struct store_source source = { .open = open_parts,
+                                         .info = get_info,
+                                         .api_get = get_prometheus_api,
+                                         .arg = s,
+                                         .is_leaf = true };
     if (s->server || atomic_load(&s->stop))
         return;
+
     s->server = role_grpc_start(&s->o->grpc, source, SERIES_CONCURRENT, &err);
     if (!s->server) {
-        log_error("StoreAPI cannot be served", LOG_ERR(&err));
+        log_error("Failed to start the StoreAPI server", LOG_ERR(&err));
         s->cannot_serve = true;
         role_process_end(&s->process);
         return;
     }
+
     atomic_store(&s->serving, true);
     role_process_ready(&s->process, true);
 }
 
 /* ---- Prometheus ---- */
 
-/* Blocks that Prometheus compacts before they are shipped would be missing in the bucket. */
+/* Checks that Prometheus does not compact blocks before they are uploaded, which would leave gaps
+ * in the bucket. */
 static bool check_flags(struct sidecar *s, struct arena *a, struct err *err)
 {
     struct str delay, shortest, longest,
@@ -242,9 +250,10 @@ static bool check_flags(struct sidecar *s, struct arena *a, struct err *err)
         !prometheus_api_flag(s->api, a, STR("storage.tsdb.min-block-duration"), &shortest, err) ||
         !prometheus_api_flag(s->api, a, STR("storage.tsdb.max-block-duration"), &longest, err))
         return false;
+
     if (delay.n && !str_eq(http_path_clean(a, delay), http_path_clean(a, own)))
         return err_set(err, ERR_INVALID,
-                       "Prometheus is told --storage.tsdb.delay-compact-file.path=%.*s, but the "
+                       "Prometheus runs with --storage.tsdb.delay-compact-file.path=%.*s, but the "
                        "list of uploads is %.*s",
                        STR_ARG(delay), STR_ARG(own));
     if (!delay.n && !str_eq(shortest, longest) && !s->o->ignore_block_size)
@@ -254,6 +263,7 @@ static bool check_flags(struct sidecar *s, struct arena *a, struct err *err)
             "%.*s and its "
             "minimum is %.*s. Compaction needs to be disabled by giving both flags the same value",
             STR_ARG(longest), STR_ARG(shortest));
+
     if (!str_eq(shortest, STR("2h")))
         log_warn("Set --storage.tsdb.min-block-duration=2h in Prometheus; compaction is planned "
                  "for such blocks",
@@ -261,26 +271,28 @@ static bool check_flags(struct sidecar *s, struct arena *a, struct err *err)
     return true;
 }
 
-static bool ask_identity(struct sidecar *s, struct arena *a, struct err *err)
+static bool fetch_identity(struct sidecar *s, struct arena *a, struct err *err)
 {
     struct labels labels;
     int64_t mint;
-    if (s->bucket.bucket && !s->flags_fit && !(s->flags_fit = check_flags(s, a, err)))
+    if (s->bucket.bucket && !s->flags_valid && !(s->flags_valid = check_flags(s, a, err)))
         return false;
     if (!prometheus_api_lowest_time(s->api, &mint, err) ||
         !prometheus_api_external_labels(s->api, a, &labels, err))
         return false;
     if (labels.n == 0)
         return err_set(err, ERR_INVALID,
-                       "no external labels are configured in Prometheus; they have to say whose "
-                       "samples these are");
-    lock_take(&s->lock);
+                       "no external labels are configured in Prometheus; they are required to "
+                       "identify its samples");
+
+    mutex_lock(&s->lock);
     struct labels before = s->labels;
     bool same = labels_eq(before, labels);
     s->labels = labels_dup(labels);
     s->mint = mint;
-    lock_give(&s->lock);
+    mutex_unlock(&s->lock);
     labels_free(before);
+
     if (!same) {
         struct buf text = { 0 };
         labels_write_prometheus(&text, labels);
@@ -291,27 +303,31 @@ static bool ask_identity(struct sidecar *s, struct arena *a, struct err *err)
     return true;
 }
 
-static void look(struct sidecar *s)
+static void poll_prometheus(struct sidecar *s)
 {
     struct arena a;
     struct err err = { 0 };
     arena_init(&a, ARENA_NO_LIMIT);
-    bool up = ask_identity(s, &a, &err);
+    bool up = fetch_identity(s, &a, &err);
     arena_deinit(&a);
+
     gauge_set(&s->stats.up, up);
     if (up) {
-        gauge_set(&s->stats.heard, (double)clock_wall_ms() / 1000);
+        gauge_set(&s->stats.last_heartbeat, (double)clock_wall_ms() / 1000);
         s->failed = (struct err){ 0 };
         if (atomic_load(&s->serving))
             role_process_ready(&s->process, true);
-        else if (!s->told)
+        else if (!s->start_posted)
             loop_post(s->process.loop, &s->known);
-        s->told = true;
+        s->start_posted = true;
         return;
     }
+
     role_process_ready(&s->process, false);
-    if (err.code != ERR_CANCELLED && !str_eq(err_text(&s->failed), err_text(&err))) /* once */
-        log_warn("Prometheus does not say what is needed; it is asked again", LOG_ERR(&err));
+
+    /* A repeated error is logged only once. */
+    if (err.code != ERR_CANCELLED && !str_eq(err_text(&s->failed), err_text(&err)))
+        log_warn("Failed to get a usable configuration from Prometheus, will retry", LOG_ERR(&err));
     s->failed = err;
 }
 
@@ -319,25 +335,26 @@ static void watch(void *arg)
 {
     struct sidecar *s = arg;
     do
-        look(s);
-    while (http_blocking_pause(s->line, s->o->config_interval_ns / 1000000, &s->stop));
+        poll_prometheus(s);
+    while (http_blocking_pause(s->http_client, s->o->config_interval_ns / 1000000, &s->stop));
 }
 
 /* ---- blocks ---- */
 
-static int64_t folder_changed(const struct sidecar *s)
+static int64_t dir_mtime_ms(const struct sidecar *s)
 {
     struct fs_stat st;
     struct err ignored;
     return fs_posix()->stat(fs_posix(), s->o->tsdb_path, &st, &ignored) ? st.mtime_ms : 0;
 }
 
-/* A new block does not wait for the next round: Prometheus may not keep it for long. False: the sidecar ends. */
+/* Waits up to most_ms, or until the TSDB directory changes, because Prometheus may not keep a new
+ * block for long. Returns false on shutdown. */
 static bool await_blocks(struct sidecar *s, int64_t changed, int64_t most_ms)
 {
-    for (int64_t waited = 0; waited < most_ms; waited += GLANCE_EVERY_MS)
-        if (!http_blocking_pause(s->line, GLANCE_EVERY_MS, &s->stop) ||
-            folder_changed(s) != changed)
+    for (int64_t waited = 0; waited < most_ms; waited += DIR_POLL_MS)
+        if (!http_blocking_pause(s->http_client, DIR_POLL_MS, &s->stop) ||
+            dir_mtime_ms(s) != changed)
             break;
     return !atomic_load(&s->stop);
 }
@@ -353,15 +370,15 @@ static void upload(void *arg)
         arena_init(&a, ARENA_NO_LIMIT);
         struct labels labels = copy_identity(s, &a, NULL);
         known = labels.n > 0;
-        changed = folder_changed(s);
+        changed = dir_mtime_ms(s);
         if (known && !shipper_round(s->shipper, labels, clock_wall_ms(), &more, &err) &&
             err.code != ERR_CANCELLED)
-            log_warn("shipping blocks failed; it is tried again", LOG_ERR(&err));
+            log_warn("Failed to upload blocks, will retry", LOG_ERR(&err));
         arena_deinit(&a);
     } while (await_blocks(s, changed, more ? 0 : known ? SHIP_EVERY_MS : 1000));
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 static bool read_client(struct sidecar *s, struct err *err)
 {
@@ -384,6 +401,7 @@ static bool open_bucket(struct sidecar *s, struct err *err)
         log_info("no supported bucket was configured, uploads will be disabled");
         return true;
     }
+
     if (!role_bucket_open(&s->bucket, &o->bucket, s->process.registry, "sidecar", 1, err))
         return false;
     const struct shipper_options ship = { .fs = fs_posix(),
@@ -393,7 +411,7 @@ static bool open_bucket(struct sidecar *s, struct err *err)
                                           .source = STR("sidecar"),
                                           .staged = true,
                                           .compacted = o->upload_compacted,
-                                          .go_on = o->go_on,
+                                          .allow_out_of_order = o->allow_out_of_order,
                                           .hashes = o->hash_func.n > 0,
                                           .registry = s->process.registry };
     s->shipper = shipper_new(&ship);
@@ -406,13 +424,15 @@ static bool start(struct sidecar *s, struct err *err)
     if (!role_time("min-time", o->min_time, &s->mint_given, &s->mint_moves, err) ||
         !read_client(s, err) || !open_bucket(s, err))
         return false;
-    const struct prometheus_api_options api = { .line = s->line,
+
+    const struct prometheus_api_options api = { .client = s->http_client,
                                                 .url = o->url,
                                                 .http = &s->client.http,
                                                 .timeout_ms = o->config_timeout_ns / 1000000,
                                                 .stop = &s->stop };
     s->api = prometheus_api_new(s->process.arena, &api);
     metric_registry_add(s->process.registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
+
     const struct reloader_options reload = {
         .fs = fs_posix(),
         .config_file = o->reload_config,
@@ -421,12 +441,13 @@ static bool start(struct sidecar *s, struct err *err)
         .watch_ms = o->reload_watch_ns / 1000000,
         .retry_ms = o->reload_retry_ns / 1000000,
         .api = s->api,
-        .line = s->line,
+        .client = s->http_client,
         .stop = &s->stop,
         .process_name = str_eq(o->reload_method, STR("signal")) ? o->reload_process : STR_EMPTY,
         .registry = s->process.registry,
     };
     s->reloader = reloader_new(s->process.arena, &reload);
+
     return role_process_open(&s->process, err) &&
            thread_start(&s->watcher, "prometheus", watch, s, err) &&
            (!s->reloader ||
@@ -442,14 +463,15 @@ static void stop(struct sidecar *s)
     thread_join(&s->watcher);
     thread_join(&s->uploader);
     thread_join(&s->reloading);
-    loop_turn(s->process.loop, 0); /* `known` may have been posted */
+    loop_run_once(s->process.loop, 0); /* The `known` call may still be queued. */
+
     store_server_stop(s->server);
     role_process_close(&s->process);
     shipper_free(s->shipper);
     role_bucket_close(&s->bucket);
-    http_blocking_free(s->line);
+    http_blocking_free(s->http_client);
     labels_free(s->labels);
-    lock_deinit(&s->lock);
+    mutex_deinit(&s->lock);
     yaml_doc_deinit(&s->client_doc);
 }
 
@@ -458,9 +480,10 @@ static int run(const struct command_line *cl)
     struct sidecar s = { .o = cl->values };
     struct err err = { 0 };
     s.known = (struct loop_call){ .run = serve, .arg = &s };
-    lock_init(&s.lock);
+    mutex_init(&s.lock);
     role_process_init(&s.process, cl);
-    s.line = http_blocking_new("sidecar", STR("thanos-sidecar/" TOCSIN_VERSION));
+    s.http_client = http_blocking_new("sidecar", STR("thanos-sidecar/" TOCSIN_VERSION));
+
     bool ok = start(&s, &err);
     if (ok)
         role_process_wait(&s.process);

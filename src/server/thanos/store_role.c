@@ -1,5 +1,6 @@
-/* `tocsin store`: the blocks of a bucket behind StoreAPI, in the place of `thanos store`. The bucket is looked through on a thread of its own,
- * every --sync-block-duration; it is ready once that was done for the first time. */
+/* Implements `tocsin store`, the replacement for `thanos store`, which serves the blocks of a
+ * bucket over the StoreAPI. A separate thread lists the bucket every --sync-block-duration. The
+ * process is ready after the first successful sync. */
 #include "server/thanos/role.h"
 
 #include "base/log.h"
@@ -131,12 +132,12 @@ struct store_role {
     struct role_selector selector;
     struct bucket_store *store;
     struct store_server *server;
-    struct loop *loop; /* of the rounds */
+    struct loop *loop; /* The loop that runs the syncs. */
     struct loop_thread rounds;
     struct loop_timer next;
 };
 
-#define RETRY_MS 5000 /* while it was never done */
+#define RETRY_MS 5000 /* The retry interval until the first sync succeeds. */
 
 static void run_round(void *arg)
 {
@@ -145,10 +146,11 @@ static void run_round(void *arg)
     const bool ok = bucket_store_sync(r->store, clock_wall_ms(), &err);
     if (atomic_load(&r->process.ending))
         return;
+
     if (ok)
         role_process_ready(&r->process, true);
     else
-        log_error("syncing blocks failed; it is tried again", LOG_ERR(&err));
+        log_error("Failed to sync blocks, will retry", LOG_ERR(&err));
     loop_timer_in(r->loop, &r->next,
                   atomic_load(&r->process.ready) ? r->o->sync_ns / 1000000 : RETRY_MS);
 }
@@ -158,7 +160,7 @@ static bool open_store(struct store_role *r, struct err *err)
     const struct store_options_given *o = r->o;
     struct bucket_store_options s = { .bucket = r->bucket.bucket,
                                       .fs = fs_posix(),
-                                      .folder = o->data_dir,
+                                      .dir = o->data_dir,
                                       .parallel = role_bucket_parallel,
                                       .parallel_arg = &r->bucket,
                                       .registry = r->process.registry };
@@ -166,16 +168,19 @@ static bool open_store(struct store_role *r, struct err *err)
                                       .deletion_delay_s = o->marks_delay_ms / 1000,
                                       .rules = r->selector.rules,
                                       .rules_count = r->selector.count };
+
     if (!role_time("min-time", o->min_time, &s.filter.mint, &s.filter.mint_moves, err) ||
         !role_time("max-time", o->max_time, &s.filter.maxt, &s.filter.maxt_moves, err) ||
-        !writable_folder(o->data_dir, err) || !fs_mkdir_all(s.fs, o->data_dir, err))
+        !writable_dir(o->data_dir, err) || !fs_mkdir_all(s.fs, o->data_dir, err))
         return false;
+
     const wall_ms now = clock_wall_ms();
     if (s.filter.mint + (s.filter.mint_moves ? now : 0) >
         s.filter.maxt + (s.filter.maxt_moves ? now : 0))
         return err_set(err, ERR_INVALID, "--min-time can't be greater than --max-time");
     if (o->sync_ns <= 0)
         return err_set(err, ERR_INVALID, "--sync-block-duration must be greater than 0");
+
     r->store = bucket_store_new(&s);
     struct role_grpc_options grpc = o->grpc;
     grpc.series_max = grpc.series_max ? grpc.series_max : o->touched_max;
@@ -192,6 +197,7 @@ static int run(const struct command_line *cl)
     struct err err = { 0 };
     role_process_init(&r.process, cl);
     loop_timer_in(r.loop, &r.next, 0);
+
     bool ok = role_bucket_open(&r.bucket, &r.o->bucket, r.process.registry, "store",
                                (int)r.o->meta_concurrency, &err) &&
               role_selector_read(&r.selector, r.o->relabel, r.o->relabel_file, &err) &&
@@ -203,6 +209,7 @@ static int run(const struct command_line *cl)
     } else {
         log_error("running command failed", LOG_ERR(&err));
     }
+
     loop_thread_stop(&r.rounds);
     loop_free(r.loop);
     store_server_stop(r.server);

@@ -1,8 +1,10 @@
-/* The order is upstream's: prefix, routes, then for the API the limit of concurrent GETs. A GET slot is held from the request
- * until its answer is handed over, not until a slow client has read it, so that clients which do not read block nobody.
+/* Routes HTTP requests in upstream's order: the prefix, the route, and then the limit on concurrent
+ * GET requests to the API. A request holds its GET slot until the response is passed to the HTTP
+ * server, not until the client has read it, so slow clients cannot block others.
  *
- * Where both halves claim a path: /-/healthy and /-/ready speak Alertmanager's words if the alert
- * half runs; /api/v1 is Prometheus's if that half runs, else the notice that it is gone. */
+ * Some paths exist in both Alertmanager and Prometheus. /-/healthy and /-/ready return
+ * Alertmanager's texts if that component runs. /api/v1 is the Prometheus API if that component
+ * runs; otherwise it returns Alertmanager's removal notice. */
 #include "server/web/web.h"
 
 #include "base/url/url.h"
@@ -49,7 +51,7 @@ const struct metric_desc web_prometheus_metrics[] = {
 };
 const size_t web_prometheus_metrics_count = ARRAY_LEN(web_prometheus_metrics);
 
-/* ---- the end of a request ---- */
+/* ---- Finishing a request ---- */
 
 static struct str method_label(struct str method)
 {
@@ -69,7 +71,7 @@ static struct web_call *web_call_of(struct api_call *c)
     return container_of(c, struct web_call, call);
 }
 
-/* body: NULL if it is yet to be made. */
+/* Records the request metrics. body is NULL for a streamed response. */
 static void measure(struct web *w, const struct web_call *c, struct str handler,
                     const struct buf *body)
 {
@@ -78,6 +80,7 @@ static void measure(struct web *w, const struct web_call *c, struct str handler,
     histogram_observe(metric_vec_histogram(w->stats.duration, values), stopwatch_seconds(c->watch));
     if (body && !c->is_api)
         histogram_observe(metric_vec_histogram(w->stats.size, values), (double)body->n);
+
     if (!w->prometheus_stats.requests)
         return;
     counter_add_shared(
@@ -88,18 +91,24 @@ static void measure(struct web *w, const struct web_call *c, struct str handler,
         histogram_observe(metric_vec_histogram(w->prometheus_stats.size, values), (double)body->n);
 }
 
+/* Records metrics, releases the GET slot and compresses API responses before calling the caller's
+ * finish callback. */
 static void measured_finish(struct api_call *call)
 {
     struct web_call *c = web_call_of(call);
     struct web *w = c->web;
-    if (c->is_v1 && call->route.route) /* of what was asked for, only what exists has a name here */
+
+    /* Only matched routes become label values, which bounds the cardinality. */
+    if (c->is_v1 && call->route.route)
         c->handler = arena_printf(call->req->arena, "/api/v1%s", call->route.route->pattern);
     if (c->handler.n)
         measure(w, c, c->handler, call->res->pull ? NULL : &call->res->body);
+
     if (c->counted) {
         int left = atomic_fetch_sub(&w->gets, 1) - 1;
         gauge_set(&w->stats.in_flight, left);
     }
+
     if (c->is_api && str_starts(http_header_get(call->res->headers, call->res->headers_count,
                                                 STR("Content-Type")),
                                 STR("application/json")))
@@ -107,26 +116,27 @@ static void measured_finish(struct api_call *call)
     c->finish(call);
 }
 
-static void answer(struct api_call *c, int status, struct str content_type, struct str body)
+static void respond(struct api_call *c, int status, struct str content_type, struct str body)
 {
     http_response_text(c->res, status, content_type, body);
     api_finish(c);
 }
 
-static void answer_text(struct api_call *c, int status, struct str body)
+static void respond_text(struct api_call *c, int status, struct str body)
 {
-    answer(c, status, STR("text/plain; charset=utf-8"), body);
+    respond(c, status, STR("text/plain; charset=utf-8"), body);
 }
 
-static void lead_to(struct api_call *c, int status, struct str path)
+static void redirect(struct api_call *c, int status, struct str path)
 {
-    http_answer_moved(c->res, c->req, path, status);
+    http_respond_moved(c->res, c->req, path, status);
     api_finish(c);
 }
 
 /* ---- handlers ---- */
 
-/* Pulled, so that neither the alert thread nor, if it takes long, a thread that answers others writes the page. */
+/* The exposition is streamed so that it is not encoded on the alert thread, and a slow encoding
+ * does not delay other responses. */
 static bool pull_metrics(void *arg, struct buf *out, bool *done)
 {
     const struct web_call *c = arg;
@@ -136,15 +146,18 @@ static bool pull_metrics(void *arg, struct buf *out, bool *done)
     return true;
 }
 
-static void metrics_done(struct api_ask *q)
+static void metrics_done(struct api_op *q)
 {
     struct api_call *c = q->user;
     struct expfmt_choice choice = expfmt_negotiate(http_request_header(c->req, STR("Accept")));
+
     c->res->status = 200;
     http_response_set_header(c->res, STR("Content-Type"), choice.content_type);
     c->res->pull = pull_metrics;
     c->res->pull_arg = web_call_of(c);
-    web_call_of(c)->handler = STR_EMPTY; /* it is measured when it has been written */
+
+    /* pull_metrics() records the metrics after it has written the body. */
+    web_call_of(c)->handler = STR_EMPTY;
     http_response_compress(c->req, c->res);
     api_finish(c);
 }
@@ -152,129 +165,133 @@ static void metrics_done(struct api_ask *q)
 static void handle_metrics(struct api_call *c)
 {
     if (c->api)
-        api_ask(c, API_COLLECT, metrics_done);
+        api_submit(c, API_COLLECT, metrics_done);
     else
-        metrics_done(&(struct api_ask){ .user = c });
+        metrics_done(&(struct api_op){ .user = c });
 }
 
-static void reload_done(struct api_ask *q)
+static void reload_done(struct api_op *q)
 {
     struct api_call *c = q->user;
     if (q->ok)
-        api_answer_empty(c, 200);
+        api_respond_empty(c, 200);
     else
-        api_answer_error(c, 500,
-                         arena_printf(c->req->arena, "failed to reload config: %.*s",
-                                      STR_ARG(err_text(&q->err))));
+        api_respond_error(c, 500,
+                          arena_printf(c->req->arena, "failed to reload config: %.*s",
+                                       STR_ARG(err_text(&q->err))));
 }
 
 static void handle_reload(struct api_call *c)
 {
     const struct web *w = web_call_of(c)->web;
     if (!w->lifecycle_open && !w->lifecycle_enabled) {
-        answer_text(c, 403, STR("Lifecycle API is not enabled."));
+        respond_text(c, 403, STR("Lifecycle API is not enabled."));
         return;
     }
     c->api = w->control;
-    api_ask(c, API_RELOAD, reload_done);
+    api_submit(c, API_RELOAD, reload_done);
 }
 
 static void handle_quit(struct api_call *c)
 {
     struct web *w = web_call_of(c)->web;
     if (!w->lifecycle_enabled) {
-        answer_text(c, 403, STR("Lifecycle API is not enabled."));
+        respond_text(c, 403, STR("Lifecycle API is not enabled."));
         return;
     }
-    answer_text(c, 200, STR("Requesting termination... Goodbye!"));
+    respond_text(c, 200, STR("Requesting termination... Goodbye!"));
     w->quit(w->arg);
 }
 
-static void refuse_get(struct api_call *c)
+static void reject_get(struct api_call *c)
 {
-    answer_text(c, 405, STR("Only POST or PUT requests allowed"));
+    respond_text(c, 405, STR("Only POST or PUT requests allowed"));
 }
 
-static bool asks_for_head(const struct api_call *c)
+static bool is_head_request(const struct api_call *c)
 {
     return str_eq(c->req->method, STR("HEAD"));
 }
 
 static void handle_healthy(struct api_call *c)
 {
-    if (asks_for_head(c))
-        api_answer_empty(c, 200);
+    if (is_head_request(c))
+        api_respond_empty(c, 200);
     else
-        answer_text(c, 200,
-                    web_call_of(c)->web->api ? STR("OK") : STR("Prometheus Server is Healthy.\n"));
+        respond_text(c, 200,
+                     web_call_of(c)->web->api ? STR("OK") : STR("Prometheus Server is Healthy.\n"));
 }
 
 static void handle_ready(struct api_call *c)
 {
     const struct web *w = web_call_of(c)->web;
     struct buf why = { 0 };
-    if (asks_for_head(c))
-        api_answer_empty(c, w->ready(w->arg, &why) ? 200 : 503);
+    if (is_head_request(c))
+        api_respond_empty(c, w->ready(w->arg, &why) ? 200 : 503);
     else if (!w->ready(w->arg, &why))
-        answer_text(c, 503,
-                    why.n ? arena_str(c->req->arena, buf_view(&why)) : STR("Service Unavailable"));
+        respond_text(c, 503,
+                     why.n ? arena_str(c->req->arena, buf_view(&why)) : STR("Service Unavailable"));
     else
-        answer_text(c, 200, c->api ? STR("OK") : STR("Prometheus Server is Ready.\n"));
+        respond_text(c, 200, c->api ? STR("OK") : STR("Prometheus Server is Ready.\n"));
     buf_deinit(&why);
 }
 
-/* Without the application: where the facts are. */
-static void answer_plain_front(struct api_call *c)
+/* The front page of a build without the web UI. It links to the APIs. */
+static void respond_fallback_page(struct api_call *c)
 {
     const struct web *w = web_call_of(c)->web;
-    answer(c, 200, STR("text/html; charset=utf-8"),
-           arena_printf(c->req->arena,
-                        "<!doctype html>\n<html lang=\"en\"><head><meta "
-                        "charset=\"utf-8\"><title>tocsin</title></head><body>\n"
-                        "<h1>tocsin %.*s</h1>\n<p>This program was built without its pages (that "
-                        "needs npm and esbuild).</p>\n<ul>\n"
-                        "%s%s<li><a href=\"metrics\">own metrics</a></li>\n</ul>\n</body></html>\n",
-                        STR_ARG(w->version),
-                        w->api ? "<li><a href=\"api/v2/alerts\">alerts</a>, <a "
-                                 "href=\"api/v2/silences\">silences</a>, "
-                                 "<a href=\"api/v2/status\">status</a></li>\n"
-                               : "",
-                        w->v1 ? "<li><a href=\"api/v1/status/tsdb\">store</a></li>\n" : ""));
+    respond(
+        c, 200, STR("text/html; charset=utf-8"),
+        arena_printf(c->req->arena,
+                     "<!doctype html>\n<html lang=\"en\"><head><meta "
+                     "charset=\"utf-8\"><title>tocsin</title></head><body>\n"
+                     "<h1>tocsin %.*s</h1>\n<p>This program was built without its web UI (which "
+                     "needs npm and esbuild).</p>\n<ul>\n"
+                     "%s%s<li><a href=\"metrics\">metrics</a></li>\n</ul>\n</body></html>\n",
+                     STR_ARG(w->version),
+                     w->api ? "<li><a href=\"api/v2/alerts\">alerts</a>, <a "
+                              "href=\"api/v2/silences\">silences</a>, "
+                              "<a href=\"api/v2/status\">status</a></li>\n"
+                            : "",
+                     w->v1 ? "<li><a href=\"api/v1/status/tsdb\">TSDB status</a></li>\n" : ""));
 }
 
 static void handle_page(struct api_call *c)
 {
-    if (pages_answer_document(c->req, c->res))
+    if (web_ui_serve_document(c->req, c->res))
         api_finish(c);
     else
-        answer_plain_front(c);
+        respond_fallback_page(c);
 }
 
 static void handle_asset(struct api_call *c)
 {
-    pages_answer_asset(c->req, c->res, str_from(http_route_param(&c->route, STR("path")), 1));
+    web_ui_serve_asset(c->req, c->res, str_from(http_route_param(&c->route, STR("path")), 1));
     api_finish(c);
 }
 
-/* Pages that were renamed, with their parameters; Location is relative, so that any prefix holds. */
+/* Redirects a legacy page and keeps its parameters. The Location is relative, so it works with any
+ * prefix. */
 static void handle_old_page(struct api_call *c)
 {
     struct str page = http_route_param(&c->route, STR("page"));
     const struct http_request *req = c->req;
-    http_answer_redirect(c->res, req,
-                         arena_printf(req->arena, "%s%.*s%s%.*s", page.n ? "../" : "",
-                                      STR_ARG(page.n ? page : STR("query")),
-                                      req->query.n ? "?" : "", STR_ARG(req->query)),
-                         302);
+    http_respond_redirect(c->res, req,
+                          arena_printf(req->arena, "%s%.*s%s%.*s", page.n ? "../" : "",
+                                       STR_ARG(page.n ? page : STR("query")),
+                                       req->query.n ? "?" : "", STR_ARG(req->query)),
+                          302);
     api_finish(c);
 }
 
-/* Alertmanager's newer pages are paths below /ui/; ours have the same names in the fragment. */
+/* Alertmanager's newer UI has paths below /ui/. tocsin's UI uses the same names in the URL
+ * fragment. */
 static void handle_ui_page(struct api_call *c)
 {
     struct str page = http_route_param(&c->route, STR("path"));
     struct buf to = { 0 };
     page = str_from(page, page.n && page.p[0] == '/');
+
     buf_c(&to, "../");
     for (size_t i = 0; i < page.n; i++)
         buf_c(&to, page.p[i] == '/' ? "../" : "");
@@ -283,7 +300,8 @@ static void handle_ui_page(struct api_call *c)
         buf_byte(&to, page.p[i]);
     if (c->req->query.n)
         buf_printf(&to, "?%.*s", STR_ARG(c->req->query));
-    http_answer_redirect(c->res, c->req, arena_str_take(c->req->arena, &to), 302);
+
+    http_respond_redirect(c->res, c->req, arena_str_take(c->req->arena, &to), 302);
     api_finish(c);
 }
 
@@ -294,7 +312,9 @@ static void handle_version(struct api_call *c)
     json_writer_init(&w, &body);
     api_v1_write_build(&w, c->v1);
     buf_byte(&body, '\n');
-    answer(c, 200, STR("text/plain; charset=utf-8"), buf_view(&body)); /* Go takes it for that */
+
+    /* Prometheus serves this JSON as text/plain. */
+    respond(c, 200, STR("text/plain; charset=utf-8"), buf_view(&body));
     buf_deinit(&body);
 }
 
@@ -310,28 +330,28 @@ static void handle_flags(struct api_call *c)
     api_get_flags(c);
 }
 
-static void handle_nothing(struct api_call *c)
+static void handle_not_found(struct api_call *c)
 {
-    http_answer_not_found(c->res);
+    http_respond_not_found(c->res);
     api_finish(c);
 }
 
 static void handle_v1_gone(struct api_call *c)
 {
-    answer(c, 410, STR("application/json"),
-           STR("{\"status\":\"deprecated\",\"error\":\"The Alertmanager v1 API was deprecated in "
-               "version 0.16.0 and "
-               "is removed as of version 0.27.0 - please use the equivalent route in the v2 "
-               "API\"}\n"));
+    respond(c, 410, STR("application/json"),
+            STR("{\"status\":\"deprecated\",\"error\":\"The Alertmanager v1 API was deprecated in "
+                "version 0.16.0 and "
+                "is removed as of version 0.27.0 - please use the equivalent route in the v2 "
+                "API\"}\n"));
 }
 
 /* ---- routes ---- */
 
 enum {
-    PROMETHEUS = 1,   /* only with that half */
-    ALERTS_ALONE = 2, /* only without it */
-    LIFECYCLE = 4,    /* only with it or with --web.enable-lifecycle */
-    EARLY = 8,        /* while the store is being opened, too */
+    PROMETHEUS = 1,        /* Requires the Prometheus component. */
+    ALERTMANAGER_ONLY = 2, /* Only without the Prometheus component. */
+    LIFECYCLE = 4,         /* Requires the Prometheus component or --web.enable-lifecycle. */
+    EARLY = 8,             /* Also served while the storage is opening. */
 };
 static const struct api_route routes[] = {
     { { "GET,HEAD", "/" }, handle_page, EARLY },
@@ -350,56 +370,58 @@ static const struct api_route routes[] = {
     { { "GET", "/graph" }, handle_old_page, 0 },
     { { "GET", "/classic/:page" }, handle_old_page, PROMETHEUS },
     { { "GET", "/new/:page" }, handle_old_page, PROMETHEUS },
-    { { "GET", "/api/v2/tocsin/session" },
-      api_get_session,
-      0 }, /* where /api/v2 itself is not there */
+    /* These two routes also work without the Alertmanager component. */
+    { { "GET", "/api/v2/tocsin/session" }, api_get_session, 0 },
     { { "GET", "/api/v2/tocsin/flags" }, handle_flags, 0 },
-    { { "GET", "/favicon.ico" }, handle_nothing, 0 },
+    { { "GET", "/favicon.ico" }, handle_not_found, 0 },
     { { "GET", "/metrics" }, handle_metrics, EARLY },
     { { "GET", "/version" }, handle_version, PROMETHEUS },
     { { "GET", "/federate" }, handle_federate, PROMETHEUS },
     { { "POST", "/-/reload" }, handle_reload, 0 },
     { { "PUT", "/-/reload" }, handle_reload, LIFECYCLE },
     { { "POST,PUT", "/-/quit" }, handle_quit, LIFECYCLE },
-    { { "GET", "/-/reload" }, refuse_get, PROMETHEUS },
-    { { "GET", "/-/quit" }, refuse_get, PROMETHEUS },
+    { { "GET", "/-/reload" }, reject_get, PROMETHEUS },
+    { { "GET", "/-/quit" }, reject_get, PROMETHEUS },
     { { "GET,HEAD", "/-/healthy" }, handle_healthy, EARLY },
     { { "GET,HEAD", "/-/ready" }, handle_ready, EARLY },
-    { { "GET,POST", "/debug/*path" }, handle_nothing, 0 },
-    { { "GET", "/api/v1/status" }, handle_v1_gone, ALERTS_ALONE },
-    { { "GET", "/api/v1/receivers" }, handle_v1_gone, ALERTS_ALONE },
-    { { "GET,POST", "/api/v1/alerts" }, handle_v1_gone, ALERTS_ALONE },
-    { { "GET,POST", "/api/v1/silences" }, handle_v1_gone, ALERTS_ALONE },
-    { { "GET,DELETE", "/api/v1/silence/:id" }, handle_v1_gone, ALERTS_ALONE },
+    { { "GET,POST", "/debug/*path" }, handle_not_found, 0 },
+    { { "GET", "/api/v1/status" }, handle_v1_gone, ALERTMANAGER_ONLY },
+    { { "GET", "/api/v1/receivers" }, handle_v1_gone, ALERTMANAGER_ONLY },
+    { { "GET,POST", "/api/v1/alerts" }, handle_v1_gone, ALERTMANAGER_ONLY },
+    { { "GET,POST", "/api/v1/silences" }, handle_v1_gone, ALERTMANAGER_ONLY },
+    { { "GET,DELETE", "/api/v1/silence/:id" }, handle_v1_gone, ALERTMANAGER_ONLY },
 };
 
-static bool is_there(const struct web *w, bool early, unsigned flags)
+static bool route_is_enabled(const struct web *w, bool early, unsigned flags)
 {
     if (early)
         return (flags & EARLY) != 0;
     if ((flags & PROMETHEUS) && !w->v1)
         return false;
-    if ((flags & ALERTS_ALONE) && w->v1)
+    if ((flags & ALERTMANAGER_ONLY) && w->v1)
         return false;
     return !(flags & LIFECYCLE) || w->v1 || w->lifecycle_enabled;
 }
 
-/* False: there is no such route, and the call is not answered. `early`: only those that do not need the halves. */
-static bool handle_found(struct web_call *c, struct str path, bool early,
-                         enum http_route_result *found)
+/* Looks up the path in the route table and calls its handler. Returns false, without responding, if
+ * no route matches. With early, only routes that work during startup are considered. */
+static bool dispatch_route(struct web_call *c, struct str path, bool early,
+                           enum http_route_result *found)
 {
-    struct api_route there[ARRAY_LEN(routes)];
-    struct http_routes table = HTTP_ROUTES(there);
+    struct api_route enabled[ARRAY_LEN(routes)];
+    struct http_routes table = HTTP_ROUTES(enabled);
     struct api_call *call = &c->call;
+
     table.count = 0;
     for (size_t i = 0; i < ARRAY_LEN(routes); i++)
-        if (is_there(c->web, early, routes[i].flags))
-            there[table.count++] = routes[i];
-    struct buf decoded = { 0 }; /* beside the APIs an escaped slash is a slash */
+        if (route_is_enabled(c->web, early, routes[i].flags))
+            enabled[table.count++] = routes[i];
+    struct buf decoded = { 0 }; /* Outside the APIs, an escaped slash separates path segments. */
     struct err ignored = { 0 };
     if (http_path_unescape(&decoded, path, &ignored))
         path = arena_str(call->req->arena, buf_view(&decoded));
     buf_deinit(&decoded);
+
     *found = http_route(table, call->req->method, path, call->req->arena, &call->route);
     if (*found != HTTP_ROUTE_FOUND)
         return false;
@@ -408,7 +430,7 @@ static bool handle_found(struct web_call *c, struct str path, bool early,
     return true;
 }
 
-/* ---- the APIs' doors ---- */
+/* ---- API entry points ---- */
 
 static struct str v2_handler_label(struct str path)
 {
@@ -422,7 +444,7 @@ static struct str v2_handler_label(struct str path)
                                                      : STR_EMPTY;
 }
 
-static bool take_get_slot(struct web_call *c)
+static bool acquire_get_slot(struct web_call *c)
 {
     struct web *w = c->web;
     int now = atomic_fetch_add(&w->gets, 1) + 1;
@@ -432,9 +454,10 @@ static bool take_get_slot(struct web_call *c)
         struct str text = arena_printf(
             c->call.req->arena, "Limit of concurrent GET requests reached (%d), try again later.\n",
             w->get_limit);
-        api_answer_error(&c->call, 503, text);
+        api_respond_error(&c->call, 503, text);
         return false;
     }
+
     gauge_set(&w->stats.in_flight, now);
     c->counted = true;
     return true;
@@ -444,14 +467,16 @@ static void handle_v2(struct web_call *c, struct str path)
 {
     c->is_api = true;
     c->handler = v2_handler_label(path);
-    if (!str_eq(c->call.req->method, STR("GET")) || take_get_slot(c))
+    if (!str_eq(c->call.req->method, STR("GET")) || acquire_get_slot(c))
         api_v2_handle(&c->call, str_from(path, strlen("/api/v2")));
 }
 
 static void handle_v1(struct web_call *c, struct str path)
 {
     c->is_api = c->is_v1 = true;
-    c->call.api = c->web->control; /* also without the alert half */
+
+    /* The control backend exists even without the Alertmanager component. */
+    c->call.api = c->web->control;
     api_v1_handle(&c->call, str_from(path, strlen("/api/v1")));
 }
 
@@ -463,9 +488,10 @@ static void handle_ruler(struct web_call *c, struct str path)
     api_v1_handle_ruler(&c->call, str_from(path, str_find(path, root) + root.n));
 }
 
-/* ---- which path is meant ---- */
+/* ---- Path normalization ---- */
 
-/* The path of a target, which may be a whole URL, as a proxy is told. False: it has none. */
+/* Extracts the path from the request target, which may be an absolute URL. Returns false if it has
+ * no path. */
 static bool path_of_target(const struct http_request *req, struct str *path)
 {
     struct http_url url;
@@ -474,6 +500,7 @@ static bool path_of_target(const struct http_request *req, struct str *path)
     *path = req->path;
     if (str_starts(*path, STR("/")))
         return true;
+
     if (!http_url_parse_request(req->arena, *path, &url, &ignored) || url.scheme.n == 0 ||
         url.opaque.n)
         return false;
@@ -483,7 +510,8 @@ static bool path_of_target(const struct http_request *req, struct str *path)
     return true;
 }
 
-/* Go's ServeMux leads a path with empty, . or .. elements to the one that is meant. */
+/* Removes empty, "." and ".." segments and keeps a trailing slash. Go's ServeMux redirects to this
+ * form. */
 static struct str cleaned(struct arena *a, struct str path)
 {
     struct str clean = http_path_clean(a, path);
@@ -491,22 +519,23 @@ static struct str cleaned(struct arena *a, struct str path)
                                                     : clean;
 }
 
-/* "/" beside a prefix is a route like any other: upstream has it for GET alone. */
-static void lead_to_prefix(struct web_call *c)
+/* Redirects "/" to the prefix. As upstream, this route exists only for GET. */
+static void redirect_to_prefix(struct web_call *c)
 {
     static const struct api_route front[] = { { { "GET", "/" }, NULL, 0 } };
     struct api_call *call = &c->call;
     enum http_route_result found =
         http_route(HTTP_ROUTES(front), call->req->method, STR("/"), call->req->arena, &call->route);
     if (found == HTTP_ROUTE_FOUND) {
-        lead_to(call, 302, c->web->prefix);
+        redirect(call, 302, c->web->prefix);
         return;
     }
-    http_answer_unrouted(call->res, call->req, found, &call->route, STR_EMPTY);
+    http_respond_unrouted(call->res, call->req, found, &call->route, STR_EMPTY);
     api_finish(call);
 }
 
-/* Below the prefix; *path is then what the routes see. False: answered here. */
+/* Removes the route prefix from *path. If the path is outside the prefix, responds and returns
+ * false. */
 static bool strip_prefix(struct web_call *c, struct str *path)
 {
     struct str prefix = c->web->prefix;
@@ -516,17 +545,19 @@ static bool strip_prefix(struct web_call *c, struct str *path)
         *path = str_from(*path, prefix.n);
         return true;
     }
+
     struct arena *a = c->call.req->arena;
     if (str_eq(*path, STR("/")))
-        lead_to_prefix(c);
+        redirect_to_prefix(c);
     else if (str_eq(*path, prefix) && str_eq(c->call.req->method, STR("GET")))
-        lead_to(&c->call, 301, arena_printf(a, "%.*s/", STR_ARG(prefix)));
+        redirect(&c->call, 301, arena_printf(a, "%.*s/", STR_ARG(prefix)));
     else
-        handle_nothing(&c->call);
+        handle_not_found(&c->call);
     return false;
 }
 
-/* The path below the prefix, plain. False: answered here. */
+/* Sets *path to the normalized path below the prefix. Returns false if it has responded with an
+ * error or a redirect. */
 static bool find_path(struct web_call *c, struct str *path)
 {
     const struct http_request *req = c->call.req;
@@ -534,21 +565,23 @@ static bool find_path(struct web_call *c, struct str *path)
     struct str raw;
     if (!path_of_target(req, &raw) || !http_path_plain(req->arena, raw, path, &err)) {
         if (str_eq(req->method, STR("OPTIONS")) && str_eq(req->path, STR("*")))
-            api_answer_empty(&c->call, 200);
+            api_respond_empty(&c->call, 200);
         else
-            answer_text(&c->call, 400, STR("400 Bad Request"));
+            respond_text(&c->call, 400, STR("400 Bad Request"));
         return false;
     }
+
     struct str clean = cleaned(req->arena, raw);
     if (!str_eq(clean, raw)) {
-        lead_to(&c->call, 307, clean);
+        redirect(&c->call, 307, clean);
         return false;
     }
     return strip_prefix(c, path);
 }
 
-/* A page of another site must not silence in the name of who looks at it. Browsers say where a request comes from. */
-static bool comes_from_another_site(const struct web_call *c)
+/* Prevents cross-site request forgery: another site must not create silences as the authenticated
+ * user. Browsers report the request's origin in Sec-Fetch-Site. */
+static bool is_cross_site(const struct web_call *c)
 {
     const struct http_request *req = c->call.req;
     return c->call.user.n && !str_eq(req->method, STR("GET")) &&
@@ -556,6 +589,7 @@ static bool comes_from_another_site(const struct web_call *c)
            str_eq(http_request_header(req, STR("Sec-Fetch-Site")), STR("cross-site"));
 }
 
+/* Routes a request after startup has completed. */
 static void handle_open(struct web_call *c)
 {
     struct web *w = c->web;
@@ -564,21 +598,22 @@ static void handle_open(struct web_call *c)
     c->call.v1 = w->v1;
     if (!find_path(c, &path))
         return;
+
     struct {
         struct str path;
         void (*handle)(struct web_call *c, struct str path);
         bool runs;
-    } apis[] = {
-        { STR("/api/v1"), handle_v1, w->v1 != NULL },
-        { STR("/api/v2"), handle_v2, w->api != NULL },
-        { STR("/config/v1"), handle_ruler, w->v1 && w->v1->client_rules },
-        { STR("/prometheus/config/v1"), handle_ruler, w->v1 && w->v1->client_rules }
-    }; /* Mimir's own prefix, which mimirtool asks for */
+    } apis[] = { { STR("/api/v1"), handle_v1, w->v1 != NULL },
+                 { STR("/api/v2"), handle_v2, w->api != NULL },
+                 { STR("/config/v1"), handle_ruler, w->v1 && w->v1->client_rules },
+                 /* mimirtool uses Mimir's default prefix. */
+                 { STR("/prometheus/config/v1"), handle_ruler, w->v1 && w->v1->client_rules } };
+
     for (size_t i = 0; i < ARRAY_LEN(apis); i++) {
         if (!apis[i].runs || !str_starts(path, apis[i].path))
             continue;
         if (path.n == apis[i].path.n) {
-            lead_to(
+            redirect(
                 &c->call, 307,
                 arena_printf(c->call.req->arena, "%.*s%.*s/", STR_ARG(w->prefix), STR_ARG(path)));
             return;
@@ -590,31 +625,33 @@ static void handle_open(struct web_call *c)
             return;
         }
     }
+
     enum http_route_result found;
-    if (!handle_found(c, path, false, &found)) {
-        http_answer_unrouted(c->call.res, c->call.req, found, &c->call.route, w->prefix);
+    if (!dispatch_route(c, path, false, &found)) {
+        http_respond_unrouted(c->call.res, c->call.req, found, &c->call.route, w->prefix);
         api_finish(&c->call);
     }
 }
 
-/* ---- while the store is being opened ---- */
+/* ---- Startup ---- */
 
-/* What web->waiting is when nobody waits any more. */
+/* Sentinel values of web->waiting for a completed and an aborted startup. */
 static struct web_call is_open, is_closed;
 
-static void refuse(struct web_call *c)
+static void respond_unavailable(struct web_call *c)
 {
-    answer_text(&c->call, 503, STR("Service Unavailable"));
+    respond_text(&c->call, 503, STR("Service Unavailable"));
 }
 
-static void enter(struct web_call *c);
+static void route_request(struct web_call *c);
 
+/* Adds the call to the lock-free waiting list, or handles it now if startup has just ended. */
 static void wait_for_start(struct web_call *c)
 {
     struct web_call *others = atomic_load(&c->web->waiting);
     do {
         if (others == &is_open || others == &is_closed) {
-            enter(c);
+            route_request(c);
             return;
         }
         c->next = others;
@@ -632,19 +669,19 @@ static void handle_early(struct web_call *c)
         c->call.v1 = c->web->early_v1;
         api_v1_handle(&c->call, str_from(path, strlen("/api/v1")));
     } else if (str_eq(path, STR("/federate"))) {
-        refuse(c);
-    } else if (!handle_found(c, path, true, &ignored)) {
+        respond_unavailable(c);
+    } else if (!dispatch_route(c, path, true, &ignored)) {
         wait_for_start(c);
     }
 }
 
-static void enter(struct web_call *c)
+static void route_request(struct web_call *c)
 {
     const struct web_call *waiting = atomic_load(&c->web->waiting);
     if (waiting == &is_open)
         handle_open(c);
     else if (waiting == &is_closed)
-        refuse(c);
+        respond_unavailable(c);
     else
         handle_early(c);
 }
@@ -654,7 +691,7 @@ static void end_waiting(struct web *w, struct web_call *state)
     struct web_call *c = atomic_exchange(&w->waiting, state);
     while (c && c != &is_open && c != &is_closed) {
         struct web_call *next = c->next;
-        enter(c);
+        route_request(c);
         c = next;
     }
 }
@@ -682,10 +719,11 @@ void web_handle(struct web *w, struct web_call *c)
     c->watch = stopwatch_start();
     c->finish = c->call.finish;
     c->call.finish = measured_finish;
+
     http_request_params(c->call.req, &c->call.params);
-    c->call.user = http_login_user(&w->login, c->call.req);
-    if (comes_from_another_site(c))
-        answer_text(&c->call, 403, STR("This request comes from a page of another site."));
+    c->call.user = proxy_auth_user(&w->login, c->call.req);
+    if (is_cross_site(c))
+        respond_text(&c->call, 403, STR("Cross-site requests are not allowed."));
     else
-        enter(c);
+        route_request(c);
 }

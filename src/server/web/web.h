@@ -1,10 +1,13 @@
-/* The door in front of the APIs: which path is meant, the prefix, lifecycle, /metrics, the front page, the limit of concurrent
- * GETs, compression, and what is measured about requests. Pure: a request value in, a response value out.
+/* The HTTP router in front of the APIs. It handles the route prefix, lifecycle endpoints, /metrics,
+ * the web UI, the limit on concurrent GET requests, compression and request metrics. It performs no
+ * I/O: it turns a request value into a response value.
  *
- * While the store is being opened, which may take minutes, the door is ajar: whether the process lives, how far it has come and
- * the pages are answered, Prometheus's API is refused as upstream refuses it, and whatever else comes waits for web_open().
+ * Opening the storage can take minutes. During that time the router serves health checks, replay
+ * progress and the web UI, and rejects Prometheus API requests with 503 as Prometheus does. All
+ * other requests wait for web_open().
  *
- * Thread: web_handle runs on any thread; the struct is filled before web_open() and then only its stats move. */
+ * web_handle() may run on any thread. struct web must be filled in before web_open(); afterwards
+ * only its statistics and atomic fields change. */
 #ifndef TOCSIN_SERVER_WEB_WEB_H
 #define TOCSIN_SERVER_WEB_WEB_H
 
@@ -26,55 +29,76 @@ struct web_stats {
 extern const struct metric_desc web_metrics[];
 extern const size_t web_metrics_count;
 
-struct web_prometheus_stats {           /* with the Prometheus half; handlers are its routes */
-    struct metric_vec *requests;        /* handler, code */
-    struct metric_vec *duration, *size; /* handler; the size of what is known before it is sent */
+/* Metrics of the Prometheus component. The handler label is the route pattern. */
+struct web_prometheus_stats {
+    struct metric_vec *requests; /* Labels: handler, code. */
+
+    /* Label: handler. The size of streamed bodies is not recorded. */
+    struct metric_vec *duration, *size;
     struct gauge ready;
 };
 extern const struct metric_desc web_prometheus_metrics[];
 extern const size_t web_prometheus_metrics_count;
 
 struct web;
-/* One request; app makes it in the request's arena, fills req, res, now, finish and carrier of `call`, and hands it in. */
+
+/* One request. The caller allocates it in the request's arena and sets req, res, the times, finish
+ * and carrier in `call`. */
 struct web_call {
     struct api_call call;
-    void (*finish)(struct api_call *c); /* the call's own, behind the door's */
+    void (*finish)(struct api_call *c); /* The caller's finish callback, which the router wraps. */
     struct web *web;
     struct stopwatch watch;
-    struct str handler;    /* label value */
-    bool counted;          /* holds one of the GET slots */
-    bool is_api;           /* the size of its answers is not measured */
-    bool is_v1;            /* of /api/v1, whose routes name its requests */
-    struct web_call *next; /* of those that wait for the start's end */
+    struct str handler;    /* The value of the handler label in metrics. */
+    bool counted;          /* Whether the request holds a GET concurrency slot. */
+    bool is_api;           /* API responses are excluded from the Alertmanager size histogram. */
+    bool is_v1;            /* For /api/v1, the handler label comes from the matched route. */
+    struct web_call *next; /* The next request that waits for startup. */
 };
 
 struct web {
-    struct api *api;         /* the alert half; NULL: it does not run */
-    struct api *control;     /* who is asked to reload, whichever halves run */
-    struct api_v1 *v1;       /* the Prometheus half; NULL: it does not run */
-    struct str prefix;       /* "" or "/x" */
-    struct http_login login; /* who asks, by a proxy's word */
-    int get_limit;           /* concurrent API GETs; > 0 */
+    struct api *api; /* The Alertmanager component, or NULL if it does not run. */
+
+    /* The backend for reloads and the configuration. It exists in every role. */
+    struct api *control;
+    struct api_v1 *v1;       /* The Prometheus component, or NULL if it does not run. */
+    struct str prefix;       /* The route prefix: empty, or of the form "/x". */
+    struct proxy_auth login; /* Identifies the user from the header of an authenticating proxy. */
+
+    /* The maximum number of concurrent GET requests to /api/v2. It must be positive. */
+    int get_limit;
     struct metric_registry *registry;
-    bool lifecycle_open;    /* /-/reload without --web.enable-lifecycle (the alert half alone) */
+
+    /* Allows /-/reload without --web.enable-lifecycle, as Alertmanager does. */
+    bool lifecycle_open;
     bool lifecycle_enabled; /* --web.enable-lifecycle */
-    bool (*ready)(void *arg, struct buf *why); /* if not, `why` may get a reason */
+
+    /* Reports readiness. If the server is not ready, it may append a reason to why. */
+    bool (*ready)(void *arg, struct buf *why);
     void (*quit)(void *arg);
     void *arg;
-    struct str version;      /* of tocsin, for the front page */
-    struct api_v1 *early_v1; /* what is known of the Prometheus half while it starts */
+    struct str version;      /* tocsin's version, for the fallback front page. */
+    struct api_v1 *early_v1; /* Serves /api/v1 while the Prometheus component is starting. */
     struct web_stats stats;
     struct web_prometheus_stats prometheus_stats;
     atomic_int gets;
-    _Atomic(struct web_call *)
-        waiting; /* for the start's end; web.c has two values that say that it is over */
+
+    /* The list of requests that wait for startup, or a sentinel from web.c once startup has ended.
+     */
+    _Atomic(struct web_call *) waiting;
 };
 
-struct str web_prefix(struct arena *a, struct str flag); /* "x/" as web.prefix wants it */
+/* Normalizes a flag value such as "x/" to the form of web.prefix. */
+struct str web_prefix(struct arena *a, struct str flag);
 
+/* Routes a request. The call's finish callback runs exactly once, possibly later on another thread.
+ */
 void web_handle(struct web *w, struct web_call *c);
-void web_open(struct web *w); /* everything runs: who waited is answered */
-void web_close(
-    struct web *w); /* instead: the start was given up, 503 for who waits and whoever comes */
+
+/* Marks startup as complete and handles the waiting requests. */
+void web_open(struct web *w);
+
+/* Marks startup as aborted. Waiting and later requests receive 503. */
+void web_close(struct web *w);
 
 #endif

@@ -1,7 +1,9 @@
-/* One lock guards the snapshot: guard, TLS context, and the file as it was read. Rank: leaf.
+/* Reloads the web configuration file. One lock protects the authentication settings, the TLS
+ * context and the record of the file. No other lock is acquired while it is held.
  *
- * The file is looked at for each request: a new size or time has it read at once. Times can lie (cp -p, restored backups,
- * mounted secrets), so its text is compared once a second, too. */
+ * Every request checks the file, and a changed size or modification time causes an immediate
+ * reload. Timestamps can be preserved (cp -p, restored backups, mounted secrets), so the contents
+ * are also compared once per second. */
 #include "server/web/web_access.h"
 
 #include "base/crypto/hash.h"
@@ -24,61 +26,69 @@
 struct web_access {
     struct fs *fs;
     struct buf path;
-    struct lock lock;
+    struct mutex lock;
     struct fs_stat seen;
     mono_ms read_at;
-    uint8_t digest[SHA256_BYTES]; /* of the text that guard and tls were made of */
-    struct http_guard *guard;
+    uint8_t digest[SHA256_BYTES]; /* The hash of the text that was read last. */
+    struct http_auth *guard;
     struct tls_server *tls;
-    atomic_bool guarded; /* requests need a password or a certificate */
-    bool tls_enabled;    /* fixed at start: listeners do not change their kind */
+    atomic_bool guarded; /* Whether requests need a password or a certificate. */
+
+    /* Fixed at startup, because a listener cannot switch between HTTP and HTTPS. */
+    bool tls_enabled;
     bool warned_http2;
-    bool
-        broken; /* what was read last was bad: read again each time, as files that go back to what they were count */
-    struct err said; /* the error that the log has */
+
+    /* The last load failed. The file is then reloaded every time, even if its contents are
+     * unchanged. */
+    bool broken;
+    struct err logged_error; /* The last error that was logged. */
 };
 
-static struct http_guard *make_guard(struct arena *arena, const struct web_config *c)
+static struct http_auth *make_guard(struct arena *arena, const struct web_config *c)
 {
-    struct http_guard_user *users = arena_alloc_array(arena, c->users.n, sizeof *users);
+    struct http_auth_user *users = arena_alloc_array(arena, c->users.n, sizeof *users);
     for (size_t i = 0; i < c->users.n; i++)
-        users[i] = (struct http_guard_user){ c->users.v[i].key, c->users.v[i].value };
+        users[i] = (struct http_auth_user){ c->users.v[i].key, c->users.v[i].value };
     struct http_header *headers = arena_alloc_array(arena, c->http.headers.n, sizeof *headers);
     for (size_t i = 0; i < c->http.headers.n; i++)
         headers[i] = (struct http_header){ c->http.headers.v[i].key, c->http.headers.v[i].value };
-    return http_guard_new(&(struct http_guard_spec){ .users = users,
-                                                     .users_count = c->users.n,
-                                                     .headers = headers,
-                                                     .headers_count = c->http.headers.n,
-                                                     .rate_interval_ns = c->rate_limit.interval_ns,
-                                                     .rate_burst = (uint64_t)c->rate_limit.burst });
+    return http_auth_new(&(struct http_auth_spec){ .users = users,
+                                                   .users_count = c->users.n,
+                                                   .headers = headers,
+                                                   .headers_count = c->http.headers.n,
+                                                   .rate_interval_ns = c->rate_limit.interval_ns,
+                                                   .rate_burst = (uint64_t)c->rate_limit.burst });
 }
 
-/* On success *guard and *tls are new. */
-static bool load(struct web_access *a, struct str text, struct http_guard **guard,
+/* Parses the file. On success, the caller owns *guard and *tls. *tls is NULL without TLS. */
+static bool load(struct web_access *a, struct str text, struct http_auth **guard,
                  struct tls_server **tls, struct err *err)
 {
     struct arena arena;
     struct web_config c = { 0 };
     struct notices notices;
     struct str path = buf_view(&a->path);
+
     arena_init(&arena, ARENA_NO_LIMIT);
     notices_init(&notices);
     *guard = NULL;
     *tls = NULL;
+
     bool ok = web_config_parse(&arena, text, fs_dir_of(path), &notices, &c, err);
     bool certificates = c.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_ANY ||
                         c.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY;
     if (ok && certificates && a->guard && !a->tls_enabled)
         ok = err_set(err, ERR_INVALID,
-                     "client certificates are required, but the port was opened without TLS: that "
-                     "takes a restart");
+                     "client certificates are required, but the listener was opened without TLS; a "
+                     "restart is needed");
+
     if (ok && c.tls_enabled)
         ok = (*tls = web_tls_load(a->fs, &c.tls, err)) != NULL;
     if (ok) {
         *guard = make_guard(&arena, &c);
         atomic_store(&a->guarded, c.users.n > 0 || certificates);
     }
+
     for (size_t i = 0; ok && !a->warned_http2 && i < notices.n; i++)
         log_warn("web configuration", LOG_STR("file", path), LOG_INT("line", notices.v[i].line),
                  LOG_STR("notice", notices.v[i].text));
@@ -88,7 +98,7 @@ static bool load(struct web_access *a, struct str text, struct http_guard **guar
     return ok;
 }
 
-/* Reads the file. *same: its text is that of the present snapshot. */
+/* Reads the file and sets *same if its contents are unchanged since the last read. */
 static bool read_text(struct web_access *a, struct buf *text, bool *same, struct err *err)
 {
     uint8_t digest[SHA256_BYTES];
@@ -110,25 +120,27 @@ static bool seems_unchanged(struct web_access *a)
            st.size_bytes == a->seen.size_bytes && clock_mono().ms - a->read_at.ms < READ_EVERY_MS;
 }
 
-/* Called with the lock held. */
+/* Reloads the file if it or its certificates have changed. The lock must be held. */
 static void refresh(struct web_access *a)
 {
     struct err err = { 0 };
     struct buf text = { 0 };
-    struct http_guard *guard;
+    struct http_auth *guard;
     struct tls_server *tls;
     bool same = false, other_files = a->tls && tls_server_changed(a->tls);
     if (!a->broken && !other_files && seems_unchanged(a))
         return;
+
     bool ok = read_text(a, &text, &same, &err);
     if (ok && same && !a->broken && !other_files) {
         buf_deinit(&text);
         return;
     }
+
     ok = ok && load(a, buf_view(&text), &guard, &tls, &err);
     buf_deinit(&text);
     if (ok) {
-        http_guard_release(a->guard);
+        http_auth_release(a->guard);
         a->guard = guard;
         a->broken = false;
         if (tls && a->tls_enabled) {
@@ -139,34 +151,35 @@ static void refresh(struct web_access *a)
         }
         return;
     }
-    if (a->broken && str_eq(err_text(&err), err_text(&a->said)))
+
+    if (a->broken && str_eq(err_text(&err), err_text(&a->logged_error)))
         return;
-    log_error("The web configuration cannot be read; every request is refused until it can",
+    log_error("Failed to load web configuration, rejecting all requests until it is fixed",
               LOG_ERR(&err));
     a->broken = true;
     atomic_store(&a->guarded, true);
-    a->said = err;
-    http_guard_release(a->guard);
-    a->guard = http_guard_new(&(struct http_guard_spec){ .broken = err_text(&err) });
+    a->logged_error = err;
+    http_auth_release(a->guard);
+    a->guard = http_auth_new(&(struct http_auth_spec){ .broken = err_text(&err) });
 }
 
-static struct http_guard *hook_guard(void *arg)
+static struct http_auth *hook_guard(void *arg)
 {
     struct web_access *a = arg;
-    lock_take(&a->lock);
+    mutex_lock(&a->lock);
     refresh(a);
-    struct http_guard *g = http_guard_retain(a->guard);
-    lock_give(&a->lock);
+    struct http_auth *g = http_auth_retain(a->guard);
+    mutex_unlock(&a->lock);
     return g;
 }
 
 static struct tls_server *hook_tls(void *arg)
 {
     struct web_access *a = arg;
-    lock_take(&a->lock);
+    mutex_lock(&a->lock);
     refresh(a);
     struct tls_server *s = tls_server_retain(a->tls);
-    lock_give(&a->lock);
+    mutex_unlock(&a->lock);
     return s;
 }
 
@@ -174,10 +187,11 @@ struct web_access *web_access_open(struct fs *fs, struct str path, struct err *e
 {
     struct web_access *a = MEM_NEW(struct web_access);
     a->fs = fs;
-    lock_init(&a->lock);
+    mutex_init(&a->lock);
     buf_str(&a->path, path);
     if (path.n == 0)
         return a;
+
     struct buf text = { 0 };
     bool same,
         ok = read_text(a, &text, &same, err) && load(a, buf_view(&text), &a->guard, &a->tls, err);
@@ -194,10 +208,10 @@ void web_access_close(struct web_access *a)
 {
     if (!a)
         return;
-    http_guard_release(a->guard);
+    http_auth_release(a->guard);
     tls_server_release(a->tls);
     buf_deinit(&a->path);
-    lock_deinit(&a->lock);
+    mutex_deinit(&a->lock);
     mem_free(a);
 }
 
@@ -206,18 +220,18 @@ bool web_access_tls(const struct web_access *a)
     return a->tls_enabled;
 }
 
-bool web_access_guarded(const struct web_access *a)
+bool web_access_requires_auth(const struct web_access *a)
 {
     return atomic_load(&a->guarded);
 }
 
-struct http_guard_hooks web_access_hooks(struct web_access *a)
+struct http_auth_hooks web_access_hooks(struct web_access *a)
 {
     if (a->path.n == 0)
-        return (struct http_guard_hooks){ 0 };
-    return (struct http_guard_hooks){ .arg = a,
-                                      .guard = hook_guard,
-                                      .tls = a->tls_enabled ? hook_tls : NULL };
+        return (struct http_auth_hooks){ 0 };
+    return (struct http_auth_hooks){ .arg = a,
+                                     .auth = hook_guard,
+                                     .tls = a->tls_enabled ? hook_tls : NULL };
 }
 
 static void finish(struct api_call *c)
@@ -233,6 +247,6 @@ void web_access_serve(void *web, struct http_exchange *x)
                                  .carrier = x,
                                  .finish = finish,
                                  .now = clock_wall(),
-                                 .agreed = clock_agreed() };
+                                 .cluster_now = clock_cluster() };
     web_handle(web, c);
 }

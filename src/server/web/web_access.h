@@ -1,8 +1,12 @@
-/* --web.config.file: who may talk to the listeners. The file is looked at for each request and each handshake, and read again
- * when its text changes, so that users and certificates change without a restart. A file that becomes bad later makes every
- * request a 500 until it is good again.
+/* TLS and authentication for the listeners, configured by --web.config.file in the format of the
+ * Prometheus exporter-toolkit.
  *
- * Thread: open on main; the hooks on any. Upstream: exporter-toolkit web. */
+ * The file is checked on every request and handshake and is reloaded when it changes, so users and
+ * certificates can change without a restart. If the file becomes invalid, every request fails with
+ * 500 until it is fixed.
+ *
+ * Open and close on the main thread. The other functions and the hooks may be called on any thread.
+ */
 #ifndef TOCSIN_SERVER_WEB_WEB_ACCESS_H
 #define TOCSIN_SERVER_WEB_WEB_ACCESS_H
 
@@ -13,16 +17,23 @@
 #include <stdbool.h>
 
 struct web_access;
-/* An empty path: everybody may, plain HTTP. ERR_INVALID, ERR_NOT_FOUND: the file is bad at start. */
+
+/* Loads the file. An empty path means plain HTTP without authentication. Returns NULL with
+ * ERR_INVALID or ERR_NOT_FOUND if the file is invalid or missing. Free the result with
+ * web_access_close(). */
 MUST_CHECK struct web_access *web_access_open(struct fs *fs, struct str path, struct err *err);
 void web_access_close(struct web_access *a);
-bool web_access_tls(const struct web_access *a);
-/* Whether requests need a password or a certificate, by the file as it was read last. Any thread. */
-bool web_access_guarded(const struct web_access *a);
-struct http_guard_hooks web_access_hooks(struct web_access *a);
 
-void web_access_serve(
-    void *web,
-    struct http_exchange *x); /* who is let in goes on to the door, a struct web. Any thread */
+/* Returns true if the listeners use TLS. This is fixed at startup. */
+bool web_access_tls(const struct web_access *a);
+
+/* Returns true if the last loaded file requires a password or a client certificate. */
+bool web_access_requires_auth(const struct web_access *a);
+
+/* Returns the hooks through which the HTTP server obtains the current settings. */
+struct http_auth_hooks web_access_hooks(struct web_access *a);
+
+/* Passes an authenticated request to the router. web is a struct web. */
+void web_access_serve(void *web, struct http_exchange *x);
 
 #endif

@@ -1,17 +1,19 @@
-/* Files whose names hold their hash never change and are kept for a year; the document is asked for again each time. */
+/* Serves the embedded web UI. Asset names contain a content hash, so browsers may cache them for a
+ * year. The HTML document is revalidated on every request. */
 #include "server/web/web_ui.h"
 
 #include "base/wire/gzip.h"
 #include "io/http/header.h"
 #include "io/http/router.h"
 
-/* Scripts and styles of our own files only, no requests to other hosts, no framing: alerts carry strangers' texts. */
+/* Alerts contain untrusted text, so the policy allows only tocsin's own scripts and styles, and
+ * forbids requests to other hosts and framing. */
 #define CONTENT_SECURITY_POLICY                                                                    \
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src "  \
     "'self'; base-uri 'none'; "                                                                    \
     "form-action 'none'; frame-ancestors 'none'"
 
-static const struct page_asset *find(struct str name)
+static const struct page_asset *find_asset(struct str name)
 {
     for (size_t i = 0; i < page_assets_count; i++)
         if (str_eq(str_c(page_assets[i].name), name))
@@ -19,50 +21,52 @@ static const struct page_asset *find(struct str name)
     return NULL;
 }
 
-static void put_body(const struct http_request *req, struct http_response *res,
-                     const struct page_asset *f)
+static void write_body(const struct http_request *req, struct http_response *res,
+                       const struct page_asset *f)
 {
-    struct str packed = str_of((const char *)f->packed, f->packed_bytes);
+    struct str compressed = str_of((const char *)f->packed, f->packed_bytes);
     struct err err = { 0 };
+
     http_response_header(res, STR("Vary"), STR("Accept-Encoding"));
     if (http_accept_encoding_quality(http_request_header(req, STR("Accept-Encoding")),
                                      STR("gzip")) > 0) {
         http_response_header(res, STR("Content-Encoding"), STR("gzip"));
-        buf_str(&res->body, packed);
-    } else if (!gzip_decode(packed, f->bytes, &res->body, &err)) {
-        http_answer_error(res, 500, err_text(&err));
+        buf_str(&res->body, compressed);
+    } else if (!gzip_decode(compressed, f->bytes, &res->body, &err)) {
+        http_respond_error(res, 500, err_text(&err));
     }
 }
 
-static void answer(const struct http_request *req, struct http_response *res,
-                   const struct page_asset *f, struct str keep)
+static void serve_asset(const struct http_request *req, struct http_response *res,
+                        const struct page_asset *f, struct str cache_control)
 {
     res->status = 200;
     http_response_set_header(res, STR("Content-Type"), str_c(f->content_type));
-    http_response_set_header(res, STR("Cache-Control"), keep);
+    http_response_set_header(res, STR("Cache-Control"), cache_control);
     http_response_header(res, STR("ETag"), str_c(f->etag));
     http_response_header(res, STR("X-Content-Type-Options"), STR("nosniff"));
     http_response_header(res, STR("Referrer-Policy"), STR("no-referrer"));
     http_response_header(res, STR("Content-Security-Policy"), STR(CONTENT_SECURITY_POLICY));
+
     if (str_eq(http_request_header(req, STR("If-None-Match")), str_c(f->etag)))
         res->status = 304;
     else
-        put_body(req, res, f);
+        write_body(req, res, f);
 }
 
-bool pages_answer_document(const struct http_request *req, struct http_response *res)
+bool web_ui_serve_document(const struct http_request *req, struct http_response *res)
 {
-    const struct page_asset *f = find(STR("index.html"));
+    const struct page_asset *f = find_asset(STR("index.html"));
     if (f)
-        answer(req, res, f, STR("no-cache"));
+        serve_asset(req, res, f, STR("no-cache"));
     return f != NULL;
 }
 
-void pages_answer_asset(const struct http_request *req, struct http_response *res, struct str name)
+void web_ui_serve_asset(const struct http_request *req, struct http_response *res, struct str name)
 {
-    const struct page_asset *f = find(name);
+    const struct page_asset *f = find_asset(name);
     if (f)
-        answer(req, res, f, STR("public, max-age=31536000, immutable"));
+        serve_asset(req, res, f, STR("public, max-age=31536000, immutable"));
     else
-        http_answer_not_found(res);
+        http_respond_not_found(res);
 }

@@ -1,8 +1,8 @@
-/* The web application's files, as tools/build_ui.py put them into the program: packed, with a hash of their content as tag. One
- * document serves every page; which one is shown, the address says (ui/src/router.ts). Without npm and esbuild at build time
- * there are none.
+/* Serves the files of the web UI. tools/build_ui.py embeds them in the program, compressed and with
+ * a content hash as ETag. One HTML document serves every page, and the URL selects the page
+ * (ui/src/router.ts). A build without npm and esbuild has no files.
  *
- * Thread: any. */
+ * The functions may be called on any thread. */
 #ifndef TOCSIN_SERVER_WEB_WEB_UI_H
 #define TOCSIN_SERVER_WEB_WEB_UI_H
 
@@ -11,17 +11,20 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-struct page_asset { /* the layout is that of the assembler file */
+/* The layout must match the assembler file that tools/build_ui.py generates. */
+struct page_asset {
     const char *name, *content_type, *etag;
-    const unsigned char *packed; /* gzip */
+    const unsigned char *packed; /* Compressed with gzip. */
     size_t packed_bytes, bytes;
 };
 extern const struct page_asset page_assets[];
 extern const size_t page_assets_count;
 
-/* Answers with the application's document: a page. False: no pages were built. */
-bool pages_answer_document(const struct http_request *req, struct http_response *res);
-/* Answers with the file of that name; 404 if there is none. */
-void pages_answer_asset(const struct http_request *req, struct http_response *res, struct str name);
+/* Responds with the HTML document. Returns false, without a response, if the web UI was not built.
+ */
+bool web_ui_serve_document(const struct http_request *req, struct http_response *res);
+
+/* Responds with the named file, or with 404. */
+void web_ui_serve_asset(const struct http_request *req, struct http_response *res, struct str name);
 
 #endif

@@ -1,13 +1,13 @@
-/* Opening, sharing and changing blocks.
+/* Opens blocks, counts their references and deletes series from them.
  *
- * B1  Everything but tombstones is immutable: readers take no lock and copy nothing.
- * B2  A set of tombstones is immutable once published; who reads retains it, who changes publishes a clone. The file is
- *     replaced first, so that what is visible is durable. */
+ * - B1: Everything except the tombstones is immutable, so readers need no locks and no copies.
+ * - B2: A published set of tombstones is immutable. Readers retain it, and a deletion publishes a
+ *   modified copy. The file is replaced first, so every visible deletion is durable. */
 #include "tsdb/block/block.h"
 
 #include "base/mem.h"
 
-static struct shared_tombstones *shared_new(void)
+static struct shared_tombstones *shared_tombstones_new(void)
 {
     struct shared_tombstones *t = MEM_NEW(struct shared_tombstones);
     atomic_init(&t->count, 1);
@@ -24,10 +24,10 @@ void tombstones_release(struct shared_tombstones *t)
 
 struct shared_tombstones *block_tombstones(struct block *b)
 {
-    lock_take(&b->tombstones_lock);
+    mutex_lock(&b->tombstones_lock);
     struct shared_tombstones *t = b->tombstones;
     atomic_fetch_add_explicit(&t->count, 1, memory_order_relaxed);
-    lock_give(&b->tombstones_lock);
+    mutex_unlock(&b->tombstones_lock);
     return t;
 }
 
@@ -38,12 +38,13 @@ static void block_free(struct block *b)
     segments_close(&b->chunks);
     tombstones_release(b->tombstones);
     block_meta_deinit(&b->meta);
-    lock_deinit(&b->tombstones_lock);
+    mutex_deinit(&b->tombstones_lock);
     path_deinit(&b->dir);
     mem_free(b);
 }
 
-static uint64_t small_file_bytes(struct block *b, const char *name)
+/* Returns the size of a file in the block's directory, or 0 if it cannot be determined. */
+static uint64_t file_size_or_zero(struct block *b, const char *name)
 {
     struct fs_stat st;
     struct err ignored;
@@ -55,21 +56,24 @@ struct block *block_open(struct fs *fs, struct str dir, struct err *err)
 {
     struct block *b = MEM_NEW(struct block);
     atomic_init(&b->count, 1);
-    lock_init(&b->tombstones_lock);
+    mutex_init(&b->tombstones_lock);
     b->fs = fs;
-    b->tombstones = shared_new();
+    b->tombstones = shared_tombstones_new();
     path_set(&b->dir, "%.*s", STR_ARG(dir));
+
     bool ok = block_meta_read(fs, dir, &b->meta, err);
     bool opened = ok;
     ok = ok && file_map_open(&b->index_file, fs, PATH("%.*s/" NAME_INDEX, STR_ARG(dir)), err) &&
          index_reader_open(&b->index, b->index_file.map.p, b->index_file.map.n, err) &&
          segments_open(&b->chunks, fs, dir, err) &&
          tombstones_read(fs, dir, &b->tombstones->t, err);
+
     if (ok) {
-        b->size_bytes = b->index_file.map.n + b->chunks.bytes + small_file_bytes(b, NAME_META) +
-                        small_file_bytes(b, NAME_TOMBSTONES);
+        b->size_bytes = b->index_file.map.n + b->chunks.bytes + file_size_or_zero(b, NAME_META) +
+                        file_size_or_zero(b, NAME_TOMBSTONES);
         return b;
     }
+
     if (opened)
         err_wrap(err, "open block %s", b->meta.ulid.text);
     block_free(b);
@@ -93,7 +97,7 @@ void block_release(struct block *b)
         block_free(b);
 }
 
-/* ---- deletion ---- */
+/* ---- Deletion ---- */
 
 /* Narrows *range to the time between the first and the last sample of the series. Returns false if
  * the range touches no chunk, in which case the series needs no tombstone. */
@@ -116,7 +120,7 @@ bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int6
                   bool *changed, struct err *err)
 {
     struct arena a;
-    struct shared_tombstones *old = block_tombstones(b), *fresh = shared_new();
+    struct shared_tombstones *old = block_tombstones(b), *fresh = shared_tombstones_new();
     fresh->t = tombstones_clone(&old->t);
     *changed = false;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -143,12 +147,13 @@ bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int6
              block_meta_write(b->fs, dir, &b->meta, err);
     }
     if (ok && *changed) {
-        lock_take(&b->tombstones_lock);
-        struct shared_tombstones *was = b->tombstones;
+        mutex_lock(&b->tombstones_lock);
+        struct shared_tombstones *replaced = b->tombstones;
         b->tombstones = fresh;
-        lock_give(&b->tombstones_lock);
-        fresh = was;
+        mutex_unlock(&b->tombstones_lock);
+        fresh = replaced;
     }
+
     tombstones_release(fresh);
     tombstones_release(old);
     arena_deinit(&a);

@@ -1,10 +1,16 @@
-/* Blocks: samples of a stretch of time on disk, in Prometheus's format, below the head that makes them (tsdb/) and whoever
- * else reads, merges or moves them. This is the folder's face; chunkenc/ has the encodings of chunks, index/ the index.
+/* Persistent TSDB blocks in the Prometheus format.
  *
- * Each block has its own directory. Its index and chunk files never change, and its tombstones are replaced as a whole.
- * The store's block list and open queriers share a block by reference count; the last release closes the files.
+ * A block holds the samples of one time range. This is the public header of the module. The TSDB
+ * and the components that read, compact or upload blocks build on it. Chunk encodings are in
+ * chunkenc/, and the index is in index/.
  *
- * Thread: any. The tombstones' lock (rank 50) guards the pointer only: a set is immutable once published. */
+ * Each block has its own directory. Its index and chunk files never change, and its tombstones are
+ * replaced as a whole. The block list and open queriers share a block by reference count, and the
+ * last release closes the files.
+ *
+ * A block may be read on any thread. tombstones_lock (rank 50) protects only the pointer, because a
+ * published set of tombstones is immutable. A writer or querier belongs to one thread. All
+ * timestamps are Unix times in milliseconds. */
 #ifndef TOCSIN_TSDB_BLOCK_BLOCK_H
 #define TOCSIN_TSDB_BLOCK_BLOCK_H
 
@@ -18,11 +24,12 @@
 
 #include <stdatomic.h>
 
-struct shared_tombstones { /* counted */
+struct shared_tombstones { /* An immutable, reference-counted set of tombstones. */
     _Atomic uint32_t count;
     struct tombstones t;
 };
 struct block {
+    /* The reference count. */
     _Atomic uint32_t count;
     struct fs *fs;
     struct path dir;
@@ -30,51 +37,76 @@ struct block {
     struct file_map index_file;
     struct index_reader index;
     struct segments_reader chunks;
-    struct lock tombstones_lock;
+    struct mutex tombstones_lock;
     struct shared_tombstones *tombstones;
-    uint64_t size_bytes;  /* of all files */
-    _Atomic bool damaged; /* a querier has found it so */
+    uint64_t size_bytes;  /* The total size of all files. */
+    _Atomic bool corrupt; /* Set when a querier finds corruption. */
 };
-/* Opens <dir>; ERR_CORRUPT where a checksum or a bound is broken. */
+
+/* Opens the block in `dir` and returns it with one reference. Returns NULL on failure, with
+ * ERR_CORRUPT for a wrong checksum or an out-of-range offset. */
 MUST_CHECK struct block *block_open(struct fs *fs, struct str dir, struct err *err);
-int block_cmp(const void *a, const void *b); /* for qsort() of pointers: as block_meta_cmp() */
+
+/* Compares two block pointers for qsort(), in the order of block_meta_cmp(). */
+int block_cmp(const void *a, const void *b);
+
+/* Add and drop a reference. Releasing NULL does nothing. */
 struct block *block_retain(struct block *b);
 void block_release(struct block *b);
-struct shared_tombstones *block_tombstones(struct block *b); /* retained; tombstones_release() */
+
+/* Returns the current tombstones. The caller releases them with tombstones_release(). */
+struct shared_tombstones *block_tombstones(struct block *b);
 void tombstones_release(struct shared_tombstones *t);
-/* Marks what the matchers accept in [mint, maxt] as deleted; both files are rewritten. *changed says whether any was. */
+
+/* Adds tombstones for the matching series in [mint, maxt], and sets *changed if there are any. The
+ * tombstones file and meta.json are rewritten before new queriers see the deletion. Calls for one
+ * block must not overlap. */
 MUST_CHECK bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int64_t maxt,
                              bool *changed, struct err *err);
 
-/* A view of the block for one query; holds a count until it is closed. Never fails. */
+/* Returns a querier for [mint, maxt], allocated in `a`. It retains the block and its current
+ * tombstones until it is closed. This cannot fail. */
 struct querier *block_querier(struct block *b, struct arena *a, int64_t mint, int64_t maxt);
 /* Makes the querier reuse one label array for all series, so each new series overwrites it. The strings stay valid. */
-void block_querier_lend_labels(struct querier *q);
+void block_querier_reuse_labels(struct querier *q);
 
-/* ---- writing a block ---- */
+/* ---- Writing a block ---- */
 
 struct block_writer {
     struct fs *fs;
-    struct path final, tmp; /* <parent>/<ULID> and the same with .tmp-for-creation */
+
+    /* <parent>/<ULID>, and the same path with the suffix .tmp-for-creation. */
+    struct path final, tmp;
     struct segments_writer chunks;
     struct index_writer index;
     struct block_stats stats;
+
+    /* Scratch arrays with `capacity` entries for the chunks of one series. */
     uint64_t *refs;
     struct chunk_bytes *bytes;
     struct index_chunk *index_chunks;
     size_t capacity;
 };
+
+/* Starts a block in a temporary directory under `parent`. The symbols must be sorted and unique,
+ * and are borrowed until the writer is finished. A failed call needs no cleanup. */
 MUST_CHECK bool block_writer_open(struct block_writer *w, struct fs *fs, struct str parent,
                                   const struct ulid *ulid, const struct str *symbols,
                                   size_t symbols_count, struct err *err);
-/* Next series in label order, chunks in order of time; a series without chunks is not written. */
+
+/* Adds the next series in label order. `symbols` holds labels_count pairs of symbol numbers, and
+ * the chunks are in time order. A series without chunks is skipped. */
 MUST_CHECK bool block_writer_series(struct block_writer *w, const uint32_t *symbols,
                                     size_t labels_count, const struct encoded_chunk *chunks,
                                     size_t chunks_count, struct err *err);
-/* Completes the block and moves it into place; meta->stats is filled in. *written is false, and nothing stays on disk, if
- * no sample was written. */
+
+/* Syncs the block, renames it to its final path, fills in meta->stats and frees the writer. If
+ * there are no samples, it sets *written to false and leaves nothing on disk. */
 MUST_CHECK bool block_writer_finish(struct block_writer *w, struct block_meta *meta, bool *written,
                                     struct err *err);
-void block_writer_abandon(struct block_writer *w); /* removes what was written; fine after finish */
+
+/* Removes the temporary directory and frees the writer. It is safe to call after
+ * block_writer_finish(). */
+void block_writer_abandon(struct block_writer *w);
 
 #endif

@@ -1,12 +1,14 @@
-/* Merging blocks.
+/* Compacts blocks with an n-way merge of their series.
  *
- * C1  Symbols of all blocks are merged once into one sorted list; from then on series are compared and written by number,
- *     because numbers are in byte order. No label text is touched while series are merged.
- * C2  Chunks that overlap no other are copied as bytes, checksum checked; only what overlaps, or what a tombstone cuts, is
- *     decoded.
- * C3  A tombstone counts for its own block only.
+ * - C1: The symbols of all blocks are first merged into one sorted list. Symbol numbers then have
+ *   the same order as the strings, so series are compared and written by number without reading any
+ *   label text.
+ * - C2: A chunk that overlaps no other is copied as bytes after its checksum is verified. Only
+ *   overlapping or partly deleted chunks are decoded.
+ * - C3: A tombstone applies only to its own block.
  *
- * Memory: the symbols (their texts, 16 bytes each and 4 a block), the writer's buffers, one series. */
+ * Memory is needed for the symbols (their text, 16 bytes each, and 4 more per block), the writer's
+ * buffers and one series. */
 #include "tsdb/block/compact.h"
 
 #include "base/mem.h"
@@ -14,20 +16,27 @@
 
 #include <stdlib.h>
 
-#define TRAIL_BYTES (128u << 10) /* of each file: read, and still in memory */
-#define SWEEP_BYTES (4u << 20)   /* of series: then all pages of the index go */
+/* How much of each file stays resident behind the merge. */
+#define TRAIL_BYTES (128u << 10)
 
+/* The whole index is evicted after this many bytes of series. */
+#define SWEEP_BYTES (4u << 20)
+
+/* The read position in one input block. */
 struct source {
     struct block *block;
     struct shared_tombstones *tombstones;
-    uint32_t *numbers; /* symbol of the block -> number; version 1: NULL, texts are looked up */
+
+    /* Maps the block's symbols to merged numbers. It is NULL for index version 1, where the strings
+     * are looked up instead. */
+    uint32_t *numbers;
     uint32_t symbols_merged;
-    struct str symbol; /* the next to be merged; NULL: none */
+    struct str symbol; /* The next symbol to merge. Its pointer is NULL at the end. */
     struct postings *all;
     struct index_series series;
     struct segments_scan scan;
-    size_t index_passed; /* bytes whose pages were given back */
-    uint32_t *labels;    /* of the current series, as numbers */
+    size_t index_passed; /* The index offset up to which pages were evicted. */
+    uint32_t *labels;    /* The labels of the current series, as merged numbers. */
     size_t labels_capacity;
     bool more;
 };
@@ -39,14 +48,14 @@ struct merge {
     struct arena postings_arena, arena;
     struct chunk_list found, settled, rewritten;
     const struct compact_options *options;
-    int64_t mint, maxt; /* closed */
+    int64_t mint, maxt; /* Both ends are inclusive. */
     struct block_writer writer;
 };
 
-/* ---- symbols ---- */
+/* ---- Symbols ---- */
 
-/* Its current symbol is the next of the merged ones. */
-static bool pass_symbol(const struct merge *m, struct source *s, struct err *err)
+/* Assigns the next merged number to the current symbol of s, and advances to its next symbol. */
+static bool advance_symbol(const struct merge *m, struct source *s, struct err *err)
 {
     ASSERT(s->symbols_merged < s->block->index.symbols_count);
     const struct str passed = s->symbol;
@@ -57,7 +66,8 @@ static bool pass_symbol(const struct merge *m, struct source *s, struct err *err
            err_set(err, ERR_CORRUPT, "block %s: symbols are not sorted", s->block->meta.ulid.text);
 }
 
-/* Blocks are few: repeatedly the least head. */
+/* Merges the symbol tables. There are few blocks, so a linear search for the smallest symbol is
+ * enough. */
 static bool merge_symbols(struct merge *m, struct err *err)
 {
     size_t total = 0;
@@ -68,18 +78,21 @@ static bool merge_symbols(struct merge *m, struct err *err)
         if (ix->version > 1)
             s->numbers = mem_alloc_array(ix->symbols_count, sizeof *s->numbers);
     }
+
     m->texts = mem_alloc_array(total, sizeof *m->texts);
     for (;;) {
         struct str least = { NULL, 0 };
         for (const struct source *s = m->v; s < m->v + m->n; s++)
             if (s->symbol.p && (!least.p || str_cmp(s->symbol, least) < 0))
                 least = s->symbol;
+
         if (!least.p)
             return true;
+
         for (struct source *s = m->v; s < m->v + m->n; s++)
-            if (s->symbol.p && str_eq(s->symbol, least) && !pass_symbol(m, s, err))
+            if (s->symbol.p && str_eq(s->symbol, least) && !advance_symbol(m, s, err))
                 return false;
-        ASSERT(m->texts_count < total); /* C1: each is at least one block's */
+        ASSERT(m->texts_count < total); /* Every merged symbol comes from at least one block. */
         m->texts[m->texts_count++] = least;
     }
 }
@@ -98,8 +111,9 @@ static bool number_of_text(const struct merge *m, struct str text, uint32_t *num
     return found != NULL;
 }
 
-/* ---- sources ---- */
+/* ---- Input blocks ---- */
 
+/* Translates the labels of the current series to merged symbol numbers. */
 static bool map_labels(const struct merge *m, struct source *s, struct err *err)
 {
     size_t n = 2 * s->series.labels_count;
@@ -116,31 +130,33 @@ static bool map_labels(const struct merge *m, struct source *s, struct err *err)
     return true;
 }
 
-/* Series are read once, in the order of the file. So is the list of all, more slowly; symbols are not wanted before the end. */
-static void leave_index_behind(struct source *s)
+/* Evicts the index pages behind the current series. Series are read once, in file order. The
+ * all-series list is also read in order, and the symbols are not needed again until the end, so a
+ * periodic sweep evicts the whole file. */
+static void evict_index_pages(struct source *s)
 {
     const uint64_t at = index_series_offset(&s->block->index, s->all->at);
     if (s->index_passed == 0 || at / SWEEP_BYTES != s->index_passed / SWEEP_BYTES)
-        file_map_forget(&s->block->index_file, 0, UINT64_MAX);
+        file_map_evict(&s->block->index_file, 0, UINT64_MAX);
     else if (at >= s->index_passed + TRAIL_BYTES)
-        file_map_forget(&s->block->index_file, s->index_passed, at);
+        file_map_evict(&s->block->index_file, s->index_passed, at);
     else
         return;
     s->index_passed = (size_t)at;
 }
 
-static bool advance(const struct merge *m, struct source *s, struct err *err)
+static bool advance_series(const struct merge *m, struct source *s, struct err *err)
 {
     s->more = postings_next(s->all);
     if (!s->more)
         return true;
-    leave_index_behind(s);
+    evict_index_pages(s);
     return (index_series_read(&s->block->index, s->all->at, &s->series, err) ||
             err_wrap(err, "block %s", s->block->meta.ulid.text)) &&
            map_labels(m, s, err);
 }
 
-static int compare(const struct source *a, const struct source *b)
+static int compare_series(const struct source *a, const struct source *b)
 {
     size_t n = 2 * (a->series.labels_count < b->series.labels_count ? a->series.labels_count
                                                                     : b->series.labels_count);
@@ -159,37 +175,43 @@ static bool open_sources(struct merge *m, struct err *err)
         struct source *s = &m->v[i];
         struct postings_source *ps = &s->block->index.source;
         s->all = ps->ops->all(ps, &m->postings_arena, err);
-        if (!s->all || !advance(m, s, err))
+        if (!s->all || !advance_series(m, s, err))
             return false;
     }
     return true;
 }
 
-/* ---- merging ---- */
+/* ---- Merging ---- */
 
-static bool take_chunks(struct merge *m, struct source *s, struct err *err)
+/* Adds the chunks of the current series of s to m->found, without their deleted samples. */
+static bool collect_chunks(struct merge *m, struct source *s, struct err *err)
 {
     ASSERT(s->more);
-    const struct intervals *gone = tombstones_get(&s->tombstones->t, s->all->at);
+    const struct intervals *deleted = tombstones_get(&s->tombstones->t, s->all->at);
     const size_t before = m->found.n;
     for (size_t i = 0; i < s->series.chunks_count; i++) {
         const struct index_chunk *c = &s->series.chunks[i];
         struct chunk_bytes data;
-        if (intervals_contain(gone, c->mint, c->maxt))
+        if (intervals_contain(deleted, c->mint, c->maxt))
             continue;
         if (m->options->keeps_all &&
             (c->mint < m->mint ||
-             c->maxt > m->maxt + 1)) /* old blocks include their last millisecond */
-            return err_set(err, ERR_CORRUPT, "block %s has a chunk outside of its time",
+             c->maxt > m->maxt + 1)) /* Blocks from old versions include their last millisecond. */
+            return err_set(err, ERR_CORRUPT, "block %s has a chunk outside its time range",
                            s->block->meta.ulid.text);
+
         if (!segments_chunk(&s->block->chunks, c->ref, &data, err))
             return err_wrap(err, "block %s", s->block->meta.ulid.text);
-        if (m->found.n == before) /* the bytes of this series are still wanted */
+
+        /* Advance the scan only to the first chunk, because the chunks of this series are still
+         * needed. */
+        if (m->found.n == before)
             segments_scan_at(&s->block->chunks, &s->scan, c->ref);
+
         struct encoded_chunk e = { c->mint, c->maxt, data.encoding, data.bytes };
-        if (!intervals_overlap(gone, c->mint, c->maxt))
+        if (!intervals_overlap(deleted, c->mint, c->maxt))
             chunk_list_borrow(&m->found, &e);
-        else if (!chunk_without(&e, gone, chunk_list_add, &m->found, err))
+        else if (!chunk_without(&e, deleted, chunk_list_add, &m->found, err))
             return false;
     }
     return true;
@@ -199,41 +221,44 @@ static bool write_series(struct merge *m, const struct source *labels, struct er
 {
     const struct compact_options *o = m->options;
     const struct chunk_list *chunks = o->rewrite ? &m->rewritten : &m->settled;
-    if (!chunks_settle_with(o->merge ? o->merge : raw_merge, &m->found, m->mint, m->maxt,
-                            RAW_MERGE_LIMITS, &m->settled, err) ||
+    if (!chunks_normalize_with(o->merge ? o->merge : raw_merge, &m->found, m->mint, m->maxt,
+                               RAW_MERGE_LIMITS, &m->settled, err) ||
         (o->rewrite && !o->rewrite(o->arg, &m->settled, &m->rewritten, err)))
         return false;
     return block_writer_series(&m->writer, labels->labels, labels->series.labels_count, chunks->v,
                                chunks->n, err);
 }
 
-/* The least series of all sources; its chunks of every source that has it. */
+/* Writes the smallest current series, with the chunks from every block that has it. Sets *more to
+ * false when all blocks are exhausted. */
 static bool merge_next(struct merge *m, bool *more, struct err *err)
 {
     struct source *least = NULL;
     for (size_t i = 0; i < m->n; i++) {
-        if (m->v[i].more && (!least || compare(&m->v[i], least) < 0))
+        if (m->v[i].more && (!least || compare_series(&m->v[i], least) < 0))
             least = &m->v[i];
     }
     *more = least != NULL;
     if (!least)
         return true;
+
     arena_reset(&m->arena);
     m->found.n = m->settled.n = m->rewritten.n = 0;
     for (size_t i = 0; i < m->n; i++) {
         struct source *s = &m->v[i];
-        if (s->more && compare(s, least) == 0 && !take_chunks(m, s, err))
+        if (s->more && compare_series(s, least) == 0 && !collect_chunks(m, s, err))
             return false;
     }
+
     if (!write_series(m, least, err))
         return false;
     for (size_t i = 0; i < m->n;
-         i++) { /* the least itself last: it is what the others are compared with */
+         i++) { /* Advance `least` last, because the other sources are compared with it. */
         struct source *s = &m->v[i];
-        if (s != least && s->more && compare(s, least) == 0 && !advance(m, s, err))
+        if (s != least && s->more && compare_series(s, least) == 0 && !advance_series(m, s, err))
             return false;
     }
-    return advance(m, least, err);
+    return advance_series(m, least, err);
 }
 
 static bool merge_all(struct merge *m, struct err *err)
@@ -284,16 +309,19 @@ bool compact_blocks_with(struct fs *fs, struct str parent, struct block **blocks
     arena_init(&m.postings_arena, ARENA_NO_LIMIT);
     arena_init(&m.arena, ARENA_NO_LIMIT);
     m.found.arena = m.settled.arena = m.rewritten.arena = &m.arena;
+
     for (size_t i = 0; i < n; i++) {
         m.v[i].block = blocks[i];
         m.v[i].scan.trail_bytes = TRAIL_BYTES;
         m.v[i].tombstones = block_tombstones(blocks[i]);
     }
+
     *written = false;
     bool ok = merge_symbols(&m, err) &&
               block_writer_open(&m.writer, fs, parent, &meta->ulid, m.texts, m.texts_count, err);
     ok = ok && open_sources(&m, err) && merge_all(&m, err) &&
          block_writer_finish(&m.writer, meta, written, err);
+
     block_writer_abandon(&m.writer);
     merge_deinit(&m);
     return ok;

@@ -1,5 +1,5 @@
-/* Buffered output and mapped input over a struct fs. The buffer is large enough to keep system calls out of the profile, and
- * small enough to stay in the processor's cache. */
+/* Buffered output and mapped input on top of struct fs. The output buffer is large enough to make
+ * the cost of system calls negligible, and small enough to stay in the CPU cache. */
 #include "tsdb/block/file.h"
 
 #include "base/num.h"
@@ -7,8 +7,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define AROUND_BYTES                                                                               \
-    (256u << 10) /* before a page that is read: the system may map them again with it */
+/* The kernel may also map this much before a page that is read, so eviction starts earlier. */
+#define FAULT_AROUND_BYTES (256u << 10)
 
 struct str path_print(char out[PATH_BYTES], const char *fmt, ...)
 {
@@ -63,7 +63,7 @@ struct str file_out_read(struct file_out *o, uint64_t at, void *p, size_t n)
         file_out_flush(o);
     if (o->err.code == ERR_NONE && o->fs->read(o->fs, o->file, at, p, n, &got, &o->err) &&
         got < n && at + got < o->at)
-        err_set(&o->err, ERR_IO, "a file is shorter than what was written to it");
+        err_set(&o->err, ERR_IO, "file is shorter than the data written to it");
     return o->err.code == ERR_NONE ? str_of(p, got) : STR_EMPTY;
 }
 
@@ -94,9 +94,9 @@ bool file_map_open(struct file_map *m, struct fs *fs, struct str path, struct er
     return ok;
 }
 
-void file_map_forget(const struct file_map *m, uint64_t from, uint64_t upto)
+void file_map_evict(const struct file_map *m, uint64_t from, uint64_t upto)
 {
-    from = from > AROUND_BYTES ? from - AROUND_BYTES : 0;
+    from = from > FAULT_AROUND_BYTES ? from - FAULT_AROUND_BYTES : 0;
     upto = upto < m->map.n ? upto : m->map.n;
     if (m->fs->forget && from < upto)
         m->fs->forget(m->fs, &m->map, (size_t)from, (size_t)(upto - from));

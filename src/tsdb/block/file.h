@@ -1,5 +1,6 @@
-/* Files as the TSDB writes them: buffered, appended, synced when asked. And the names of everything on disk, in one
- * place (docs/formats/tsdb.md). */
+/* File access for the TSDB: buffered append-only output, memory-mapped input, and the names of all
+ * files and directories (see docs/formats/tsdb.md). None of the objects is thread-safe, except that
+ * a mapping may be read on any thread. */
 #ifndef TOCSIN_TSDB_BLOCK_FILE_H
 #define TOCSIN_TSDB_BLOCK_FILE_H
 
@@ -22,59 +23,76 @@
 #define SUFFIX_DELETION     ".tmp-for-deletion"
 #define SUFFIX_TMP          ".tmp"
 
-/* A path for the moment, as printf() makes it: NUL-terminated, and valid to the end of the enclosing block. One that is too long is
- * cut at a length that the system still refuses. */
+/* Formats a temporary path like printf(). The result is NUL-terminated and valid until the end of
+ * the enclosing block. An overlong path is truncated to a length that the operating system still
+ * rejects. */
 #define PATH(...) path_print((char[PATH_BYTES]){ 0 }, __VA_ARGS__)
 enum { PATH_BYTES = 4096 + 1 };
 struct str path_print(char out[PATH_BYTES], const char *fmt, ...) PRINTF_LIKE(2, 3);
 
-/* One that is kept: the text is NUL-terminated and valid until the next path_set(). */
+/* A path on the heap. Its text is NUL-terminated and valid until the next path_set(). */
 struct path {
     struct buf text;
 };
 struct str path_set(struct path *p, const char *fmt, ...) PRINTF_LIKE(2, 3);
 void path_deinit(struct path *p);
 
-/* Appends through a buffer. Errors stick: the first one is kept and later calls do nothing. */
+/* A buffered file writer. It keeps the first error, and writes nothing after it. */
 struct file_out {
     struct fs *fs;
     struct fs_file *file;
     struct buf pending;
-    uint64_t at; /* bytes that are in the file */
+    uint64_t at; /* The number of bytes already written to the file. */
     size_t buffer_bytes;
-    struct err err; /* code ERR_NONE: fine */
+    struct err err; /* The first error, or ERR_NONE. */
 };
 #define FILE_OUT_BUFFER (128u << 10)
 
 MUST_CHECK bool file_out_open(struct file_out *o, struct fs *fs, struct str path,
-                              struct err *err); /* created or cut */
+                              struct err *err); /* Creates or truncates the file. */
+
+/* Returns the size of the file including the buffered bytes. */
 static inline uint64_t file_out_size(const struct file_out *o)
 {
     return o->at + o->pending.n;
 }
-/* Room to append into `pending` directly; flushes when it is full. */
-void file_out_append(struct file_out *o, const void *p, size_t n);
-/* What was appended from `at` on, n bytes at most, read into p. Empty after an error. */
-struct str file_out_read(struct file_out *o, uint64_t at, void *p, size_t n);
-/* Flushes, syncs, closes. False: the first error of all. */
-MUST_CHECK bool file_out_finish(struct file_out *o, struct err *err);
-void file_out_abandon(struct file_out *o); /* closes without caring; fine if not open */
 
-/* A whole file mapped. An empty file gives an empty map. */
+/* Appends n bytes, and first flushes the buffer if they do not fit. Errors go to o->err. */
+void file_out_append(struct file_out *o, const void *p, size_t n);
+
+/* Reads back up to n bytes from offset `at` into p and returns them. Returns an empty string after
+ * an error. */
+struct str file_out_read(struct file_out *o, uint64_t at, void *p, size_t n);
+
+/* Flushes, syncs and closes the file. On failure, `err` is the first error that occurred. */
+MUST_CHECK bool file_out_finish(struct file_out *o, struct err *err);
+
+/* Closes the file without flushing. It is safe if the file is not open. */
+void file_out_abandon(struct file_out *o);
+
+/* A read-only mapping of a whole file. An empty file has an empty mapping. */
 struct file_map {
     struct fs *fs;
     struct fs_file *file;
     struct fs_map map;
 };
 MUST_CHECK bool file_map_open(struct file_map *m, struct fs *fs, struct str path, struct err *err);
-/* The pages of [from, upto) may leave the process; `upto` is cut at the file's end. */
-void file_map_forget(const struct file_map *m, uint64_t from, uint64_t upto);
-void file_map_detach(struct file_map *m); /* closes the file; the mapping stays */
-void file_map_close(struct file_map *m);  /* fine if not open */
 
-/* Walks the names that fs->list gave: "a\0b\0". */
+/* Allows the pages in [from, upto) to be evicted from the process. They remain readable. `upto` is
+ * clamped to the file size. */
+void file_map_evict(const struct file_map *m, uint64_t from, uint64_t upto);
+
+/* Closes the file but keeps the mapping. */
+void file_map_detach(struct file_map *m);
+
+/* Unmaps and closes the file. It is safe if the file is not open. */
+void file_map_close(struct file_map *m);
+
+/* Takes the next name from a NUL-separated list that fs->list returned. Returns false at the end.
+ */
 bool names_next(struct str *rest, struct str *name);
-/* The whole name as a decimal number of any length up to 2^31. */
+
+/* Parses a file name that consists of a decimal number below 2^31, with optional leading zeros. */
 bool name_number(struct str name, uint32_t *n);
 
 #endif

@@ -1,4 +1,5 @@
-/* meta.json: tab-indented, members in upstream's order, numbers left out where they are 0, no newline at the end. */
+/* Encodes and decodes meta.json. The output matches Prometheus: it is indented with tabs, has the
+ * same member order, omits statistics that are 0, and has no final newline. */
 #include "tsdb/block/meta.h"
 
 #include "base/json/reader.h"
@@ -54,6 +55,7 @@ void block_meta_add_source(struct block_meta *m, const struct ulid *u)
         at--;
     if (at > 0 && ulid_eq(&m->sources[at - 1], u))
         return;
+
     m->sources = mem_realloc_array(m->sources, m->sources_count + 1, sizeof *m->sources);
     memmove(m->sources + at + 1, m->sources + at, (m->sources_count - at) * sizeof *m->sources);
     m->sources[at] = *u;
@@ -78,9 +80,9 @@ void block_meta_add_parent(struct block_meta *m, const struct block_meta *parent
         (struct block_parent){ .ulid = parent->ulid, .mint = parent->mint, .maxt = parent->maxt };
 }
 
-/* ---- writing ---- */
+/* ---- Encoding ---- */
 
-static void put_stats(struct buf *b, const struct block_stats *s)
+static void encode_stats(struct buf *b, const struct block_stats *s)
 {
     bool any = false;
     buf_c(b, "\t\"stats\": {");
@@ -94,7 +96,7 @@ static void put_stats(struct buf *b, const struct block_stats *s)
     buf_c(b, any ? "\n\t},\n" : "},\n");
 }
 
-static void put_hints(struct buf *b, const struct block_meta *m)
+static void encode_hints(struct buf *b, const struct block_meta *m)
 {
     const char *names[3];
     size_t n = 0;
@@ -104,15 +106,17 @@ static void put_hints(struct buf *b, const struct block_meta *m)
         names[n++] = "from-selected-series";
     if (m->from_stale_series)
         names[n++] = "from-stale-series";
+
     if (n == 0)
         return;
+
     buf_c(b, ",\n\t\t\"hints\": [");
     for (size_t i = 0; i < n; i++)
         buf_printf(b, "%s\n\t\t\t\"%s\"", i ? "," : "", names[i]);
     buf_c(b, "\n\t\t]");
 }
 
-static void put_parents(struct buf *b, const struct block_meta *m)
+static void encode_parents(struct buf *b, const struct block_meta *m)
 {
     if (m->parents_count == 0)
         return;
@@ -131,7 +135,8 @@ void block_meta_encode(const struct block_meta *m, struct buf *b)
 {
     buf_printf(b, "{\n\t\"ulid\": \"%s\",\n\t\"minTime\": %lld,\n\t\"maxTime\": %lld,\n",
                m->ulid.text, (long long)m->mint, (long long)m->maxt);
-    put_stats(b, &m->stats);
+    encode_stats(b, &m->stats);
+
     buf_printf(b, "\t\"compaction\": {\n\t\t\"level\": %d", m->level);
     if (m->sources_count) {
         buf_c(b, ",\n\t\t\"sources\": [");
@@ -139,18 +144,20 @@ void block_meta_encode(const struct block_meta *m, struct buf *b)
             buf_printf(b, "%s\n\t\t\t\"%s\"", i ? "," : "", m->sources[i].text);
         buf_c(b, "\n\t\t]");
     }
+
     if (m->deletable)
         buf_c(b, ",\n\t\t\"deletable\": true");
-    put_parents(b, m);
+    encode_parents(b, m);
     if (m->failed)
         buf_c(b, ",\n\t\t\"failed\": true");
-    put_hints(b, m);
+    encode_hints(b, m);
+
     buf_c(b, "\n\t},\n\t\"version\": 1");
     buf_str(b, buf_view(&m->extra));
     buf_c(b, "\n}");
 }
 
-/* ---- reading ---- */
+/* ---- Decoding ---- */
 
 static void read_stats(struct json_reader *r, struct block_stats *s)
 {
@@ -195,7 +202,8 @@ static void read_parents(struct json_reader *r, struct block_meta *m)
     while (jr_element(r) && m->parents_count < META_SOURCES_MAX) {
         struct block_meta p = {
             .ulid = { "00000000000000000000000000" }
-        }; /* what upstream takes an absent one for */
+        }; /* Prometheus reads a missing ULID as all zeros. */
+
         jr_object(r);
         while (jr_member(r, &key)) {
             if (str_eq(key, STR("ulid")))
@@ -249,7 +257,7 @@ static void read_compaction(struct json_reader *r, struct block_meta *m)
     }
 }
 
-static void put_extra(struct buf *extra, struct str name, struct str json)
+static void append_extra(struct buf *extra, struct str name, struct str json)
 {
     buf_c(extra, ",\n\t\"");
     json_escape(extra, name, false);
@@ -257,7 +265,8 @@ static void put_extra(struct buf *extra, struct str name, struct str json)
     buf_str(extra, json);
 }
 
-/* The value of an unknown member; the others are appended to `others`, which may be NULL. */
+/* Finds the value of the unknown member `name`. If `others` is not NULL, the remaining members are
+ * appended to it. */
 static bool split_extra(const struct block_meta *m, struct str name, struct str *json,
                         struct buf *others)
 {
@@ -267,17 +276,20 @@ static bool split_extra(const struct block_meta *m, struct str name, struct str 
     bool found = false;
     if (m->extra.n == 0)
         return false;
+
     arena_init(&a, ARENA_NO_LIMIT);
-    struct str text = arena_printf(&a, "{%s}", m->extra.p + 1); /* it begins with a comma */
+    struct str text = arena_printf(&a, "{%s}", m->extra.p + 1); /* Skip the leading comma. */
     json_reader_init(&r, text, &a);
     jr_object(&r);
+
     while (jr_member(&r, &key) && jr_raw(&r, &raw)) {
         found |= str_eq(key, name);
         if (str_eq(key, name))
             *json = str_of(m->extra.p + (raw.p - text.p), raw.n);
         else if (others)
-            put_extra(others, key, raw);
+            append_extra(others, key, raw);
     }
+
     arena_deinit(&a);
     return found;
 }
@@ -292,7 +304,7 @@ void block_meta_set_extra(struct block_meta *m, struct str name, struct str json
     struct buf extra = { 0 };
     struct str before;
     split_extra(m, name, &before, &extra);
-    put_extra(&extra, name, json);
+    append_extra(&extra, name, json);
     buf_deinit(&m->extra);
     m->extra = extra;
 }
@@ -306,6 +318,7 @@ bool block_meta_decode(struct str json, struct block_meta *m, struct err *err)
     *m = (struct block_meta){ 0 };
     arena_init(&a, ARENA_NO_LIMIT);
     json_reader_init(&r, json, &a);
+
     jr_object(&r);
     while (jr_member(&r, &key)) {
         if (str_eq(key, STR("ulid")))
@@ -321,13 +334,15 @@ bool block_meta_decode(struct str json, struct block_meta *m, struct err *err)
         else if (str_eq(key, STR("version")))
             jr_i64(&r, &version);
         else if (jr_raw(&r, &raw))
-            put_extra(&m->extra, key, raw);
+            append_extra(&m->extra, key, raw);
     }
+
     bool ok = jr_finish(&r, err);
     if (ok && version != 1)
         ok = err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version);
     if (ok && m->ulid.text[0] == '\0')
         ok = err_set(err, ERR_INVALID, "no ulid");
+
     arena_deinit(&a);
     if (!ok)
         block_meta_deinit(m);

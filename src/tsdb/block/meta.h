@@ -1,5 +1,7 @@
-/* meta.json of a block (docs/formats/tsdb.md). Unknown members are kept and written again: other programs store theirs
- * there. */
+/* The meta.json file of a block (see docs/formats/tsdb.md).
+ *
+ * Unknown top-level members are preserved, because other programs such as Thanos store their data
+ * there. A block_meta owns its arrays and is not thread-safe. Times are in milliseconds. */
 #ifndef TOCSIN_TSDB_BLOCK_META_H
 #define TOCSIN_TSDB_BLOCK_META_H
 
@@ -13,46 +15,65 @@ struct block_parent {
 };
 struct block_stats {
     uint64_t samples, float_samples, histogram_samples, series, chunks, tombstones;
-    /* Bytes of the longest entry in the index and of the longest chunk: of a block that was just written, not in meta.json. */
+
+    /* The sizes of the largest series entry in the index and of the largest chunk. They are not
+     * stored in meta.json, so they are known only for a block that was just written. */
     uint64_t series_bytes_max, chunk_bytes_max;
 };
 struct block_meta {
     struct ulid ulid;
-    int64_t mint, maxt; /* [mint, maxt) */
+    int64_t mint, maxt; /* The half-open range [mint, maxt). */
     struct block_stats stats;
     int level;
     bool deletable, failed;
     bool from_out_of_order, from_stale_series, from_selected_series;
-    struct ulid *sources; /* owned arrays */
+    struct ulid *sources; /* The level 1 blocks that this block contains, sorted. */
     size_t sources_count;
     struct block_parent *parents;
     size_t parents_count;
-    struct buf extra; /* unknown top-level members as JSON: `,"thanos":{...}` */
+    struct buf extra; /* The unknown members as JSON, such as `,"thanos":{...}`. */
 };
 #define META_BYTES_MAX   (16u << 20)
 #define META_SOURCES_MAX 100000
 
-/* Of a block that is made of no others: level 1, its own source. */
+/* Returns the metadata for a block that is not the result of a compaction. It has level 1 and is
+ * its own source. */
 struct block_meta block_meta_first(struct ulid u, int64_t mint, int64_t maxt);
 void block_meta_deinit(struct block_meta *m);
+
+/* Makes a deep copy. The previous contents of *out are not freed. */
 void block_meta_copy(const struct block_meta *m, struct block_meta *out);
-void block_meta_add_source(struct block_meta *m, const struct ulid *u); /* kept sorted and unique */
+
+/* Adds a source unless it is present, and keeps the list sorted. */
+void block_meta_add_source(struct block_meta *m, const struct ulid *u);
 bool block_meta_has_source(const struct block_meta *m, const struct ulid *u);
-int block_meta_cmp(const void *a, const void *b); /* for qsort(): by mint, then name */
+
+/* Compares two block_meta structs for qsort(), by mint and then by ULID. */
+int block_meta_cmp(const void *a, const void *b);
 void block_meta_add_parent(struct block_meta *m, const struct block_meta *parent);
-/* False: such blocks do not count for the head's minValidTime. */
+
+/* Returns false for the kinds of blocks that do not count toward the minimum valid time of the
+ * head. */
 static inline bool block_meta_is_in_order(const struct block_meta *m)
 {
     return !m->from_out_of_order && !m->from_stale_series && !m->from_selected_series;
 }
 
-/* One unknown member: its value as JSON, valid until the next change. False: there is none. */
+/* Sets *json to the value of an unknown member, which is valid until m changes. Returns false if
+ * there is no such member. */
 bool block_meta_extra(const struct block_meta *m, struct str name, struct str *json);
-void block_meta_set_extra(struct block_meta *m, struct str name,
-                          struct str json); /* replaced, or put last */
 
+/* Adds an unknown member at the end, replacing any existing one with that name. */
+void block_meta_set_extra(struct block_meta *m, struct str name, struct str json);
+
+/* Appends the JSON text to `out`, formatted as Prometheus formats it. */
 void block_meta_encode(const struct block_meta *m, struct buf *out);
+
+/* Parses JSON into *m. Fails on invalid syntax, a version other than 1 or a missing ULID, in which
+ * case *m needs no cleanup. */
 MUST_CHECK bool block_meta_decode(struct str json, struct block_meta *m, struct err *err);
+
+/* Read and atomically replace <dir>/meta.json. */
 MUST_CHECK bool block_meta_read(struct fs *fs, struct str dir, struct block_meta *m,
                                 struct err *err);
 MUST_CHECK bool block_meta_write(struct fs *fs, struct str dir, const struct block_meta *m,

@@ -119,7 +119,7 @@ void penalty_merge(const struct raw_samples *a, const struct raw_samples *b, str
     for (; lane; previous = lane, lane = penalty_next(lanes, 2)) {
         struct raw_sample sample = (lane == lanes ? a : b)->v[lane->at];
         if (lane != previous)
-            raw_forget_hint(&sample, arena);
+            raw_clear_reset_hint(&sample, arena);
         raw_samples_push(out, &sample);
     }
 }

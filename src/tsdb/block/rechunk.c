@@ -1,7 +1,9 @@
-/* Samples out of chunks and into chunks.
+/* Converts between chunks and samples.
  *
- * K1  What goes in comes out bit for bit: values are moved as bits, integer histograms are never made float.
- * K2  A chunk holds one encoding; histograms break chunks by chunkenc's rules, whose flags are kept. */
+ * - K1: Samples are preserved bit for bit. Values are copied as bits, and integer histograms are
+ *   never converted to floats.
+ * - K2: A chunk has one encoding. The rules in chunkenc/ decide where a histogram starts a new
+ *   chunk, and the reset flags that they compute are kept. */
 #include "tsdb/block/rechunk.h"
 
 #include "base/mem.h"
@@ -22,19 +24,20 @@ void raw_samples_deinit(struct raw_samples *s)
     *s = (struct raw_samples){ 0 };
 }
 
-static bool kept(int64_t t, int64_t mint, int64_t maxt, const struct intervals *gone)
+static bool keeps_sample(int64_t t, int64_t mint, int64_t maxt, const struct intervals *deleted)
 {
-    return t >= mint && t <= maxt && !(gone && intervals_contain(gone, t, t));
+    return t >= mint && t <= maxt && !(deleted && intervals_contain(deleted, t, t));
 }
 
 static bool decode_floats(const struct encoded_chunk *c, int64_t mint, int64_t maxt,
-                          const struct intervals *gone, struct raw_samples *out, struct err *err)
+                          const struct intervals *deleted, struct raw_samples *out, struct err *err)
 {
     struct columns *columns = &out->decoded;
     columns_reset(columns);
     if (!chunk_decode(c->encoding, c->bytes, mint, maxt, columns, err))
         return false;
-    columns_drop_intervals(columns, 0, 0, gone);
+    columns_drop_intervals(columns, 0, 0, deleted);
+
     MEM_RESERVE(out->v, out->capacity, out->n + columns->n);
     for (size_t i = 0, at = out->n, n = columns->n; i < n; i++)
         out->v[at + i] = (struct raw_sample){ .t = columns->t[i], .v = f64_bits(columns->v[i]) };
@@ -43,20 +46,22 @@ static bool decode_floats(const struct encoded_chunk *c, int64_t mint, int64_t m
 }
 
 bool raw_decode(const struct encoded_chunk *c, int64_t mint, int64_t maxt,
-                const struct intervals *gone, struct arena *a, struct raw_samples *out,
+                const struct intervals *deleted, struct arena *a, struct raw_samples *out,
                 struct err *err)
 {
     struct histogram_reader r;
-    struct err own = { 0 };
+    struct err read_err = { 0 };
     if (!chunk_encoding_known(c->encoding))
         return err_set(err, ERR_INVALID, "invalid chunk encoding \"<unknown>\" (%u)", c->encoding);
     if (chunk_encoding_is_float(c->encoding))
-        return decode_floats(c, mint, maxt, gone, out, err);
+        return decode_floats(c, mint, maxt, deleted, out, err);
+
     if (!histogram_reader_init(&r, c->encoding, (const uint8_t *)c->bytes.p, c->bytes.n, a, err))
         return false;
-    while (histogram_reader_next(&r, &own)) {
+
+    while (histogram_reader_next(&r, &read_err)) {
         struct raw_sample s = { .t = r.t };
-        if (!kept(s.t, mint, maxt, gone))
+        if (!keeps_sample(s.t, mint, maxt, deleted))
             continue;
         if (r.is_float) {
             struct float_histogram *fh = ARENA_NEW(a, struct float_histogram);
@@ -69,10 +74,10 @@ bool raw_decode(const struct encoded_chunk *c, int64_t mint, int64_t maxt,
         }
         raw_samples_push(out, &s);
     }
-    return own.code == ERR_NONE || err_copy(err, &own);
+    return read_err.code == ERR_NONE || err_copy(err, &read_err);
 }
 
-void raw_forget_hint(struct raw_sample *s, struct arena *a)
+void raw_clear_reset_hint(struct raw_sample *s, struct arena *a)
 {
     if (s->h && s->h->hint != RESET_GAUGE) {
         struct int_histogram *h = ARENA_NEW(a, struct int_histogram);
@@ -94,13 +99,15 @@ void raw_merge(const struct raw_samples *x, const struct raw_samples *y, struct 
     size_t i = 0, j = 0;
     int last = -1;
     out->n = 0;
+
     while (i < x->n || j < y->n) {
         int from = j == y->n || (i < x->n && x->v[i].t <= y->v[j].t) ? 0 : 1;
         struct raw_sample s = from == 0 ? x->v[i] : y->v[j];
         if (last >= 0 && last != from)
-            raw_forget_hint(&s, a);
+            raw_clear_reset_hint(&s, a);
         raw_samples_push(out, &s);
         last = from;
+
         if (from == 0) {
             j += j < y->n && y->v[j].t == s.t;
             i++;
@@ -110,11 +117,11 @@ void raw_merge(const struct raw_samples *x, const struct raw_samples *y, struct 
     }
 }
 
-/* ---- encoding ---- */
+/* ---- Encoding ---- */
 
 struct encoder {
     struct raw_limits limits;
-    uint8_t encoding; /* of the open chunk; CHUNK_NONE: none */
+    uint8_t encoding; /* The encoding of the open chunk, or CHUNK_NONE. */
     int64_t mint, maxt;
     struct xor_chunk floats;
     struct histogram_chunk histogram;
@@ -122,12 +129,14 @@ struct encoder {
     void *arg;
 };
 
+/* Closes the open chunk, if any, and passes it to the visitor. */
 static bool encoder_flush(struct encoder *e, struct err *err)
 {
     struct encoded_chunk c = { .mint = e->mint, .maxt = e->maxt, .encoding = e->encoding };
     if (e->encoding == CHUNK_NONE)
         return true;
     ASSERT(e->mint <= e->maxt);
+
     if (e->encoding == CHUNK_XOR)
         c.bytes = xor_chunk_view(&e->floats);
     else
@@ -149,7 +158,8 @@ static bool is_full(const struct encoder *e)
            n > e->limits.histogram_samples;
 }
 
-static bool put_histogram(struct encoder *e, const struct raw_sample *s, struct err *err)
+/* Appends a histogram to the open chunk, or starts a new chunk if it is incompatible. */
+static bool append_histogram_sample(struct encoder *e, const struct raw_sample *s, struct err *err)
 {
     struct histogram_sample h = { .t = s->t, .h = s->h, .fh = s->fh };
     enum reset_flag flag = histogram_chunk_first_flag(NULL, &h);
@@ -159,6 +169,7 @@ static bool put_histogram(struct encoder *e, const struct raw_sample *s, struct 
         if (!encoder_flush(e, err))
             return false;
     }
+
     histogram_chunk_start(&e->histogram, &h, flag);
     e->mint = s->t;
     return true;
@@ -174,37 +185,40 @@ bool raw_encode(const struct raw_samples *samples, struct raw_limits limits, chu
         uint8_t encoding = s->h ? CHUNK_HISTOGRAM : s->fh ? CHUNK_FLOAT_HISTOGRAM : CHUNK_XOR;
         if (e.encoding != CHUNK_NONE && (e.encoding != encoding || is_full(&e)))
             ok = encoder_flush(&e, err);
+
         if (e.encoding == CHUNK_NONE)
             e.mint = s->t;
         if (encoding == CHUNK_XOR && e.encoding == CHUNK_NONE)
             e.floats.state = (struct xor_state){ 0 };
+
         if (encoding == CHUNK_XOR)
             xor_chunk_put(&e.floats, s->t, s->v);
         else
-            ok = ok && put_histogram(&e, s, err);
+            ok = ok && append_histogram_sample(&e, s, err);
         e.encoding = encoding;
         e.maxt = s->t;
     }
+
     ok = ok && encoder_flush(&e, err);
     mem_free(e.floats.bytes);
     histogram_chunk_deinit(&e.histogram);
     return ok;
 }
 
-bool chunk_without(const struct encoded_chunk *c, const struct intervals *gone, chunk_visit *visit,
-                   void *arg, struct err *err)
+bool chunk_without(const struct encoded_chunk *c, const struct intervals *deleted,
+                   chunk_visit *visit, void *arg, struct err *err)
 {
     struct raw_samples samples = { 0 };
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = raw_decode(c, INT64_MIN, INT64_MAX, gone, &a, &samples, err) &&
+    bool ok = raw_decode(c, INT64_MIN, INT64_MAX, deleted, &a, &samples, err) &&
               raw_encode(&samples, (struct raw_limits){ 0 }, visit, arg, err);
     raw_samples_deinit(&samples);
     arena_deinit(&a);
     return ok;
 }
 
-/* ---- chunks of a series made fit for a block ---- */
+/* ---- Normalizing the chunks of a series ---- */
 
 void chunk_list_deinit(struct chunk_list *l)
 {
@@ -230,7 +244,8 @@ bool chunk_list_add(void *list, const struct encoded_chunk *c, struct err *err)
 
 static void sort_chunks(struct chunk_list *l)
 {
-    for (size_t i = 1; i < l->n; i++) { /* nearly sorted: runs of a few sources */
+    /* Insertion sort is fast here, because the list consists of a few sorted runs. */
+    for (size_t i = 1; i < l->n; i++) {
         struct encoded_chunk c = l->v[i];
         size_t at = i;
         while (at > 0 && (l->v[at - 1].mint > c.mint ||
@@ -248,24 +263,27 @@ static bool same_chunk(const struct encoded_chunk *a, const struct encoded_chunk
            str_eq(a->bytes, b->bytes);
 }
 
-/* Chunks [from, to) overlap, or one of them reaches out of the range: decoded, merged, encoded. */
-static bool settle_run(raw_merger *merge, const struct chunk_list *in, size_t from, size_t to,
-                       int64_t mint, int64_t maxt, struct raw_limits limits, struct chunk_list *out,
-                       struct err *err)
+/* Decodes, merges and encodes the chunks [from, to), which overlap each other or extend outside the
+ * time range. */
+static bool reencode_run(raw_merger *merge, const struct chunk_list *in, size_t from, size_t to,
+                         int64_t mint, int64_t maxt, struct raw_limits limits,
+                         struct chunk_list *out, struct err *err)
 {
     ASSERT(from < to && to <= in->n);
     struct raw_samples all = { 0 }, one = { 0 }, merged = { 0 };
     bool ok = true;
+
     for (size_t i = from; ok && i < to; i++) {
         one.n = 0;
         ok = raw_decode(&in->v[i], mint, maxt, NULL, in->arena, &one, err);
         if (ok) {
             merge(&all, &one, in->arena, &merged);
-            struct raw_samples was = all;
+            struct raw_samples previous = all;
             all = merged;
-            merged = was;
+            merged = previous;
         }
     }
+
     ok = ok && raw_encode(&all, limits, chunk_list_add, out, err);
     raw_samples_deinit(&all);
     raw_samples_deinit(&one);
@@ -273,17 +291,19 @@ static bool settle_run(raw_merger *merge, const struct chunk_list *in, size_t fr
     return ok;
 }
 
-bool chunks_settle(struct chunk_list *in, int64_t mint, int64_t maxt, struct raw_limits limits,
-                   struct chunk_list *out, struct err *err)
+bool chunks_normalize(struct chunk_list *in, int64_t mint, int64_t maxt, struct raw_limits limits,
+                      struct chunk_list *out, struct err *err)
 {
-    return chunks_settle_with(raw_merge, in, mint, maxt, limits, out, err);
+    return chunks_normalize_with(raw_merge, in, mint, maxt, limits, out, err);
 }
 
-bool chunks_settle_with(raw_merger *merge, struct chunk_list *in, int64_t mint, int64_t maxt,
-                        struct raw_limits limits, struct chunk_list *out, struct err *err)
+bool chunks_normalize_with(raw_merger *merge, struct chunk_list *in, int64_t mint, int64_t maxt,
+                           struct raw_limits limits, struct chunk_list *out, struct err *err)
 {
     ASSERT(in != out);
     size_t n = 0;
+
+    /* Sort, and drop duplicates and chunks outside the range. */
     sort_chunks(in);
     for (size_t i = 0; i < in->n; i++) {
         if (in->v[i].maxt < mint || in->v[i].mint > maxt ||
@@ -292,38 +312,45 @@ bool chunks_settle_with(raw_merger *merge, struct chunk_list *in, int64_t mint, 
         in->v[n++] = in->v[i];
     }
     in->n = n;
+
+    /* Process each maximal run of overlapping chunks. */
     for (size_t from = 0, to; from < n; from = to) {
-        int64_t reach = in->v[from].maxt;
-        for (to = from + 1; to < n && in->v[to].mint <= reach; to++)
-            reach = in->v[to].maxt > reach ? in->v[to].maxt : reach;
+        int64_t run_maxt = in->v[from].maxt;
+        for (to = from + 1; to < n && in->v[to].mint <= run_maxt; to++)
+            run_maxt = in->v[to].maxt > run_maxt ? in->v[to].maxt : run_maxt;
+
         const struct encoded_chunk *c = &in->v[from];
         bool whole = to == from + 1 && c->mint >= mint && c->maxt <= maxt;
         if (whole && in->arena == out->arena)
             chunk_list_borrow(out, c);
         else if (whole ? !chunk_list_add(out, c, err)
-                       : !settle_run(merge, in, from, to, mint, maxt, limits, out, err))
+                       : !reencode_run(merge, in, from, to, mint, maxt, limits, out, err))
             return false;
     }
     return true;
 }
 
-void columns_drop_intervals(struct columns *c, size_t n0, size_t hn0, const struct intervals *gone)
+void columns_drop_intervals(struct columns *c, size_t n0, size_t hn0,
+                            const struct intervals *deleted)
 {
     size_t n = n0, hn = hn0;
-    if (!gone || gone->n == 0)
+    if (!deleted || deleted->n == 0)
         return;
+
     for (size_t i = n0; i < c->n; i++) {
-        if (!intervals_contain(gone, c->t[i], c->t[i])) {
+        if (!intervals_contain(deleted, c->t[i], c->t[i])) {
             c->t[n] = c->t[i];
             c->v[n++] = c->v[i];
         }
     }
+
     for (size_t i = hn0; i < c->hn; i++) {
-        if (!intervals_contain(gone, c->ht[i], c->ht[i])) {
+        if (!intervals_contain(deleted, c->ht[i], c->ht[i])) {
             c->ht[hn] = c->ht[i];
             c->h[hn++] = c->h[i];
         }
     }
+
     c->n = n;
     c->hn = hn;
 }

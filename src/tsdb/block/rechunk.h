@@ -1,78 +1,103 @@
-/* Decoding chunks to samples and encoding samples to chunks again: where samples were deleted, where chunks of several
- * sources overlap, where out-of-order samples are merged. Integer histograms stay integer. */
+/* Decodes chunks to samples and encodes them again.
+ *
+ * This is needed where samples were deleted, where chunks from several sources overlap, and where
+ * out-of-order samples are merged. The conversion is lossless, and integer histograms remain
+ * integer histograms. The functions keep all state in their arguments. Time ranges are inclusive
+ * and in milliseconds. */
 #ifndef TOCSIN_TSDB_BLOCK_RECHUNK_H
 #define TOCSIN_TSDB_BLOCK_RECHUNK_H
 
 #include "model/storage/storage.h"
 #include "tsdb/block/tombstones.h"
 
-/* One sample of any kind: h or fh is set for histograms. */
+/* A sample of any type. For a histogram, h or fh is set. Otherwise v holds the bits of a float. */
 struct raw_sample {
     int64_t t;
     uint64_t v;
     const struct int_histogram *h;
     const struct float_histogram *fh;
 };
-struct raw_samples { /* ascending in time; owned array, histograms in the caller's arena */
+
+/* Samples in ascending time order. The struct owns the array, and the histograms live in the
+ * caller's arena. */
+struct raw_samples {
     struct raw_sample *v;
     size_t n, capacity;
-    struct columns decoded; /* memory of raw_decode() */
+    struct columns decoded; /* Scratch space for raw_decode(). */
 };
 void raw_samples_push(struct raw_samples *s, const struct raw_sample *x);
 void raw_samples_deinit(struct raw_samples *s);
 
-/* Appends the chunk's samples in [mint, maxt] that lie in no interval (NULL: none). */
+/* Appends the samples of a chunk that are in [mint, maxt] and not in the `deleted` intervals, which
+ * may be NULL. Fails for a corrupt chunk or an unknown encoding. */
 MUST_CHECK bool raw_decode(const struct encoded_chunk *c, int64_t mint, int64_t maxt,
-                           const struct intervals *gone, struct arena *a, struct raw_samples *out,
-                           struct err *err);
-/* Merges two runs into *out (emptied first); at equal times x's sample stays. Histograms after a switch of source lose
- * their "not reset". */
+                           const struct intervals *deleted, struct arena *a,
+                           struct raw_samples *out, struct err *err);
+
+/* Replaces the contents of *out with the merge of x and y. For equal timestamps, the sample of x
+ * wins. A histogram that follows a change of input loses its counter reset hint. */
 void raw_merge(const struct raw_samples *x, const struct raw_samples *y, struct arena *a,
                struct raw_samples *out);
-/* A histogram that now follows another one than it did: its "not reset" may be wrong. */
-void raw_forget_hint(struct raw_sample *s, struct arena *a);
+
+/* Replaces a counter histogram with a copy whose reset hint is unknown. This is necessary when the
+ * preceding sample changes. */
+void raw_clear_reset_hint(struct raw_sample *s, struct arena *a);
+
+/* A function that merges two inputs, such as raw_merge(). */
 typedef void raw_merger(const struct raw_samples *x, const struct raw_samples *y, struct arena *a,
                         struct raw_samples *out);
 
+/* The conditions for starting a new chunk. A limit of 0 is disabled. */
 struct raw_limits {
-    size_t samples;     /* cut after so many; 0: as many as the format takes */
-    size_t float_bytes; /* cut before a sample when the chunk has more bytes; 0: never */
+    size_t samples;     /* The maximum number of samples. */
+    size_t float_bytes; /* A float chunk ends once it is larger than this. */
     size_t histogram_bytes,
-        histogram_samples; /* cut when it has as many bytes and more samples than that; 0: never */
+        /* A histogram chunk ends once it has at least histogram_bytes and more than
+         * histogram_samples. */
+        histogram_samples;
 };
 #define RAW_MERGE_LIMITS ((struct raw_limits){ .samples = 120 })
-/* Shows the chunks that hold the samples. */
+
+/* Encodes the samples and calls `visit` for each chunk. The bytes are valid only during that call.
+ * Fails if `visit` fails. */
 MUST_CHECK bool raw_encode(const struct raw_samples *s, struct raw_limits limits,
                            chunk_visit *visit, void *arg, struct err *err);
 
-/* The chunk without what lies in the intervals, as one chunk or, where a histogram breaks, several. */
-MUST_CHECK bool chunk_without(const struct encoded_chunk *c, const struct intervals *gone,
+/* Encodes a chunk again without its deleted samples and passes the result to `visit`. A histogram
+ * chunk can turn into several chunks. */
+MUST_CHECK bool chunk_without(const struct encoded_chunk *c, const struct intervals *deleted,
                               chunk_visit *visit, void *arg, struct err *err);
 
-/* Chunks gathered in an arena, bytes copied. */
+/* A list of chunks whose bytes are either borrowed or copied to `arena`. */
 struct chunk_list {
     struct arena *arena;
-    struct encoded_chunk *v; /* heap; chunk_list_deinit() */
+    struct encoded_chunk *v; /* On the heap. chunk_list_deinit() frees it. */
     size_t n, capacity;
 };
 void chunk_list_borrow(
     struct chunk_list *l,
-    const struct encoded_chunk *c); /* adds one whose bytes stay where they are */
+    const struct encoded_chunk *c); /* Appends a chunk without copying its bytes. */
 void chunk_list_deinit(struct chunk_list *l);
-MUST_CHECK bool chunk_list_add(void *list, const struct encoded_chunk *c,
-                               struct err *err); /* a chunk_visit */
 
-/* Makes the chunks of one series fit for a block: within [mint, maxt], in order, none overlapping. What overlaps no other
- * and is whole is taken over as it is; copies are dropped; the rest is merged (the chunk that begins first wins at equal
- * times) and encoded again within the limits. Sorts `in`. */
-MUST_CHECK bool chunks_settle(struct chunk_list *in, int64_t mint, int64_t maxt,
-                              struct raw_limits limits, struct chunk_list *out, struct err *err);
-/* The same with another way to merge: run = merge(run, next chunk), in order of time; the first run is empty. */
-MUST_CHECK bool chunks_settle_with(raw_merger *merge, struct chunk_list *in, int64_t mint,
-                                   int64_t maxt, struct raw_limits limits, struct chunk_list *out,
-                                   struct err *err);
+/* Appends a chunk and copies its bytes. It has the signature of a chunk_visit and never fails. */
+MUST_CHECK bool chunk_list_add(void *list, const struct encoded_chunk *c, struct err *err);
 
-/* Removes the samples from n0 / hn0 on that lie in an interval (NULL: none). */
-void columns_drop_intervals(struct columns *c, size_t n0, size_t hn0, const struct intervals *gone);
+/* Appends the chunks of one series to `out` so that they are within [mint, maxt], sorted and
+ * non-overlapping, as a block requires. A chunk that already qualifies is passed through, and exact
+ * duplicates are dropped. The others are merged and encoded again within `limits`. For equal
+ * timestamps, the chunk that starts first wins. `in` is sorted and filtered in place. */
+MUST_CHECK bool chunks_normalize(struct chunk_list *in, int64_t mint, int64_t maxt,
+                                 struct raw_limits limits, struct chunk_list *out, struct err *err);
+
+/* Like chunks_normalize(), with another merge function. It is called for each overlapping chunk in
+ * time order, with the samples merged so far, initially none, as its first input. */
+MUST_CHECK bool chunks_normalize_with(raw_merger *merge, struct chunk_list *in, int64_t mint,
+                                      int64_t maxt, struct raw_limits limits,
+                                      struct chunk_list *out, struct err *err);
+
+/* Removes the deleted samples among the floats from index n0 on and the histograms from index hn0
+ * on. `deleted` may be NULL. */
+void columns_drop_intervals(struct columns *c, size_t n0, size_t hn0,
+                            const struct intervals *deleted);
 
 #endif

@@ -1,5 +1,8 @@
-/* Chunk segment files of a block: <dir>/chunks/000001 ... (docs/formats/tsdb.md; upstream tsdb/chunks/chunks.go). A chunk
- * reference is file index << 32 | offset. */
+/* The chunk segment files of a block, <dir>/chunks/000001 and so on (see docs/formats/tsdb.md).
+ *
+ * A chunk reference has the zero-based file index in its upper 32 bits and the byte offset in its
+ * lower 32 bits. A reader is immutable and may be used on any thread. A writer or a scan belongs to
+ * one thread. */
 #ifndef TOCSIN_TSDB_BLOCK_SEGMENTS_H
 #define TOCSIN_TSDB_BLOCK_SEGMENTS_H
 
@@ -15,22 +18,33 @@ struct chunk_bytes {
     struct str bytes;
 };
 
-/* ---- reading: mapped, immutable, any thread ---- */
+/* ---- Reading ---- */
 struct segments_reader {
     struct file_map *files;
     size_t files_count;
+
+    /* The total size of the files. */
     uint64_t bytes;
-    /* Where the files are not whole (a block in a bucket): puts these bytes into them. NULL: they are. */
+
+    /* Optional. For a block in object storage, whose local files are sparse, this makes n bytes at
+     * offset `at` of a file available. */
     bool (*fetch)(void *arg, size_t file, uint64_t at, uint64_t n, struct err *err);
     void *fetch_arg;
 };
+
+/* Maps all segment files of the block in `dir` and checks their headers. A failed call needs no
+ * cleanup. */
 MUST_CHECK bool segments_open(struct segments_reader *r, struct fs *fs, struct str dir,
                               struct err *err);
 void segments_close(struct segments_reader *r);
-/* The chunk at ref, its checksum compared. The bytes are those of the mapping. */
+
+/* Returns the chunk at `ref` after verifying its checksum. The bytes point into the mapping. Fails
+ * with ERR_CORRUPT or with the error of `fetch`. */
 MUST_CHECK bool segments_chunk(const struct segments_reader *r, uint64_t ref,
                                struct chunk_bytes *out, struct err *err);
-/* Asks the processor for as many bytes at ref as most chunks have. Inlined by force: gcc drops the call of a function that only prefetches. */
+
+/* Prefetches a typical chunk's worth of bytes at `ref` into the CPU cache. It is always inlined
+ * because GCC removes calls to a function that only prefetches. */
 static inline __attribute__((always_inline)) void segments_prefetch(const struct segments_reader *r,
                                                                     uint64_t ref)
 {
@@ -41,32 +55,49 @@ static inline __attribute__((always_inline)) void segments_prefetch(const struct
     for (size_t k = 0; k < USUAL_BYTES; k += LINE_BYTES)
         __builtin_prefetch(r->files[file].map.p + at + k);
 }
-/* Who reads many chunks in the order of the files leaves no trail of pages in memory. */
+
+/* Tracks a sequential scan so that the pages behind it can be evicted. Start with a zeroed struct.
+ */
 struct segments_scan {
-    uint64_t file;       /* + 1; 0: nothing was read yet */
-    uint64_t from, upto; /* read, and still in memory */
-    size_t trail_bytes;  /* how much that may be; 0: a megabyte */
+    uint64_t file;       /* The file index + 1, or 0 before the first read. */
+    uint64_t from, upto; /* The range that has been read but not evicted. */
+    size_t trail_bytes;  /* The size at which that range is evicted. 0 means 1 MiB. */
+
+    /* The scan has exceeded trail_bytes. */
     bool is_long;
 };
+
+/* Advances the scan to `ref` and evicts the pages behind it if there are enough. */
 void segments_scan_at(const struct segments_reader *r, struct segments_scan *s, uint64_t ref);
+
+/* Evicts the remaining pages of a long scan. The pages of a short one stay resident. */
 void segments_scan_end(const struct segments_reader *r, struct segments_scan *s);
 
-/* ---- writing ---- */
-/* What a chunk takes in its file: length, encoding, bytes, checksum. */
+/* ---- Writing ---- */
+
+/* Returns the size of a chunk in its file, including the length, encoding and checksum. */
 uint64_t segments_chunk_bytes(const struct chunk_bytes *c);
 struct segments_writer {
     struct fs *fs;
     struct path dir;
     struct file_out out;
-    uint32_t number;      /* of the open file, from 1; 0: none yet */
-    uint64_t limit_bytes; /* of a file */
+    uint32_t number;      /* The open file's number, from 1, or 0 if there is none yet. */
+    uint64_t limit_bytes; /* The maximum size of a file. */
 };
+
+/* Creates the chunks directory under `dir`. The first file is created by the first write. */
 MUST_CHECK bool segments_writer_open(struct segments_writer *w, struct fs *fs, struct str dir,
                                      struct err *err);
-/* Writes the chunks of one series, kept in one file where they fit; refs[i] is set for each. */
+
+/* Writes the n chunks of one series, in a single file if they fit, and stores their references in
+ * refs. */
 MUST_CHECK bool segments_write(struct segments_writer *w, const struct chunk_bytes *chunks,
                                size_t n, uint64_t *refs, struct err *err);
+
+/* Syncs the last file and the directory, and frees the writer even on failure. */
 MUST_CHECK bool segments_writer_finish(struct segments_writer *w, struct err *err);
+
+/* Frees the writer without syncing or removing any file. */
 void segments_writer_abandon(struct segments_writer *w);
 
 #endif

@@ -1,4 +1,7 @@
-/* Tombstones. T1: intervals of a series are sorted, disjoint and do not touch (maxt + 1 < next mint). */
+/* Interval sets and the tombstones file.
+ *
+ * T1: The intervals of a series are sorted and are neither overlapping nor adjacent, so maxt + 1 is
+ * less than the next mint. */
 #include "tsdb/block/tombstones.h"
 
 #include "base/bytes.h"
@@ -19,7 +22,9 @@ void intervals_deinit(struct intervals *s)
 void intervals_add(struct intervals *s, struct interval i)
 {
     if (i.mint > i.maxt)
-        return; /* upstream may log such for series without samples there */
+        return; /* Prometheus can write empty intervals to the WAL. */
+
+    /* Find the intervals [from, to) that overlap or adjoin i, and extend i to cover them. */
     size_t from = 0, to;
     while (from < s->n && s->v[from].maxt < i.mint && s->v[from].maxt + 1 < i.mint)
         from++;
@@ -29,6 +34,8 @@ void intervals_add(struct intervals *s, struct interval i)
         if (s->v[to].maxt > i.maxt)
             i.maxt = s->v[to].maxt;
     }
+
+    /* Replace them with i. */
     if (to == from) {
         MEM_RESERVE(s->v, s->capacity, s->n + 1);
         memmove(s->v + from + 1, s->v + from, (s->n - from) * sizeof *s->v);
@@ -118,7 +125,7 @@ struct tombstones tombstones_clone(const struct tombstones *t)
     return out;
 }
 
-/* ---- bytes ---- */
+/* ---- Encoding and decoding ---- */
 
 static bool decode_entries(struct cursor c, struct tombstones *t, struct err *err)
 {
@@ -155,7 +162,7 @@ bool tombstones_decode_body(struct str bytes, struct tombstones *t, struct err *
 void tombstones_encode(const struct tombstones *t, struct buf *out)
 {
     buf_be32(out, TOMBSTONES_MAGIC);
-    size_t from = out->n + 1; /* the version is not summed */
+    size_t from = out->n + 1; /* The checksum excludes the version byte. */
     tombstones_encode_body(t, out);
     buf_be32(out, crc32c(0, out->p + from, out->n - from));
 }
@@ -176,18 +183,20 @@ bool tombstones_decode(struct str bytes, struct tombstones *t, struct err *err)
 bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *t, struct err *err)
 {
     struct buf bytes = { 0 };
-    struct err own = { 0 };
+    struct err read_err = { 0 };
     struct str p = PATH("%.*s/" NAME_TOMBSTONES, STR_ARG(dir));
     *t = (struct tombstones){ 0 };
-    bool ok = fs_read_file(fs, p, TOMBSTONES_BYTES_MAX, &bytes, &own)
-                  ? tombstones_decode(buf_view(&bytes), t, &own)
-                  : own.code == ERR_NOT_FOUND;
+
+    bool ok = fs_read_file(fs, p, TOMBSTONES_BYTES_MAX, &bytes, &read_err)
+                  ? tombstones_decode(buf_view(&bytes), t, &read_err)
+                  : read_err.code == ERR_NOT_FOUND;
     if (!ok) {
         tombstones_deinit(t);
-        err_wrap(&own, "%.*s", STR_ARG(p));
+        err_wrap(&read_err, "%.*s", STR_ARG(p));
     }
+
     buf_deinit(&bytes);
-    return ok || err_copy(err, &own);
+    return ok || err_copy(err, &read_err);
 }
 
 bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *t, struct err *err)

@@ -1,5 +1,8 @@
-/* What was deleted: closed intervals of time per series (by its reference in the block or log). Upstream:
- * tsdb/tombstones/tombstones.go. Not thread-safe: whoever shares one replaces it whole. */
+/* Tombstones, which record the deleted time ranges of each series.
+ *
+ * A series is identified by its reference in the block or the WAL. The file format is that of
+ * Prometheus. A zeroed struct is an empty set. The functions are not thread-safe, so a shared set
+ * must be replaced as a whole instead of being modified. */
 #ifndef TOCSIN_TSDB_BLOCK_TOMBSTONES_H
 #define TOCSIN_TSDB_BLOCK_TOMBSTONES_H
 
@@ -11,40 +14,57 @@
 #include <stdint.h>
 
 struct interval {
-    int64_t mint, maxt; /* closed */
+    int64_t mint, maxt; /* Both ends are inclusive, in milliseconds. */
 };
-struct intervals { /* sorted, not touching */
+struct intervals { /* Sorted intervals that neither overlap nor adjoin. */
     struct interval *v;
     size_t n, capacity;
 };
 struct tombstones {
-    struct map64 by_ref; /* ref -> struct intervals * */
+    struct map64 by_ref; /* Maps a series reference to its struct intervals. */
 };
 #define TOMBSTONES_BYTES_MAX (1u << 30)
 
-void intervals_add(struct intervals *s,
-                   struct interval i); /* merged with what it overlaps or touches */
-bool intervals_contain(const struct intervals *s, int64_t mint,
-                       int64_t maxt); /* all of it within one interval */
+/* Adds an interval and merges it with those that it overlaps or adjoins. An empty interval is
+ * ignored. */
+void intervals_add(struct intervals *s, struct interval i);
+
+/* Returns true if one interval contains all of [mint, maxt]. s may be NULL. */
+bool intervals_contain(const struct intervals *s, int64_t mint, int64_t maxt);
+
+/* Returns true if any interval overlaps [mint, maxt]. s may be NULL. */
 bool intervals_overlap(const struct intervals *s, int64_t mint, int64_t maxt);
 void intervals_deinit(struct intervals *s);
-/* Drops intervals that end before t. */
+
+/* Removes the intervals that end before t. */
 void intervals_cut(struct intervals *s, int64_t t);
 
 void tombstones_deinit(struct tombstones *t);
 void tombstones_add(struct tombstones *t, uint64_t ref, struct interval i);
-const struct intervals *tombstones_get(const struct tombstones *t, uint64_t ref); /* NULL: none */
-size_t tombstones_count(const struct tombstones *t);                              /* intervals */
+
+/* Returns the intervals of a series, or NULL if it has none. */
+const struct intervals *tombstones_get(const struct tombstones *t, uint64_t ref);
+
+/* Returns the number of intervals in all series. */
+size_t tombstones_count(const struct tombstones *t);
+
+/* Returns a deep copy, which the caller frees. */
 struct tombstones tombstones_clone(const struct tombstones *t);
 
-/* From the version byte on, without magic and checksum (chunk snapshots). */
+/* Encode and decode the body, which is the version byte and the entries without the magic number
+ * and checksum. Chunk snapshots use this form. */
 void tombstones_encode_body(const struct tombstones *t, struct buf *out);
 MUST_CHECK bool tombstones_decode_body(struct str bytes, struct tombstones *t, struct err *err);
+
+/* Encode and decode a complete file. Decoding adds to *t and fails with ERR_CORRUPT. */
 void tombstones_encode(const struct tombstones *t, struct buf *out);
 MUST_CHECK bool tombstones_decode(struct str bytes, struct tombstones *t, struct err *err);
-/* <dir>/tombstones; a missing file means none. */
+
+/* Reads <dir>/tombstones into *t. A missing file yields an empty set. */
 MUST_CHECK bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *t,
                                 struct err *err);
+
+/* Atomically replaces <dir>/tombstones. */
 MUST_CHECK bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *t,
                                  struct err *err);
 

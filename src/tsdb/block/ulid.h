@@ -1,5 +1,6 @@
-/* Names of blocks: 48 bits of wall clock and 80 random ones as 26 characters of Crockford's base 32. Sorting by the text
- * is sorting by creation. */
+/* ULIDs, which are the names of blocks. A ULID is a 48-bit millisecond timestamp and 80 random
+ * bits, written as 26 characters of Crockford's base 32. Sorting the text therefore sorts by
+ * creation time. */
 #ifndef TOCSIN_TSDB_BLOCK_ULID_H
 #define TOCSIN_TSDB_BLOCK_ULID_H
 
@@ -13,15 +14,22 @@
 struct ulid {
     char text[ULID_TEXT + 1]; /* NUL-terminated */
 };
+
 struct ulid ulid_new(wall_ms now, struct rng *rng);
-bool ulid_parse(struct str s,
-                struct ulid *u);         /* strict: 26 upper-case characters, the first at most 7 */
-wall_ms ulid_time(const struct ulid *u); /* when it was made */
+
+/* Parses exactly 26 upper-case characters, the first of which is at most '7'. Returns false for any
+ * other input. */
+bool ulid_parse(struct str s, struct ulid *u);
+
+/* Returns the creation time that the ULID encodes. */
+wall_ms ulid_time(const struct ulid *u);
+
 static inline struct str ulid_str(const struct ulid *u)
 {
     return str_of(u->text, ULID_TEXT);
 }
-/* For qsort() and bsearch(), also of structs that begin with one. */
+
+/* A comparator for qsort() and bsearch(). It also works for structs that start with a ULID. */
 static inline int ulid_cmp(const void *a, const void *b)
 {
     return memcmp(a, b, ULID_TEXT);

@@ -1,5 +1,5 @@
-/* Writing a block so that it is there whole or not at all: everything goes to <ULID>.tmp-for-creation, every file is
- * synced, and the last step is a rename. */
+/* Creates a block atomically. All files are written to <ULID>.tmp-for-creation and synced, and the
+ * directory is then renamed. */
 #include "tsdb/block/block.h"
 
 #include "base/mem.h"
@@ -18,6 +18,7 @@ bool block_writer_open(struct block_writer *w, struct fs *fs, struct str parent,
     *w = (struct block_writer){ .fs = fs };
     path_set(&w->final, "%.*s/%s", STR_ARG(parent), ulid->text);
     path_set(&w->tmp, "%.*s/%s" SUFFIX_CREATION, STR_ARG(parent), ulid->text);
+
     bool ok = fs->mkdir(fs, tmp_dir(w), err) &&
               segments_writer_open(&w->chunks, fs, tmp_dir(w), err) &&
               index_writer_open(&w->index, fs, PATH("%.*s/" NAME_INDEX, STR_ARG(tmp_dir(w))), err);
@@ -28,7 +29,7 @@ bool block_writer_open(struct block_writer *w, struct fs *fs, struct str parent,
     return ok;
 }
 
-static void reserve(struct block_writer *w, size_t n)
+static void reserve_chunks(struct block_writer *w, size_t n)
 {
     if (n <= w->capacity)
         return;
@@ -38,7 +39,7 @@ static void reserve(struct block_writer *w, size_t n)
     w->index_chunks = mem_realloc_array(w->index_chunks, w->capacity, sizeof *w->index_chunks);
 }
 
-static void grow(uint64_t *max, uint64_t v)
+static void update_max(uint64_t *max, uint64_t v)
 {
     *max = v > *max ? v : *max;
 }
@@ -46,19 +47,21 @@ static void grow(uint64_t *max, uint64_t v)
 bool block_writer_series(struct block_writer *w, const uint32_t *symbols, size_t labels_count,
                          const struct encoded_chunk *chunks, size_t n, struct err *err)
 {
-    ASSERT(w->tmp.text.n > 0); /* open */
+    ASSERT(w->tmp.text.n > 0); /* The writer must be open. */
     if (n == 0)
         return true;
-    reserve(w, n);
+
+    reserve_chunks(w, n);
     uint64_t index_bytes = file_out_size(&w->index.out);
     for (size_t i = 0; i < n; i++)
         w->bytes[i] = (struct chunk_bytes){ chunks[i].encoding, chunks[i].bytes };
     if (!segments_write(&w->chunks, w->bytes, n, w->refs, err))
         return false;
+
     for (size_t i = 0; i < n; i++) {
         const struct chunk_bytes *d = &w->bytes[i];
         size_t samples = chunk_samples(d->encoding, d->bytes);
-        grow(&w->stats.chunk_bytes_max, segments_chunk_bytes(d));
+        update_max(&w->stats.chunk_bytes_max, segments_chunk_bytes(d));
         w->index_chunks[i] = (struct index_chunk){ chunks[i].mint, chunks[i].maxt, w->refs[i] };
         w->stats.samples += samples;
         if (chunk_encoding_is_float(d->encoding))
@@ -66,21 +69,26 @@ bool block_writer_series(struct block_writer *w, const uint32_t *symbols, size_t
         else if (d->encoding != CHUNK_AGGR)
             w->stats.histogram_samples += samples;
     }
+
     w->stats.series++;
     w->stats.chunks += n;
     bool ok = index_writer_series(&w->index, symbols, labels_count, w->index_chunks, n, err);
-    grow(&w->stats.series_bytes_max, file_out_size(&w->index.out) - index_bytes);
+    update_max(&w->stats.series_bytes_max, file_out_size(&w->index.out) - index_bytes);
     return ok;
 }
 
-static bool put_in_place(struct block_writer *w, struct block_meta *meta, struct err *err)
+/* Completes and syncs all files, and renames the directory to its final name. */
+static bool commit_block(struct block_writer *w, struct block_meta *meta, struct err *err)
 {
     struct fs *fs = w->fs;
     struct tombstones none = { 0 };
     struct str final = buf_view(&w->final.text);
-    ASSERT(str_ends(final, ulid_str(&meta->ulid))); /* the block has one name */
+
+    /* The metadata must have the directory's ULID. */
+    ASSERT(str_ends(final, ulid_str(&meta->ulid)));
     struct str parent = str_of(final.p, final.n - ULID_TEXT - 1);
     ASSERT(w->stats.series > 0 && w->stats.chunks >= w->stats.series);
+
     meta->stats = w->stats;
     return segments_writer_finish(&w->chunks, err) && index_writer_finish(&w->index, err) &&
            block_meta_write(fs, tmp_dir(w), meta, err) &&
@@ -92,9 +100,9 @@ bool block_writer_finish(struct block_writer *w, struct block_meta *meta, bool *
                          struct err *err)
 {
     *written = w->stats.samples > 0;
-    bool ok = !*written || put_in_place(w, meta, err);
+    bool ok = !*written || commit_block(w, meta, err);
     if (ok && *written)
-        buf_reset(&w->tmp.text); /* nothing to remove */
+        buf_reset(&w->tmp.text); /* The temporary directory no longer exists. */
     block_writer_abandon(w);
     return ok;
 }
@@ -104,9 +112,12 @@ void block_writer_abandon(struct block_writer *w)
     struct err ignored;
     segments_writer_abandon(&w->chunks);
     index_writer_abandon(&w->index);
-    if (w->tmp.text
-            .n) /* what is left has the suffix of unfinished blocks and goes at the next opening */
+
+    /* If the removal fails, the suffix causes the directory to be deleted when the TSDB is next
+     * opened. */
+    if (w->tmp.text.n)
         (void)!fs_remove_tree(w->fs, tmp_dir(w), &ignored);
+
     path_deinit(&w->final);
     path_deinit(&w->tmp);
     mem_free(w->refs);

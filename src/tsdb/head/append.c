@@ -1,16 +1,21 @@
-/* Appenders: batches of samples.
+/* The appender of the head. It collects a batch of samples, writes the batch to the WAL at commit
+ * and then applies it to the series.
  *
- * A1  Statuses are decided when a sample is given, by the newest time that is visible without a lock, and again at commit
- *     under the stripe, because another batch may have been faster. What fails then is dropped and counted.
- * A2  Samples are put aside for the log as they are given. At commit the log gets: series, metadata, then per part of the
- *     batch floats, histograms (integer, custom, float, custom float), then exemplars. A new part begins when a series
- *     changes its kind, so that replay meets its samples in order.
- * A3  A series is logged before the first commit that uses it: whoever finds it unlogged logs it, too.
- * A4  Everything becomes visible at once: the commit's number is open while samples are applied.
- * A5  Warm appenders allocate nothing: they are kept and used again.
+ * - A1: A sample is checked when it is appended, against the newest timestamp that can be read
+ *   without a lock. It is checked again at commit under the stripe lock, because another batch may
+ *   have committed first. A sample that fails the second check is dropped and counted.
+ * - A2: Samples are staged for the WAL as they are appended. A commit writes the series, the
+ *   metadata, each part of the batch and then the exemplars. A part consists of floats and then
+ *   histograms (integer, custom-bucket integer, float, custom-bucket float). A new part starts when
+ *   a series changes its sample type, so that replay sees its samples in order.
+ * - A3: A series record is in the WAL before the first commit that uses the series. Every appender
+ *   that finds the series unlogged writes the record.
+ * - A4: A batch becomes visible atomically, because its commit number stays open while the samples
+ *   are applied.
+ * - A5: Appenders are reused with their buffers, so they do not allocate in steady state.
  *
- * Bounds: a record is cut at RECORD_BYTES; when the log and chunks_head wait for a full disk and their memory is used up,
- * samples are refused. */
+ * Records are split at about RECORD_BYTES. Samples are rejected when the disk is full and the
+ * buffers of the WAL or chunks_head have reached their limit. */
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
@@ -19,14 +24,19 @@
 #include "tsdb/head/append_fast_int.h"
 #include "tsdb/wal/packed_samples_int.h"
 
-#define RECORD_BYTES (1u << 20)
-#define SERIES_AHEAD 12 /* records that are asked for before their turn */
-#define ROOM_SAMPLES                                                                               \
-    256 /* taken between two looks at whether the store has room; the first of a batch looks */
-#define EXEMPLAR_RUNES 128
-#define TIME_OLDEST                                                                                \
-    (INT64_MIN / 2) /* that an empty head may begin at: its distance from today is still a number */
-#define KEEP_BYTES (1u << 20) /* of a spare appender's buffers */
+#define RECORD_BYTES    (1u << 20)
+#define PREFETCH_SERIES 12 /* The prefetch distance, in series. */
+
+/* The chunk buffer limit is checked for the first sample of a batch, and then once per this many
+ * samples. */
+#define LIMIT_CHECK_INTERVAL 256
+#define EXEMPLAR_RUNES       128
+
+/* The oldest time at which an empty head may begin. Its difference from the present does not
+ * overflow. */
+#define TIME_OLDEST (INT64_MIN / 2)
+/* Larger buffers are freed before an appender is reused. */
+#define KEEP_BYTES (1u << 20)
 
 enum { PART_FLOATS, PART_INTS, PART_CUSTOM_INTS, PART_HFLOATS, PART_CUSTOM_HFLOATS, PARTS };
 static const enum record_type part_types[PARTS] = { RECORD_SAMPLES, RECORD_HISTOGRAMS,
@@ -55,11 +65,11 @@ struct pending_metadata {
     struct head_series *series;
     struct series_metadata m;
 };
-struct packed { /* a finished record in `packed_bytes` */
+struct packed { /* A finished record in `packed_bytes`. */
     size_t at, n;
     uint8_t compression;
 };
-struct part { /* a record under construction */
+struct part { /* A record that is being built. */
     struct buf bytes;
     uint64_t ref0;
     int64_t t0;
@@ -71,28 +81,31 @@ struct head_appender {
     struct head_appender *next_spare;
     struct isolation_user user;
     uint16_t number;
-    bool opened; /* times were taken: at the first sample of an empty head */
+
+    /* Whether the time limits are final. In an empty head, the first sample sets them. */
+    bool opened;
     int64_t lowest, head_maxt, window;
     struct pending *v;
     size_t n, capacity;
-    uint32_t *new_series; /* slots to log */
+    uint32_t *new_series; /* The slots of the series that this batch must write to the WAL. */
     size_t new_count, new_capacity;
-    struct record_sample
-        *floats; /* of the running part, not yet encoded; of the same capacity as v */
+
+    /* The floats of the current part, not yet encoded. The array has the same capacity as v. */
+    struct record_sample *floats;
     size_t floats_count;
     struct part parts[PARTS];
-    struct map64 kinds; /* slot -> kind + 1, once the part has histograms */
+    struct map64 kinds; /* Maps a slot to its part type + 1, once the part has histograms. */
     struct packed *packed;
     size_t packed_count, packed_capacity;
     struct buf packed_bytes, scratch;
     struct wal_item *items;
     size_t items_capacity;
-    struct arena memory; /* histograms, exemplars, metadata of this batch */
+    struct arena memory; /* Holds the histograms, exemplars and metadata of this batch. */
     struct pending_exemplar *exemplars;
     size_t exemplars_count, exemplars_capacity;
     struct pending_metadata *metadata;
     size_t metadata_count, metadata_capacity;
-    struct buf wbl; /* samples of the batch that went out of order */
+    struct buf wbl; /* The WBL record for the out-of-order samples of this batch. */
     uint64_t wbl_ref0;
     int64_t wbl_t0;
 };
@@ -104,14 +117,18 @@ static struct head_appender *appender_of(struct appender *a)
 
 /* ---- statuses ---- */
 
-static enum append_status refuse(struct head_appender *a, enum append_status s)
+/* Sets the error detail for a rejected sample and returns the status. The rejection is counted
+ * unless the caller's options declare it as expected. */
+static enum append_status reject(struct head_appender *a, enum append_status s)
 {
     ASSERT(s != APPEND_OK);
     struct str text = append_status_text(s);
     struct head_stats *st = &a->h->stats;
     err_set(&a->base.detail, ERR_INVALID, "%.*s", STR_ARG(text));
+
     if (a->base.options.may_be_refused)
         return s;
+
     switch (s) {
     case APPEND_OUT_OF_BOUNDS:
         counter_add_shared(&st->out_of_bounds, 1);
@@ -126,8 +143,8 @@ static enum append_status refuse(struct head_appender *a, enum append_status s)
         counter_add_shared(&st->duplicates, 1);
         break;
     case APPEND_SERIES_CAPPED:
-    case APPEND_REFUSED:
-        counter_add_shared(&st->refused, 1);
+    case APPEND_STORAGE_FULL:
+        counter_add_shared(&st->rejected, 1);
         break;
     case APPEND_EXEMPLAR_OUT_OF_ORDER:
         counter_add_shared(&st->exemplars_out_of_order, 1);
@@ -148,13 +165,14 @@ static void write_g(struct buf *b, uint64_t v)
     num_write_f64(b, f64_from_bits(v), 'g', -1);
 }
 
-static enum append_status refuse_duplicate(struct head_appender *a, const struct head_series *s,
+static enum append_status reject_duplicate(struct head_appender *a, const struct head_series *s,
                                            int64_t t, uint64_t v)
 {
     struct buf text = { 0 };
-    refuse(a, APPEND_DUPLICATE);
+    reject(a, APPEND_DUPLICATE);
     if (t == 0)
         return APPEND_DUPLICATE;
+
     buf_printf(&text, "duplicate sample for timestamp %lld; overrides not allowed: existing ",
                (long long)t);
     if (s->open == OPEN_HISTOGRAM) {
@@ -171,28 +189,32 @@ static enum append_status refuse_duplicate(struct head_appender *a, const struct
 
 /* ---- times ---- */
 
-/* Where no blocks are made, nothing is too old for them: only the order within a series counts. */
-static void take_times(struct head_appender *a)
+/* Copies the time limits from the head and registers the appender. An agent writes no blocks, so no
+ * sample is too old for it and only the order within a series matters. */
+static void load_time_limits(struct head_appender *a)
 {
     struct head *h = a->h;
     int64_t lowest = head_lowest(h);
-    a->lowest = h->o.log_only ? TIME_OLDEST : lowest;
+    a->lowest = h->o.agent_mode ? TIME_OLDEST : lowest;
     a->head_maxt = time_load(&h->maxt);
     a->window = time_load(&h->ooo_window);
     isolation_appender_open(&h->isolation, &a->user, lowest);
 }
 
-static void open_times(struct head_appender *a, int64_t t)
+/* Initializes the time range of an empty head from the first sample, and refreshes the appender's
+ * limits. */
+static void init_time_limits(struct head_appender *a, int64_t t)
 {
     struct head *h = a->h;
     if (a->opened)
         return;
     a->opened = true;
+
     t = t < TIME_OLDEST ? TIME_OLDEST : t;
     if (head_is_empty(h))
         head_observe_times(h, t, t);
     isolation_appender_close(&h->isolation, &a->user);
-    take_times(a);
+    load_time_limits(a);
 }
 
 static bool in_window(const struct head_appender *a, int64_t t)
@@ -200,10 +222,11 @@ static bool in_window(const struct head_appender *a, int64_t t)
     return a->window > 0 && (a->head_maxt < INT64_MIN + a->window || t >= a->head_maxt - a->window);
 }
 
-/* Where a sample at t goes, given the series' newest time. *ooo: out of order. */
-static inline enum append_status admit(const struct head_appender *a, bool in_order_only,
-                                       bool has_last, int64_t last, int64_t t, bool *same_time,
-                                       bool *ooo)
+/* Decides whether a sample at t is accepted, given the newest timestamp of its series. Sets
+ * *same_time if the two are equal, and *ooo if the sample falls into the out-of-order window. */
+static inline enum append_status check_timestamp(const struct head_appender *a, bool in_order_only,
+                                                 bool has_last, int64_t last, int64_t t,
+                                                 bool *same_time, bool *ooo)
 {
     *ooo = *same_time = false;
     if (t >= a->lowest) {
@@ -214,6 +237,7 @@ static inline enum append_status admit(const struct head_appender *a, bool in_or
             return APPEND_OK;
         }
     }
+
     if (in_window(a, t)) {
         *ooo = true;
         return in_order_only ? APPEND_OUT_OF_ORDER : APPEND_OK;
@@ -225,7 +249,7 @@ static inline enum append_status admit(const struct head_appender *a, bool in_or
 
 /* ---- series ---- */
 
-static bool labels_are_good(struct labels ls)
+static bool labels_are_valid(struct labels ls)
 {
     for (size_t i = 1; i < ls.n; i++) {
         if (str_eq(ls.v[i - 1].name, ls.v[i].name))
@@ -236,74 +260,85 @@ static bool labels_are_good(struct labels ls)
 
 static void log_series(struct head_appender *a, struct head_series *s, uint32_t slot)
 {
-    ASSERT(a->number != 0 && a->number != UNLOGGED_NOBODY); /* A3: those two mean something else */
+    /* Both values are reserved in unlogged_by (A3). */
+    ASSERT(a->number != 0 && a->number != UNLOGGED_UNASSIGNED);
     MEM_RESERVE(a->new_series, a->new_capacity, a->new_count + 1);
     a->new_series[a->new_count++] = slot;
     __atomic_store_n(&s->unlogged_by, a->number, __ATOMIC_RELAXED);
 }
 
-/* The series of a live reference; NULL if it is dead. A doomed one is kept by being wanted. */
-static inline struct head_series *by_ref(struct head *h, series_ref ref, uint32_t *slot)
+/* Resolves a reference, or returns NULL if its series no longer exists. A series that is pending
+ * deletion becomes live again. */
+static inline struct head_series *series_by_ref(struct head *h, series_ref ref, uint32_t *slot)
 {
     uint32_t at = (uint32_t)(ref >> 32) - 1;
     if (ref == 0 || at >= SERIES_SEGMENTS * SERIES_PER_SEGMENT ||
         !h->segments[at / SERIES_PER_SEGMENT])
         return NULL;
+
     struct head_series *s = head_at(h, at);
     if ((uint32_t)__atomic_load_n(&s->ref, __ATOMIC_ACQUIRE) != (uint32_t)ref)
         return NULL;
+
     uint8_t state = atomic_load_explicit(&s->state, memory_order_acquire);
-    if (UNLIKELY(state == SERIES_DOOMED)) {
-        uint8_t doomed = SERIES_DOOMED;
-        if (!atomic_compare_exchange_strong(&s->state, &doomed, SERIES_LIVE) &&
-            doomed != SERIES_LIVE)
+    if (UNLIKELY(state == SERIES_PENDING_DELETION)) {
+        uint8_t expected = SERIES_PENDING_DELETION;
+        if (!atomic_compare_exchange_strong(&s->state, &expected, SERIES_LIVE) &&
+            expected != SERIES_LIVE)
             return NULL;
     } else if (UNLIKELY(state == SERIES_DEAD)) {
         return NULL;
     }
+
     *slot = at;
     return s;
 }
 
-/* Without the stripe. */
+/* May be called without the stripe lock. */
 static inline bool has_many_chunks(const struct head_series *s)
 {
-    return __atomic_load_n(&s->full_count, __ATOMIC_RELAXED) >= FULL_CHUNKS_REFUSED;
+    return __atomic_load_n(&s->full_count, __ATOMIC_RELAXED) >= FULL_CHUNKS_SOFT_LIMIT;
 }
 
-static struct head_series *target(struct head_appender *a, series_ref *ref, const struct labels *ls,
-                                  uint32_t *slot, enum append_status *status)
+/* Returns the series for a sample: by reference if possible, and otherwise by labels, creating it
+ * if necessary and updating *ref. On failure, returns NULL and sets *status. */
+static struct head_series *resolve_series(struct head_appender *a, series_ref *ref,
+                                          const struct labels *ls, uint32_t *slot,
+                                          enum append_status *status)
 {
     struct head *h = a->h;
     bool created = false;
     *status = APPEND_OK;
-    struct head_series *s = by_ref(h, *ref, slot);
+    struct head_series *s = series_by_ref(h, *ref, slot);
     if (!s) {
         if (!ls) {
-            *status = refuse(a, APPEND_UNKNOWN_SERIES);
+            *status = reject(a, APPEND_UNKNOWN_SERIES);
             return NULL;
         }
-        if (!labels_are_good(*ls)) {
-            *status = refuse(a, APPEND_BAD_LABELS);
+        if (!labels_are_valid(*ls)) {
+            *status = reject(a, APPEND_BAD_LABELS);
             return NULL;
         }
+
         bool make = a->base.options.is_vital ||
                     !atomic_load_explicit(&h->series_capped, memory_order_relaxed) ||
                     head_vacant_slots(h) > 0;
-        do { /* found dead: it is on its way out of the tables */
+        do { /* Retry if the series that was found is dead; it is about to leave the index. */
             s = head_series_get(h, *ls, 0, make, &created, slot);
             if (!s) {
-                *status = refuse(a, make ? APPEND_REFUSED : APPEND_SERIES_CAPPED);
+                *status = reject(a, make ? APPEND_STORAGE_FULL : APPEND_SERIES_CAPPED);
                 return NULL;
             }
             *ref = head_handle(*slot, s->ref);
-        } while (!by_ref(h, *ref, slot));
+        } while (!series_by_ref(h, *ref, slot));
     }
+
     if (UNLIKELY(has_many_chunks(s)) && !a->base.options.is_vital) {
-        *status = refuse(a, APPEND_SERIES_CAPPED);
+        *status = reject(a, APPEND_SERIES_CAPPED);
         err_set(&a->base.detail, ERR_INVALID, "too many chunks in the head");
         return NULL;
     }
+
     uint16_t unlogged_by = __atomic_load_n(&s->unlogged_by, __ATOMIC_RELAXED);
     if (UNLIKELY(unlogged_by != 0 && unlogged_by != a->number))
         log_series(a, s, *slot);
@@ -312,7 +347,7 @@ static struct head_series *target(struct head_appender *a, series_ref *ref, cons
 
 /* ---- records ---- */
 
-/* What packed_bytes has from there on is a record. */
+/* Registers the contents of packed_bytes from offset `from` onward as one record. */
 static void add_packed(struct head_appender *a, size_t from, uint8_t compression)
 {
     ASSERT(from < a->packed_bytes.n);
@@ -322,7 +357,7 @@ static void add_packed(struct head_appender *a, size_t from, uint8_t compression
 
 static void pack(struct head_appender *a, struct str record)
 {
-    ASSERT(record.n > 1); /* more than its type */
+    ASSERT(record.n > 1); /* The record must have more than its type byte. */
     static const enum wal_compression how[] = {
         [TSDB_SNAPPY] = WAL_SNAPPY, [TSDB_PLAIN] = WAL_PLAIN, [TSDB_ZSTD] = WAL_ZSTD
     };
@@ -355,10 +390,10 @@ static void pack_floats(struct head_appender *a, const struct record_sample *v, 
     part_close(a, p);
 }
 
-/* Ends the running part of the batch. */
+/* Ends the current part of the batch and compresses its records. */
 static void parts_close(struct head_appender *a)
 {
-    ASSERT(a->floats_count <= a->n); /* so `floats` has room for them */
+    ASSERT(a->floats_count <= a->n); /* This ensures that `floats` was large enough. */
     for (size_t i = 0; i < a->floats_count; i += PACKED_SAMPLES_MAX)
         pack_floats(a, a->floats + i,
                     a->floats_count - i < PACKED_SAMPLES_MAX ? a->floats_count - i
@@ -371,7 +406,7 @@ static void parts_close(struct head_appender *a)
 
 static struct part *part_for(struct head_appender *a, size_t i, uint64_t ref, int64_t t)
 {
-    ASSERT(i != PART_FLOATS); /* those wait in `floats` */
+    ASSERT(i != PART_FLOATS); /* Floats are staged in `floats` instead. */
     struct part *p = &a->parts[i];
     if (p->bytes.n == 0) {
         p->ref0 = ref;
@@ -381,8 +416,8 @@ static struct part *part_for(struct head_appender *a, size_t i, uint64_t ref, in
     return p;
 }
 
-static inline struct pending *push(struct head_appender *a, struct head_series *s, uint32_t slot,
-                                   int64_t t)
+static inline struct pending *push_pending(struct head_appender *a, struct head_series *s,
+                                           uint32_t slot, int64_t t)
 {
     if (a->n == a->capacity) {
         a->capacity = mem_grow(a->capacity, a->n + 1);
@@ -395,8 +430,9 @@ static inline struct pending *push(struct head_appender *a, struct head_series *
     return &a->v[a->n++];
 }
 
-/* Notes the kind of a series in this part; a change of kind ends the part. */
-static void note_kind(struct head_appender *a, uint32_t slot, uintptr_t kind)
+/* Records the sample type of a series in this part. If the type has changed, a new part starts
+ * (A2). */
+static void track_sample_type(struct head_appender *a, uint32_t slot, uintptr_t kind)
 {
     void *was = map64_get(&a->kinds, slot);
     if (was && was != (void *)kind)
@@ -406,81 +442,87 @@ static void note_kind(struct head_appender *a, uint32_t slot, uintptr_t kind)
 
 /* ---- samples ---- */
 
-static bool no_room(struct head_appender *a)
+static bool chunk_buffer_is_full(struct head_appender *a)
 {
     struct head *h = a->h;
-    uint64_t most = h->o.stalled_max_bytes;
-    return UNLIKELY(mapper_pending_bytes(&h->mapper) > most + MAPPER_BUFFER_BYTES);
+    uint64_t limit = h->o.stalled_max_bytes;
+    return UNLIKELY(mapper_pending_bytes(&h->mapper) > limit + MAPPER_BUFFER_BYTES);
 }
 
-static inline __attribute__((always_inline)) enum append_status take_float(struct head_appender *a,
-                                                                           struct head_series *s,
-                                                                           uint32_t slot, int64_t t,
-                                                                           uint64_t bits)
+static inline __attribute__((always_inline)) enum append_status stage_float(
+    struct head_appender *a, struct head_series *s, uint32_t slot, int64_t t, uint64_t bits)
 {
-    struct pending *n = push(a, s, slot, t);
+    struct pending *n = push_pending(a, s, slot, t);
     n->kind = PENDING_FLOAT;
     n->u.v = bits;
     a->floats[a->floats_count++] = (struct record_sample){ s->ref, t, bits };
     return APPEND_OK;
 }
 
-static __attribute__((noinline)) enum append_status any_sample(struct head_appender *a,
-                                                               series_ref *ref,
-                                                               const struct labels *ls, int64_t t,
-                                                               double v)
+static __attribute__((noinline)) enum append_status append_float_slow(struct head_appender *a,
+                                                                      series_ref *ref,
+                                                                      const struct labels *ls,
+                                                                      int64_t t, double v)
 {
     uint32_t slot;
     bool same_time, ooo;
     enum append_status status;
     uint64_t bits = f64_bits(v);
-    if (no_room(a))
-        return refuse(a, APPEND_REFUSED);
-    open_times(a, t);
+
+    if (chunk_buffer_is_full(a))
+        return reject(a, APPEND_STORAGE_FULL);
+    init_time_limits(a, t);
     if (UNLIKELY(a->window == 0 && t < a->lowest))
-        return refuse(a, APPEND_OUT_OF_BOUNDS);
-    struct head_series *s = target(a, ref, ls, &slot, &status);
+        return reject(a, APPEND_OUT_OF_BOUNDS);
+
+    struct head_series *s = resolve_series(a, ref, ls, &slot, &status);
     if (!s)
         return status;
+
     enum open_kind open = (enum open_kind)__atomic_load_n(&s->open, __ATOMIC_RELAXED);
     int64_t last = __atomic_load_n(&s->floats.t, __ATOMIC_RELAXED);
-    status = admit(a, a->base.options.discard_out_of_order, open != OPEN_NONE, last, t, &same_time,
-                   &ooo);
+    status = check_timestamp(a, a->base.options.discard_out_of_order, open != OPEN_NONE, last, t,
+                             &same_time, &ooo);
     if (status != APPEND_OK)
-        return refuse(a, status);
+        return reject(a, status);
+
     if (UNLIKELY(same_time)) {
-        struct lock *lock = &head_stripe(a->h, s)->lock;
-        lock_take(lock);
-        bool other = series_last(s, &last) && last == t && !series_last_equals(s, bits, NULL, NULL);
-        if (other)
-            status = refuse_duplicate(a, s, t, bits);
-        lock_give(lock);
-        return status; /* the same sample again is fine and changes nothing */
+        struct mutex *lock = &head_stripe(a->h, s)->lock;
+        mutex_lock(lock);
+        bool conflicts =
+            series_last(s, &last) && last == t && !series_last_equals(s, bits, NULL, NULL);
+        if (conflicts)
+            status = reject_duplicate(a, s, t, bits);
+        mutex_unlock(lock);
+        return status; /* An exact duplicate is accepted and has no effect. */
     }
+
     if (UNLIKELY(a->kinds.count > 0))
-        note_kind(a, slot, 1 + PART_FLOATS);
-    return take_float(a, s, slot, t, bits);
+        track_sample_type(a, slot, 1 + PART_FLOATS);
+    return stage_float(a, s, slot, t, bits);
 }
 
-/* Nearly every sample is the newest of a series that is known and logged, in a batch of floats. */
+/* Appends a float. The fast path handles the usual case: a new sample for a known, logged series in
+ * a batch without histograms. */
 static enum append_status head_sample(struct appender *base, series_ref *ref,
                                       const struct labels *ls, int64_t t, double v)
 {
     struct head_appender *a = appender_of(base);
     uint32_t slot;
-    bool goes_on =
-        a->n % ROOM_SAMPLES != 0 && a->n != a->capacity && t >= a->lowest && a->kinds.count == 0;
-    struct head_series *s = goes_on ? by_ref(a->h, *ref, &slot) : NULL;
+    bool fast_path = a->n % LIMIT_CHECK_INTERVAL != 0 && a->n != a->capacity && t >= a->lowest &&
+                     a->kinds.count == 0;
+    struct head_series *s = fast_path ? series_by_ref(a->h, *ref, &slot) : NULL;
     if (UNLIKELY(!s || __atomic_load_n(&s->unlogged_by, __ATOMIC_RELAXED) != 0 ||
                  t <= __atomic_load_n(&s->floats.t, __ATOMIC_RELAXED) || has_many_chunks(s)))
-        return any_sample(a, ref, ls, t, v);
-    if (slot % SERIES_PER_SEGMENT <
-        SERIES_PER_SEGMENT -
-            SERIES_AHEAD) { /* series that were made together are written together */
-        __builtin_prefetch(s + SERIES_AHEAD, 1);
-        __builtin_prefetch(&s[SERIES_AHEAD].ref, 1);
+        return append_float_slow(a, ref, ls, t, v);
+
+    /* Series that were created together are usually appended to together. */
+    if (slot % SERIES_PER_SEGMENT < SERIES_PER_SEGMENT - PREFETCH_SERIES) {
+        __builtin_prefetch(s + PREFETCH_SERIES, 1);
+        __builtin_prefetch(&s[PREFETCH_SERIES].ref, 1);
     }
-    return take_float(a, s, slot, t, f64_bits(v));
+
+    return stage_float(a, s, slot, t, f64_bits(v));
 }
 
 static size_t histogram_part(const struct int_histogram *h, const struct float_histogram *fh)
@@ -500,36 +542,45 @@ static enum append_status head_histogram(struct appender *base, series_ref *ref,
     bool same_time, ooo;
     enum append_status status;
     int64_t last;
-    if (no_room(a))
-        return refuse(a, APPEND_REFUSED);
+
+    if (chunk_buffer_is_full(a))
+        return reject(a, APPEND_STORAGE_FULL);
     if (h ? !int_histogram_check(h, &base->detail) : !float_histogram_check(fh, &base->detail))
         return APPEND_BAD_HISTOGRAM;
-    open_times(a, t);
+    init_time_limits(a, t);
     if (a->window == 0 && t < a->lowest)
-        return refuse(a, APPEND_OUT_OF_BOUNDS);
-    struct head_series *s = target(a, ref, ls, &slot, &status);
+        return reject(a, APPEND_OUT_OF_BOUNDS);
+
+    struct head_series *s = resolve_series(a, ref, ls, &slot, &status);
     if (!s)
         return status;
-    struct lock *lock = &head_stripe(a->h, s)->lock;
-    lock_take(lock);
+
+    struct mutex *lock = &head_stripe(a->h, s)->lock;
+    mutex_lock(lock);
     bool has_last = series_last(s, &last);
-    status = admit(a, a->base.options.discard_out_of_order, has_last, last, t, &same_time, &ooo);
-    bool again = status == APPEND_OK && same_time;
-    bool other = again && !series_last_equals(s, 0, h, fh);
-    lock_give(lock);
-    if (other)
-        return refuse(a, APPEND_DUPLICATE);
+    status = check_timestamp(a, a->base.options.discard_out_of_order, has_last, last, t, &same_time,
+                             &ooo);
+    bool repeated = status == APPEND_OK && same_time;
+    bool conflicts = repeated && !series_last_equals(s, 0, h, fh);
+    mutex_unlock(lock);
+
+    if (conflicts)
+        return reject(a, APPEND_DUPLICATE);
     if (status != APPEND_OK)
-        return refuse(a, status);
-    if (again)
+        return reject(a, status);
+    if (repeated)
         return APPEND_OK;
+
     size_t part = histogram_part(h, fh);
-    if (a->parts[part].bytes.n > RECORD_BYTES) /* first: it forgets the kinds */
+
+    /* This must come before track_sample_type(), because it clears the recorded types. */
+    if (a->parts[part].bytes.n > RECORD_BYTES)
         parts_close(a);
-    note_kind(a, slot, 1 + part);
+    track_sample_type(a, slot, 1 + part);
     struct part *p = part_for(a, part, s->ref, t);
     record_histogram_item(&p->bytes, p->ref0, p->t0, s->ref, t, h, fh);
-    struct pending *n = push(a, s, slot, t);
+
+    struct pending *n = push_pending(a, s, slot, t);
     if (h) {
         n->kind = PENDING_INT;
         n->u.h = ARENA_NEW(&a->memory, struct int_histogram);
@@ -546,9 +597,9 @@ static enum append_status head_histogram(struct appender *base, series_ref *ref,
 
 static struct labels copy_series_labels(struct head_appender *a, const struct head_series *s)
 {
-    rwlock_take_read(&a->h->index_lock);
+    rwlock_read_lock(&a->h->index_lock);
     const struct labels labels = series_labels(a->h, s, &a->memory);
-    rwlock_give_read(&a->h->index_lock);
+    rwlock_read_unlock(&a->h->index_lock);
     return labels;
 }
 
@@ -558,21 +609,25 @@ static enum append_status head_exemplar(struct appender *base, series_ref ref,
     struct head_appender *a = appender_of(base);
     uint32_t slot;
     size_t runes = 0;
+
     if (exemplar_ring_max(a->h->exemplars) == 0)
         return APPEND_OK;
-    struct head_series *s = by_ref(a->h, ref, &slot);
+    struct head_series *s = series_by_ref(a->h, ref, &slot);
     if (!s)
-        return refuse(a, APPEND_UNKNOWN_SERIES);
+        return reject(a, APPEND_UNKNOWN_SERIES);
+
     for (size_t i = 0; i < e->labels.n; i++)
         runes += utf8_count(e->labels.v[i].name) + utf8_count(e->labels.v[i].value);
     if (runes > EXEMPLAR_RUNES)
-        return refuse(a, APPEND_EXEMPLAR_TOO_LONG);
+        return reject(a, APPEND_EXEMPLAR_TOO_LONG);
+
     enum append_status status =
         exemplar_ring_check(a->h->exemplars, copy_series_labels(a, s), e, a->window);
     if (status == APPEND_EXEMPLAR_DUPLICATE)
         return APPEND_OK;
     if (status != APPEND_OK)
-        return refuse(a, status);
+        return reject(a, status);
+
     MEM_RESERVE(a->exemplars, a->exemplars_capacity, a->exemplars_count + 1);
     struct pending_exemplar *p = &a->exemplars[a->exemplars_count++];
     *p = (struct pending_exemplar){ .series = s, .e = *e };
@@ -599,15 +654,17 @@ static enum append_status head_metadata(struct appender *base, series_ref ref,
 {
     struct head_appender *a = appender_of(base);
     uint32_t slot;
-    struct head_series *s = by_ref(a->h, ref, &slot);
+    struct head_series *s = series_by_ref(a->h, ref, &slot);
     if (!s)
-        return refuse(a, APPEND_UNKNOWN_SERIES);
-    struct lock *lock = &head_stripe(a->h, s)->lock;
-    lock_take(lock);
+        return reject(a, APPEND_UNKNOWN_SERIES);
+
+    struct mutex *lock = &head_stripe(a->h, s)->lock;
+    mutex_lock(lock);
     bool same = s->extra && s->extra->metadata && same_metadata(s->extra->metadata, m);
-    lock_give(lock);
+    mutex_unlock(lock);
     if (same)
         return APPEND_OK;
+
     MEM_RESERVE(a->metadata, a->metadata_capacity, a->metadata_count + 1);
     a->metadata[a->metadata_count++] = (struct pending_metadata){
         .series = s,
@@ -616,14 +673,15 @@ static enum append_status head_metadata(struct appender *base, series_ref ref,
     return APPEND_OK;
 }
 
-/* ---- the log ---- */
+/* ---- WAL ---- */
 
 static void pack_series(struct head_appender *a)
 {
     struct head *h = a->h;
     if (a->new_count == 0)
         return;
-    rwlock_take_read(&h->index_lock);
+
+    rwlock_read_lock(&h->index_lock);
     buf_reset(&a->scratch);
     record_begin(&a->scratch, RECORD_SERIES);
     for (size_t i = 0; i < a->new_count; i++) {
@@ -640,7 +698,8 @@ static void pack_series(struct head_appender *a)
             record_begin(&a->scratch, RECORD_SERIES);
         }
     }
-    rwlock_give_read(&h->index_lock);
+
+    rwlock_read_unlock(&h->index_lock);
     if (a->scratch.n > 1)
         pack(a, buf_view(&a->scratch));
 }
@@ -679,8 +738,9 @@ static struct wal_bounds batch_bounds(const struct head_appender *a)
     return b;
 }
 
-/* Gives the log what was packed; series first although they were packed last. */
-static bool log_batch(struct head_appender *a, struct err *err)
+/* Writes the batch to the WAL in three ranges: series and metadata, samples, and exemplars (A2).
+ * The samples were compressed first, so the records have to be reordered. */
+static bool write_batch_to_wal(struct head_appender *a, struct err *err)
 {
     size_t samples = a->packed_count;
     pack_series(a);
@@ -688,8 +748,10 @@ static bool log_batch(struct head_appender *a, struct err *err)
     size_t head = a->packed_count;
     pack_exemplars(a);
     size_t n = a->packed_count, k = 0;
+
     if (n == 0)
         return true;
+
     struct wal_bounds bounds = batch_bounds(a);
     MEM_RESERVE(a->items, a->items_capacity, n);
     for (size_t round = 0; round < 3; round++) {
@@ -705,7 +767,7 @@ static bool log_batch(struct head_appender *a, struct err *err)
                                                p->compression, &bounds };
         }
     }
-    ASSERT(k == n); /* A2: each record once */
+    ASSERT(k == n); /* Each record is written exactly once (A2). */
     return !a->h->has_wal || wal_log(&a->h->wal, a->items, n, err);
 }
 
@@ -743,7 +805,8 @@ static void wbl_sample(struct head_appender *a, const struct head_series *s,
         record_histogram_item(&a->wbl, a->wbl_ref0, a->wbl_t0, s->ref, r->t, r->h, r->fh);
 }
 
-/* What was logged for the series so far is in mapped chunks now: the markers say so, after those samples. */
+/* Adds a WBL marker record, after the series' earlier samples, to state that those samples are now
+ * in the given chunks. */
 static void wbl_markers(struct head_appender *a, const struct head_series *s, struct buf *refs)
 {
     ASSERT(refs->n % 8 == 0);
@@ -768,6 +831,7 @@ static void apply_ooo(struct head_appender *a, const struct pending *p, struct a
         r.h = p->u.h;
     else
         r.fh = p->u.fh;
+
     bool added = series_append_ooo(a->h, p->series, &r, &markers);
     if (markers.n)
         wbl_markers(a, p->series, &markers);
@@ -790,28 +854,30 @@ static bool append_in_order(struct head_appender *a, const struct pending *p, ui
     return series_append_float(h, s, p->slot, p->t, p->u.v, commit);
 }
 
-static __attribute__((noinline)) void apply(struct head_appender *a, const struct pending *p,
-                                            uint32_t commit, struct applied *done)
+/* Checks one sample again and applies it (A1). The caller holds the stripe lock. */
+static __attribute__((noinline)) void apply_sample(struct head_appender *a, const struct pending *p,
+                                                   uint32_t commit, struct applied *done)
 {
     int64_t last;
     bool same_time, ooo;
     bool has_last = series_last(p->series, &last);
-    enum append_status status = admit(a, p->in_order_only, has_last, last, p->t, &same_time, &ooo);
+    enum append_status status =
+        check_timestamp(a, p->in_order_only, has_last, last, p->t, &same_time, &ooo);
     if (status != APPEND_OK) {
-        refuse(a, status);
+        reject(a, status);
     } else if (same_time) {
         if (!series_last_equals(p->series, p->kind == PENDING_FLOAT ? p->u.v : 0,
                                 p->kind == PENDING_INT ? p->u.h : NULL,
                                 p->kind == PENDING_HFLOAT ? p->u.fh : NULL))
-            refuse(a, APPEND_DUPLICATE);
+            reject(a, APPEND_DUPLICATE);
     } else if (ooo) {
         apply_ooo(a, p, done);
     } else if (append_in_order(a, p, commit)) {
         done->floats += p->kind == PENDING_FLOAT;
         done->histograms += p->kind != PENDING_FLOAT;
         wal_bounds_add(&done->times, p->t);
-    } else if (series_is_crowded(p->series)) {
-        refuse(a, APPEND_REFUSED);
+    } else if (series_at_chunk_limit(p->series)) {
+        reject(a, APPEND_STORAGE_FULL);
     }
 }
 
@@ -822,40 +888,47 @@ static struct applied apply_batch(struct head_appender *a)
     struct applied done = { .times = WAL_BOUNDS_NONE, .ooo_times = WAL_BOUNDS_NONE };
     struct stripe *held = NULL;
     uint32_t commit = isolation_commit_begin(&h->isolation);
+
     for (const struct pending *p = a->v, *end = p + a->n; p < end; p++) {
-        if (end - p > SERIES_AHEAD)
-            series_prefetch(p[SERIES_AHEAD].series);
+        if (end - p > PREFETCH_SERIES)
+            series_prefetch(p[PREFETCH_SERIES].series);
         stripe_change(&held, head_stripe(h, p->series));
-        /* done.times.maxt: so an earlier sample has shown that this time is in bounds */
+
+        /* If an earlier sample had the same timestamp, that timestamp is known to be within bounds.
+         */
         if (LIKELY(p->kind == PENDING_FLOAT && p->t == done.times.maxt &&
-                   series_append_steady(h, p->series, p->slot, p->t, p->u.v, commit)))
+                   series_append_fast(h, p->series, p->slot, p->t, p->u.v, commit)))
             done.floats++;
         else
-            apply(a, p, commit, &done);
+            apply_sample(a, p, commit, &done);
     }
     stripe_change(&held, NULL);
+
     ASSERT(done.floats + done.histograms + done.ooo <= a->n);
-    ASSERT(done.times.mint >= a->lowest); /* B1 of to_block.c relies on it */
-    if (done.floats +
-        done.histograms) /* H3: each old sample of an agent would have its head and log cut once more */
-        head_observe_times(h, h->o.log_only ? time_load(&h->mint) : done.times.mint,
+    ASSERT(done.times.mint >= a->lowest); /* Invariant B1 in to_block.c relies on this. */
+
+    /* An agent does not lower mint, because every old sample would then cause another truncation of
+     * the head and the WAL (invariant H3 in head.c). */
+    if (done.floats + done.histograms)
+        head_observe_times(h, h->o.agent_mode ? time_load(&h->mint) : done.times.mint,
                            done.times.maxt);
     if (done.ooo)
         head_observe_ooo_times(h, done.ooo_times.mint, done.ooo_times.maxt);
     isolation_commit_end(&h->isolation, commit);
+
     counter_add_shared(&h->stats.appended_floats, done.floats);
     counter_add_shared(&h->stats.appended_histograms, done.histograms);
     counter_add_shared(&h->stats.ooo_appended, done.ooo);
     return done;
 }
 
-static void apply_rest(struct head_appender *a)
+static void apply_metadata_and_exemplars(struct head_appender *a)
 {
     for (size_t i = 0; i < a->metadata_count; i++) {
-        struct lock *lock = &head_stripe(a->h, a->metadata[i].series)->lock;
-        lock_take(lock);
+        struct mutex *lock = &head_stripe(a->h, a->metadata[i].series)->lock;
+        mutex_lock(lock);
         series_set_metadata(a->metadata[i].series, &a->metadata[i].m);
-        lock_give(lock);
+        mutex_unlock(lock);
     }
     for (size_t i = 0; i < a->exemplars_count; i++) {
         const struct pending_exemplar *p = &a->exemplars[i];
@@ -864,7 +937,7 @@ static void apply_rest(struct head_appender *a)
     }
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void packed_reset(struct head_appender *a)
 {
@@ -900,11 +973,13 @@ void head_appenders_free(struct head *h)
     }
 }
 
-/* Back among the spares; what a rare large batch took is given back. */
+/* Returns the appender to the spare list, and frees buffers that an unusually large batch has
+ * grown. */
 static void appender_end(struct head_appender *a)
 {
     struct head *h = a->h;
     isolation_appender_close(&h->isolation, &a->user);
+
     a->n = a->floats_count = a->new_count = a->exemplars_count = a->metadata_count = 0;
     for (size_t i = 0; i < PARTS; i++)
         buf_reset(&a->parts[i].bytes);
@@ -912,6 +987,7 @@ static void appender_end(struct head_appender *a)
     packed_reset(a);
     map64_reset(&a->kinds);
     arena_reset(&a->memory);
+
     if (a->packed_bytes.capacity > KEEP_BYTES)
         buf_deinit(&a->packed_bytes);
     if (a->capacity * sizeof *a->v > KEEP_BYTES) {
@@ -921,11 +997,12 @@ static void appender_end(struct head_appender *a)
         a->floats = NULL;
         a->capacity = 0;
     }
-    lock_take(&h->pools_lock);
-    ASSERT(h->spare != a); /* ended twice */
+
+    mutex_lock(&h->pools_lock);
+    ASSERT(h->spare != a); /* The appender must not be ended twice. */
     a->next_spare = h->spare;
     h->spare = a;
-    lock_give(&h->pools_lock);
+    mutex_unlock(&h->pools_lock);
 }
 
 static bool head_commit(struct appender *base, struct err *err)
@@ -933,16 +1010,19 @@ static bool head_commit(struct appender *base, struct err *err)
     struct head_appender *a = appender_of(base);
     parts_close(a);
     ASSERT(a->floats_count == 0 && a->wbl.n == 0);
-    rwlock_take_read(&a->h->committing);
-    bool ok = log_batch(a, err);
-    mark_logged(a, ok ? 0 : UNLOGGED_NOBODY);
+
+    rwlock_read_lock(&a->h->committing);
+    bool ok = write_batch_to_wal(a, err);
+    mark_logged(a, ok ? 0 : UNLOGGED_UNASSIGNED);
+
     struct applied done = { .times = WAL_BOUNDS_NONE };
     const uint64_t exemplars = a->exemplars_count;
     if (ok) {
         packed_reset(a);
         if (a->n)
             done = apply_batch(a);
-        apply_rest(a);
+        apply_metadata_and_exemplars(a);
+
         if (a->wbl.n)
             pack(a, buf_view(&a->wbl));
         for (size_t i = 0; i < a->packed_count && a->h->has_wbl; i++) {
@@ -951,11 +1031,13 @@ static bool head_commit(struct appender *base, struct err *err)
                                      NULL };
             struct err ignored;
             if (!wal_log(&a->h->wbl, &item, 1, &ignored))
-                counter_add_shared(&a->h->stats.refused, 1); /* a kill loses them */
+                /* The samples are in memory only, and a crash would lose them. */
+                counter_add_shared(&a->h->stats.rejected, 1);
         }
     }
+
     struct head *h = a->h;
-    rwlock_give_read(&h->committing);
+    rwlock_read_unlock(&h->committing);
     appender_end(a);
     if (ok && h->committed)
         h->committed(h->committed_arg,
@@ -970,8 +1052,10 @@ static void head_rollback(struct appender *base)
     struct err ignored;
     packed_reset(a);
     a->exemplars_count = a->metadata_count = 0;
-    bool ok = log_batch(a, &ignored); /* the series stay and are logged */
-    mark_logged(a, ok ? 0 : UNLOGGED_NOBODY);
+
+    /* Series that the batch created stay in the head, so their records are still written. */
+    bool ok = write_batch_to_wal(a, &ignored);
+    mark_logged(a, ok ? 0 : UNLOGGED_UNASSIGNED);
     appender_end(a);
 }
 
@@ -988,12 +1072,14 @@ static const struct appender_ops head_appender_ops = {
 bool head_appender(struct head *h, const struct append_options *o, struct appender **out,
                    struct err *err)
 {
-    lock_take(&h->pools_lock);
+    mutex_lock(&h->pools_lock);
     struct head_appender *a = h->spare;
     if (a)
         h->spare = a->next_spare;
-    const uint16_t number = !a && h->appenders_made < UNLOGGED_NOBODY - 2 ? ++h->appenders_made : 0;
-    lock_give(&h->pools_lock);
+    const uint16_t number =
+        !a && h->appenders_made < UNLOGGED_UNASSIGNED - 2 ? ++h->appenders_made : 0;
+    mutex_unlock(&h->pools_lock);
+
     if (!a) {
         if (number == 0)
             return err_set(err, ERR_LIMIT, "too many appenders are open");
@@ -1003,11 +1089,13 @@ bool head_appender(struct head *h, const struct append_options *o, struct append
         a->base.ops = &head_appender_ops;
         arena_init(&a->memory, ARENA_NO_LIMIT);
     }
-    ASSERT(a->n == 0 && a->new_count == 0 &&
-           a->packed_count == 0); /* A5: a spare one has nothing of its last batch */
+
+    /* A reused appender has nothing left of its last batch (A5). */
+    ASSERT(a->n == 0 && a->new_count == 0 && a->packed_count == 0);
+
     a->base.options = o ? *o : (struct append_options){ 0 };
     a->base.detail.code = ERR_NONE;
-    take_times(a);
+    load_time_limits(a);
     a->opened = !head_is_empty(h);
     *out = &a->base;
     return true;

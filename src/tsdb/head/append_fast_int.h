@@ -1,4 +1,5 @@
-/* The part of series.c that nearly every sample takes, here so that a commit's loop has it inline. The series' stripe is held. */
+/* The fast path of series.c, which almost every float sample takes. It is in a header so that the
+ * commit loop can inline it. The caller holds the stripe lock of the series. */
 #ifndef TOCSIN_TSDB_HEAD_APPEND_FAST_INT_H
 #define TOCSIN_TSDB_HEAD_APPEND_FAST_INT_H
 
@@ -6,21 +7,26 @@
 
 #define FLOAT_SAMPLES_MAX (2 * SAMPLES_PER_CHUNK)
 
-/* Fields that appenders look at without the stripe (append.c checks again under it). */
+/* Sets the newest sample. The stores are atomic because appenders read these fields without the
+ * stripe lock; append.c checks them again under the lock. */
 static inline void series_set_last(struct head_series *s, int64_t t, uint64_t v)
 {
     __atomic_store_n(&s->floats.t, t, __ATOMIC_RELAXED);
     __atomic_store_n(&s->floats.v, v, __ATOMIC_RELAXED);
 }
 
-void series_remember_old(struct head *h, struct head_series *s, uint32_t slot); /* C4 of series.c */
-static inline void series_note_commit(struct head *h, struct head_series *s, uint32_t slot,
-                                      uint32_t commit)
+/* Moves the older of the series' two commit entries to the stripe's overflow list if a reader still
+ * needs it (invariant C4 in series.c). */
+void series_spill_commit(struct head *h, struct head_series *s, uint32_t slot);
+
+/* Counts a new in-order sample and records the commit that wrote it, for read isolation. */
+static inline void series_record_commit(struct head *h, struct head_series *s, uint32_t slot,
+                                        uint32_t commit)
 {
     if (commit != 0 && s->commit[0] != commit) {
         if (UNLIKELY(s->commit[1] != 0 && (isolation_needed(&h->isolation, s->commit[1]) ||
                                            head_stripe(h, s)->old_count)))
-            series_remember_old(h, s, slot);
+            series_spill_commit(h, s, slot);
         s->commit[1] = s->commit[0];
         s->before[1] = s->before[0];
         s->commit[0] = commit;
@@ -29,23 +35,25 @@ static inline void series_note_commit(struct head *h, struct head_series *s, uin
     s->total++;
 }
 
+/* Returns whether the open float chunk must be cut before a sample at time t is appended. */
 static inline bool series_floats_are_full(const struct head_series *s, int64_t t)
 {
     return t >= s->next_at || s->floats.n >= FLOAT_SAMPLES_MAX ||
            xor_bytes(&s->floats) > FLOAT_CHUNK_BYTES_MAX;
 }
 
-/* series_append_float() where the open chunk goes on by a few bits. False, and nothing changed: it does not. */
-static inline bool series_append_steady(struct head *h, struct head_series *s, uint32_t slot,
-                                        int64_t t, uint64_t v, uint32_t commit)
+/* Appends a float if its encoding adds only a few bits to the open chunk. Otherwise returns false
+ * and changes nothing; the caller then uses series_append_float(). */
+static inline bool series_append_fast(struct head *h, struct head_series *s, uint32_t slot,
+                                      int64_t t, uint64_t v, uint32_t commit)
 {
     size_t last = xor_bytes(&s->floats) - 1;
     if (s->open != OPEN_FLOAT || t <= s->floats.t || s->floats.n == SAMPLES_PER_CHUNK / 4 ||
-        series_floats_are_full(s, t) || piece_room(last) < XOR_STEADY_ROOM ||
-        !xor_append_steady(&s->floats, s->bytes->bytes + piece_place(last), t, v))
+        series_floats_are_full(s, t) || piece_room(last) < XOR_FAST_PATH_ROOM ||
+        !xor_append_fast(&s->floats, s->bytes->bytes + piece_offset(last), t, v))
         return false;
     series_set_last(s, t, v);
-    series_note_commit(h, s, slot, commit);
+    series_record_commit(h, s, slot, commit);
     return true;
 }
 

@@ -1,7 +1,9 @@
-/* Pieces of a growing chunk: a ring, entered at its newest member.
+/* The buffer of an open float chunk: a circular list of pieces that is entered at the newest one.
  *
- * P1  The first piece is small, the later ones are of one larger size; a piece is added for a byte that has no place.
- * P2  A write begins in the newest piece (its last byte may be rewritten) or right behind it. */
+ * - P1: The first piece is small, and all later ones have the same larger size. A piece is added
+ *   only when there is a byte to store in it.
+ * - P2: A write starts at the last byte of the buffer, which may be rewritten, or directly after
+ *   it. */
 #include "tsdb/head/chunk_buffer_int.h"
 
 #include "base/compiler.h"
@@ -14,37 +16,39 @@ static size_t capacity(bool first)
     return first ? PIECE_FIRST : PIECE_LATER;
 }
 
-static struct piece *add(struct pool *p, struct piece *newest)
+static struct piece *add_piece(struct pool *p, struct piece *newest)
 {
     size_t got;
-    struct piece *fresh = pool_take(p, sizeof *fresh + capacity(!newest), &got);
+    struct piece *fresh = pool_alloc(p, sizeof *fresh + capacity(!newest), &got);
     fresh->next = newest ? newest->next : fresh;
     if (newest)
         newest->next = fresh;
     return fresh;
 }
 
-void pieces_write(struct pool *p, struct piece **newest, size_t had, size_t at,
-                  const uint8_t *bytes, size_t n)
+void chunk_buffer_write(struct pool *p, struct piece **newest, size_t had, size_t at,
+                        const uint8_t *bytes, size_t n)
 {
     ASSERT(at <= had && had - at <= 1);
     ASSERT((had == 0) == (*newest == NULL)); /* P1 */
+
     struct piece *last = *newest;
     while (n > 0) {
-        size_t place = piece_place(at);
-        if (place == 0 && at == had)
-            last = add(p, last);
+        size_t offset = piece_offset(at);
+        if (offset == 0 && at == had)
+            last = add_piece(p, last);
         size_t room = piece_room(at), k = n < room ? n : room;
-        memcpy(last->bytes + place, bytes, k);
+        memcpy(last->bytes + offset, bytes, k);
         bytes += k;
         n -= k;
         at += k;
         had = at;
     }
+
     *newest = last;
 }
 
-void pieces_copy(const struct piece *newest, size_t had, uint8_t *out)
+void chunk_buffer_copy(const struct piece *newest, size_t had, uint8_t *out)
 {
     const struct piece *p = newest;
     for (size_t at = 0; at < had;) {
@@ -53,10 +57,10 @@ void pieces_copy(const struct piece *newest, size_t had, uint8_t *out)
         memcpy(out + at, p->bytes, k);
         at += k;
     }
-    ASSERT(p == newest); /* P1: no piece is empty */
+    ASSERT(p == newest); /* No piece is empty (P1). */
 }
 
-void pieces_free(struct pool *p, struct piece **newest)
+void chunk_buffer_free(struct pool *p, struct piece **newest)
 {
     if (!*newest)
         return;
@@ -64,7 +68,7 @@ void pieces_free(struct pool *p, struct piece **newest)
     for (bool first = true, more = true; more; first = false, i = next) {
         more = i != *newest;
         next = i->next;
-        pool_give(p, i, sizeof *i + capacity(first));
+        pool_free(p, i, sizeof *i + capacity(first));
     }
     *newest = NULL;
 }

@@ -1,8 +1,10 @@
-/* The bytes of an open float chunk while they grow, in pieces that never move: every series' chunk begins, grows and ends
- * at about the same time, and blocks that were outgrown would be of no use to anybody.
+/* A growable buffer for an open float chunk, stored as a list of pieces that never move. The chunks
+ * of all series start, grow and end at about the same time, so with reallocation the outgrown
+ * memory blocks could not be reused.
  *
- * The newest piece is at hand and knows the oldest, so an append touches one piece. Bytes are addressed by their index in
- * the chunk; the caller knows how many there are. Under the series' stripe. */
+ * The series points to the newest piece, which links to the oldest, so an append touches one piece.
+ * Bytes are addressed by their index in the chunk, and the caller keeps track of the length. The
+ * caller holds the stripe lock of the series. */
 #ifndef TOCSIN_TSDB_HEAD_CHUNK_BUFFER_INT_H
 #define TOCSIN_TSDB_HEAD_CHUNK_BUFFER_INT_H
 
@@ -10,27 +12,36 @@
 #include "tsdb/head/pool_int.h"
 
 struct piece {
-    struct piece *next; /* of the newest: the oldest */
+    struct piece *next; /* The newest piece points to the oldest. */
     uint8_t bytes[];
 };
-/* What a piece holds: the first, in one line of the cache, is enough for a series that stands still. */
+
+/* The capacities of the first piece and of later ones. The first fits one cache line and is enough
+ * for a series with a constant value. */
 #define PIECE_FIRST (POOL_LINE - sizeof(struct piece))
 #define PIECE_LATER (2 * POOL_LINE - sizeof(struct piece))
 
-/* Where byte i of a chunk is in its piece. */
-static inline size_t piece_place(size_t i)
+/* Returns the offset of the chunk's byte i within its piece. */
+static inline size_t piece_offset(size_t i)
 {
     return i < PIECE_FIRST ? i : (i - PIECE_FIRST) % PIECE_LATER;
 }
-/* How many bytes that piece has from byte i on. */
+
+/* Returns the number of bytes from the chunk's byte i to the end of its piece. */
 static inline size_t piece_room(size_t i)
 {
-    return (i < PIECE_FIRST ? PIECE_FIRST : PIECE_LATER) - piece_place(i);
+    return (i < PIECE_FIRST ? PIECE_FIRST : PIECE_LATER) - piece_offset(i);
 }
-/* Writes n bytes from index `at` on over what is there and behind it. `had` is the length so far, and at <= had. */
-void pieces_write(struct pool *p, struct piece **newest, size_t had, size_t at,
-                  const uint8_t *bytes, size_t n);
-void pieces_copy(const struct piece *newest, size_t had, uint8_t *out);
-void pieces_free(struct pool *p, struct piece **newest); /* leaves NULL */
+
+/* Writes n bytes at index `at`, adding pieces from the pool as needed. `had` is the current length;
+ * `at` must be `had` or `had - 1`. */
+void chunk_buffer_write(struct pool *p, struct piece **newest, size_t had, size_t at,
+                        const uint8_t *bytes, size_t n);
+
+/* Copies the whole buffer, whose length is `had`, to out. */
+void chunk_buffer_copy(const struct piece *newest, size_t had, uint8_t *out);
+
+/* Returns all pieces to the pool and sets *newest to NULL. */
+void chunk_buffer_free(struct pool *p, struct piece **newest);
 
 #endif

@@ -1,11 +1,14 @@
-/* Exemplars: one circular buffer for all series, and per series the chain of its own, oldest to newest.
+/* Exemplar storage: one circular buffer for all series, in which the entries of each series form a
+ * linked list.
  *
- * E1  Entries are numbered by their place; a series' index entry knows its oldest and newest, entries know their neighbours.
- * E2  The buffer is filled in order of arrival, the chain of a series is in order of time: what comes late, within the store's
- *     window for that, takes its place in the chain.
+ * - E1: Entries are identified by their index in the buffer. A series records its oldest and newest
+ *   entry, and each entry links to its neighbors.
+ * - E2: The buffer is filled in order of arrival, but the list of a series is in time order. An
+ *   exemplar that arrives late, within the out-of-order window, is inserted at its position in the
+ *   list.
  *
- * Thread: any; one lock (rank 45). Memory: labels are copied; bounded by the buffer's size and 128 characters of labels
- * an entry. */
+ * One lock (rank 45) protects the buffer. Labels are copied, so memory is bounded by the capacity
+ * and the limit of 128 label characters per exemplar. */
 #include "tsdb/head/head_int.h"
 
 #include "base/map.h"
@@ -14,26 +17,26 @@
 #define NONE SIZE_MAX
 
 struct ring_series {
-    struct labels labels; /* owned */
+    struct labels labels; /* Owned. */
     struct buf key;
     size_t oldest, newest;
 };
 struct ring_entry {
-    struct exemplar e;          /* labels owned */
-    struct ring_series *series; /* NULL: free */
-    size_t prev, next;          /* of the series, by time; NONE: the end */
+    struct exemplar e;          /* The entry owns the labels. */
+    struct ring_series *series; /* NULL if the entry is unused. */
+    size_t prev, next;          /* The neighbors in the series' list, or NONE. */
 };
 struct exemplar_ring {
-    struct lock lock;
+    struct mutex lock;
     struct ring_entry *v;
     size_t max, at, count;
-    struct map by_labels; /* key -> ring_series */
+    struct map by_labels; /* Maps ring_series.key to its struct ring_series. */
 };
 
 struct exemplar_ring *exemplar_ring_new(size_t max)
 {
     struct exemplar_ring *r = MEM_NEW(struct exemplar_ring);
-    lock_init(&r->lock);
+    mutex_init(&r->lock);
     r->max = max;
     r->v = mem_alloc_array(max, sizeof *r->v);
     return r;
@@ -46,7 +49,7 @@ static void series_free(struct ring_series *s)
     mem_free(s);
 }
 
-static void clear(struct exemplar_ring *r)
+static void free_entries(struct exemplar_ring *r)
 {
     struct ring_series *s;
     for (size_t i = 0; (s = map_next(&r->by_labels, &i)) != NULL;)
@@ -59,24 +62,24 @@ static void clear(struct exemplar_ring *r)
 
 void exemplar_ring_free(struct exemplar_ring *r)
 {
-    clear(r);
-    lock_deinit(&r->lock);
+    free_entries(r);
+    mutex_deinit(&r->lock);
     mem_free(r);
 }
 
 size_t exemplar_ring_max(struct exemplar_ring *r)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     size_t max = r->max;
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
     return max;
 }
 
 size_t exemplar_ring_count(struct exemplar_ring *r)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     size_t n = r->count;
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
     return n;
 }
 
@@ -90,7 +93,7 @@ static void make_key(struct labels ls, struct buf *out)
     }
 }
 
-static struct ring_series *find(struct exemplar_ring *r, struct labels series)
+static struct ring_series *find_series(struct exemplar_ring *r, struct labels series)
 {
     struct buf key = { 0 };
     make_key(series, &key);
@@ -99,18 +102,22 @@ static struct ring_series *find(struct exemplar_ring *r, struct labels series)
     return s;
 }
 
-static enum append_status judge(struct exemplar_ring *r, struct labels series,
-                                const struct exemplar *e, int64_t window_ms)
+/* Compares e with the newest exemplar of its series. Exemplars with equal timestamps are ordered by
+ * value and then by label fingerprint. */
+static enum append_status check_exemplar(struct exemplar_ring *r, struct labels series,
+                                         const struct exemplar *e, int64_t window_ms)
 {
-    const struct ring_series *s = find(r, series);
+    const struct ring_series *s = find_series(r, series);
     if (!s)
         return APPEND_OK;
+
     ASSERT(r->v[s->newest].series == s); /* E1 */
     const struct exemplar *newest = &r->v[s->newest].e;
     bool same_value = f64_bits(newest->value) == f64_bits(e->value);
     bool same_labels = labels_eq(newest->labels, e->labels);
     if (same_labels && same_value && (newest->t == e->t || !e->has_t))
         return APPEND_EXEMPLAR_DUPLICATE;
+
     if ((e->t < newest->t && e->t <= newest->t - window_ms) ||
         (e->t == newest->t && e->value < newest->value) ||
         (e->t == newest->t && e->value == newest->value &&
@@ -122,33 +129,38 @@ static enum append_status judge(struct exemplar_ring *r, struct labels series,
 enum append_status exemplar_ring_check(struct exemplar_ring *r, struct labels series,
                                        const struct exemplar *e, int64_t window_ms)
 {
-    lock_take(&r->lock);
-    enum append_status s = judge(r, series, e, window_ms);
-    lock_give(&r->lock);
+    mutex_lock(&r->lock);
+    enum append_status s = check_exemplar(r, series, e, window_ms);
+    mutex_unlock(&r->lock);
     return s;
 }
 
-/* Takes the entry at the place to be written out of its series. */
+/* Frees the entry that is about to be overwritten, and its series if it has no other entries. */
 static void evict(struct exemplar_ring *r, struct ring_entry *old)
 {
     struct ring_series *s = old->series;
     if (!s)
         return;
-    ASSERT(r->count == r->max); /* E2: the buffer has no gaps */
+
+    /* A used entry is overwritten only when the buffer is full (E2). */
+    ASSERT(r->count == r->max);
     *(old->prev == NONE ? &s->oldest : &r->v[old->prev].next) = old->next;
     *(old->next == NONE ? &s->newest : &r->v[old->next].prev) = old->prev;
     ASSERT((s->oldest == NONE) == (s->newest == NONE)); /* E1 */
+
     if (s->oldest == NONE) {
         map_remove(&r->by_labels, buf_view(&s->key));
         series_free(s);
     }
+
     labels_free(old->e.labels);
     old->series = NULL;
     r->count--;
 }
 
-/* The newest entry of the series that is not younger than t; NONE: all are. */
-static size_t place_of(const struct exemplar_ring *r, const struct ring_series *s, int64_t t)
+/* Returns the newest entry of the series at or before t, or NONE. */
+static size_t find_predecessor(const struct exemplar_ring *r, const struct ring_series *s,
+                               int64_t t)
 {
     size_t at = s ? s->newest : NONE;
     while (at != NONE && r->v[at].e.t > t)
@@ -156,9 +168,9 @@ static size_t place_of(const struct exemplar_ring *r, const struct ring_series *
     return at;
 }
 
-static struct ring_series *find_or_make(struct exemplar_ring *r, struct labels series)
+static struct ring_series *get_or_create_series(struct exemplar_ring *r, struct labels series)
 {
-    struct ring_series *s = find(r, series);
+    struct ring_series *s = find_series(r, series);
     if (s)
         return s;
     s = MEM_NEW(struct ring_series);
@@ -169,27 +181,33 @@ static struct ring_series *find_or_make(struct exemplar_ring *r, struct labels s
     return s;
 }
 
-/* False: one of that time is there, and was followed by others. */
-static bool add(struct exemplar_ring *r, struct labels series, const struct exemplar *e)
+/* Inserts a copy of e. Returns false if the series has an exemplar with the same timestamp that is
+ * not its newest. */
+static bool insert_exemplar(struct exemplar_ring *r, struct labels series, const struct exemplar *e)
 {
     ASSERT(r->at < r->max);
     struct ring_entry *at = &r->v[r->at];
-    struct ring_series *s = find(r, series);
-    size_t before = place_of(r, s, e->t);
+    struct ring_series *s = find_series(r, series);
+    size_t before = find_predecessor(r, s, e->t);
     if (before != NONE && before != s->newest && r->v[before].e.t == e->t)
         return false;
+
+    /* Eviction may free the series or the predecessor, so both are looked up again. */
     evict(r, at);
-    s = find_or_make(r, series);
-    before = place_of(r, s, e->t);
+    s = get_or_create_series(r, series);
+    before = find_predecessor(r, s, e->t);
+
     at->prev = before;
     at->next = before == NONE ? s->oldest : r->v[before].next;
     ASSERT(at->next == NONE || r->v[at->next].e.t > e->t); /* E2 */
     *(before == NONE ? &s->oldest : &r->v[before].next) = r->at;
     *(at->next == NONE ? &s->newest : &r->v[at->next].prev) = r->at;
+
     at->e = *e;
     at->e.has_t = true;
     at->e.labels = labels_dup(e->labels);
     at->series = s;
+
     r->at = (r->at + 1) % r->max;
     r->count++;
     return true;
@@ -198,13 +216,14 @@ static bool add(struct exemplar_ring *r, struct labels series, const struct exem
 bool exemplar_ring_add(struct exemplar_ring *r, struct labels series, const struct exemplar *e,
                        int64_t window_ms)
 {
-    lock_take(&r->lock);
-    bool added = r->max && judge(r, series, e, window_ms) == APPEND_OK && add(r, series, e);
-    lock_give(&r->lock);
+    mutex_lock(&r->lock);
+    bool added = r->max && check_exemplar(r, series, e, window_ms) == APPEND_OK &&
+                 insert_exemplar(r, series, e);
+    mutex_unlock(&r->lock);
     return added;
 }
 
-/* The ith in order of arrival. */
+/* Returns the i-th entry in order of arrival. */
 static const struct ring_entry *entry_at(const struct exemplar_ring *r, size_t i)
 {
     ASSERT(i < r->count && r->count <= r->max);
@@ -213,28 +232,30 @@ static const struct ring_entry *entry_at(const struct exemplar_ring *r, size_t i
 
 void exemplar_ring_resize(struct exemplar_ring *r, size_t max)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     if (max != r->max) {
         struct exemplar_ring old = {
             .v = r->v, .max = r->max, .at = r->at, .count = r->count, .by_labels = r->by_labels
         };
+
         r->v = mem_alloc_array(max, sizeof *r->v);
         r->max = max;
         r->at = r->count = 0;
         r->by_labels = (struct map){ 0 };
+
         for (size_t i = old.count > max ? old.count - max : 0; i < old.count; i++)
-            (void)add(r, entry_at(&old, i)->series->labels, &entry_at(&old, i)->e);
-        clear(&old);
+            (void)insert_exemplar(r, entry_at(&old, i)->series->labels, &entry_at(&old, i)->e);
+        free_entries(&old);
     }
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
 }
 
 void exemplar_ring_walk(struct exemplar_ring *r, exemplar_visit *visit, void *arg)
 {
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     for (size_t i = 0; i < r->count; i++)
         visit(arg, entry_at(r, i)->series->labels, &entry_at(r, i)->e);
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
 }
 
 static int by_labels(const void *x, const void *y)
@@ -243,7 +264,7 @@ static int by_labels(const void *x, const void *y)
     return labels_cmp_prometheus(a->labels, b->labels);
 }
 
-static bool wanted(const struct matchers *sets, size_t n, struct labels ls)
+static bool matches_any(const struct matchers *sets, size_t n, struct labels ls)
 {
     for (size_t i = 0; i < n; i++) {
         if (matchers_match(&sets[i], ls))
@@ -260,9 +281,11 @@ static bool select_series(struct exemplar_ring *r, const struct ring_series *s, 
         n += r->v[at].e.t >= mint && r->v[at].e.t <= maxt;
     if (n == 0)
         return true;
+
     struct exemplar *v = arena_try_alloc_array(a, n, sizeof *v);
     if (!v)
         return false;
+
     for (size_t at = s->oldest; at != NONE; at = r->v[at].next) {
         const struct exemplar *e = &r->v[at].e;
         if (e->t < mint || e->t > maxt)
@@ -281,18 +304,20 @@ bool exemplar_ring_select(struct exemplar_ring *r, const struct matchers *sets, 
 {
     const struct ring_series *s;
     *n = 0;
-    lock_take(&r->lock);
+    mutex_lock(&r->lock);
     *out = arena_try_alloc_array(a, r->by_labels.count, sizeof **out);
     bool ok = *out != NULL;
+
     for (size_t i = 0; ok && (s = map_next(&r->by_labels, &i)) != NULL;) {
-        if (!wanted(sets, sets_count, s->labels))
+        if (!matches_any(sets, sets_count, s->labels))
             continue;
         struct exemplar_series one = { .n = 0 };
         ok = select_series(r, s, mint, maxt, a, &one);
         if (ok && one.n)
             (*out)[(*n)++] = one;
     }
-    lock_give(&r->lock);
+    mutex_unlock(&r->lock);
+
     if (ok)
         mem_sort(*out, *n, sizeof **out, by_labels);
     return ok;

@@ -1,24 +1,29 @@
-/* Taking out of memory what is in blocks, and series that have nothing left.
+/* Garbage collection of the head, and WAL truncation. It frees chunks that are in blocks and
+ * removes series that have no data left.
  *
- * G1  Chunks below the truncation time go when no reader is left that was opened before it and reads from below it: such a
- *     reader does not know the block that has them.
- * G2  A series without data is doomed first. Appenders that were open then may have found it alive, so it dies only when
- *     they are gone and nobody wanted it meanwhile. Its record, labels and symbols are freed when the readers that were
- *     open at its death are gone.
- * G3  Everything here runs on the maintenance thread and never waits: what cannot be done yet is done by the next call.
- * G4  References of dead series are remembered until their samples have left the log, so that a checkpoint keeps their
- *     series records. */
+ * - G1: Chunks before the truncation time are freed when no reader remains that was opened before
+ *   the truncation and reads from before that time. Such a reader does not know the block that
+ *   holds the data.
+ * - G2: A series without data is first marked as pending deletion. Appenders that were open at that
+ *   time may have seen it as live, so it becomes dead only when they have closed and no appender
+ *   has used it since. Its struct, labels and symbols are freed when the readers that were open at
+ *   its death have closed.
+ * - G3: This code runs on the maintenance thread and never waits for readers or appenders. A step
+ *   that is not yet possible is left to the next call.
+ * - G4: The refs of dead series are remembered until their samples have left the WAL, so that
+ *   checkpoints keep their series records. */
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
 #include "base/stopwatch.h"
 #include "tsdb/wal/checkpoint_int.h"
 
-#define SLICE 1024 /* series whose removal holds the index lock at a time */
+/* The number of series that are removed per acquisition of the index lock. */
+#define REMOVAL_BATCH 1024
 
 void head_truncate(struct head *h, int64_t mint)
 {
-    ASSERT(mint != INT64_MIN); /* which says that nothing is pending */
+    ASSERT(mint != INT64_MIN); /* That value means that no truncation is pending. */
     if (mint > time_load(&h->min_valid))
         atomic_store(&h->min_valid, mint);
     if (mint > time_load(&h->mint) && !head_is_empty(h))
@@ -31,14 +36,16 @@ void head_truncate(struct head *h, int64_t mint)
 
 /* ---- chunks ---- */
 
-struct left { /* what a pass over all series found */
+struct remaining_data { /* Describes the data that remains after a pass over all series. */
     int64_t mint;
-    bool blocked; /* a series without in-order data keeps the head's times where they are */
+
+    /* A series has only out-of-order data, so the head's time range must not change. */
+    bool blocked;
     uint32_t lowest_file;
     uint64_t chunks;
 };
 
-static void note_file(struct left *l, uint64_t ref)
+static void track_file(struct remaining_data *l, uint64_t ref)
 {
     uint32_t file = (uint32_t)(ref >> 32);
     if (file < l->lowest_file)
@@ -50,25 +57,28 @@ static void drop_below(struct head *h, struct head_series *s, int64_t mint)
     size_t n = 0;
     while (n < s->full_count && s->full[n].mint + (int64_t)s->full[n].span < mint)
         n++;
+
     if (n) {
         memmove(s->full, s->full + n, (s->full_count - n) * sizeof *s->full);
         series_set_full_count(s, s->full_count - n);
         counter_add(&h->stats.chunks_removed, n);
     }
+
     if (s->open != OPEN_NONE && s->floats.t < mint) {
         counter_add(&h->stats.chunks_removed, (uint64_t)s->full_count + 1);
         series_drop_chunks(h, s);
     } else if (s->full_count == 0 && s->full) {
-        pool_give(&h->pool, s->full, s->full_capacity * sizeof *s->full);
+        pool_free(&h->pool, s->full, s->full_capacity * sizeof *s->full);
         s->full = NULL;
         s->full_capacity = 0;
     }
+
     for (int i = 0; i < 2; i++) {
         if (!isolation_needed(&h->isolation, s->commit[i]))
-            s->commit[i] = 0; /* numbers wrap: none is kept for long */
+            s->commit[i] = 0; /* Commit numbers wrap around, so old ones must be cleared. */
     }
     if (s->extra)
-        intervals_cut(&s->extra->gone, mint);
+        intervals_cut(&s->extra->deleted, mint);
 }
 
 static bool has_data(const struct head_series *s)
@@ -77,7 +87,7 @@ static bool has_data(const struct head_series *s)
            (s->extra && (s->extra->ooo.n || s->extra->ooo_chunks_count));
 }
 
-static void note_left(const struct head_series *s, struct left *l)
+static void track_remaining(const struct head_series *s, struct remaining_data *l)
 {
     int64_t mint = series_mint(s);
     if (mint == INT64_MAX)
@@ -85,51 +95,58 @@ static void note_left(const struct head_series *s, struct left *l)
     else if (mint < l->mint)
         l->mint = mint;
     for (size_t i = 0; i < s->full_count; i++)
-        note_file(l, s->full[i].ref);
+        track_file(l, s->full[i].ref);
     for (size_t i = 0; s->extra && i < s->extra->ooo_chunks_count; i++)
-        note_file(l, s->extra->ooo_chunks[i].ref);
+        track_file(l, s->extra->ooo_chunks[i].ref);
     l->chunks += (uint64_t)s->full_count + (s->open != OPEN_NONE);
 }
 
-static void doom(struct head *h, struct head_series *s, uint32_t slot)
+static void mark_for_deletion(struct head *h, struct head_series *s, uint32_t slot)
 {
-    ASSERT(atomic_load(&s->state) == SERIES_LIVE); /* G3: nobody else dooms */
-    atomic_store_explicit(&s->state, SERIES_DOOMED, memory_order_seq_cst);
-    h->doomed[h->doomed_count++] = slot;
+    /* Only the maintenance thread marks series (G3). */
+    ASSERT(atomic_load(&s->state) == SERIES_LIVE);
+    atomic_store_explicit(&s->state, SERIES_PENDING_DELETION, memory_order_seq_cst);
+    h->pending_deletion[h->pending_deletion_count++] = slot;
 }
 
-/* One pass: drops, and dooms series that have nothing left. */
-static void pass(struct head *h, int64_t mint, struct left *l)
+/* Drops the chunks before mint from all series. Series without data are marked for deletion, unless
+ * those of an earlier pass are still pending. */
+static void truncate_all_series(struct head *h, int64_t mint, struct remaining_data *l)
 {
-    *l = (struct left){ .mint = INT64_MAX, .lowest_file = UINT32_MAX };
-    bool dooming = h->doomed_count == 0;
+    *l = (struct remaining_data){ .mint = INT64_MAX, .lowest_file = UINT32_MAX };
+    bool marking = h->pending_deletion_count == 0;
+
     uint32_t slots = head_slots(h);
-    ASSERT(h->doomed_count <= slots);
-    if (dooming) {
-        mem_free(h->doomed);
-        h->doomed = mem_alloc_array(slots, sizeof *h->doomed);
+    ASSERT(h->pending_deletion_count <= slots);
+    if (marking) {
+        mem_free(h->pending_deletion);
+        h->pending_deletion = mem_alloc_array(slots, sizeof *h->pending_deletion);
     }
+
     for (uint32_t slot = 0; slot < slots; slot++) {
         struct head_series *s = head_at(h, slot);
         if (series_ref_load(s) == 0 ||
             atomic_load_explicit(&s->state, memory_order_relaxed) == SERIES_DEAD)
             continue;
-        struct lock *lock = &head_stripe(h, s)->lock;
-        lock_take(lock);
+
+        struct mutex *lock = &head_stripe(h, s)->lock;
+        mutex_lock(lock);
         drop_below(h, s, mint);
         recent_drop(h, slot);
         if (has_data(s))
-            note_left(s, l);
-        else if (dooming)
-            doom(h, s, slot);
-        lock_give(lock);
+            track_remaining(s, l);
+        else if (marking)
+            mark_for_deletion(h, s, slot);
+        mutex_unlock(lock);
     }
-    if (dooming)
-        h->doomed_epoch = isolation_next_epoch(&h->isolation);
+
+    if (marking)
+        h->pending_deletion_epoch = isolation_next_epoch(&h->isolation);
 }
 
-/* The head begins where its oldest chunk does, or where appenders may still write. */
-static void settle_times(struct head *h, const struct left *l)
+/* Advances the start of the head to its oldest chunk, but not past the oldest time that appenders
+ * may write. */
+static void advance_head_start(struct head *h, const struct remaining_data *l)
 {
     if (l->blocked || l->mint <= time_load(&h->mint))
         return;
@@ -142,19 +159,24 @@ static void settle_times(struct head *h, const struct left *l)
 
 static void collect_chunks(struct head *h)
 {
-    struct left l;
+    struct remaining_data l;
     struct stopwatch w = stopwatch_start();
     if (h->truncate_pending == INT64_MIN ||
         !isolation_no_reader_below(&h->isolation, h->truncate_epoch, h->truncate_pending))
         return;
-    pass(h, h->truncate_pending, &l);
+
+    truncate_all_series(h, h->truncate_pending, &l);
     h->truncate_pending = INT64_MIN;
     gauge_set(&h->stats.chunks, (double)l.chunks);
+
     if (h->opening)
         return;
-    settle_times(h, &l);
+
+    advance_head_start(h, &l);
     mapper_truncate(&h->mapper, l.lowest_file);
-    struct garbage *g = MEM_NEW(struct garbage); /* stands for the files that were dropped */
+
+    /* This entry delays the closing of the dropped chunk files. */
+    struct garbage *g = MEM_NEW(struct garbage);
     g->epoch = isolation_next_epoch(&h->isolation);
     g->next = h->garbage;
     h->garbage = g;
@@ -163,7 +185,7 @@ static void collect_chunks(struct head *h)
 
 /* ---- series ---- */
 
-/* Times as values of a map, which are never NULL. */
+/* Encodes a timestamp as a map value, which must not be NULL. */
 static void *time_as_pointer(int64_t t)
 {
     return (void *)(uintptr_t)((uint64_t)(t < INT64_MAX ? t : t - 1) + (UINT64_C(1) << 63) + 1);
@@ -178,21 +200,26 @@ void head_keep_ref(struct head *h, uint64_t ref)
     map64_put(&h->kept_refs, ref, time_as_pointer(time_load(&h->maxt)));
 }
 
-static void remove_slice(struct head *h, const uint32_t *slots, size_t n, struct garbage *g)
+/* Removes the given series from the index if they are still empty and pending deletion, and adds
+ * them to g (G2). */
+static void remove_series_batch(struct head *h, const uint32_t *slots, size_t n, struct garbage *g)
 {
-    rwlock_take_write(&h->index_lock);
+    rwlock_write_lock(&h->index_lock);
     for (size_t i = 0; i < n; i++) {
         struct head_series *s = head_at(h, slots[i]);
-        uint8_t doomed = SERIES_DOOMED;
-        struct lock *lock = &head_stripe(h, s)->lock;
-        lock_take(lock);
-        bool dies = !has_data(s) && atomic_compare_exchange_strong(&s->state, &doomed, SERIES_DEAD);
-        ASSERT(doomed != SERIES_DEAD); /* G2: it is on the list once */
-        if (!dies && doomed == SERIES_DOOMED)
+        uint8_t expected = SERIES_PENDING_DELETION;
+        struct mutex *lock = &head_stripe(h, s)->lock;
+        mutex_lock(lock);
+        bool dies =
+            !has_data(s) && atomic_compare_exchange_strong(&s->state, &expected, SERIES_DEAD);
+        ASSERT(expected != SERIES_DEAD); /* A series is on the list only once (G2). */
+        if (!dies && expected == SERIES_PENDING_DELETION)
             atomic_store(&s->state, SERIES_LIVE);
-        lock_give(lock);
+        mutex_unlock(lock);
+
         if (!dies)
             continue;
+
         memindex_remove(&h->index, s->id, slots[i], s->hash, s->labels, s->labels_count);
         head_keep_ref(h, s->ref);
         ASSERT(h->series_count > 0);
@@ -200,24 +227,31 @@ static void remove_slice(struct head *h, const uint32_t *slots, size_t n, struct
         counter_add_shared(&h->stats.series_removed, 1);
         g->slots[g->slots_count++] = slots[i];
     }
-    rwlock_give_write(&h->index_lock);
+    rwlock_write_unlock(&h->index_lock);
 }
 
 static void collect_series(struct head *h)
 {
-    if (h->doomed_count == 0 || !isolation_appenders_gone(&h->isolation, h->doomed_epoch))
+    if (h->pending_deletion_count == 0 ||
+        !isolation_appenders_gone(&h->isolation, h->pending_deletion_epoch))
         return;
+
     struct garbage *g = MEM_NEW(struct garbage);
-    g->slots = mem_alloc_array(h->doomed_count, sizeof *g->slots);
-    for (size_t i = 0; i < h->doomed_count; i += SLICE)
-        remove_slice(h, h->doomed + i, h->doomed_count - i < SLICE ? h->doomed_count - i : SLICE,
-                     g);
-    rwlock_take_write(&h->index_lock);
+    g->slots = mem_alloc_array(h->pending_deletion_count, sizeof *g->slots);
+    for (size_t i = 0; i < h->pending_deletion_count; i += REMOVAL_BATCH)
+        remove_series_batch(h, h->pending_deletion + i,
+                            h->pending_deletion_count - i < REMOVAL_BATCH
+                                ? h->pending_deletion_count - i
+                                : REMOVAL_BATCH,
+                            g);
+
+    rwlock_write_lock(&h->index_lock);
     memindex_sweep(&h->index);
     ASSERT(h->series_count == h->index.table_count); /* H2 */
     gauge_set(&h->stats.series, (double)h->series_count);
-    rwlock_give_write(&h->index_lock);
-    h->doomed_count = 0;
+    rwlock_write_unlock(&h->index_lock);
+
+    h->pending_deletion_count = 0;
     g->epoch = isolation_next_epoch(&h->isolation);
     g->next = h->garbage;
     h->garbage = g;
@@ -227,23 +261,29 @@ static void free_series(struct head *h, uint32_t slot)
 {
     struct head_series *s = head_at(h, slot);
     ASSERT(atomic_load(&s->state) == SERIES_DEAD); /* G2 */
-    ASSERT(memindex_slot(&h->index, s->id) == 0);  /* G2: no reader finds it any more */
+
+    /* No reader can find the series any more (G2). */
+    ASSERT(memindex_slot(&h->index, s->id) == 0);
+
     memindex_release_symbols(&h->index, s->labels, s->labels_count);
-    pool_give(&h->pool, s->labels, s->labels_count * sizeof *s->labels);
+    pool_free(&h->pool, s->labels, s->labels_count * sizeof *s->labels);
     series_drop_chunks(h, s);
     recent_drop(h, slot);
     series_extra_free(s->extra);
+
     __atomic_store_n(&s->ref, 0, __ATOMIC_RELEASE);
     s->labels = NULL;
     s->labels_count = 0;
     s->extra = NULL;
     s->commit[0] = s->commit[1] = 0;
     s->total = 0;
+
     ASSERT(h->free_count < head_slots(h));
     MEM_RESERVE(h->free_slots, h->free_capacity, h->free_count + 1);
     h->free_slots[h->free_count++] = slot;
 }
 
+/* Frees the dead series and dropped files that no reader can reach any more. */
 static void free_garbage(struct head *h)
 {
     struct garbage **at = &h->garbage;
@@ -255,14 +295,16 @@ static void free_garbage(struct head *h)
             at = &g->next;
             continue;
         }
+
         *at = g->next;
-        rwlock_take_write(&h->index_lock);
+        rwlock_write_lock(&h->index_lock);
         for (size_t i = 0; i < g->slots_count; i++)
             free_series(h, g->slots[i]);
-        rwlock_give_write(&h->index_lock);
+        rwlock_write_unlock(&h->index_lock);
         mem_free(g->slots);
         mem_free(g);
     }
+
     if (!waiting)
         mapper_free_dropped(&h->mapper);
 }
@@ -274,28 +316,30 @@ void head_collect(struct head *h)
     free_garbage(h);
 }
 
-/* ---- the log ---- */
+/* ---- WAL truncation ---- */
 
-struct keep {
+struct checkpoint_filter {
     struct head *h;
-    struct map64 live; /* refs of series in the head */
+    struct map64 live; /* The refs of the series in the head. */
     const struct map64 *unsent;
     int64_t mint;
-    bool renews; /* then those come from memory alone: the files may be of another log */
+
+    /* Live series are written only from memory, because the files may belong to a different WAL. */
+    bool rewrite;
 };
 
 static bool keep_series(void *arg, uint64_t ref)
 {
-    const struct keep *k = arg;
+    const struct checkpoint_filter *k = arg;
     if (map64_get(&k->live, ref))
-        return !k->renews;
+        return !k->rewrite;
     if (map64_get(k->unsent, ref))
         return true;
     void *until = map64_get(&k->h->kept_refs, ref);
     return until && pointer_as_time(until) >= k->mint;
 }
 
-static void forget_refs(struct head *h, int64_t mint)
+static void expire_kept_refs(struct head *h, int64_t mint)
 {
     struct map64 left = { 0 };
     void *until;
@@ -307,9 +351,9 @@ static void forget_refs(struct head *h, int64_t mint)
     h->kept_refs = left;
 }
 
-static bool put_memory(void *arg, struct wal *out, struct err *err)
+static bool write_head(void *arg, struct wal *out, struct err *err)
 {
-    const struct keep *k = arg;
+    const struct checkpoint_filter *k = arg;
     return head_rewrite(k->h, out, k->mint, err);
 }
 
@@ -323,17 +367,22 @@ static void live_refs(struct head *h, struct map64 *out)
     }
 }
 
-bool head_truncate_log(struct head *h, const struct log_cut *cut, int64_t mint, struct err *err)
+bool head_truncate_wal(struct head *h, const struct wal_truncation *cut, int64_t mint,
+                       struct err *err)
 {
-    if (log_cut_is_empty(cut))
+    if (wal_truncation_is_empty(cut))
         return true;
     ASSERT(h->has_wal);
     ASSERT(cut->upto >= 0 && cut->upto <= UINT32_MAX);
+
     struct stopwatch w = stopwatch_start();
     struct str dir = buf_view(&h->wal.dir.text);
-    struct keep k = { .h = h, .unsent = &cut->keep, .mint = mint, .renews = cut->renews };
+    struct checkpoint_filter k = {
+        .h = h, .unsent = &cut->keep, .mint = mint, .rewrite = cut->rewrite
+    };
     live_refs(h, &k.live);
     counter_add(&h->stats.checkpoints, 1);
+
     struct wal_times times;
     wal_times_now(&h->wal, &times);
     const struct checkpoint_plan plan = { .fs = h->fs,
@@ -342,11 +391,12 @@ bool head_truncate_log(struct head *h, const struct log_cut *cut, int64_t mint, 
                                           .upto = (uint32_t)cut->upto,
                                           .mint = mint,
                                           .keep = keep_series,
-                                          .rest = put_memory,
-                                          .all_from_memory = cut->renews,
+                                          .write_from_memory = write_head,
+                                          .all_from_memory = cut->rewrite,
                                           .arg = &k,
-                                          .log_times = &times,
+                                          .wal_times = &times,
                                           .checkpoint_times = &h->checkpoint_times };
+
     bool ok = checkpoint_write(&plan, err);
     wal_times_deinit(&times);
     map64_deinit(&k.live);
@@ -354,6 +404,7 @@ bool head_truncate_log(struct head *h, const struct log_cut *cut, int64_t mint, 
         counter_add(&h->stats.checkpoints_failed, 1);
         return false;
     }
+
     checkpoint_files_of(h->fs, dir, &h->checkpoint);
     ok = wal_truncate(&h->wal, plan.upto + 1, err);
     if (ok) {
@@ -361,20 +412,22 @@ bool head_truncate_log(struct head *h, const struct log_cut *cut, int64_t mint, 
         ok = checkpoints_remove_below(h->fs, dir, plan.upto, err);
         counter_add(&h->stats.checkpoint_deletions_failed, !ok);
     }
-    forget_refs(h, k.mint);
+
+    expire_kept_refs(h, k.mint);
     histogram_observe(&h->stats.wal_truncate_seconds, stopwatch_seconds(w));
     return ok;
 }
 
-bool head_plan_log_cut(struct head *h, struct log_cut *cut, struct err *err)
+bool head_plan_wal_truncation(struct head *h, struct wal_truncation *cut, struct err *err)
 {
     struct wal_segments s = { 0 };
-    *cut = (struct log_cut){ 0 };
+    *cut = (struct wal_truncation){ 0 };
     if (!h->has_wal || !wal_segments_list(h->fs, buf_view(&h->wal.dir.text), &s, err))
         return !h->has_wal;
+
     int64_t first = s.n ? s.v[0] : 0, last = s.n ? (int64_t)s.v[s.n - 1] - 1 : -1;
     wal_segments_deinit(&s);
     cut->first = first;
-    cut->upto = first + (last - first) * 2 / 3; /* of those that are finished */
+    cut->upto = first + (last - first) * 2 / 3; /* `last` is the last finished segment. */
     return wal_cut(&h->wal, err);
 }

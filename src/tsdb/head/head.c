@@ -1,12 +1,15 @@
-/* The head's life, its series and its times.
+/* Initializes and frees the head, creates and looks up its series, and tracks its time range.
  *
- * H1  A series record never moves and its memory stays a series record for ever (slots are used again, segments are not
- *     given back), so that a stale reference can be looked at and found out.
- * H2  Labels, postings and slots change under the index lock held for writing only; samples under the series' stripe.
- * H3  mint and maxt cover all in-order samples that are in memory; min_valid is where in-order data begins that no block
- *     has. An empty head has mint INT64_MAX and maxt INT64_MIN. With log_only there may be older samples, until the next cut.
+ * - H1: A series struct never moves, and its memory is never used for anything else: slots are
+ *   reused and segments are not freed. A stale reference can therefore be dereferenced safely and
+ *   recognized.
+ * - H2: Labels, postings and slots change only under the index lock, held for writing. Samples
+ *   change under the stripe lock of their series.
+ * - H3: mint and maxt cover all in-order samples in memory. min_valid is the start of the in-order
+ *   data that is not in a block. In an empty head, mint is INT64_MAX and maxt is INT64_MIN. In
+ *   agent mode, samples may be older than mint until the next truncation.
  *
- * Bounds: SERIES_SEGMENTS * SERIES_PER_SEGMENT series at a time. */
+ * The head holds at most SERIES_SEGMENTS * SERIES_PER_SEGMENT series at a time. */
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
@@ -18,6 +21,7 @@ void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
     h->fs = o->fs;
     h->o = *o;
     path_set(&h->dir, "%.*s", STR_ARG(dir));
+
     atomic_init(&h->mint, TIME_NONE_MIN);
     atomic_init(&h->maxt, TIME_NONE_MAX);
     atomic_init(&h->min_valid, INT64_MIN);
@@ -26,16 +30,17 @@ void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
     atomic_init(&h->ooo_window, o->out_of_order_ms);
     h->truncate_pending = INT64_MIN;
     h->next_ref = 1;
+
     isolation_init(&h->isolation);
     rwlock_init(&h->index_lock);
-    lock_init(&h->pools_lock);
+    mutex_init(&h->pools_lock);
     rwlock_init(&h->committing);
     pool_init(&h->pool);
     memindex_init(&h->index);
-    selections_init(&h->selections);
+    select_cache_init(&h->select_cache);
     recents_init(&h->recents);
     for (size_t i = 0; i < STRIPES; i++)
-        lock_init(&h->stripes[i].lock);
+        mutex_init(&h->stripes[i].lock);
     h->exemplars = exemplar_ring_new(o->exemplars_max);
 }
 
@@ -47,21 +52,24 @@ void series_extra_free(struct series_extra *x)
     raw_samples_deinit(&x->ooo);
     arena_deinit(&x->ooo_memory);
     mem_free(x->ooo_chunks);
-    intervals_deinit(&x->gone);
+    intervals_deinit(&x->deleted);
     mem_free(x->metadata);
     mem_free(x);
 }
 
-/* ---- memory of records ---- */
+/* ---- memory for series structs ---- */
 
 #define SEGMENT_BYTES     (SERIES_PER_SEGMENT * sizeof(struct head_series))
 #define SEGMENTS_PER_HUGE (MEM_HUGE_BYTES / SEGMENT_BYTES)
-#define SEGMENTS_LARGE    64 /* from here on a huge page is an eighth more */
+/* From this many segments on, an unused huge page wastes at most an eighth of their memory. */
+#define SEGMENTS_LARGE 64
 
-/* Records are met in no order, so they lie in huge pages. In a small head a page becomes one only when it is full. */
+/* Allocates a segment of series structs. They are accessed in random order, so they are placed in
+ * huge pages. In a small head, a page is converted only once it is full. */
 static void add_segment(struct head *h, size_t segment)
 {
-    ASSERT(segment == 0 || h->segments[segment - 1]); /* H1: they are made in order, and stay */
+    /* Segments are created in order and never freed (H1). */
+    ASSERT(segment == 0 || h->segments[segment - 1]);
     bool opens = segment % SEGMENTS_PER_HUGE == 0, fills = (segment + 1) % SEGMENTS_PER_HUGE == 0;
     struct head_series *s = opens ? mem_alloc_aligned(MEM_HUGE_BYTES, MEM_HUGE_BYTES)
                                   : h->segments[segment - 1] + SERIES_PER_SEGMENT;
@@ -71,7 +79,7 @@ static void add_segment(struct head *h, size_t segment)
     h->segments[segment] = s;
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void head_deinit(struct head *h)
 {
@@ -79,16 +87,18 @@ void head_deinit(struct head *h)
         struct head_series *s = head_at(h, slot);
         series_extra_free(s->extra);
         if (s->full_capacity * sizeof *s->full > POOL_BLOCK_MAX)
-            pool_give(&h->pool, s->full, s->full_capacity * sizeof *s->full);
+            pool_free(&h->pool, s->full, s->full_capacity * sizeof *s->full);
         if (s->labels_count * sizeof *s->labels > POOL_BLOCK_MAX)
-            pool_give(&h->pool, s->labels, s->labels_count * sizeof *s->labels);
+            pool_free(&h->pool, s->labels, s->labels_count * sizeof *s->labels);
     }
+
     while (h->garbage) {
         struct garbage *g = h->garbage;
         h->garbage = g->next;
         mem_free(g->slots);
         mem_free(g);
     }
+
     if (h->has_wal)
         wal_close(&h->wal);
     if (h->has_wbl)
@@ -96,32 +106,35 @@ void head_deinit(struct head *h)
     wal_times_deinit(&h->checkpoint_times);
     if (h->mapper.fs)
         mapper_close(&h->mapper);
+
     head_appenders_free(h);
     exemplar_ring_free(h->exemplars);
     for (size_t i = 0; i < SERIES_SEGMENTS; i += SEGMENTS_PER_HUGE)
         mem_free(h->segments[i]);
     for (size_t i = 0; i < STRIPES; i++) {
         mem_free(h->stripes[i].old);
-        lock_deinit(&h->stripes[i].lock);
+        mutex_deinit(&h->stripes[i].lock);
     }
+
     mem_free(h->free_slots);
-    mem_free(h->doomed);
+    mem_free(h->pending_deletion);
     mem_free(h->ooo_drop_counts);
     map64_deinit(&h->kept_refs);
-    selections_deinit(&h->selections);
+    select_cache_deinit(&h->select_cache);
     recents_deinit(&h->recents);
     memindex_deinit(&h->index);
     pool_deinit(&h->pool);
+
     isolation_deinit(&h->isolation);
     rwlock_deinit(&h->index_lock);
-    lock_deinit(&h->pools_lock);
+    mutex_deinit(&h->pools_lock);
     rwlock_deinit(&h->committing);
     path_deinit(&h->dir);
 }
 
 /* ---- times ---- */
 
-static void lower(_Atomic int64_t *t, int64_t v)
+static void atomic_lower(_Atomic int64_t *t, int64_t v)
 {
     int64_t was = atomic_load_explicit(t, memory_order_relaxed);
     while (v < was && !atomic_compare_exchange_weak_explicit(t, &was, v, memory_order_relaxed,
@@ -129,7 +142,7 @@ static void lower(_Atomic int64_t *t, int64_t v)
         ;
 }
 
-static void raise(_Atomic int64_t *t, int64_t v)
+static void atomic_raise(_Atomic int64_t *t, int64_t v)
 {
     int64_t was = atomic_load_explicit(t, memory_order_relaxed);
     while (v > was && !atomic_compare_exchange_weak_explicit(t, &was, v, memory_order_relaxed,
@@ -139,15 +152,15 @@ static void raise(_Atomic int64_t *t, int64_t v)
 
 void head_observe_times(struct head *h, int64_t mint, int64_t maxt)
 {
-    lower(&h->mint, mint);
-    raise(&h->maxt, maxt);
+    atomic_lower(&h->mint, mint);
+    atomic_raise(&h->maxt, maxt);
 }
 
 void head_observe_ooo_times(struct head *h, int64_t mint, int64_t maxt)
 {
     ASSERT(mint <= maxt);
-    lower(&h->ooo_mint, mint);
-    raise(&h->ooo_maxt, maxt);
+    atomic_lower(&h->ooo_mint, mint);
+    atomic_raise(&h->ooo_maxt, maxt);
 }
 
 bool head_is_empty(struct head *h)
@@ -193,8 +206,8 @@ static bool same_labels(const struct head *h, const struct head_series *s, struc
     return true;
 }
 
-static struct head_series *find(const struct head *h, struct labels ls, uint32_t hash,
-                                uint32_t *slot)
+static struct head_series *find_series(const struct head *h, struct labels ls, uint32_t hash,
+                                       uint32_t *slot)
 {
     size_t cursor = 0;
     for (uint32_t at; (at = memindex_candidate(&h->index, hash, &cursor)) != 0;) {
@@ -207,13 +220,15 @@ static struct head_series *find(const struct head *h, struct labels ls, uint32_t
     return NULL;
 }
 
-/* A slot for a new series; false: the bound is reached. */
-static bool take_slot(struct head *h, uint32_t *slot)
+/* Allocates a slot, reusing a free one if possible. Returns false if the series limit is reached.
+ */
+static bool alloc_slot(struct head *h, uint32_t *slot)
 {
     if (h->free_count) {
         *slot = h->free_slots[--h->free_count];
         return true;
     }
+
     *slot = head_slots(h);
     if (*slot == SERIES_SEGMENTS * SERIES_PER_SEGMENT)
         return false;
@@ -223,26 +238,32 @@ static bool take_slot(struct head *h, uint32_t *slot)
     return true;
 }
 
-static struct head_series *create(struct head *h, struct labels ls, uint32_t hash, uint64_t ref,
-                                  uint32_t *slot)
+/* Creates a series, or returns NULL if a limit is reached. The caller holds the index lock for
+ * writing. */
+static struct head_series *create_series(struct head *h, struct labels ls, uint32_t hash,
+                                         uint64_t ref, uint32_t *slot)
 {
     size_t got;
-    if (ls.n > UINT16_MAX || h->index.next_id >= UINT32_MAX - 1 || !take_slot(h, slot))
+    if (ls.n > UINT16_MAX || h->index.next_id >= UINT32_MAX - 1 || !alloc_slot(h, slot))
         return NULL;
+
     struct head_series *s = head_at(h, *slot);
-    ASSERT(s->ref == 0 && !s->labels); /* H1: the slot is nobody's */
+    ASSERT(s->ref == 0 && !s->labels); /* The slot must be unused (H1). */
     uint64_t own_ref = ref ? ref : h->next_ref;
     if (own_ref >= h->next_ref)
         h->next_ref = own_ref + 1;
-    struct sym_pair *pairs = pool_take(&h->pool, ls.n * sizeof *pairs, &got);
+
+    struct sym_pair *pairs = pool_alloc(&h->pool, ls.n * sizeof *pairs, &got);
     memindex_intern(&h->index, ls, pairs);
     s->labels = pairs;
     s->labels_count = (uint16_t)ls.n;
     s->hash = hash;
-    s->unlogged_by = UNLOGGED_NOBODY;
+    s->unlogged_by = UNLOGGED_UNASSIGNED;
+
     s->id = memindex_add(&h->index, *slot, hash, pairs, ls.n);
     __atomic_store_n(&s->ref, own_ref, __ATOMIC_RELEASE);
     atomic_store_explicit(&s->state, SERIES_LIVE, memory_order_release);
+
     h->series_count++;
     gauge_set(&h->stats.series, (double)h->series_count);
     counter_add_shared(&h->stats.series_created, 1);
@@ -255,18 +276,22 @@ struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t r
     ASSERT(make || ref == 0);
     uint32_t hash = labels_hash32(ls);
     *created = false;
-    rwlock_take_read(&h->index_lock);
-    struct head_series *s = find(h, ls, hash, slot);
-    rwlock_give_read(&h->index_lock);
+
+    rwlock_read_lock(&h->index_lock);
+    struct head_series *s = find_series(h, ls, hash, slot);
+    rwlock_read_unlock(&h->index_lock);
     if (s || !make)
         return s;
-    rwlock_take_write(&h->index_lock);
-    s = find(h, ls, hash, slot);
+
+    /* Look the series up again, because another thread may have created it while the lock was
+     * released. */
+    rwlock_write_lock(&h->index_lock);
+    s = find_series(h, ls, hash, slot);
     if (!s) {
-        s = create(h, ls, hash, ref, slot);
+        s = create_series(h, ls, hash, ref, slot);
         *created = s != NULL;
     }
-    rwlock_give_write(&h->index_lock);
+    rwlock_write_unlock(&h->index_lock);
     return s;
 }
 

@@ -1,17 +1,27 @@
-/* The head: every series that was written lately, its newest samples in memory, full chunks in chunks_head, all of it in
- * the log. One face for the files of this folder and for db.c.
+/* The head holds every recently written series. The open chunk of each series is in memory, full
+ * chunks are in chunks_head, and all samples are in the WAL. Out-of-order ("ooo") samples have
+ * their own chunks and their own log, the write-behind log (WBL). This header is internal to the
+ * TSDB.
  *
- * Numbers of a series. slot: where its record is (used again). id: ascending by creation, what postings hold. ref: what
- * the log calls it (never used again). A caller's series_ref is slot and ref in one word, so that a dead one is noticed.
+ * A series has three numbers:
  *
- * Locks, in the order they are taken (rank): committing (7), isolation (10), index (20: labels, postings, slots), stripe (25: samples of
- * the series of its ids), mapper (30), log (40), pool (60). A stripe covers 32 neighbouring ids, so that a scrape, whose
- * series were made together, takes few.
+ * - The slot is the index of its struct head_series. Slots are reused.
+ * - The id ascends in order of creation. Postings lists contain ids.
+ * - The ref identifies the series in the WAL and is never reused.
  *
- * A series' life:
- *     LIVE --head_collect(): no data left--> DOOMED --appenders of before are gone--> DEAD --readers, too--> slot is free
- *       ^------------- an appender wants it ----------'
- */
+ * The series_ref that callers receive combines the slot and the ref, so that a reference to a
+ * removed series is detected.
+ *
+ * Locks must be acquired in this order (rank in parentheses): committing (7), isolation (10), index
+ * (20; protects labels, postings and slots), stripe (25; protects samples), mapper (30), WAL (40),
+ * pool (60). A stripe covers runs of 32 consecutive ids. The series of a scrape were created
+ * together, so a commit needs few stripe locks.
+ *
+ * head_collect() removes a series in stages:
+ *
+ *   LIVE --no data left--> PENDING_DELETION --older appenders closed--> DEAD
+ *    ^                          |                                        |
+ *    +---used by an appender----+                older readers closed: the slot is freed */
 #ifndef TOCSIN_TSDB_HEAD_HEAD_INT_H
 #define TOCSIN_TSDB_HEAD_HEAD_INT_H
 
@@ -31,21 +41,29 @@
 #include "tsdb/wal/record_int.h"
 
 #define SAMPLES_PER_CHUNK     120
-#define FLOAT_CHUNK_BYTES_MAX 1005 /* 1024 less the longest sample */
+#define FLOAT_CHUNK_BYTES_MAX 1005 /* 1024 bytes minus the size of the longest encoded sample. */
 #define HISTOGRAM_CHUNK_BYTES 1024
 #define HISTOGRAM_SAMPLES_MIN 10
 #define OOO_CHUNK_SAMPLES     32
-#define CHUNK_SPAN_MAX_MS     (49 * 24 * 3600 * INT64_C(1000)) /* fits head_chunk.span */
-#define FULL_CHUNKS_MAX       50000 /* of a series; with the slack of their list they fit 16 bits */
-#define FULL_CHUNKS_REFUSED                                                                        \
-    40000 /* appends are refused from here on; the rest is room for batches that are on their way */
-#define BLOCK_MS           (2 * 3600 * INT64_C(1000))
-#define SERIES_PER_SEGMENT 2048
-#define SERIES_SEGMENTS    32768 /* 67 million series */
-#define STRIPES            1024
-#define UNLOGGED_NOBODY    0xffff /* whoever writes to it next logs it */
-#define TIME_NONE_MIN      INT64_MAX
-#define TIME_NONE_MAX      INT64_MIN
+
+/* The longest duration of a chunk, chosen to fit head_chunk.span. */
+#define CHUNK_SPAN_MAX_MS (49 * 24 * 3600 * INT64_C(1000))
+/* The limit of full chunks per series. It fits 16 bits even with the spare capacity of the list. */
+#define FULL_CHUNKS_MAX 50000
+
+/* Appends to a series are rejected from this number of full chunks. The margin up to
+ * FULL_CHUNKS_MAX is for batches that are already open. */
+#define FULL_CHUNKS_SOFT_LIMIT 40000
+#define BLOCK_MS               (2 * 3600 * INT64_C(1000))
+#define SERIES_PER_SEGMENT     2048
+#define SERIES_SEGMENTS        32768 /* Allows 67 million series. */
+#define STRIPES                1024
+
+/* The value of head_series.unlogged_by for a series that the next appender to use it must write to
+ * the WAL. */
+#define UNLOGGED_UNASSIGNED 0xffff
+#define TIME_NONE_MIN       INT64_MAX
+#define TIME_NONE_MAX       INT64_MIN
 
 /* A full chunk in chunks_head. */
 struct head_chunk {
@@ -58,54 +76,60 @@ struct ooo_chunk {
     int64_t mint, maxt;
 };
 
-enum series_state { SERIES_LIVE, SERIES_DOOMED, SERIES_DEAD };
+enum series_state { SERIES_LIVE, SERIES_PENDING_DELETION, SERIES_DEAD };
 enum open_kind { OPEN_NONE, OPEN_FLOAT, OPEN_HISTOGRAM };
 
-/* What few series have. */
+/* The parts of a series that few series need. They are allocated on first use. */
 struct series_extra {
-    struct histogram_chunk histogram; /* the open chunk of an OPEN_HISTOGRAM series */
-    bool predicted;                   /* its end was computed from its size */
-    struct raw_samples ooo;           /* the open out-of-order chunk, sorted by time */
-    struct arena ooo_memory;          /* histograms in it */
+    struct histogram_chunk histogram; /* The open chunk of an OPEN_HISTOGRAM series. */
+    bool predicted;         /* Whether the end time of that chunk has been planned from its size. */
+    struct raw_samples ooo; /* The open out-of-order chunk, sorted by time. */
+    struct arena ooo_memory; /* Holds the histograms in `ooo`. */
     struct ooo_chunk *ooo_chunks;
     size_t ooo_chunks_count;
-    struct intervals gone;            /* tombstones */
-    struct series_metadata *metadata; /* one heap block with its texts */
+    struct intervals deleted;         /* The deleted time ranges (tombstones). */
+    struct series_metadata *metadata; /* One heap allocation that includes the strings. */
 };
 
-/* Two lines of the cache; what every sample of a steady series touches is in the first. */
+/* A series occupies two cache lines. The first has the fields that the fast append path uses for
+ * every sample. */
 struct head_series {
-    struct xor_state
-        floats; /* of the open float chunk; t is the series' newest in-order time in any case */
-    struct piece *bytes; /* open float chunk: its newest piece */
-    int64_t next_at;     /* when it is cut at the latest */
+    /* The encoder state of the open float chunk. floats.t is the newest in-order timestamp of the
+     * series, whatever the kind of chunk. */
+    struct xor_state floats;
+    struct piece *bytes; /* The newest piece of the open float chunk. */
+    int64_t next_at;     /* A sample at or after this time starts a new chunk. */
     uint32_t id;
-    uint32_t total; /* in-order samples so far; wraps */
+    uint32_t total; /* The number of in-order samples appended; wraps around. */
     uint16_t full_count, full_capacity;
     uint16_t labels_count;
     uint8_t open; /* enum open_kind */
 
     uint64_t ref;
-    uint32_t commit
-        [2]; /* newest two commits that wrote in-order samples, newest first; 0: visible to all */
-    uint32_t before[2];      /* `total` before each */
-    int64_t chunk_mint;      /* of the open chunk */
-    struct head_chunk *full; /* ascending; pool */
+
+    /* The last two commits that wrote in-order samples, newest first. 0 is visible to all readers.
+     */
+    uint32_t commit[2];
+    uint32_t before[2];      /* The value of `total` before each of those commits. */
+    int64_t chunk_mint;      /* The first timestamp of the open chunk. */
+    struct head_chunk *full; /* In time order; allocated from the pool. */
     struct series_extra *extra;
-    struct sym_pair *labels; /* pool */
+    struct sym_pair *labels; /* Allocated from the pool. */
     uint32_t hash;
-    uint16_t unlogged_by;  /* appender that will log the series; 0: it is in the log */
+
+    /* The number of the appender that will write the series record; 0 if it is in the WAL. */
+    uint16_t unlogged_by;
     _Atomic uint8_t state; /* enum series_state */
 };
 _Static_assert(sizeof(struct head_series) == 128, "a million of them");
 _Static_assert(offsetof(struct head_series, ref) == 64, "the second line");
 
-/* A commit that fell out of its series' record while somebody still needed it. */
+/* An entry that was displaced from head_series.commit while a reader still needed it. */
 struct old_commit {
     uint32_t slot, commit, before;
 };
 struct stripe {
-    _Alignas(64) struct lock lock;
+    _Alignas(64) struct mutex lock;
     struct old_commit *old;
     size_t old_count, old_capacity;
 };
@@ -120,35 +144,38 @@ struct head_stats {
     struct counter checkpoint_deletions, checkpoint_deletions_failed, unknown_refs;
     struct counter appended_floats, appended_histograms, out_of_order, out_of_bounds, too_old,
         ooo_appended, duplicates;
-    struct counter exemplars_appended, exemplars_out_of_order, refused;
+    struct counter exemplars_appended, exemplars_out_of_order, rejected;
     struct gauge series, chunks, replay_seconds;
     struct histogram gc_seconds, wal_truncate_seconds;
 };
 
-/* Something taken out of shared structures that waits for its readers. */
+/* Resources that are no longer reachable, but that readers opened in `epoch` or earlier may still
+ * use. */
 struct garbage {
     uint64_t epoch;
     struct garbage *next;
-    uint32_t *slots; /* dead series */
+    uint32_t *slots; /* The slots of dead series. */
     size_t slots_count;
 };
 
 struct head {
     struct fs *fs;
-    struct tsdb_options o; /* as normalised by db.c */
+    struct tsdb_options o; /* With the defaults filled in by db.c. */
     struct path dir;
-    _Atomic int64_t mint, maxt,
-        min_valid; /* TIME_NONE_* when empty; min_valid INT64_MIN at first */
+
+    /* mint and maxt bound the in-order samples, and are TIME_NONE_MIN and TIME_NONE_MAX in an empty
+     * head. Data before min_valid, initially INT64_MIN, belongs to blocks. */
+    _Atomic int64_t mint, maxt, min_valid;
     _Atomic int64_t ooo_mint, ooo_maxt;
     _Atomic int64_t ooo_window;
-    atomic_bool series_capped; /* tsdb_cap_series() */
+    atomic_bool series_capped; /* See tsdb_cap_series(). */
     struct isolation isolation;
     struct rwlock index_lock;
     struct memindex index;
-    struct selections selections;
+    struct select_cache select_cache;
     struct recents recents;
     struct head_series *segments[SERIES_SEGMENTS];
-    _Atomic uint32_t slots_count; /* ever made; head_slots() */
+    _Atomic uint32_t slots_count; /* The number of slots ever created; see head_slots(). */
     uint32_t *free_slots;
     size_t free_count, free_capacity;
     size_t series_count;
@@ -158,30 +185,52 @@ struct head {
     struct mapper mapper;
     struct wal wal, wbl;
     bool has_wal;
-    atomic_bool has_wbl;               /* a reload may open it beside any work */
-    struct wal_times checkpoint_times; /* of the last checkpoint; background work */
+    atomic_bool has_wbl; /* Atomic because a configuration reload may open the WBL at any time. */
+
+    /* The time index of the newest checkpoint; used only by maintenance. */
+    struct wal_times checkpoint_times;
     struct exemplar_ring *exemplars;
-    struct lock pools_lock;   /* rank 5: spare appenders */
-    struct rwlock committing; /* rank 7: read by a commit from the log until memory has it */
+    struct mutex pools_lock; /* Protects the list of spare appenders (rank 5). */
+
+    /* A commit holds this for reading from its WAL write until its samples are in memory (rank 7).
+     */
+    struct rwlock committing;
     struct head_appender *spare;
     uint16_t appenders_made;
-    /* background work; one thread */
+
+    /* This field and the following ones, up to kept_refs, are used only by the thread that runs
+     * maintenance. */
     struct garbage *garbage;
-    uint32_t *doomed; /* slots, since doomed_epoch */
-    size_t doomed_count;
-    uint64_t doomed_epoch;
-    int64_t truncate_pending; /* memory below it goes when readers are gone; INT64_MIN: nothing */
+
+    /* The slots of the series that were marked for deletion in pending_deletion_epoch. */
+    uint32_t *pending_deletion;
+    size_t pending_deletion_count;
+    uint64_t pending_deletion_epoch;
+
+    /* Chunks before this time are freed when older readers have closed. INT64_MIN means that no
+     * truncation is pending. */
+    int64_t truncate_pending;
     uint64_t truncate_epoch;
-    struct checkpoint_files checkpoint; /* as it was read or written */
-    bool opening;                       /* replay: times stay, files stay */
-    uint32_t
-        *ooo_drop_counts; /* out-of-order chunks that are in blocks, by slot; NULL: none wait */
+
+    /* The state of the checkpoint files when they were last read or written. */
+    struct checkpoint_files checkpoint;
+
+    /* Set during replay, when garbage collection must not change the time range or remove files. */
+    bool opening;
+
+    /* For each slot, the number of out-of-order chunks that have been written to blocks and are
+     * waiting to be dropped. NULL if none are waiting. */
+    uint32_t *ooo_drop_counts;
     uint32_t ooo_drop_n;
     uint64_t ooo_drop_epoch;
-    struct map64
-        kept_refs; /* ref -> time until which its series record is kept in checkpoints, + 1 */
+
+    /* Maps the ref of a removed series to the time until which checkpoints must keep its series
+     * record. gc.c defines how the time is encoded. */
+    struct map64 kept_refs;
     struct head_stats stats;
-    void (*committed)(void *arg, const struct tsdb_commit *c); /* NULL: nobody listens */
+
+    /* The commit callback; may be NULL. */
+    void (*committed)(void *arg, const struct tsdb_commit *c);
     void *committed_arg;
 };
 
@@ -189,18 +238,23 @@ static inline struct head_series *head_at(const struct head *h, uint32_t slot)
 {
     return &h->segments[slot / SERIES_PER_SEGMENT][slot % SERIES_PER_SEGMENT];
 }
-/* For who goes over all series without the index lock: how many slots there are by now, and whose each is (0: nobody's).
- * Series are added meanwhile, so the number is asked for once. */
+
+/* Returns the number of slots, for callers that iterate over all series without the index lock.
+ * Series may be added concurrently, so call it once before the loop. */
 static inline uint32_t head_slots(struct head *h)
 {
     return atomic_load_explicit(&h->slots_count, memory_order_acquire);
 }
-/* Those of series that have left. Without the lock, so it may be off by the series that are just being made. */
+
+/* Returns the number of slots that removed series have left unused. It takes no lock, so series
+ * that are being created can make it inexact. */
 static inline uint32_t head_vacant_slots(struct head *h)
 {
     uint32_t slots = head_slots(h), series = (uint32_t)gauge_get(&h->stats.series);
     return slots > series ? slots - series : 0;
 }
+
+/* Reads the ref of a series without the index lock. Returns 0 if the slot is unused. */
 static inline uint64_t series_ref_load(const struct head_series *s)
 {
     return __atomic_load_n(&s->ref, __ATOMIC_ACQUIRE);
@@ -209,17 +263,21 @@ static inline struct stripe *head_stripe(struct head *h, const struct head_serie
 {
     return &h->stripes[(s->id >> 5) % STRIPES];
 }
-/* For who goes from series to series, whose neighbours mostly share a stripe: holds `next` in place of *held. Either may be NULL. */
+
+/* Releases the stripe *held and locks `next`, unless they are the same. Either may be NULL. This
+ * saves locking in loops, because consecutive series usually share a stripe. */
 static inline void stripe_change(struct stripe **held, struct stripe *next)
 {
     if (*held == next)
         return;
     if (*held)
-        lock_give(&(*held)->lock);
+        mutex_unlock(&(*held)->lock);
     if (next)
-        lock_take(&next->lock);
+        mutex_lock(&next->lock);
     *held = next;
 }
+
+/* Builds the series_ref that appenders return to their callers. */
 static inline series_ref head_handle(uint32_t slot, uint64_t ref)
 {
     return (uint64_t)(slot + 1) << 32 | (ref & 0xffffffffu);
@@ -228,64 +286,93 @@ static inline int64_t time_load(_Atomic int64_t *t)
 {
     return atomic_load_explicit(t, memory_order_relaxed);
 }
-/* End of the range of `width` that t is in. */
+
+/* Returns the exclusive end of the aligned range of length `width` that contains t, for t >= 0. */
 static inline int64_t range_end(int64_t t, int64_t width)
 {
     return t / width * width + width;
 }
 
-/* ---- head.c: life, series, times ---- */
+/* ---- head.c: lifecycle, series lookup and time range ---- */
 
+/* Initializes an empty head. The options are copied, and no file is opened. */
 void head_init(struct head *h, const struct tsdb_options *o, struct str dir);
+
+/* Closes the files and frees all memory. No appender or querier may be open. */
 void head_deinit(struct head *h);
+
+/* These two functions atomically extend the in-order or the out-of-order time range of the head. */
 void head_observe_times(struct head *h, int64_t mint, int64_t maxt);
 void head_observe_ooo_times(struct head *h, int64_t mint, int64_t maxt);
-/* The series with these labels; made if it is not there (*created), NULL if it cannot be (limit) or, with make false, is
- * not. ref 0: the next one. */
+
+/* Returns the series with these labels and sets *slot. If it does not exist and `make` is set,
+ * creates it with the given ref (0 assigns the next one) and sets *created. Returns NULL if the
+ * series does not exist and is not created, either because `make` is false or because a limit is
+ * reached. Acquires the index lock. */
 struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t ref, bool make,
                                     bool *created, uint32_t *slot);
+
+/* Returns s->extra, allocating it if necessary. The caller holds the stripe lock. */
 struct series_extra *series_extra(struct head_series *s);
-/* Labels as texts of the symbol table. The index lock is held; the texts live while a reader is registered. */
-struct labels series_labels(const struct head *h, const struct head_series *s,
-                            struct arena *a); /* which has no limit */
-struct labels series_labels_in(const struct head *h, const struct head_series *s,
-                               struct label *v); /* which has room */
+
+/* Returns the labels of a series in an array allocated from the arena, which must have no limit.
+ * The strings belong to the symbol table and stay valid while the caller is registered as a reader.
+ * The caller holds the index lock. */
+struct labels series_labels(const struct head *h, const struct head_series *s, struct arena *a);
+
+/* Like series_labels(), but stores the labels in v, which has room for s->labels_count. */
+struct labels series_labels_in(const struct head *h, const struct head_series *s, struct label *v);
 bool head_is_empty(struct head *h);
+
+/* Returns whether the head spans more than one and a half block durations. */
 bool head_is_compactable(struct head *h);
-/* Lowest time that an appender made now takes in order. */
+
+/* Returns the oldest timestamp that a new appender accepts as in order. */
 int64_t head_lowest(struct head *h);
 
-/* ---- order.c: the order of labels; the index lock is held ---- */
+/* ---- order.c: sorting by labels. The caller holds the index lock. ---- */
 
-int series_compare(const struct head *h, const struct head_series *a,
-                   const struct head_series *b); /* -1, 0, 1 */
+/* Compares two series by their labels and returns -1, 0 or 1. */
+int series_compare(const struct head *h, const struct head_series *a, const struct head_series *b);
+
+/* Sorts slots by the labels of their series. */
 void head_sort(const struct head *h, uint32_t *slots, size_t n);
 
-/* ---- series.c: samples of one series; its stripe is held ---- */
+/* ---- series.c: the samples of one series. The caller holds its stripe lock. ---- */
 
-static inline void series_set_full_count(struct head_series *s,
-                                         size_t n) /* appenders look at it without the stripe */
+/* The store is atomic because appenders read full_count without the stripe lock. */
+static inline void series_set_full_count(struct head_series *s, size_t n)
 {
     __atomic_store_n(&s->full_count, (uint16_t)n, __ATOMIC_RELAXED);
 }
-static inline bool series_is_crowded(const struct head_series *s)
+
+/* Returns whether the series has reached its chunk limit and accepts no more samples. */
+static inline bool series_at_chunk_limit(const struct head_series *s)
 {
     return s->full_count + (s->open != OPEN_NONE) > FULL_CHUNKS_MAX;
 }
-/* Appends in order; false: not later than what is there, or the series is crowded. commit 0: visible to all (replay). A stale
- * float that follows a histogram becomes one of that kind. */
+
+/* Appends an in-order sample; v is the bit pattern of the value. Returns false if t is not after
+ * the newest sample or the series is at its chunk limit. Commit 0, which replay uses, is visible to
+ * all readers. A stale marker that follows a histogram is stored as a histogram. */
 bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t,
                          uint64_t v, uint32_t commit);
+
+/* Like series_append_float(), for a histogram. Exactly one of ih and fh is set. */
 bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slot, int64_t t,
                              const struct int_histogram *ih, const struct float_histogram *fh,
                              uint32_t commit);
-/* Brings near what the next float of a series writes to; its record is there already. Always inline: a call of it would be
- * thrown away as one that does nothing. */
+
+/* Prefetches the chunk bytes that the next float will be written to. The series struct should
+ * already be cached. It must be inlined, because the compiler removes a call to a function that has
+ * no visible effect. */
 static inline __attribute__((always_inline)) void series_prefetch(const struct head_series *s)
 {
     if (s->bytes)
-        __builtin_prefetch(s->bytes->bytes + piece_place(xor_bytes(&s->floats)), 1);
+        __builtin_prefetch(s->bytes->bytes + piece_offset(xor_bytes(&s->floats)), 1);
 }
+
+/* Prefetches the series' entry in the cache of recent samples. */
 static inline __attribute__((always_inline)) void recent_prefetch(const struct head *h,
                                                                   uint32_t slot)
 {
@@ -299,159 +386,245 @@ static inline __attribute__((always_inline)) void recent_prefetch(const struct h
         __builtin_prefetch(r + 2 * POOL_LINE);
     }
 }
-/* Newest in-order time of the open chunk; false if there is none. */
+
+/* Returns whether the series has an open chunk. If so, *t is its newest timestamp. */
 static inline bool series_last(const struct head_series *s, int64_t *t)
 {
     *t = s->floats.t;
     return s->open != OPEN_NONE;
 }
+
+/* Returns whether the newest sample of the open chunk equals ih, fh or, if both are NULL, the float
+ * bits v. */
 bool series_last_equals(const struct head_series *s, uint64_t v, const struct int_histogram *ih,
                         const struct float_histogram *fh);
-/* The open chunk, which there is: how long it is, and its bytes. */
+
+/* Returns the size of the open chunk, which must exist. */
 size_t series_open_bytes(const struct head_series *s);
+
+/* Copies the open chunk to out, which has room for series_open_bytes(). */
 void series_copy_open(const struct head_series *s, void *out);
 /* Moves the open chunk to chunks_head. */
 void series_cut(struct head *h, struct head_series *s);
-void series_add_mapped(struct head *h, struct head_series *s,
-                       const struct mapped_chunk *c); /* behind those of its kind */
+
+/* Adds a chunk that is in chunks_head to the end of the series' in-order or out-of-order list. */
+void series_add_mapped(struct head *h, struct head_series *s, const struct mapped_chunk *c);
+
+/* Drops all in-order chunks, including the open one. */
 void series_drop_chunks(struct head *h, struct head_series *s);
-void series_extra_free(struct series_extra *x); /* NULL is fine */
-bool series_reaches(const struct head_series *s,
-                    int64_t t);                   /* in-order data is there at or after t */
-int64_t series_mint(const struct head_series *s); /* of in-order data; INT64_MAX: none */
-bool series_overlaps(const struct head_series *s, int64_t mint,
-                     int64_t maxt); /* a chunk of in-order data does */
-bool series_ooo_overlaps(const struct head_series *s, int64_t mint,
-                         int64_t maxt); /* an out-of-order one in chunks_head does */
-/* Out of order: false if that time is there already. If the open out-of-order chunk was full it goes to chunks_head first, and
- * the references of its chunks are appended to markers. */
+
+/* Frees x, which may be NULL. */
+void series_extra_free(struct series_extra *x);
+
+/* Returns whether the series has an in-order sample at or after t. */
+bool series_reaches(const struct head_series *s, int64_t t);
+
+/* Returns the oldest in-order timestamp, or INT64_MAX if there is none. */
+int64_t series_mint(const struct head_series *s);
+
+/* Returns whether an in-order chunk overlaps [mint, maxt]. */
+bool series_overlaps(const struct head_series *s, int64_t mint, int64_t maxt);
+
+/* Returns whether an out-of-order chunk in chunks_head overlaps [mint, maxt]. */
+bool series_ooo_overlaps(const struct head_series *s, int64_t mint, int64_t maxt);
+
+/* Inserts a copy of the sample into the open out-of-order chunk. Returns false if that chunk
+ * already has the timestamp. A full chunk is first written out with series_map_ooo(). */
 bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_sample *sample,
                        struct buf *markers);
-void series_map_ooo(struct head *h, struct head_series *s,
-                    struct buf *markers); /* be64 references */
 
-void series_set_metadata(struct head_series *s, const struct series_metadata *m); /* copied */
+/* Writes the open out-of-order samples to chunks_head. Appends the references of the new chunks to
+ * `markers`, if it is not NULL, as big-endian 64-bit integers. */
+void series_map_ooo(struct head *h, struct head_series *s, struct buf *markers);
 
-/* What a reader sees of a series: copied under the stripe, decoded afterwards. Arrays are in the arena. */
+/* Replaces the metadata of the series with a copy of m. */
+void series_set_metadata(struct head_series *s, const struct series_metadata *m);
+
+/* A copy of the part of a series that a reader may see. It is made under the stripe lock and
+ * decoded without it. The arrays are allocated in the caller's arena. */
 struct series_view {
     struct head_chunk *full;
     size_t full_count;
-    uint32_t hidden;       /* trailing samples of the last full chunks that the reader must skip */
-    uint8_t open_encoding; /* CHUNK_NONE: no open chunk, or nothing of it is visible */
-    struct str open;       /* its bytes, the count patched to what is visible */
+
+    /* The number of samples at the end of the full chunks that the reader must skip. */
+    uint32_t hidden;
+    uint8_t open_encoding; /* CHUNK_NONE if no sample of an open chunk is visible. */
+    struct str open; /* The open chunk, with its sample count reduced to the visible samples. */
     int64_t open_mint, open_maxt;
     struct ooo_chunk *ooo;
     size_t ooo_count;
     struct raw_sample *ooo_open;
     size_t ooo_open_count;
-    struct intervals gone;
+    struct intervals deleted;
 };
-/* Takes the stripe itself. The arena has no limit. reader NULL: all is visible. */
-struct series_view series_look(struct head *h, struct head_series *s, uint32_t slot,
-                               const struct isolation_user *reader, int64_t mint, int64_t maxt,
-                               struct arena *a);
 
-/* Nothing of the series is too new for the reader. The stripe is held. */
+/* Copies the parts of the series that overlap [mint, maxt] and are visible to the reader. If reader
+ * is NULL, all samples are visible. The arena must have no limit. Unlike the other functions here,
+ * it acquires the stripe lock itself. */
+struct series_view series_get_view(struct head *h, struct head_series *s, uint32_t slot,
+                                   const struct isolation_user *reader, int64_t mint, int64_t maxt,
+                                   struct arena *a);
+
+/* Returns whether every sample of the series is visible to the reader. */
 bool series_all_visible(struct head *h, const struct head_series *s, uint32_t slot,
                         const struct isolation_user *reader);
-/* The newest sample that the reader sees up to maxt, if it is a float that needs no decoding. The stripe is held. */
+
+/* Returns the newest sample without decoding a chunk. Returns false unless that sample is a visible
+ * float at or before maxt and the series has no tombstones or out-of-order samples. */
 bool series_newest(struct head *h, const struct head_series *s, uint32_t slot,
                    const struct isolation_user *reader, int64_t maxt, struct raw_sample *out);
 
-/* ---- append.c ---- */
+/* Opens an appender; o may be NULL. A commit or rollback releases it. Fails with ERR_LIMIT if too
+ * many are open. May be called on any thread. */
 MUST_CHECK bool head_appender(struct head *h, const struct append_options *o, struct appender **out,
                               struct err *err);
+
+/* Frees the appenders that were kept for reuse. */
 void head_appenders_free(struct head *h);
 
 /* ---- rewrite.c ---- */
-/* Writes what memory has from mint on and the log should. Maintenance thread. */
+
+/* Writes all series and their in-order data from mint onward to `out` as WAL records. Must be
+ * called on the maintenance thread. */
 MUST_CHECK bool head_rewrite(struct head *h, struct wal *out, int64_t mint, struct err *err);
-/* Logs what is out of order anew; the finished segments of the write-behind log go. */
+
+/* Writes all out-of-order samples to the WBL again and removes its previously finished segments. */
 MUST_CHECK bool head_rewrite_wbl(struct head *h, struct err *err);
 
-/* ---- exemplars.c ---- */
+/* ---- exemplars.c: exemplar storage. The functions are thread-safe. ---- */
+
+/* Creates a circular buffer for `max` exemplars. With 0, it stores nothing. */
 struct exemplar_ring *exemplar_ring_new(size_t max);
 void exemplar_ring_free(struct exemplar_ring *r);
+
+/* Changes the capacity and keeps the most recently added exemplars. */
 void exemplar_ring_resize(struct exemplar_ring *r, size_t max);
 size_t exemplar_ring_max(struct exemplar_ring *r);
-/* window_ms: how much later than the newest of its series one may come, as samples (head.ooo_window). */
+
+/* Returns whether e would be accepted, or is a duplicate or out of order. It may be older than the
+ * newest exemplar of its series by less than window_ms, the out-of-order window. */
 enum append_status exemplar_ring_check(struct exemplar_ring *r, struct labels series,
                                        const struct exemplar *e, int64_t window_ms);
-/* Checked again; false: not taken. */
+
+/* Repeats the check and stores a copy of e. Returns false if e was not stored. */
 bool exemplar_ring_add(struct exemplar_ring *r, struct labels series, const struct exemplar *e,
                        int64_t window_ms);
+
+/* Returns the exemplars in [mint, maxt] of the series that match any of the sets, sorted by labels
+ * and allocated in the arena. Returns false if the arena is full. */
 bool exemplar_ring_select(struct exemplar_ring *r, const struct matchers *sets, size_t sets_count,
                           int64_t mint, int64_t maxt, struct arena *a, struct exemplar_series **out,
                           size_t *n);
 typedef void exemplar_visit(void *arg, struct labels series, const struct exemplar *e);
-void exemplar_ring_walk(struct exemplar_ring *r, exemplar_visit *visit,
-                        void *arg); /* oldest first */
+
+/* Calls visit for each exemplar in order of arrival, with the buffer locked. */
+void exemplar_ring_walk(struct exemplar_ring *r, exemplar_visit *visit, void *arg);
 size_t exemplar_ring_count(struct exemplar_ring *r);
 
-/* ---- querier.c ---- */
+/* Opens a querier, allocated in the arena, that sees the commits completed so far. The caller
+ * closes it. */
 struct querier *head_querier(struct head *h, struct arena *a, int64_t mint, int64_t maxt);
-/* Shows what the intervals (NULL: none) leave of a chunk. */
-bool head_show_chunk(const struct encoded_chunk *c, const struct intervals *gone,
-                     chunk_visit *visit, void *arg, struct err *err);
-/* Slots of all live series in label order; heap array. Takes the index lock. */
+
+/* Calls visit for the parts of a chunk that are outside the deleted intervals, which may be NULL.
+ */
+bool head_visit_chunk(const struct encoded_chunk *c, const struct intervals *gone,
+                      chunk_visit *visit, void *arg, struct err *err);
+
+/* Returns the slots of all indexed series in label order. The caller frees the array. Acquires the
+ * index lock. */
 uint32_t *head_sorted_slots(struct head *h, size_t *n);
-/* Slots that the matchers accept, in order of creation; in the arena. Index lock held by the caller. */
+
+/* Returns the slots of the matching series in order of creation, allocated in the arena. Fails with
+ * ERR_LIMIT if the arena is full. The caller holds the index lock. */
 bool head_matching(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots,
                    size_t *n, struct err *err);
 
 /* ---- replay.c ---- */
-/* Fills an empty head from chunks_head, checkpoint, log and write-behind log under its directory, repairs what can be, and
- * opens the logs for writing. min_valid: end of the newest in-order block (INT64_MIN: none). */
+
+/* Loads an empty head from chunks_head, the checkpoint, the WAL and the WBL, repairs corruption
+ * where possible, and opens the WAL and WBL for writing. min_valid is the end of the newest
+ * in-order block, or INT64_MIN if there is none. */
 MUST_CHECK bool head_replay(struct head *h, int64_t min_valid, struct err *err);
 
-/* ---- gc.c: memory and the log shrink ---- */
-/* Everything below mint is in blocks. Memory goes as soon as no reader needs it. */
+/* ---- gc.c: garbage collection and WAL truncation, on the maintenance thread ---- */
+
+/* Records that all data before mint is in blocks. head_collect() frees its memory when no reader
+ * needs it. */
 void head_truncate(struct head *h, int64_t mint);
-/* What truncation and collection have left to do; called by every maintenance. */
+
+/* Carries out the steps of truncation and series removal that no longer have to wait. Every
+ * maintenance run calls it. */
 void head_collect(struct head *h);
-/* Checkpoints keep the series records of a reference until what it had by now has left the log. */
+
+/* Makes checkpoints keep the series record of ref until all samples written so far have left the
+ * WAL. */
 void head_keep_ref(struct head *h, uint64_t ref);
-struct log_cut {
-    int64_t first, upto; /* the segments that go */
-    struct map64 keep;   /* references of series that stay although the head has dropped them */
-    bool renews;         /* they cannot be relied upon: the checkpoint is written from memory */
+
+/* A planned replacement of the oldest WAL segments by a checkpoint. */
+struct wal_truncation {
+    int64_t first, upto; /* The first and last segment to remove. */
+    struct map64 keep;   /* Series refs to keep even if the head has dropped them. */
+    bool rewrite;        /* The segments are corrupt, so the checkpoint is written from memory. */
 };
-static inline bool log_cut_is_empty(const struct log_cut *cut)
+static inline bool wal_truncation_is_empty(const struct wal_truncation *cut)
 {
-    return !cut->renews && cut->upto <= cut->first;
+    return !cut->rewrite && cut->upto <= cut->first;
 }
-MUST_CHECK bool head_plan_log_cut(struct head *h, struct log_cut *cut,
-                                  struct err *err); /* begins a new segment */
-MUST_CHECK bool head_truncate_log(struct head *h, const struct log_cut *cut, int64_t mint,
+
+/* Plans the truncation of the oldest two thirds of the finished segments, and starts a new segment.
+ */
+MUST_CHECK bool head_plan_wal_truncation(struct head *h, struct wal_truncation *cut,
+                                         struct err *err);
+
+/* Writes the checkpoint, without samples before mint, and then removes the segments and older
+ * checkpoints. Nothing is removed if the checkpoint fails. */
+MUST_CHECK bool head_truncate_wal(struct head *h, const struct wal_truncation *cut, int64_t mint,
                                   struct err *err);
 
 /* ---- wal_watch.c ---- */
-/* Are the files as they were written? Mends chunks_head and the write-behind log; true: the log needs *cut. Called by every maintenance,
- * and a last time when nobody appends any more. */
-bool head_watch_files(struct head *h, enum wal_look how, struct log_cut *cut);
+
+/* Checks whether the files of the head are unchanged, and repairs chunks_head and the WBL. Returns
+ * true if the WAL must be rewritten; the caller then carries out *cut. It is called by every
+ * maintenance run, and once more at shutdown after the last append. */
+bool head_watch_files(struct head *h, enum wal_check how, struct wal_truncation *cut);
 
 /* ---- to_block.c ---- */
-/* Writes the meta's range as a block under `parent`: of the in-order data or, if the meta says so, of the out-of-order data that is
- * in chunks_head. *written false: there was nothing. */
+
+/* Writes the time range of `meta` as a block in the directory `parent`. The block contains the
+ * in-order data or, if meta->from_out_of_order is set, the out-of-order chunks in chunks_head.
+ * *written is false if there was no data. */
 MUST_CHECK bool head_write_block(struct head *h, struct str parent, struct block_meta *meta,
                                  bool *written, struct err *err);
 
 /* ---- snapshot.c ---- */
-/* Of a head whose log was closed at `place`. */
-struct snapshot_place;
-MUST_CHECK bool head_snapshot_write(struct head *h, const struct snapshot_place *place,
+
+/* The WAL position at which a chunk snapshot was taken. */
+struct snapshot_position;
+
+/* Writes a chunk snapshot and removes older ones. The WAL must have been closed at the given
+ * position. */
+MUST_CHECK bool head_snapshot_write(struct head *h, const struct snapshot_position *place,
                                     struct err *err);
-struct snapshot_place {
+struct snapshot_position {
     uint32_t segment;
     uint64_t offset;
 };
 struct replay;
-/* Loads the newest snapshot if it is whole; series are told to the replay. *from: where the log goes on. False: only a part was loaded. */
+
+/* Loads the newest chunk snapshot if it is intact, and registers its series with the replay. If
+ * *loaded is set, replay continues at *from. Returns false only if loading failed partway, which
+ * leaves the head unusable. */
 MUST_CHECK bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded,
-                                   struct snapshot_place *from, struct err *err);
-/* What a loaded series means to the running replay (replay.c). */
+                                   struct snapshot_position *from, struct err *err);
+
+/* Registers a series from a snapshot with the replay and attaches its chunks from chunks_head.
+ * Defined in replay.c. */
 void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32_t slot);
-struct head_series *replay_series_of(struct replay *r, uint64_t ref); /* NULL: unknown */
+
+/* Returns the series with this WAL ref, or NULL if it is unknown. */
+struct head_series *replay_series_of(struct replay *r, uint64_t ref);
+
+/* Removes all chunk snapshots. Errors are logged. */
 void head_snapshots_remove(struct head *h);
 
 #endif

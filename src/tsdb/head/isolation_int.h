@@ -1,13 +1,16 @@
-/* Who may see what, and when memory may go.
+/* Read isolation and deferred freeing for the head.
  *
- * Commits get numbers. A reader notes at its opening which numbers were done; series remember the number of their newest
- * two commits and how many samples there were before each, so a reader can leave off what came later (a fixed cut, and a
- * scrape all or nothing). Numbers wrap: they are compared by difference, and the head forgets old ones at each collection.
+ * Each commit gets a number. A reader records which commits were complete when it was opened. Each
+ * series records its last two commits and its sample count before each, so the reader can ignore
+ * later samples. A query therefore sees a fixed state, and sees all samples of a scrape or none.
+ * The numbers wrap around: they are compared by their difference, and garbage collection clears old
+ * ones.
  *
- * Readers and appenders are registered with an epoch. What is taken out of shared structures is kept aside with the epoch
- * of that moment and freed when everybody who was there then has gone.
+ * Readers and appenders also register with the current epoch. An object that is removed from shared
+ * structures is tagged with the epoch of that moment, and is freed when all users from that epoch
+ * or earlier have closed.
  *
- * Thread: any; one lock (rank 10). */
+ * All functions may be called on any thread. One lock (rank 10) protects the state. */
 #ifndef TOCSIN_TSDB_HEAD_ISOLATION_INT_H
 #define TOCSIN_TSDB_HEAD_ISOLATION_INT_H
 
@@ -18,34 +21,50 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define OPEN_COMMITS_MAX 64 /* at the same time: threads that append */
+/* The limit of concurrent commits; each appending thread has at most one. */
+#define OPEN_COMMITS_MAX 64
 
-struct isolation_user { /* a reader or an appender; the embedder's memory */
+/* The registration of a reader or an appender. The caller owns the memory and keeps it valid until
+ * it is closed. */
+struct isolation_user {
     struct isolation_user *prev, *next;
     uint64_t epoch;
-    int64_t mint;       /* readers: from when they read; appenders: lowest time they may write */
-    uint32_t low, high; /* readers: below low all is visible, from high on nothing */
-    uint32_t open[OPEN_COMMITS_MAX]; /* in between: these are not */
+    int64_t mint; /* The oldest timestamp that the user may read or write. */
+
+    /* For readers: commits before `low` are visible, and those from `high` onward are not. */
+    uint32_t low, high;
+
+    /* The commits between `low` and `high` that are not visible. */
+    uint32_t open[OPEN_COMMITS_MAX];
     uint32_t open_count;
 };
 struct isolation {
-    struct lock lock;
+    struct mutex lock;
     uint32_t next_commit;
     uint32_t open[OPEN_COMMITS_MAX];
     uint32_t open_count;
     struct isolation_user *readers, *appenders;
     uint64_t epoch;
-    _Atomic uint32_t watermark; /* commits before it are visible to all, now and later */
+
+    /* Commits before this one are visible to all current and future readers. */
+    _Atomic uint32_t watermark;
 };
 void isolation_init(struct isolation *iso);
 void isolation_deinit(struct isolation *iso);
+
+/* Registers a reader of data from mint onward, and fixes the set of commits that it sees. */
 void isolation_reader_open(struct isolation *iso, struct isolation_user *r, int64_t mint);
 void isolation_reader_close(struct isolation *iso, struct isolation_user *r);
+
+/* Registers an appender that writes no in-order sample before `lowest`. */
 void isolation_appender_open(struct isolation *iso, struct isolation_user *a, int64_t lowest);
 void isolation_appender_close(struct isolation *iso, struct isolation_user *a);
 
-/* Never 0. Blocks (by yielding) in the unheard-of case that OPEN_COMMITS_MAX others are open. */
+/* Starts a commit and returns its number, which is never 0. If OPEN_COMMITS_MAX commits are open,
+ * it yields the CPU until one ends. */
 uint32_t isolation_commit_begin(struct isolation *iso);
+
+/* Ends a commit, making it visible to readers that are opened afterwards. */
 void isolation_commit_end(struct isolation *iso, uint32_t commit);
 
 static inline bool isolation_visible(const struct isolation_user *r, uint32_t commit)
@@ -60,21 +79,28 @@ static inline bool isolation_visible(const struct isolation_user *r, uint32_t co
     }
     return true;
 }
-/* Must a commit's place still be remembered? */
+
+/* Returns whether the commit may be invisible to some reader, so that series must still record it.
+ */
 static inline bool isolation_needed(struct isolation *iso, uint32_t commit)
 {
     return commit != 0 &&
            (int32_t)(commit - atomic_load_explicit(&iso->watermark, memory_order_acquire)) >= 0;
 }
 
-/* Ends the epoch and returns its number: what was taken out before this call is free for all when no user of that epoch
- * or an earlier one is left. */
+/* Ends the current epoch and returns its number. Objects that were unlinked before this call may be
+ * freed when no user of that epoch or an earlier one remains. */
 uint64_t isolation_next_epoch(struct isolation *iso);
+
+/* These two functions return whether all readers, or all appenders, that were opened in `epoch` or
+ * earlier have closed. */
 bool isolation_readers_gone(struct isolation *iso, uint64_t epoch);
 bool isolation_appenders_gone(struct isolation *iso, uint64_t epoch);
-/* No reader that was opened in `epoch` or before reads from below mint. */
+
+/* Returns true if no reader that was opened in `epoch` or earlier reads data before mint. */
 bool isolation_no_reader_below(struct isolation *iso, uint64_t epoch, int64_t mint);
-/* No open appender may write below mint. */
+
+/* Returns true if no open appender may write before mint. */
 bool isolation_no_appender_below(struct isolation *iso, int64_t mint);
 size_t isolation_appenders_count(struct isolation *iso);
 

@@ -1,14 +1,19 @@
-/* Chunks of the head on disk.
+/* Writes and reads the files in chunks_head.
  *
- * M1  A file is one of: finished (mapped when first read), or the last one, open for appending, whose tail is in
- *     `pending` and whose written part is read with read(2).
- * M2  An old file is never appended to: after a start the first chunk begins a new file. A file is synced before the next
- *     one exists. It gets its name when its header is on disk, because a start refuses files whose header is torn; until
- *     then it is <number>.tmp, which a start removes here and passes over in Prometheus.
- * M3  References are file number << 32 | offset and stay valid until the file is dropped by truncation.
- * M4  Dropped files are unlinked at once and closed when no reader can hold a reference.
- * M5  A start passes over what the log has before a series' last chunk, and refuses a gap between files. So a file that somebody
- *     removed or cut leaves one of its name that is plainly damaged: a start, Prometheus's too, then takes all from there on from the log. */
+ * - M1: A finished file is memory-mapped when it is first read. The last file may be open for
+ *   appending; its written part is read with read(2), and the rest is in `pending`.
+ * - M2: Existing files are never appended to, so the first chunk after startup begins a new file. A
+ *   file is synced before the next one is created. A new file gets its final name only when its
+ *   header is on disk, because a torn header would prevent startup. Until then it is named
+ *   <number>.tmp, which tocsin removes at startup and Prometheus ignores.
+ * - M3: A chunk reference is file number << 32 | offset. It stays valid until truncation drops the
+ *   file.
+ * - M4: Dropped files are unlinked immediately, and closed when no reader can hold a reference to
+ *   them.
+ * - M5: Startup skips the WAL samples before the last chunk of a series, and fails on a gap between
+ *   files. A file that was removed or truncated externally is therefore replaced by an obviously
+ *   corrupt one. Both tocsin and Prometheus then restore the data of that file and all later ones
+ *   from the WAL. */
 #include "tsdb/head/mapper_int.h"
 
 #include "base/bytes.h"
@@ -20,11 +25,16 @@
 #define HEAD_MAGIC        0x0130BC91u
 #define HEAD_VERSION      1
 #define HEAD_HEADER_BYTES 8
-#define CHUNK_META_MAX    34 /* 8 + 16 + 1 + 5 + 4: less than that at the end must be zeros */
-#define CHUNK_PLACE_BYTES 24 /* series and times: zeros there end the file */
-#define OUT_OF_ORDER_BIT  0x80
-#define READ_BYTES        1024
-#define SKIP              256 /* chunks between tries while stalled */
+
+/* The maximum overhead of a chunk: 8 + 16 + 1 + 5 + 4 bytes. A shorter remainder at the end of a
+ * file must be zeros. */
+#define CHUNK_META_MAX 34
+
+/* The series ref and the time range. Zeros in them mark the end of the file. */
+#define CHUNK_PREFIX_BYTES 24
+#define OUT_OF_ORDER_BIT   0x80
+#define READ_BYTES         1024
+#define RETRY_SKIP         256 /* The number of chunks between retries while stalled. */
 
 #define FILE_PATH(m, number) PATH("%s/%06u", (m)->dir.text.p, number)
 
@@ -37,11 +47,11 @@ static void file_free(struct mapper *m, struct mapper_file *f)
     mem_free(f);
 }
 
-/* An empty one, behind the others. */
+/* Appends an entry for an empty file to the list. */
 static struct mapper_file *add_file(struct mapper *m, uint32_t number)
 {
     ASSERT(m->files_count == 0 || m->files[m->files_count - 1]->finished); /* M1 */
-    ASSERT(m->pending.n == 0); /* M1: that is the tail of the file before */
+    ASSERT(m->pending.n == 0); /* Pending bytes would belong to the previous file (M1). */
     struct mapper_file *f = MEM_NEW(struct mapper_file);
     f->number = number;
     f->size = HEAD_HEADER_BYTES;
@@ -64,7 +74,7 @@ static int by_number(const void *x, const void *y)
     return (*a)->number<(*b)->number ? -1 : (*a)->number>(*b)->number;
 }
 
-static bool is_unbegun(struct str name)
+static bool is_temporary_name(struct str name)
 {
     uint32_t number;
     return str_ends(name, STR(SUFFIX_TMP)) &&
@@ -77,9 +87,10 @@ static bool list_files(struct mapper *m, struct err *err)
     struct str rest, name;
     uint32_t number;
     bool ok = m->fs->list(m->fs, buf_view(&m->dir.text), &names, err);
+
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         struct str p = PATH("%.*s/%.*s", STR_ARG(buf_view(&m->dir.text)), STR_ARG(name));
-        if (!m->read_only && is_unbegun(name))
+        if (!m->read_only && is_temporary_name(name))
             ok = m->fs->remove(m->fs, p, err);
         if (!name_number(name, &number))
             continue;
@@ -88,18 +99,20 @@ static bool list_files(struct mapper *m, struct err *err)
         ok = m->fs->open(m->fs, p, FS_READ, &f->file, err) &&
              m->fs->size(m->fs, f->file, &f->size, err);
     }
+
     mem_sort(m->files, m->files_count, sizeof(struct mapper_file *), by_number);
     buf_deinit(&names);
     return ok;
 }
 
-/* A last file that was begun and not filled is removed. */
-static bool drop_unbegun(struct mapper *m, struct err *err)
+/* Removes the last file if it was created but its header was never written. */
+static bool remove_headerless_file(struct mapper *m, struct err *err)
 {
     uint8_t magic[4] = { 0 };
     size_t got = 0;
     if (m->files_count == 0)
         return true;
+
     struct mapper_file *last = m->files[m->files_count - 1];
     ASSERT(!m->read_only);
     bool ok = m->fs->read(m->fs, last->file, 0, magic, sizeof magic, &got, err);
@@ -137,6 +150,7 @@ static bool check_header(struct mapper *m, const struct mapper_file *f, struct e
     struct str p = FILE_PATH(m, f->number);
     uint8_t head[HEAD_HEADER_BYTES] = { 0 };
     size_t got = 0;
+
     if (!check_size(m, f, err) || !m->fs->read(m->fs, f->file, 0, head, sizeof head, &got, err))
         return false;
     if (get_be32(head) != HEAD_MAGIC)
@@ -146,7 +160,9 @@ static bool check_header(struct mapper *m, const struct mapper_file *f, struct e
            err_set(err, ERR_CORRUPT, "%.*s: invalid chunk format version %d", STR_ARG(p), head[4]);
 }
 
-/* One without room for its header ends the opening, as upstream; other damage costs a writer the chunks from there on. */
+/* Validates the files at startup. A file that is too short for its header is an error, as in
+ * Prometheus. A read-only mapper also checks the header; otherwise replay deletes corrupt files
+ * later. */
 static bool check_files(struct mapper *m, struct err *err)
 {
     for (size_t i = 0; i < m->files_count; i++)
@@ -160,12 +176,13 @@ bool mapper_open(struct mapper *m, struct fs *fs, struct str dir, bool read_only
     *m = (struct mapper){
         .fs = fs, .cut_next = true, .file_bytes = MAPPER_FILE_BYTES_MAX, .read_only = read_only
     };
-    lock_init(&m->lock);
+    mutex_init(&m->lock);
     path_set(&m->dir, "%.*s", STR_ARG(dir));
+
     if (read_only && !fs_exists(fs, dir))
         return true;
     if ((read_only || fs->mkdir(fs, dir, err)) && list_files(m, err) &&
-        (read_only || drop_unbegun(m, err)) && check_order(m, err) && check_files(m, err))
+        (read_only || remove_headerless_file(m, err)) && check_order(m, err) && check_files(m, err))
         return true;
     mapper_close(m);
     return false;
@@ -187,11 +204,12 @@ static bool walk_file(const struct mapper_file *f, mapped_visit *visit, void *ar
     const uint8_t *p = f->map.p;
     size_t n = f->map.n, at = HEAD_HEADER_BYTES;
     while (at < n) {
-        if (n - at < CHUNK_META_MAX || all_zero(p + at, CHUNK_PLACE_BYTES)) {
+        if (n - at < CHUNK_META_MAX || all_zero(p + at, CHUNK_PREFIX_BYTES)) {
             if (all_zero(p + at, n - at))
                 return true;
             return err_set(err, ERR_CORRUPT, "head chunk file has some unread data");
         }
+
         struct cursor c = cursor_of(p + at, n - at);
         struct mapped_chunk k = { .ref = (uint64_t)f->number << 32 | at };
         k.series_ref = take_be64(&c);
@@ -202,11 +220,13 @@ static bool walk_file(const struct mapper_file *f, mapped_visit *visit, void *ar
         struct str bytes = take_bytes(&c, size);
         size_t length = (size_t)(c.p - (p + at));
         uint32_t want = take_be32(&c);
+
         if (c.bad || bytes.n < 2)
             return err_set(err, ERR_CORRUPT, "head chunk file ends inside a chunk");
         uint32_t got = crc32c(0, p + at, length);
         if (got != want)
             return err_set(err, ERR_CORRUPT, "checksum mismatch expected:%x, actual:%x", want, got);
+
         k.encoding = encoding & (uint8_t)~OUT_OF_ORDER_BIT;
         k.out_of_order = encoding & OUT_OF_ORDER_BIT;
         visit(arg, &k);
@@ -232,7 +252,7 @@ bool mapper_walk(struct mapper *m, mapped_visit *visit, void *arg, uint32_t *bad
 
 bool mapper_remove_from(struct mapper *m, uint32_t number, struct err *err)
 {
-    ASSERT(m->pending.n == 0); /* at a start, before any chunk is written */
+    ASSERT(m->pending.n == 0); /* This runs at startup, before any chunk is written. */
     bool ok = true;
     while (ok && m->files_count && m->files[m->files_count - 1]->number >= number) {
         struct mapper_file *f = m->files[--m->files_count];
@@ -244,7 +264,7 @@ bool mapper_remove_from(struct mapper *m, uint32_t number, struct err *err)
 
 /* ---- writing ---- */
 
-static struct mapper_file *open_file(const struct mapper *m)
+static struct mapper_file *current_file(const struct mapper *m)
 {
     struct mapper_file *f = m->files_count ? m->files[m->files_count - 1] : NULL;
     return f && !f->finished ? f : NULL;
@@ -252,22 +272,24 @@ static struct mapper_file *open_file(const struct mapper *m)
 
 static bool flush(struct mapper *m, struct err *err)
 {
-    struct mapper_file *f = open_file(m);
+    struct mapper_file *f = current_file(m);
     if (!f || m->pending.n == 0)
         return true;
-    ASSERT(f->file != NULL); /* while it has none the mapper is stalled */
+    ASSERT(f->file != NULL); /* Callers create the file before they flush. */
     m->stalled = !m->fs->write(m->fs, f->file, f->size, m->pending.p, m->pending.n, err);
     if (m->stalled) {
-        m->skip = SKIP;
+        m->skip = RETRY_SKIP;
         return false;
     }
+
     f->size += m->pending.n;
     buf_reset(&m->pending);
     atomic_store_explicit(&m->pending_bytes, 0, memory_order_relaxed);
     return true;
 }
 
-/* Never one that a dropped file had: readers may still have references to that. */
+/* Returns the next file number. The number of a dropped file is not reused, because readers may
+ * still hold references to it. */
 static uint32_t next_number(const struct mapper *m)
 {
     uint32_t last = 0;
@@ -278,43 +300,49 @@ static uint32_t next_number(const struct mapper *m)
     return last + 1;
 }
 
-/* The file with its header, by its name on disk; all of that or nothing. */
-static bool begin_file(struct mapper *m, uint32_t number, struct fs_file **file, struct err *err)
+/* Creates a file with its header and makes it durable under its final name (M2). On failure, the
+ * file is removed again. */
+static bool create_file(struct mapper *m, uint32_t number, struct fs_file **file, struct err *err)
 {
     ASSERT(!m->read_only);
     uint8_t head[HEAD_HEADER_BYTES] = { 0 };
     struct err ignored;
     struct fs *fs = m->fs;
     struct str final = FILE_PATH(m, number);
-    struct str unbegun = PATH("%.*s" SUFFIX_TMP, STR_ARG(final));
+    struct str tmp_path = PATH("%.*s" SUFFIX_TMP, STR_ARG(final));
+
     put_be32(head, HEAD_MAGIC);
     head[4] = HEAD_VERSION;
     *file = NULL;
+
     bool ok = fs_mkdir_all(fs, buf_view(&m->dir.text), err) &&
-              fs->open(fs, unbegun, FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, file, err) &&
+              fs->open(fs, tmp_path, FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, file, err) &&
               fs->write(fs, *file, 0, head, sizeof head, err) && fs->sync(fs, *file, err) &&
-              fs->rename(fs, unbegun, final, err) && fs->sync_dir(fs, buf_view(&m->dir.text), err);
+              fs->rename(fs, tmp_path, final, err) && fs->sync_dir(fs, buf_view(&m->dir.text), err);
     if (!ok && *file) {
         fs->close(fs, *file);
         *file = NULL;
-        if (!fs->remove(
-                fs, unbegun,
-                &ignored)) /* by its first name it is removed at the next opening; by its last it is whole */
+
+        /* Either removal may fail. A temporary file is removed at the next startup, and a renamed
+         * file has a complete header. */
+        if (!fs->remove(fs, tmp_path, &ignored))
             (void)!fs->remove(fs, final, &ignored);
     }
     return ok;
 }
 
-/* Finishes the open file and begins the next; false: the disk does not take it, the open file goes on. */
-static bool cut(struct mapper *m, struct err *err)
+/* Finishes the open file and starts the next. On failure, the open file stays in use. */
+static bool rotate_file(struct mapper *m, struct err *err)
 {
-    struct mapper_file *old = open_file(m);
+    struct mapper_file *old = current_file(m);
     uint32_t number = next_number(m);
     struct fs_file *file;
+
     if (m->read_only || !flush(m, err) || (old && !m->fs->sync(m->fs, old->file, err)))
         return false;
-    if (!begin_file(m, number, &file, err))
+    if (!create_file(m, number, &file, err))
         return false;
+
     if (old)
         old->finished = true;
     add_file(m, number)->file = file;
@@ -326,17 +354,20 @@ uint64_t mapper_write(struct mapper *m, const struct mapped_chunk *c, struct str
 {
     ASSERT(!(c->encoding & OUT_OF_ORDER_BIT));
     struct err ignored = { 0 };
-    lock_take(&m->lock);
-    struct mapper_file *f = open_file(m);
+
+    mutex_lock(&m->lock);
+    struct mapper_file *f = current_file(m);
     bool over = f && f->size + m->pending.n + bytes.n + CHUNK_META_MAX > m->file_bytes;
     if (!f || ((m->cut_next || over) && !m->stalled)) {
-        if (!cut(m, &ignored) && !f) {
-            /* Not even a file can be made: the chunk waits in the buffer of one that is made when there is room. */
+        if (!rotate_file(m, &ignored) && !f) {
+            /* No file can be created. The chunk is buffered for a file that mapper_flush() creates
+             * later. */
             add_file(m, next_number(m));
             m->stalled = true;
         }
-        f = open_file(m);
+        f = current_file(m);
     }
+
     ASSERT(f->size >= HEAD_HEADER_BYTES); /* M2 */
     struct buf *b = &m->pending;
     uint64_t ref = (uint64_t)f->number << 32 | (f->size + b->n);
@@ -348,9 +379,10 @@ uint64_t mapper_write(struct mapper *m, const struct mapped_chunk *c, struct str
     buf_uvarint_str(b, bytes);
     buf_be32(b, crc32c(0, b->p + from, b->n - from));
     atomic_store_explicit(&m->pending_bytes, b->n, memory_order_relaxed);
+
     if (b->n >= MAPPER_BUFFER_BYTES && (!m->stalled || m->skip-- == 0) && f->file)
         flush(m, &ignored);
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return ref;
 }
 
@@ -358,10 +390,10 @@ bool mapper_flush(struct mapper *m, struct err *err)
 {
     if (m->read_only)
         return true;
-    lock_take(&m->lock);
-    struct mapper_file *f = open_file(m);
-    bool ok = !f || ((f->file || begin_file(m, f->number, &f->file, err)) && flush(m, err));
-    lock_give(&m->lock);
+    mutex_lock(&m->lock);
+    struct mapper_file *f = current_file(m);
+    bool ok = !f || ((f->file || create_file(m, f->number, &f->file, err)) && flush(m, err));
+    mutex_unlock(&m->lock);
     return ok;
 }
 
@@ -370,47 +402,53 @@ bool mapper_sync(struct mapper *m, struct err *err)
     ASSERT(!m->read_only);
     if (!mapper_flush(m, err))
         return false;
-    lock_take(&m->lock);
-    const struct mapper_file *f = open_file(m);
+    mutex_lock(&m->lock);
+    const struct mapper_file *f = current_file(m);
     bool ok = !f || m->fs->sync(m->fs, f->file, err);
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
     return ok;
 }
 
 bool mapper_watch(struct mapper *m)
 {
     ASSERT(!m->read_only);
+
+    /* The marker is a valid header followed by one invalid byte (M5). */
     uint8_t mark[HEAD_HEADER_BYTES + 1] = { [4] = HEAD_VERSION, [HEAD_HEADER_BYTES] = 0xff };
-    bool removed = false, cut_short = false;
+    bool removed = false, truncated = false;
     put_be32(mark, HEAD_MAGIC);
+
     for (size_t i = 0;; i++) {
         struct fs_stat st;
         struct err err = { 0 };
-        lock_take(&m->lock);
+        mutex_lock(&m->lock);
         const struct mapper_file f = i < m->files_count ? *m->files[i] : (struct mapper_file){ 0 };
-        lock_give(&m->lock);
+        mutex_unlock(&m->lock);
         if (!f.file)
             break;
+
         struct str p = FILE_PATH(m, f.number);
         if (m->fs->stat(m->fs, p, &st, &err)
                 ? st.size_bytes >= f.size || st.size_bytes == sizeof mark
                 : err.code != ERR_NOT_FOUND)
             continue;
-        *(err.code == ERR_NOT_FOUND ? &removed : &cut_short) = true;
-        log_error(
-            "A file of chunks was removed or cut: the next start takes its samples from the log",
-            LOG_STR("file", p));
+
+        *(err.code == ERR_NOT_FOUND ? &removed : &truncated) = true;
+        log_error("Head chunk file was removed or truncated, the next startup will restore its "
+                  "samples from the WAL",
+                  LOG_STR("file", p));
         if (!fs_mkdir_all(m->fs, buf_view(&m->dir.text), &err) ||
             !fs_replace_file(m->fs, p, str_of((const char *)mark, sizeof mark), &err))
-            log_error("Marking the file failed", LOG_ERR(&err));
+            log_error("Failed to mark head chunk file as corrupt", LOG_ERR(&err));
     }
-    return removed && !cut_short;
+    return removed && !truncated;
 }
 
 void mapper_close(struct mapper *m)
 {
     struct err ignored = { 0 };
-    (void)!mapper_flush(m, &ignored); /* what is lost here is in the log */
+    (void)!mapper_flush(m, &ignored); /* Chunks that are lost here are still in the WAL. */
+
     mapper_free_dropped(m);
     for (size_t i = 0; i < m->files_count; i++)
         file_free(m, m->files[i]);
@@ -418,26 +456,28 @@ void mapper_close(struct mapper *m)
     mem_free(m->dropped);
     buf_deinit(&m->pending);
     path_deinit(&m->dir);
-    lock_deinit(&m->lock);
+    mutex_deinit(&m->lock);
     m->files = m->dropped = NULL;
     m->files_count = 0;
 }
 
 /* ---- reading ---- */
 
-static bool parse(const uint8_t *p, size_t n, uint8_t *encoding, struct str *bytes, size_t *need,
-                  struct err *err)
+/* Parses the chunk at p and sets *need to its total size. If that exceeds n, *bytes is not set. */
+static bool parse_chunk(const uint8_t *p, size_t n, uint8_t *encoding, struct str *bytes,
+                        size_t *need, struct err *err)
 {
     struct cursor c = cursor_of(p, n);
-    take_bytes(&c, CHUNK_PLACE_BYTES);
+    take_bytes(&c, CHUNK_PREFIX_BYTES);
     *encoding = get_u8(&c) & (uint8_t)~OUT_OF_ORDER_BIT;
     uint64_t size = take_uvarint(&c);
     if (c.bad || size > MAPPER_FILE_BYTES_MAX)
         return err_set(err, ERR_CORRUPT, "head chunk ends inside its header");
+
     size_t length = (size_t)(c.p - p) + (size_t)size;
     *need = length + 4;
     if (*need > n)
-        return true; /* the caller reads more */
+        return true; /* The caller has to read more. */
     *bytes = take_bytes(&c, size);
     if (crc32c(0, p, length) != get_be32(p + length))
         return err_set(err, ERR_CORRUPT, "head chunk: checksum mismatch");
@@ -457,7 +497,8 @@ static struct mapper_file *find_file(const struct mapper *m, uint32_t number)
     return NULL;
 }
 
-/* From a file that is being written, or could not be mapped. */
+/* Reads a chunk with read(2), from the open file or one that could not be mapped. A large chunk
+ * takes a second read. */
 static bool read_file(struct mapper *m, struct mapper_file *f, uint64_t at, struct buf *scratch,
                       uint8_t *encoding, struct str *bytes, struct err *err)
 {
@@ -466,7 +507,7 @@ static bool read_file(struct mapper *m, struct mapper_file *f, uint64_t at, stru
         buf_reset(scratch);
         buf_reserve(scratch, want);
         if (!m->fs->read(m->fs, f->file, at, scratch->p, want, &got, err) ||
-            !parse((const uint8_t *)scratch->p, got, encoding, bytes, &need, err))
+            !parse_chunk((const uint8_t *)scratch->p, got, encoding, bytes, &need, err))
             return false;
         if (need <= got)
             return true;
@@ -480,20 +521,21 @@ bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *e
 {
     uint64_t at = ref & 0xffffffffu;
     size_t need = 0;
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     struct mapper_file *f = find_file(m, (uint32_t)(ref >> 32));
     if (!f || at < HEAD_HEADER_BYTES) {
-        lock_give(&m->lock);
+        mutex_unlock(&m->lock);
         return err_set(err, ERR_CORRUPT, "head chunk file index %u does not exist on disk",
                        (unsigned)(ref >> 32));
     }
+
     bool ok = true, in_memory = !f->finished && at >= f->size;
     if (in_memory) {
         if (at - f->size >= m->pending.n)
             ok = err_set(err, ERR_CORRUPT, "head chunk reference past the end of file %u",
                          f->number);
-        ok = ok && parse((const uint8_t *)m->pending.p + (at - f->size),
-                         m->pending.n - (size_t)(at - f->size), encoding, bytes, &need, err);
+        ok = ok && parse_chunk((const uint8_t *)m->pending.p + (at - f->size),
+                               m->pending.n - (size_t)(at - f->size), encoding, bytes, &need, err);
         buf_reset(scratch);
         if (ok) {
             buf_str(scratch, *bytes);
@@ -504,15 +546,18 @@ bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *e
         if (!map_file(m, f, &ignored))
             f->map = (struct fs_map){ 0 };
     }
-    const struct fs_map map = f->map; /* another reader may map it any time */
-    lock_give(&m->lock);
+
+    /* Copy the mapping under the lock, because another reader may map the file at any time. */
+    const struct fs_map map = f->map;
+    mutex_unlock(&m->lock);
     if (in_memory)
         return ok;
+
     if (!map.p)
         return read_file(m, f, at, scratch, encoding, bytes, err);
-    if (at >= map.n || !parse(map.p + at, map.n - (size_t)at, encoding, bytes, &need, err) ||
+    if (at >= map.n || !parse_chunk(map.p + at, map.n - (size_t)at, encoding, bytes, &need, err) ||
         need > map.n - at)
-        return err_set(err, ERR_CORRUPT, "head chunk at %llu of file %u is damaged",
+        return err_set(err, ERR_CORRUPT, "head chunk at %llu of file %u is corrupt",
                        (unsigned long long)at, f->number);
     return true;
 }
@@ -524,7 +569,8 @@ void mapper_truncate(struct mapper *m, uint32_t lowest)
     struct err ignored;
     if (m->read_only)
         return;
-    lock_take(&m->lock);
+
+    mutex_lock(&m->lock);
     size_t n = 0;
     while (n < m->files_count && m->files[n]->number < lowest && m->files[n]->finished)
         n++;
@@ -532,23 +578,25 @@ void mapper_truncate(struct mapper *m, uint32_t lowest)
         m->dropped =
             mem_realloc_array(m->dropped, m->dropped_count + n, sizeof(struct mapper_file *));
         for (size_t i = 0; i < n; i++) {
-            /* If it stays, it is found and removed again at the next opening, when nothing refers to it. */
+            /* If this fails, the next startup finds the file unreferenced, and it is removed again.
+             */
             (void)!m->fs->remove(m->fs, FILE_PATH(m, m->files[i]->number), &ignored);
             m->dropped[m->dropped_count++] = m->files[i];
         }
         memmove(m->files, m->files + n, (m->files_count - n) * sizeof(struct mapper_file *));
         m->files_count -= n;
     }
-    struct mapper_file *f = open_file(m);
+
+    struct mapper_file *f = current_file(m);
     m->cut_next = f && f->size + m->pending.n > HEAD_HEADER_BYTES;
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
 }
 
 void mapper_free_dropped(struct mapper *m)
 {
-    lock_take(&m->lock);
+    mutex_lock(&m->lock);
     for (size_t i = 0; i < m->dropped_count; i++)
         file_free(m, m->dropped[i]);
     m->dropped_count = 0;
-    lock_give(&m->lock);
+    mutex_unlock(&m->lock);
 }

@@ -1,9 +1,13 @@
-/* Full chunks of the head on disk: chunks_head/000001 ... (docs/formats/tsdb.md; upstream tsdb/chunks/head_chunks.go).
- * A chunk is written once, through a buffer, and read by reference: from the buffer, from the open file, or from the
- * mapping of a finished one. Nothing here is needed to be durable: the log has every sample, too.
+/* Stores the full chunks of the head in the files chunks_head/000001 and so on
+ * (docs/formats/tsdb.md). Prometheus implements the format in tsdb/chunks/head_chunks.go.
  *
- * When the disk takes no more, chunks stay in the buffer (mapper_pending_bytes) until it does again.
- * Thread: any; one lock (rank 30). A file that was dropped stays readable until mapper_free_dropped(). */
+ * A chunk is written once, through a buffer. It is read by reference from that buffer, from the
+ * open file, or from the memory mapping of a finished file. The files need not be durable, because
+ * the WAL also has every sample. While disk writes fail, chunks stay in the buffer; see
+ * mapper_pending_bytes().
+ *
+ * Chunks may be written and read on any thread; one lock (rank 30) protects the state. A file that
+ * was dropped by truncation stays readable until mapper_free_dropped(). */
 #ifndef TOCSIN_TSDB_HEAD_MAPPER_INT_H
 #define TOCSIN_TSDB_HEAD_MAPPER_INT_H
 
@@ -18,29 +22,38 @@
 struct mapper_file {
     uint32_t number;
     struct fs_file *file;
-    uint64_t size; /* written */
+    uint64_t size; /* The number of bytes written. */
     struct fs_map map;
-    bool finished; /* synced; nothing is appended any more */
+    bool finished; /* The file is synced and is no longer appended to. */
 };
 struct mapper {
     struct fs *fs;
     struct path dir;
-    struct lock lock;
-    struct mapper_file **files; /* ascending; the last is open for writing unless finished */
+    struct mutex lock;
+
+    /* In ascending order. The last is open for writing unless it is finished. */
+    struct mapper_file **files;
     size_t files_count;
     struct mapper_file **dropped;
     size_t dropped_count;
-    struct buf pending; /* of the open file, from its `size` on */
-    bool cut_next;      /* begin a new file with the next chunk */
+    struct buf pending; /* Unwritten bytes of the open file, starting at offset `size`. */
+    bool cut_next;      /* The next chunk starts a new file. */
     bool stalled;
-    bool read_only; /* nothing on disk changes: what is written stays in memory */
+    bool read_only; /* No file is changed; written chunks stay in memory. */
+
+    /* The number of chunks until the next retry while stalled. */
     uint32_t skip;
     _Atomic uint64_t pending_bytes;
     uint64_t file_bytes;
 };
+
+/* Opens the files in dir, which is created unless read_only is set. Fails with ERR_CORRUPT if a
+ * file is missing from the sequence or is too short for its header. */
 MUST_CHECK bool mapper_open(struct mapper *m, struct fs *fs, struct str dir, bool read_only,
                             struct err *err);
-void mapper_close(struct mapper *m); /* flushes */
+
+/* Flushes the buffer, ignoring errors, and closes all files. */
+void mapper_close(struct mapper *m);
 
 struct mapped_chunk {
     uint64_t series_ref, ref;
@@ -49,25 +62,41 @@ struct mapped_chunk {
     bool out_of_order;
 };
 typedef void mapped_visit(void *arg, const struct mapped_chunk *c);
-/* Shows all chunks in file order. ERR_CORRUPT: damage in file *bad; chunks before it were shown. */
+
+/* Calls visit for every chunk in file order. On failure, usually ERR_CORRUPT, *bad is the number of
+ * the file, and the chunks before the error have been visited. For use at startup only. */
 MUST_CHECK bool mapper_walk(struct mapper *m, mapped_visit *visit, void *arg, uint32_t *bad,
                             struct err *err);
-/* Removes file `number` and all later ones, or, with number 0, all. */
+
+/* Removes file `number` and all later files; 0 removes all. For use at startup only. */
 MUST_CHECK bool mapper_remove_from(struct mapper *m, uint32_t number, struct err *err);
 
-/* Writes a chunk; its reference. Never fails: what the disk does not take stays in memory. */
+/* Appends a chunk and returns its reference. It never fails: a chunk that cannot be written stays
+ * in memory. */
 uint64_t mapper_write(struct mapper *m, const struct mapped_chunk *c, struct str bytes);
-/* The chunk at ref: encoding and bytes, which point into a mapping or into scratch. */
+
+/* Returns the encoding and the bytes of the chunk at ref. The bytes point into a memory mapping or
+ * into scratch. Fails with ERR_CORRUPT if the reference or the checksum is invalid. */
 MUST_CHECK bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *encoding,
                             struct str *bytes, struct err *err);
-/* Drops files below the one that `lowest` (a file number) names; the open one stays, but the next chunk begins another. */
+
+/* Drops the finished files whose number is below `lowest`. The open file is kept, but the next
+ * chunk starts a new one. */
 void mapper_truncate(struct mapper *m, uint32_t lowest);
-void mapper_free_dropped(struct mapper *m); /* no reader has references to them any more */
-bool mapper_flush(struct mapper *m, struct err *err); /* false: stalled */
-MUST_CHECK bool mapper_sync(
-    struct mapper *m,
-    struct err *err); /* and on disk: a start from a snapshot does not look for them in the log */
-/* Marks files that somebody removed or cut, for the next start. True: some were removed, and can still be read. On the thread that truncates. */
+
+/* Closes the dropped files. No reader may still hold a reference to one of their chunks. */
+void mapper_free_dropped(struct mapper *m);
+
+/* Writes the buffered chunks. Returns false if the write fails; the chunks then stay buffered. */
+bool mapper_flush(struct mapper *m, struct err *err);
+
+/* Flushes and syncs the open file. A chunk snapshot needs this, because a startup from the snapshot
+ * does not read these samples from the WAL. */
+MUST_CHECK bool mapper_sync(struct mapper *m, struct err *err);
+
+/* Finds files that another process removed or truncated, and marks them as corrupt for the next
+ * startup. Returns true if files were removed and none was truncated, so that all chunks are still
+ * readable. Must be called on the thread that calls mapper_truncate(). */
 bool mapper_watch(struct mapper *m);
 static inline uint64_t mapper_pending_bytes(struct mapper *m)
 {

@@ -1,11 +1,15 @@
-/* The head's index in memory.
+/* The in-memory index of the head (see memindex_int.h).
  *
- * X1  ids are given in ascending order, so that adding to a list is a push and no list is ever sorted.
- * X2  A removed id stays in lists until memindex_sweep(); readers skip ids whose page says 0.
- * X3  The hash table holds 32 bits of the labels' hash beside each slot, so that a probe touches a series' record only
- *     when they agree. Load is at most 3/4; removal closes the gap.
+ * - X1: Ids are assigned in ascending order, so adding to a postings list is an append and no list
+ *   needs sorting.
+ * - X2: The id of a removed series stays in the lists until memindex_sweep(). Readers skip ids that
+ *   map to no slot.
+ * - X3: The hash table uses linear probing. It stores a 32-bit hash of the labels with each slot,
+ *   so a lookup touches a series struct only if the hashes match. The load factor is at most 3/4,
+ *   and removal shifts entries back instead of leaving tombstones.
  *
- * Bounds: 2^32 - 2 ids in the life of a process; symbols and lists by the series that use them. */
+ * A process can assign 2^32 - 2 ids in total. Symbols and lists are freed with the last series that
+ * uses them. */
 #include "tsdb/head/memindex_int.h"
 
 #include "base/mem.h"
@@ -18,14 +22,17 @@
 
 static void id_list_push(struct id_list *l, uint32_t id)
 {
-    ASSERT(l->n == 0 ||
-           id_list_at(l)[l->n - 1] <= id); /* X1; a damaged log may give a series a pair twice */
+    /* Ids ascend (X1). They can repeat, because a corrupt WAL may give a series the same label pair
+     * twice. */
+    ASSERT(l->n == 0 || id_list_at(l)[l->n - 1] <= id);
     if (l->capacity == 0 && l->n < ARRAY_LEN(l->u.few)) {
         l->u.few[l->n++] = id;
         return;
     }
+
     if (l->n >= l->capacity) {
-        /* A quarter of slack: most lists of a steady head do not grow again. */
+        /* Large lists grow by only a quarter, because most lists of a stable head do not grow
+         * again. */
         uint32_t capacity = l->n < 16 ? l->n * 2 : l->n + l->n / 4;
         uint32_t *v = mem_realloc_array(l->capacity ? l->u.many : NULL, capacity, sizeof *v);
         if (l->capacity == 0)
@@ -43,7 +50,8 @@ static void id_list_deinit(struct id_list *l)
     *l = (struct id_list){ 0 };
 }
 
-/* Drops ids that are gone; gives memory back when three quarters are. */
+/* Removes the ids of deleted series, and shrinks the list if less than a quarter of its capacity is
+ * used. */
 static void id_list_filter(const struct memindex *ix, struct id_list *l)
 {
     uint32_t *v = l->capacity ? l->u.many : l->u.few, n = 0;
@@ -52,6 +60,7 @@ static void id_list_filter(const struct memindex *ix, struct id_list *l)
             v[n++] = v[i];
     }
     l->n = n;
+
     if (l->capacity && n <= ARRAY_LEN(l->u.few)) {
         uint32_t few[ARRAY_LEN(l->u.few)] = { 0 };
         memcpy(few, v, n * sizeof *v);
@@ -64,14 +73,14 @@ static void id_list_filter(const struct memindex *ix, struct id_list *l)
     }
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static const struct postings_source_ops source_ops;
 
 void memindex_init(struct memindex *ix)
 {
     *ix = (struct memindex){ .source = { &source_ops }, .symbols = symtab_new() };
-    lock_init(&ix->values_lock);
+    mutex_init(&ix->values_lock);
 }
 
 static void name_free(struct name_entry *n)
@@ -100,7 +109,7 @@ void memindex_deinit(struct memindex *ix)
     map64_deinit(&ix->entries);
     map64_deinit(&ix->names);
     symtab_free(ix->symbols);
-    lock_deinit(&ix->values_lock);
+    mutex_deinit(&ix->values_lock);
 }
 
 /* ---- label sets ---- */
@@ -115,7 +124,7 @@ uint32_t labels_hash32(struct labels ls)
     return (uint32_t)(h ^ h >> 32);
 }
 
-static size_t home(const struct memindex *ix, uint32_t hash)
+static size_t home_bucket(const struct memindex *ix, uint32_t hash)
 {
     return (hash * 0x9E3779B1u) & (ix->table_capacity - 1);
 }
@@ -125,7 +134,7 @@ uint32_t memindex_candidate(const struct memindex *ix, uint32_t hash, size_t *cu
     if (ix->table_count == 0)
         return 0;
     size_t mask = ix->table_capacity - 1;
-    for (size_t at = home(ix, hash) + *cursor;; at++) {
+    for (size_t at = home_bucket(ix, hash) + *cursor;; at++) {
         const struct hash_slot *s = &ix->table[at & mask];
         ++*cursor;
         if (s->slot == 0)
@@ -137,8 +146,8 @@ uint32_t memindex_candidate(const struct memindex *ix, uint32_t hash, size_t *cu
 
 static void table_put(struct memindex *ix, uint32_t hash, uint32_t slot)
 {
-    ASSERT(slot != 0); /* which marks a free place */
-    size_t mask = ix->table_capacity - 1, at = home(ix, hash);
+    ASSERT(slot != 0); /* Slot 0 marks an empty bucket. */
+    size_t mask = ix->table_capacity - 1, at = home_bucket(ix, hash);
     while (ix->table[at].slot)
         at = (at + 1) & mask;
     ix->table[at] = (struct hash_slot){ hash, slot };
@@ -157,25 +166,31 @@ static void table_add(struct memindex *ix, uint32_t hash, uint32_t slot)
         }
         mem_free(old);
     }
+
     table_put(ix, hash, slot);
     ix->table_count++;
-    ASSERT(4 * ix->table_count <= 3 * ix->table_capacity); /* X3: so every probe ends */
+
+    /* An empty bucket always exists, so every probe terminates (X3). */
+    ASSERT(4 * ix->table_count <= 3 * ix->table_capacity);
 }
 
 static void table_remove(struct memindex *ix, uint32_t hash, uint32_t slot)
 {
-    size_t mask = ix->table_capacity - 1, at = home(ix, hash);
+    size_t mask = ix->table_capacity - 1, at = home_bucket(ix, hash);
     while (ix->table[at].slot != slot) {
         ASSERT(ix->table[at].slot != 0);
         at = (at + 1) & mask;
     }
+
+    /* Move later entries into the gap if it lies on their probe path. */
     for (size_t i = (at + 1) & mask; ix->table[i].slot; i = (i + 1) & mask) {
-        size_t h = home(ix, ix->table[i].hash);
+        size_t h = home_bucket(ix, ix->table[i].hash);
         if (((i - h) & mask) >= ((i - at) & mask)) {
             ix->table[at] = ix->table[i];
             at = i;
         }
     }
+
     ix->table[at] = (struct hash_slot){ 0 };
     ix->table_count--;
 }
@@ -193,9 +208,10 @@ static void page_set(struct memindex *ix, uint32_t id, uint32_t slot)
         }
         ix->pages_count = n;
     }
+
     if (!ix->pages[page])
         ix->pages[page] = mem_alloc_array(PAGE_IDS, sizeof(uint32_t));
-    ASSERT(ix->pages[page][id % PAGE_IDS] == 0); /* X1: no id is given twice */
+    ASSERT(ix->pages[page][id % PAGE_IDS] == 0); /* No id is assigned twice (X1). */
     ix->pages[page][id % PAGE_IDS] = slot;
     ix->page_used[page]++;
 }
@@ -213,17 +229,18 @@ static void page_clear(struct memindex *ix, uint32_t id)
 
 /* ---- adding ---- */
 
-static void forget_recent(struct memindex *ix)
+static void clear_recent(struct memindex *ix)
 {
     memset(ix->recent, 0, sizeof ix->recent);
 }
 
-static bool intern_recent(struct memindex *ix, size_t place, const struct label *l,
+/* Reuses the symbols of the previous series if it had the same label at this position. */
+static bool intern_recent(struct memindex *ix, size_t position, const struct label *l,
                           struct sym_pair *pair)
 {
-    if (place >= RECENT_PAIRS || !ix->recent[place].known)
+    if (position >= RECENT_PAIRS || !ix->recent[position].known)
         return false;
-    *pair = ix->recent[place].pair;
+    *pair = ix->recent[position].pair;
     if (!str_eq(memindex_text(ix, pair->value), l->value) ||
         !str_eq(memindex_text(ix, pair->name), l->name))
         return false;
@@ -246,7 +263,7 @@ void memindex_intern(struct memindex *ix, struct labels ls, struct sym_pair *pai
 
 void memindex_release_symbols(struct memindex *ix, const struct sym_pair *pairs, size_t n)
 {
-    forget_recent(ix);
+    clear_recent(ix);
     for (size_t i = 0; i < n; i++) {
         symtab_release(ix->symbols, pairs[i].name);
         symtab_release(ix->symbols, pairs[i].value);
@@ -263,12 +280,14 @@ static struct index_entry *entry_get(struct memindex *ix, sym name, sym value)
     struct index_entry *e = map64_get(&ix->entries, pair_key(name, value));
     if (e)
         return e;
+
     struct name_entry *n = map64_get(&ix->names, name);
     if (!n) {
         n = MEM_NEW(struct name_entry);
         n->name = name;
         map64_put(&ix->names, name, n);
     }
+
     e = MEM_NEW(struct index_entry);
     e->name = name;
     e->value = value;
@@ -286,6 +305,7 @@ uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash,
     table_add(ix, hash, slot + 1);
     page_set(ix, id, slot + 1);
     id_list_push(&ix->all, id);
+
     for (size_t i = 0; i < n; i++) {
         struct recent_pair *r = i < RECENT_PAIRS ? &ix->recent[i] : NULL;
         if (r && !(r->known && r->pair.name == pairs[i].name && r->pair.value == pairs[i].value))
@@ -315,7 +335,8 @@ void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t h
     }
 }
 
-/* Keeps the entries that still have series, in order; frees the others after `sorted` was filtered, too. */
+/* Sweeps the postings lists of one label name and frees the entries that became empty. `sorted` is
+ * filtered first, because it points to those entries. */
 static void sweep_name(struct memindex *ix, struct name_entry *n)
 {
     size_t kept = 0, merged = 0, sorted = 0, dead = 0;
@@ -328,10 +349,12 @@ static void sweep_name(struct memindex *ix, struct name_entry *n)
     }
     if (dead == 0)
         return;
+
     for (size_t i = 0; i < n->merged; i++) {
         if (n->sorted[i]->ids.n)
             n->sorted[sorted++] = n->sorted[i];
     }
+
     for (size_t i = 0; i < n->count; i++) {
         struct index_entry *e = n->values[i];
         if (e->ids.n) {
@@ -343,6 +366,7 @@ static void sweep_name(struct memindex *ix, struct name_entry *n)
             mem_free(e);
         }
     }
+
     ASSERT(merged == sorted);
     n->merged = merged;
     n->count = kept;
@@ -353,9 +377,11 @@ void memindex_sweep(struct memindex *ix)
     struct name_entry *n, *empty;
     if (ix->dirty_count == 0)
         return;
-    forget_recent(ix);
+    clear_recent(ix);
+
     for (size_t i = 0; (n = map64_next(&ix->names, &i)) != NULL;)
         sweep_name(ix, n);
+
     do {
         empty = NULL;
         for (size_t i = 0; !empty && (n = map64_next(&ix->names, &i)) != NULL;)
@@ -365,6 +391,7 @@ void memindex_sweep(struct memindex *ix)
             name_free(empty);
         }
     } while (empty);
+
     id_list_filter(ix, &ix->all);
     ASSERT(ix->all.n == ix->table_count); /* X2 */
     ix->dirty_count = 0;
@@ -379,21 +406,24 @@ static int by_value(const void *x, const void *y, void *arg)
     return str_cmp(memindex_text(ix, (*a)->value), memindex_text(ix, (*b)->value));
 }
 
-/* Sorts what was added since the last time and merges it in. */
+/* Sorts the values that were added since the last call and merges them into `sorted`. */
 static void merge_values(struct memindex *ix, struct name_entry *n)
 {
     ASSERT(n->merged <= n->count);
     size_t fresh = n->count - n->merged, i = 0, j = 0, k = 0;
     if (fresh == 0)
         return;
+
     struct index_entry **tail =
         mem_dup(n->values + n->merged, fresh * sizeof(struct index_entry *));
     struct index_entry **out = mem_alloc_array(n->count, sizeof(struct index_entry *));
     qsort_r(tail, fresh, sizeof(struct index_entry *), by_value, ix);
+
     while (i < n->merged || j < fresh) {
         bool from_old = j == fresh || (i < n->merged && by_value(&n->sorted[i], &tail[j], ix) < 0);
         out[k++] = from_old ? n->sorted[i++] : tail[j++];
     }
+
     mem_free(tail);
     mem_free(n->sorted);
     n->sorted = out;
@@ -402,7 +432,7 @@ static void merge_values(struct memindex *ix, struct name_entry *n)
 
 struct index_entry **memindex_values(struct memindex *ix, struct str name, size_t *n)
 {
-    lock_take(&ix->values_lock);
+    mutex_lock(&ix->values_lock);
     sym s = symtab_find(ix->symbols, name);
     struct name_entry *e = s == UINT32_MAX ? NULL : map64_get(&ix->names, s);
     *n = 0;
@@ -415,7 +445,7 @@ struct index_entry **memindex_values(struct memindex *ix, struct str name, size_
 
 void memindex_values_done(struct memindex *ix)
 {
-    lock_give(&ix->values_lock);
+    mutex_unlock(&ix->values_lock);
 }
 
 const struct index_entry *memindex_entry(const struct memindex *ix, struct str name,
@@ -427,7 +457,7 @@ const struct index_entry *memindex_entry(const struct memindex *ix, struct str n
     return map64_get(&ix->entries, pair_key(n, v));
 }
 
-/* ---- as a source of postings; the index lock is held for reading ---- */
+/* ---- postings source; the caller holds the index lock for reading ---- */
 
 static struct memindex *index_of(struct postings_source *s)
 {
@@ -473,7 +503,9 @@ static bool source_values(struct postings_source *s, struct str name, struct str
 {
     struct memindex *ix = index_of(s);
     bool ok = true;
-    if (prefix.n) { /* a range of the sorted values */
+
+    /* The values with a common prefix are a contiguous range of the sorted list. */
+    if (prefix.n) {
         size_t n;
         struct index_entry **v = memindex_values(ix, name, &n);
         for (size_t i = first_with_prefix(ix, v, n, prefix); ok && i < n; i++) {
@@ -486,6 +518,7 @@ static bool source_values(struct postings_source *s, struct str name, struct str
         memindex_values_done(ix);
         return ok;
     }
+
     sym sy = symtab_find(ix->symbols, name);
     const struct name_entry *n = sy == UINT32_MAX ? NULL : map64_get(&ix->names, sy);
     for (size_t i = 0; ok && n && i < n->count; i++) {

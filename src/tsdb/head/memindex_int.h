@@ -1,10 +1,12 @@
-/* The head's index: label texts as symbols, label sets to series, postings per pair, values per name.
+/* The in-memory index of the head. It interns label strings as symbols, maps label sets to series,
+ * and keeps a postings list for each label pair and a list of values for each label name.
  *
- * Series are known here by two numbers: id (ascending in order of creation, what postings hold) and slot (where the record
- * is; used again). Postings are plain u32 arrays that grow at the end.
+ * The index uses two numbers for a series. The id ascends in order of creation and is what postings
+ * lists contain, so they are plain uint32_t arrays that grow at the end. The slot locates the
+ * series struct and is reused.
  *
- * Thread: the head's index lock (rank 20), for reading by all queries and for writing by who adds or removes series. The
- * sorted lists of values are made on demand under values_lock (rank 21). */
+ * The caller holds the head's index lock (rank 20): for reading in lookups, and for writing when it
+ * adds or removes series. Sorted value lists are built on demand under values_lock (rank 21). */
 #ifndef TOCSIN_TSDB_HEAD_MEMINDEX_INT_H
 #define TOCSIN_TSDB_HEAD_MEMINDEX_INT_H
 
@@ -17,9 +19,9 @@ struct sym_pair {
     sym name, value;
 };
 
-/* Numbers in ascending order; up to two without an allocation. */
+/* Series ids in ascending order. Up to two are stored inline. */
 struct id_list {
-    uint32_t n, capacity; /* capacity 0: inline */
+    uint32_t n, capacity; /* A capacity of 0 means inline storage. */
     union {
         uint32_t few[2];
         uint32_t *many;
@@ -30,64 +32,80 @@ static inline const uint32_t *id_list_at(const struct id_list *l)
     return l->capacity ? l->u.many : l->u.few;
 }
 
-struct index_entry { /* a pair */
+struct index_entry { /* One label pair and its postings list. */
     sym name, value;
-    bool dirty; /* lost series in the running collection */
+    bool dirty; /* The list contains removed series and needs a sweep. */
     struct id_list ids;
 };
 struct name_entry {
     sym name;
-    struct index_entry **values; /* in order of appearance */
+    struct index_entry **values; /* In order of insertion. */
     size_t count, capacity;
-    struct index_entry **sorted; /* of the first `merged` values */
+    struct index_entry **sorted; /* The first `merged` values, sorted. */
     size_t merged;
 };
 struct hash_slot {
     uint32_t hash;
-    uint32_t slot; /* + 1; 0: free */
+    uint32_t slot; /* The series slot + 1; 0 marks an empty bucket. */
 };
-/* Series that are made one after the other mostly have the same pairs at the same places. */
+
+/* Consecutively created series mostly have the same label pairs at the same positions, so the last
+ * pair at each of the first positions is cached. */
 #define RECENT_PAIRS 32
 struct recent_pair {
     struct sym_pair pair;
-    struct index_entry *entry; /* NULL: not known */
+    struct index_entry *entry; /* NULL until it has been looked up. */
     bool known;
 };
 struct memindex {
-    struct recent_pair recent[RECENT_PAIRS]; /* forgotten whenever something is taken out */
+    struct recent_pair recent[RECENT_PAIRS]; /* Cleared whenever symbols or entries are freed. */
     struct postings_source source;
     struct symtab *symbols;
     struct hash_slot *table;
     size_t table_count, table_capacity;
-    uint32_t **pages; /* id -> slot + 1, in pages; 0: gone */
+
+    /* A paged array that maps an id to slot + 1, or to 0 if the series was removed. */
+    uint32_t **pages;
     uint32_t *page_used;
     size_t pages_count;
     uint32_t next_id;
     struct id_list all;
     struct map64 entries; /* name << 32 | value -> struct index_entry */
     struct map64 names;   /* name -> struct name_entry */
-    struct lock values_lock;
+    struct mutex values_lock;
     size_t dirty_count;
 };
 void memindex_init(struct memindex *ix);
 void memindex_deinit(struct memindex *ix);
 
+/* Returns the hash of a label set for the lookup table. */
 uint32_t labels_hash32(struct labels ls);
 
-/* slot + 1 of the candidate series with this hash, from *cursor on; 0: no more. Start with *cursor = 0. */
+/* Returns slot + 1 of the next series with this hash, or 0 if there is none. Set *cursor to 0
+ * before the first call. The caller must still compare the labels. */
 uint32_t memindex_candidate(const struct memindex *ix, uint32_t hash, size_t *cursor);
-/* Interns the labels into `pairs` (ls.n of them). */
+
+/* Interns the labels and stores their symbols in `pairs`, which has room for ls.n. Release them
+ * with memindex_release_symbols(). */
 void memindex_intern(struct memindex *ix, struct labels ls, struct sym_pair *pairs);
-/* Adds a series; its new id. The caller has seen that one is left. */
+
+/* Adds a series and returns its new id. The caller must have checked that the ids are not
+ * exhausted. */
 uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash,
                       const struct sym_pair *pairs, size_t n);
-/* Takes a series out of the tables and marks its pairs; the lists follow with memindex_sweep(). Symbols stay interned. */
+
+/* Removes a series from the lookup tables and marks its postings lists for memindex_sweep(). Its
+ * symbols stay interned. */
 void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t hash,
                      const struct sym_pair *pairs, size_t n);
+
+/* Deletes removed series from the postings lists, and frees label values and names that have no
+ * series left. */
 void memindex_sweep(struct memindex *ix);
 void memindex_release_symbols(struct memindex *ix, const struct sym_pair *pairs, size_t n);
 
-static inline uint32_t memindex_slot(const struct memindex *ix, uint32_t id) /* slot + 1; 0: gone */
+/* Returns slot + 1 of the series with this id, or 0 if it was removed. */
+static inline uint32_t memindex_slot(const struct memindex *ix, uint32_t id)
 {
     size_t page = id >> 12;
     return page < ix->pages_count && ix->pages[page] ? ix->pages[page][id & 4095] : 0;
@@ -96,10 +114,13 @@ static inline struct str memindex_text(const struct memindex *ix, sym s)
 {
     return symtab_str(ix->symbols, s);
 }
-/* Values of a name, sorted, as entries; NULL and 0 if there is none. Call memindex_values_done() afterwards: the list is
- * locked meanwhile. */
+
+/* Returns the *n entries of a label name, sorted by value, or NULL if the name is unknown. In both
+ * cases it leaves values_lock locked, and the caller must call memindex_values_done(). */
 struct index_entry **memindex_values(struct memindex *ix, struct str name, size_t *n);
 void memindex_values_done(struct memindex *ix);
+
+/* Returns the entry of a label pair, or NULL if there is none. */
 const struct index_entry *memindex_entry(const struct memindex *ix, struct str name,
                                          struct str value);
 

@@ -1,18 +1,22 @@
-/* Series into the order of their labels: a quicksort in three parts, label by label (Bentley and Sedgewick, "Fast algorithms for sorting
- * and searching strings"). Series that are selected together share most labels. A sort that compares whole label sets goes to both
- * records and through all that they share, each time; here a record is visited once a label, and equal labels are equal numbers. */
+/* Sorts series by their labels with a multikey quicksort, one label at a time (Bentley and
+ * Sedgewick, "Fast algorithms for sorting and searching strings").
+ *
+ * Series that are selected together share most of their labels. A sort that compares whole label
+ * sets would load both series and walk their common labels for every comparison. This sort visits a
+ * series once per label, and recognizes equal labels by their symbol numbers. */
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
 
 struct entry {
-    struct sym_pair
-        label; /* the one that is looked at; of a series that has no more: zeros, which are empty texts and come first */
+    /* The label at the current depth. It is zero if the series has no more labels, which stands for
+     * empty strings and sorts first. */
+    struct sym_pair label;
     uint32_t slot;
 };
 struct part {
     struct entry *v;
-    size_t n, depth; /* its series have `depth` labels in common */
+    size_t n, depth; /* The n series have their first `depth` labels in common. */
 };
 
 static int pair_compare(const struct head *h, struct sym_pair x, struct sym_pair y)
@@ -35,7 +39,7 @@ int series_compare(const struct head *h, const struct head_series *a, const stru
     return a->labels_count < b->labels_count ? -1 : a->labels_count > b->labels_count;
 }
 
-/* False: none has a label there. */
+/* Loads the label at p.depth into each entry. Returns false if no series has one. */
 static bool load_labels(const struct head *h, struct part p)
 {
     bool any = false;
@@ -47,12 +51,16 @@ static bool load_labels(const struct head *h, struct part p)
     return any;
 }
 
-/* Into those before a label, those that have it, and those after it. */
-static void split(const struct head *h, struct part p, struct sym_pair pivot, struct part out[3])
+/* Partitions the entries into those less than, equal to and greater than the pivot. */
+static void partition(const struct head *h, struct part p, struct sym_pair pivot,
+                      struct part out[3])
 {
     size_t before = 0, i = 0, after = p.n;
-    struct sym_pair last = pivot; /* neighbours often have the same */
+
+    /* The last comparison is reused, because neighbors often have the same label. */
+    struct sym_pair last = pivot;
     int order = 0;
+
     while (i < after) {
         const struct entry e = p.v[i];
         if (e.label.name != last.name || e.label.value != last.value)
@@ -62,22 +70,26 @@ static void split(const struct head *h, struct part p, struct sym_pair pivot, st
         p.v[to] = e;
         i += order <= 0;
     }
-    ASSERT(before <
-           after); /* the pivot is among them, so each part is less than the whole or goes deeper */
+
+    /* The pivot is one of the entries, so every part is smaller than the whole or one label deeper.
+     */
+    ASSERT(before < after);
     out[0] = (struct part){ p.v, before, p.depth };
     out[1] = (struct part){ p.v + before, after - before, p.depth + 1 };
     out[2] = (struct part){ p.v + after, p.n - after, p.depth };
 }
 
-/* Goes on with the largest part itself, so that it nests log2(n) deep at most. */
+/* Sorts a part. It recurses into the two smaller partitions and loops on the largest, which limits
+ * the recursion depth to log2(n). */
 static void sort_part(const struct head *h, struct rng *rng, struct part p)
 {
     while (p.n > 1) {
         struct part parts[3];
         size_t largest = 0;
-        split(h, p, p.v[rng_below(rng, p.n)].label, parts);
+        partition(h, p, p.v[rng_below(rng, p.n)].label, parts);
         if (parts[1].n > 1 && !load_labels(h, parts[1]))
             parts[1].n = 0;
+
         for (size_t i = 1; i < 3; i++)
             largest = parts[i].n > parts[largest].n ? i : largest;
         for (size_t i = 0; i < 3; i++)
@@ -91,11 +103,13 @@ void head_sort(const struct head *h, uint32_t *slots, size_t n)
 {
     struct part all = { mem_alloc_array(n, sizeof *all.v), n, 0 };
     struct rng rng;
-    rng_seed(&rng, h->next_ref); /* the order does not depend on it */
+    rng_seed(&rng, h->next_ref); /* The seed does not affect the result. */
     for (size_t i = 0; i < n; i++)
         all.v[i].slot = slots[i];
+
     load_labels(h, all);
     sort_part(h, &rng, all);
+
     for (size_t i = 0; i < n; i++)
         slots[i] = all.v[i].slot;
     mem_free(all.v);

@@ -1,4 +1,5 @@
-/* Size classes over slabs. A class' step is at most a third of its size, so that little is wasted inside blocks. */
+/* A slab allocator with size classes. Above the smallest sizes, a class is at most a third larger
+ * than the previous one, so little space is wasted inside blocks. */
 #include "tsdb/head/pool_int.h"
 
 #include "base/mem.h"
@@ -7,8 +8,9 @@
 #include <string.h>
 
 #define SLAB_BYTES (64u << 10)
-#define LARGE_POOL                                                                                 \
-    (4u << 20) /* from here on slabs are cut from huge pages: what is in them is met in no order */
+/* From this pool size on, slabs are cut from huge pages, because blocks are accessed in random
+ * order. */
+#define LARGE_POOL (4u << 20)
 
 _Static_assert(SLAB_BYTES % POOL_LINE == 0, "blocks of a line do not cross one");
 _Static_assert(MEM_HUGE_BYTES % SLAB_BYTES == 0, "a huge page is cut into whole slabs");
@@ -32,8 +34,8 @@ void pool_init(struct pool *p)
 {
     *p = (struct pool){ 0 };
     for (size_t i = 0; i < POOL_CLASSES; i++)
-        lock_init(&p->classes[i].lock);
-    lock_init(&p->slabs_lock);
+        mutex_init(&p->classes[i].lock);
+    mutex_init(&p->slabs_lock);
 }
 
 void pool_deinit(struct pool *p)
@@ -42,13 +44,13 @@ void pool_deinit(struct pool *p)
         mem_free(p->slabs[i]);
     mem_free(p->slabs);
     for (size_t i = 0; i < POOL_CLASSES; i++)
-        lock_deinit(&p->classes[i].lock);
-    lock_deinit(&p->slabs_lock);
+        mutex_deinit(&p->classes[i].lock);
+    mutex_deinit(&p->slabs_lock);
 }
 
 static uint8_t *new_slab(struct pool *p)
 {
-    lock_take(&p->slabs_lock);
+    mutex_lock(&p->slabs_lock);
     if (p->uncut_bytes == 0) {
         bool large = p->slabs_count >= LARGE_POOL / SLAB_BYTES;
         p->uncut_bytes = large ? MEM_HUGE_BYTES : SLAB_BYTES;
@@ -60,24 +62,27 @@ static uint8_t *new_slab(struct pool *p)
         if (large)
             mem_make_huge(p->slabs[p->slabs_count - 1]);
     }
+
     ASSERT(p->uncut_bytes >= SLAB_BYTES);
     p->uncut_bytes -= SLAB_BYTES;
     uint8_t *slab = (uint8_t *)p->slabs[p->slabs_count - 1] + p->uncut_bytes;
-    lock_give(&p->slabs_lock);
+    mutex_unlock(&p->slabs_lock);
     return slab;
 }
 
-void *pool_take(struct pool *p, size_t size, size_t *got)
+void *pool_alloc(struct pool *p, size_t size, size_t *got)
 {
     if (size > POOL_BLOCK_MAX) {
         *got = size;
         return mem_realloc(NULL, size);
     }
+
     size_t k = class_of(size), bytes = class_bytes[k];
     ASSERT(bytes >= size);
     struct pool_class *c = &p->classes[k];
     *got = bytes;
-    lock_take(&c->lock);
+
+    mutex_lock(&c->lock);
     void *block = c->free;
     if (block) {
         memcpy(&c->free, block, sizeof c->free);
@@ -90,11 +95,11 @@ void *pool_take(struct pool *p, size_t size, size_t *got)
         c->slab += bytes;
         c->slab_left -= bytes;
     }
-    lock_give(&c->lock);
+    mutex_unlock(&c->lock);
     return block;
 }
 
-void pool_give(struct pool *p, void *block, size_t got)
+void pool_free(struct pool *p, void *block, size_t got)
 {
     if (!block)
         return;
@@ -102,11 +107,12 @@ void pool_give(struct pool *p, void *block, size_t got)
         mem_free(block);
         return;
     }
+
     struct pool_class *c = &p->classes[class_of(got)];
-    lock_take(&c->lock);
-    ASSERT(c->slab != NULL);  /* the class has lent something */
-    ASSERT(c->free != block); /* given twice */
+    mutex_lock(&c->lock);
+    ASSERT(c->slab != NULL);  /* The class must have allocated a block before. */
+    ASSERT(c->free != block); /* This detects an immediate double free. */
     memcpy(block, &c->free, sizeof c->free);
     c->free = block;
-    lock_give(&c->lock);
+    mutex_unlock(&c->lock);
 }

@@ -1,7 +1,8 @@
-/* Small blocks of memory for open chunks, label arrays and lists of chunks: size classes carved from slabs, so that ten
- * million of them cost no header each and do not fragment the heap. Freed blocks are used again by their class.
+/* An allocator for the small objects of the head: open chunks, label arrays and chunk lists. Blocks
+ * of fixed size classes are cut from slabs, so that millions of them need no headers and do not
+ * fragment the heap. A freed block is reused within its class. Slabs are freed only with the pool.
  *
- * Thread: any; a lock a class (rank 60, nothing is taken inside). Slabs are given back when the pool is freed. */
+ * Blocks may be allocated and freed on any thread. Each class has its own lock (rank 60). */
 #ifndef TOCSIN_TSDB_HEAD_POOL_INT_H
 #define TOCSIN_TSDB_HEAD_POOL_INT_H
 
@@ -11,26 +12,29 @@
 #include <stdint.h>
 
 #define POOL_CLASSES   22
-#define POOL_LINE      64   /* blocks of so many bytes begin at multiples of it */
-#define POOL_BLOCK_MAX 1536 /* larger blocks come from the heap */
+#define POOL_LINE      64   /* The cache line size. Blocks of this size are aligned to it. */
+#define POOL_BLOCK_MAX 1536 /* Larger blocks come from the heap. */
 
 struct pool_class {
-    _Alignas(64) struct lock lock;
-    void *free;    /* list through the blocks */
-    uint8_t *slab; /* rest of the newest slab */
+    _Alignas(64) struct mutex lock;
+    void *free;    /* The free list, linked through the blocks. */
+    uint8_t *slab; /* The unused part of the newest slab. */
     size_t slab_left;
 };
 struct pool {
     struct pool_class classes[POOL_CLASSES];
-    struct lock slabs_lock;
+    struct mutex slabs_lock;
     void **slabs;
     size_t slabs_count;
-    size_t uncut_bytes; /* at the beginning of the newest of them */
+    size_t uncut_bytes; /* Unused bytes at the start of the last allocation in `slabs`. */
 };
 void pool_init(struct pool *p);
 void pool_deinit(struct pool *p);
-/* At least `size` bytes, not zeroed; *got is what there really is (give it back with that). */
-void *pool_take(struct pool *p, size_t size, size_t *got);
-void pool_give(struct pool *p, void *block, size_t got);
+
+/* Returns an uninitialized block of at least `size` bytes and sets *got to its actual size. */
+void *pool_alloc(struct pool *p, size_t size, size_t *got);
+
+/* Frees a block, which may be NULL. `got` is its requested or its actual size. */
+void pool_free(struct pool *p, void *block, size_t got);
 
 #endif

@@ -1,17 +1,18 @@
-/* Reading the head.
+/* The querier of the head.
  *
- * Q1  A querier is registered from opening to closing: what it may see was decided then, and no text or file it may have
- *     met is freed before.
- * Q2  Postings are matched and sorted under the index lock; samples are copied under the stripe, series by series, when
- *     they are asked for, and decoded outside of any lock.
- * Q3  What a read needs beside its result lives in `scratch`, which is reset from series to series. */
+ * - Q1: A querier is registered as a reader from open to close. The commits that it sees are fixed
+ *   when it is opened, and no symbol or file that it may have used is freed before it closes.
+ * - Q2: Postings are matched and sorted under the index lock. The samples of a series are copied
+ *   under its stripe lock when they are requested, and are decoded without any lock.
+ * - Q3: Temporary data of a read is allocated in `scratch`, which is reset for each series. */
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
 #include "model/storage/merge.h"
 #include "tsdb/block/chunkenc/chunk.h"
 
-#define LABELS_AHEAD 64 /* series whose labels are made under one taking of the index lock */
+/* The number of series whose labels are resolved per acquisition of the index lock. */
+#define LABELS_AHEAD 64
 
 struct head_querier {
     struct querier base;
@@ -25,8 +26,9 @@ struct head_view {
     struct head_querier *q;
     uint32_t slot;
     bool repeats;
-    bool
-        has_newest; /* the newest sample of all is that of the range, and nothing else is asked for */
+
+    /* Set if only the newest sample in the range is needed and it is already in `newest`. */
+    bool has_newest;
     struct recent_sample newest;
 };
 struct head_set {
@@ -34,9 +36,12 @@ struct head_set {
     struct head_querier *q;
     uint32_t *slots;
     size_t n, at, left;
-    bool newest;  /* hints->newest */
-    bool repeats; /* the last minutes of series that were asked for before: so they will be again */
-    struct head_view *ready; /* and behind them their labels */
+    bool newest; /* A copy of hints->newest. */
+
+    /* This is a repeated instant query with a range selector, so the cache of recent samples is
+     * used. */
+    bool repeats;
+    struct head_view *ready; /* The prepared series, followed in memory by their labels. */
     size_t ready_n, ready_at, ready_bytes;
 };
 
@@ -53,20 +58,24 @@ static void drop_hidden(struct columns *out, size_t hidden)
     }
 }
 
-/* In the rare case that samples of full chunks must be hidden, those chunks are read whole first. */
+/* Reads the full chunks in the rare case that their last samples are invisible to the reader. The
+ * chunks are decoded completely, because hidden samples are counted from the end. */
 static bool read_full_hidden(struct head_querier *q, const struct series_view *v, int64_t mint,
                              int64_t maxt, struct columns *out, struct err *err)
 {
-    ASSERT(v->open_encoding == CHUNK_NONE); /* what is hidden is the newest */
+    /* Hidden samples are the newest ones, so the open chunk is hidden entirely. */
+    ASSERT(v->open_encoding == CHUNK_NONE);
     struct columns all = { 0 };
     uint8_t encoding;
     struct str bytes;
     bool ok = true;
+
     for (size_t i = 0; ok && i < v->full_count; i++)
         ok = mapper_read(&q->h->mapper, v->full[i].ref, &q->bytes, &encoding, &bytes, err) &&
              chunk_decode(encoding, bytes, INT64_MIN, INT64_MAX, &all, err);
     if (ok)
         drop_hidden(&all, v->hidden);
+
     for (size_t i = 0; ok && i < all.n; i++) {
         if (all.t[i] >= mint && all.t[i] <= maxt)
             columns_push(out, all.t[i], all.v[i]);
@@ -78,6 +87,7 @@ static bool read_full_hidden(struct head_querier *q, const struct series_view *v
         float_histogram_copy(columns_arena(out), all.h[i], h);
         columns_push_histogram(out, all.ht[i], h);
     }
+
     columns_deinit(&all);
     return ok;
 }
@@ -101,6 +111,8 @@ static bool read_in_order(struct head_querier *q, const struct series_view *v, i
            chunk_decode(v->open_encoding, v->open, mint, maxt, out, err);
 }
 
+/* Merges the out-of-order samples into those that `out` has from the indexes n0 (floats) and hn0
+ * (histograms) onward. */
 static bool read_ooo(struct head_querier *q, const struct series_view *v, size_t n0, size_t hn0,
                      int64_t mint, int64_t maxt, struct columns *out, struct err *err)
 {
@@ -113,6 +125,7 @@ static bool read_ooo(struct head_querier *q, const struct series_view *v, size_t
             return false;
         columns_join_runs(out, n0, hn0, n1, hn1);
     }
+
     size_t n1 = out->n, hn1 = out->hn;
     for (size_t i = 0; i < v->ooo_open_count; i++) {
         const struct raw_sample *s = &v->ooo_open[i];
@@ -122,6 +135,7 @@ static bool read_ooo(struct head_querier *q, const struct series_view *v, size_t
             columns_push(out, s->t, f64_from_bits(s->v));
             continue;
         }
+
         struct float_histogram *h = ARENA_NEW(columns_arena(out), struct float_histogram);
         if (s->h)
             float_histogram_from_int(columns_arena(out), s->h, h);
@@ -140,24 +154,26 @@ static bool out_of_memory(struct err *err)
     return err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
 }
 
-static void stay_inside(const struct querier *q, int64_t *mint, int64_t *maxt)
+static void clamp_range(const struct querier *q, int64_t *mint, int64_t *maxt)
 {
     *mint = *mint > q->mint ? *mint : q->mint;
     *maxt = *maxt < q->maxt ? *maxt : q->maxt;
 }
 
-static struct series_view look(const struct head_view *v, int64_t mint, int64_t maxt)
+static struct series_view load_view(const struct head_view *v, int64_t mint, int64_t maxt)
 {
     struct head_querier *q = v->q;
     arena_reset(&q->scratch);
-    return series_look(q->h, head_at(q->h, v->slot), v->slot, &q->user, mint, maxt, &q->scratch);
+    return series_get_view(q->h, head_at(q->h, v->slot), v->slot, &q->user, mint, maxt,
+                           &q->scratch);
 }
 
-/* All that the series has is in order, there, and visible. The stripe is held. */
-static bool is_plain(const struct head_view *v, const struct head_series *s)
+/* Returns whether the series ends in a float chunk, is fully visible, and has no tombstones or
+ * out-of-order samples. The caller holds the stripe lock. */
+static bool is_cacheable(const struct head_view *v, const struct head_series *s)
 {
     const struct series_extra *x = s->extra;
-    return s->open == OPEN_FLOAT && (!x || x->gone.n + x->ooo.n + x->ooo_chunks_count == 0) &&
+    return s->open == OPEN_FLOAT && (!x || x->deleted.n + x->ooo.n + x->ooo_chunks_count == 0) &&
            series_all_visible(v->q->h, s, v->slot, &v->q->user);
 }
 
@@ -165,10 +181,10 @@ static bool read_recent(const struct head_view *v, int64_t mint, int64_t maxt, s
 {
     struct head *h = v->q->h;
     const struct head_series *s = head_at(h, v->slot);
-    struct lock *lock = &head_stripe(h, s)->lock;
-    lock_take(lock);
-    bool known = is_plain(v, s) && recent_read(h, s, v->slot, mint, maxt, out);
-    lock_give(lock);
+    struct mutex *lock = &head_stripe(h, s)->lock;
+    mutex_lock(lock);
+    bool known = is_cacheable(v, s) && recent_read(h, s, v->slot, mint, maxt, out);
+    mutex_unlock(lock);
     return known;
 }
 
@@ -177,11 +193,11 @@ static void keep_recent(const struct head_view *v, int64_t mint, int64_t maxt,
 {
     struct head *h = v->q->h;
     const struct head_series *s = head_at(h, v->slot);
-    struct lock *lock = &head_stripe(h, s)->lock;
-    lock_take(lock);
-    if (is_plain(v, s) && s->floats.t <= maxt)
+    struct mutex *lock = &head_stripe(h, s)->lock;
+    mutex_lock(lock);
+    if (is_cacheable(v, s) && s->floats.t <= maxt)
         recent_keep(h, v->slot, mint, out->t + n0, out->v + n0, out->n - n0);
-    lock_give(lock);
+    mutex_unlock(lock);
 }
 
 static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
@@ -189,62 +205,69 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
 {
     struct head_view *v = container_of(base, struct head_view, base);
     size_t n0 = out->n, hn0 = out->hn;
-    stay_inside(&v->q->base, &mint, &maxt);
+    clamp_range(&v->q->base, &mint, &maxt);
+
     if (v->has_newest && v->newest.t <= maxt) {
         if (v->newest.t >= mint)
             columns_push(out, v->newest.t, v->newest.v);
         return true;
     }
+
     if (v->repeats && read_recent(v, mint, maxt, out))
         return true;
-    const struct series_view seen = look(v, mint, maxt);
-    if (!read_in_order(v->q, &seen, mint, maxt, out, err) ||
-        !read_ooo(v->q, &seen, n0, hn0, mint, maxt, out, err))
+
+    const struct series_view view = load_view(v, mint, maxt);
+    if (!read_in_order(v->q, &view, mint, maxt, out, err) ||
+        !read_ooo(v->q, &view, n0, hn0, mint, maxt, out, err))
         return err_wrap(err, "head");
-    columns_drop_intervals(out, n0, hn0, &seen.gone);
+    columns_drop_intervals(out, n0, hn0, &view.deleted);
+
     if (v->repeats && out->hn == hn0)
         keep_recent(v, mint, maxt, out, n0);
     return true;
 }
 
-bool head_show_chunk(const struct encoded_chunk *c, const struct intervals *gone,
-                     chunk_visit *visit, void *arg, struct err *err)
+bool head_visit_chunk(const struct encoded_chunk *c, const struct intervals *deleted,
+                      chunk_visit *visit, void *arg, struct err *err)
 {
-    if (intervals_contain(gone, c->mint, c->maxt))
+    if (intervals_contain(deleted, c->mint, c->maxt))
         return true;
-    return intervals_overlap(gone, c->mint, c->maxt) ? chunk_without(c, gone, visit, arg, err)
-                                                     : visit(arg, c, err);
+    return intervals_overlap(deleted, c->mint, c->maxt) ? chunk_without(c, deleted, visit, arg, err)
+                                                        : visit(arg, c, err);
 }
 
-static bool show_mapped(struct head_querier *q, uint64_t ref, int64_t mint, int64_t maxt,
-                        const struct intervals *gone, chunk_visit *visit, void *arg,
-                        struct err *err)
+static bool visit_mapped(struct head_querier *q, uint64_t ref, int64_t mint, int64_t maxt,
+                         const struct intervals *deleted, chunk_visit *visit, void *arg,
+                         struct err *err)
 {
     struct encoded_chunk c = { .mint = mint, .maxt = maxt };
     return mapper_read(&q->h->mapper, ref, &q->bytes, &c.encoding, &c.bytes, err) &&
-           head_show_chunk(&c, gone, visit, arg, err);
+           head_visit_chunk(&c, deleted, visit, arg, err);
 }
 
 static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
                         void *arg, struct err *err)
 {
     struct head_view *v = container_of(base, struct head_view, base);
-    stay_inside(&v->q->base, &mint, &maxt);
-    const struct series_view seen = look(v, mint, maxt);
+    clamp_range(&v->q->base, &mint, &maxt);
+    const struct series_view view = load_view(v, mint, maxt);
     bool ok = true;
-    for (size_t i = 0; ok && i < seen.full_count; i++) {
-        const struct head_chunk *c = &seen.full[i];
-        ok = show_mapped(v->q, c->ref, c->mint, c->mint + (int64_t)c->span, &seen.gone, visit, arg,
-                         err);
+
+    for (size_t i = 0; ok && i < view.full_count; i++) {
+        const struct head_chunk *c = &view.full[i];
+        ok = visit_mapped(v->q, c->ref, c->mint, c->mint + (int64_t)c->span, &view.deleted, visit,
+                          arg, err);
     }
-    if (ok && seen.open_encoding != CHUNK_NONE) {
-        struct encoded_chunk c = { seen.open_mint, seen.open_maxt, seen.open_encoding, seen.open };
-        ok = head_show_chunk(&c, &seen.gone, visit, arg, err);
+
+    if (ok && view.open_encoding != CHUNK_NONE) {
+        struct encoded_chunk c = { view.open_mint, view.open_maxt, view.open_encoding, view.open };
+        ok = head_visit_chunk(&c, &view.deleted, visit, arg, err);
     }
-    for (size_t i = 0; ok && i < seen.ooo_count; i++)
-        ok = show_mapped(v->q, seen.ooo[i].ref, seen.ooo[i].mint, seen.ooo[i].maxt, &seen.gone,
-                         visit, arg, err);
-    struct raw_samples open = { .v = seen.ooo_open, .n = seen.ooo_open_count };
+
+    for (size_t i = 0; ok && i < view.ooo_count; i++)
+        ok = visit_mapped(v->q, view.ooo[i].ref, view.ooo[i].mint, view.ooo[i].maxt, &view.deleted,
+                          visit, arg, err);
+    struct raw_samples open = { .v = view.ooo_open, .n = view.ooo_open_count };
     return ok && raw_encode(&open, (struct raw_limits){ 0 }, visit, arg, err);
 }
 
@@ -259,9 +282,10 @@ static bool overlaps(const struct head_series *s, int64_t mint, int64_t maxt)
            (x && x->ooo.n && x->ooo.v[0].t <= maxt && x->ooo.v[x->ooo.n - 1].t >= mint);
 }
 
-/* Is there something in the querier's range? Notes the newest sample, where that is all that is wanted and it is at hand. The stripe
- * is held. */
-static bool look_ahead(const struct head_set *set, const struct head_series *s, struct head_view *v)
+/* Returns whether the series has data in the querier's range. If only the newest sample is needed
+ * and it requires no decoding, it is stored in v. The caller holds the stripe lock. */
+static bool prepare_view(const struct head_set *set, const struct head_series *s,
+                         struct head_view *v)
 {
     struct head_querier *q = set->q;
     struct raw_sample newest;
@@ -273,8 +297,8 @@ static bool look_ahead(const struct head_set *set, const struct head_series *s, 
     return true;
 }
 
-/* Series lie anywhere in memory: their records are asked for all at once, and then what those point at. Inline for the reason that
- * series_prefetch() has. */
+/* Prefetches the structs of the next n series, which are scattered in memory, and then the data
+ * that they point to. It must be inlined for the same reason as series_prefetch(). */
 static inline __attribute__((always_inline)) void prefetch(const struct head_set *set, size_t n)
 {
     struct head *h = set->q->h;
@@ -291,18 +315,21 @@ static inline __attribute__((always_inline)) void prefetch(const struct head_set
     }
 }
 
-/* The index lock is held. */
-static bool make_ready(struct head_set *set, const struct head_view *views, size_t n)
+/* Copies the views into the query's arena and resolves their labels. Returns false if the arena is
+ * full. The caller holds the index lock. */
+static bool publish_views(struct head_set *set, const struct head_view *views, size_t n)
 {
     const struct head *h = set->q->h;
     size_t bytes = n * sizeof *views;
     for (size_t i = 0; i < n; i++)
         bytes += head_at(h, views[i].slot)->labels_count * sizeof(struct label);
+
     if (!set->base.may_reuse || !set->ready || bytes > set->ready_bytes) {
         set->ready_bytes = bytes;
         if (!(set->ready = arena_try_alloc(set->q->base.arena, bytes)))
             return false;
     }
+
     struct label *labels = (struct label *)(void *)(set->ready + n);
     for (size_t i = 0; i < n; labels += set->ready[i++].base.labels.n) {
         set->ready[i] = views[i];
@@ -312,16 +339,18 @@ static bool make_ready(struct head_set *set, const struct head_view *views, size
     return true;
 }
 
-/* Of the next few slots; it may be that none of them has anything. */
+/* Prepares the series of the next few slots. The result is empty if none of them has data in the
+ * range. */
 static bool fill_ready(struct head_set *set, struct err *err)
 {
-    ASSERT(set->ready_at == set->ready_n); /* all that were ready have been given */
+    ASSERT(set->ready_at == set->ready_n); /* All prepared series must have been returned. */
     struct head_querier *q = set->q;
     struct stripe *held = NULL;
     size_t n = set->n - set->at < LABELS_AHEAD ? set->n - set->at : LABELS_AHEAD;
     struct head_view views[LABELS_AHEAD];
     set->ready_n = set->ready_at = 0;
-    rwlock_take_read(&q->h->index_lock);
+
+    rwlock_read_lock(&q->h->index_lock);
     prefetch(set, n);
     for (; n > 0 && set->ready_n < set->left; n--) {
         struct head_view *v = &views[set->ready_n];
@@ -330,15 +359,16 @@ static bool fill_ready(struct head_set *set, struct err *err)
                                  .slot = set->slots[set->at++],
                                  .repeats = set->repeats };
         const struct head_series *s = head_at(q->h, v->slot);
-        ASSERT(s->labels != NULL); /* Q1: it may have died, but is not freed */
+        ASSERT(s->labels != NULL); /* The series may be dead, but it has not been freed (Q1). */
         stripe_change(&held, head_stripe(q->h, s));
-        set->ready_n += look_ahead(set, s, v);
+        set->ready_n += prepare_view(set, s, v);
     }
     stripe_change(&held, NULL);
     ASSERT(set->ready_n <= set->left);
     set->left -= set->ready_n;
-    bool ok = make_ready(set, views, set->ready_n);
-    rwlock_give_read(&q->h->index_lock);
+
+    bool ok = publish_views(set, views, set->ready_n);
+    rwlock_read_unlock(&q->h->index_lock);
     set->ready_n = ok ? set->ready_n : 0;
     return ok || out_of_memory(err);
 }
@@ -365,10 +395,12 @@ bool head_matching(struct head *h, const struct matchers *ms, struct arena *a, u
     struct postings *p = postings_for_matchers(&h->index.source, a, ms, err);
     if (!p)
         return false;
+
     *slots = arena_try_alloc_array(a, p->estimate + 1, sizeof **slots);
     *n = 0;
     if (!*slots)
         return out_of_memory(err);
+
     while (postings_next(p)) {
         uint32_t slot = memindex_slot(&h->index, p->at);
         if (slot)
@@ -379,7 +411,7 @@ bool head_matching(struct head *h, const struct matchers *ms, struct arena *a, u
 
 uint32_t *head_sorted_slots(struct head *h, size_t *n)
 {
-    rwlock_take_read(&h->index_lock);
+    rwlock_read_lock(&h->index_lock);
     uint32_t *slots = mem_alloc_array(h->index.all.n, sizeof *slots);
     const uint32_t *ids = id_list_at(&h->index.all);
     *n = 0;
@@ -389,7 +421,7 @@ uint32_t *head_sorted_slots(struct head *h, size_t *n)
             slots[(*n)++] = slot - 1;
     }
     head_sort(h, slots, *n);
-    rwlock_give_read(&h->index_lock);
+    rwlock_read_unlock(&h->index_lock);
     return slots;
 }
 
@@ -407,23 +439,25 @@ static bool head_select(struct querier *base, const struct matchers *ms,
                               .q = q,
                               .left = hints && hints->limit ? hints->limit : SIZE_MAX,
                               .newest = hints && hints->newest };
-    rwlock_take_read(&q->h->index_lock);
-    bool known = selections_get(q->h, ms, base->arena, &set->slots, &set->n);
+
+    rwlock_read_lock(&q->h->index_lock);
+    bool known = select_cache_get(q->h, ms, base->arena, &set->slots, &set->n);
     set->repeats = known && hints && hints->step_ms == 0 && hints->range_ms > 0;
     bool ok = known || head_matching(q->h, ms, base->arena, &set->slots, &set->n, err);
     if (ok && !known && !(hints && hints->unsorted)) {
         head_sort(q->h, set->slots, set->n);
-        selections_put(q->h, ms, set->slots, set->n);
+        select_cache_put(q->h, ms, set->slots, set->n);
     }
-    rwlock_give_read(&q->h->index_lock);
+    rwlock_read_unlock(&q->h->index_lock);
     *out = &set->base;
     return ok;
 }
 
 /* ---- names and values ---- */
 
-/* Nothing of the head is as new as the range; late samples are older than the newest. */
-static bool is_over(const struct head_querier *q)
+/* Returns whether the range starts after the newest sample of the head. Out-of-order samples are
+ * older than that sample. */
+static bool range_is_after_head(const struct head_querier *q)
 {
     return time_load(&q->h->maxt) < q->base.mint;
 }
@@ -434,7 +468,8 @@ static int by_sym(const void *x, const void *y)
     return a < b ? -1 : a > b;
 }
 
-/* Distinct syms as sorted texts. */
+/* Converts symbols to a sorted list of distinct strings, with at most `limit` entries if that is
+ * not 0. */
 static bool syms_to_strs(struct head_querier *q, sym *v, size_t n, size_t limit, struct strs *out,
                          struct err *err)
 {
@@ -444,11 +479,13 @@ static bool syms_to_strs(struct head_querier *q, sym *v, size_t n, size_t limit,
         if (unique == 0 || v[unique - 1] != v[i])
             v[unique++] = v[i];
     }
+
     out->v = arena_try_alloc_array(q->base.arena, unique, sizeof *out->v);
     if (!out->v)
         return out_of_memory(err);
     for (size_t i = 0; i < unique; i++)
         out->v[out->n++] = memindex_text(&q->h->index, v[i]);
+
     str_sort(out->v, out->n);
     if (limit && out->n > limit)
         out->n = limit;
@@ -461,6 +498,7 @@ static bool values_of_name(struct head_querier *q, struct str name, const struct
     size_t n;
     struct index_entry **v = memindex_values(&q->h->index, name, &n);
     out->v = arena_try_alloc_array(q->base.arena, limit && limit < n ? limit : n, sizeof *out->v);
+
     for (size_t i = 0; out->v && i < n && (limit == 0 || out->n < limit); i++) {
         struct str text = memindex_text(&q->h->index, v[i]->value);
         bool wanted = true;
@@ -473,7 +511,8 @@ static bool values_of_name(struct head_querier *q, struct str name, const struct
     return out->v || out_of_memory(err);
 }
 
-/* Syms of the values of `name` (or, with name.p NULL, of all names) of the series that match. */
+/* Collects from the matching series the symbols of the values of `name`, or of all label names if
+ * name.p is NULL. The caller frees *v. */
 static bool gather_syms(struct head_querier *q, const struct matchers *ms, struct str name, sym **v,
                         size_t *n, struct err *err)
 {
@@ -483,6 +522,7 @@ static bool gather_syms(struct head_querier *q, const struct matchers *ms, struc
     sym wanted = name.p ? symtab_find(h->index.symbols, name) : UINT32_MAX;
     *v = NULL;
     *n = 0;
+
     if (!head_matching(h, ms, q->base.arena, &slots, &slots_n, err))
         return false;
     for (size_t i = 0; i < slots_n; i++) {
@@ -505,11 +545,13 @@ static bool head_label_values(struct querier *base, struct str name, const struc
     struct head_querier *q = querier_of(base);
     bool others = false, ok;
     *out = (struct strs){ 0 };
-    if (is_over(q))
+    if (range_is_after_head(q))
         return true;
+
     for (size_t i = 0; ms && i < ms->n; i++)
         others |= !str_eq(ms->v[i].name, name);
-    rwlock_take_read(&q->h->index_lock);
+
+    rwlock_read_lock(&q->h->index_lock);
     if (others) {
         sym *v;
         size_t n;
@@ -518,7 +560,7 @@ static bool head_label_values(struct querier *base, struct str name, const struc
     } else {
         ok = values_of_name(q, name, ms, limit, out, err);
     }
-    rwlock_give_read(&q->h->index_lock);
+    rwlock_read_unlock(&q->h->index_lock);
     return ok;
 }
 
@@ -530,9 +572,10 @@ static bool head_label_names(struct querier *base, const struct matchers *ms, si
     size_t n = 0;
     bool ok = true;
     *out = (struct strs){ 0 };
-    if (is_over(q))
+    if (range_is_after_head(q))
         return true;
-    rwlock_take_read(&q->h->index_lock);
+
+    rwlock_read_lock(&q->h->index_lock);
     if (ms && ms->n) {
         ok = gather_syms(q, ms, (struct str){ 0 }, &v, &n, err);
     } else {
@@ -542,7 +585,7 @@ static bool head_label_names(struct querier *base, const struct matchers *ms, si
             v[n++] = e->name;
     }
     ok = ok && syms_to_strs(q, v, n, limit, out, err);
-    rwlock_give_read(&q->h->index_lock);
+    rwlock_read_unlock(&q->h->index_lock);
     mem_free(v);
     return ok;
 }
@@ -565,15 +608,16 @@ static bool head_querier_metadata(struct querier *base, struct labels labels,
     struct head_series *s = head_series_get(q->h, labels, 0, false, &created, &slot);
     if (!s)
         return false;
-    struct lock *lock = &head_stripe(q->h, s)->lock;
-    lock_take(lock);
+
+    struct mutex *lock = &head_stripe(q->h, s)->lock;
+    mutex_lock(lock);
     if (s->extra && s->extra->metadata) {
         const struct series_metadata *m = s->extra->metadata;
         *out = (struct series_metadata){ m->type, arena_str(base->arena, m->unit),
                                          arena_str(base->arena, m->help) };
         found = true;
     }
-    lock_give(lock);
+    mutex_unlock(lock);
     return found;
 }
 

@@ -1,6 +1,10 @@
-/* R1  v[0..n) are the samples of the series with t >= from, ascending, up to some moment. The record has the newest sample and how
- *     long before it the one before it was: so it is known whether none or one has come since.
- * R2  When there is no room the oldest make it; `capacity` is a little more than who asked for the longest window needs. */
+/* The cache of recent samples (see recent_int.h).
+ *
+ * - R1: v[0..n) holds the samples of the series with t >= from, in time order, up to the last read.
+ *   The series struct has the newest sample and its distance from the previous one. That is enough
+ *   to tell whether no sample or exactly one has been appended since.
+ * - R2: A full entry evicts its oldest samples. Its capacity is slightly more than the longest
+ *   requested range needs. */
 #include "tsdb/head/recent_int.h"
 
 #include "base/mem.h"
@@ -18,23 +22,26 @@ void recents_deinit(struct recents *r)
     mem_free(r->segments);
 }
 
-static struct recent **place_of(struct head *h, uint32_t slot)
+static struct recent **entry_pointer(struct head *h, uint32_t slot)
 {
     struct recent **segment =
         atomic_load_explicit(&h->recents.segments[slot / SERIES_PER_SEGMENT], memory_order_acquire);
     return segment ? &segment[slot % SERIES_PER_SEGMENT] : NULL;
 }
 
-static struct recent **make_place(struct head *h, uint32_t slot)
+static struct recent **reserve_entry_pointer(struct head *h, uint32_t slot)
 {
     struct recent **fresh, **none = NULL;
-    if (!place_of(h, slot)) { /* the segment's other series have other stripes */
+
+    /* Another thread may allocate the segment concurrently, because its other series have different
+     * stripe locks. */
+    if (!entry_pointer(h, slot)) {
         fresh = mem_alloc_array(SERIES_PER_SEGMENT, sizeof *fresh);
         if (!atomic_compare_exchange_strong(&h->recents.segments[slot / SERIES_PER_SEGMENT], &none,
                                             fresh))
             mem_free(fresh);
     }
-    return place_of(h, slot);
+    return entry_pointer(h, slot);
 }
 
 static size_t bytes_of(size_t capacity)
@@ -45,10 +52,10 @@ static size_t bytes_of(size_t capacity)
 static void push(struct recent *r, int64_t t, double v)
 {
     if (r->n == r->capacity) {
-        uint16_t gone = (uint16_t)(1 + r->capacity / 8);
-        ASSERT(gone < r->n); /* R1: the newest stays */
-        r->n = (uint16_t)(r->n - gone);
-        memmove(r->v, r->v + gone, r->n * sizeof *r->v);
+        uint16_t evicted = (uint16_t)(1 + r->capacity / 8);
+        ASSERT(evicted < r->n); /* The newest sample must remain (R1). */
+        r->n = (uint16_t)(r->n - evicted);
+        memmove(r->v, r->v + evicted, r->n * sizeof *r->v);
         r->from = r->v[0].t;
     }
     ASSERT(t > r->v[r->n - 1].t); /* R1 */
@@ -58,9 +65,11 @@ static void push(struct recent *r, int64_t t, double v)
 bool recent_read(struct head *h, const struct head_series *s, uint32_t slot, int64_t mint,
                  int64_t maxt, struct columns *out)
 {
-    struct recent **place = place_of(h, slot), *r = place ? *place : NULL;
+    struct recent **entry = entry_pointer(h, slot), *r = entry ? *entry : NULL;
     if (!r || r->from > mint || s->open != OPEN_FLOAT)
         return false;
+
+    /* Catch up if exactly one sample has been appended since the last read. */
     if (r->v[r->n - 1].t != s->floats.t) {
         if (r->v[r->n - 1].t != s->floats.t - (int64_t)s->floats.delta)
             return false;
@@ -68,11 +77,13 @@ bool recent_read(struct head *h, const struct head_series *s, uint32_t slot, int
         if (r->from > mint)
             return false;
     }
+
     size_t from = 0, to = r->n;
     while (from < to && r->v[from].t < mint)
         from++;
     while (to > from && r->v[to - 1].t > maxt)
         to--;
+
     columns_reserve(out, to - from);
     int64_t *t = out->t + out->n;
     double *v = out->v + out->n;
@@ -91,25 +102,29 @@ void recent_keep(struct head *h, uint32_t slot, int64_t mint, const int64_t *t, 
     if (n == 0 || n > RECENT_SAMPLES_MAX ||
         atomic_load_explicit(&h->recents.bytes, memory_order_relaxed) > RECENT_BYTES_MAX)
         return;
+
     recent_drop(h, slot);
-    struct recent **place = make_place(h, slot), *r = pool_take(&h->pool, bytes_of(capacity), &got);
-    ASSERT(*place == NULL);
+    struct recent **entry = reserve_entry_pointer(h, slot),
+                  *r = pool_alloc(&h->pool, bytes_of(capacity), &got);
+    ASSERT(*entry == NULL);
     *r = (struct recent){ .from = mint, .capacity = (uint16_t)capacity };
     for (size_t i = 0; i < n; i++)
         r->v[r->n++] = (struct recent_sample){ t[i], v[i] };
+
     atomic_fetch_add_explicit(&h->recents.bytes, bytes_of(capacity), memory_order_relaxed);
-    __atomic_store_n(place, r,
-                     __ATOMIC_RELAXED); /* recent_prefetch() reads it without the stripe */
+
+    /* The store is atomic because recent_prefetch() reads the pointer without the stripe lock. */
+    __atomic_store_n(entry, r, __ATOMIC_RELAXED);
 }
 
 void recent_drop(struct head *h, uint32_t slot)
 {
-    struct recent **place = place_of(h, slot);
-    if (!place || !*place)
+    struct recent **entry = entry_pointer(h, slot);
+    if (!entry || !*entry)
         return;
-    size_t bytes = bytes_of((*place)->capacity);
+    size_t bytes = bytes_of((*entry)->capacity);
     ASSERT(atomic_load(&h->recents.bytes) >= bytes);
-    pool_give(&h->pool, *place, bytes);
+    pool_free(&h->pool, *entry, bytes);
     atomic_fetch_sub_explicit(&h->recents.bytes, bytes, memory_order_relaxed);
-    __atomic_store_n(place, NULL, __ATOMIC_RELAXED);
+    __atomic_store_n(entry, NULL, __ATOMIC_RELAXED);
 }

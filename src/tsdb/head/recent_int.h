@@ -1,11 +1,13 @@
-/* The newest samples of series that rules and dashboards look at, decoded. They want the last minutes of the same series again and
- * again, and an open chunk can only be read from its beginning; but what has come since the last time is mostly one sample, and
- * that is in the series' record.
+/* A cache of the newest decoded samples of series that are queried repeatedly. Rules and dashboards
+ * read the last few minutes of the same series over and over, but a chunk can only be decoded from
+ * its start. Usually just one sample has been added since the previous read, and that sample is
+ * available in the series struct.
  *
- * Kept for selections that are asked for repeatedly (select_cache_int.h). Everything is dropped when the head is truncated: what is
- * still wanted is back after one reading. Floats only, and only of series without anything out of order or deleted.
+ * Only series from the select cache (select_cache_int.h) are cached, and only if they hold floats
+ * and have no out-of-order samples or tombstones. Head truncation empties the cache; the next read
+ * fills it again. The limits are RECENT_SAMPLES_MAX per series and RECENT_BYTES_MAX in total.
  *
- * Thread: any, with the series' stripe held. Bounds: RECENT_SAMPLES_MAX of a series, RECENT_BYTES_MAX in all. */
+ * The functions may be called on any thread, with the stripe lock of the series held. */
 #ifndef TOCSIN_TSDB_HEAD_RECENT_INT_H
 #define TOCSIN_TSDB_HEAD_RECENT_INT_H
 
@@ -19,7 +21,7 @@
 struct head;
 struct head_series;
 struct recent {
-    int64_t from; /* all samples from here on are there */
+    int64_t from; /* The entry has every sample from this time onward. */
     uint16_t n, capacity;
     struct recent_sample {
         int64_t t;
@@ -27,18 +29,27 @@ struct recent {
     } v[];
 };
 struct recents {
-    _Atomic(struct recent **) *segments; /* as the head's; by slot. NULL: none */
+    /* Indexed by slot, in segments like those of the head. Missing segments and entries are NULL.
+     */
+    _Atomic(struct recent **) *segments;
     _Atomic uint64_t bytes;
 };
 void recents_init(struct recents *r);
-void recents_deinit(struct recents *r); /* before the head's pool */
 
-/* Appends the samples in [mint, maxt], if they are known here; all that the series has is visible to the reader. */
+/* Frees the table. Must be called before the head's pool is freed. */
+void recents_deinit(struct recents *r);
+
+/* Appends the samples in [mint, maxt] to out, or returns false if the cache does not cover the
+ * range. All samples of the series must be visible to the reader. */
 bool recent_read(struct head *h, const struct head_series *s, uint32_t slot, int64_t mint,
                  int64_t maxt, struct columns *out);
-/* What reading from `mint` on to the end gave. */
+
+/* Caches a copy of the n samples that the series has from mint to its end. Does nothing if a limit
+ * is exceeded. */
 void recent_keep(struct head *h, uint32_t slot, int64_t mint, const int64_t *t, const double *v,
                  size_t n);
+
+/* Frees the entry of a slot, if it has one. */
 void recent_drop(struct head *h, uint32_t slot);
 
 #endif

@@ -1,18 +1,20 @@
-/* Filling the head at opening: chunks_head, checkpoint, log, write-behind log, in this order (docs/formats/tsdb.md;
- * upstream tsdb/head.go Init, head_wal.go).
+/* Rebuilds the head at startup from chunks_head, the checkpoint, the WAL and the WBL, in this order
+ * (docs/formats/tsdb.md). Prometheus does the same in tsdb/head.go and tsdb/head_wal.go.
  *
- * R1  Full chunks are attached to their series when the series' record is met; samples that they cover are skipped, so
- *     that what is read twice is there once.
- * R2  Samples of unknown references are counted and skipped; what is not in order is dropped silently, because the log has
- *     what a commit was given, not what it kept.
- *     A reference that was met anywhere, known or not, is never given to a new series: what is still on disk under it
- *     would be taken for that series' at the next start.
- * R3  A damaged log is cut behind its last good record and what was loaded stays; damage in the write-behind log is
- *     repaired there alone; damage in a checkpoint, or a segment that is missing, refuses the opening.
- * R4  Damaged chunks_head files go, with all later ones; their samples come back from the log as far as it reaches.
+ * - R1: Full chunks are attached to a series when its series record is read. WAL samples that those
+ *   chunks cover are skipped, so no sample is loaded twice.
+ * - R2: Samples with unknown refs are counted and skipped. Samples that are out of order are
+ *   dropped silently, because the WAL holds what a commit received and not only what it accepted. A
+ *   ref that appears anywhere, known or not, is never assigned to a new series, because the next
+ *   startup would attribute the old data to that series.
+ * - R3: A corrupt WAL is truncated after its last valid record, and the data loaded so far is kept.
+ *   Corruption in the WBL affects only the WBL. A corrupt checkpoint or a missing segment makes
+ *   startup fail.
+ * - R4: A corrupt file in chunks_head is removed together with all later ones. Their samples are
+ *   restored from the WAL as far as it reaches back.
  *
- * Memory: beside the head, a map from references to series, the list of chunks that wait for theirs, and an eighth of the
- * head for samples that wait for their series. */
+ * In addition to the head, replay needs a map from refs to series, the chunks whose series have not
+ * been read yet, and up to an eighth of the head's size for staged samples. */
 #include "tsdb/head/head_int.h"
 
 #include "base/log.h"
@@ -24,44 +26,47 @@
 
 #include <stdlib.h>
 
-#define REF_MAX (UINT64_C(1) << 40) /* larger ones are no references */
+/* Refs from this value on are treated as invalid. */
+#define REF_MAX (UINT64_C(1) << 40)
 
-/* Chunks of one reference, found before its series record. */
+/* The chunks of one ref, kept until its series record is read. */
 struct found_chunks {
     struct mapped_chunk *v;
     size_t n, capacity;
 };
 
-#define DENSE_PER_SERIES                                                                           \
-    16 /* a table by reference is used while it has at most so many places a series */
+/* Refs are looked up in an array as long as it needs at most this many elements per series. */
+#define DENSE_PER_SERIES 16
 
 struct replay {
     struct head *h;
-    struct stage *stage; /* while the log is read */
+    struct stage *stage; /* Exists only while the WAL is read. */
     int64_t min_valid;
     struct map64 found; /* ref -> struct found_chunks */
     bool out_of_sequence;
-    uint32_t *by_ref; /* slot + 1, for references below dense_n */
+    uint32_t *by_ref; /* Maps a ref below dense_n to slot + 1. */
     uint64_t dense_n, series_n;
-    struct map64 sparse; /* the others: slot + 1 */
+    struct map64 sparse; /* Maps the other refs to slot + 1. */
     struct record record;
-    struct wal_times times; /* of the log */
+    struct wal_times times; /* The time index of the WAL. */
     uint64_t unknown_samples, unknown_histograms, unknown_exemplars, unknown_tombstones,
         unknown_metadata, unknown_markers;
     bool wbl;
-    struct buf marked_chunk; /* the one that a marker names, and what is in it */
+
+    /* Scratch space for the chunk that a marker refers to, and for its samples. */
+    struct buf marked_chunk;
     struct raw_samples marked_samples;
-    bool lost_chunks;    /* a marker named a chunk that is not there */
-    bool removed_chunks; /* files of chunks were damaged */
-    uint64_t *old_refs;  /* replaced by later ones of the same labels */
+    bool lost_chunks;    /* A marker referred to a chunk that does not exist. */
+    bool removed_chunks; /* Corrupt chunk files were removed. */
+    uint64_t *old_refs;  /* Refs that were superseded by a later ref for the same labels. */
     size_t old_refs_n, old_refs_capacity;
-    uint64_t highest_ref; /* of anything that was read: none of them is given to a new series */
+    uint64_t highest_ref; /* The highest ref that was read; new series get higher ones (R2). */
     struct wal_bounds seen, seen_ooo;
 };
 
 /* ---- references ---- */
 
-static void note_ref(struct replay *r, uint64_t ref)
+static void track_ref(struct replay *r, uint64_t ref)
 {
     if (ref > r->highest_ref && ref < REF_MAX)
         r->highest_ref = ref;
@@ -76,13 +81,15 @@ static void ref_put(struct replay *r, uint64_t ref, uint32_t slot)
         memset(r->by_ref + r->dense_n, 0, (size_t)(n - r->dense_n) * sizeof *r->by_ref);
         r->dense_n = n;
     }
+
     if (ref < r->dense_n)
         r->by_ref[ref] = slot + 1;
     else
         map64_put(&r->sparse, ref, (void *)(uintptr_t)(slot + 1));
 }
 
-static uint32_t ref_slot(const struct replay *r, uint64_t ref) /* slot + 1; 0: unknown */
+/* Returns slot + 1 for a ref, or 0 if it is unknown. */
+static uint32_t ref_slot(const struct replay *r, uint64_t ref)
 {
     if (LIKELY(ref < r->dense_n && r->by_ref[ref]))
         return r->by_ref[ref];
@@ -101,20 +108,24 @@ static void found_free(struct replay *r)
     map64_deinit(&r->found);
 }
 
-static void found_visit(void *arg, const struct mapped_chunk *c)
+/* Remembers a chunk from chunks_head, unless it is invalid or already in a block, and checks that
+ * the in-order chunks of its series ascend. */
+static void remember_chunk(void *arg, const struct mapped_chunk *c)
 {
     struct replay *r = arg;
-    note_ref(r, c->series_ref);
+    track_ref(r, c->series_ref);
     if (!chunk_encoding_known(c->encoding) || c->maxt < c->mint)
         return;
     if (!c->out_of_order &&
         (c->maxt < r->min_valid || (uint64_t)c->maxt - (uint64_t)c->mint > UINT32_MAX))
         return;
+
     struct found_chunks *f = map64_get(&r->found, c->series_ref);
     if (!f) {
         f = MEM_NEW(struct found_chunks);
         map64_put(&r->found, c->series_ref, f);
     }
+
     for (size_t i = f->n; !c->out_of_order && i-- > 0;) {
         if (f->v[i].out_of_order)
             continue;
@@ -122,19 +133,24 @@ static void found_visit(void *arg, const struct mapped_chunk *c)
             r->out_of_sequence = true;
         break;
     }
+
     MEM_RESERVE(f->v, f->capacity, f->n + 1);
     f->v[f->n++] = *c;
 }
 
-/* What is in those files is in the log, too, but before the place of a snapshot: none may be used from now on, also not by
- * the next start, which will not see the damage. */
+/* Removes the chunk files from number `from` onward, and all chunk snapshots. The samples of those
+ * files are in the WAL before the position of a snapshot. No snapshot may be used again, not even
+ * by the next startup, which would no longer see the corruption. */
 static bool remove_chunk_files(struct replay *r, uint32_t from, struct err *err)
 {
     struct head *h = r->h;
-    ASSERT(r->found.count == 0 && h->series_count == 0); /* R4: nothing refers to them */
+
+    /* No series refers to the files yet (R4). */
+    ASSERT(r->found.count == 0 && h->series_count == 0);
     log_info("Deleting mmapped chunk files", LOG_INT("from", from));
     counter_add(&h->stats.mmap_corruptions, 1);
     r->removed_chunks = true;
+
     if (!h->o.read_only) {
         head_snapshots_remove(h);
         if (!h->fs->sync_dir(h->fs, buf_view(&h->dir.text), err))
@@ -145,20 +161,22 @@ static bool remove_chunk_files(struct replay *r, uint32_t from, struct err *err)
 
 static bool load_chunks(struct replay *r, struct err *err)
 {
-    struct err own = { 0 };
+    struct err cause = { 0 };
     uint32_t bad = 0;
-    if (!mapper_walk(&r->h->mapper, found_visit, r, &bad, &own)) {
-        log_error("Loading on-disk chunks failed", LOG_ERR(&own));
+    if (!mapper_walk(&r->h->mapper, remember_chunk, r, &bad, &cause)) {
+        log_error("Loading on-disk chunks failed", LOG_ERR(&cause));
         found_free(r);
         r->out_of_sequence = false;
         if (!remove_chunk_files(r, bad, err))
             return false;
+
         struct err again = { 0 };
-        if (!mapper_walk(&r->h->mapper, found_visit, r, &bad, &again)) {
+        if (!mapper_walk(&r->h->mapper, remember_chunk, r, &bad, &again)) {
             found_free(r);
             return remove_chunk_files(r, 0, err);
         }
     }
+
     if (r->out_of_sequence) {
         log_error("Loading on-disk chunks failed",
                   LOG_CSTR("err", "out of sequence m-mapped chunk"));
@@ -170,10 +188,12 @@ static bool load_chunks(struct replay *r, struct err *err)
 
 /* ---- series ---- */
 
-/* The chunks that were found under `ref` are the series' from now on. */
-static void attach(struct replay *r, struct head_series *s, uint64_t ref, struct found_chunks *f)
+/* Attaches the chunks that were found under `ref` to the series, and frees f. */
+static void attach_chunks(struct replay *r, struct head_series *s, uint64_t ref,
+                          struct found_chunks *f)
 {
     ASSERT(f->n > 0);
+
     for (size_t i = 0; i < f->n; i++) {
         const struct mapped_chunk *c = &f->v[i];
         if (!c->out_of_order && s->full_count >= FULL_CHUNKS_MAX)
@@ -182,6 +202,7 @@ static void attach(struct replay *r, struct head_series *s, uint64_t ref, struct
         wal_bounds_join(c->out_of_order ? &r->seen_ooo : &r->seen,
                         (struct wal_bounds){ c->mint, c->maxt });
     }
+
     map64_remove(&r->found, ref);
     mem_free(f->v);
     mem_free(f);
@@ -189,15 +210,18 @@ static void attach(struct replay *r, struct head_series *s, uint64_t ref, struct
 
 void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32_t slot)
 {
-    ASSERT(!r->stage); /* before the log, so no sample waits */
+    ASSERT(!r->stage); /* This runs before the WAL is read, so no samples are staged. */
     struct found_chunks *f = map64_get(&r->found, ref);
     ref_put(r, ref, slot);
     s->unlogged_by = 0;
     if (s->open != OPEN_NONE)
         wal_bounds_join(&r->seen, (struct wal_bounds){ s->chunk_mint, s->floats.t });
+
     if (!f)
         return;
-    /* A mapped chunk that reaches the loaded one is the loaded one, and more. */
+
+    /* A chunk in chunks_head that reaches the snapshot's open chunk contains all of its samples,
+     * and replaces it. */
     int64_t reach = INT64_MIN;
     for (size_t i = 0; i < f->n; i++) {
         if (!f->v[i].out_of_order && f->v[i].maxt > reach)
@@ -205,24 +229,27 @@ void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32
     }
     if (s->open != OPEN_NONE && reach >= s->chunk_mint)
         series_drop_chunks(r->h, s);
-    attach(r, s, ref, f);
+    attach_chunks(r, s, ref, f);
 }
 
-/* The series was dropped and made again under a later reference, which it goes by from now on: chunks and records that
- * follow are its, and the order of references stays the order of time. What was under the old one stays if the chunks of
- * the new one follow it; if not it is in a block. */
-static void renew(struct replay *r, struct head_series *s, uint64_t ref,
-                  const struct found_chunks *f)
+/* Switches a series to a later ref, which it got when it was removed and created again. Later
+ * chunks and records use the new ref, so the order of refs remains the order of time. The data
+ * under the old ref is kept if the chunks of the new ref follow it. Otherwise it is already in a
+ * block and is dropped. */
+static void switch_ref(struct replay *r, struct head_series *s, uint64_t ref,
+                       const struct found_chunks *f)
 {
     int64_t first = INT64_MAX;
     for (size_t i = 0; f && i < f->n; i++) {
         if (!f->v[i].out_of_order && f->v[i].mint < first)
             first = f->v[i].mint;
     }
+
     if (first != INT64_MAX && series_reaches(s, first))
         series_drop_chunks(r->h, s);
     else if (first != INT64_MAX)
         series_cut(r->h, s);
+
     MEM_RESERVE(r->old_refs, r->old_refs_capacity, r->old_refs_n + 1);
     r->old_refs[r->old_refs_n++] = s->ref;
     s->ref = ref;
@@ -236,7 +263,8 @@ static void replay_series(struct replay *r)
         uint32_t slot;
         struct head_series *s = head_series_get(r->h, rec->labels, rec->ref, true, &created, &slot);
         if (!s)
-            continue; /* the bound on series: its samples are counted as unknown */
+            continue; /* The series limit was reached. Its samples are counted as unknown. */
+
         if (rec->ref >= r->h->next_ref)
             r->h->next_ref = rec->ref + 1;
         bool again = ref_slot(r, rec->ref) == slot + 1;
@@ -244,12 +272,13 @@ static void replay_series(struct replay *r)
         struct found_chunks *f = map64_get(&r->found, rec->ref);
         if (!again)
             ref_put(r, rec->ref, slot);
+
         if (!created)
-            stage_settle(r->stage, slot);
+            stage_flush_series(r->stage, slot);
         if (!created && !again)
-            renew(r, s, rec->ref, f);
+            switch_ref(r, s, rec->ref, f);
         if (f)
-            attach(r, s, rec->ref, f);
+            attach_chunks(r, s, rec->ref, f);
     }
 }
 
@@ -259,7 +288,7 @@ static struct head_series *series_of(struct replay *r, uint64_t ref, uint32_t *s
 {
     uint32_t at = ref_slot(r, ref);
     if (UNLIKELY(at == 0)) {
-        note_ref(r, ref);
+        track_ref(r, ref);
         return NULL;
     }
     *slot = at - 1;
@@ -294,13 +323,13 @@ static void replay_histograms(struct replay *r)
             r->unknown_histograms++;
             continue;
         }
-        stage_settle(r->stage, slot);
+        stage_flush_series(r->stage, slot);
         if (v->t >= r->min_valid && series_append_histogram(r->h, s, slot, v->t, v->h, v->fh, 0))
             wal_bounds_add(&r->seen, v->t);
     }
 }
 
-/* ---- the rest ---- */
+/* ---- other records ---- */
 
 static void replay_tombstones(struct replay *r)
 {
@@ -312,14 +341,15 @@ static void replay_tombstones(struct replay *r)
             r->unknown_tombstones++;
             continue;
         }
-        stage_settle(r->stage, slot);
+        stage_flush_series(r->stage, slot);
         if (v->interval.mint == INT64_MIN && v->interval.maxt == INT64_MAX) {
-            /* "The series was deleted": what follows under these labels starts afresh. */
+            /* A tombstone for all time means that the series was deleted. Later samples with these
+             * labels start a new history. */
             series_drop_chunks(r->h, s);
             if (s->extra)
-                intervals_cut(&s->extra->gone, INT64_MAX);
+                intervals_cut(&s->extra->deleted, INT64_MAX);
         } else if (v->interval.maxt >= r->min_valid) {
-            intervals_add(&series_extra(s)->gone, v->interval);
+            intervals_add(&series_extra(s)->deleted, v->interval);
         }
     }
 }
@@ -350,7 +380,7 @@ static void replay_metadata(struct replay *r)
             r->unknown_metadata++;
             continue;
         }
-        stage_settle(r->stage, slot);
+        stage_flush_series(r->stage, slot);
         series_set_metadata(s, &v->m);
     }
 }
@@ -365,30 +395,36 @@ static void replay_ooo(struct replay *r, uint64_t ref, const struct raw_sample *
         wal_bounds_add(&r->seen_ooo, sample->t);
 }
 
-/* Only what the chunk has, and nothing if it cannot be read: after a renewal of the log that was cut short, the samples
- * before a marker are also the newest ones of the old log, which no chunk has. */
-static void drop_mapped(struct replay *r, struct raw_samples *late, uint64_t chunk_ref)
+/* Removes from the open out-of-order samples those that the marked chunk contains, and nothing if
+ * the chunk is unreadable. It cannot simply remove all of them: after an interrupted rewrite of the
+ * WBL, the samples before a marker include the newest ones of the old WBL, which are in no chunk.
+ */
+static void drop_mapped(struct replay *r, struct raw_samples *ooo, uint64_t chunk_ref)
 {
     struct encoded_chunk c = { 0 };
     struct err ignored = { 0 };
     struct raw_samples *mapped = &r->marked_samples;
     mapped->n = 0;
+
     if (!mapper_read(&r->h->mapper, chunk_ref, &r->marked_chunk, &c.encoding, &c.bytes, &ignored) ||
         !raw_decode(&c, INT64_MIN, INT64_MAX, NULL, &r->record.arena, mapped, &ignored))
         return;
+
     size_t kept = 0;
-    for (size_t i = 0, k = 0; i < late->n; i++) {
-        while (k < mapped->n && mapped->v[k].t < late->v[i].t)
+    for (size_t i = 0, k = 0; i < ooo->n; i++) {
+        while (k < mapped->n && mapped->v[k].t < ooo->v[i].t)
             k++;
-        if (k == mapped->n || mapped->v[k].t != late->v[i].t)
-            late->v[kept++] = late->v[i];
+        if (k == mapped->n || mapped->v[k].t != ooo->v[i].t)
+            ooo->v[kept++] = ooo->v[i];
     }
-    late->n = kept;
+
+    ooo->n = kept;
     if (kept == 0)
-        raw_samples_deinit(late);
+        raw_samples_deinit(ooo);
 }
 
-/* A marker names a chunk that samples before it went into. */
+/* Replays WBL markers. A marker names the chunk to which the preceding samples of a series were
+ * written. */
 static void replay_markers(struct replay *r)
 {
     for (size_t i = 0; i < r->record.n; i++) {
@@ -399,9 +435,11 @@ static void replay_markers(struct replay *r)
             r->unknown_markers++;
             continue;
         }
+
         struct series_extra *x = s->extra;
         if (!x || m->chunk_ref == 0)
             continue;
+
         bool known = false;
         for (size_t k = 0; !known && k < x->ooo_chunks_count; k++)
             known = x->ooo_chunks[k].ref == m->chunk_ref;
@@ -462,78 +500,88 @@ static void replay_wal_record(struct replay *r)
     }
 }
 
-/* ---- logs ---- */
+/* ---- reading the WAL and WBL ---- */
 
-struct damage {
+struct corruption {
     bool found;
     uint32_t segment;
     uint64_t record_end;
     struct err err;
 };
 
-/* Of the checkpoint's segment, the log's and the one that is begun when all are read. */
-static void show_first(const struct replay *r, uint32_t first, const struct wal_segments *s)
+/* Publishes the range of segments for the progress report. It starts at the checkpoint and ends at
+ * the segment that is created after replay. */
+static void report_progress_range(const struct replay *r, uint32_t first,
+                                  const struct wal_segments *s)
 {
-    struct storage_opening *shown = r->h->o.replay;
-    if (!shown)
+    struct storage_opening *progress = r->h->o.replay;
+    if (!progress)
         return;
-    atomic_store(&shown->first, first);
-    atomic_store(&shown->current, first);
-    atomic_store(&shown->last, s->n ? s->v[s->n - 1] + 1 : first);
+    atomic_store(&progress->first, first);
+    atomic_store(&progress->current, first);
+    atomic_store(&progress->last, s->n ? s->v[s->n - 1] + 1 : first);
 }
 
-static void show_current(const struct replay *r, uint32_t segment)
+static void report_progress(const struct replay *r, uint32_t segment)
 {
     if (r->h->o.replay)
         atomic_store(&r->h->o.replay->current, segment);
 }
 
-static void show_end(const struct replay *r)
+static void report_progress_done(const struct replay *r)
 {
     if (r->h->o.replay)
-        show_current(r, atomic_load(&r->h->o.replay->last));
+        report_progress(r, atomic_load(&r->h->o.replay->last));
 }
 
-/* All records of segments first .. last, and their times to *times. Damage of content goes to *damage; other errors fail. */
+/* Replays the segments first to last and adds their time ranges to *times. Corruption stops the
+ * replay and is reported in *corruption, but is not an error. The function fails only on other
+ * errors. */
 static bool replay_segments(struct replay *r, struct str dir, uint32_t first, uint32_t last,
-                            uint64_t offset, struct wal_times *times, struct damage *damage,
+                            uint64_t offset, struct wal_times *times, struct corruption *corruption,
                             struct err *err)
 {
     struct wal_reader reader;
     struct str bytes;
-    struct err own = { 0 };
+    struct err cause = { 0 };
     bool got = true, ok = wal_reader_open(&reader, r->h->fs, dir, first, last, offset, err);
     if (!ok)
         return false;
+
+    /* The records before the offset are not read, so their times are unknown. */
     if (offset)
-        wal_times_note(times, first, offset,
-                       WAL_BOUNDS_UNKNOWN); /* what is before it was not read */
+        wal_times_add(times, first, offset, WAL_BOUNDS_UNKNOWN);
+
     while (ok && got) {
         uint64_t before = reader.record_end;
         uint32_t segment = reader.segment;
-        ok = wal_reader_next(&reader, &bytes, &got, &own);
+        ok = wal_reader_next(&reader, &bytes, &got, &cause);
         if (reader.segment != segment && times != &r->h->checkpoint_times)
-            show_current(r, reader.segment);
+            report_progress(r, reader.segment);
+
         if (ok && (reader.segment != segment || !got) && r->h->o.replay)
             log_info("WAL segment loaded", LOG_STR("dir", dir), LOG_INT("segment", segment),
                      LOG_INT("maxSegment", last));
-        if (ok && got && !record_decode(&r->record, bytes, &own)) {
+
+        if (ok && got && !record_decode(&r->record, bytes, &cause)) {
             ok = false;
             reader.record_end = segment == reader.segment ? before : 0;
-            err_wrap(&own, "corruption in segment %u", reader.segment);
+            err_wrap(&cause, "corruption in segment %u", reader.segment);
         }
+
         if (ok && got)
-            wal_times_note(times, reader.segment, reader.record_at, record_bounds(&r->record));
+            wal_times_add(times, reader.segment, reader.record_at, record_bounds(&r->record));
         if (ok && got && r->wbl)
             replay_wbl_record(r);
         else if (ok && got)
             replay_wal_record(r);
     }
-    if (!ok && own.code == ERR_CORRUPT) {
-        *damage = (struct damage){ true, reader.segment, reader.record_end, own };
+
+    if (!ok && cause.code == ERR_CORRUPT) {
+        *corruption = (struct corruption){ true, reader.segment, reader.record_end, cause };
         ok = true;
     } else if (!ok) {
-        *err = own;
+        *err = cause;
     }
     wal_reader_close(&reader);
     return ok;
@@ -543,47 +591,52 @@ static bool replay_checkpoint(struct replay *r, struct str wal_dir, uint32_t num
                               struct err *err)
 {
     struct wal_segments s = { 0 };
-    struct damage damage = { 0 };
+    struct corruption corruption = { 0 };
     struct str dir = CHECKPOINT_PATH(wal_dir, number);
     bool ok = wal_segments_list(r->h->fs, dir, &s, err);
     if (ok && s.n)
-        ok =
-            replay_segments(r, dir, s.v[0], s.v[s.n - 1], 0, &r->h->checkpoint_times, &damage, err);
-    if (ok && damage.found)
-        ok = err_copy(err, &damage.err) || err_wrap(err, "backfill checkpoint");
+        ok = replay_segments(r, dir, s.v[0], s.v[s.n - 1], 0, &r->h->checkpoint_times, &corruption,
+                             err);
+    if (ok && corruption.found)
+        ok = err_copy(err, &corruption.err) || err_wrap(err, "backfill checkpoint");
     wal_segments_deinit(&s);
     return ok;
 }
 
-static bool repair(struct replay *r, struct str dir, const struct damage *d, struct counter *count,
-                   struct err *err)
+static bool repair(struct replay *r, struct str dir, const struct corruption *d,
+                   struct counter *count, struct err *err)
 {
-    ASSERT(!r->h->has_wal && !r->h->has_wbl); /* nobody writes to what is cut */
+    ASSERT(!r->h->has_wal && !r->h->has_wbl); /* The files must not be open for writing. */
     log_warn("Encountered WAL read error, attempting repair", LOG_ERR(&d->err),
              LOG_STR("dir", dir));
     counter_add(count, 1);
     if (r->h->o.read_only)
         return true;
-    log_warn("Starting corruption repair: what the log had after this place is lost",
+    log_warn("Starting corruption repair: WAL data after this position is lost",
              LOG_INT("segment", d->segment), LOG_INT("offset", d->record_end));
     return wal_repair(r->h->fs, dir, d->segment, d->record_end, err) ||
            err_wrap(err, "repair corrupted WAL");
 }
 
-static bool replay_wal(struct replay *r, const struct snapshot_place *from, struct err *err)
+/* Replays the checkpoint and the WAL, starting at the position of the chunk snapshot if `from` is
+ * not NULL. */
+static bool replay_wal(struct replay *r, const struct snapshot_position *from, struct err *err)
 {
     struct head *h = r->h;
     struct wal_segments s = { 0 };
-    struct damage damage = { 0 };
+    struct corruption corruption = { 0 };
     struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
     bool found;
     uint32_t number = 0, first = 0;
+
     bool ok =
         checkpoint_last(h->fs, dir, &found, &number, err) && wal_segments_list(h->fs, dir, &s, err);
-    show_first(r, found ? number : 0, &s);
+    report_progress_range(r, found ? number : 0, &s);
+
     r->stage = stage_new(h, h->o.replay_threads);
     if (ok && found && (!from || number >= from->segment))
         ok = replay_checkpoint(r, dir, number, err);
+
     if (found)
         first = number + 1;
     uint64_t offset = 0;
@@ -591,35 +644,40 @@ static bool replay_wal(struct replay *r, const struct snapshot_place *from, stru
         first = from->segment;
         offset = from->offset;
     }
+
     if (ok && s.n && first <= s.v[s.n - 1]) {
-        ok = replay_segments(r, dir, first, s.v[s.n - 1], offset, &r->times, &damage, err);
+        ok = replay_segments(r, dir, first, s.v[s.n - 1], offset, &r->times, &corruption, err);
         if (!ok && err->code == ERR_NOT_FOUND)
             ok = err_wrap(err, "repair corrupted WAL: cannot handle error");
     }
+
     stage_free(r->stage, &r->seen);
     r->stage = NULL;
-    if (ok && damage.found)
-        ok = repair(r, dir, &damage, &h->stats.wal_corruptions, err);
-    show_end(r);
+    if (ok && corruption.found)
+        ok = repair(r, dir, &corruption, &h->stats.wal_corruptions, err);
+
+    report_progress_done(r);
     wal_segments_deinit(&s);
     return ok;
 }
 
 static bool replay_wbl(struct replay *r, struct err *err)
 {
-    ASSERT(!r->stage); /* the helpers have ended: series are written without their stripes */
+    /* The workers must have exited, because series are modified here without their stripe locks. */
+    ASSERT(!r->stage);
     struct head *h = r->h;
     struct wal_segments s = { 0 };
-    struct damage damage = { 0 };
+    struct corruption corruption = { 0 };
     struct str dir = PATH("%.*s/" NAME_WBL, STR_ARG(buf_view(&h->dir.text)));
     r->wbl = true;
     struct wal_times unused = { 0 };
+
     bool ok = wal_segments_list(h->fs, dir, &s, err);
     if (ok && s.n)
-        ok = replay_segments(r, dir, s.v[0], s.v[s.n - 1], 0, &unused, &damage, err);
+        ok = replay_segments(r, dir, s.v[0], s.v[s.n - 1], 0, &unused, &corruption, err);
     wal_times_deinit(&unused);
-    if (ok && damage.found)
-        ok = repair(r, dir, &damage, &h->stats.wbl_corruptions, err);
+    if (ok && corruption.found)
+        ok = repair(r, dir, &corruption, &h->stats.wbl_corruptions, err);
     wal_segments_deinit(&s);
     return ok;
 }
@@ -634,11 +692,15 @@ static bool open_logs(struct replay *r, struct err *err)
     o.times = &r->times;
     bool ok = h->o.read_only || wal_open(&h->wal, h->fs, dir, &o, err);
     h->has_wal = ok && !h->o.read_only;
+
     checkpoint_files_of(h->fs, dir, &h->checkpoint);
-    if (h->wal.left_first >
-        h->checkpoint
-            .next_segment) /* only a snapshot stood for those between: as if their checkpoint were gone */
+
+    /* Segments between the checkpoint and the WAL are missing, and only a snapshot covered them.
+     * Record a wrong fingerprint, so that maintenance rewrites the checkpoint as if it had been
+     * removed. */
+    if (h->wal.left_first > h->checkpoint.next_segment)
         h->checkpoint = (struct checkpoint_files){ h->wal.left_first, ~h->checkpoint.hash };
+
     o.times = NULL;
     dir = PATH("%.*s/" NAME_WBL, STR_ARG(buf_view(&h->dir.text)));
     if (ok && !h->o.read_only && (h->o.out_of_order_ms > 0 || fs_exists(h->fs, dir)))
@@ -661,22 +723,27 @@ static void report_unknown(const struct replay *r)
              LOG_INT("mmap_markers", r->unknown_markers));
 }
 
-static void settle(struct replay *r)
+/* Stores the time ranges and refs that replay has seen in the head. */
+static void finish_replay(struct replay *r)
 {
     struct head *h = r->h;
     if (r->highest_ref >= h->next_ref)
         h->next_ref = r->highest_ref + 1;
-    if (r->min_valid != INT64_MIN) { /* begins where blocks end, even when it is empty */
+
+    /* The head begins where the blocks end, even if it is empty. */
+    if (r->min_valid != INT64_MIN) {
         if (r->seen.mint < r->min_valid || r->seen.mint == INT64_MAX)
             r->seen.mint = r->min_valid;
         if (r->seen.maxt < r->min_valid)
             r->seen.maxt = r->min_valid;
         atomic_store(&h->min_valid, r->min_valid);
     }
+
     if (r->seen.maxt != INT64_MIN && r->seen.mint != INT64_MAX)
         head_observe_times(h, r->seen.mint, r->seen.maxt);
     if (r->seen_ooo.maxt != INT64_MIN)
         head_observe_ooo_times(h, r->seen_ooo.mint, r->seen_ooo.maxt);
+
     for (size_t i = 0; i < r->old_refs_n; i++)
         head_keep_ref(h, r->old_refs[i]);
 }
@@ -688,29 +755,38 @@ bool head_replay(struct head *h, int64_t min_valid, struct err *err)
         .h = h, .min_valid = min_valid, .seen = WAL_BOUNDS_NONE, .seen_ooo = WAL_BOUNDS_NONE
     };
     struct stopwatch w = stopwatch_start();
-    struct snapshot_place from = { 0 };
+    struct snapshot_position from = { 0 };
     bool loaded = false;
+
     struct str dir = PATH("%.*s/" NAME_CHUNKS_HEAD, STR_ARG(buf_view(&h->dir.text)));
     bool ok = mapper_open(&h->mapper, h->fs, dir, h->o.read_only, err);
     if (!ok)
         h->mapper.fs = NULL;
     h->opening = true;
+
     ok = ok && load_chunks(&r, err);
-    if (ok && !r.removed_chunks) /* what was in them is in the log before the snapshot's place */
+
+    /* The samples of removed chunk files are in the WAL before the snapshot's position, so the
+     * snapshot cannot be used. */
+    if (ok && !r.removed_chunks)
         ok = head_snapshot_load(h, &r, &loaded, &from, err);
     ok = ok && replay_wal(&r, loaded ? &from : NULL, err) && replay_wbl(&r, err) &&
          open_logs(&r, err);
-    struct err why = { 0 };
-    /* Markers name chunks that a crash took, and a chunk that is written from now on may get the same reference. */
-    if (ok && r.lost_chunks && h->has_wbl && !head_rewrite_wbl(h, &why))
-        log_warn("Renewing the write-behind log failed", LOG_ERR(&why));
+    struct err rewrite_err = { 0 };
+
+    /* Some markers refer to chunks that were lost in a crash. New chunks may get the same
+     * references, so the markers must be removed. */
+    if (ok && r.lost_chunks && h->has_wbl && !head_rewrite_wbl(h, &rewrite_err))
+        log_warn("Failed to rewrite the write-behind log", LOG_ERR(&rewrite_err));
+
     if (ok) {
         report_unknown(&r);
-        settle(&r);
+        finish_replay(&r);
         head_truncate(h, min_valid == INT64_MIN ? INT64_MIN + 1 : min_valid);
         head_collect(h);
     }
     h->opening = false;
+
     found_free(&r);
     mem_free(r.by_ref);
     mem_free(r.old_refs);

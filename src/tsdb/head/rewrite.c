@@ -1,24 +1,26 @@
-/* What memory has, said again for the logs: what was damaged of them while the server ran costs nothing at the next start.
+/* Writes the contents of the head as WAL or WBL records, so that files which were corrupted while
+ * the server was running cause no loss at the next startup.
  *
- * Of each series: its record, samples, tombstones and metadata; then the exemplars. The samples of full chunks, too, though chunks_head
- * has them: nothing else would, when that is damaged in its turn. What is there twice is passed over at replay. */
+ * For each series it writes the series record, samples, tombstones and metadata. The exemplars
+ * follow at the end. Samples of full chunks are included although chunks_head has them, because
+ * they would otherwise be lost if chunks_head were corrupted later. Replay skips the duplicates. */
 #include "tsdb/head/head_int.h"
 
 #include "tsdb/block/chunkenc/chunk.h"
 
-struct rewriting {
+struct rewriter {
     struct head *h;
     struct wal *out;
     int64_t mint;
-    struct arena arena; /* of one series */
+    struct arena arena; /* Reset for each series. */
     struct raw_samples samples;
     struct buf chunk, record, packed;
-    bool ok; /* once it is not, nothing is written */
+    bool ok; /* After the first error, nothing more is written. */
     struct err *err;
 };
 
-/* The record under construction, if one is. */
-static void put(struct rewriting *r)
+/* Writes the record in r->record unless it has no items, and clears it. */
+static void flush_record(struct rewriter *r)
 {
     if (r->ok && r->record.n > 1) {
         struct wal_item item = wal_pack(buf_view(&r->record), WAL_SNAPPY, &r->packed);
@@ -29,7 +31,7 @@ static void put(struct rewriting *r)
     buf_reset(&r->packed);
 }
 
-static void put_samples(struct rewriting *r, uint64_t ref, const struct raw_samples *samples)
+static void write_samples(struct rewriter *r, uint64_t ref, const struct raw_samples *samples)
 {
     ASSERT(r->record.n == 0);
     int64_t t0 = 0;
@@ -38,82 +40,93 @@ static void put_samples(struct rewriting *r, uint64_t ref, const struct raw_samp
         enum record_type type = x->h    ? RECORD_HISTOGRAMS
                                 : x->fh ? RECORD_FLOAT_HISTOGRAMS
                                         : RECORD_SAMPLES;
+
         if (i == 0 || (uint8_t)r->record.p[0] != type) {
-            put(r);
+            flush_record(r);
             t0 = x->t;
             record_samples_begin(&r->record, type, ref, t0);
         }
+
         if (type == RECORD_SAMPLES)
             record_sample_item(&r->record, ref, t0, ref, x->t, x->v);
         else
             record_histogram_item(&r->record, ref, t0, ref, x->t, x->h, x->fh);
     }
-    put(r);
+    flush_record(r);
 }
 
-static void put_chunk(struct rewriting *r, uint64_t ref, const struct encoded_chunk *c)
+static void write_chunk(struct rewriter *r, uint64_t ref, const struct encoded_chunk *c)
 {
     r->samples.n = 0;
     r->ok = r->ok && raw_decode(c, r->mint, INT64_MAX, NULL, &r->arena, &r->samples, r->err);
-    put_samples(r, ref, &r->samples);
+    write_samples(r, ref, &r->samples);
 }
 
-/* One that is damaged as well is lost. */
-static void put_mapped(struct rewriting *r, uint64_t ref, uint64_t chunk_ref)
+/* Writes the samples of a chunk in chunks_head. If that chunk is unreadable too, they are lost. */
+static void write_mapped_chunk(struct rewriter *r, uint64_t ref, uint64_t chunk_ref)
 {
     struct encoded_chunk c = { 0 };
-    struct err gone = { 0 };
-    if (mapper_read(&r->h->mapper, chunk_ref, &r->chunk, &c.encoding, &c.bytes, &gone))
-        put_chunk(r, ref, &c);
+    struct err ignored = { 0 };
+    if (mapper_read(&r->h->mapper, chunk_ref, &r->chunk, &c.encoding, &c.bytes, &ignored))
+        write_chunk(r, ref, &c);
 }
 
-static void put_series(struct rewriting *r, struct head_series *s, uint32_t slot)
+static void write_series(struct rewriter *r, struct head_series *s, uint32_t slot)
 {
-    struct lock *lock = &head_stripe(r->h, s)->lock;
-    rwlock_take_read(&r->h->index_lock);
+    struct mutex *lock = &head_stripe(r->h, s)->lock;
+
+    rwlock_read_lock(&r->h->index_lock);
     record_begin(&r->record, RECORD_SERIES);
     record_series_item(&r->record, s->ref, series_labels(r->h, s, &r->arena));
-    rwlock_give_read(&r->h->index_lock);
-    const struct series_view v = series_look(r->h, s, slot, NULL, INT64_MIN, INT64_MAX, &r->arena);
-    put(r);
+    rwlock_read_unlock(&r->h->index_lock);
+
+    const struct series_view v =
+        series_get_view(r->h, s, slot, NULL, INT64_MIN, INT64_MAX, &r->arena);
+    flush_record(r);
+
     for (size_t i = 0; i < v.full_count; i++)
-        put_mapped(r, s->ref, v.full[i].ref);
+        write_mapped_chunk(r, s->ref, v.full[i].ref);
     if (v.open_encoding != CHUNK_NONE)
-        put_chunk(r, s->ref,
-                  &(struct encoded_chunk){ .encoding = v.open_encoding, .bytes = v.open });
+        write_chunk(r, s->ref,
+                    &(struct encoded_chunk){ .encoding = v.open_encoding, .bytes = v.open });
+
     record_begin(&r->record, RECORD_TOMBSTONES);
-    for (size_t i = 0; i < v.gone.n; i++)
-        record_tombstone_item(&r->record, s->ref, v.gone.v[i]);
-    put(r);
+    for (size_t i = 0; i < v.deleted.n; i++)
+        record_tombstone_item(&r->record, s->ref, v.deleted.v[i]);
+    flush_record(r);
+
     record_begin(&r->record, RECORD_METADATA);
-    lock_take(lock);
+    mutex_lock(lock);
     if (s->extra && s->extra->metadata)
         record_metadata_item(&r->record, s->ref, s->extra->metadata);
-    lock_give(lock);
-    put(r);
+    mutex_unlock(lock);
+    flush_record(r);
 }
 
-/* Under the stripe: a marker would take with it a sample that somebody logged in between. */
-static void put_late(struct rewriting *r, struct head_series *s, uint32_t slot)
+/* Writes the out-of-order samples of a series, with a marker after each full chunk. The stripe lock
+ * is held throughout, because a marker would otherwise also cover a sample that an appender logged
+ * in between. */
+static void write_ooo(struct rewriter *r, struct head_series *s, uint32_t slot)
 {
     (void)slot;
-    struct lock *lock = &head_stripe(r->h, s)->lock;
-    lock_take(lock);
+    struct mutex *lock = &head_stripe(r->h, s)->lock;
+    mutex_lock(lock);
     const struct series_extra *x = s->extra;
+
     for (size_t i = 0; x && i < x->ooo_chunks_count; i++) {
-        put_mapped(r, s->ref, x->ooo_chunks[i].ref);
+        write_mapped_chunk(r, s->ref, x->ooo_chunks[i].ref);
         record_begin(&r->record, RECORD_MMAP_MARKERS);
         record_marker_item(&r->record, s->ref, x->ooo_chunks[i].ref);
-        put(r);
+        flush_record(r);
     }
     if (x)
-        put_samples(r, s->ref, &x->ooo);
-    lock_give(lock);
+        write_samples(r, s->ref, &x->ooo);
+    mutex_unlock(lock);
 }
 
-static void put_exemplar(void *arg, struct labels labels, const struct exemplar *e)
+static void write_exemplar(void *arg, struct labels labels, const struct exemplar *e)
 {
-    struct rewriting *r = arg;
+    struct rewriter *r = arg;
     bool created;
     uint32_t slot;
     const struct head_series *s = head_series_get(r->h, labels, 0, false, &created, &slot);
@@ -121,11 +134,12 @@ static void put_exemplar(void *arg, struct labels labels, const struct exemplar 
         return;
     record_samples_begin(&r->record, RECORD_EXEMPLARS, s->ref, e->t);
     record_exemplar_item(&r->record, s->ref, e->t, s->ref, e);
-    put(r);
+    flush_record(r);
 }
 
-static void put_each(struct rewriting *r,
-                     void (*put_one)(struct rewriting *r, struct head_series *s, uint32_t slot))
+static void for_each_series(struct rewriter *r,
+                            void (*write_one)(struct rewriter *r, struct head_series *s,
+                                              uint32_t slot))
 {
     arena_init(&r->arena, ARENA_NO_LIMIT);
     for (uint32_t slot = 0, n = head_slots(r->h); r->ok && slot < n; slot++) {
@@ -133,14 +147,14 @@ static void put_each(struct rewriting *r,
         arena_reset(&r->arena);
         if (series_ref_load(s) &&
             atomic_load_explicit(&s->state, memory_order_relaxed) != SERIES_DEAD)
-            put_one(r, s, slot);
+            write_one(r, s, slot);
     }
     arena_deinit(&r->arena);
 }
 
-static bool finish(struct rewriting *r)
+static bool finish(struct rewriter *r)
 {
-    ASSERT(r->record.n == 0); /* all was put */
+    ASSERT(r->record.n == 0); /* Every record must have been written. */
     raw_samples_deinit(&r->samples);
     buf_deinit(&r->chunk);
     buf_deinit(&r->record);
@@ -150,18 +164,18 @@ static bool finish(struct rewriting *r)
 
 bool head_rewrite(struct head *h, struct wal *out, int64_t mint, struct err *err)
 {
-    struct rewriting r = { .h = h, .out = out, .mint = mint, .ok = true, .err = err };
-    put_each(&r, put_series);
-    exemplar_ring_walk(h->exemplars, put_exemplar, &r);
+    struct rewriter r = { .h = h, .out = out, .mint = mint, .ok = true, .err = err };
+    for_each_series(&r, write_series);
+    exemplar_ring_walk(h->exemplars, write_exemplar, &r);
     return finish(&r);
 }
 
 bool head_rewrite_wbl(struct head *h, struct err *err)
 {
     ASSERT(h->has_wbl);
-    struct rewriting r = { .h = h, .out = &h->wbl, .mint = INT64_MIN, .ok = true, .err = err };
+    struct rewriter r = { .h = h, .out = &h->wbl, .mint = INT64_MIN, .ok = true, .err = err };
     const uint32_t segment = atomic_load(&h->wbl.current_segment);
-    put_each(&r, put_late);
+    for_each_series(&r, write_ooo);
     return finish(&r) && wal_cut(&h->wbl, err) && wal_maintain(&h->wbl, err) &&
            wal_truncate(&h->wbl, segment, err);
 }

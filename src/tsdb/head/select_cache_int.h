@@ -1,10 +1,13 @@
-/* What was selected before: rules and dashboards ask for the same series again and again, and finding them, and above all sorting
- * them by their labels, costs more than looking at the few samples that they want. A selection is kept from the second time on
- * that it is asked for, as ids in the order of labels. Series that were made since are looked at one by one; those that are gone
- * are left out.
+/* A cache of the series that a set of matchers selects in the head. Rules and dashboards repeat the
+ * same selectors, and matching and especially sorting the series costs more than reading their few
+ * samples.
  *
- * Thread: any, with the head's index lock held for reading (rank 20); `lock` has rank 22.
- * Bounds: SELECTIONS_IDS_MAX ids in all; past them all are forgotten. */
+ * A result is cached when it is requested for the second time, as series ids in label order. On
+ * each hit, series that were created since then are matched individually, and removed series are
+ * dropped. The whole cache is cleared when it would exceed its limit of ids.
+ *
+ * The functions may be called on any thread, with the head's index lock (rank 20) held for reading.
+ * The cache's own lock has rank 22. */
 #ifndef TOCSIN_TSDB_HEAD_SELECT_CACHE_INT_H
 #define TOCSIN_TSDB_HEAD_SELECT_CACHE_INT_H
 
@@ -18,25 +21,30 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define SELECTIONS_IDS_MAX   (4u << 20) /* 16 MiB */
-#define SELECTIONS_SEEN_MAX  65536
-#define SELECTIONS_NEWER_MAX 256 /* more new series than that: it is selected anew */
+#define SELECT_CACHE_IDS_MAX  (4u << 20) /* 16 MiB */
+#define SELECT_CACHE_SEEN_MAX 65536
+
+/* If more series than this were created since the last use, the selector is evaluated again. */
+#define SELECT_CACHE_NEWER_MAX 256
 
 struct head;
-struct selections {
-    struct lock lock; /* guards the rest */
+struct select_cache {
+    struct mutex lock; /* Protects the other fields. */
     struct map by_text;
-    struct map64 seen; /* hashes of what was asked for once */
+    struct map64 seen; /* Hashes of the selectors that have been requested before. */
     size_t ids;
     struct buf text;
 };
-void selections_init(struct selections *s);
-void selections_deinit(struct selections *s);
+void select_cache_init(struct select_cache *s);
+void select_cache_deinit(struct select_cache *s);
 
-/* The slots that the matchers select, in the order of labels; false: it is not known, or the arena is full. */
-bool selections_get(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots,
-                    size_t *n);
-/* The same was found just now. */
-void selections_put(struct head *h, const struct matchers *ms, const uint32_t *slots, size_t n);
+/* Returns the slots of the matching series in label order, allocated in the arena. Returns false on
+ * a cache miss or if the arena is full. */
+bool select_cache_get(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots,
+                      size_t *n);
+
+/* Offers a freshly computed, sorted result to the cache, which copies it if the selector was
+ * requested before. */
+void select_cache_put(struct head *h, const struct matchers *ms, const uint32_t *slots, size_t n);
 
 #endif

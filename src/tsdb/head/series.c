@@ -1,15 +1,20 @@
-/* Samples of one series: the open chunk, when it is cut, the out-of-order chunk, and what a reader sees of it all.
+/* Stores the samples of one series: it appends to the open chunk, decides when to cut it, keeps the
+ * out-of-order chunk, and copies the data that a reader may see.
  *
- * C1  Times of in-order samples ascend strictly over full chunks and the open one; floats.t is the newest of all, whatever
- *     kind the open chunk is of, or whether there is one.
- * C2  No chunk reaches over a multiple of the block's length. Floats: 120 samples is the aim (the end is predicted after
- *     30), 240 the limit, 1005 bytes too. Histograms: 1024 bytes is the aim, 2048 the limit, 10 samples the least.
- *     None is longer than CHUNK_SPAN_MAX_MS, and behind FULL_CHUNKS_MAX full ones there is room for one sample.
- * C3  A full chunk is written to chunks_head at once and leaves memory; the mapper keeps it if the disk does not take it.
- * C4  commit[] and before[] say how far a reader may see that was there before the newest commits. What is pushed out of
- *     them while it is still needed goes to the stripe's list.
+ * - C1: The timestamps of in-order samples ascend strictly across the full chunks and the open one.
+ *   floats.t is the newest of them, whatever the type of the open chunk and even if there is none.
+ * - C2: No chunk crosses a multiple of the block duration or is longer than CHUNK_SPAN_MAX_MS. A
+ *   float chunk aims for 120 samples, with its end planned after 30, and is limited to 240 samples
+ *   or 1005 bytes. A histogram chunk aims for 1024 bytes, and is limited to 2048 once it has 10
+ *   samples. After FULL_CHUNKS_MAX full chunks, a series accepts one more sample.
+ * - C3: A full chunk is handed to the mapper immediately and freed. The mapper buffers it if the
+ *   write fails.
+ * - C4: commit[] and before[] determine how many samples are visible to a reader that predates the
+ *   last two commits. An entry that is displaced while a reader still needs it moves to the
+ *   stripe's overflow list.
  *
- * Upstream: tsdb/head_append.go, ooo_head.go. The stripe is held throughout. */
+ * The chunk limits are those of Prometheus (tsdb/head_append.go and tsdb/ooo_head.go). The stripe
+ * lock of the series is held throughout. */
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
@@ -20,7 +25,7 @@
 
 #define OPEN_BYTES_USUAL (FLOAT_CHUNK_BYTES_MAX + XOR_SAMPLE_BYTES_MAX)
 
-/* As series_set_last(). */
+/* The store is atomic for the same reason as in series_set_last(). */
 static void set_open(struct head_series *s, enum open_kind k)
 {
     __atomic_store_n(&s->open, (uint8_t)k, __ATOMIC_RELAXED);
@@ -38,17 +43,19 @@ void series_add_mapped(struct head *h, struct head_series *s, const struct mappe
         x->ooo_chunks[x->ooo_chunks_count++] = (struct ooo_chunk){ c->ref, c->mint, c->maxt };
         return;
     }
+
     ASSERT((uint64_t)c->maxt - (uint64_t)c->mint <= UINT32_MAX); /* C2 */
     ASSERT(s->full_count <= FULL_CHUNKS_MAX);                    /* C2 */
     if (s->full_count == s->full_capacity) {
         size_t got, want = s->full_capacity + (s->full_capacity < 8 ? 2u : s->full_capacity / 4u);
-        struct head_chunk *v = pool_take(&h->pool, want * sizeof *v, &got);
+        struct head_chunk *v = pool_alloc(&h->pool, want * sizeof *v, &got);
         if (s->full_count)
             memcpy(v, s->full, s->full_count * sizeof *v);
-        pool_give(&h->pool, s->full, s->full_capacity * sizeof *v);
+        pool_free(&h->pool, s->full, s->full_capacity * sizeof *v);
         s->full = v;
         s->full_capacity = u16_from_size(got / sizeof *v);
     }
+
     s->full[s->full_count] = (struct head_chunk){ c->ref, c->mint, (uint32_t)(c->maxt - c->mint) };
     series_set_full_count(s, s->full_count + 1u);
     if (s->open == OPEN_NONE)
@@ -57,11 +64,11 @@ void series_add_mapped(struct head *h, struct head_series *s, const struct mappe
 
 void series_drop_chunks(struct head *h, struct head_series *s)
 {
-    pool_give(&h->pool, s->full, s->full_capacity * sizeof *s->full);
+    pool_free(&h->pool, s->full, s->full_capacity * sizeof *s->full);
     s->full = NULL;
     s->full_capacity = 0;
     series_set_full_count(s, 0);
-    pieces_free(&h->pool, &s->bytes);
+    chunk_buffer_free(&h->pool, &s->bytes);
     s->floats = (struct xor_state){ 0 };
     if (s->extra)
         histogram_chunk_deinit(&s->extra->histogram);
@@ -87,8 +94,10 @@ void series_copy_open(const struct head_series *s, void *out)
 {
     ASSERT((s->open == OPEN_FLOAT) == (s->bytes != NULL));
     if (s->open == OPEN_FLOAT) {
-        pieces_copy(s->bytes, xor_bytes(&s->floats), out);
-        put_be16(out, s->floats.n); /* it is not kept up while the chunk grows */
+        chunk_buffer_copy(s->bytes, xor_bytes(&s->floats), out);
+
+        /* The sample count in the header is not updated while the chunk grows. */
+        put_be16(out, s->floats.n);
     } else {
         memcpy(out, s->extra->histogram.out.p, histogram_chunk_bytes(&s->extra->histogram));
     }
@@ -104,10 +113,12 @@ void series_cut(struct head *h, struct head_series *s)
     if (s->open == OPEN_NONE)
         return;
     ASSERT(open_samples(s) > 0);
+
     uint8_t local[OPEN_BYTES_USUAL];
     size_t n = series_open_bytes(s);
     uint8_t *bytes = n <= sizeof local ? local : mem_realloc(NULL, n);
     series_copy_open(s, bytes);
+
     struct mapped_chunk m = { .series_ref = s->ref,
                               .mint = s->chunk_mint,
                               .maxt = s->floats.t,
@@ -115,10 +126,13 @@ void series_cut(struct head *h, struct head_series *s)
     m.ref = mapper_write(&h->mapper, &m, str_of((const char *)bytes, n));
     series_add_mapped(h, s, &m);
     counter_add_shared(&h->stats.chunks_created, 1);
+
     if (bytes != local)
         mem_free(bytes);
-    pieces_free(&h->pool, &s->bytes);
-    /* A histogram's state stays: the chunk that follows is compared with it. */
+    chunk_buffer_free(&h->pool, &s->bytes);
+
+    /* The histogram encoder state is kept, because the next chunk's first sample is compared with
+     * it. */
     set_open(s, OPEN_NONE);
 }
 
@@ -131,23 +145,23 @@ int64_t series_mint(const struct head_series *s)
 
 bool series_overlaps(const struct head_series *s, int64_t mint, int64_t maxt)
 {
-    bool yes = s->open != OPEN_NONE && s->chunk_mint <= maxt && s->floats.t >= mint;
-    for (size_t i = 0; !yes && i < s->full_count; i++)
-        yes = s->full[i].mint <= maxt && s->full[i].mint + (int64_t)s->full[i].span >= mint;
-    return yes;
+    bool overlaps = s->open != OPEN_NONE && s->chunk_mint <= maxt && s->floats.t >= mint;
+    for (size_t i = 0; !overlaps && i < s->full_count; i++)
+        overlaps = s->full[i].mint <= maxt && s->full[i].mint + (int64_t)s->full[i].span >= mint;
+    return overlaps;
 }
 
 bool series_ooo_overlaps(const struct head_series *s, int64_t mint, int64_t maxt)
 {
-    bool yes = false;
-    for (size_t i = 0; s->extra && !yes && i < s->extra->ooo_chunks_count; i++)
-        yes = s->extra->ooo_chunks[i].mint <= maxt && s->extra->ooo_chunks[i].maxt >= mint;
-    return yes;
+    bool overlaps = false;
+    for (size_t i = 0; s->extra && !overlaps && i < s->extra->ooo_chunks_count; i++)
+        overlaps = s->extra->ooo_chunks[i].mint <= maxt && s->extra->ooo_chunks[i].maxt >= mint;
+    return overlaps;
 }
 
 /* ---- commits ---- */
 
-void series_remember_old(struct head *h, struct head_series *s, uint32_t slot)
+void series_spill_commit(struct head *h, struct head_series *s, uint32_t slot)
 {
     ASSERT(s->commit[1] != 0); /* C4 */
     struct stripe *st = head_stripe(h, s);
@@ -157,6 +171,7 @@ void series_remember_old(struct head *h, struct head_series *s, uint32_t slot)
             st->old[n++] = st->old[i];
     }
     st->old_count = n;
+
     if (!isolation_needed(&h->isolation, s->commit[1]))
         return;
     MEM_RESERVE(st->old, st->old_capacity, st->old_count + 1);
@@ -184,7 +199,7 @@ bool series_reaches(const struct head_series *s, int64_t t)
     return (s->open != OPEN_NONE || s->full_count) && s->floats.t >= t;
 }
 
-/* C2, of a chunk that begins at t. */
+/* Returns the latest end time of a chunk that starts at t (C2). */
 static int64_t latest_end(const struct head *h, int64_t t)
 {
     const int64_t end = range_end(t, h->o.block_ms);
@@ -193,15 +208,16 @@ static int64_t latest_end(const struct head *h, int64_t t)
 
 static void begin_chunk(struct head *h, struct head_series *s, int64_t t)
 {
-    ASSERT(s->open == OPEN_NONE && !s->bytes); /* C3: the one before has left */
+    ASSERT(s->open == OPEN_NONE && !s->bytes); /* The previous chunk must have been cut (C3). */
     s->chunk_mint = t;
     s->next_at = latest_end(h, t);
 }
 
-/* Not inline: its frame would be paid for by every steady sample. */
-static __attribute__((noinline)) bool append_any_float(struct head *h, struct head_series *s,
-                                                       uint32_t slot, int64_t t, uint64_t v,
-                                                       uint32_t commit)
+/* The general case of series_append_float(). It is not inlined, so that the fast path does not pay
+ * for its stack frame. */
+static __attribute__((noinline)) bool append_float_slow(struct head *h, struct head_series *s,
+                                                        uint32_t slot, int64_t t, uint64_t v,
+                                                        uint32_t commit)
 {
     if (v == STALE_NAN_BITS && s->open == OPEN_HISTOGRAM) {
         const struct int_histogram ih = { .sum = f64_from_bits(v) };
@@ -210,8 +226,10 @@ static __attribute__((noinline)) bool append_any_float(struct head *h, struct he
         return series_append_histogram(h, s, slot, t, is_float ? NULL : &ih, is_float ? &fh : NULL,
                                        commit);
     }
-    if (series_reaches(s, t) || series_is_crowded(s))
+
+    if (series_reaches(s, t) || series_at_chunk_limit(s))
         return false;
+
     if (s->open == OPEN_FLOAT) {
         if (s->floats.n == SAMPLES_PER_CHUNK / 4)
             balance_chunk_end(s, 4);
@@ -220,35 +238,39 @@ static __attribute__((noinline)) bool append_any_float(struct head *h, struct he
     } else if (s->open == OPEN_HISTOGRAM) {
         series_cut(h, s);
     }
+
     struct xor_state x = s->floats;
     if (s->open == OPEN_NONE) {
         begin_chunk(h, s, t);
         x = (struct xor_state){ 0 };
     }
+
     struct xor_step step;
     size_t n = xor_bytes(&x);
-    if (n == 0) { /* room for the count */
+    if (n == 0) { /* A new chunk starts with two bytes for the sample count. */
         n = 2;
-        pieces_write(&h->pool, &s->bytes, 0, 0, (const uint8_t[2]){ 0 }, n);
+        chunk_buffer_write(&h->pool, &s->bytes, 0, 0, (const uint8_t[2]){ 0 }, n);
     }
-    xor_append(&x, s->bytes->bytes[piece_place(n - 1)], t, v, &step);
-    pieces_write(&h->pool, &s->bytes, n, step.at, step.bytes, step.n);
+    xor_append(&x, s->bytes->bytes[piece_offset(n - 1)], t, v, &step);
+    chunk_buffer_write(&h->pool, &s->bytes, n, step.at, step.bytes, step.n);
+
     s->floats.delta = x.delta;
     s->floats.bits = x.bits;
     s->floats.n = x.n;
     s->floats.lead = x.lead;
     s->floats.trail = x.trail;
+
     series_set_last(s, t, v);
     set_open(s, OPEN_FLOAT);
-    series_note_commit(h, s, slot, commit);
+    series_record_commit(h, s, slot, commit);
     return true;
 }
 
 bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t,
                          uint64_t v, uint32_t commit)
 {
-    return series_append_steady(h, s, slot, t, v, commit) ||
-           append_any_float(h, s, slot, t, v, commit);
+    return series_append_fast(h, s, slot, t, v, commit) ||
+           append_float_slow(h, s, slot, t, v, commit);
 }
 
 /* ---- histograms ---- */
@@ -281,8 +303,10 @@ bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slo
     struct histogram_sample sample = { .t = t, .h = ih, .fh = fh };
     struct series_extra *x = series_extra(s);
     enum reset_flag flag = FLAG_UNKNOWN;
-    if (series_reaches(s, t) || series_is_crowded(s))
+
+    if (series_reaches(s, t) || series_at_chunk_limit(s))
         return false;
+
     const bool same_kind = s->open == OPEN_HISTOGRAM && x->histogram.is_float == (fh != NULL);
     if (same_kind && t < s->next_at)
         plan_histogram_chunk(s);
@@ -291,19 +315,20 @@ bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slo
         flag = histogram_chunk_first_flag(same_kind ? &x->histogram : NULL, &sample);
         x->predicted = false;
     } else {
-        begin = !histogram_chunk_append(
-            &x->histogram, &sample,
-            &flag); /* and the prediction's mark stays, as upstream's does */
+        /* If this starts a new chunk, `predicted` stays set, as in Prometheus. */
+        begin = !histogram_chunk_append(&x->histogram, &sample, &flag);
     }
+
     if (begin) {
         series_cut(h, s);
         s->floats = (struct xor_state){ 0 };
         begin_chunk(h, s, t);
         histogram_chunk_start(&x->histogram, &sample, flag);
     }
+
     series_set_last(s, t, 0);
     set_open(s, OPEN_HISTOGRAM);
-    series_note_commit(h, s, slot, commit);
+    series_record_commit(h, s, slot, commit);
     return true;
 }
 
@@ -315,8 +340,11 @@ bool series_last_equals(const struct head_series *s, uint64_t v, const struct in
     if (s->open != OPEN_HISTOGRAM)
         return false;
     bool stale = ih ? is_stale_nan(ih->sum) : fh ? is_stale_nan(fh->sum) : v == STALE_NAN_BITS;
-    if (stale || (!ih && !fh)) /* of a marker the chunk keeps no layout to compare */
+
+    /* The chunk keeps no bucket layout for a stale marker, so only staleness can be compared. */
+    if (stale || (!ih && !fh))
         return stale && s->extra->histogram.last_stale;
+
     struct arena a;
     bool equal = false;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -390,14 +418,17 @@ bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_s
     ASSERT(!sample->h || !sample->fh);
     struct series_extra *x = series_extra(s);
     size_t limit = h->o.out_of_order_chunk ? h->o.out_of_order_chunk : OOO_CHUNK_SAMPLES;
-    if (x->ooo.n >= limit &&
-        !h->opening) /* at opening the markers in the log decide what is in chunks */
+
+    /* During replay, the markers in the WBL determine which samples are in chunks. */
+    if (x->ooo.n >= limit && !h->opening)
         series_map_ooo(h, s, markers);
+
     size_t at = x->ooo.n;
     while (at > 0 && x->ooo.v[at - 1].t >= sample->t)
         at--;
     if (at < x->ooo.n && x->ooo.v[at].t == sample->t)
         return false;
+
     const struct raw_sample copy = copy_sample(*sample, &x->ooo_memory);
     raw_samples_push(&x->ooo, &copy);
     memmove(x->ooo.v + at + 1, x->ooo.v + at, (x->ooo.n - 1 - at) * sizeof copy);
@@ -412,9 +443,9 @@ void series_set_metadata(struct head_series *s, const struct series_metadata *m)
     x->metadata = record_metadata_dup(m);
 }
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
-/* `total` as far as the reader may see. */
+/* Returns the value that `total` had before the first commit that is invisible to the reader. */
 static uint32_t visible_total(struct head *h, const struct head_series *s, uint32_t slot,
                               const struct isolation_user *r)
 {
@@ -425,6 +456,7 @@ static uint32_t visible_total(struct head *h, const struct head_series *s, uint3
         if (!isolation_visible(r, s->commit[i]))
             visible = s->before[i];
     }
+
     const struct stripe *st = head_stripe(h, s);
     for (size_t i = 0; i < st->old_count; i++) {
         const struct old_commit *o = &st->old[i];
@@ -435,51 +467,61 @@ static uint32_t visible_total(struct head *h, const struct head_series *s, uint3
     return visible;
 }
 
-static void look_full(const struct head_series *s, int64_t mint, int64_t maxt, struct arena *a,
-                      struct series_view *out)
+static void copy_full_chunks(const struct head_series *s, int64_t mint, int64_t maxt,
+                             struct arena *a, struct series_view *out)
 {
     size_t from = 0, to = s->full_count;
     while (from < to && s->full[from].mint + (int64_t)s->full[from].span < mint)
         from++;
-    if (out->hidden == 0) { /* else the hidden ones are counted from the very end */
+
+    /* Hidden samples are counted from the end, so later chunks can be omitted only if there are
+     * none. */
+    if (out->hidden == 0) {
         while (to > from && s->full[to - 1].mint > maxt)
             to--;
     }
+
     out->full_count = to - from;
     if (out->full_count)
         out->full = memcpy(arena_alloc_array(a, out->full_count, sizeof *out->full), s->full + from,
                            out->full_count * sizeof *out->full);
 }
 
-static void look_open(const struct head_series *s, uint32_t hide, int64_t mint, int64_t maxt,
-                      struct arena *a, struct series_view *out)
+/* Copies the open chunk without its last `hide` samples. If it has fewer, the remainder is hidden
+ * in the full chunks. */
+static void copy_open_chunk(const struct head_series *s, uint32_t hide, int64_t mint, int64_t maxt,
+                            struct arena *a, struct series_view *out)
 {
     uint16_t n = s->open == OPEN_NONE ? 0 : open_samples(s);
     if (hide >= n) {
         out->hidden = hide - n;
         return;
     }
+
     if (s->floats.t < mint || s->chunk_mint > maxt)
         return;
     ASSERT(s->chunk_mint <= s->floats.t); /* C1 */
+
     size_t bytes = series_open_bytes(s);
     char *copy = arena_alloc(a, bytes);
     series_copy_open(s, copy);
     put_be16(copy, (uint16_t)(n - hide));
+
     out->open = str_of(copy, bytes);
     out->open_encoding = open_encoding(s);
     out->open_mint = s->chunk_mint;
     out->open_maxt = s->floats.t;
 }
 
-static void look_ooo(const struct series_extra *x, int64_t mint, int64_t maxt, struct arena *a,
-                     struct series_view *out)
+static void copy_ooo_and_tombstones(const struct series_extra *x, int64_t mint, int64_t maxt,
+                                    struct arena *a, struct series_view *out)
 {
-    if (x->gone.n) {
-        out->gone.v = memcpy(arena_alloc_array(a, x->gone.n, sizeof *x->gone.v), x->gone.v,
-                             x->gone.n * sizeof *x->gone.v);
-        out->gone.n = x->gone.n;
+    if (x->deleted.n) {
+        out->deleted.v = memcpy(arena_alloc_array(a, x->deleted.n, sizeof *x->deleted.v),
+                                x->deleted.v, x->deleted.n * sizeof *x->deleted.v);
+        out->deleted.n = x->deleted.n;
     }
+
     if (x->ooo_chunks_count) {
         out->ooo = arena_alloc_array(a, x->ooo_chunks_count, sizeof *out->ooo);
         for (size_t i = 0; i < x->ooo_chunks_count; i++) {
@@ -487,6 +529,7 @@ static void look_ooo(const struct series_extra *x, int64_t mint, int64_t maxt, s
                 out->ooo[out->ooo_count++] = x->ooo_chunks[i];
         }
     }
+
     if (x->ooo.n && x->ooo.v[0].t <= maxt && x->ooo.v[x->ooo.n - 1].t >= mint) {
         out->ooo_open = arena_alloc_array(a, x->ooo.n, sizeof *out->ooo_open);
         for (size_t i = 0; i < x->ooo.n; i++)
@@ -494,18 +537,18 @@ static void look_ooo(const struct series_extra *x, int64_t mint, int64_t maxt, s
     }
 }
 
-struct series_view series_look(struct head *h, struct head_series *s, uint32_t slot,
-                               const struct isolation_user *reader, int64_t mint, int64_t maxt,
-                               struct arena *a)
+struct series_view series_get_view(struct head *h, struct head_series *s, uint32_t slot,
+                                   const struct isolation_user *reader, int64_t mint, int64_t maxt,
+                                   struct arena *a)
 {
     struct series_view out = { 0 };
     struct stripe *st = head_stripe(h, s);
-    lock_take(&st->lock);
-    look_open(s, s->total - visible_total(h, s, slot, reader), mint, maxt, a, &out);
-    look_full(s, mint, maxt, a, &out);
+    mutex_lock(&st->lock);
+    copy_open_chunk(s, s->total - visible_total(h, s, slot, reader), mint, maxt, a, &out);
+    copy_full_chunks(s, mint, maxt, a, &out);
     if (s->extra)
-        look_ooo(s->extra, mint, maxt, a, &out);
-    lock_give(&st->lock);
+        copy_ooo_and_tombstones(s->extra, mint, maxt, a, &out);
+    mutex_unlock(&st->lock);
     return out;
 }
 
@@ -518,10 +561,10 @@ bool series_all_visible(struct head *h, const struct head_series *s, uint32_t sl
 bool series_newest(struct head *h, const struct head_series *s, uint32_t slot,
                    const struct isolation_user *reader, int64_t maxt, struct raw_sample *out)
 {
-    const struct series_extra *x =
-        s->extra; /* what came too late for the head may still be the newest of its series */
+    /* An out-of-order sample, too old for the head, can still be the newest of its series. */
+    const struct series_extra *x = s->extra;
     if (s->open != OPEN_FLOAT || s->floats.t > maxt ||
-        (x && x->gone.n + x->ooo.n + x->ooo_chunks_count) ||
+        (x && x->deleted.n + x->ooo.n + x->ooo_chunks_count) ||
         !series_all_visible(h, s, slot, reader))
         return false;
     *out = (struct raw_sample){ .t = s->floats.t, .v = s->floats.v };

@@ -1,9 +1,13 @@
-/* The head's open chunks on disk, written at shutdown so that the next start need not replay the whole log (upstream:
- * memory-snapshot-on-shutdown).
+/* Chunk snapshots. At shutdown, the open chunks of the head are written to disk so that the next
+ * startup does not have to replay the whole WAL. Prometheus calls this feature
+ * memory-snapshot-on-shutdown.
  *
- * S1  A snapshot is read twice: once to see that it is whole, once to load it. One that is damaged changes nothing.
- * S2  A loaded open chunk is not appended to: its end is set to its last time, so the next sample begins another.
- * S3  It names the place in the log where it was taken; a log that ends before that place makes it worthless. */
+ * - S1: A snapshot is read twice: once to validate it and once to load it. A corrupt snapshot
+ *   therefore changes nothing.
+ * - S2: A loaded open chunk is not appended to. Its planned end is set to its last timestamp, so
+ *   the next sample starts a new chunk.
+ * - S3: The name of a snapshot contains the WAL position at which it was taken. It is unusable if
+ *   the WAL ends before that position. */
 #include "tsdb/head/head_int.h"
 
 #include "base/log.h"
@@ -11,11 +15,13 @@
 #include "tsdb/block/chunkenc/chunk.h"
 
 enum { SNAPSHOT_SERIES = 1, SNAPSHOT_TOMBSTONES = 2, SNAPSHOT_EXEMPLARS = 3 };
-#define LAST_SAMPLES 4 /* places for the newest samples; only the last one's value is used */
+
+/* The format stores four recent samples, of which only the last value is used. */
+#define LAST_SAMPLES 4
 
 /* ---- names ---- */
 
-static bool parse_name(struct str name, struct snapshot_place *p)
+static bool parse_name(struct str name, struct snapshot_position *p)
 {
     uint32_t segment;
     int64_t offset;
@@ -26,28 +32,30 @@ static bool parse_name(struct str name, struct snapshot_place *p)
     if (dot == STR_NPOS || !name_number(str_of(name.p, dot), &segment) ||
         !num_parse_i64(str_from(name, dot + 1), 10, &offset) || offset < 0)
         return false;
-    *p = (struct snapshot_place){ segment, (uint64_t)offset };
+    *p = (struct snapshot_position){ segment, (uint64_t)offset };
     return true;
 }
 
-static bool find_last(struct head *h, struct snapshot_place *place, struct path *path)
+static bool find_last(struct head *h, struct snapshot_position *position, struct path *path)
 {
     struct buf names = { 0 };
     struct str rest, name;
     struct err ignored;
     bool found = false;
     bool listed = h->fs->list(h->fs, buf_view(&h->dir.text), &names, &ignored);
+
     for (rest = buf_view(&names); listed && names_next(&rest, &name);) {
-        struct snapshot_place p;
+        struct snapshot_position p;
         if (!parse_name(name, &p))
             continue;
-        if (!found || p.segment > place->segment ||
-            (p.segment == place->segment && p.offset > place->offset)) {
+        if (!found || p.segment > position->segment ||
+            (p.segment == position->segment && p.offset > position->offset)) {
             found = true;
-            *place = p;
+            *position = p;
             path_set(path, "%.*s/%.*s", STR_ARG(buf_view(&h->dir.text)), STR_ARG(name));
         }
     }
+
     buf_deinit(&names);
     return found;
 }
@@ -55,10 +63,10 @@ static bool find_last(struct head *h, struct snapshot_place *place, struct path 
 void head_snapshots_remove(struct head *h)
 {
     ASSERT(!h->o.read_only);
-    struct snapshot_place place;
+    struct snapshot_position position;
     struct path path = { 0 };
     struct err err = { 0 };
-    while (find_last(h, &place, &path)) {
+    while (find_last(h, &position, &path)) {
         if (!fs_remove_tree(h->fs, buf_view(&path.text), &err)) {
             log_warn("Removing a chunk snapshot failed", LOG_ERR(&err));
             break;
@@ -75,18 +83,19 @@ struct writer {
     struct buf bytes, packed;
 };
 
-static bool put(struct writer *w, struct err *err)
+static bool write_record(struct writer *w, struct err *err)
 {
     buf_reset(&w->packed);
     return checkpoint_put(&w->out, wal_pack(buf_view(&w->bytes), WAL_SNAPPY, &w->packed), err);
 }
 
-static void put_open_chunk(struct buf *b, const struct head_series *s, struct arena *a)
+static void encode_open_chunk(struct buf *b, const struct head_series *s, struct arena *a)
 {
     ASSERT(s->open != OPEN_NONE);
     const struct histogram_chunk *c = s->open == OPEN_HISTOGRAM ? &s->extra->histogram : NULL;
     buf_be64(b, (uint64_t)s->chunk_mint);
     buf_be64(b, (uint64_t)s->floats.t);
+
     if (!c) {
         buf_byte(b, CHUNK_XOR);
         size_t n = series_open_bytes(s);
@@ -100,6 +109,7 @@ static void put_open_chunk(struct buf *b, const struct head_series *s, struct ar
         }
         return;
     }
+
     buf_byte(b, c->is_float ? CHUNK_FLOAT_HISTOGRAM : CHUNK_HISTOGRAM);
     buf_uvarint_str(b, str_of((const char *)c->out.p, histogram_chunk_bytes(c)));
     if (c->is_float) {
@@ -113,8 +123,8 @@ static void put_open_chunk(struct buf *b, const struct head_series *s, struct ar
     }
 }
 
-static bool put_series(struct writer *w, const struct head_series *s, struct arena *a,
-                       struct err *err)
+static bool write_series(struct writer *w, const struct head_series *s, struct arena *a,
+                         struct err *err)
 {
     arena_reset(a);
     buf_reset(&w->bytes);
@@ -124,26 +134,27 @@ static bool put_series(struct writer *w, const struct head_series *s, struct are
     buf_be64(&w->bytes, 0);
     buf_uvarint(&w->bytes, s->open != OPEN_NONE);
     if (s->open != OPEN_NONE)
-        put_open_chunk(&w->bytes, s, a);
-    return put(w, err);
+        encode_open_chunk(&w->bytes, s, a);
+    return write_record(w, err);
 }
 
-static bool put_tombstones(struct writer *w, struct err *err)
+static bool write_tombstones(struct writer *w, struct err *err)
 {
     struct tombstones t = { 0 };
     struct buf body = { 0 };
     for (uint32_t slot = 0, n = head_slots(w->h); slot < n; slot++) {
         const struct head_series *s = head_at(w->h, slot);
-        for (size_t i = 0; s->ref && s->extra && i < s->extra->gone.n; i++)
-            tombstones_add(&t, s->ref, s->extra->gone.v[i]);
+        for (size_t i = 0; s->ref && s->extra && i < s->extra->deleted.n; i++)
+            tombstones_add(&t, s->ref, s->extra->deleted.v[i]);
     }
+
     tombstones_encode_body(&t, &body);
     buf_reset(&w->bytes);
     buf_byte(&w->bytes, SNAPSHOT_TOMBSTONES);
     buf_uvarint_str(&w->bytes, buf_view(&body));
     buf_deinit(&body);
     tombstones_deinit(&t);
-    return put(w, err);
+    return write_record(w, err);
 }
 
 struct exemplar_out {
@@ -152,7 +163,7 @@ struct exemplar_out {
     bool ok;
 };
 
-static void put_exemplar(void *arg, struct labels series, const struct exemplar *e)
+static void write_exemplar(void *arg, struct labels series, const struct exemplar *e)
 {
     struct exemplar_out *o = arg;
     struct writer *w = o->w;
@@ -165,10 +176,10 @@ static void put_exemplar(void *arg, struct labels series, const struct exemplar 
     record_samples_begin(&w->bytes, RECORD_EXEMPLARS, s->ref, e->t);
     record_exemplar_item(&w->bytes, s->ref, e->t, s->ref, e);
     w->bytes.p[0] = SNAPSHOT_EXEMPLARS;
-    o->ok = put(w, o->err);
+    o->ok = write_record(w, o->err);
 }
 
-static bool put_all(struct writer *w, struct err *err)
+static bool write_all(struct writer *w, struct err *err)
 {
     struct arena a;
     bool ok = true;
@@ -176,35 +187,41 @@ static bool put_all(struct writer *w, struct err *err)
     for (uint32_t slot = 0, n = head_slots(w->h); ok && slot < n; slot++) {
         const struct head_series *s = head_at(w->h, slot);
         if (s->ref && atomic_load_explicit(&s->state, memory_order_relaxed) != SERIES_DEAD)
-            ok = put_series(w, s, &a, err);
+            ok = write_series(w, s, &a, err);
     }
     arena_deinit(&a);
-    struct exemplar_out o = { .w = w, .err = err, .ok = ok && put_tombstones(w, err) };
+
+    struct exemplar_out o = { .w = w, .err = err, .ok = ok && write_tombstones(w, err) };
     if (o.ok)
-        exemplar_ring_walk(w->h->exemplars, put_exemplar, &o);
+        exemplar_ring_walk(w->h->exemplars, write_exemplar, &o);
     return o.ok;
 }
 
-bool head_snapshot_write(struct head *h, const struct snapshot_place *place, struct err *err)
+bool head_snapshot_write(struct head *h, const struct snapshot_position *position, struct err *err)
 {
-    ASSERT(!h->has_wal); /* S3: nothing is logged behind the place */
+    ASSERT(!h->has_wal); /* The WAL is closed, so nothing is written after the position (S3). */
     struct writer w = { .h = h };
     struct err ignored;
     struct str dir = buf_view(&h->dir.text);
     struct str final = PATH("%.*s/" NAME_CHUNK_SNAPSHOT "%06u.%010llu", STR_ARG(dir),
-                            place->segment, (unsigned long long)place->offset);
+                            position->segment, (unsigned long long)position->offset);
     struct str tmp_path = PATH("%s" SUFFIX_TMP, final.p);
+
     bool ok = fs_remove_tree(h->fs, tmp_path, err) && wal_open(&w.out, h->fs, tmp_path, NULL, err);
     if (ok) {
-        ok = put_all(&w, err);
+        ok = write_all(&w, err);
         wal_close(&w.out);
     }
+
     if (ok)
         head_snapshots_remove(h);
     ok = ok && h->fs->sync_dir(h->fs, tmp_path, err) &&
          h->fs->rename(h->fs, tmp_path, final, err) && h->fs->sync_dir(h->fs, dir, err);
-    if (!ok) /* if it stays, it has the suffix of unfinished ones and goes at the next opening */
+
+    /* If the removal fails too, the next startup removes the directory because of its suffix. */
+    if (!ok)
         (void)!fs_remove_tree(h->fs, tmp_path, &ignored);
+
     buf_deinit(&w.bytes);
     buf_deinit(&w.packed);
     return ok;
@@ -222,36 +239,39 @@ struct loaded_series {
     uint64_t last_v;
 };
 
-static bool take_series(struct cursor *c, struct arena *a, struct loaded_series *s)
+static bool parse_series(struct cursor *c, struct arena *a, struct loaded_series *s)
 {
     *s = (struct loaded_series){ .ref = take_be64(c) };
-    if (!record_take_labels(c, a, &s->labels) || s->ref == 0)
+    if (!record_read_labels(c, a, &s->labels) || s->ref == 0)
         return false;
+
     take_be64(c);
     s->has_chunk = take_uvarint(c) != 0;
     if (!s->has_chunk)
         return !c->bad;
+
     s->mint = (int64_t)take_be64(c);
     s->maxt = (int64_t)take_be64(c);
     s->encoding = get_u8(c);
     s->bytes = take_str(c);
+
     if (s->encoding == CHUNK_XOR) {
         for (int i = 0; i < LAST_SAMPLES; i++) {
             take_be64(c);
             s->last_v = take_be64(c);
         }
     } else if (s->encoding == CHUNK_HISTOGRAM) {
-        record_take_int_histogram(c, a);
+        record_read_int_histogram(c, a);
     } else if (s->encoding == CHUNK_FLOAT_HISTOGRAM) {
-        record_take_float_histogram(c, a);
+        record_read_float_histogram(c, a);
     } else {
         return false;
     }
     return !c->bad && s->maxt >= s->mint && (uint64_t)s->maxt - (uint64_t)s->mint <= UINT32_MAX;
 }
 
-/* The chunk decodes, and to what it says. */
-static bool chunk_is_good(const struct loaded_series *s)
+/* Returns whether the chunk decodes and has the time range that its record states. */
+static bool chunk_is_valid(const struct loaded_series *s)
 {
     struct columns c = { 0 };
     struct err ignored;
@@ -263,6 +283,7 @@ static bool chunk_is_good(const struct loaded_series *s)
     return ok;
 }
 
+/* Rebuilds the encoder state of a histogram chunk by appending its samples again. */
 static void load_histogram_chunk(struct head_series *s, const struct loaded_series *l,
                                  struct arena *a)
 {
@@ -273,6 +294,7 @@ static void load_histogram_chunk(struct head_series *s, const struct loaded_seri
     if (!histogram_reader_init(&r, l->encoding, (const uint8_t *)l->bytes.p, l->bytes.n, a,
                                &ignored))
         return;
+
     for (bool first = true; histogram_reader_next(&r, &ignored); first = false) {
         struct int_histogram ih;
         struct float_histogram fh;
@@ -284,10 +306,11 @@ static void load_histogram_chunk(struct head_series *s, const struct loaded_seri
             histogram_reader_int(&r, &ih);
             sample.h = &ih;
         }
+
         if (first)
             histogram_chunk_start(c, &sample, r.flag);
         else if (!histogram_chunk_append(c, &sample, &flag))
-            return; /* cannot be: it was one chunk */
+            return; /* This should not happen, because the samples came from one chunk. */
     }
     s->open = OPEN_HISTOGRAM;
 }
@@ -297,13 +320,14 @@ static void load_chunk(struct head *h, struct head_series *s, const struct loade
 {
     ASSERT(s->open == OPEN_NONE && s->full_count == 0);
     if (l->encoding == CHUNK_XOR) {
-        pieces_write(&h->pool, &s->bytes, 0, 0, (const uint8_t *)l->bytes.p, l->bytes.n);
+        chunk_buffer_write(&h->pool, &s->bytes, 0, 0, (const uint8_t *)l->bytes.p, l->bytes.n);
         s->floats = (struct xor_state){ .bits = (uint32_t)(8 * l->bytes.n),
                                         .n = (uint16_t)chunk_samples(CHUNK_XOR, l->bytes) };
         s->open = OPEN_FLOAT;
     } else {
         load_histogram_chunk(s, l, a);
     }
+
     s->floats.t = l->maxt;
     s->floats.v = l->last_v;
     s->chunk_mint = l->mint;
@@ -313,7 +337,7 @@ static void load_chunk(struct head *h, struct head_series *s, const struct loade
 
 struct loader {
     struct head *h;
-    struct replay *replay; /* NULL: only look whether all is well */
+    struct replay *replay; /* NULL during the validation pass (S1). */
     struct arena arena;
     struct record record;
 };
@@ -323,7 +347,9 @@ static bool load_exemplars(struct loader *l, struct str bytes)
     struct buf copy = { 0 };
     struct err ignored;
     buf_str(&copy, bytes);
-    copy.p[0] = RECORD_EXEMPLARS; /* the same body under another number */
+
+    /* The body has the format of a WAL exemplars record; only the type byte differs. */
+    copy.p[0] = RECORD_EXEMPLARS;
     bool ok = record_decode(&l->record, buf_view(&copy), &ignored);
     for (size_t i = 0; ok && l->replay && i < l->record.n; i++) {
         const struct record_exemplar *e = &l->record.exemplars[i];
@@ -342,10 +368,12 @@ static bool load_series(struct loader *l, struct cursor *c)
     bool created;
     uint32_t slot;
     arena_reset(&l->arena);
-    if (!take_series(c, &l->arena, &s))
+
+    if (!parse_series(c, &l->arena, &s))
         return false;
     if (!l->replay)
-        return !s.has_chunk || chunk_is_good(&s);
+        return !s.has_chunk || chunk_is_valid(&s);
+
     struct head_series *series = head_series_get(l->h, s.labels, s.ref, true, &created, &slot);
     if (!series)
         return false;
@@ -364,7 +392,7 @@ static bool load_tombstones(struct loader *l, struct cursor *c)
     for (size_t i = 0; ok && l->replay && (s = map64_next(&t.by_ref, &i)) != NULL;) {
         struct head_series *series = replay_series_of(l->replay, map64_key_at(&t.by_ref, i));
         for (size_t k = 0; series && k < s->n; k++)
-            intervals_add(&series_extra(series)->gone, s->v[k]);
+            intervals_add(&series_extra(series)->deleted, s->v[k]);
     }
     tombstones_deinit(&t);
     return ok;
@@ -404,7 +432,7 @@ static bool load_all(struct loader *l, struct str dir, struct err *err)
     return ok;
 }
 
-static bool log_reaches(struct head *h, const struct snapshot_place *p)
+static bool wal_reaches(struct head *h, const struct snapshot_position *p)
 {
     struct wal_segments s = { 0 };
     struct err ignored;
@@ -415,29 +443,31 @@ static bool log_reaches(struct head *h, const struct snapshot_place *p)
     return ok;
 }
 
-bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct snapshot_place *from,
-                        struct err *err)
+bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded,
+                        struct snapshot_position *from, struct err *err)
 {
     ASSERT(h->opening && h->series_count == 0);
     struct path path = { 0 };
-    struct err why = { 0 };
+    struct err cause = { 0 };
     struct loader l = { .h = h };
     *loaded = false;
     if (!h->o.snapshot_on_shutdown || !find_last(h, from, &path))
         return true;
+
     arena_init(&l.arena, ARENA_NO_LIMIT);
     struct str dir = buf_view(&path.text);
-    if (!log_reaches(h, from)) {
-        log_warn("Chunk snapshot is newer than the log: removed", LOG_STR("dir", dir));
+    if (!wal_reaches(h, from)) {
+        log_warn("Removing chunk snapshot that is newer than the WAL", LOG_STR("dir", dir));
         if (!h->o.read_only)
             head_snapshots_remove(h);
-    } else if (!load_all(&l, dir, &why)) {
-        log_warn("Failed to load chunk snapshot: the whole log is replayed", LOG_STR("dir", dir),
-                 LOG_ERR(&why));
+    } else if (!load_all(&l, dir, &cause)) {
+        log_warn("Failed to load chunk snapshot, replaying the whole WAL", LOG_STR("dir", dir),
+                 LOG_ERR(&cause));
     } else {
         l.replay = r;
         *loaded = load_all(&l, dir, err) || err_wrap(err, "load chunk snapshot");
     }
+
     arena_deinit(&l.arena);
     record_deinit(&l.record);
     path_deinit(&path);

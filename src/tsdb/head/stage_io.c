@@ -1,21 +1,23 @@
-/* Staging.
+/* Batches samples during WAL replay and distributes them to worker threads (see stage_io.h).
  *
- * T1  A shelf holds what was put for the series of one segment of slots. A full one is a batch: it goes to the helper that
- *     the segment belongs to, so that batches of one segment are applied in order.
- * T2  Who applies a batch finds its series in the nearer caches after the first few: a segment's records and newest pieces
- *     are less than a megabyte.
- *     The first batches are of different sizes: else the shelves, which scrapes fill alike, would all be full in the same
- *     scrape, and owner and helper would wait for each other in turns.
- * T3  Times are kept as differences to the batch's first; one that is too far off begins another batch.
+ * - T1: Each segment of series slots has a replay buffer. A full buffer becomes a batch for the
+ *   worker that owns the segment, so the batches of a segment are applied in order.
+ * - T2: The series structs and newest chunk pieces of a segment take less than a megabyte, so they
+ *   stay in the CPU cache while a batch is applied. The first batches of the segments have
+ *   different sizes. Scrapes fill all buffers at the same rate, so they would otherwise become full
+ *   together, and the reading thread and the workers would alternately wait for each other.
+ * - T3: Timestamps are stored as 32-bit differences from the first in the batch. A timestamp that
+ *   does not fit starts a new batch.
  *
- * Bounds: a shelf has BATCH samples, an eighth of what their series take; BATCHES_WAITING batches a helper. */
+ * A buffer holds BATCH samples, which is about an eighth of the memory of its series. Each worker
+ * queues at most BATCHES_WAITING batches. */
 #include "tsdb/head/stage_io.h"
 
 #include "base/mem.h"
 #include "io/os/thread.h"
 
 #define BATCH           8192
-#define PHASES          8 /* in which shelves get full; divides BATCH */
+#define PHASES          8 /* The number of different first batch sizes (T2); must divide BATCH. */
 #define BATCHES_WAITING 4
 #define PREFETCH        8
 #define THREADS_MAX     16
@@ -23,7 +25,7 @@
 struct staged {
     uint64_t v;
     int32_t dt;
-    uint32_t place; /* in the segment */
+    uint32_t index; /* The index of the series within its segment. */
 };
 struct batch {
     struct batch *next;
@@ -32,66 +34,70 @@ struct batch {
     int64_t t0;
     struct staged v[BATCH];
 };
-struct shelf {
-    struct batch *batch; /* NULL: nothing was put */
-    uint32_t limit;      /* of its next batch */
+struct replay_buffer {
+    struct batch *batch; /* NULL if the buffer is empty. */
+    uint32_t limit;      /* The size of its next batch. */
 };
-struct helper {
+struct worker {
     struct stage *st;
     struct thread thread;
-    struct batch *first, *last; /* to do, oldest first */
-    size_t waiting;             /* of them, the one in hand included */
-    pthread_cond_t changed;     /* waiting, or ending */
-    struct wal_bounds times;    /* of what the series took */
+    struct batch *first, *last; /* The queue of batches, oldest first. */
+    size_t waiting;             /* Its length, including the batch that is being applied. */
+    pthread_cond_t changed;     /* Signaled when `waiting` or `ending` changes. */
+    struct wal_bounds times;    /* The time range of the accepted samples. */
 };
 struct stage {
     struct head *h;
-    struct shelf *shelves; /* by segment */
-    size_t shelves_count;
-    struct lock lock; /* rank 50: the helpers' lists, spare, ending */
+    struct replay_buffer *buffers; /* Indexed by segment. */
+    size_t buffers_count;
+    struct mutex lock; /* Protects the worker queues, `spare` and `ending` (rank 50). */
     struct batch *spare;
     bool ending;
-    struct helper helpers[THREADS_MAX];
+    struct worker workers[THREADS_MAX];
     unsigned threads;
-    struct helper own; /* of the owner: its times */
+    struct worker own; /* Collects the time range when the calling thread applies the batches. */
 };
 
 /* ---- applying ---- */
 
-static void apply(struct head *h, const struct batch *b, struct helper *who)
+static void apply_batch(struct head *h, const struct batch *b, struct worker *worker)
 {
     ASSERT(b->n > 0 && b->n <= b->limit);
     struct head_series *segment = head_at(h, b->segment * SERIES_PER_SEGMENT);
-    struct wal_bounds times = who->times;
+    struct wal_bounds times = worker->times;
+
     for (uint32_t i = 0; i < b->n; i++) {
         const struct staged *x = &b->v[i];
-        struct head_series *s = &segment[x->place];
-        uint32_t slot = b->segment * SERIES_PER_SEGMENT + x->place;
+        struct head_series *s = &segment[x->index];
+        uint32_t slot = b->segment * SERIES_PER_SEGMENT + x->index;
         int64_t t = b->t0 + x->dt;
+
         if (i + 2 * PREFETCH < b->n)
-            __builtin_prefetch(&segment[b->v[i + 2 * PREFETCH].place], 1);
+            __builtin_prefetch(&segment[b->v[i + 2 * PREFETCH].index], 1);
         if (i + PREFETCH < b->n)
-            series_prefetch(&segment[b->v[i + PREFETCH].place]);
+            series_prefetch(&segment[b->v[i + PREFETCH].index]);
         if (series_append_float(h, s, slot, t, x->v, 0))
             wal_bounds_add(&times, t);
     }
-    who->times = times;
+    worker->times = times;
 }
 
-static void help(void *arg)
+static void worker_main(void *arg)
 {
-    struct helper *w = arg;
+    struct worker *w = arg;
     struct stage *st = w->st;
-    lock_take(&st->lock);
+    mutex_lock(&st->lock);
     for (;;) {
         while (!w->first && !st->ending)
             pthread_cond_wait(&w->changed, &st->lock.m);
         struct batch *b = w->first;
         if (!b)
             break;
-        lock_give(&st->lock);
-        apply(st->h, b, w);
-        lock_take(&st->lock);
+
+        mutex_unlock(&st->lock);
+        apply_batch(st->h, b, w);
+
+        mutex_lock(&st->lock);
         w->first = b->next;
         ASSERT(w->waiting > 0);
         w->waiting--;
@@ -99,36 +105,41 @@ static void help(void *arg)
         st->spare = b;
         pthread_cond_broadcast(&w->changed);
     }
-    lock_give(&st->lock);
+    mutex_unlock(&st->lock);
 }
 
-/* ---- handing over ---- */
+/* ---- dispatching ---- */
 
-static void wait_until(struct stage *st, struct helper *w, size_t waiting) /* lock held */
+/* Waits until the worker has at most `waiting` batches. The caller holds the lock. */
+static void wait_until(struct stage *st, struct worker *w, size_t waiting)
 {
     while (w->waiting > waiting)
         pthread_cond_wait(&w->changed, &st->lock.m);
 }
 
-static struct helper *helper_of(struct stage *st, uint32_t segment)
+static struct worker *worker_for(struct stage *st, uint32_t segment)
 {
-    return &st->helpers[segment % st->threads];
+    return &st->workers[segment % st->threads];
 }
 
-static void hand_over(struct stage *st, uint32_t segment)
+/* Queues the buffered batch of a segment for its worker, or applies it if there are no workers. */
+static void dispatch_batch(struct stage *st, uint32_t segment)
 {
-    struct batch *b = st->shelves[segment].batch;
+    struct batch *b = st->buffers[segment].batch;
     ASSERT(b->segment == segment); /* T1 */
-    st->shelves[segment].batch = NULL;
+    st->buffers[segment].batch = NULL;
+
     if (st->threads == 0) {
-        apply(st->h, b, &st->own);
+        apply_batch(st->h, b, &st->own);
         b->next = st->spare;
         st->spare = b;
         return;
     }
-    struct helper *w = helper_of(st, segment);
-    lock_take(&st->lock);
+
+    struct worker *w = worker_for(st, segment);
+    mutex_lock(&st->lock);
     wait_until(st, w, BATCHES_WAITING - 1);
+
     b->next = NULL;
     if (w->first)
         w->last->next = b;
@@ -137,71 +148,76 @@ static void hand_over(struct stage *st, uint32_t segment)
     w->last = b;
     w->waiting++;
     pthread_cond_broadcast(&w->changed);
-    lock_give(&st->lock);
+    mutex_unlock(&st->lock);
 }
 
 static struct batch *new_batch(struct stage *st, uint32_t segment, int64_t t0)
 {
-    ASSERT(!st->shelves[segment].batch);
-    lock_take(&st->lock);
+    ASSERT(!st->buffers[segment].batch);
+    mutex_lock(&st->lock);
     struct batch *b = st->spare;
     if (b)
         st->spare = b->next;
-    lock_give(&st->lock);
+    mutex_unlock(&st->lock);
+
     if (!b)
         b = mem_realloc(NULL, sizeof *b);
+
     b->segment = segment;
     b->n = 0;
-    b->limit = st->shelves[segment].limit;
+    b->limit = st->buffers[segment].limit;
     ASSERT(b->limit > 0 && b->limit <= BATCH);
     b->t0 = t0;
-    st->shelves[segment] = (struct shelf){ b, BATCH };
+    st->buffers[segment] = (struct replay_buffer){ b, BATCH };
     return b;
 }
 
-static void reserve_shelf(struct stage *st, uint32_t segment)
+static void reserve_buffers(struct stage *st, uint32_t segment)
 {
-    size_t n = mem_grow(st->shelves_count, (size_t)segment + 1);
-    st->shelves = mem_realloc_array(st->shelves, n, sizeof *st->shelves);
-    for (size_t i = st->shelves_count; i < n; i++)
-        st->shelves[i] = (struct shelf){ NULL, BATCH / PHASES * (1 + (uint32_t)i % PHASES) };
-    st->shelves_count = n;
+    size_t n = mem_grow(st->buffers_count, (size_t)segment + 1);
+    st->buffers = mem_realloc_array(st->buffers, n, sizeof *st->buffers);
+    for (size_t i = st->buffers_count; i < n; i++)
+        st->buffers[i] =
+            (struct replay_buffer){ NULL, BATCH / PHASES * (1 + (uint32_t)i % PHASES) };
+    st->buffers_count = n;
 }
 
 void stage_put(struct stage *st, uint32_t slot, int64_t t, uint64_t v)
 {
     uint32_t segment = slot / SERIES_PER_SEGMENT;
-    if (UNLIKELY(segment >= st->shelves_count))
-        reserve_shelf(st, segment);
-    struct batch *b = st->shelves[segment].batch;
+    if (UNLIKELY(segment >= st->buffers_count))
+        reserve_buffers(st, segment);
+
+    struct batch *b = st->buffers[segment].batch;
     int64_t dt = 0;
     if (UNLIKELY(b && (b->n == b->limit || __builtin_sub_overflow(t, b->t0, &dt) ||
                        dt != (int32_t)dt))) {
-        hand_over(st, segment);
+        dispatch_batch(st, segment);
         b = NULL;
         dt = 0;
     }
+
     if (UNLIKELY(!b))
         b = new_batch(st, segment, t);
     b->v[b->n++] = (struct staged){ v, (int32_t)dt, slot % SERIES_PER_SEGMENT };
 }
 
-void stage_settle(struct stage *st, uint32_t slot)
+void stage_flush_series(struct stage *st, uint32_t slot)
 {
     uint32_t segment = slot / SERIES_PER_SEGMENT;
-    if (segment < st->shelves_count && st->shelves[segment].batch)
-        hand_over(st, segment);
+    if (segment < st->buffers_count && st->buffers[segment].batch)
+        dispatch_batch(st, segment);
     if (st->threads == 0)
         return;
-    struct helper *w = helper_of(st, segment);
-    lock_take(&st->lock);
+    struct worker *w = worker_for(st, segment);
+    mutex_lock(&st->lock);
     wait_until(st, w, 0);
-    lock_give(&st->lock);
+    mutex_unlock(&st->lock);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
-static void helper_init(struct stage *st, struct helper *w)
+static void worker_init(struct stage *st, struct worker *w)
 {
     w->st = st;
     w->times = WAL_BOUNDS_NONE;
@@ -213,13 +229,15 @@ struct stage *stage_new(struct head *h, unsigned threads)
     struct stage *st = MEM_NEW(struct stage);
     struct err ignored;
     st->h = h;
-    lock_init(&st->lock);
-    helper_init(st, &st->own);
+    mutex_init(&st->lock);
+    worker_init(st, &st->own);
+
     threads = threads < THREADS_MAX ? threads : THREADS_MAX;
     for (unsigned i = 0; i < threads; i++) {
-        helper_init(st, &st->helpers[i]);
-        if (!thread_start(&st->helpers[i].thread, "tsdb-replay", help, &st->helpers[i], &ignored)) {
-            pthread_cond_destroy(&st->helpers[i].changed); /* fewer will do */
+        worker_init(st, &st->workers[i]);
+        if (!thread_start(&st->workers[i].thread, "tsdb-replay", worker_main, &st->workers[i],
+                          &ignored)) {
+            pthread_cond_destroy(&st->workers[i].changed); /* Continue with fewer workers. */
             break;
         }
         st->threads++;
@@ -229,29 +247,32 @@ struct stage *stage_new(struct head *h, unsigned threads)
 
 void stage_free(struct stage *st, struct wal_bounds *times)
 {
-    for (size_t i = 0; i < st->shelves_count; i++) {
-        if (st->shelves[i].batch)
-            hand_over(st, (uint32_t)i);
+    for (size_t i = 0; i < st->buffers_count; i++) {
+        if (st->buffers[i].batch)
+            dispatch_batch(st, (uint32_t)i);
     }
-    lock_take(&st->lock);
+
+    mutex_lock(&st->lock);
     st->ending = true;
     for (unsigned i = 0; i < st->threads; i++)
-        pthread_cond_broadcast(&st->helpers[i].changed);
-    lock_give(&st->lock);
+        pthread_cond_broadcast(&st->workers[i].changed);
+    mutex_unlock(&st->lock);
+
     wal_bounds_join(times, st->own.times);
     for (unsigned i = 0; i < st->threads; i++) {
-        struct helper *w = &st->helpers[i];
+        struct worker *w = &st->workers[i];
         thread_join(&w->thread);
         ASSERT(!w->first && w->waiting == 0);
         pthread_cond_destroy(&w->changed);
         wal_bounds_join(times, w->times);
     }
+
     for (struct batch *b = st->spare, *next; b; b = next) {
         next = b->next;
         mem_free(b);
     }
     pthread_cond_destroy(&st->own.changed);
-    lock_deinit(&st->lock);
-    mem_free(st->shelves);
+    mutex_deinit(&st->lock);
+    mem_free(st->buffers);
     mem_free(st);
 }

@@ -1,8 +1,10 @@
-/* Samples on their way from the log to their series: the log is in the order of time, so one after the other they would
- * fetch every series of the head from memory for each scrape. Here they gather by neighbouring series until there is
- * something to do for those, and other threads may do it.
+/* Buffers float samples during WAL replay and applies them to their series in batches. The WAL is
+ * in time order, so applying samples one by one would pull every series into the CPU cache for each
+ * scrape. The stage groups samples by ranges of neighboring series instead, and can hand the
+ * batches to worker threads.
  *
- * Samples of one series are applied in the order in which they were put. Thread: one owner; helpers are inside. */
+ * The samples of a series are applied in the order in which they were added. All functions must be
+ * called by the one thread that runs the replay. */
 #ifndef TOCSIN_TSDB_HEAD_STAGE_IO_H
 #define TOCSIN_TSDB_HEAD_STAGE_IO_H
 
@@ -10,12 +12,20 @@
 
 struct stage;
 
-/* `threads` help; without any, or when they cannot be started, the owner does it all. */
+/* Creates a stage with up to `threads` workers. If there are none, or none can be started, the
+ * calling thread applies the samples. */
 struct stage *stage_new(struct head *h, unsigned threads);
+
+/* Queues a sample for the series in `slot`; v is the bit pattern of the value. Blocks if the
+ * worker's queue is full. */
 void stage_put(struct stage *st, uint32_t slot, int64_t t, uint64_t v);
-/* All that was put for this series is applied, and nobody but the caller touches it until the next stage_put(). */
-void stage_settle(struct stage *st, uint32_t slot);
-/* All is applied and the helpers have ended. The times of what the series took are added. */
+
+/* Waits until all queued samples of the series have been applied. The caller has exclusive access
+ * to the series until the next stage_put(). */
+void stage_flush_series(struct stage *st, uint32_t slot);
+
+/* Applies all remaining samples, joins the workers and frees the stage. Extends *times by the
+ * timestamps of the accepted samples. */
 void stage_free(struct stage *st, struct wal_bounds *times);
 
 #endif

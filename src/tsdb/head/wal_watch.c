@@ -1,70 +1,87 @@
-/* The files of the head belong to this process while it runs, but disks fail, who needs room removes some, and a tool that restores
- * puts old ones there. Memory still has what the logs held, so they are written from it again: a start that finds a gap fails, and
- * one that finds damage loses what comes after it.
+/* Detects and repairs external changes to the files of the head while the server is running.
  *
- * What changed in a finished file without its time or size, the next checkpoint finds. */
+ * The files belong to this process, but a disk can fail, an operator can delete files to free
+ * space, and a restore tool can put back old ones. The next startup would fail on a gap, or lose
+ * all data after a corrupt record. Memory still holds that data, so the WAL and WBL are rewritten
+ * from it.
+ *
+ * A change to a finished file that affects neither its size nor its modification time is detected
+ * by the next checkpoint. */
 #include "tsdb/head/head_int.h"
 
 #include "base/log.h"
 #include "tsdb/wal/checkpoint_int.h"
 
-/* False: not now. What waits for a full disk comes first. */
-static bool begin_renewal(struct head *h, struct wal *w, uint32_t damaged, struct counter *count)
+/* Prepares a rewrite: flushes buffered records, and starts a new segment if the current one is
+ * corrupt. Returns false if that fails, for example on a full disk; the next maintenance run tries
+ * again. */
+static bool begin_rewrite(struct head *h, struct wal *w, uint32_t corrupt_segment,
+                          struct counter *count)
 {
     struct str dir = buf_view(&w->dir.text);
     struct err err = { 0 };
     counter_add(count, 1);
-    log_error("Files were damaged or removed: the log is written again from memory",
-              LOG_STR("dir", dir), LOG_INT("segment", damaged));
+    log_error("WAL files are corrupt or missing, rewriting them from memory", LOG_STR("dir", dir),
+              LOG_INT("segment", corrupt_segment));
+
     if (fs_mkdir_all(h->fs, dir, &err) && wal_flush(w, &err) &&
-        (damaged < atomic_load(&w->current_segment) || wal_cut(w, &err)))
+        (corrupt_segment < atomic_load(&w->current_segment) || wal_cut(w, &err)))
         return true;
-    log_error("Writing the log again failed", LOG_ERR(&err));
+    log_error("Failed to rewrite the WAL from memory", LOG_ERR(&err));
     return false;
 }
 
-/* A commit is in the log before it is in memory. No appender begins meanwhile, or the turn might never come. */
+/* Waits until the running commits have finished, because a commit reaches the WAL before it reaches
+ * memory. pools_lock keeps new appenders from opening, which could starve this thread. */
 static void wait_for_commits(struct head *h)
 {
-    lock_take(&h->pools_lock);
-    rwlock_take_write(&h->committing);
-    rwlock_give_write(&h->committing);
-    lock_give(&h->pools_lock);
+    mutex_lock(&h->pools_lock);
+    rwlock_write_lock(&h->committing);
+    rwlock_write_unlock(&h->committing);
+    mutex_unlock(&h->pools_lock);
 }
 
-static bool watch_log(struct head *h, enum wal_look how, struct log_cut *cut)
+/* Returns true, and plans the truncation, if a segment or the checkpoint has changed. */
+static bool check_wal(struct head *h, enum wal_check how, struct wal_truncation *cut)
 {
     struct checkpoint_files now;
     uint32_t upto;
     if (!h->has_wal || !checkpoint_files_of(h->fs, buf_view(&h->wal.dir.text), &now))
         return false;
-    if (!wal_find_damage(&h->wal, how, &upto)) {
+
+    if (!wal_find_corruption(&h->wal, how, &upto)) {
         if (now.hash == h->checkpoint.hash)
             return false;
         upto = h->checkpoint.next_segment;
     }
+
     const uint32_t current = atomic_load(&h->wal.current_segment);
-    if (upto < now.next_segment &&
-        now.next_segment <= current) /* the new checkpoint is to be the last */
+
+    /* The new checkpoint must have a higher number than any existing one. */
+    if (upto < now.next_segment && now.next_segment <= current)
         upto = now.next_segment;
-    if (!begin_renewal(h, &h->wal, upto, &h->stats.wal_corruptions))
+
+    if (!begin_rewrite(h, &h->wal, upto, &h->stats.wal_corruptions))
         return false;
     wait_for_commits(h);
-    *cut = (struct log_cut){ .upto = upto, .renews = true };
+    *cut = (struct wal_truncation){ .upto = upto, .rewrite = true };
     return true;
 }
 
-bool head_watch_files(struct head *h, enum wal_look how, struct log_cut *cut)
+bool head_watch_files(struct head *h, enum wal_check how, struct wal_truncation *cut)
 {
     struct err err = { 0 };
-    uint32_t damaged = 0;
-    const bool chunks_went =
-        mapper_watch(&h->mapper) &&
-        !h->o.log_only; /* after a power cut or a repair they may have had more than the logs */
-    if (chunks_went)
-        h->checkpoint.hash++; /* as if it were damaged */
-    if (h->has_wbl && (wal_find_damage(&h->wbl, how, &damaged) || chunks_went) &&
-        begin_renewal(h, &h->wbl, damaged, &h->stats.wbl_corruptions) && !head_rewrite_wbl(h, &err))
-        log_error("Writing the log again failed", LOG_ERR(&err));
-    return watch_log(h, how, cut);
+    uint32_t corrupt_segment = 0;
+
+    /* After a power failure or a repair, the chunk files may have held more than the WAL and WBL.
+     */
+    const bool chunks_removed = mapper_watch(&h->mapper) && !h->o.agent_mode;
+    if (chunks_removed)
+        h->checkpoint.hash++; /* Changing the fingerprint forces a rewrite of the WAL. */
+
+    if (h->has_wbl && (wal_find_corruption(&h->wbl, how, &corrupt_segment) || chunks_removed) &&
+        begin_rewrite(h, &h->wbl, corrupt_segment, &h->stats.wbl_corruptions) &&
+        !head_rewrite_wbl(h, &err))
+        log_error("Failed to rewrite the WAL from memory", LOG_ERR(&err));
+    return check_wal(h, how, cut);
 }

@@ -1,12 +1,14 @@
-/* Writing checkpoints.
+/* Writes WAL checkpoints.
  *
- * K1  A checkpoint appears under its name only when it is complete and synced; the segments it replaces go after that.
- * K2  What cannot be read is asked of memory, which still has it; what is neither here nor there fails the checkpoint, and nothing
- *     is removed.
- * K3  Most records are all old or all new. The times that were noted of their place tell which; then they are dropped or
- *     copied as they lie, without being unpacked. Only what has samples on both sides of mint is written anew.
+ * - K1: A checkpoint gets its final name only when it is complete and synced. The segments that it
+ *   replaces are removed after that.
+ * - K2: If part of the WAL is unreadable, the data is written from memory instead. If that is not
+ *   possible either, the checkpoint fails and nothing is removed.
+ * - K3: Most records are entirely before or entirely after mint. The time index shows which, and
+ *   such records are dropped or copied without being decompressed. Only records with samples on
+ *   both sides of mint are encoded again.
  *
- * Memory: one record, and the newest metadata of each kept series. */
+ * The writer holds one record in memory, and the newest metadata of each kept series. */
 #include "tsdb/wal/checkpoint_int.h"
 
 #include "base/log.h"
@@ -26,10 +28,12 @@ bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *numbe
 {
     struct buf names = { 0 };
     struct str rest, name;
-    struct err own = { 0 };
+    struct err list_err = { 0 };
     uint32_t n;
-    bool ok = fs->list(fs, dir, &names, &own) || own.code == ERR_NOT_FOUND || err_copy(err, &own);
+    bool ok = fs->list(fs, dir, &names, &list_err) || list_err.code == ERR_NOT_FOUND ||
+              err_copy(err, &list_err);
     *found = false;
+
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         struct fs_stat st;
         if (!checkpoint_number(name, &n))
@@ -42,6 +46,7 @@ bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *numbe
             *number = n;
         }
     }
+
     buf_deinit(&names);
     return ok;
 }
@@ -54,13 +59,15 @@ bool checkpoint_files_of(struct fs *fs, struct str dir, struct checkpoint_files 
     bool found, ok = checkpoint_last(fs, dir, &found, &number, &err);
     struct str last = CHECKPOINT_PATH(dir, number);
     *out = (struct checkpoint_files){ .next_segment = found ? number + 1 : 0 };
-    ok = ok && (!found || wal_segments_there(fs, last, &s, &err));
+    ok = ok && (!found || wal_segments_list_with_gaps(fs, last, &s, &err));
+
     for (size_t i = 0; ok && i < s.n; i++) {
         struct fs_stat st = { 0 };
         ok = fs->stat(fs, WAL_SEGMENT_PATH(last, s.v[i]), &st, &err);
-        const uint64_t facts[] = { number, s.v[i], st.size_bytes, (uint64_t)st.mtime_ms };
-        out->hash = str_hash(str_of((const char *)facts, sizeof facts), out->hash);
+        const uint64_t fields[] = { number, s.v[i], st.size_bytes, (uint64_t)st.mtime_ms };
+        out->hash = str_hash(str_of((const char *)fields, sizeof fields), out->hash);
     }
+
     wal_segments_deinit(&s);
     return ok;
 }
@@ -85,7 +92,9 @@ struct checkpoint_writer {
     struct wal out;
     struct record record;
     struct buf bytes, packed;
-    struct map64 metadata; /* ref -> struct series_metadata, one heap block */
+
+    /* Maps a series ref to its newest struct series_metadata, which the map owns. */
+    struct map64 metadata;
     int64_t mint;
     checkpoint_keep *keep;
     void *arg;
@@ -99,8 +108,9 @@ bool checkpoint_put(struct wal *out, struct wal_item item, struct err *err)
     return ok;
 }
 
-/* What is under construction; of the samples of w->record those from mint on. */
-static bool put(struct checkpoint_writer *w, struct err *err)
+/* Writes the record in w->bytes unless it has no items. Its time range is that of w->record,
+ * clipped to mint. */
+static bool write_record(struct checkpoint_writer *w, struct err *err)
 {
     if (w->bytes.n <= 1)
         return true;
@@ -120,31 +130,36 @@ static enum record_type histogram_type(const struct record_histogram *h)
                                                     : RECORD_FLOAT_HISTOGRAMS;
 }
 
-static bool put_histograms(struct checkpoint_writer *w, struct err *err)
+/* Writes the histograms from mint onward, starting a new record whenever the record type changes.
+ */
+static bool write_histograms(struct checkpoint_writer *w, struct err *err)
 {
     ASSERT(w->bytes.n == 0);
     const struct record *r = &w->record;
     const struct record_histogram *first = NULL;
+
     for (size_t i = 0; i < r->n; i++) {
         const struct record_histogram *h = &r->histograms[i];
         if (h->t < w->mint)
             continue;
         if (first && histogram_type(first) != histogram_type(h)) {
-            if (!put(w, err))
+            if (!write_record(w, err))
                 return false;
             buf_reset(&w->bytes);
             first = NULL;
         }
+
         if (!first) {
             first = h;
             record_samples_begin(&w->bytes, histogram_type(h), h->ref, h->t);
         }
         record_histogram_item(&w->bytes, first->ref, first->t, h->ref, h->t, h->h, h->fh);
     }
-    return put(w, err);
+
+    return write_record(w, err);
 }
 
-static void put_samples(struct checkpoint_writer *w)
+static void encode_samples(struct checkpoint_writer *w)
 {
     const struct record *r = &w->record;
     const struct record_sample *first = NULL;
@@ -160,7 +175,7 @@ static void put_samples(struct checkpoint_writer *w)
     }
 }
 
-static void put_exemplars(struct checkpoint_writer *w)
+static void encode_exemplars(struct checkpoint_writer *w)
 {
     const struct record *r = &w->record;
     const struct record_exemplar *first = NULL;
@@ -176,8 +191,9 @@ static void put_exemplars(struct checkpoint_writer *w)
     }
 }
 
-/* The part of w->record that is to be kept. */
-static bool put_record(struct checkpoint_writer *w, struct err *err)
+/* Writes the items of w->record that must be kept. Metadata is only collected here, and is written
+ * at the end. */
+static bool filter_record(struct checkpoint_writer *w, struct err *err)
 {
     const struct record *r = &w->record;
     buf_reset(&w->bytes);
@@ -190,7 +206,7 @@ static bool put_record(struct checkpoint_writer *w, struct err *err)
         }
         break;
     case RECORD_SAMPLES:
-        put_samples(w);
+        encode_samples(w);
         break;
     case RECORD_TOMBSTONES:
         record_begin(&w->bytes, RECORD_TOMBSTONES);
@@ -200,11 +216,11 @@ static bool put_record(struct checkpoint_writer *w, struct err *err)
         }
         break;
     case RECORD_EXEMPLARS:
-        put_exemplars(w);
+        encode_exemplars(w);
         break;
     case RECORD_HISTOGRAMS:
     case RECORD_FLOAT_HISTOGRAMS:
-        return put_histograms(w, err);
+        return write_histograms(w, err);
     case RECORD_METADATA:
         for (size_t i = 0; i < r->n; i++) {
             if (w->keep(w->arg, r->metadata[i].ref))
@@ -221,12 +237,13 @@ static bool put_record(struct checkpoint_writer *w, struct err *err)
     case RECORD_FLOAT_HISTOGRAMS_V2:
         return true;
     }
-    return put(w, err);
+    return write_record(w, err);
 }
 
-/* Does by its times what can be done with the record as a whole; false: its items have to be asked. */
-static bool put_whole(struct checkpoint_writer *w, const struct wal_reader *r, struct str packed,
-                      struct wal_bounds bounds, bool *ok, struct err *err)
+/* Drops or copies a whole record if its time range allows that, and stores the result in *ok.
+ * Returns false if the range straddles mint, so that the items must be filtered individually. */
+static bool try_drop_or_copy(struct checkpoint_writer *w, const struct wal_reader *r,
+                             struct str packed, struct wal_bounds bounds, bool *ok, struct err *err)
 {
     *ok = true;
     if (bounds.maxt < w->mint)
@@ -237,43 +254,52 @@ static bool put_whole(struct checkpoint_writer *w, const struct wal_reader *r, s
     return true;
 }
 
-static bool put_packed(struct checkpoint_writer *w, struct wal_reader *r, struct str packed,
-                       const struct wal_times *times, struct err *err)
+/* Processes one compressed record, and decodes it only if the time index does not decide it (K3).
+ */
+static bool process_record(struct checkpoint_writer *w, struct wal_reader *r, struct str packed,
+                           const struct wal_times *times, struct err *err)
 {
     struct str record = packed;
     bool ok;
+
     if (record_has_times(wal_reader_type(r, packed)) &&
-        put_whole(w, r, packed, wal_times_get(times, r->segment, r->record_at), &ok, err))
+        try_drop_or_copy(w, r, packed, wal_times_get(times, r->segment, r->record_at), &ok, err))
         return ok;
+
     if (!wal_reader_unpack(r, &record, err) || !record_decode(&w->record, record, err))
         return false;
     if (record.n && record_has_times((uint8_t)record.p[0]) &&
-        put_whole(w, r, packed, record_bounds(&w->record), &ok, err))
+        try_drop_or_copy(w, r, packed, record_bounds(&w->record), &ok, err))
         return ok;
-    return put_record(w, err);
+    return filter_record(w, err);
 }
 
-static bool put_segments(struct checkpoint_writer *w, struct fs *fs, struct str dir, uint32_t first,
-                         uint32_t last, const struct wal_times *times, struct err *err)
+static bool process_segments(struct checkpoint_writer *w, struct fs *fs, struct str dir,
+                             uint32_t first, uint32_t last, const struct wal_times *times,
+                             struct err *err)
 {
     struct wal_reader r;
     struct str packed;
     bool got = true;
     if (!wal_reader_open(&r, fs, dir, first, last, 0, err))
         return false;
+
     bool ok = true;
     while (ok && (ok = wal_reader_next_packed(&r, &packed, &got, err)) && got)
-        ok = put_packed(w, &r, packed, times, err);
+        ok = process_record(w, &r, packed, times, err);
     wal_reader_close(&r);
     return ok;
 }
 
-static bool put_all(struct checkpoint_writer *w, const struct checkpoint_plan *p, struct err *err)
+/* Processes the previous checkpoint and then the segments after it. */
+static bool process_wal(struct checkpoint_writer *w, const struct checkpoint_plan *p,
+                        struct err *err)
 {
     uint32_t first = p->first;
     struct wal_segments s = { 0 };
     uint32_t number = 0;
     bool found = false, ok = checkpoint_last(p->fs, p->dir, &found, &number, err);
+
     if (ok && found) {
         if (first > number + 1)
             ok = err_set(err, ERR_CORRUPT,
@@ -282,15 +308,16 @@ static bool put_all(struct checkpoint_writer *w, const struct checkpoint_plan *p
         struct str last = CHECKPOINT_PATH(p->dir, number);
         ok = ok && wal_segments_list(p->fs, last, &s, err) &&
              (s.n == 0 ||
-              put_segments(w, p->fs, last, s.v[0], s.v[s.n - 1], p->checkpoint_times, err));
+              process_segments(w, p->fs, last, s.v[0], s.v[s.n - 1], p->checkpoint_times, err));
         if (first <= number)
             first = number + 1;
     }
+
     wal_segments_deinit(&s);
-    return ok && put_segments(w, p->fs, p->dir, first, p->upto, p->log_times, err);
+    return ok && process_segments(w, p->fs, p->dir, first, p->upto, p->wal_times, err);
 }
 
-static bool put_metadata(struct checkpoint_writer *w, struct err *err)
+static bool write_metadata(struct checkpoint_writer *w, struct err *err)
 {
     const struct series_metadata *m;
     w->record.n = 0;
@@ -298,21 +325,24 @@ static bool put_metadata(struct checkpoint_writer *w, struct err *err)
     record_begin(&w->bytes, RECORD_METADATA);
     for (size_t i = 0; (m = map64_next(&w->metadata, &i)) != NULL;)
         record_metadata_item(&w->bytes, map64_key_at(&w->metadata, i), m);
-    return put(w, err);
+    return write_record(w, err);
 }
 
-static bool put_log_or_memory(struct checkpoint_writer *w, const struct checkpoint_plan *p,
-                              struct err *err)
+/* Fills the checkpoint from the WAL, and falls back to memory after a read error (K2). */
+static bool write_contents(struct checkpoint_writer *w, const struct checkpoint_plan *p,
+                           struct err *err)
 {
     struct err cause = { 0 };
-    bool whole = put_all(w, p, &cause);
-    if (!whole && (!p->rest || atomic_load(&w->out.is_stalled)))
+
+    bool whole = process_wal(w, p, &cause);
+    if (!whole && (!p->write_from_memory || atomic_load(&w->out.is_stalled)))
         return err_copy(err, &cause);
     if (!whole && !p->all_from_memory)
-        log_error("Part of the log cannot be read: the checkpoint takes it from memory",
+        log_error("Failed to read part of the WAL, writing the checkpoint from memory",
                   LOG_ERR(&cause));
-    return put_metadata(w, err) &&
-           ((whole && !p->all_from_memory) || p->rest(p->arg, &w->out, err));
+
+    return write_metadata(w, err) &&
+           ((whole && !p->all_from_memory) || p->write_from_memory(p->arg, &w->out, err));
 }
 
 static void writer_deinit(struct checkpoint_writer *w)
@@ -328,7 +358,7 @@ static void writer_deinit(struct checkpoint_writer *w)
 
 bool checkpoint_write(const struct checkpoint_plan *p, struct err *err)
 {
-    ASSERT(p->rest || !p->all_from_memory);
+    ASSERT(p->write_from_memory || !p->all_from_memory);
     struct checkpoint_writer w = { .mint = p->all_from_memory ? INT64_MAX : p->mint,
                                    .keep = p->keep,
                                    .arg = p->arg };
@@ -337,23 +367,33 @@ bool checkpoint_write(const struct checkpoint_plan *p, struct err *err)
     struct fs *fs = p->fs;
     struct err ignored;
     struct str final = CHECKPOINT_PATH(p->dir, p->upto), tmp_path = PATH("%s" SUFFIX_TMP, final.p);
+
     bool ok = fs_remove_tree(fs, tmp_path, err) && wal_open(&w.out, fs, tmp_path, &o, err);
     if (ok) {
-        ok = put_log_or_memory(&w, p, err) && wal_maintain(&w.out, err);
+        ok = write_contents(&w, p, err) && wal_maintain(&w.out, err);
         wal_times_now(&w.out, &times);
         wal_close(&w.out);
-        if (ok && atomic_load(&w.out.stats.syncs) <= w.out.segment) /* one for each */
+
+        /* Every segment must have been synced. */
+        if (ok && atomic_load(&w.out.stats.syncs) <= w.out.segment)
             ok = err_set(err, ERR_IO, "sync %.*s failed", STR_ARG(tmp_path));
     }
+
     ok = ok && fs->sync_dir(fs, tmp_path, err) && fs->rename(fs, tmp_path, final, err) &&
          fs->sync_dir(fs, p->dir, err);
-    if (!ok) /* if it stays, it has the suffix of unfinished ones and goes at the next opening */
+
+    /* If the removal fails too, the next startup removes the directory because of its suffix. */
+    if (!ok)
         (void)!fs_remove_tree(fs, tmp_path, &ignored);
-    wal_times_deinit(p->checkpoint_times); /* if it failed: who knows which of the two is there */
+
+    /* After a failure it is unknown which of the two checkpoints is on disk, so the old index is
+     * discarded in either case. */
+    wal_times_deinit(p->checkpoint_times);
     if (ok)
         *p->checkpoint_times = times;
     else
         wal_times_deinit(&times);
+
     writer_deinit(&w);
     return ok;
 }

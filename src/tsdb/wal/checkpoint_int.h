@@ -1,44 +1,64 @@
-/* Checkpoints: what the oldest segments of the log still say, rewritten (docs/formats/tsdb.md; upstream
- * tsdb/wlog/checkpoint.go). checkpoint.N replaces the segments up to N. */
+/* WAL checkpoints. The directory checkpoint.N replaces the segments up to N and contains those of
+ * their records that are still needed (docs/formats/tsdb.md). Prometheus implements the format in
+ * tsdb/wlog/checkpoint.go. Only one thread at a time may write or remove the checkpoints of a WAL.
+ */
 #ifndef TOCSIN_TSDB_WAL_CHECKPOINT_INT_H
 #define TOCSIN_TSDB_WAL_CHECKPOINT_INT_H
 
 #include "tsdb/wal/wal_int.h"
 
-/* The newest checkpoint of a log's directory. *found false: there is none. ERR_CORRUPT: a checkpoint that is no directory. */
+/* Finds the number of the newest checkpoint in dir, or sets *found to false. Fails with ERR_CORRUPT
+ * if a checkpoint is not a directory. */
 MUST_CHECK bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *number,
                                 struct err *err);
 #define CHECKPOINT_PATH(dir, number)                                                               \
     PATH("%.*s/" NAME_CHECKPOINT "%08u", STR_ARG(dir), (uint32_t)(number))
 
-/* What tells the last checkpoint from another, or from itself once somebody has touched it. False: the disk does not say. */
+/* A fingerprint of the newest checkpoint. It changes when the checkpoint is replaced or modified.
+ */
 struct checkpoint_files {
-    uint32_t next_segment; /* 0: there is none */
-    uint64_t hash;         /* of paths, sizes and times */
+    /* The first segment after the checkpoint; 0 if there is no checkpoint. */
+    uint32_t next_segment;
+    uint64_t hash; /* Covers the file names, sizes and modification times. */
 };
+
+/* Computes the fingerprint. Returns false if the files cannot be examined. */
 bool checkpoint_files_of(struct fs *fs, struct str dir, struct checkpoint_files *out);
 
-/* To a log that is a checkpoint or a snapshot in the making: it fails where wal_log() would wait for the disk. */
+/* Appends a record to a checkpoint or chunk snapshot that is being written. Unlike wal_log(), it
+ * fails on a write error instead of buffering the record. */
 MUST_CHECK bool checkpoint_put(struct wal *out, struct wal_item item, struct err *err);
 
+/* Returns whether the checkpoint must keep the series with this ref. */
 typedef bool checkpoint_keep(void *arg, uint64_t ref);
 struct checkpoint_plan {
     struct fs *fs;
-    struct str dir;       /* of the log */
-    uint32_t first, upto; /* segments that it replaces */
+    struct str dir;       /* The WAL directory. */
+    uint32_t first, upto; /* The first and last segment that the checkpoint replaces. */
     int64_t mint;
     checkpoint_keep *keep;
-    /* Asked for all that is to be kept when part of the log cannot be read. NULL: that is an error. */
-    bool (*rest)(void *arg, struct wal *out, struct err *err);
-    bool
-        all_from_memory; /* by rest(); of the log only series are taken, as far as it can be read */
+
+    /* Writes all data that must be kept from memory. It is called if part of the WAL is unreadable.
+     * If it is NULL, the checkpoint fails in that case. */
+    bool (*write_from_memory)(void *arg, struct wal *out, struct err *err);
+
+    /* Always use the callback above for the samples, and copy only series information from the
+     * readable part of the WAL. */
+    bool all_from_memory;
     void *arg;
-    const struct wal_times *log_times;
-    struct wal_times *checkpoint_times; /* of the last checkpoint; then of the new one */
+    const struct wal_times *wal_times;
+
+    /* The time index of the previous checkpoint. It is replaced by that of the new one, or cleared
+     * on failure. */
+    struct wal_times *checkpoint_times;
 };
-/* Writes checkpoint.<upto> of the last checkpoint and the segments first .. upto: series for which keep() says so,
- * samples, histograms and exemplars at or after mint, tombstones that reach it, the newest metadata of each series. */
+
+/* Writes checkpoint.<upto> from the previous checkpoint and the segments first to upto. It keeps
+ * the series that keep() accepts, their newest metadata, and the samples, exemplars and tombstones
+ * that reach mint or later. It removes no segment and no older checkpoint. */
 MUST_CHECK bool checkpoint_write(const struct checkpoint_plan *p, struct err *err);
+
+/* Removes the checkpoints whose number is less than `number`. */
 MUST_CHECK bool checkpoints_remove_below(struct fs *fs, struct str dir, uint32_t number,
                                          struct err *err);
 

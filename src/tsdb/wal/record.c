@@ -1,9 +1,10 @@
-/* Records of the log.
+/* Encodes and decodes WAL records.
  *
- * R1  Decoding reads straight through with a sticky cursor; the body is good if the cursor ended exactly at its end.
- * R2  Counts in a body are checked against the bytes that are left before anything is allocated for them.
- * R3  References and times after the first are signed differences to the first item of the batch, which need not be in
- *     the record. */
+ * - R1: The decoders do not check each read. The cursor remembers an error, and a body is valid if
+ *   the cursor ends exactly at its end without one.
+ * - R2: A count in a body is checked against the remaining bytes before memory is allocated for it.
+ * - R3: References and timestamps are stored as signed differences from those of the first item of
+ *   the batch, which need not be in the record. */
 #include "tsdb/wal/record_int.h"
 
 #include "base/mem.h"
@@ -18,8 +19,8 @@ enum {
     SLOT_METADATA
 };
 
-/* The array with room for one more item. */
-static void *room(struct record *r, unsigned slot, void *array, size_t size)
+/* Returns the array, grown if necessary to hold one more item. */
+static void *reserve_item(struct record *r, unsigned slot, void *array, size_t size)
 {
     ASSERT(r->n <= r->capacity[slot]);
     if (r->n < r->capacity[slot])
@@ -41,10 +42,11 @@ void record_deinit(struct record *r)
     *r = (struct record){ 0 };
 }
 
-/* ---- pieces ---- */
+/* ---- labels and histograms ---- */
 
-/* R2, of things that take at least so many bytes each. */
-static size_t take_count(struct cursor *c, size_t each_bytes)
+/* Reads the count of items that take at least each_bytes each, and fails the cursor if they cannot
+ * fit (R2). */
+static size_t read_count(struct cursor *c, size_t each_bytes)
 {
     uint64_t count = take_uvarint(c);
     if (count > cursor_left(c) / each_bytes)
@@ -61,9 +63,9 @@ void record_put_labels(struct buf *b, struct labels ls)
     }
 }
 
-bool record_take_labels(struct cursor *c, struct arena *a, struct labels *out)
+bool record_read_labels(struct cursor *c, struct arena *a, struct labels *out)
 {
-    const size_t n = take_count(c, 2);
+    const size_t n = read_count(c, 2);
     struct label *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         v[i].name = take_str(c);
@@ -73,12 +75,12 @@ bool record_take_labels(struct cursor *c, struct arena *a, struct labels *out)
     return !c->bad;
 }
 
-static void put_f64(struct buf *b, double v)
+static void write_f64(struct buf *b, double v)
 {
     buf_be64(b, f64_bits(v));
 }
 
-static void put_spans(struct buf *b, const struct histogram_span *s, size_t n)
+static void write_spans(struct buf *b, const struct histogram_span *s, size_t n)
 {
     buf_uvarint(b, n);
     for (size_t i = 0; i < n; i++) {
@@ -87,65 +89,65 @@ static void put_spans(struct buf *b, const struct histogram_span *s, size_t n)
     }
 }
 
-static void put_bounds(struct buf *b, int32_t schema, const double *v, size_t n)
+static void write_custom_bounds(struct buf *b, int32_t schema, const double *v, size_t n)
 {
     if (schema != HISTOGRAM_SCHEMA_CUSTOM)
         return;
     buf_uvarint(b, n);
     for (size_t i = 0; i < n; i++)
-        put_f64(b, v[i]);
+        write_f64(b, v[i]);
 }
 
-static void put_int(struct buf *b, const struct int_histogram *h)
+static void write_int_histogram(struct buf *b, const struct int_histogram *h)
 {
     buf_byte(b, (char)h->hint);
     buf_varint(b, h->schema);
-    put_f64(b, h->zero_threshold);
+    write_f64(b, h->zero_threshold);
     buf_uvarint(b, h->zero_count);
     buf_uvarint(b, h->count);
-    put_f64(b, h->sum);
-    put_spans(b, h->positive.spans, h->positive.spans_count);
-    put_spans(b, h->negative.spans, h->negative.spans_count);
+    write_f64(b, h->sum);
+    write_spans(b, h->positive.spans, h->positive.spans_count);
+    write_spans(b, h->negative.spans, h->negative.spans_count);
     buf_uvarint(b, h->positive.deltas_count);
     for (size_t i = 0; i < h->positive.deltas_count; i++)
         buf_varint(b, h->positive.deltas[i]);
     buf_uvarint(b, h->negative.deltas_count);
     for (size_t i = 0; i < h->negative.deltas_count; i++)
         buf_varint(b, h->negative.deltas[i]);
-    put_bounds(b, h->schema, h->custom_values, h->custom_values_count);
+    write_custom_bounds(b, h->schema, h->custom_values, h->custom_values_count);
 }
 
-static void put_float(struct buf *b, const struct float_histogram *h)
+static void write_float_histogram(struct buf *b, const struct float_histogram *h)
 {
     buf_byte(b, (char)h->hint);
     buf_varint(b, h->schema);
-    put_f64(b, h->zero_threshold);
-    put_f64(b, h->zero_count);
-    put_f64(b, h->count);
-    put_f64(b, h->sum);
-    put_spans(b, h->positive.spans, h->positive.spans_count);
-    put_spans(b, h->negative.spans, h->negative.spans_count);
+    write_f64(b, h->zero_threshold);
+    write_f64(b, h->zero_count);
+    write_f64(b, h->count);
+    write_f64(b, h->sum);
+    write_spans(b, h->positive.spans, h->positive.spans_count);
+    write_spans(b, h->negative.spans, h->negative.spans_count);
     buf_uvarint(b, h->positive.buckets_count);
     for (size_t i = 0; i < h->positive.buckets_count; i++)
-        put_f64(b, h->positive.buckets[i]);
+        write_f64(b, h->positive.buckets[i]);
     buf_uvarint(b, h->negative.buckets_count);
     for (size_t i = 0; i < h->negative.buckets_count; i++)
-        put_f64(b, h->negative.buckets[i]);
-    put_bounds(b, h->schema, h->custom_values, h->custom_values_count);
+        write_f64(b, h->negative.buckets[i]);
+    write_custom_bounds(b, h->schema, h->custom_values, h->custom_values_count);
 }
 
 void record_put_histogram(struct buf *b, const struct int_histogram *h,
                           const struct float_histogram *fh)
 {
     if (h)
-        put_int(b, h);
+        write_int_histogram(b, h);
     else
-        put_float(b, fh);
+        write_float_histogram(b, fh);
 }
 
-static const struct histogram_span *take_spans(struct cursor *c, struct arena *a, size_t *n)
+static const struct histogram_span *read_spans(struct cursor *c, struct arena *a, size_t *n)
 {
-    *n = take_count(c, 2);
+    *n = read_count(c, 2);
     struct histogram_span *s = arena_alloc_array(a, *n, sizeof *s);
     for (size_t i = 0; i < *n; i++) {
         int64_t offset = take_varint(c);
@@ -157,74 +159,74 @@ static const struct histogram_span *take_spans(struct cursor *c, struct arena *a
     return s;
 }
 
-static int64_t *take_deltas(struct cursor *c, struct arena *a, size_t *n)
+static int64_t *read_deltas(struct cursor *c, struct arena *a, size_t *n)
 {
-    *n = take_count(c, 1);
+    *n = read_count(c, 1);
     int64_t *v = arena_alloc_array(a, *n, sizeof *v);
     for (size_t i = 0; i < *n; i++)
         v[i] = take_varint(c);
     return v;
 }
 
-static double take_f64(struct cursor *c)
+static double read_f64(struct cursor *c)
 {
     return f64_from_bits(take_be64(c));
 }
 
-static double *take_f64s(struct cursor *c, struct arena *a, size_t *n)
+static double *read_f64s(struct cursor *c, struct arena *a, size_t *n)
 {
-    *n = take_count(c, 8);
+    *n = read_count(c, 8);
     double *v = arena_alloc_array(a, *n, sizeof *v);
     for (size_t i = 0; i < *n; i++)
-        v[i] = take_f64(c);
+        v[i] = read_f64(c);
     return v;
 }
 
-static enum counter_reset_hint take_hint(struct cursor *c)
+static enum counter_reset_hint read_hint(struct cursor *c)
 {
     uint8_t h = get_u8(c);
     return h <= RESET_GAUGE ? (enum counter_reset_hint)h : RESET_UNKNOWN;
 }
 
-static int32_t take_schema(struct cursor *c)
+static int32_t read_schema(struct cursor *c)
 {
     int64_t s = take_varint(c);
     return s < INT32_MIN || s > INT32_MAX ? INT32_MAX : (int32_t)s;
 }
 
-struct int_histogram *record_take_int_histogram(struct cursor *c, struct arena *a)
+struct int_histogram *record_read_int_histogram(struct cursor *c, struct arena *a)
 {
     struct int_histogram *h = ARENA_NEW(a, struct int_histogram);
-    h->hint = take_hint(c);
-    h->schema = take_schema(c);
-    h->zero_threshold = take_f64(c);
+    h->hint = read_hint(c);
+    h->schema = read_schema(c);
+    h->zero_threshold = read_f64(c);
     h->zero_count = take_uvarint(c);
     h->count = take_uvarint(c);
-    h->sum = take_f64(c);
-    h->positive.spans = take_spans(c, a, &h->positive.spans_count);
-    h->negative.spans = take_spans(c, a, &h->negative.spans_count);
-    h->positive.deltas = take_deltas(c, a, &h->positive.deltas_count);
-    h->negative.deltas = take_deltas(c, a, &h->negative.deltas_count);
+    h->sum = read_f64(c);
+    h->positive.spans = read_spans(c, a, &h->positive.spans_count);
+    h->negative.spans = read_spans(c, a, &h->negative.spans_count);
+    h->positive.deltas = read_deltas(c, a, &h->positive.deltas_count);
+    h->negative.deltas = read_deltas(c, a, &h->negative.deltas_count);
     if (h->schema == HISTOGRAM_SCHEMA_CUSTOM)
-        h->custom_values = take_f64s(c, a, &h->custom_values_count);
+        h->custom_values = read_f64s(c, a, &h->custom_values_count);
     return h;
 }
 
-struct float_histogram *record_take_float_histogram(struct cursor *c, struct arena *a)
+struct float_histogram *record_read_float_histogram(struct cursor *c, struct arena *a)
 {
     struct float_histogram *h = ARENA_NEW(a, struct float_histogram);
-    h->hint = take_hint(c);
-    h->schema = take_schema(c);
-    h->zero_threshold = take_f64(c);
-    h->zero_count = take_f64(c);
-    h->count = take_f64(c);
-    h->sum = take_f64(c);
-    h->positive.spans = take_spans(c, a, &h->positive.spans_count);
-    h->negative.spans = take_spans(c, a, &h->negative.spans_count);
-    h->positive.buckets = take_f64s(c, a, &h->positive.buckets_count);
-    h->negative.buckets = take_f64s(c, a, &h->negative.buckets_count);
+    h->hint = read_hint(c);
+    h->schema = read_schema(c);
+    h->zero_threshold = read_f64(c);
+    h->zero_count = read_f64(c);
+    h->count = read_f64(c);
+    h->sum = read_f64(c);
+    h->positive.spans = read_spans(c, a, &h->positive.spans_count);
+    h->negative.spans = read_spans(c, a, &h->negative.spans_count);
+    h->positive.buckets = read_f64s(c, a, &h->positive.buckets_count);
+    h->negative.buckets = read_f64s(c, a, &h->negative.buckets_count);
     if (h->schema == HISTOGRAM_SCHEMA_CUSTOM)
-        h->custom_values = take_f64s(c, a, &h->custom_values_count);
+        h->custom_values = read_f64s(c, a, &h->custom_values_count);
     return h;
 }
 
@@ -233,10 +235,10 @@ struct float_histogram *record_take_float_histogram(struct cursor *c, struct are
 static void decode_series(struct record *r, struct cursor *c)
 {
     while (cursor_more(c)) {
-        r->series = room(r, SLOT_SERIES, r->series, sizeof *r->series);
+        r->series = reserve_item(r, SLOT_SERIES, r->series, sizeof *r->series);
         struct record_series *s = &r->series[r->n];
         s->ref = take_be64(c);
-        if (record_take_labels(c, &r->arena, &s->labels))
+        if (record_read_labels(c, &r->arena, &s->labels))
             r->n++;
     }
 }
@@ -246,34 +248,41 @@ static void decode_samples(struct record *r, struct cursor *c)
     if (!cursor_more(c))
         return;
     uint64_t ref0 = take_be64(c), t0 = take_be64(c);
-    size_t most = cursor_left(c) / 10 + 1; /* bytes of the shortest sample */
-    MEM_RESERVE(r->samples, r->capacity[SLOT_SAMPLES], most);
+    size_t max_samples = cursor_left(c) / 10 + 1; /* The shortest encoded sample has 10 bytes. */
+    MEM_RESERVE(r->samples, r->capacity[SLOT_SAMPLES], max_samples);
     struct record_sample *s = r->samples;
+
     while (cursor_more(c)) {
         const uint8_t *p = c->p;
+
+        /* This loop is a fast path for most samples of a scrape: a two-byte reference delta and a
+         * timestamp delta of zero. */
         for (const uint8_t *end = c->end; end - p > 11 && p[0] >= 0x80 && p[1] < 0x80 && p[2] == 0;
-             p += 11) /* most of a scrape */
+             p += 11)
             *s++ = (struct record_sample){ ref0 + (uint64_t)unzigzag((p[0] & 0x7fu) | (uint64_t)p[1]
                                                                                           << 7),
                                            (int64_t)t0, get_be64(p + 3) };
+
         c->p = p;
         s->ref = ref0 + (uint64_t)take_varint(c);
         s->t = (int64_t)(t0 + (uint64_t)take_varint(c));
         s->v = take_be64(c);
         s += !c->bad;
     }
+
     r->n = (size_t)(s - r->samples);
-    ASSERT(r->n < most); /* R2 */
+    ASSERT(r->n < max_samples); /* R2 */
 }
 
-struct place_v2 {
-    bool follows; /* another item */
+struct prefix_v2 {
+    bool follows; /* Set after the first item. */
     uint64_t ref;
     int64_t t0, t;
 };
 
-/* References are differences to the one before, times to the first. Start timestamps are dropped. */
-static void take_place_v2(struct cursor *c, struct place_v2 *p)
+/* Reads the reference and timestamp of an item in a V2 record. The reference is relative to the
+ * previous item and the timestamp to the first. Start timestamps are discarded. */
+static void read_prefix_v2(struct cursor *c, struct prefix_v2 *p)
 {
     p->ref += (uint64_t)take_varint(c);
     p->t = (int64_t)((uint64_t)p->t0 + (uint64_t)take_varint(c));
@@ -285,9 +294,9 @@ static void take_place_v2(struct cursor *c, struct place_v2 *p)
 
 static void decode_samples_v2(struct record *r, struct cursor *c)
 {
-    for (struct place_v2 p = { 0 }; cursor_more(c); r->n++) {
-        take_place_v2(c, &p);
-        r->samples = room(r, SLOT_SAMPLES, r->samples, sizeof *r->samples);
+    for (struct prefix_v2 p = { 0 }; cursor_more(c); r->n++) {
+        read_prefix_v2(c, &p);
+        r->samples = reserve_item(r, SLOT_SAMPLES, r->samples, sizeof *r->samples);
         r->samples[r->n] = (struct record_sample){ p.ref, p.t, take_be64(c) };
     }
 }
@@ -298,7 +307,8 @@ static bool schema_known(int32_t schema)
            (schema >= HISTOGRAM_SCHEMA_MIN && schema <= HISTOGRAM_SCHEMA_STORED_MAX);
 }
 
-/* What a chunk relies on. Counts are not judged: older versions took some that would be refused now. */
+/* Checks the span invariants that chunk encoding relies on. Observation counts are not validated,
+ * because older versions accepted some that are rejected today. */
 static bool spans_fit(const struct histogram_span *v, size_t n, size_t buckets)
 {
     uint64_t total = 0;
@@ -319,21 +329,25 @@ static bool layout_fits(const struct int_histogram *h, const struct float_histog
            spans_fit(fh->negative.spans, fh->negative.spans_count, fh->negative.buckets_count);
 }
 
+/* Decodes one histogram and adds it to the record, unless its schema or layout is invalid. A
+ * resolution that is too high is reduced. */
 static void push_histogram(struct record *r, struct cursor *c, uint64_t ref, int64_t t,
                            bool is_float)
 {
-    r->histograms = room(r, SLOT_HISTOGRAMS, r->histograms, sizeof *r->histograms);
+    r->histograms = reserve_item(r, SLOT_HISTOGRAMS, r->histograms, sizeof *r->histograms);
     struct record_histogram *s = &r->histograms[r->n];
     *s = (struct record_histogram){ .ref = ref, .t = t };
     if (is_float)
-        s->fh = record_take_float_histogram(c, &r->arena);
+        s->fh = record_read_float_histogram(c, &r->arena);
     else
-        s->h = record_take_int_histogram(c, &r->arena);
+        s->h = record_read_int_histogram(c, &r->arena);
+
     if (c->bad)
         return;
     int32_t schema = is_float ? s->fh->schema : s->h->schema;
     if (!schema_known(schema) || !layout_fits(s->h, s->fh))
         return;
+
     if (schema > HISTOGRAM_SCHEMA_MAX && is_float)
         float_histogram_reduce(&r->arena, s->fh, HISTOGRAM_SCHEMA_MAX);
     else if (schema > HISTOGRAM_SCHEMA_MAX)
@@ -355,8 +369,8 @@ static void decode_histograms(struct record *r, struct cursor *c, bool is_float)
 
 static void decode_histograms_v2(struct record *r, struct cursor *c, bool is_float)
 {
-    for (struct place_v2 p = { 0 }; cursor_more(c);) {
-        take_place_v2(c, &p);
+    for (struct prefix_v2 p = { 0 }; cursor_more(c);) {
+        read_prefix_v2(c, &p);
         push_histogram(r, c, p.ref, p.t, is_float);
     }
 }
@@ -364,7 +378,7 @@ static void decode_histograms_v2(struct record *r, struct cursor *c, bool is_flo
 static void decode_tombstones(struct record *r, struct cursor *c)
 {
     while (cursor_more(c)) {
-        r->tombstones = room(r, SLOT_TOMBSTONES, r->tombstones, sizeof *r->tombstones);
+        r->tombstones = reserve_item(r, SLOT_TOMBSTONES, r->tombstones, sizeof *r->tombstones);
         struct record_tombstone *t = &r->tombstones[r->n];
         t->ref = take_be64(c);
         t->interval.mint = take_varint(c);
@@ -379,13 +393,13 @@ static void decode_exemplars(struct record *r, struct cursor *c)
         return;
     uint64_t ref0 = take_be64(c), t0 = take_be64(c);
     while (cursor_more(c)) {
-        r->exemplars = room(r, SLOT_EXEMPLARS, r->exemplars, sizeof *r->exemplars);
+        r->exemplars = reserve_item(r, SLOT_EXEMPLARS, r->exemplars, sizeof *r->exemplars);
         struct record_exemplar *e = &r->exemplars[r->n];
         e->ref = ref0 + (uint64_t)take_varint(c);
         e->e.t = (int64_t)(t0 + (uint64_t)take_varint(c));
         e->e.has_t = true;
-        e->e.value = take_f64(c);
-        if (record_take_labels(c, &r->arena, &e->e.labels))
+        e->e.value = read_f64(c);
+        if (record_read_labels(c, &r->arena, &e->e.labels))
             r->n++;
     }
 }
@@ -393,7 +407,7 @@ static void decode_exemplars(struct record *r, struct cursor *c)
 static void decode_markers(struct record *r, struct cursor *c)
 {
     while (cursor_more(c)) {
-        r->markers = room(r, SLOT_MARKERS, r->markers, sizeof *r->markers);
+        r->markers = reserve_item(r, SLOT_MARKERS, r->markers, sizeof *r->markers);
         struct record_marker *m = &r->markers[r->n];
         m->ref = take_be64(c);
         m->chunk_ref = take_be64(c);
@@ -404,12 +418,13 @@ static void decode_markers(struct record *r, struct cursor *c)
 static void decode_metadata(struct record *r, struct cursor *c)
 {
     while (cursor_more(c)) {
-        r->metadata = room(r, SLOT_METADATA, r->metadata, sizeof *r->metadata);
+        r->metadata = reserve_item(r, SLOT_METADATA, r->metadata, sizeof *r->metadata);
         struct record_metadata *m = &r->metadata[r->n];
         *m = (struct record_metadata){ .ref = take_uvarint(c) };
         uint8_t type = get_u8(c);
         m->m.type = type <= SERIES_STATESET ? (enum series_type)type : SERIES_UNKNOWN;
         m->m.unit = m->m.help = STR_EMPTY;
+
         uint64_t fields = take_uvarint(c);
         for (uint64_t i = 0; i < fields && !c->bad; i++) {
             struct str name = take_str(c), value = take_str(c);
@@ -425,14 +440,16 @@ static void decode_metadata(struct record *r, struct cursor *c)
 bool record_decode(struct record *r, struct str bytes, struct err *err)
 {
     r->n = 0;
-    if (r->arena.limit_bytes == 0) /* the first record */
+    if (r->arena.limit_bytes == 0) /* The arena is initialized on first use. */
         arena_init(&r->arena, ARENA_NO_LIMIT);
     arena_reset(&r->arena);
     r->type = RECORD_UNKNOWN;
+
     if (bytes.n == 0)
         return true;
     struct cursor c = cursor_of(bytes.p + 1, bytes.n - 1);
     uint8_t type = (uint8_t)bytes.p[0];
+
     switch (type) {
     case RECORD_SERIES:
         decode_series(r, &c);
@@ -472,11 +489,13 @@ bool record_decode(struct record *r, struct str bytes, struct err *err)
     default:
         return true;
     }
+
     if (c.bad) {
         r->n = 0;
         return err_set(err, ERR_CORRUPT, "decode record of type %u: invalid size", type);
     }
     ASSERT(cursor_left(&c) == 0); /* R1 */
+
     static const enum record_type plain[] = {
         [RECORD_CUSTOM_HISTOGRAMS] = RECORD_HISTOGRAMS,
         [RECORD_CUSTOM_FLOAT_HISTOGRAMS] = RECORD_FLOAT_HISTOGRAMS,
@@ -547,7 +566,7 @@ void record_samples_begin(struct buf *b, enum record_type type, uint64_t ref0, i
     buf_be64(b, (uint64_t)t0);
 }
 
-static void put_place(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t)
+static void write_prefix(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t)
 {
     buf_varint(b, (int64_t)(ref - ref0));
     buf_varint(b, (int64_t)((uint64_t)t - (uint64_t)t0));
@@ -556,7 +575,7 @@ static void put_place(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, in
 void record_histogram_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t,
                            const struct int_histogram *h, const struct float_histogram *fh)
 {
-    put_place(b, ref0, t0, ref, t);
+    write_prefix(b, ref0, t0, ref, t);
     record_put_histogram(b, h, fh);
 }
 
@@ -564,8 +583,8 @@ void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref
                           const struct exemplar *e)
 {
     ASSERT(b->n > 0 && b->p[0] == RECORD_EXEMPLARS);
-    put_place(b, ref0, t0, ref, e->t);
-    put_f64(b, e->value);
+    write_prefix(b, ref0, t0, ref, e->t);
+    write_f64(b, e->value);
     record_put_labels(b, e->labels);
 }
 
@@ -595,6 +614,7 @@ struct series_metadata *record_metadata_dup(const struct series_metadata *m)
     char *text = (char *)(copy + 1);
     *copy = (struct series_metadata){ m->type, str_of(text, m->unit.n),
                                       str_of(text + m->unit.n, m->help.n) };
+
     if (m->unit.n)
         memcpy(text, m->unit.p, m->unit.n);
     if (m->help.n)

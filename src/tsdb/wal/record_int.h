@@ -1,4 +1,6 @@
-/* Records of the log: encoding and decoding (docs/formats/tsdb.md; upstream tsdb/record/record.go). */
+/* Encoding and decoding of WAL records (docs/formats/tsdb.md). Prometheus implements the format in
+ * tsdb/record/record.go. Timestamps are Unix milliseconds, and float sample values are passed as
+ * their bit patterns. The functions have no shared state. */
 #ifndef TOCSIN_TSDB_WAL_RECORD_INT_H
 #define TOCSIN_TSDB_WAL_RECORD_INT_H
 
@@ -27,7 +29,7 @@ enum record_type {
 
 struct record_series {
     uint64_t ref;
-    struct labels labels; /* texts of the record */
+    struct labels labels; /* The strings point into the encoded record. */
 };
 struct record_sample {
     uint64_t ref;
@@ -37,7 +39,7 @@ struct record_sample {
 struct record_histogram {
     uint64_t ref;
     int64_t t;
-    struct int_histogram *h; /* one of the two */
+    struct int_histogram *h; /* Exactly one of h and fh is set. */
     struct float_histogram *fh;
 };
 struct record_tombstone {
@@ -56,10 +58,13 @@ struct record_metadata {
     struct series_metadata m;
 };
 
-/* One decoded record; arrays are reused from record to record, texts point into the record. */
+/* A decoded record with n items in the array that corresponds to its type. Zero-initialize it
+ * before the first use. The next record_decode() reuses the arrays, and strings point into the
+ * encoded bytes. */
 struct record {
-    enum record_type
-        type; /* v2 and custom-bucket ones are given as their plain types; 0: skip it */
+    /* The V2 and custom-bucket types are reported as their basic types. The caller skips
+     * RECORD_UNKNOWN. */
+    enum record_type type;
     size_t n;
     struct record_series *series;
     struct record_sample *samples;
@@ -69,23 +74,30 @@ struct record {
     struct record_marker *markers;
     struct record_metadata *metadata;
     size_t capacity[8];
-    struct arena arena; /* labels and histograms of this record */
+    struct arena arena; /* Holds the labels and histograms of this record. */
 };
-/* ERR_CORRUPT: the body does not fit its type. Unknown types are no error (type RECORD_UNKNOWN); histograms of
- * unknown schemas, or whose spans and buckets disagree, are left out. */
+
+/* Decodes an uncompressed record. Fails with ERR_CORRUPT if the body is malformed. An unknown type
+ * is not an error and yields RECORD_UNKNOWN. Histograms with an unknown schema, or whose spans do
+ * not match their buckets, are omitted. */
 MUST_CHECK bool record_decode(struct record *r, struct str bytes, struct err *err);
-/* Of the samples, histograms and exemplars in it. */
+
+/* Returns the time range of the samples, histograms or exemplars in the record. */
 struct wal_bounds record_bounds(const struct record *r);
-/* Whether records of this type, as it is on disk, have times by which they are kept or not. */
+
+/* Returns whether records with this on-disk type byte hold samples, histograms or exemplars, which
+ * checkpoints filter by time. */
 bool record_has_times(uint8_t type);
 void record_deinit(struct record *r);
 
-/* ---- encoding: begin, then items ---- */
+/* ---- Encoding: call a begin function, then one item function per item. ---- */
 
-/* Of the types whose items have no times; the others begin with record_samples_begin(). */
+/* Starts a record of a type for which record_has_times() is false. */
 void record_begin(struct buf *b, enum record_type type);
 void record_series_item(struct buf *b, uint64_t ref, struct labels ls);
-/* ref0 and t0 are those of the first item of the batch. */
+
+/* Starts a record of samples, histograms or exemplars. Items are encoded relative to ref0 and t0,
+ * normally those of the first item. Each item function must get the same two values. */
 void record_samples_begin(struct buf *b, enum record_type type, uint64_t ref0, int64_t t0);
 static inline void record_sample_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref,
                                       int64_t t, uint64_t v)
@@ -108,15 +120,16 @@ void record_tombstone_item(struct buf *b, uint64_t ref, struct interval i);
 void record_metadata_item(struct buf *b, uint64_t ref, const struct series_metadata *m);
 void record_marker_item(struct buf *b, uint64_t ref, uint64_t chunk_ref);
 
-struct series_metadata *record_metadata_dup(
-    const struct series_metadata *m); /* one heap block with its texts */
+/* Copies metadata and its strings into one allocation, which the caller frees with mem_free(). */
+struct series_metadata *record_metadata_dup(const struct series_metadata *m);
 
-/* Bodies that chunk snapshots use, too. */
+/* The following functions encode and decode parts of records that chunk snapshots also use. The
+ * decoders allocate in the arena and mark the cursor as bad on malformed input. */
 void record_put_labels(struct buf *b, struct labels ls);
-bool record_take_labels(struct cursor *c, struct arena *a, struct labels *out);
+bool record_read_labels(struct cursor *c, struct arena *a, struct labels *out);
 void record_put_histogram(struct buf *b, const struct int_histogram *h,
                           const struct float_histogram *fh);
-struct int_histogram *record_take_int_histogram(struct cursor *c, struct arena *a);
-struct float_histogram *record_take_float_histogram(struct cursor *c, struct arena *a);
+struct int_histogram *record_read_int_histogram(struct cursor *c, struct arena *a);
+struct float_histogram *record_read_float_histogram(struct cursor *c, struct arena *a);
 
 #endif

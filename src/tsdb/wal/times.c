@@ -1,4 +1,6 @@
-/* Bounds of times by place. Noting is amortised O(1): a record falls into the last stretch or begins the next. */
+/* The time index of a WAL, stored as a sorted array of stretches. Adding a record takes amortized
+ * constant time, because it either falls into the last stretch or starts a new one. Lookups use
+ * binary search. */
 #include "tsdb/wal/times_int.h"
 
 #include "base/mem.h"
@@ -10,13 +12,14 @@ static bool is_before(const struct wal_stretch *s, uint32_t segment, uint32_t nu
     return s->segment != segment ? s->segment < segment : s->number < number;
 }
 
-void wal_times_note(struct wal_times *t, uint32_t segment, uint64_t at, struct wal_bounds bounds)
+void wal_times_add(struct wal_times *t, uint32_t segment, uint64_t at, struct wal_bounds bounds)
 {
     uint32_t number = (uint32_t)(at / WAL_STRETCH_BYTES);
     if (t->n == 0 || is_before(&t->v[t->n - 1], segment, number)) {
         MEM_RESERVE(t->v, t->capacity, t->n + 1);
         t->v[t->n++] = (struct wal_stretch){ segment, number, WAL_BOUNDS_NONE };
     }
+
     struct wal_stretch *last = &t->v[t->n - 1];
     ASSERT(last->segment == segment && last->number == number);
     if (bounds.mint <= bounds.maxt)
@@ -34,6 +37,7 @@ struct wal_bounds wal_times_get(const struct wal_times *t, uint32_t segment, uin
         else
             high = mid;
     }
+
     if (low < t->n && t->v[low].segment == segment && t->v[low].number == number)
         return t->v[low].bounds;
     return WAL_BOUNDS_UNKNOWN;

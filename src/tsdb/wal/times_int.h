@@ -1,8 +1,9 @@
-/* What times the records of a log have, by place: bounds for every stretch of WAL_STRETCH_BYTES, over the records that begin
- * in it. By them a checkpoint drops and copies records without unpacking them.
+/* An in-memory time index of a WAL. For each stretch of WAL_STRETCH_BYTES in a segment, it stores
+ * the time range of the records that start there. A checkpoint uses it to drop or copy records
+ * without decompressing them.
  *
- * Bounds may be wider than the truth, never narrower. A stretch of which nothing was noted has none. Memory: 32 bytes a
- * stretch. One owner. */
+ * A stored range may be wider than the actual one, but never narrower. The index takes 32 bytes per
+ * stretch and is not thread-safe. */
 #ifndef TOCSIN_TSDB_WAL_TIMES_INT_H
 #define TOCSIN_TSDB_WAL_TIMES_INT_H
 
@@ -12,7 +13,7 @@
 
 #define WAL_STRETCH_BYTES (1u << 20)
 
-struct wal_bounds { /* mint > maxt: no times at all */
+struct wal_bounds { /* An inclusive time range. It is empty if mint > maxt. */
     int64_t mint, maxt;
 };
 #define WAL_BOUNDS_NONE    ((struct wal_bounds){ INT64_MAX, INT64_MIN })
@@ -33,15 +34,25 @@ struct wal_stretch {
     struct wal_bounds bounds;
 };
 struct wal_times {
-    struct wal_stretch *v; /* ascending by place */
+    struct wal_stretch *v; /* Sorted by segment and offset. */
     size_t n, capacity;
 };
-/* A record begins at byte `at` of the segment. Places do not descend. */
-void wal_times_note(struct wal_times *t, uint32_t segment, uint64_t at, struct wal_bounds bounds);
-/* WAL_BOUNDS_UNKNOWN where nothing was noted. */
+
+/* Adds the time range of a record that starts at byte `at` of the segment. Records must be added in
+ * WAL order. */
+void wal_times_add(struct wal_times *t, uint32_t segment, uint64_t at, struct wal_bounds bounds);
+
+/* Returns the range of the stretch that contains the position, or WAL_BOUNDS_UNKNOWN if it has no
+ * entry. */
 struct wal_bounds wal_times_get(const struct wal_times *t, uint32_t segment, uint64_t at);
-void wal_times_forget(struct wal_times *t, uint32_t below); /* segments below the number */
+
+/* Removes the entries of segments whose number is less than `below`. */
+void wal_times_forget(struct wal_times *t, uint32_t below);
+
+/* Initializes *to with a copy, which the caller releases. */
 void wal_times_copy(const struct wal_times *from, struct wal_times *to);
-void wal_times_deinit(struct wal_times *t); /* empty afterwards */
+
+/* Frees the entries and leaves the index empty. */
+void wal_times_deinit(struct wal_times *t);
 
 #endif

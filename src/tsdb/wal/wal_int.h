@@ -1,11 +1,13 @@
-/* The write-ahead log's framing: segments of 32 KiB pages of record fragments (docs/formats/tsdb.md; upstream
- * tsdb/wlog). The same for wal/, wbl/, checkpoints and chunk snapshots.
+/* The file format of the write-ahead log (WAL): numbered segments that consist of 32 KiB pages of
+ * record fragments (docs/formats/tsdb.md; tsdb/wlog in Prometheus). The same format is used for
+ * wal/, wbl/, checkpoints and chunk snapshots.
  *
- * Writing: any thread hands over whole batches; one lock (rank 40) orders them. A batch is written with one write(2) when
- * the call returns (it survives the death of the process), and synced when its segment is finished or the log closed.
- * When the disk takes no more, batches stay in memory up to pending_max_bytes and are written as soon as it does again.
+ * Any thread may write a batch of records; one lock (rank 40) orders the batches. A batch is
+ * written with write(2) before the call returns, so it survives a crash of the process. It is
+ * synced after its segment is finished or when the WAL is closed. While writes fail, batches are
+ * buffered up to pending_max_bytes, and they are written when the disk recovers.
  *
- * Reading: one owner, sequential, bounded memory. */
+ * A reader belongs to one thread, reads sequentially and uses bounded memory. */
 #ifndef TOCSIN_TSDB_WAL_WAL_INT_H
 #define TOCSIN_TSDB_WAL_WAL_INT_H
 
@@ -15,25 +17,30 @@
 
 #include <stdatomic.h>
 
-#define WAL_PAGE_BYTES       32768u
-#define WAL_FRAGMENT_HEADER  7u
-#define WAL_SEGMENT_BYTES    (128u << 20)
-#define WAL_RECORD_BYTES_MAX (512u << 20) /* what a compressed record may claim */
+#define WAL_PAGE_BYTES      32768u
+#define WAL_FRAGMENT_HEADER 7u
+#define WAL_SEGMENT_BYTES   (128u << 20)
+/* The limit for the decompressed size of a record. */
+#define WAL_RECORD_BYTES_MAX (512u << 20)
 
 enum wal_compression { WAL_PLAIN = 0, WAL_SNAPPY = 0x08, WAL_ZSTD = 0x10 };
 
 /* ---- segments of a directory ---- */
 
-struct wal_segments { /* numbers, ascending */
+/* Segment numbers in ascending order. Release them with wal_segments_deinit(). */
+struct wal_segments {
     uint32_t *v;
     size_t n;
 };
-/* Lists <dir>; ERR_CORRUPT ("segments are not sequential") if a number is missing between first and last. A missing
- * directory has none. */
+
+/* Lists the segments in dir. A missing directory has none. Fails with ERR_CORRUPT ("segments are
+ * not sequential") if there is a gap. */
 MUST_CHECK bool wal_segments_list(struct fs *fs, struct str dir, struct wal_segments *out,
                                   struct err *err);
-MUST_CHECK bool wal_segments_there(struct fs *fs, struct str dir, struct wal_segments *out,
-                                   struct err *err); /* the same, gaps and all */
+
+/* Like wal_segments_list(), but allows gaps. */
+MUST_CHECK bool wal_segments_list_with_gaps(struct fs *fs, struct str dir, struct wal_segments *out,
+                                            struct err *err);
 void wal_segments_deinit(struct wal_segments *s);
 #define WAL_SEGMENT_PATH(dir, number) PATH("%.*s/%08u", STR_ARG(dir), (uint32_t)(number))
 
@@ -44,121 +51,164 @@ struct wal_reader {
     struct str dir; /* borrowed */
     uint32_t next_segment, last_segment;
     struct fs_file *file;
-    uint32_t segment;    /* being read */
-    uint64_t offset;     /* of the next fragment in it */
-    uint64_t record_at;  /* where the last record begins */
-    uint64_t record_end; /* after the last whole record in it */
-    uint8_t *page;       /* buffer */
-    uint64_t buffer_at;  /* its place in the file */
+    uint32_t segment;    /* The segment that is being read. */
+    uint64_t offset;     /* The offset of the next fragment. */
+    uint64_t record_at;  /* The offset at which the most recent record starts. */
+    uint64_t record_end; /* The end of the last complete record in this segment. */
+    uint8_t *page;       /* The read buffer. */
+    uint64_t buffer_at;  /* The file offset of the buffer. */
     size_t buffer_n;
     bool file_ended;
-    struct buf joined, plain; /* fragments; decompressed */
+    struct buf joined, plain; /* The reassembled fragments, and the decompressed record. */
     bool in_record;
-    uint8_t compression; /* of the last record */
+    uint8_t compression; /* The compression of the most recent record. */
 };
-/* Reads segments first .. last of dir, starting at byte `offset` of the first. */
+
+/* Opens a reader for the segments first to last, starting at byte `offset` of the first. dir must
+ * stay valid until wal_reader_close(). */
 MUST_CHECK bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str dir, uint32_t first,
                                 uint32_t last, uint64_t offset, struct err *err);
-/* The next record, valid until the next call. *got false: the end. ERR_CORRUPT: damage after r->record_end of r->segment;
- * other codes: the file could not be read. */
+
+/* Returns the next record, decompressed and valid until the next call. Sets *got to false at the
+ * end. ERR_CORRUPT means that r->segment is corrupt after r->record_end; other codes are I/O
+ * errors. */
 MUST_CHECK bool wal_reader_next(struct wal_reader *r, struct str *record, bool *got,
                                 struct err *err);
-/* The same record as it was logged; r->compression says how to read it. */
+
+/* Like wal_reader_next(), but leaves the record compressed as r->compression indicates. */
 MUST_CHECK bool wal_reader_next_packed(struct wal_reader *r, struct str *packed, bool *got,
                                        struct err *err);
-uint8_t wal_reader_type(const struct wal_reader *r,
-                        struct str packed); /* without unpacking it; 0: it does not show */
-MUST_CHECK bool wal_reader_unpack(struct wal_reader *r, struct str *record,
-                                  struct err *err); /* of the last one; in place */
-void wal_reader_close(struct wal_reader *r);
-void wal_reader_refresh(
-    struct wal_reader *r); /* what was read ahead is read again: the segment has grown */
 
-/* Cuts the log behind the last whole record before the damage: later segments go, the damaged one ends there. It is not
- * padded to a page: a full disk is what tears a log. `segment` and `record_end` are the reader's. */
+/* Returns the type byte of the most recent record without decompressing it, or 0 if that is not
+ * possible. */
+uint8_t wal_reader_type(const struct wal_reader *r, struct str packed);
+
+/* Replaces *record, the most recent record, by its decompressed form. Fails with ERR_CORRUPT. */
+MUST_CHECK bool wal_reader_unpack(struct wal_reader *r, struct str *record, struct err *err);
+void wal_reader_close(struct wal_reader *r);
+
+/* Discards the read-ahead buffer. Call it when the segment has grown. */
+void wal_reader_refresh(struct wal_reader *r);
+
+/* Truncates a corrupt segment to record_end and removes all later segments. Both values come from
+ * the reader that failed. The segment is not padded to a full page, because a full disk is the
+ * usual cause of a torn record. */
 MUST_CHECK bool wal_repair(struct fs *fs, struct str dir, uint32_t segment, uint64_t record_end,
                            struct err *err);
 
 /* ---- writing ---- */
 
-struct wal_stats { /* shared counters; written under the lock */
+struct wal_stats { /* Counters that any thread may read. */
     _Atomic uint64_t records, bytes, syncs, failed_writes, truncations, failed_truncations;
 };
-struct wal_sum { /* of the first so many bytes of a segment */
+struct wal_sum { /* The CRC-32C of the first `bytes` bytes of a segment. */
     uint32_t segment, crc;
     uint64_t bytes;
 };
+
+/* The expected state of a finished segment. */
 struct wal_finished {
     struct wal_sum sum;
-    bool inherited;   /* from an earlier process: without a crc */
-    int64_t mtime_ms; /* when it was last found whole */
+    bool inherited;   /* An earlier process wrote it, so the CRC is unknown. */
+    int64_t mtime_ms; /* Its modification time when it was last verified. */
 };
 struct wal {
     struct fs *fs;
     struct path dir;
-    struct lock lock;
+    struct mutex lock;
     struct fs_file *file;
-    uint32_t segment;   /* being written */
-    uint64_t at;        /* bytes of it on disk */
-    uint32_t crc;       /* of those */
-    struct buf pending; /* framed, not written: at most one batch unless the disk is full */
+    uint32_t segment;   /* The segment that is being written. */
+    uint64_t at;        /* The number of bytes written to it. */
+    uint32_t crc;       /* The CRC-32C of those bytes. */
+    struct buf pending; /* Framed records that are not yet written. */
     uint64_t segment_bytes;
     uint64_t pending_max_bytes;
     uint64_t write_bytes;
     struct wal_times times;
-    uint32_t skip;               /* batches to go before the next try while stalled */
-    struct fs_file *unsynced[8]; /* finished segments, for wal_maintain() */
+    uint32_t skip;               /* The number of batches until the next retry while stalled. */
+    struct fs_file *unsynced[8]; /* Finished segments that wal_maintain() has to sync. */
     size_t unsynced_count;
-    uint32_t left_first,
-        left_end; /* segments that an earlier process left, perhaps unsynced; for wal_maintain() */
-    struct wal_finished *finished; /* ascending */
+
+    /* The segments [left_first, left_end) were left by an earlier process and may be unsynced.
+     * wal_maintain() syncs them. */
+    uint32_t left_first, left_end;
+    struct wal_finished *finished; /* In ascending order. */
     size_t finished_count, finished_capacity;
-    struct wal_sum checked; /* by the last of `looks`; wal_find_damage() */
-    uint64_t looks;
+
+    /* The prefix of the current segment that wal_find_corruption() has verified. */
+    struct wal_sum checked;
+    uint64_t checks;
     _Atomic uint32_t current_segment;
-    _Atomic bool is_stalled; /* the last write failed; changes under the lock */
+    _Atomic bool is_stalled; /* The last write failed. Changed only under the lock. */
     struct wal_stats stats;
     struct err last_error;
 };
 struct wal_options {
-    uint64_t segment_bytes;     /* 0: WAL_SEGMENT_BYTES */
-    uint64_t pending_max_bytes; /* 0: 256 MiB */
-    uint64_t
-        write_bytes; /* a log that nobody needs before it is closed is written in pieces of so many; 0: at once */
-    struct wal_times
-        *times; /* of the segments that are there; taken over. NULL: nothing is known of them */
+    uint64_t segment_bytes;     /* 0 means WAL_SEGMENT_BYTES. */
+    uint64_t pending_max_bytes; /* 0 means 256 MiB. */
+
+    /* Buffer this many bytes before writing, for files that are not needed until they are closed. 0
+     * writes every batch immediately. */
+    uint64_t write_bytes;
+
+    /* The time index of the existing segments, or NULL. wal_open() takes over its contents. */
+    struct wal_times *times;
 };
-/* Opens dir (made if missing) for writing at a new segment after the last one and the last checkpoint. */
+
+/* Opens dir for writing, creating it if necessary, and starts a new segment after the last segment
+ * and the last checkpoint. o may be NULL. On failure, w needs no cleanup. */
 MUST_CHECK bool wal_open(struct wal *w, struct fs *fs, struct str dir, const struct wal_options *o,
                          struct err *err);
-void wal_close(struct wal *w); /* pads, syncs */
+
+/* Pads the last page, syncs the files and releases w. Write errors are ignored. */
+void wal_close(struct wal *w);
 
 struct wal_item {
     struct str bytes;
     uint8_t compression;
-    const struct wal_bounds *bounds; /* of its samples, histograms and exemplars; NULL: unknown */
+    const struct wal_bounds *bounds; /* The time range of the record, or NULL if it is unknown. */
 };
-/* Compresses a record into `out` if that makes it smaller; the item points into out or at the record itself. */
+
+/* Compresses a record and appends it to `out` if that makes it smaller. The returned item points
+ * into `out` or to the original record. */
 struct wal_item wal_pack(struct str record, enum wal_compression how, struct buf *out);
-/* Writes the batch. ERR_LIMIT: the disk is full and so is the memory for it; nothing of the batch was taken. */
+
+/* Appends a batch of records. If the write fails, the batch is buffered and the call still
+ * succeeds. It fails with ERR_LIMIT, and accepts no record of the batch, if the buffer is full as
+ * well. */
 MUST_CHECK bool wal_log(struct wal *w, const struct wal_item *items, size_t n, struct err *err);
-/* Ends the segment and begins the next. */
+
+/* Finishes the current segment and starts the next one. */
 MUST_CHECK bool wal_cut(struct wal *w, struct err *err);
-/* Writes what is pending. False: the disk does not take it. */
+
+/* Writes the buffered records. Returns false if the write fails. */
 MUST_CHECK bool wal_flush(struct wal *w, struct err *err);
-/* Writes what is pending, syncs finished segments and those that were there at opening. False: the disk does not take it. */
+
+/* Writes the buffered records, and syncs finished segments and those that existed at wal_open().
+ * Returns false if the write fails or one of the latter cannot be synced. */
 bool wal_maintain(struct wal *w, struct err *err);
-/* Place where the next record will go, after the pending ones. */
+
+/* Returns the position of the next record, counting buffered records. */
 void wal_position(struct wal *w, uint32_t *segment, uint64_t *offset);
-/* What is surely in the file: the segment being written and its length. */
+
+/* Returns the current segment and the number of bytes that have been written to its file. */
 void wal_written(struct wal *w, uint32_t *segment, uint64_t *bytes);
-/* A copy of what times the log has. */
+
+/* Copies the time index to *out, which the caller releases. */
 void wal_times_now(struct wal *w, struct wal_times *out);
-/* Removes segments below `number`. */
+
+/* Removes the segments whose number is less than `number`. */
 MUST_CHECK bool wal_truncate(struct wal *w, uint32_t number, struct err *err);
-/* The last segment that is missing or not as it was written; false: none, or the disk does not say. On the thread that truncates. */
-enum wal_look { WAL_LOOK_RUNNING, WAL_LOOK_LAST }; /* the last one puts nothing off */
-bool wal_find_damage(struct wal *w, enum wal_look how, uint32_t *segment);
-uint64_t wal_dir_bytes(struct fs *fs, struct str dir); /* of its files, and those of its folders */
+
+/* A periodic check spreads the reading over several calls. The final check, at shutdown, reads the
+ * whole current segment. */
+enum wal_check { WAL_CHECK_PERIODIC, WAL_CHECK_FINAL };
+
+/* Finds the newest segment that is missing or differs from what was written. Returns false if there
+ * is none or the files cannot be examined. Must be called on the thread that truncates the WAL. */
+bool wal_find_corruption(struct wal *w, enum wal_check how, uint32_t *segment);
+
+/* Returns the total size of the files in dir and its direct subdirectories. Errors are ignored. */
+uint64_t wal_dir_bytes(struct fs *fs, struct str dir);
 
 #endif

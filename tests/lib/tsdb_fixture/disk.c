@@ -1,4 +1,5 @@
-/* Between the store and its disk: calls can be seen and made to fail one by one, and files have times. And what others do to files. */
+/* Wraps the TSDB's file system to trace calls, fail individual calls and provide modification
+ * times. Also defines the commands that modify files externally. */
 #include "lib/tsdb_fixture/fixture.h"
 
 struct open_file {
@@ -7,7 +8,7 @@ struct open_file {
 };
 
 struct fault {
-    struct str call, part; /* of the path */
+    struct str call, part; /* `part` is a substring of the path. */
     int64_t after, times;
     enum err_code code;
 };
@@ -18,7 +19,7 @@ static struct disk {
     struct disk_calls *calls;
     struct fault faults[4];
     size_t faults_count;
-    struct str touched[16]; /* a file's time is the number of its entries */
+    struct str touched[16]; /* A file's modification time is the number of its entries here. */
     size_t touched_count;
     struct ulid blocks[128];
     size_t blocks_count;
@@ -245,7 +246,8 @@ struct memfs *disk_copy(struct memfs *from)
 
 /* ---- verbs ---- */
 
-/* fail CALL PART [--after=N --times=N --as=CODE]: on paths that have PART, in which $ is their end. */
+/* fail CALL PART [--after=N --times=N --as=CODE]: fails the call for paths that contain PART. A $
+ * in PART matches the end of the path. */
 static void fail_calls(void)
 {
     assert_true(disk.faults_count < ARRAY_LEN(disk.faults));
@@ -260,13 +262,13 @@ static void heal(void)
     disk.faults_count = 0;
 }
 
-/* trace on|off: calls that change something are said. */
+/* trace on|off: prints the calls that modify the disk. */
 static void trace(void)
 {
     disk.tracing = str_eq(scenario_word(1), STR("on"));
 }
 
-/* files FOLDER... [--sizes] */
+/* files DIRECTORY... [--sizes] */
 static void files(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++) {
@@ -300,7 +302,8 @@ static void put(void)
     memfs_put(store.disk, scenario_word(1), scenario_word(2));
 }
 
-/* change FILE [--size=N] [--at=N --to=HEX] [--flip=N] [--unnoticed]: the last keeps its time. */
+/* change FILE [--size=N] [--at=N --to=HEX] [--flip=N] [--unnoticed]: modifies a file. --unnoticed
+ * preserves its modification time. */
 static void change(void)
 {
     struct buf b = { 0 };

@@ -1,4 +1,5 @@
-/* The store's life and what an operator asks of it; what holds after each step. */
+/* Opens and closes the TSDB, defines the admin commands, and checks the invariants after each step.
+ */
 #include "lib/tsdb_fixture.h"
 
 #include "base/log.h"
@@ -12,7 +13,7 @@ struct store_world store;
 static struct world {
     FILE *log;
     struct metric_registry *metrics;
-    double told[128]; /* of each metric, in the order of their names */
+    double told[128]; /* The last printed value of each metric, in name order. */
     size_t told_at;
     struct storage_opening opening;
     struct str held; /* names of blocks */
@@ -42,7 +43,8 @@ struct str store_cut(struct str *rest, const char *separator)
     return head;
 }
 
-/* "up,job!=a". Without regular expressions, so that there is nothing to free. */
+/* Parses matchers such as "up,job!=a". Regular expressions are not supported, so the result needs
+ * no cleanup. */
 struct matchers store_matchers(struct str text)
 {
     struct matchers ms = { arena_alloc_array(scenario_arena(), text.n + 1, sizeof *ms.v), 0 };
@@ -84,7 +86,7 @@ void store_write_counts(struct buf *out, const char *title, const struct storage
     buf_byte(out, '\n');
 }
 
-/* What was logged since the last time, without places in the source and measured times. */
+/* Collects the log output since the last call, without source locations and measured durations. */
 static void take_log(struct buf *out, bool with_info)
 {
     char line[4096];
@@ -101,7 +103,7 @@ static void take_log(struct buf *out, bool with_info)
     rewind(w.log);
 }
 
-/* ---- life ---- */
+/* ---- opening and closing ---- */
 
 static bool is_held(void *arg, const struct ulid *u, int level, enum tsdb_end how)
 {
@@ -123,12 +125,12 @@ static void take_options(struct tsdb_options *o)
     o->out_of_order_chunk = (size_t)scenario_number("late-chunk", (int64_t)o->out_of_order_chunk);
     o->exemplars_max = (size_t)scenario_number("exemplars", (int64_t)o->exemplars_max);
     o->wal_segment_bytes = (uint64_t)scenario_number("segment", (int64_t)o->wal_segment_bytes);
-    o->log_max_bytes = (uint64_t)scenario_number("log-max", (int64_t)o->log_max_bytes);
+    o->wal_max_bytes = (uint64_t)scenario_number("log-max", (int64_t)o->wal_max_bytes);
     o->stalled_max_bytes = (uint64_t)scenario_number("stalled-max", (int64_t)o->stalled_max_bytes);
     o->snapshot_on_shutdown |= scenario_has("snapshot");
     o->no_overlap_compaction |= scenario_has("leave-overlaps");
     o->no_lock &= !scenario_has("lock");
-    o->log_only |= scenario_has("agent");
+    o->agent_mode |= scenario_has("agent");
     o->read_only = scenario_has("read-only");
     o->replay = scenario_has("progress") ? &w.opening : NULL;
     if (scenario_has("compression"))
@@ -207,7 +209,7 @@ static void open_store(void)
     restart();
 }
 
-/* Another process, while the store is open. */
+/* Opens the TSDB as a second process would while it is already open. */
 static void open_second(void)
 {
     struct err err = { 0 };
@@ -231,9 +233,9 @@ static void hold(void)
     w.held = scenario_word(2);
 }
 
-/* ---- work that may fail ---- */
+/* ---- operations that can fail ---- */
 
-static size_t work_at; /* the word that names it */
+static size_t work_at; /* The index of the word that names the operation. */
 
 /* maintain [--stopped] */
 static bool maintain(struct err *err)
@@ -260,7 +262,7 @@ static bool clean(struct err *err)
     return storage_clean_tombstones(tsdb_storage(store.db), now(), err);
 }
 
-/* snapshot [--skip-head]: it is called <snapshot>. */
+/* snapshot [--skip-head]: the snapshot's name gets the alias <snapshot>. */
 static bool snapshot(struct err *err)
 {
     struct buf name = { 0 };
@@ -278,7 +280,7 @@ static bool snapshot(struct err *err)
 
 static bool catch_up(struct err *err)
 {
-    return tsdb_catch_up(store.db, err);
+    return tsdb_flush_buffered(store.db, err);
 }
 
 static bool work(struct err *err)
@@ -309,7 +311,8 @@ static void write_failures(void *arg, const struct metric_sample *m)
         buf_printf(arg, "%s %g\n", strstr(m->desc->name, "tsdb_") + strlen("tsdb_"), m->value);
 }
 
-/* On a copy of the disk. What it told of a failure; *data: what a start finds afterwards. */
+/* Runs the operation on a copy of the disk. Returns the failure that it reported, and sets *data to
+ * the data found after a restart. */
 static struct str try_work(struct memfs *origin, struct disk_calls *calls, struct str *data)
 {
     struct buf told = { 0 }, found = { 0 };
@@ -353,8 +356,9 @@ static void say_group(struct buf *calls, struct str told)
     }
 }
 
-/* failing WORK... [--only=PARTS --except=PARTS]: of a store that is closed. Each call of the disk fails once; said are the calls, and
- * what was told of them. Unless it says otherwise, the next start has the samples that it has without a failure. */
+/* failing OPERATION... [--only=PARTS --except=PARTS]: fails each disk call of the operation once,
+ * and prints the calls and the reported errors. The TSDB must be closed. Unless the output shows
+ * otherwise, a restart finds the same samples as without the failure. */
 static void failing(void)
 {
     struct memfs *origin = store.disk;
@@ -381,7 +385,7 @@ static void failing(void)
     store.disk = origin;
 }
 
-/* ---- looking ---- */
+/* ---- inspection ---- */
 
 static void head(void)
 {
@@ -404,7 +408,7 @@ static void head(void)
     store_say(&out);
 }
 
-/* What the head keeps for readers and for the log. */
+/* Prints what the head retains for readers and for the WAL. */
 static void kept(void)
 {
     struct head *h = &store.db->head;
@@ -446,8 +450,8 @@ static void holes(void)
     struct buf out = { 0 };
     size_t n;
     int64_t t;
-    const struct tsdb_hole *v =
-        tsdb_holes(store.db, store_int(scenario_word(1)), scenario_arena(), &n);
+    const struct tsdb_gap *v =
+        tsdb_find_gaps(store.db, store_int(scenario_word(1)), scenario_arena(), &n);
     buf_printf(&out, "starts at %s; holes",
                storage_start_time(tsdb_storage(store.db), &t) ? store_time(t) : "no time");
     for (size_t i = 0; i < n; i++)
@@ -497,7 +501,8 @@ static void write_metric(void *arg, const struct metric_sample *m)
     buf_printf(out, " %.15g", v);
 }
 
-/* metrics [PART...] [--quietly]: those that are not as they were last said. Of measured times only how many there were. */
+/* metrics [PART...] [--quietly]: prints the metrics that changed since they were last printed. For
+ * measured durations, only the count is printed. */
 static void metrics(void)
 {
     struct buf out = { 0 };
@@ -533,7 +538,8 @@ static size_t in_pool(size_t bytes)
     return 0;
 }
 
-/* SIZE_MAX: it cannot be told, because a class has left a rest in a slab. */
+/* Returns the bytes allocated from the pool, or SIZE_MAX if that is unknown because a size class
+ * left a remainder in a slab. */
 static size_t lent_bytes(const struct pool *p)
 {
     size_t lent = 0, slabs = 0, size = 0;
@@ -575,7 +581,7 @@ static void check_memory(struct head *h)
 static void check_free(struct rwlock *l)
 {
     assert_int_equal(pthread_rwlock_trywrlock(&l->l), 0);
-    rwlock_give_write(l);
+    rwlock_write_unlock(l);
 }
 
 static const struct scenario_verb *const tables[] = { store_verbs,       store_disk_verbs,

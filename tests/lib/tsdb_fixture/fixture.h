@@ -1,4 +1,4 @@
-/* What the files of the world share. */
+/* Declarations that the files of the TSDB fixture share. */
 #ifndef TOCSIN_TESTS_LIB_TSDB_FIXTURE_FIXTURE_H
 #define TOCSIN_TESTS_LIB_TSDB_FIXTURE_FIXTURE_H
 
@@ -10,7 +10,8 @@
 
 #define STORE_NOW INT64_C(1700006400000)
 
-enum { STORE_USERS = 4 }; /* appenders, queriers and tails that stay open are called 0 to 3 */
+/* Appenders, queriers and WAL tailers that stay open between steps are numbered 0 to 3. */
+enum { STORE_USERS = 4 };
 
 struct store_world {
     struct memfs *disk;
@@ -27,23 +28,31 @@ extern const struct scenario_verb store_disk_verbs[], store_write_verbs[], store
 
 int64_t store_int(struct str text);
 size_t store_user(struct str text);
+
+/* Consumes and returns the text before the separator, or all text if there is no separator. */
 struct str store_cut(struct str *rest,
-                     const char *separator);     /* what is before it; all, if there is none */
-struct matchers store_matchers(struct str text); /* none: all series */
-void store_say(struct buf *b);                   /* its lines, if it has any; frees it */
+                     const char *separator); /* what is before it; all, if there is none */
+
+/* Parses matchers. An empty text selects all series. */
+struct matchers store_matchers(struct str text);
+
+/* Prints the lines in b, if any, and frees b. */
+void store_say(struct buf *b);
 const char *store_time(int64_t t);
 void store_write_counts(struct buf *out, const char *title, const struct storage_count *v,
                         size_t n);
 
 /* ---- disk.c ---- */
 
-struct disk_calls { /* of the fs, while they are watched: "sync d/wal/00000000" */
+struct disk_calls { /* Recorded file system calls, such as "sync d/wal/00000000". */
     struct str *v;
     size_t n, capacity;
-    size_t failing; /* the number of the one that fails; SIZE_MAX: none */
+    size_t failing; /* The number of the call that fails, or SIZE_MAX for none. */
 };
 struct fs *disk_begin(void);
-void disk_watch(struct disk_calls *calls); /* NULL: no more */
+
+/* Starts recording calls, or stops if `calls` is NULL. */
+void disk_watch(struct disk_calls *calls);
 void disk_set_dead(bool dead);
 struct memfs *disk_copy(struct memfs *from);
 
@@ -56,6 +65,8 @@ struct given_samples {
 };
 bool given_is_sample(struct str word);
 struct given_samples given_parse(struct str word);
+
+/* Stores the next sample in out. Histograms are allocated in the scenario's arena. */
 bool given_next(struct given_samples *g,
                 struct raw_sample *out); /* histograms are in the scenario's arena */
 void given_write(struct buf *out, const struct raw_sample *s);
@@ -64,7 +75,9 @@ void given_write_columns(struct buf *out, const struct columns *c);
 /* ---- write.c, read.c, logs.c ---- */
 
 void store_writers_end(void);
-void store_write_series(struct buf *out, struct storage *st); /* all, with their samples */
+
+/* Formats all series with their samples. */
+void store_write_series(struct buf *out, struct storage *st);
 void store_tails_end(void);
 
 #endif

@@ -1,4 +1,5 @@
-/* Logs and chunks_head as they lie on the disk: shown, made by hand, and followed by tails. An item of a record is REF@what. */
+/* Commands that print, construct and tail the WAL, the write-behind log and chunks_head on disk. An
+ * item of a record is written as REF@VALUE. */
 #include "lib/tsdb_fixture/fixture.h"
 
 enum { ITEMS_SHOWN = 12 };
@@ -76,7 +77,8 @@ static void write_record(struct buf *out, struct record *r, struct str bytes)
             write_item(out, r, i);
 }
 
-/* log FOLDER [--skip=RECORDS --hex --compression]: each record behind the number of its segment. */
+/* log DIRECTORY [--skip=RECORDS --hex --compression]: prints each record after its segment number.
+ */
 static void show_log(void)
 {
     struct fs *fs = memfs_fs(store.disk);
@@ -178,7 +180,9 @@ static void put_record(struct buf *b, struct str line)
     }
 }
 
-/* make-segment FOLDER, and a line for each record: series, samples (of any kind, and exemplars), tombstones, markers, metadata, hex. */
+/* make-segment DIRECTORY: writes a segment with one record for each line of the body. The record
+ * types are series, samples (of any type, including exemplars), tombstones, markers, metadata and
+ * hex. */
 static void make_segment(void)
 {
     struct wal w;
@@ -210,7 +214,8 @@ static bool map_chunk(void *arg, const struct encoded_chunk *c, struct err *err)
     return true;
 }
 
-/* make-chunks [late] REF@SAMPLES... [--mint=T --encoding=N]: a file of chunks_head, a chunk for each word. */
+/* make-chunks [late] REF@SAMPLES... [--mint=T --encoding=N]: writes a chunks_head file with one
+ * chunk for each word. */
 static void make_chunks(void)
 {
     struct mapper mapper;
@@ -250,17 +255,17 @@ void store_tails_end(void)
     }
 }
 
-/* SEGMENT:OFFSET, or in an outline SEGMENT:wWINDOW.BATCH */
-static struct tail_place place_of(struct str text)
+/* Parses SEGMENT:OFFSET, or SEGMENT:wWINDOW.BATCH for a position in a segment summary. */
+static struct tail_position place_of(struct str text)
 {
-    struct tail_place p = { .segment = (uint32_t)store_int(store_cut(&text, ":")) };
+    struct tail_position p = { .segment = (uint32_t)store_int(store_cut(&text, ":")) };
     if (str_starts(text, STR("w")))
         p.offset = IN_OUTLINE | (uint64_t)store_int(str_from(store_cut(&text, "."), 1)) << 32;
     p.offset |= (uint64_t)store_int(text);
     return p;
 }
 
-static void write_place(struct buf *out, struct tail_place p)
+static void write_place(struct buf *out, struct tail_position p)
 {
     buf_printf(out, "%u:", p.segment);
     if (p.offset & IN_OUTLINE)
@@ -273,8 +278,8 @@ static void open_tail(void)
 {
     struct tail **t = &tails[store_user(scenario_word(1))];
     struct err err = { 0 };
-    const struct tail_place from =
-        scenario_word(2).n ? place_of(scenario_word(2)) : (struct tail_place){ 0 };
+    const struct tail_position from =
+        scenario_word(2).n ? place_of(scenario_word(2)) : (struct tail_position){ 0 };
     if (*t)
         tail_close(*t);
     if (!tsdb_tail_open(store.db, scenario_word(2).n ? &from : NULL, t, &err))
@@ -284,7 +289,7 @@ static void open_tail(void)
 static void write_batch(struct buf *out, const struct tail_batch *b)
 {
     write_place(out, b->at);
-    if (tail_place_cmp(b->at, b->next) != 0) {
+    if (tail_position_cmp(b->at, b->next) != 0) {
         buf_byte(out, '-');
         write_place(out, b->next);
     }
@@ -325,7 +330,7 @@ static void follow(void)
         buf_printf(&out, "%llu bytes behind", (unsigned long long)tail_behind_bytes(t));
     } else {
         assert_true(err.code == ERR_NONE && tail_behind_bytes(t) == 0 &&
-                    tail_place_cmp(b.next, tsdb_tail_end(store.db)) == 0);
+                    tail_position_cmp(b.next, tsdb_tail_end(store.db)) == 0);
         buf_c(&out, "the end is at ");
         write_place(&out, b.next);
     }
@@ -335,11 +340,11 @@ static void follow(void)
 /* need [PLACE...] */
 static void need(void)
 {
-    struct tail_place v[STORE_USERS];
+    struct tail_position v[STORE_USERS];
     size_t n = 0;
     for (; scenario_word(n + 1).n; n++)
         v[n] = place_of(scenario_word(n + 1));
-    tsdb_need_log(store.db, v, n);
+    tsdb_set_tail_positions(store.db, v, n);
 }
 
 /* next-segment [TIMES] */

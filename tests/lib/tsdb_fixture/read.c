@@ -1,4 +1,5 @@
-/* Queriers. Each verb has --from=T and --to=T; with --in=USER it asks one that is open, and they narrow what is read of a series. */
+/* Commands that query the TSDB. Each accepts --from=T and --to=T. With --in=USER, a command uses an
+ * open querier, and the two options limit the samples read from each series. */
 #include "lib/tsdb_fixture/fixture.h"
 #include "tsdb/block/chunkenc/chunk.h"
 
@@ -32,7 +33,8 @@ static struct querier *with_room(struct querier *q, size_t bytes)
     return q;
 }
 
-/* --head: of the head alone, which merging does not put in order. --room=BYTES: the same, with so much memory. */
+/* Returns the querier for this step. --head queries only the head, so no merge sorts the result.
+ * --room=BYTES does the same with a memory limit. */
 static struct querier *enter(void)
 {
     const int64_t mint = scenario_number("from", INT64_MIN),
@@ -67,7 +69,8 @@ struct asked {
     bool (*write)(struct buf *out, struct series *s, int64_t mint, int64_t maxt, struct err *err);
 };
 
-/* Behind a float and a histogram of another series, which have to stay as they are. */
+/* Formats the samples of a series. They are read into columns that already hold a float and a
+ * histogram of another series, which must remain unchanged. */
 static bool write_samples(struct buf *out, struct series *s, int64_t mint, int64_t maxt,
                           struct err *err)
 {
@@ -145,8 +148,8 @@ static const struct select_hints *hints_of(struct select_hints *h)
     return h->newest || h->unsorted || h->limit || h->range_ms ? h : NULL;
 }
 
-/* read|chunks [MATCHERS]. A chunk is [mint,maxt] and its samples; one of histograms also has its kind and what its header says of a
- * reset. [--bytes --refuse=MINT] */
+/* read|chunks [MATCHERS] [--bytes --refuse=MINT]: a chunk is printed as [mint,maxt] and its
+ * samples. A histogram chunk also shows its type and its counter reset header. */
 static void read_series(void)
 {
     struct querier *q = enter();
@@ -186,7 +189,7 @@ static void count_series(void)
     leave(q, ok, &err, &out);
 }
 
-/* The decoded samples that the head keeps at hand. */
+/* Prints the head's cache of decoded samples. */
 static void recent(void)
 {
     struct head *h = &store.db->head;
@@ -196,10 +199,11 @@ static void recent(void)
             scenario_say("slot %u: from %s on, %u of %u", slot, store_time(r->from), r->n,
                          r->capacity);
     }
-    scenario_say("%zu selections of %zu series", h->selections.by_text.count, h->selections.ids);
+    scenario_say("%zu selections of %zu series", h->select_cache.by_text.count,
+                 h->select_cache.ids);
 }
 
-/* ---- the rest ---- */
+/* ---- labels, exemplars and metadata ---- */
 
 /* names [MATCHERS] [--limit=N], values NAME [MATCHERS] [--limit=N] */
 static void list_labels(void)

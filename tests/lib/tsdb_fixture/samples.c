@@ -1,4 +1,4 @@
-/* Samples from text and back. */
+/* Parses and formats the sample notation of tsdb_fixture.h. */
 #include "lib/tsdb_fixture/fixture.h"
 
 enum { WIDE_BUCKETS = 40 };
@@ -80,7 +80,7 @@ bool given_next(struct given_samples *g, struct raw_sample *out)
     return true;
 }
 
-/* ---- back ---- */
+/* ---- formatting ---- */
 
 static void write_number(struct buf *out, int64_t t, double v)
 {
@@ -92,7 +92,7 @@ static void write_number(struct buf *out, int64_t t, double v)
         buf_printf(out, "%g", v);
 }
 
-/* What stands behind the time. */
+/* Returns the text that follows the timestamp. */
 static const char *value_of(const struct raw_sample *s, bool was_read)
 {
     struct buf b = { 0 };

@@ -1,10 +1,10 @@
-/* Appenders. What is refused is said, with its time. */
+/* Commands that append to the TSDB. Rejected samples are printed with their timestamps. */
 #include "lib/tsdb_fixture/fixture.h"
 #include "tsdb/tools.h"
 
 static struct writers {
     struct appender *open[STORE_USERS];
-    struct str series[32]; /* whose references are remembered */
+    struct str series[32]; /* The series whose references are cached. */
     series_ref refs[32];
     size_t series_count;
 } writers;
@@ -23,7 +23,8 @@ static series_ref *ref_of(struct str series)
     return &writers.refs[i];
 }
 
-/* [--in-order --uncounted --vital]; NULL: there is none, and that was said. */
+/* Opens an appender with the options [--in-order --uncounted --vital]. On failure, prints the error
+ * and returns NULL. */
 static struct appender *new_appender(void)
 {
     const struct append_options o = { scenario_has("in-order"), scenario_has("uncounted"),
@@ -46,7 +47,7 @@ static void commit(struct appender *a)
         scenario_say_err(&err);
 }
 
-/* That of --in=USER, or one for this step. */
+/* Returns the appender that --in=USER names, or a new one for this step. */
 static struct appender *enter(void)
 {
     return scenario_has("in") ? writers.open[store_user(scenario_option("in"))] : new_appender();
@@ -95,7 +96,7 @@ static void add_one(struct appender *a, series_ref *ref, const struct labels *ls
         say_status(a, store_time(s->t), status);
 }
 
-/* As they are written, with an underscore first for none. */
+/* Parses labels without normalizing them. A leading underscore gives an empty set. */
 static struct labels raw_labels(struct str text)
 {
     struct label *v = arena_alloc_array(scenario_arena(), text.n, sizeof *v);
@@ -107,7 +108,7 @@ static struct labels raw_labels(struct str text)
     return (struct labels){ v, n };
 }
 
-/* Words name a series, and then its samples. */
+/* Appends the step's words, in which each series is followed by its samples. */
 static struct appender *add_words(struct appender *a)
 {
     struct labels ls = { 0 };
@@ -198,7 +199,7 @@ static void cap(void)
     tsdb_cap_series(store.db, str_eq(scenario_word(1), STR("on")));
 }
 
-/* backlog BYTES: as if so many of chunks waited for the disk. */
+/* backlog BYTES: simulates this many bytes of chunks waiting to be written. */
 static void backlog(void)
 {
     store.db->head.mapper.pending_bytes = (uint64_t)store_int(scenario_word(1));

@@ -1,3 +1,4 @@
+/* Tests the alert value: packing, shared schemas, ordering, source IDs and merging of times. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,7 +11,7 @@
 
 #include <stdio.h>
 
-static struct alert *make(struct alert_families *fs, const char *instance, const char *summary,
+static struct alert *make(struct alert_schema_table *fs, const char *instance, const char *summary,
                           const char *url)
 {
     struct label l[] = { { STR("alertname"), STR("A") }, { STR("instance"), str_c(instance) } };
@@ -21,8 +22,8 @@ static struct alert *make(struct alert_families *fs, const char *instance, const
     return alert_new(fs, &spec);
 }
 
-/* Of one byte, of as many as one byte of length can say, of one more, of three bytes of length; and an empty one. */
-static void texts_of_any_length_come_back(void **state)
+/* Covers an empty value and values at the boundaries of 1-, 2- and 3-byte length prefixes. */
+static void values_of_any_length_round_trip(void **state)
 {
     (void)state;
     static const size_t lengths[] = { 1, 127, 128, 129, 16383, 16384, 200000 };
@@ -57,15 +58,15 @@ static void texts_of_any_length_come_back(void **state)
     alert_release(a);
 }
 
-static void alerts_of_one_rule_share_names_and_url(void **state)
+static void alerts_of_one_rule_share_a_schema(void **state)
 {
     (void)state;
-    struct alert_families fs = { 0 };
+    struct alert_schema_table fs = { 0 };
     struct alert *a = make(&fs, "a", "x", "http://p/g"), *b = make(&fs, "b", "y", "http://p/g");
     struct alert *other = make(&fs, "a", "x", "http://p/h");
-    assert_ptr_equal(a->family, b->family);
-    assert_ptr_not_equal(a->family, other->family);
-    assert_true(str_eq(a->family->generator_url, STR("http://p/g")));
+    assert_ptr_equal(a->schema, b->schema);
+    assert_ptr_not_equal(a->schema, other->schema);
+    assert_true(str_eq(a->schema->generator_url, STR("http://p/g")));
     struct label l[] = { { STR("alertname"), STR("A") } }, an[] = { { STR("instance"), STR("a") } };
     struct alert_spec spec = { .labels = { l, 1 },
                                .annotations = { an, 1 },
@@ -73,10 +74,10 @@ static void alerts_of_one_rule_share_names_and_url(void **state)
     struct alert *shifted = alert_new(&fs, &spec);
     an[0].name = STR("summary");
     struct alert *fewer = alert_new(&fs, &spec);
-    assert_ptr_not_equal(shifted->family, fewer->family);
-    assert_ptr_not_equal(shifted->family, a->family);
-    alert_families_deinit(
-        &fs); /* an answer that is being written holds an alert longer than the store lives */
+    assert_ptr_not_equal(shifted->schema, fewer->schema);
+    assert_ptr_not_equal(shifted->schema, a->schema);
+    alert_schema_table_deinit(
+        &fs); /* An API response may hold an alert after the store is freed. */
     assert_true(str_eq(alert_label_value(b, STR("instance")), STR("b")));
     alert_release(a);
     alert_release(b);
@@ -85,12 +86,13 @@ static void alerts_of_one_rule_share_names_and_url(void **state)
     alert_release(fewer);
 }
 
-/* A sender that invents a URL with each send leaves little behind, and what is in use stays shared. */
-static void families_without_alerts_go(void **state)
+/* A sender that uses a new URL each time must not grow the table, and schemas in use stay shared.
+ */
+static void unused_schemas_are_freed(void **state)
 {
     (void)state;
     enum { KEPT = 50, SENDS = 20000 };
-    struct alert_families fs = { 0 };
+    struct alert_schema_table fs = { 0 };
     struct alert *kept[KEPT];
     char url[32];
     for (size_t i = 0; i < KEPT; i++) {
@@ -105,14 +107,14 @@ static void families_without_alerts_go(void **state)
     for (size_t i = 0; i < KEPT; i++) {
         (void)snprintf(url, sizeof url, "kept%zu", i);
         struct alert *again = make(&fs, "b", "", url);
-        assert_ptr_equal(again->family, kept[i]->family);
+        assert_ptr_equal(again->schema, kept[i]->schema);
         alert_release(again);
         alert_release(kept[i]);
     }
     for (size_t i = 0; i < 4; i++)
-        alert_families_sweep(&fs, SIZE_MAX);
+        alert_schema_table_sweep(&fs, SIZE_MAX);
     assert_int_equal(fs.by_hash.count, 0);
-    alert_families_deinit(&fs);
+    alert_schema_table_deinit(&fs);
 }
 
 static void order_is_by_job_then_instance_then_labels(void **state)
@@ -145,8 +147,8 @@ static void order_is_by_job_then_instance_then_labels(void **state)
         alert_release(v[i]);
 }
 
-/* Where job and instance do not tell, the order is that of label sets. */
-static void order_of_packed_labels_is_that_of_sets(void **state)
+/* If job and instance are equal, the label sets decide. */
+static void packed_label_order_matches_label_set_order(void **state)
 {
     (void)state;
     enum { ALERTS = 120 };
@@ -174,7 +176,7 @@ static void order_of_packed_labels_is_that_of_sets(void **state)
         alert_release(v[i]);
 }
 
-static void a_source_is_a_node_or_the_url_before_a_graph_link(void **state)
+static void source_id_derives_from_node_name_or_external_url(void **state)
 {
     (void)state;
     const uint64_t source = alert_source_of_url(STR("http://p/graph?g0.expr=up"));
@@ -189,11 +191,11 @@ static void a_source_is_a_node_or_the_url_before_a_graph_link(void **state)
         alert_source_of_url(STR("/graph?g0.expr=up")) | alert_source_of_url(STR("http://p/")), 0);
 }
 
-static void times_merge_only_if_an_end_of_the_fresh_lies_strictly_inside_the_stored(void **state)
+static void times_merge_only_if_ranges_overlap_strictly(void **state)
 {
     (void)state;
     static const struct {
-        int64_t start, end, now; /* the stored is from 10 to 20 */
+        int64_t start, end, now; /* The stored alert lasts from 10 to 20. */
         bool stored_start, stored_end;
     } rows[] = {
         { 10, 15, 0, false, true }, { 5, 10, 0, false, false },  { 5, 11, 0, false, true },
@@ -220,13 +222,13 @@ static void times_merge_only_if_an_end_of_the_fresh_lies_strictly_inside_the_sto
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(texts_of_any_length_come_back),
-        cmocka_unit_test(alerts_of_one_rule_share_names_and_url),
-        cmocka_unit_test(families_without_alerts_go),
+        cmocka_unit_test(values_of_any_length_round_trip),
+        cmocka_unit_test(alerts_of_one_rule_share_a_schema),
+        cmocka_unit_test(unused_schemas_are_freed),
         cmocka_unit_test(order_is_by_job_then_instance_then_labels),
-        cmocka_unit_test(order_of_packed_labels_is_that_of_sets),
-        cmocka_unit_test(a_source_is_a_node_or_the_url_before_a_graph_link),
-        cmocka_unit_test(times_merge_only_if_an_end_of_the_fresh_lies_strictly_inside_the_stored),
+        cmocka_unit_test(packed_label_order_matches_label_set_order),
+        cmocka_unit_test(source_id_derives_from_node_name_or_external_url),
+        cmocka_unit_test(times_merge_only_if_ranges_overlap_strictly),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

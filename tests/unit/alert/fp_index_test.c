@@ -1,3 +1,4 @@
+/* Tests the fingerprint index. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -26,7 +27,7 @@ static size_t candidates(const struct fp_index *x, fingerprint fp)
     return n;
 }
 
-static void fingerprints_with_one_tag_are_all_named(void **state)
+static void fingerprints_with_equal_tags_are_all_found(void **state)
 {
     (void)state;
     struct fp_index x = { 0 };
@@ -44,7 +45,8 @@ static void fingerprints_with_one_tag_are_all_named(void **state)
     fp_index_deinit(&x);
 }
 
-/* Beside a plain array; fingerprints crowd few homes, so that removal shifts over wraps. */
+/* Compares the index with a plain array. The fingerprints share few home buckets, so removals shift
+ * entries across the wraparound. */
 static void every_slot_is_found_through_churn(void **state)
 {
     (void)state;
@@ -71,7 +73,7 @@ static void every_slot_is_found_through_churn(void **state)
     fp_index_deinit(&x);
 }
 
-static void fingerprints_spread_over_all_shards_and_leave_nothing_behind(void **state)
+static void fingerprints_use_all_shards_and_removal_empties_them(void **state)
 {
     (void)state;
     enum { SLOTS = 2000 };
@@ -98,9 +100,9 @@ static void fingerprints_spread_over_all_shards_and_leave_nothing_behind(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(fingerprints_with_one_tag_are_all_named),
+        cmocka_unit_test(fingerprints_with_equal_tags_are_all_found),
         cmocka_unit_test(every_slot_is_found_through_churn),
-        cmocka_unit_test(fingerprints_spread_over_all_shards_and_leave_nothing_behind),
+        cmocka_unit_test(fingerprints_use_all_shards_and_removal_empties_them),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* The index of labels beside a plain table, through churn. */
+/* Tests the label index by comparing it with a plain table while alerts are added and removed. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,14 +12,14 @@
 
 enum { SLOTS = 300, VALUES = 7, MANY = 3000 };
 
-struct world {
+struct fixture {
     struct label_index x;
     struct alert *alerts[MANY]; /* NULL: not in the index */
 };
 
 static bool has(void *arg, uint32_t slot, uint32_t hash)
 {
-    const struct world *w = arg;
+    const struct fixture *w = arg;
     return w->alerts[slot] && alert_label_index_has(w->alerts[slot], hash);
 }
 
@@ -47,7 +47,7 @@ static bool found(const struct label_index *x, struct str name, struct str value
 static void every_alert_is_found_by_each_of_its_labels(void **state)
 {
     (void)state;
-    struct world w = { 0 };
+    struct fixture w = { 0 };
     struct rng rng;
     size_t n, living = 0;
     rng_seed(&rng, 5);
@@ -55,7 +55,8 @@ static void every_alert_is_found_by_each_of_its_labels(void **state)
         uint32_t slot = (uint32_t)rng_below(&rng, SLOTS);
         struct alert *a = w.alerts[slot];
         if (a) {
-            w.alerts[slot] = NULL; /* as the store does: off the list first */
+            /* The store also unlists a slot before removing it from the index. */
+            w.alerts[slot] = NULL;
             alert_label_index_remove(&w.x, a, slot, has, &w);
             alert_release(a);
         } else {
@@ -85,10 +86,10 @@ static void every_alert_is_found_by_each_of_its_labels(void **state)
     alert_label_index_deinit(&w.x);
 }
 
-static void a_label_that_nobody_has_finds_nothing(void **state)
+static void unknown_label_finds_nothing(void **state)
 {
     (void)state;
-    struct world w = { 0 };
+    struct fixture w = { 0 };
     size_t n;
     assert_false(found(&w.x, STR("team"), STR("t1"), 0, &n));
     w.alerts[3] = alert_of(1, 3);
@@ -97,19 +98,21 @@ static void a_label_that_nobody_has_finds_nothing(void **state)
     assert_int_equal(n, 1);
     (void)found(&w.x, STR("team"), STR("t2"), 3, &n);
     assert_int_equal(n, 0);
-    (void)found(&w.x, STR("t1"), STR("team"), 3, &n); /* name and value are not one text */
+
+    /* Name and value must not be hashed as one string. */
+    (void)found(&w.x, STR("t1"), STR("team"), 3, &n);
     assert_int_equal(n, 0);
     alert_release(w.alerts[3]);
     alert_label_index_deinit(&w.x);
 }
 
-static void add(struct world *w, unsigned team, uint32_t slot)
+static void add(struct fixture *w, unsigned team, uint32_t slot)
 {
     w->alerts[slot] = alert_of(team, slot);
     alert_label_index_add(&w->x, w->alerts[slot], slot);
 }
 
-static void drop(struct world *w, uint32_t slot)
+static void drop(struct fixture *w, uint32_t slot)
 {
     struct alert *a = w->alerts[slot];
     w->alerts[slot] = NULL;
@@ -117,20 +120,20 @@ static void drop(struct world *w, uint32_t slot)
     alert_release(a);
 }
 
-static size_t named(const struct world *w, const char *team)
+static size_t named(const struct fixture *w, const char *team)
 {
     const uint32_t *v;
     return alert_label_index_find(&w->x, STR("team"), str_c(team), &v);
 }
 
-static void a_list_is_swept_when_more_than_half_and_more_than_sixteen_are_gone(void **state)
+static void list_is_swept_when_over_half_and_over_16_are_stale(void **state)
 {
     (void)state;
     static const struct {
         uint32_t alerts, swept_at;
     } cases[] = { { 18, 17 }, { 20, 17 }, { 40, 21 }, { 41, 21 } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w = { 0 };
+        struct fixture w = { 0 };
         const uint32_t n = cases[i].alerts, left = n - cases[i].swept_at;
         for (uint32_t slot = 0; slot < n; slot++)
             add(&w, 1, slot);
@@ -148,10 +151,10 @@ static void a_list_is_swept_when_more_than_half_and_more_than_sixteen_are_gone(v
     }
 }
 
-static void a_sweep_leaves_each_slot_once_and_none_that_has_another_label_now(void **state)
+static void sweep_removes_duplicate_and_reused_slots(void **state)
 {
     (void)state;
-    struct world w = { 0 };
+    struct fixture w = { 0 };
     for (uint32_t slot = 0; slot < 4; slot++)
         add(&w, 1, slot);
     drop(&w, 3);
@@ -169,11 +172,11 @@ static void a_sweep_leaves_each_slot_once_and_none_that_has_another_label_now(vo
     alert_label_index_deinit(&w.x);
 }
 
-/* Enough of them that they crowd each other in their shards. */
-static void labels_that_go_leave_the_others_found_and_their_lists_to_new_ones(void **state)
+/* Uses enough labels to cause collisions within the shards. */
+static void label_removal_keeps_others_and_reuses_lists(void **state)
 {
     (void)state;
-    static struct world w;
+    static struct fixture w;
     size_t n;
     for (int round = 0; round < 2; round++) {
         for (uint32_t slot = 0; slot < MANY; slot++)
@@ -194,10 +197,10 @@ static void labels_that_go_leave_the_others_found_and_their_lists_to_new_ones(vo
     alert_label_index_deinit(&w.x);
 }
 
-static void an_alert_that_is_not_there_takes_no_other_along(void **state)
+static void removing_absent_alert_keeps_other_alerts(void **state)
 {
     (void)state;
-    struct world w = { 0 };
+    struct fixture w = { 0 };
     w.alerts[2] = alert_of(1, 2);
     drop(&w, 2);
     add(&w, 1, 1);
@@ -212,11 +215,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_alert_is_found_by_each_of_its_labels),
-        cmocka_unit_test(a_label_that_nobody_has_finds_nothing),
-        cmocka_unit_test(a_list_is_swept_when_more_than_half_and_more_than_sixteen_are_gone),
-        cmocka_unit_test(a_sweep_leaves_each_slot_once_and_none_that_has_another_label_now),
-        cmocka_unit_test(labels_that_go_leave_the_others_found_and_their_lists_to_new_ones),
-        cmocka_unit_test(an_alert_that_is_not_there_takes_no_other_along),
+        cmocka_unit_test(unknown_label_finds_nothing),
+        cmocka_unit_test(list_is_swept_when_over_half_and_over_16_are_stale),
+        cmocka_unit_test(sweep_removes_duplicate_and_reused_slots),
+        cmocka_unit_test(label_removal_keeps_others_and_reuses_lists),
+        cmocka_unit_test(removing_absent_alert_keeps_other_alerts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

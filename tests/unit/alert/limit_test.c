@@ -1,4 +1,4 @@
-/* The limit per alertname: src/alert/limit.c through the store's face. */
+/* Tests the limit per alertname through the alert store's interface. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -26,7 +26,7 @@ static bool admit(struct alert_store *st, int64_t now, const char *alert, int64_
         .labels = { l, 2 }, .ends_at = at(end), .updated_at = at(now), .timeout = true
     };
     struct alert_slot *s = &(struct alert_slot){ 0 };
-    const bool ok = alert_store_put(st, at(now), &spec, &s) != ALERT_REFUSED;
+    const bool ok = alert_store_put(st, at(now), &spec, &s) != ALERT_REJECTED;
     assert_int_equal(s != NULL, ok);
     return ok;
 }
@@ -36,7 +36,7 @@ static void collect(struct alert_store *st, int64_t now)
     alert_store_gc(st, ALERT_GC_ALL, at(now), &(uint32_t){ 0 }, SIZE_MAX);
 }
 
-static void each_name_has_its_own_places(void **state)
+static void limit_applies_per_alertname(void **state)
 {
     (void)state;
     struct alert_store *st = store(2);
@@ -47,7 +47,7 @@ static void each_name_has_its_own_places(void **state)
     alert_store_free(st);
 }
 
-static void only_an_ended_alert_gives_its_place_whichever_came_first(void **state)
+static void only_resolved_alerts_are_replaced(void **state)
 {
     (void)state;
     static const char *const names[] = { "A1", "A2", "A3" };
@@ -57,7 +57,7 @@ static void only_an_ended_alert_gives_its_place_whichever_came_first(void **stat
             assert_true(admit(st, 10, names[i], 100 + 100 * (int64_t)((3 + i - first) % 3)));
         assert_false(admit(st, 99, "A4", 900));
         assert_true(admit(st, 100, "A4", 900));
-        assert_false(admit(st, 101, names[first], 900)); /* it was pushed out */
+        assert_false(admit(st, 101, names[first], 900)); /* It has been replaced. */
         assert_false(admit(st, 199, "A5", 900));
         assert_true(admit(st, 200, "A5", 900));
         assert_false(admit(st, 299, "A6", 900));
@@ -67,21 +67,23 @@ static void only_an_ended_alert_gives_its_place_whichever_came_first(void **stat
     }
 }
 
-static void a_place_is_held_until_the_end_that_was_said_last(void **state)
+static void alert_counts_until_its_latest_end(void **state)
 {
     (void)state;
     struct alert_store *st = store(2);
     assert_true(admit(st, 10, "A1", 100) && admit(st, 10, "A2", 200));
-    assert_true(admit(st, 20, "A1", 300)); /* a re-send needs no place */
+    assert_true(admit(st, 20, "A1", 300)); /* A re-send needs no admission. */
     assert_false(admit(st, 100, "A3", 900));
     assert_true(admit(st, 110, "A2", 150));
     assert_false(admit(st, 149, "A3", 900));
     assert_true(admit(st, 150, "A3", 900));
-    assert_true(admit(st, 160, "A2", 160)); /* nor does the end of one that was pushed out */
+
+    /* The resolution of a replaced alert needs none either. */
+    assert_true(admit(st, 160, "A2", 160));
     alert_store_free(st);
 }
 
-static void one_that_fires_again_has_one_place_and_one_that_is_collected_none(void **state)
+static void refiring_alert_counts_once_and_collected_alert_not(void **state)
 {
     (void)state;
     struct alert_store *st = store(3);
@@ -112,10 +114,10 @@ static void zero_or_less_is_no_limit(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_name_has_its_own_places),
-        cmocka_unit_test(only_an_ended_alert_gives_its_place_whichever_came_first),
-        cmocka_unit_test(a_place_is_held_until_the_end_that_was_said_last),
-        cmocka_unit_test(one_that_fires_again_has_one_place_and_one_that_is_collected_none),
+        cmocka_unit_test(limit_applies_per_alertname),
+        cmocka_unit_test(only_resolved_alerts_are_replaced),
+        cmocka_unit_test(alert_counts_until_its_latest_end),
+        cmocka_unit_test(refiring_alert_counts_once_and_collected_alert_not),
         cmocka_unit_test(zero_or_less_is_no_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,3 +1,4 @@
+/* Tests the encoding of alert records and snapshots (docs/formats/alerts.md). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -58,7 +59,7 @@ static void whole_alert_survives_the_round_trip(void **state)
     assert_int_equal(r.alert.starts_offset_s, 7200);
     assert_int_equal(r.alert.ends_offset_s, -3600);
     assert_true(r.alert.timeout);
-    for (size_t n = 0; n < b.n; n++) /* every cut is noticed */
+    for (size_t n = 0; n < b.n; n++) /* Every truncation must be detected. */
         assert_false(alert_record_parse(&a, str_of(b.p, n), &r, &err));
     buf_byte(&b, 0);
     assert_false(alert_record_parse(&a, buf_view(&b), &r, &err));
@@ -66,7 +67,7 @@ static void whole_alert_survives_the_round_trip(void **state)
     arena_deinit(&a);
 }
 
-static void unsorted_or_empty_labels_are_refused(void **state)
+static void unsorted_or_empty_labels_are_rejected(void **state)
 {
     (void)state;
     struct label l[2], an[1];
@@ -96,8 +97,8 @@ static void unsorted_or_empty_labels_are_refused(void **state)
     arena_deinit(&a);
 }
 
-/* No client reads a list in which a year has five digits, or none. */
-static void years_without_four_digits_are_refused(void **state)
+/* API clients cannot parse a list that contains such a year. */
+static void years_without_four_digits_are_rejected(void **state)
 {
     (void)state;
     enum { STARTS, ENDS, UPDATED };
@@ -121,7 +122,7 @@ static void years_without_four_digits_are_refused(void **state)
         { ENDS, { 253402297199, 0 }, 3600, true },
         { UPDATED, { -62167219201, 0 }, 0, false },
         { UPDATED, { 253370764800, 0 }, 0, false },
-        { UPDATED, { 253402300799, 0 }, 0, false }, /* nobody could say anything newer */
+        { UPDATED, { 253402300799, 0 }, 0, false }, /* No later update would be possible. */
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct label l[2], an[1];
@@ -212,7 +213,7 @@ static void snapshot_notices_a_flipped_bit(void **state)
     arena_deinit(&a);
 }
 
-static void records_are_taken_up_to_the_bounds_of_their_fields(void **state)
+static void record_fields_are_accepted_up_to_their_limits(void **state)
 {
     (void)state;
 #define TIMES "\2\0\4\0\6\0" /* starts, ends, updated: 1, 2 and 3 s */
@@ -260,7 +261,7 @@ static void records_are_taken_up_to_the_bounds_of_their_fields(void **state)
     arena_deinit(&a);
 }
 
-static void each_kind_is_these_bytes(void **state)
+static void each_record_kind_has_expected_bytes(void **state)
 {
     (void)state;
     static const struct str want =
@@ -277,17 +278,18 @@ static void each_kind_is_these_bytes(void **state)
                                           .updated_at = { 3, 0 } });
     alert_record_write_timer(&b, &(struct alert_timer){ STR("r"), 7, { 1, 0 }, false, 0 });
     alert_record_write_saved(&b, (struct wire_time){ 1, 0 });
-    alert_record_write_told(&b, STR(FP));
-    const size_t voices = b.n;
-    alert_record_write_voices(&b, (struct alert_voice[]){ { 7, 7, 7 }, { 7, 1, 2 } }, 2);
+    alert_record_write_notified(&b, STR(FP));
+    const size_t updates = b.n;
+    alert_record_write_sources(&b, (struct alert_source_update[]){ { 7, 7, 7 }, { 7, 1, 2 } }, 2);
     assert_int_equal(b.n, want.n);
     assert_memory_equal(b.p, want.p, want.n);
-    assert_true(alert_record_parse(NULL, str_from(buf_view(&b), voices), &r, &err));
-    const struct alert_voice v = alert_voice_at(&r, 1);
-    assert_true(alert_voices_count(&r) == 2 && v.fp == 7 && v.source == 1 && v.ends_at == 2);
+    assert_true(alert_record_parse(NULL, str_from(buf_view(&b), updates), &r, &err));
+    const struct alert_source_update v = alert_source_update_at(&r, 1);
+    assert_true(alert_source_updates_count(&r) == 2 && v.fp == 7 && v.source == 1 &&
+                v.ends_at == 2);
     buf_truncate(&b, b.n - 8);
     buf_le64(&b, INT64_MAX);
-    assert_int_equal(alert_voice_at(&r, 1).ends_at,
+    assert_int_equal(alert_source_update_at(&r, 1).ends_at,
                      253402214399000); /* in every zone of the year 9999 */
     buf_reset(&b);
     alert_snapshot_begin(&b);
@@ -301,7 +303,7 @@ static void each_kind_is_these_bytes(void **state)
     buf_deinit(&b);
 }
 
-static void a_record_has_4_mib_and_4096_labels_at_most(void **state)
+static void record_is_limited_to_4_mib_and_4096_labels(void **state)
 {
     (void)state;
     static struct label l[ALERT_RECORD_LABELS_MAX + 1];
@@ -332,14 +334,14 @@ static void a_record_has_4_mib_and_4096_labels_at_most(void **state)
     assert_true(alert_record_parse(&a, STR("\7\1\0\0\0\2\0\0\0"), &r, &err) &&
                 r.sums.silences == 1 && r.sums.nflog == 2);
     assert_false(alert_record_parse(&a, STR("\7\1\0\0\0\2\0\0"), &r, &err));
-    assert_true(alert_record_parse(&a, STR("\5" FP), &r, &err) && str_eq(r.told, STR(FP)) &&
+    assert_true(alert_record_parse(&a, STR("\5" FP), &r, &err) && str_eq(r.notified, STR(FP)) &&
                 alert_times_count(&r) == 0);
     mem_free(route);
     buf_deinit(&b);
     arena_deinit(&a);
 }
 
-static void times_of_a_resend_come_back_to_the_nanosecond_or_are_not_written(void **state)
+static void resend_times_round_trip_exactly_or_are_not_written(void **state)
 {
     (void)state;
     static const struct {
@@ -371,7 +373,7 @@ static void times_of_a_resend_come_back_to_the_nanosecond_or_are_not_written(voi
     }
 }
 
-static void a_file_that_is_no_snapshot_is_told_from_a_damaged_one(void **state)
+static void foreign_file_and_corrupt_snapshot_have_distinct_errors(void **state)
 {
     (void)state;
     static const char *const cases[][2] = { { "tocsin-alerts\n\1abc", "no snapshot of alerts" },
@@ -390,15 +392,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(whole_alert_survives_the_round_trip),
-        cmocka_unit_test(unsorted_or_empty_labels_are_refused),
-        cmocka_unit_test(years_without_four_digits_are_refused),
+        cmocka_unit_test(unsorted_or_empty_labels_are_rejected),
+        cmocka_unit_test(years_without_four_digits_are_rejected),
         cmocka_unit_test(resent_alerts_cost_24_bytes_each),
         cmocka_unit_test(snapshot_notices_a_flipped_bit),
-        cmocka_unit_test(records_are_taken_up_to_the_bounds_of_their_fields),
-        cmocka_unit_test(each_kind_is_these_bytes),
-        cmocka_unit_test(a_record_has_4_mib_and_4096_labels_at_most),
-        cmocka_unit_test(times_of_a_resend_come_back_to_the_nanosecond_or_are_not_written),
-        cmocka_unit_test(a_file_that_is_no_snapshot_is_told_from_a_damaged_one),
+        cmocka_unit_test(record_fields_are_accepted_up_to_their_limits),
+        cmocka_unit_test(each_record_kind_has_expected_bytes),
+        cmocka_unit_test(record_is_limited_to_4_mib_and_4096_labels),
+        cmocka_unit_test(resend_times_round_trip_exactly_or_are_not_written),
+        cmocka_unit_test(foreign_file_and_corrupt_snapshot_have_distinct_errors),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

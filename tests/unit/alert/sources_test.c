@@ -1,3 +1,4 @@
+/* Tests alerts that several sources report, directly or through peers. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,7 +7,7 @@
 
 #include "alert/store.h"
 
-enum { A = 1, B = 2, NOBODY = 0 };
+enum { A = 1, B = 2, ANONYMOUS = 0 };
 
 static struct wire_time at(int64_t s)
 {
@@ -15,8 +16,8 @@ static struct wire_time at(int64_t s)
 
 static const struct label name = { STR_INIT("alertname"), STR_INIT("X") };
 
-/* The source says at `now` that the alert lasts until `ends`. */
-static enum alert_state say(struct alert_store *st, uint64_t source, int64_t now, int64_t ends)
+/* Reports from the source, at `now`, that the alert lasts until `ends`. */
+static enum alert_state report(struct alert_store *st, uint64_t source, int64_t now, int64_t ends)
 {
     const struct alert_spec spec = { .labels = { &name, 1 },
                                      .starts_at = at(0),
@@ -34,65 +35,65 @@ static struct alert_store *new_store(void)
     return alert_store_new(&o);
 }
 
-static void one_source_ends_its_alert(void **state)
+static void single_source_resolves_its_alert(void **state)
 {
     struct alert_store *st = new_store();
     (void)state;
-    assert_int_equal(say(st, A, 1, 240), ALERT_FIRING);
-    assert_int_equal(say(st, A, 10, 9), ALERT_RESOLVED);
+    assert_int_equal(report(st, A, 1, 240), ALERT_FIRING);
+    assert_int_equal(report(st, A, 10, 9), ALERT_RESOLVED);
     alert_store_free(st);
 }
 
-static void an_alert_ends_when_nobody_says_any_more_that_it_fires(void **state)
+static void alert_resolves_when_no_source_is_firing(void **state)
 {
     struct alert_store *st = new_store();
     (void)state;
-    (void)say(st, A, 1, 240);
-    (void)say(st, B, 2, 240);
-    assert_int_equal(say(st, A, 10, 9), ALERT_FIRING);
-    assert_int_equal(say(st, A, 70, 9), ALERT_FIRING);
-    assert_int_equal(say(st, B, 80, 79), ALERT_RESOLVED);
+    (void)report(st, A, 1, 240);
+    (void)report(st, B, 2, 240);
+    assert_int_equal(report(st, A, 10, 9), ALERT_FIRING);
+    assert_int_equal(report(st, A, 70, 9), ALERT_FIRING);
+    assert_int_equal(report(st, B, 80, 79), ALERT_RESOLVED);
     alert_store_free(st);
 }
 
-static void who_falls_silent_has_its_say_until_the_end_it_gave(void **state)
+static void inactive_source_counts_until_its_end_time(void **state)
 {
     struct alert_store *st = new_store();
     (void)state;
-    (void)say(st, A, 1, 240);
-    (void)say(st, B, 2, 100);
-    assert_int_equal(say(st, A, 10, 9), ALERT_FIRING);
+    (void)report(st, A, 1, 240);
+    (void)report(st, B, 2, 100);
+    assert_int_equal(report(st, A, 10, 9), ALERT_FIRING);
     assert_int_equal(
         alert_slot_state(alert_store_get(st, labels_fingerprint((struct labels){ &name, 1 })),
                          at(101)),
         ALERT_RESOLVED);
-    assert_int_equal(say(st, A, 130, 9), ALERT_RESOLVED);
+    assert_int_equal(report(st, A, 130, 9), ALERT_RESOLVED);
     alert_store_free(st);
 }
 
-static void the_last_word_wins_if_it_is_nobodys_in_particular(void **state)
+static void latest_anonymous_update_wins(void **state)
 {
     struct alert_store *st = new_store();
     (void)state;
-    (void)say(st, A, 1, 240);
-    (void)say(st, B, 2, 240);
-    assert_int_equal(say(st, NOBODY, 10, 9), ALERT_RESOLVED);
+    (void)report(st, A, 1, 240);
+    (void)report(st, B, 2, 240);
+    assert_int_equal(report(st, ANONYMOUS, 10, 9), ALERT_RESOLVED);
     alert_store_free(st);
 }
 
-static void a_dead_source_has_no_say(void **state)
+static void failed_source_is_ignored(void **state)
 {
     struct alert_store *st = new_store();
     uint32_t cursor = 0;
     (void)state;
-    (void)say(st, A, 1, 240);
-    (void)say(st, B, 2, 240);
-    (void)say(st, A, 10, 9);
-    assert_non_null(alert_store_silence(st, at(20), B, &cursor));
+    (void)report(st, A, 1, 240);
+    (void)report(st, B, 2, 240);
+    (void)report(st, A, 10, 9);
+    assert_non_null(alert_store_remove_source(st, at(20), B, &cursor));
     alert_store_free(st);
 }
 
-static void a_peer_that_has_not_heard_does_not_end_it(void **state)
+static void outdated_peer_does_not_resolve_alert(void **state)
 {
     struct alert_store *st = new_store();
     struct alert_slot *s;
@@ -100,61 +101,63 @@ static void a_peer_that_has_not_heard_does_not_end_it(void **state)
         .labels = { &name, 1 }, .starts_at = at(0), .ends_at = at(9), .updated_at = at(10)
     };
     (void)state;
-    (void)say(st, A, 1, 240);
+    (void)report(st, A, 1, 240);
     assert_int_equal(alert_store_merge(st, at(10), &ended, &s), ALERT_OLDER);
-    (void)say(st, A, 11, 10);
+    (void)report(st, A, 11, 10);
     assert_int_equal(alert_slot_state(s, at(12)), ALERT_RESOLVED);
     alert_store_free(st);
 }
 
-/* Each of two nodes ends the alert before it has heard of the other's end. */
-static void ends_that_cross_on_the_way_end_it(void **state)
+/* Each of two nodes resolves the alert before it receives the other's resolution. */
+static void concurrent_resolutions_resolve_alert(void **state)
 {
     struct alert_store *st = new_store();
     (void)state;
-    (void)say(st, A, 1, 240);
-    struct alert_voice voice = { alert_store_voice_news(st)->v[0].fp, B, wire_time_to_ms(at(240)) };
-    assert_false(alert_store_hear(st, at(2), &voice));
-    assert_int_equal(say(st, A, 10, 9), ALERT_FIRING);
-    voice.ends_at = wire_time_to_ms(at(10));
-    assert_true(alert_store_hear(st, at(11), &voice));
+    (void)report(st, A, 1, 240);
+    struct alert_source_update update = { alert_store_source_updates(st)->v[0].fp, B,
+                                          wire_time_to_ms(at(240)) };
+    assert_false(alert_store_merge_source(st, at(2), &update));
+    assert_int_equal(report(st, A, 10, 9), ALERT_FIRING);
+    update.ends_at = wire_time_to_ms(at(10));
+    assert_true(alert_store_merge_source(st, at(11), &update));
     alert_store_free(st);
 }
 
-static void peers_hear_of_beginnings_ends_and_of_what_lasts(void **state)
+static void source_start_end_and_renewal_are_broadcast(void **state)
 {
     struct alert_store *st = new_store();
-    struct alert_voice_news *news = alert_store_voice_news(st);
+    struct alert_source_updates *updates = alert_store_source_updates(st);
     (void)state;
     for (int64_t t = 0; t <= 600; t += 60)
-        (void)say(st, A, t, t + 240);
-    assert_in_range(news->n, 4, 6);
-    size_t before = news->n;
-    (void)say(st, A, 610, 609);
-    (void)say(st, A, 670, 609);
-    assert_int_equal(news->n, before + 1);
+        (void)report(st, A, t, t + 240);
+    assert_in_range(updates->n, 4, 6);
+    size_t before = updates->n;
+    (void)report(st, A, 610, 609);
+    (void)report(st, A, 670, 609);
+    assert_int_equal(updates->n, before + 1);
     alert_store_free(st);
 }
 
-/* With the defaults a rule speaks every second minute, a little late, and for four. */
-static void peers_hear_that_a_voice_lasts_well_before_it_runs_out(void **state)
+/* By default, a rule re-sends slightly later than every two minutes, with a validity of four. */
+static void source_renewal_is_broadcast_well_before_expiry(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
     for (int64_t t = 0; t <= 600; t += 120)
-        (void)say(st, A, t + (t == 0), t + 240);
-    assert_int_equal(alert_store_voice_news(st)->n, 6);
+        (void)report(st, A, t + (t == 0), t + 240);
+    assert_int_equal(alert_store_source_updates(st)->n, 6);
     alert_store_free(st);
 }
 
-static bool peer_hears(struct alert_store *st, uint64_t source, int64_t now, int64_t ends)
+static bool report_via_peer(struct alert_store *st, uint64_t source, int64_t now, int64_t ends)
 {
-    return alert_store_hear(st, at(now),
-                            &(struct alert_voice){ labels_fingerprint((struct labels){ &name, 1 }),
-                                                   source, wire_time_to_ms(at(ends)) });
+    return alert_store_merge_source(
+        st, at(now),
+        &(struct alert_source_update){ labels_fingerprint((struct labels){ &name, 1 }), source,
+                                       wire_time_to_ms(at(ends)) });
 }
 
-static void a_voice_is_told_again_when_a_third_of_what_peers_know_is_over(void **state)
+static void source_is_rebroadcast_after_a_third_of_validity(void **state)
 {
     (void)state;
     static const struct {
@@ -163,42 +166,46 @@ static void a_voice_is_told_again_when_a_third_of_what_peers_know_is_over(void *
     } words[] = { { 0, 100, true }, { 33, 133, false }, { 34, 134, true },
                   { 60, 60, true }, { 61, 60, false },  { 62, 70, true } };
     struct alert_store *st = new_store();
-    struct alert_voice_news *news = alert_store_voice_news(st);
-    for (size_t i = 0; i < ARRAY_LEN(words); i++, news->n = 0) {
-        (void)say(st, A, words[i].now, words[i].ends);
-        assert_int_equal(news->n, words[i].told);
-        if (news->n) /* a millisecond more, so that it does not end before its alert */
-            assert_int_equal(news->v[0].ends_at,
+    struct alert_source_updates *updates = alert_store_source_updates(st);
+    for (size_t i = 0; i < ARRAY_LEN(words); i++, updates->n = 0) {
+        (void)report(st, A, words[i].now, words[i].ends);
+        assert_int_equal(updates->n, words[i].told);
+
+        /* The end is one millisecond later, so that the source does not expire before its alert. */
+        if (updates->n)
+            assert_int_equal(updates->v[0].ends_at,
                              wire_time_to_ms(at(words[i].ends)) + (words[i].ends > words[i].now));
     }
-    assert_false(peer_hears(st, A, 63, 500));
-    (void)say(st, A, 69, 169); /* they know of more already */
-    assert_int_equal(news->n, 0);
+    assert_false(report_via_peer(st, A, 63, 500));
+    (void)report(st, A, 69, 169); /* Peers already know a later end. */
+    assert_int_equal(updates->n, 0);
     alert_store_free(st);
 }
 
-static void an_outvoiced_alert_lasts_as_long_as_the_longest_voice(void **state)
+static void alert_lasts_until_latest_source_end(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
-    (void)say(st, A, 1, 900);
-    assert_false(peer_hears(st, B, 2, 100) || peer_hears(st, 3, 2, 200) ||
-                 peer_hears(st, 4, 2, 150) || peer_hears(st, NOBODY, 2, 999));
-    assert_int_equal(say(st, NOBODY, 3, 900), ALERT_FIRING); /* silences nobody */
-    assert_int_equal(say(st, A, 10, 10), ALERT_FIRING);
+    (void)report(st, A, 1, 900);
+    assert_false(report_via_peer(st, B, 2, 100) || report_via_peer(st, 3, 2, 200) ||
+                 report_via_peer(st, 4, 2, 150) || report_via_peer(st, ANONYMOUS, 2, 999));
+
+    /* An anonymous update removes no source. */
+    assert_int_equal(report(st, ANONYMOUS, 3, 900), ALERT_FIRING);
+    assert_int_equal(report(st, A, 10, 10), ALERT_FIRING);
     assert_int_equal(wire_time_cmp(alert_store_at(st, 0)->ends_at, at(200)), 0);
-    assert_null(alert_store_silence(st, at(20), 3, &(uint32_t){ 0 }));
-    assert_false(peer_hears(st, 4, 20, 20));
-    assert_null(alert_store_silence(st, at(100), B, &(uint32_t){ 0 })); /* it had ended by itself */
-    assert_true(peer_hears(st, 4, 101, 101));
-    assert_false(peer_hears(st, 4, 200, 200)); /* so has the alert */
+    assert_null(alert_store_remove_source(st, at(20), 3, &(uint32_t){ 0 }));
+    assert_false(report_via_peer(st, 4, 20, 20));
+
+    /* The source had already expired. */
+    assert_null(alert_store_remove_source(st, at(100), B, &(uint32_t){ 0 }));
+    assert_true(report_via_peer(st, 4, 101, 101));
+    assert_false(report_via_peer(st, 4, 200, 200)); /* The alert has expired too. */
     alert_store_free(st);
 }
 
-/* The last node whose rule says that it fires dies at 50. */
-static void
-a_death_ends_an_alert_only_by_an_end_that_was_said_of_this_time_and_since_the_last_pause(
-    void **state)
+/* The last node whose rule reports the alert as firing fails at 50. */
+static void node_failure_resolves_only_after_current_resolution(void **state)
 {
     (void)state;
     static const struct {
@@ -213,18 +220,18 @@ a_death_ends_an_alert_only_by_an_end_that_was_said_of_this_time_and_since_the_la
                                            .starts_at = at(rows[i].began),
                                            .ends_at = at(900),
                                            .updated_at = at(48) };
-        (void)say(st, A, rows[i].heard, rows[i].ends);
+        (void)report(st, A, rows[i].heard, rows[i].ends);
         if (rows[i].woke)
-            alert_store_doubt_voices(st, at(rows[i].woke));
+            alert_store_mark_sources_stale(st, at(rows[i].woke));
         assert_int_equal(alert_store_merge(st, at(48), &theirs, &s), ALERT_CHANGED);
-        assert_false(peer_hears(st, B, 48, 900));
-        assert_int_equal(alert_store_silence(st, at(50), B, &(uint32_t){ 0 }) != NULL,
+        assert_false(report_via_peer(st, B, 48, 900));
+        assert_int_equal(alert_store_remove_source(st, at(50), B, &(uint32_t){ 0 }) != NULL,
                          rows[i].is_over);
         alert_store_free(st);
     }
 }
 
-static enum alert_change say_pending(struct alert_store *st, int64_t now, int64_t ends)
+static enum alert_change report_pending(struct alert_store *st, int64_t now, int64_t ends)
 {
     const struct alert_spec spec = { .labels = { &name, 1 },
                                      .starts_at = at(now),
@@ -249,96 +256,96 @@ static enum alert_change withdraw(struct alert_store *st, int64_t now)
     return alert_store_put(st, at(now), &spec, &s);
 }
 
-static void the_end_of_what_is_pending_ends_an_alert_that_nobody_else_says_and_makes_none(
-    void **state)
+static void pending_end_resolves_sole_source_and_creates_no_alert(void **state)
 {
     (void)state;
     for (int other = 0; other < 2; other++) {
         struct alert_store *st = new_store();
-        assert_int_equal(say_pending(st, 1, 1), ALERT_OLDER);
+        assert_int_equal(report_pending(st, 1, 1), ALERT_OLDER);
         assert_int_equal(alert_store_count(st), 0);
-        (void)say(st, other ? B : NOBODY, 2, 200);
-        (void)say_pending(st, 50, 290);
+        (void)report(st, other ? B : ANONYMOUS, 2, 200);
+        (void)report_pending(st, 50, 290);
         (void)withdraw(st, 55);
-        assert_int_equal(say_pending(st, 60, 60), other ? ALERT_RESENT : ALERT_CHANGED);
+        assert_int_equal(report_pending(st, 60, 60), other ? ALERT_RESENT : ALERT_CHANGED);
         assert_int_equal(alert_slot_state(alert_store_at(st, 0), at(60)),
                          other ? ALERT_FIRING : ALERT_RESOLVED);
-        assert_int_equal(peer_hears(st, B, 70, 70), other);
+        assert_int_equal(report_via_peer(st, B, 70, 70), other);
         alert_store_free(st);
     }
 }
 
-static void what_is_pending_keeps_an_alert_going_and_starts_none_and_its_withdrawal_is_no_end(
-    void **state)
+static void pending_extends_but_never_starts_an_alert(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
-    assert_int_equal(say_pending(st, 1, 240), ALERT_OLDER);
+    assert_int_equal(report_pending(st, 1, 240), ALERT_OLDER);
     assert_int_equal(alert_store_count(st), 0);
-    (void)say(st, NOBODY, 2, 100);
+    (void)report(st, ANONYMOUS, 2, 100);
     const struct alert_slot *s = alert_store_at(st, 0);
-    assert_int_equal(say_pending(st, 50, 290), ALERT_RESENT); /* with the start that it had */
+    assert_int_equal(report_pending(st, 50, 290), ALERT_RESENT); /* with the start that it had */
     assert_int_equal(withdraw(st, 60), ALERT_OLDER);
     assert_int_equal(wire_time_cmp(s->ends_at, at(290)), 0);
-    const struct alert_voice_news *news = alert_store_voice_news(st);
-    assert_true(news->n == 2 && news->v[1].ends_at == wire_time_to_ms(at(60)));
-    assert_false(peer_hears(st, B, 70, 70)); /* nobody here has said that it ended */
-    assert_int_equal(say_pending(st, 290, 530), ALERT_OLDER);
+    const struct alert_source_updates *updates = alert_store_source_updates(st);
+    assert_true(updates->n == 2 && updates->v[1].ends_at == wire_time_to_ms(at(60)));
+
+    /* No source has resolved the alert directly on this node. */
+    assert_false(report_via_peer(st, B, 70, 70));
+    assert_int_equal(report_pending(st, 290, 530), ALERT_OLDER);
     assert_int_equal(alert_slot_state(s, at(290)), ALERT_RESOLVED);
     assert_int_equal(alert_store_restored(st, at(100), at(300)), 1);
-    assert_int_equal(say_pending(st, 301, 540), ALERT_OLDER);
+    assert_int_equal(report_pending(st, 301, 540), ALERT_OLDER);
     alert_store_free(st);
 }
 
-static void ends_that_only_peers_heard_are_theirs_to_tell_and_their_end_ends_all_voices(
-    void **state)
+static void indirect_resolutions_are_left_to_peers(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
     struct alert_slot *s;
-    (void)say(st, NOBODY, 1, 900);
-    assert_false(peer_hears(st, A, 2, 900) || peer_hears(st, A, 3, 3) || peer_hears(st, B, 4, 900));
+    (void)report(st, ANONYMOUS, 1, 900);
+    assert_false(report_via_peer(st, A, 2, 900) || report_via_peer(st, A, 3, 3) ||
+                 report_via_peer(st, B, 4, 900));
     assert_int_equal(
         alert_store_merge_times(st, at(5), alert_store_at(st, 0)->fp, at(5), at(5), &s),
         ALERT_CHANGED);
-    (void)say(st, A, 6, 900);
+    (void)report(st, A, 6, 900);
     assert_int_equal(alert_store_merge_times(st, at(7), s->fp, at(7), at(7), &s), ALERT_OLDER);
     assert_int_equal(alert_store_merge_times(st, at(7), s->fp, at(800), at(7), &s), ALERT_RESENT);
-    assert_int_equal(say(st, A, 8, 8), ALERT_RESOLVED);
+    assert_int_equal(report(st, A, 8, 8), ALERT_RESOLVED);
     alert_store_free(st);
 }
 
-static void a_65th_source_is_heard_only_in_place_of_one_that_has_ended(void **state)
+static void source_65_only_replaces_a_resolved_source(void **state)
 {
     (void)state;
     for (int64_t now = 99; now <= 100; now++) {
         struct alert_store *st = new_store();
-        (void)say(st, A, 1, 900);
+        (void)report(st, A, 1, 900);
         for (uint64_t source = 2; source <= 64; source++)
-            assert_false(peer_hears(st, source, 2, source == 30 ? 100 : 200));
-        assert_false(peer_hears(st, 65, now, 500));
-        assert_int_equal(say(st, A, 110, 110), ALERT_FIRING);
+            assert_false(report_via_peer(st, source, 2, source == 30 ? 100 : 200));
+        assert_false(report_via_peer(st, 65, now, 500));
+        assert_int_equal(report(st, A, 110, 110), ALERT_FIRING);
         assert_int_equal(alert_store_at(st, 0)->ends_at.s, at(now == 100 ? 500 : 200).s);
         alert_store_free(st);
     }
 }
 
-static void what_was_heard_until_a_pause_ended_does_not_contradict_a_peer(void **state)
+static void reports_before_resume_do_not_override_peer(void **state)
 {
     (void)state;
-    for (int64_t heard = 10; heard <= 11; heard++) {
+    for (int64_t received = 10; received <= 11; received++) {
         struct alert_store *st = new_store();
         struct alert_slot *s = NULL;
-        (void)say(st, A, heard, 900);
-        alert_store_doubt_voices(st, at(10));
+        (void)report(st, A, received, 900);
+        alert_store_mark_sources_stale(st, at(10));
         assert_int_equal(
             alert_store_merge_times(st, at(20), alert_store_at(st, 0)->fp, at(20), at(20), &s),
-            heard == 10 ? ALERT_CHANGED : ALERT_OLDER);
+            received == 10 ? ALERT_CHANGED : ALERT_OLDER);
         alert_store_free(st);
     }
 }
 
-static void an_end_that_another_voice_gave_is_no_timeout_and_brings_nothing_back(void **state)
+static void end_from_other_source_is_explicit_and_revives_nothing(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
@@ -349,18 +356,18 @@ static void an_end_that_another_voice_gave_is_no_timeout_and_brings_nothing_back
                                         .timeout = true,
                                         .source = A };
     (void)alert_store_put(st, at(1), &guessed, &s);
-    assert_false(peer_hears(st, B, 2, 100));
+    assert_false(report_via_peer(st, B, 2, 100));
     const struct alert_spec ended = {
         .labels = { &name, 1 }, .ends_at = at(9), .updated_at = at(10), .source = A
     };
     assert_int_equal(alert_store_put(st, at(10), &ended, &s), ALERT_RESENT);
     assert_false(s->timeout);
-    assert_false(peer_hears(st, B, 101, 900)); /* too late: it ran out */
-    assert_int_equal(say(st, A, 102, 9), ALERT_RESOLVED);
+    assert_false(report_via_peer(st, B, 101, 900)); /* The alert has already expired. */
+    assert_int_equal(report(st, A, 102, 9), ALERT_RESOLVED);
     alert_store_free(st);
 }
 
-static void a_dead_source_ends_only_what_it_alone_kept_firing(void **state)
+static void failed_source_resolves_only_alerts_it_kept_firing(void **state)
 {
     (void)state;
     static const struct {
@@ -374,77 +381,74 @@ static void a_dead_source_ends_only_what_it_alone_kept_firing(void **state)
                   { 20, 240, B, false } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct alert_store *st = new_store();
-        (void)say(st, A, 1, 900);
-        assert_false(peer_hears(st, B, 2, 240) || peer_hears(st, 3, 2, cases[i].other_ends));
-        (void)say(st, A, 10, 10);
-        (void)say(st, NOBODY, 11, 900);
-        assert_int_equal(
-            alert_store_silence(st, at(cases[i].dies), cases[i].dead, &(uint32_t){ 0 }) != NULL,
-            cases[i].ends);
-        assert_null(alert_store_silence(st, at(cases[i].dies), cases[i].dead,
-                                        &(uint32_t){ 0 })); /* it is forgotten */
+        (void)report(st, A, 1, 900);
+        assert_false(report_via_peer(st, B, 2, 240) ||
+                     report_via_peer(st, 3, 2, cases[i].other_ends));
+        (void)report(st, A, 10, 10);
+        (void)report(st, ANONYMOUS, 11, 900);
+        assert_int_equal(alert_store_remove_source(st, at(cases[i].dies), cases[i].dead,
+                                                   &(uint32_t){ 0 }) != NULL,
+                         cases[i].ends);
+        assert_null(alert_store_remove_source(st, at(cases[i].dies), cases[i].dead,
+                                              &(uint32_t){ 0 })); /* The source has been removed. */
         alert_store_free(st);
     }
 }
 
-static void a_source_beyond_the_64th_is_no_news(void **state)
+static void untracked_source_is_not_broadcast(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
     for (uint64_t source = 1; source <= 65; source++)
-        (void)say(st, source, 1, 900);
-    assert_int_equal(alert_store_voice_news(st)->n, 64);
-    (void)say(st, 1, 10, 10);
-    (void)say(st, 65, 10, 900); /* in its place, and new to the peers */
-    assert_int_equal(alert_store_voice_news(st)->n, 66);
-    (void)say(st, 65, 11, 900);
-    assert_int_equal(alert_store_voice_news(st)->n, 66);
+        (void)report(st, source, 1, 900);
+    assert_int_equal(alert_store_source_updates(st)->n, 64);
+    (void)report(st, 1, 10, 10);
+    (void)report(st, 65, 10, 900); /* The source replaces a resolved one and is new to the peers. */
+    assert_int_equal(alert_store_source_updates(st)->n, 66);
+    (void)report(st, 65, 11, 900);
+    assert_int_equal(alert_store_source_updates(st)->n, 66);
     alert_store_free(st);
 }
 
-static void a_peers_end_ends_the_voices_that_were_heard_first_and_last(void **state)
+static void peer_resolution_resolves_first_and_last_source(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
     struct alert_slot *s;
-    (void)say(st, NOBODY, 1, 900);
-    assert_false(peer_hears(st, A, 2, 900) || peer_hears(st, B, 2, 900));
+    (void)report(st, ANONYMOUS, 1, 900);
+    assert_false(report_via_peer(st, A, 2, 900) || report_via_peer(st, B, 2, 900));
     assert_int_equal(
         alert_store_merge_times(st, at(5), alert_store_at(st, 0)->fp, at(5), at(5), &s),
         ALERT_CHANGED);
-    (void)say(st, 3, 6, 900);
-    assert_int_equal(say(st, 3, 8, 8), ALERT_RESOLVED);
+    (void)report(st, 3, 6, 900);
+    assert_int_equal(report(st, 3, 8, 8), ALERT_RESOLVED);
     alert_store_free(st);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(one_source_ends_its_alert),
-        cmocka_unit_test(an_alert_ends_when_nobody_says_any_more_that_it_fires),
-        cmocka_unit_test(who_falls_silent_has_its_say_until_the_end_it_gave),
-        cmocka_unit_test(the_last_word_wins_if_it_is_nobodys_in_particular),
-        cmocka_unit_test(a_dead_source_has_no_say),
-        cmocka_unit_test(a_peer_that_has_not_heard_does_not_end_it),
-        cmocka_unit_test(ends_that_cross_on_the_way_end_it),
-        cmocka_unit_test(peers_hear_of_beginnings_ends_and_of_what_lasts),
-        cmocka_unit_test(peers_hear_that_a_voice_lasts_well_before_it_runs_out),
-        cmocka_unit_test(a_voice_is_told_again_when_a_third_of_what_peers_know_is_over),
-        cmocka_unit_test(an_outvoiced_alert_lasts_as_long_as_the_longest_voice),
-        cmocka_unit_test(
-            a_death_ends_an_alert_only_by_an_end_that_was_said_of_this_time_and_since_the_last_pause),
-        cmocka_unit_test(
-            the_end_of_what_is_pending_ends_an_alert_that_nobody_else_says_and_makes_none),
-        cmocka_unit_test(
-            what_is_pending_keeps_an_alert_going_and_starts_none_and_its_withdrawal_is_no_end),
-        cmocka_unit_test(
-            ends_that_only_peers_heard_are_theirs_to_tell_and_their_end_ends_all_voices),
-        cmocka_unit_test(a_65th_source_is_heard_only_in_place_of_one_that_has_ended),
-        cmocka_unit_test(what_was_heard_until_a_pause_ended_does_not_contradict_a_peer),
-        cmocka_unit_test(an_end_that_another_voice_gave_is_no_timeout_and_brings_nothing_back),
-        cmocka_unit_test(a_dead_source_ends_only_what_it_alone_kept_firing),
-        cmocka_unit_test(a_source_beyond_the_64th_is_no_news),
-        cmocka_unit_test(a_peers_end_ends_the_voices_that_were_heard_first_and_last),
+        cmocka_unit_test(single_source_resolves_its_alert),
+        cmocka_unit_test(alert_resolves_when_no_source_is_firing),
+        cmocka_unit_test(inactive_source_counts_until_its_end_time),
+        cmocka_unit_test(latest_anonymous_update_wins),
+        cmocka_unit_test(failed_source_is_ignored),
+        cmocka_unit_test(outdated_peer_does_not_resolve_alert),
+        cmocka_unit_test(concurrent_resolutions_resolve_alert),
+        cmocka_unit_test(source_start_end_and_renewal_are_broadcast),
+        cmocka_unit_test(source_renewal_is_broadcast_well_before_expiry),
+        cmocka_unit_test(source_is_rebroadcast_after_a_third_of_validity),
+        cmocka_unit_test(alert_lasts_until_latest_source_end),
+        cmocka_unit_test(node_failure_resolves_only_after_current_resolution),
+        cmocka_unit_test(pending_end_resolves_sole_source_and_creates_no_alert),
+        cmocka_unit_test(pending_extends_but_never_starts_an_alert),
+        cmocka_unit_test(indirect_resolutions_are_left_to_peers),
+        cmocka_unit_test(source_65_only_replaces_a_resolved_source),
+        cmocka_unit_test(reports_before_resume_do_not_override_peer),
+        cmocka_unit_test(end_from_other_source_is_explicit_and_revives_nothing),
+        cmocka_unit_test(failed_source_resolves_only_alerts_it_kept_firing),
+        cmocka_unit_test(untracked_source_is_not_broadcast),
+        cmocka_unit_test(peer_resolution_resolves_first_and_last_source),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

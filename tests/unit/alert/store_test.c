@@ -1,3 +1,4 @@
+/* Tests the alert store: merging, garbage collection, limits, restarts and suspensions. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -90,8 +91,8 @@ static void resolution_and_return_are_changes(void **state)
     alert_store_free(st);
 }
 
-/* The table of ends: (stored, fresh) -> end. Both overlap; fresh is younger. */
-static void ends_merge_as_the_table_says(void **state)
+/* Each case gives the stored end, the newer end and the merged end of two overlapping ranges. */
+static void overlapping_ends_merge_as_specified(void **state)
 {
     (void)state;
     static const struct {
@@ -99,10 +100,11 @@ static void ends_merge_as_the_table_says(void **state)
         bool old_timeout;
         int64_t want;
     } rows[] = {
-        { 300, 200, 100, false, 300 }, /* both fire, the older is explicit and later: it rules */
-        { 300, 200, 100, true, 200 },  /* the older was a guess */
-        { 300, 90, 100, false, 90 },   /* the younger resolves */
-        { 95, 90, 100, false, 95 },    /* both resolved: the later end */
+        /* Both are firing, and the older end wins because it is explicit and later. */
+        { 300, 200, 100, false, 300 },
+        { 300, 200, 100, true, 200 }, /* The older end came from resolve_timeout. */
+        { 300, 90, 100, false, 90 },  /* the younger resolves */
+        { 95, 90, 100, false, 95 },   /* both resolved: the later end */
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
@@ -130,7 +132,7 @@ static void ranges_that_do_not_overlap_replace(void **state)
     alert_store_free(st);
 }
 
-static void what_is_said_last_is_newest_whatever_the_clocks_say(void **state)
+static void direct_update_wins_despite_clock_skew(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
@@ -188,7 +190,7 @@ static void referenced_slot_outlives_collection_and_is_reused(void **state)
     alert_store_free(st);
 }
 
-static void an_old_record_does_not_bring_back_what_was_collected(void **state)
+static void old_record_does_not_revive_collected_alert(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
@@ -207,7 +209,7 @@ static void an_old_record_does_not_bring_back_what_was_collected(void **state)
     alert_store_free(st);
 }
 
-static void early_ends_are_remembered_for_a_hundred_thousand_alerts(void **state)
+static void tombstones_cover_100000_alerts(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
@@ -232,27 +234,27 @@ static size_t ends_seen;
 static void on_end(void *arg, struct alert_slot *s)
 {
     (void)arg;
-    s->memo[ALERT_MEMO_DISPATCH] = NULL;
+    s->cache[ALERT_CACHE_DISPATCH] = NULL;
     ends_seen++;
 }
 
-static void memo_owner_is_told_of_the_end(void **state)
+static void cache_owner_is_called_when_slot_is_freed(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
     struct alert_slot *s;
     ends_seen = 0;
-    alert_store_on_end(st, ALERT_MEMO_DISPATCH, on_end, NULL);
+    alert_store_on_end(st, ALERT_CACHE_DISPATCH, on_end, NULL);
     put(st, "A", 0, 10, 0, &s);
     put(st, "B", 0, 10, 0, &s);
-    s->memo[ALERT_MEMO_DISPATCH] = s;
+    s->cache[ALERT_CACHE_DISPATCH] = s;
     uint32_t cursor = 0;
     alert_store_gc(st, ALERT_GC_ALL, at(10), &cursor, 100);
     assert_int_equal(ends_seen, 1);
     alert_store_free(st);
 }
 
-static void limit_refuses_unless_the_first_to_end_has_ended(void **state)
+static void limit_rejects_unless_earliest_alert_has_resolved(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(2);
@@ -263,28 +265,29 @@ static void limit_refuses_unless_the_first_to_end_has_ended(void **state)
         struct label l[] = { { STR("alertname"), STR("A") }, { STR("instance"), str_c(instance) } };
         struct alert_spec spec = spec_of(l, 2, 0, i == 0 ? 10 : 300, i);
         enum alert_change c = alert_store_put(st, at(i), &spec, &s);
-        assert_int_equal(c, i < 2 ? ALERT_NEW : ALERT_REFUSED);
+        assert_int_equal(c, i < 2 ? ALERT_NEW : ALERT_REJECTED);
     }
     assert_int_equal(counter_get(&alert_store_stats(st)->limited), 2);
     struct label l[] = { { STR("alertname"), STR("A") }, { STR("instance"), STR("late") } };
     struct alert_spec spec = spec_of(l, 2, 20, 300, 20);
     assert_int_equal(alert_store_put(st, at(20), &spec, &s),
-                     ALERT_NEW);                /* i0 has ended: its place is taken */
+                     ALERT_NEW);                /* i0 has resolved and is replaced. */
     assert_int_equal(alert_store_count(st), 3); /* and it is visible until collection */
     assert_int_equal(put(st, "B", 0, 300, 20, &s), ALERT_NEW); /* another name has its own limit */
     l[1].value = STR("i0");
     spec = spec_of(l, 2, 30, 600, 30);
-    assert_int_equal(alert_store_put(st, at(30), &spec, &s),
-                     ALERT_REFUSED); /* it does not come back beside the others */
+
+    /* The replaced alert cannot fire again while the limit is reached. */
+    assert_int_equal(alert_store_put(st, at(30), &spec, &s), ALERT_REJECTED);
     l[1].value = STR("late");
-    for (int t = 40; t < 60; t += 10) { /* one that kept its place does */
+    for (int t = 40; t < 60; t += 10) { /* An alert that still counts can fire again. */
         spec = spec_of(l, 2, 20, t == 40 ? 40 : 600, t);
         assert_int_equal(alert_store_put(st, at(t), &spec, &s), ALERT_CHANGED);
     }
     alert_store_free(st);
 }
 
-static void held_alerts_are_those_that_ran_out_unheard(void **state)
+static void alerts_expired_during_downtime_are_unconfirmed(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
@@ -296,31 +299,32 @@ static void held_alerts_are_those_that_ran_out_unheard(void **state)
     assert_int_equal(alert_store_restored(st, at(100), at(700)), 1);
     assert_int_equal(alert_slot_state(resolved, at(700)), ALERT_RESOLVED);
     assert_int_equal(alert_slot_state(ahead, at(700)), ALERT_FIRING);
-    assert_int_equal(alert_slot_state(ran_out, at(700)), ALERT_HELD);
+    assert_int_equal(alert_slot_state(ran_out, at(700)), ALERT_UNCONFIRMED);
     assert_int_equal(alert_slot_state(before, at(700)), ALERT_RESOLVED);
     uint32_t cursor = 0;
     alert_store_gc(st, ALERT_GC_ALL, at(700), &cursor, 100);
-    assert_true(ran_out->listed); /* it is shown: nobody collects it */
+    assert_true(ran_out->listed); /* An unconfirmed alert is not garbage-collected. */
     assert_int_equal(put(st, "ran_out", 0, 1000, 710, &ran_out), ALERT_RESENT);
     assert_int_equal(alert_slot_state(ran_out, at(710)), ALERT_FIRING);
-    assert_int_equal(alert_store_held_count(st), 0);
+    assert_int_equal(alert_store_unconfirmed_count(st), 0);
     alert_store_free(st);
 }
 
-static void release_of_held_alerts_resolves_them(void **state)
+static void end_of_grace_period_resolves_unconfirmed_alerts(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
     struct alert_slot *s;
     put(st, "A", 0, 300, 95, &s);
     alert_store_restored(st, at(100), at(700));
-    assert_int_equal(alert_store_release_held(st), 1);
+    assert_int_equal(alert_store_resolve_unconfirmed(st), 1);
     assert_int_equal(alert_slot_state(s, at(700)), ALERT_RESOLVED);
-    assert_int_equal(alert_store_release_held(st), 0);
+    assert_int_equal(alert_store_resolve_unconfirmed(st), 0);
     alert_store_free(st);
 }
 
-/* Random life of 300 alerts beside a plain array: every listed alert is found by each of its labels, and by walking. */
+/* Applies random operations to 300 alerts and compares with a plain array. Every listed alert must
+ * be found by each label and by iteration. */
 static void label_index_names_every_alert_through_churn(void **state)
 {
     (void)state;
@@ -372,7 +376,7 @@ static void label_index_names_every_alert_through_churn(void **state)
     alert_store_free(st);
 }
 
-static void an_end_from_the_backlog_loses_to_what_a_peer_heard_later(void **state)
+static void backlog_resolution_loses_to_later_peer_update(void **state)
 {
     (void)state;
     struct label l = { STR("alertname"), STR("A") };
@@ -388,13 +392,15 @@ static void an_end_from_the_backlog_loses_to_what_a_peer_heard_later(void **stat
     for (int peer_first = 0; peer_first < 2; peer_first++) {
         struct alert_store *st = alert_store_new(&(struct alert_store_options){ 0 });
         struct alert_slot *s;
-        alert_store_doubt_voices(st, woke);
+        alert_store_mark_sources_stale(st, woke);
         if (peer_first)
             alert_store_merge(st, woke, &peers, &s);
         alert_store_put(st, woke, &waited, &s);
         alert_store_merge(st, woke, &peers, &s);
         assert_int_equal(alert_slot_state(s, woke), ALERT_FIRING);
-        alert_store_put(st, wire_time_add_ms(woke, 5000), &waited, &s); /* now it is news */
+
+        /* After the backlog period, the same update is accepted. */
+        alert_store_put(st, wire_time_add_ms(woke, 5000), &waited, &s);
         assert_int_equal(alert_slot_state(s, woke), ALERT_RESOLVED);
         alert_store_free(st);
     }
@@ -407,7 +413,7 @@ static struct wire_time at_ms(int64_t ms)
     return wire_time_add_ms(at(0), ms);
 }
 
-static struct alert_spec said(int64_t ends_ms, int64_t updated_ms)
+static struct alert_spec make_spec(int64_t ends_ms, int64_t updated_ms)
 {
     static const struct label name = { STR_INIT("alertname"), STR_INIT("A") },
                               notes[] = { { STR_INIT("k"), STR_INIT("v") },
@@ -428,7 +434,7 @@ static enum alert_change merge(struct alert_store *st, int64_t now_ms, struct al
 
 static struct alert_slot *only(const struct alert_store *st)
 {
-    return alert_store_get(st, labels_fingerprint(said(0, 0).labels));
+    return alert_store_get(st, labels_fingerprint(make_spec(0, 0).labels));
 }
 
 static void collect(struct alert_store *st, int64_t now_ms)
@@ -436,12 +442,12 @@ static void collect(struct alert_store *st, int64_t now_ms)
     assert_false(alert_store_gc(st, ALERT_GC_ALL, at_ms(now_ms), &(uint32_t){ 0 }, SIZE_MAX));
 }
 
-static void any_difference_but_in_the_times_is_a_change(void **state)
+static void any_difference_except_times_is_a_change(void **state)
 {
     (void)state;
     struct alert_spec v[9];
     for (size_t i = 0; i < ARRAY_LEN(v); i++)
-        v[i] = said(9000, 2);
+        v[i] = make_spec(9000, 2);
     v[1].timeout = true;
     v[2].starts_at.ns = 1;
     v[3].starts_offset_s = 3600;
@@ -452,7 +458,7 @@ static void any_difference_but_in_the_times_is_a_change(void **state)
     v[8].annotations.v = (struct label[]){ { STR("k"), STR("v") }, { STR("l"), STR("x") } };
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
         struct alert_store *st = new_store(0);
-        merge(st, 1, said(8000, 1));
+        merge(st, 1, make_spec(8000, 1));
         assert_int_equal(merge(st, 2, v[i]), i ? ALERT_CHANGED : ALERT_RESENT);
         assert_true(only(st)->timeout == v[i].timeout &&
                     wire_time_cmp(only(st)->ends_at, v[i].ends_at) == 0);
@@ -460,8 +466,7 @@ static void any_difference_but_in_the_times_is_a_change(void **state)
     }
 }
 
-static void an_end_that_was_moved_forward_keeps_older_records_out_until_the_latest_that_it_had(
-    void **state)
+static void tombstone_blocks_older_records_until_original_end(void **state)
 {
     (void)state;
     static const struct {
@@ -471,7 +476,7 @@ static void an_end_that_was_moved_forward_keeps_older_records_out_until_the_late
     for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
         struct alert_slot *s;
-        merge(st, 1, said(9000, 1));
+        merge(st, 1, make_spec(9000, 1));
         assert_int_equal(
             alert_store_merge_times(st, at_ms(2), only(st)->fp, at_ms(5000), at_ms(2), &s),
             ALERT_RESENT);
@@ -482,20 +487,19 @@ static void an_end_that_was_moved_forward_keeps_older_records_out_until_the_late
             alert_store_merge_times(st, at_ms(3), only(st)->fp, at_ms(3), at_ms(3), &s),
             ALERT_OLDER);
         assert_ptr_equal(s, only(st));
-        merge(st, 4, said(3, 4)); /* the same end again */
+        merge(st, 4, make_spec(3, 4)); /* the same end again */
         collect(st, i % 2 ? rows[i / 2].now_ms : 5);
-        assert_int_equal(merge(st, rows[i / 2].now_ms, said(20000, rows[i / 2].updated_ms)),
+        assert_int_equal(merge(st, rows[i / 2].now_ms, make_spec(20000, rows[i / 2].updated_ms)),
                          rows[i / 2].change);
         alert_store_free(st);
     }
 }
 
-static void a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_it_took(
-    void **state)
+static void downtime_marks_expired_and_expiring_alerts_unconfirmed(void **state)
 {
     (void)state;
     static const struct {
-        int64_t updated_ms, ends_ms, back_ms; /* the last sign of life is at 1000 */
+        int64_t updated_ms, ends_ms, back_ms; /* The previous process last ran at 1000. */
         bool held;
     } rows[] = {
         { 0, 1000, 2000, false },      { 0, 1001, 2000, true },     { 0, 2000, 2000, true },
@@ -505,7 +509,7 @@ static void a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
-        merge(st, 0, said(rows[i].ends_ms, rows[i].updated_ms));
+        merge(st, 0, make_spec(rows[i].ends_ms, rows[i].updated_ms));
         uint64_t version = alert_store_version(st);
         assert_int_equal(alert_store_restored(st, at_ms(1000), at_ms(rows[i].back_ms)),
                          rows[i].held);
@@ -516,17 +520,16 @@ static void a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_
             0);
         version = alert_store_version(st);
         if (i % 2)
-            alert_store_release(st, only(st));
+            alert_store_confirm_end(st, only(st));
         else
-            alert_store_release_held(st);
-        assert_int_equal(alert_store_held_count(st), 0);
+            alert_store_resolve_unconfirmed(st);
+        assert_int_equal(alert_store_unconfirmed_count(st), 0);
         assert_int_equal(alert_store_version(st) > version, i % 2 || rows[i].held);
         alert_store_free(st);
     }
 }
 
-static void an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pause_ended(
-    void **state)
+static void resolution_counts_as_backlog_for_two_seconds(void **state)
 {
     (void)state;
     static const struct {
@@ -541,10 +544,10 @@ static void an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pau
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
-        const struct alert_spec end = said(rows[i].ends_ms, rows[i].now_ms);
+        const struct alert_spec end = make_spec(rows[i].ends_ms, rows[i].now_ms);
         struct alert_slot *s = NULL;
-        merge(st, 0, said(60000, rows[i].stored_ms));
-        alert_store_doubt_voices(st, at_ms(10000));
+        merge(st, 0, make_spec(60000, rows[i].stored_ms));
+        alert_store_mark_sources_stale(st, at_ms(10000));
         assert_int_equal(alert_store_put(st, at_ms(rows[i].now_ms), &end, &s), rows[i].change);
         assert_int_equal(wire_time_to_ms(s->updated_at),
                          wire_time_to_ms(at_ms(rows[i].updated_ms)));
@@ -552,32 +555,33 @@ static void an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pau
     }
 }
 
-/* It was stopped from 1 s to 100 s. A re-send, the end at 30 s and a new start at 70 s have waited, each in a socket of its own. */
-static void an_end_and_a_new_start_may_be_read_in_any_order_after_a_pause(void **state)
+/* The process was suspended from 1 s to 100 s. A re-send, a resolution at 30 s and a new start at
+ * 70 s are queued in separate sockets. */
+static void backlog_resolution_and_restart_apply_in_any_order(void **state)
 {
     (void)state;
     static const char *const orders[] = { "012", "021", "102", "120", "201", "210" };
-    struct alert_spec waited[] = { said(260000, 100000), said(30000, 100000),
-                                   said(310000, 100000) };
+    struct alert_spec waited[] = { make_spec(260000, 100000), make_spec(30000, 100000),
+                                   make_spec(310000, 100000) };
     waited[2].starts_at = at_ms(70000);
     for (size_t i = 0; i < ARRAY_LEN(orders); i++) {
         struct alert_store *st = new_store(0);
         struct alert_slot *s;
-        merge(st, 0, said(240000, 0));
-        alert_store_doubt_voices(st, at_ms(100000));
+        merge(st, 0, make_spec(240000, 0));
+        alert_store_mark_sources_stale(st, at_ms(100000));
         for (const char *next = orders[i]; *next; next++)
             alert_store_put(st, at_ms(100000), &waited[*next - '0'], &s);
         assert_int_equal(wire_time_to_ms(s->ends_at), wire_time_to_ms(at_ms(310000)));
         assert_int_equal(wire_time_to_ms(s->value->starts_at), wire_time_to_ms(at_ms(70000)));
-        const struct alert_spec end = said(90000, 100000);
+        const struct alert_spec end = make_spec(90000, 100000);
         alert_store_put(st, at_ms(100000), &end, &s);
         assert_int_equal(alert_slot_state(s, at_ms(100000)), ALERT_RESOLVED);
         alert_store_free(st);
     }
 }
 
-/* It fires since 70 s. */
-static void an_end_of_the_same_prometheus_from_before_the_start_is_older(void **state)
+/* The alert has been firing since 70 s. */
+static void resolution_of_earlier_firing_is_ignored(void **state)
 {
     (void)state;
     static const char one[] = "http://a/graph?g0.expr=up", other[] = "http://b/graph?g0.expr=up";
@@ -592,7 +596,8 @@ static void an_end_of_the_same_prometheus_from_before_the_start_is_older(void **
     for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
         struct alert_slot *s;
-        struct alert_spec fires = said(310000, 70000), end = said(rows[i / 2].ends_ms, 80000);
+        struct alert_spec fires = make_spec(310000, 70000),
+                          end = make_spec(rows[i / 2].ends_ms, 80000);
         fires.starts_at = at_ms(70000);
         fires.generator_url = str_c(rows[i / 2].fired_by);
         end.generator_url = str_c(rows[i / 2].ended_by);
@@ -604,32 +609,32 @@ static void an_end_of_the_same_prometheus_from_before_the_start_is_older(void **
     }
 }
 
-static void what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed(
-    void **state)
+static void notified_marker_lasts_until_update_or_second_gc(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0), *next = new_store(0);
     struct buf marks = { 0 };
-    merge(st, 0, said(9000, 1));
-    alert_store_tell(st, only(st), 7);
-    assert_true(alert_store_was_told(st, only(st), 7) && !alert_store_was_told(st, only(st), 8));
-    alert_store_write_told(st, &marks);
-    assert_true(marks.n == 8 && str_eq(buf_view(&marks), buf_view(alert_store_told_news(st))));
-    merge(next, 0, said(9000, 1));
-    alert_store_restore_told(next, buf_view(&marks));
-    assert_true(alert_store_was_told(next, only(next), 7));
-    merge(next, 0, said(9000, 2));
-    assert_false(alert_store_was_told(next, only(next), 7));
+    merge(st, 0, make_spec(9000, 1));
+    alert_store_mark_notified(st, only(st), 7);
+    assert_true(alert_store_was_notified(st, only(st), 7) &&
+                !alert_store_was_notified(st, only(st), 8));
+    alert_store_write_notified(st, &marks);
+    assert_true(marks.n == 8 && str_eq(buf_view(&marks), buf_view(alert_store_new_notified(st))));
+    merge(next, 0, make_spec(9000, 1));
+    alert_store_restore_notified(next, buf_view(&marks));
+    assert_true(alert_store_was_notified(next, only(next), 7));
+    merge(next, 0, make_spec(9000, 2));
+    assert_false(alert_store_was_notified(next, only(next), 7));
     for (int i = 0; i < 2; i++) {
         collect(st, 0);
-        assert_int_equal(alert_store_was_told(st, only(st), 7), i == 0);
+        assert_int_equal(alert_store_was_notified(st, only(st), 7), i == 0);
     }
     buf_deinit(&marks);
     alert_store_free(st);
     alert_store_free(next);
 }
 
-static void numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them(void **state)
+static void slot_indexes_are_dense_and_find_only_listed_slots(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
@@ -645,7 +650,8 @@ static void numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them(vo
     assert_false(alert_store_gc(st, ALERT_GC_ALL, at(10), &cursor, 1));
     assert_null(alert_store_at(st, 1));
     assert_int_equal(alert_store_merge_times(st, at(10), b->fp, at(99), at(10), &s), ALERT_UNKNOWN);
-    assert_false(alert_store_hear(st, at(10), &(struct alert_voice){ b->fp, 1, 0 }));
+    assert_false(
+        alert_store_merge_source(st, at(10), &(struct alert_source_update){ b->fp, 1, 0 }));
     put(st, "C", 0, 99, 10, &s);
     assert_true(s->index == 0 && alert_store_slots(st) == 2);
     const fingerprint fp = b->fp;
@@ -654,19 +660,18 @@ static void numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them(vo
     alert_store_free(st);
 }
 
-static void a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected(
-    void **state)
+static void limit_frees_capacity_on_earlier_end_or_gc(void **state)
 {
     (void)state;
     struct alert_store *st = alert_store_new(
         &(struct alert_store_options){ .per_alertname_limit = 1, .names_in_metrics = true });
-    struct alert_spec other = said(90000, 2);
+    struct alert_spec other = make_spec(90000, 2);
     other.labels =
         (struct labels){ (struct label[]){ other.labels.v[0], { STR("b"), STR("c") } }, 2 };
-    merge(st, 1, said(90000, 1));
-    assert_int_equal(merge(st, 2, other), ALERT_REFUSED);
-    merge(st, 3, said(5, 3));
-    assert_int_equal(merge(st, 4, other), ALERT_REFUSED);
+    merge(st, 1, make_spec(90000, 1));
+    assert_int_equal(merge(st, 2, other), ALERT_REJECTED);
+    merge(st, 3, make_spec(5, 3));
+    assert_int_equal(merge(st, 4, other), ALERT_REJECTED);
     assert_int_equal(merge(st, 5, other), ALERT_NEW);
     assert_true(gauge_get(&alert_store_stats(st)->limit) == 1);
     assert_int_equal(counter_get(metric_vec_counter(alert_store_stats(st)->limited_named,
@@ -675,12 +680,11 @@ static void a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_co
     alert_store_free(st);
 }
 
-static void a_merge_keeps_the_zones_of_the_times_that_it_keeps_and_is_newer_within_one_instant(
-    void **state)
+static void merge_keeps_time_zones_and_advances_updated_at(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
-    struct alert_spec first = said(9000, 5), second = said(8000, 5);
+    struct alert_spec first = make_spec(9000, 5), second = make_spec(8000, 5);
     struct alert_slot *s;
     first.starts_offset_s = 3600;
     first.ends_offset_s = 7200;
@@ -694,21 +698,21 @@ static void a_merge_keeps_the_zones_of_the_times_that_it_keeps_and_is_newer_with
     alert_store_free(st);
 }
 
-static void what_is_not_taken_names_no_slot_and_what_is_older_names_the_known_one(void **state)
+static void rejected_update_has_no_slot_and_older_has_stored_slot(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
-    const struct alert_spec old = said(9000, 1);
+    const struct alert_spec old = make_spec(9000, 1);
     struct alert_slot *s = NULL;
     merge(st, 1, old);
-    merge(st, 2, said(2, 2));
+    merge(st, 2, make_spec(2, 2));
     assert_true(alert_store_merge(st, at_ms(3), &old, &s) == ALERT_OLDER && s == only(st));
     collect(st, 3);
     assert_true(alert_store_merge(st, at_ms(3), &old, &s) == ALERT_OLDER && !s);
     alert_store_free(st);
 }
 
-static void a_collected_alert_leaves_the_index_of_labels_though_it_is_referenced(void **state)
+static void collected_alert_leaves_label_index_while_referenced(void **state)
 {
     (void)state;
     enum { ALERTS = 20 };
@@ -730,16 +734,18 @@ static void a_collected_alert_leaves_the_index_of_labels_though_it_is_referenced
     alert_store_free(st);
 }
 
-static void a_collection_lets_go_of_the_names_that_no_alert_has_any_more(void **state)
+static void gc_releases_unused_schemas(void **state)
 {
     (void)state;
     struct alert_store *st = new_store(0);
     uint64_t allocations[3];
     for (int64_t i = 0; i < 3; i++) {
         const uint64_t before = alloc_count();
-        merge(st, 0, said(1, 0));
+        merge(st, 0, make_spec(1, 0));
         allocations[i] = alloc_count() - before;
-        for (int64_t rounds = 0; rounds <= i; rounds++) /* the second comes past the family */
+
+        /* The second collection reaches the schema. */
+        for (int64_t rounds = 0; rounds <= i; rounds++)
             collect(st, 1);
     }
     assert_int_equal(allocations[2], allocations[1] + 1);
@@ -756,16 +762,16 @@ static void stamps_are_never_zero_and_never_the_same(void **state)
     alert_store_free(NULL);
 }
 
-static void every_memo_word_has_its_own_owner_or_none(void **state)
+static void each_cache_entry_has_its_own_optional_callback(void **state)
 {
     (void)state;
-    for (enum alert_memo which = 0; which < ALERT_MEMOS; which++) {
+    for (enum alert_cache_owner which = 0; which < ALERT_CACHE_OWNERS; which++) {
         struct alert_store *st = new_store(0);
         ends_seen = 0;
         alert_store_on_end(st, which, on_end, NULL);
-        merge(st, 0, said(1, 0));
-        for (size_t i = 0; i < ALERT_MEMOS; i++)
-            only(st)->memo[i] = st;
+        merge(st, 0, make_spec(1, 0));
+        for (size_t i = 0; i < ALERT_CACHE_OWNERS; i++)
+            only(st)->cache[i] = st;
         alert_store_free(st);
         assert_int_equal(ends_seen, 1);
     }
@@ -777,40 +783,34 @@ int main(void)
         cmocka_unit_test(unchanged_resend_moves_times_and_allocates_nothing),
         cmocka_unit_test(changed_annotation_replaces_the_value),
         cmocka_unit_test(resolution_and_return_are_changes),
-        cmocka_unit_test(ends_merge_as_the_table_says),
+        cmocka_unit_test(overlapping_ends_merge_as_specified),
         cmocka_unit_test(ranges_that_do_not_overlap_replace),
-        cmocka_unit_test(what_is_said_last_is_newest_whatever_the_clocks_say),
+        cmocka_unit_test(direct_update_wins_despite_clock_skew),
         cmocka_unit_test(peers_copies_win_by_updated_at_then_by_end),
         cmocka_unit_test(referenced_slot_outlives_collection_and_is_reused),
-        cmocka_unit_test(an_old_record_does_not_bring_back_what_was_collected),
-        cmocka_unit_test(memo_owner_is_told_of_the_end),
-        cmocka_unit_test(limit_refuses_unless_the_first_to_end_has_ended),
-        cmocka_unit_test(held_alerts_are_those_that_ran_out_unheard),
-        cmocka_unit_test(release_of_held_alerts_resolves_them),
+        cmocka_unit_test(old_record_does_not_revive_collected_alert),
+        cmocka_unit_test(cache_owner_is_called_when_slot_is_freed),
+        cmocka_unit_test(limit_rejects_unless_earliest_alert_has_resolved),
+        cmocka_unit_test(alerts_expired_during_downtime_are_unconfirmed),
+        cmocka_unit_test(end_of_grace_period_resolves_unconfirmed_alerts),
         cmocka_unit_test(label_index_names_every_alert_through_churn),
-        cmocka_unit_test(an_end_from_the_backlog_loses_to_what_a_peer_heard_later),
-        cmocka_unit_test(any_difference_but_in_the_times_is_a_change),
-        cmocka_unit_test(
-            an_end_that_was_moved_forward_keeps_older_records_out_until_the_latest_that_it_had),
-        cmocka_unit_test(
-            a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_it_took),
-        cmocka_unit_test(
-            an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pause_ended),
-        cmocka_unit_test(an_end_and_a_new_start_may_be_read_in_any_order_after_a_pause),
-        cmocka_unit_test(an_end_of_the_same_prometheus_from_before_the_start_is_older),
-        cmocka_unit_test(
-            what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed),
-        cmocka_unit_test(numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them),
-        cmocka_unit_test(
-            a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected),
-        cmocka_unit_test(early_ends_are_remembered_for_a_hundred_thousand_alerts),
-        cmocka_unit_test(
-            a_merge_keeps_the_zones_of_the_times_that_it_keeps_and_is_newer_within_one_instant),
-        cmocka_unit_test(what_is_not_taken_names_no_slot_and_what_is_older_names_the_known_one),
-        cmocka_unit_test(a_collected_alert_leaves_the_index_of_labels_though_it_is_referenced),
-        cmocka_unit_test(a_collection_lets_go_of_the_names_that_no_alert_has_any_more),
+        cmocka_unit_test(backlog_resolution_loses_to_later_peer_update),
+        cmocka_unit_test(any_difference_except_times_is_a_change),
+        cmocka_unit_test(tombstone_blocks_older_records_until_original_end),
+        cmocka_unit_test(downtime_marks_expired_and_expiring_alerts_unconfirmed),
+        cmocka_unit_test(resolution_counts_as_backlog_for_two_seconds),
+        cmocka_unit_test(backlog_resolution_and_restart_apply_in_any_order),
+        cmocka_unit_test(resolution_of_earlier_firing_is_ignored),
+        cmocka_unit_test(notified_marker_lasts_until_update_or_second_gc),
+        cmocka_unit_test(slot_indexes_are_dense_and_find_only_listed_slots),
+        cmocka_unit_test(limit_frees_capacity_on_earlier_end_or_gc),
+        cmocka_unit_test(tombstones_cover_100000_alerts),
+        cmocka_unit_test(merge_keeps_time_zones_and_advances_updated_at),
+        cmocka_unit_test(rejected_update_has_no_slot_and_older_has_stored_slot),
+        cmocka_unit_test(collected_alert_leaves_label_index_while_referenced),
+        cmocka_unit_test(gc_releases_unused_schemas),
         cmocka_unit_test(stamps_are_never_zero_and_never_the_same),
-        cmocka_unit_test(every_memo_word_has_its_own_owner_or_none),
+        cmocka_unit_test(each_cache_entry_has_its_own_optional_callback),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

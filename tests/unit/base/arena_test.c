@@ -1,3 +1,4 @@
+/* Tests arena allocation: zeroing, limits, block growth and the shared block pool. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +19,7 @@ static bool all_zero(const void *p, size_t n)
     return true;
 }
 
-static void memory_is_aligned_and_zero_also_after_reset(void **state)
+static void memory_is_aligned_and_zeroed_after_reset(void **state)
 {
     (void)state;
     struct arena a;
@@ -35,7 +36,7 @@ static void memory_is_aligned_and_zero_also_after_reset(void **state)
     arena_deinit(&a);
 }
 
-/* Dirties what it takes; whoever gets the blocks next must see nothing of it. */
+/* Writes to every block that it allocates. The next user of a block must still see zeros. */
 static void *recycle_blocks(void *arg)
 {
     bool *clean = arg;
@@ -55,7 +56,7 @@ static void *recycle_blocks(void *arg)
     }
     return NULL;
 }
-static void recycled_memory_is_zero_whoever_used_it(void **state)
+static void recycled_memory_is_zeroed_across_threads(void **state)
 {
     (void)state;
     pthread_t other;
@@ -67,7 +68,7 @@ static void recycled_memory_is_zero_whoever_used_it(void **state)
     assert_true(theirs);
 }
 
-static void limit_is_kept(void **state)
+static void byte_limit_is_enforced(void **state)
 {
     (void)state;
     struct arena a;
@@ -82,7 +83,7 @@ static void limit_is_kept(void **state)
     arena_deinit(&a);
 }
 
-static void sizes_that_overflow_are_refused(void **state)
+static void overflowing_sizes_are_rejected(void **state)
 {
     (void)state;
     struct arena a;
@@ -93,7 +94,7 @@ static void sizes_that_overflow_are_refused(void **state)
     arena_deinit(&a);
 }
 
-static void a_warm_arena_allocates_nothing(void **state)
+static void reused_arena_does_not_call_malloc(void **state)
 {
     (void)state;
     struct arena a;
@@ -148,7 +149,7 @@ static void large_requests_get_their_own_block(void **state)
     arena_deinit(&a);
 }
 
-static void an_array_keeps_its_elements_as_it_grows(void **state)
+static void array_growth_preserves_elements(void **state)
 {
     (void)state;
     struct arena a;
@@ -166,7 +167,7 @@ static void an_array_keeps_its_elements_as_it_grows(void **state)
 
 enum { MIB = 1 << 20 };
 
-static void blocks_double_up_to_a_mebibyte_and_begin_again_after_a_reset(void **state)
+static void block_size_doubles_to_1_mib_and_restarts_after_reset(void **state)
 {
     (void)state;
     struct arena a;
@@ -175,7 +176,7 @@ static void blocks_double_up_to_a_mebibyte_and_begin_again_after_a_reset(void **
     for (size_t size = first, round = 0; round < 11; round++) {
         uint64_t before = alloc_count();
         char *begin = arena_alloc(&a, 1);
-        assert_ptr_equal(arena_alloc(&a, size - 16), begin + 16); /* to its last byte */
+        assert_ptr_equal(arena_alloc(&a, size - 16), begin + 16); /* Fill the block exactly. */
         assert_int_equal(alloc_count() - before, 1);
         size = size < MIB / 2 ? 2 * size : MIB;
         assert_int_equal(a.block_bytes, size);
@@ -191,7 +192,7 @@ static void blocks_double_up_to_a_mebibyte_and_begin_again_after_a_reset(void **
     arena_deinit(&a);
 }
 
-/* How many of so many blocks come from the heap. */
+/* Allocates `blocks` blocks and returns how many of them came from the heap. */
 static uint64_t fresh_blocks(struct arena *a, size_t blocks, size_t bytes)
 {
     uint64_t before = alloc_count();
@@ -201,7 +202,7 @@ static uint64_t fresh_blocks(struct arena *a, size_t blocks, size_t bytes)
     return alloc_count() - before;
 }
 
-static void the_stock_keeps_ten_blocks_of_its_size_for_arenas_that_recycle(void **state)
+static void pool_keeps_ten_full_size_blocks_for_recycled_arenas(void **state)
 {
     (void)state;
     struct arena a, plain;
@@ -218,11 +219,11 @@ static void the_stock_keeps_ten_blocks_of_its_size_for_arenas_that_recycle(void 
         arena_alloc(&holder, MIB);
     fresh_blocks(&plain, 1, MIB);
     fresh_blocks(&a, 1, MIB + 1);
-    assert_int_equal(fresh_blocks(&a, 1, MIB), 1); /* neither has gone into the stock */
+    assert_int_equal(fresh_blocks(&a, 1, MIB), 1); /* Neither block was added to the pool. */
     arena_deinit(&holder);
 }
 
-static void a_text_takes_its_bytes_and_a_nul_rounded_up(void **state)
+static void string_copy_uses_length_plus_nul_rounded_up(void **state)
 {
     (void)state;
     struct arena a;
@@ -245,17 +246,17 @@ static void a_text_takes_its_bytes_and_a_nul_rounded_up(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_array_keeps_its_elements_as_it_grows),
-        cmocka_unit_test(memory_is_aligned_and_zero_also_after_reset),
-        cmocka_unit_test(recycled_memory_is_zero_whoever_used_it),
-        cmocka_unit_test(limit_is_kept),
-        cmocka_unit_test(sizes_that_overflow_are_refused),
-        cmocka_unit_test(a_warm_arena_allocates_nothing),
+        cmocka_unit_test(array_growth_preserves_elements),
+        cmocka_unit_test(memory_is_aligned_and_zeroed_after_reset),
+        cmocka_unit_test(recycled_memory_is_zeroed_across_threads),
+        cmocka_unit_test(byte_limit_is_enforced),
+        cmocka_unit_test(overflowing_sizes_are_rejected),
+        cmocka_unit_test(reused_arena_does_not_call_malloc),
         cmocka_unit_test(strings_are_copies_with_a_nul),
         cmocka_unit_test(large_requests_get_their_own_block),
-        cmocka_unit_test(blocks_double_up_to_a_mebibyte_and_begin_again_after_a_reset),
-        cmocka_unit_test(the_stock_keeps_ten_blocks_of_its_size_for_arenas_that_recycle),
-        cmocka_unit_test(a_text_takes_its_bytes_and_a_nul_rounded_up),
+        cmocka_unit_test(block_size_doubles_to_1_mib_and_restarts_after_reset),
+        cmocka_unit_test(pool_keeps_ten_full_size_blocks_for_recycled_arenas),
+        cmocka_unit_test(string_copy_uses_length_plus_nul_rounded_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests base64 and hexadecimal encoding, including the test vectors of RFC 4648. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +9,7 @@
 #include "base/mem.h"
 #include "base/rng.h"
 
-static void rfc_4648_vectors_hold(void **state)
+static void encoding_matches_rfc_4648_vectors(void **state)
 {
     (void)state;
     static const char *const pairs[][2] = { { "", "" },
@@ -26,7 +27,7 @@ static void rfc_4648_vectors_hold(void **state)
     }
 }
 
-static void every_shape_round_trips(void **state)
+static void every_variant_round_trips(void **state)
 {
     (void)state;
     struct rng rng;
@@ -56,7 +57,7 @@ static void alphabets_differ_in_two_characters(void **state)
     buf_deinit(&b);
 }
 
-static void decoding_is_as_strict_as_gos(void **state)
+static void decoder_rejects_the_same_input_as_go(void **state)
 {
     (void)state;
     static const struct {
@@ -108,7 +109,7 @@ static void hex_reads_either_case(void **state)
     buf_deinit(&b);
 }
 
-static void a_fault_is_named_by_its_place_and_what_came_before_stays(void **state)
+static void partial_decode_reports_offset_and_keeps_prefix(void **state)
 {
     (void)state;
     static const struct {
@@ -141,7 +142,7 @@ static void a_fault_is_named_by_its_place_and_what_came_before_stays(void **stat
     }
 }
 
-static void hex_wants_two_digits_for_each_byte(void **state)
+static void hex_decode_requires_two_digits_per_byte(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -156,13 +157,13 @@ static void hex_wants_two_digits_for_each_byte(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(rfc_4648_vectors_hold),
-        cmocka_unit_test(every_shape_round_trips),
+        cmocka_unit_test(encoding_matches_rfc_4648_vectors),
+        cmocka_unit_test(every_variant_round_trips),
         cmocka_unit_test(alphabets_differ_in_two_characters),
-        cmocka_unit_test(decoding_is_as_strict_as_gos),
+        cmocka_unit_test(decoder_rejects_the_same_input_as_go),
         cmocka_unit_test(hex_reads_either_case),
-        cmocka_unit_test(a_fault_is_named_by_its_place_and_what_came_before_stays),
-        cmocka_unit_test(hex_wants_two_digits_for_each_byte),
+        cmocka_unit_test(partial_decode_reports_offset_and_keeps_prefix),
+        cmocka_unit_test(hex_decode_requires_two_digits_per_byte),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

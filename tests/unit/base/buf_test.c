@@ -1,3 +1,4 @@
+/* Tests the growable buffer: appending, the size limit and capacity growth. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -28,7 +29,7 @@ static void content_is_always_nul_terminated(void **state)
     buf_deinit(&b);
 }
 
-static void limit_is_exact_and_overflow_sticks(void **state)
+static void limit_is_exact_and_overflow_persists(void **state)
 {
     (void)state;
     struct buf b = { .limit_bytes = 8 };
@@ -47,7 +48,7 @@ static void limit_is_exact_and_overflow_sticks(void **state)
     buf_deinit(&b);
 }
 
-static void a_piece_that_does_not_fit_is_dropped_whole(void **state)
+static void append_over_the_limit_is_dropped_entirely(void **state)
 {
     (void)state;
     struct buf b = { .limit_bytes = 4 };
@@ -58,7 +59,7 @@ static void a_piece_that_does_not_fit_is_dropped_whole(void **state)
     buf_deinit(&b);
 }
 
-static void printf_takes_any_length(void **state)
+static void printf_handles_output_of_any_length(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -114,7 +115,7 @@ static void erasing_the_front_keeps_the_rest(void **state)
     buf_deinit(&b);
 }
 
-static void taking_leaves_an_empty_buffer(void **state)
+static void detaching_contents_leaves_an_empty_buffer(void **state)
 {
     (void)state;
     struct buf b = { .limit_bytes = 100 };
@@ -154,7 +155,7 @@ static void growth_at_least_doubles(void **state)
     assert_true(mem_grow(SIZE_MAX / 2 + 1, SIZE_MAX) == SIZE_MAX);
 }
 
-static void any_mix_of_appends_agrees_with_an_array_up_to_the_limit(void **state)
+static void random_appends_match_a_reference_array(void **state)
 {
     (void)state;
     char piece[300], want[2000];
@@ -193,7 +194,7 @@ static void any_mix_of_appends_agrees_with_an_array_up_to_the_limit(void **state
     }
 }
 
-static void room_is_made_only_when_it_is_needed(void **state)
+static void capacity_grows_only_when_needed(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -220,17 +221,17 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(content_is_always_nul_terminated),
-        cmocka_unit_test(limit_is_exact_and_overflow_sticks),
-        cmocka_unit_test(a_piece_that_does_not_fit_is_dropped_whole),
-        cmocka_unit_test(printf_takes_any_length),
+        cmocka_unit_test(limit_is_exact_and_overflow_persists),
+        cmocka_unit_test(append_over_the_limit_is_dropped_entirely),
+        cmocka_unit_test(printf_handles_output_of_any_length),
         cmocka_unit_test(integers_print_in_full_range),
         cmocka_unit_test(fixed_width_integers_have_their_byte_order),
         cmocka_unit_test(erasing_the_front_keeps_the_rest),
-        cmocka_unit_test(taking_leaves_an_empty_buffer),
+        cmocka_unit_test(detaching_contents_leaves_an_empty_buffer),
         cmocka_unit_test(a_borrowed_array_never_grows),
         cmocka_unit_test(growth_at_least_doubles),
-        cmocka_unit_test(any_mix_of_appends_agrees_with_an_array_up_to_the_limit),
-        cmocka_unit_test(room_is_made_only_when_it_is_needed),
+        cmocka_unit_test(random_appends_match_a_reference_array),
+        cmocka_unit_test(capacity_grows_only_when_needed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

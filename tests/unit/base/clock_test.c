@@ -1,3 +1,4 @@
+/* Tests calendar conversion, time arithmetic and RFC 3339 timestamps. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -78,7 +79,8 @@ static void rfc3339_is_written_as_go_does(void **state)
     assert_string_equal(nano((struct wire_time){ 1767323045, 120000000 }, -12600),
                         "2026-01-01T23:34:05.12-03:30");
     assert_string_equal(nano(WIRE_TIME_ZERO, 0), "0001-01-01T00:00:00Z");
-    /* What is read as 24:60 would be 25:00 in Go's own hand, and nobody reads that. */
+
+    /* An offset that was parsed from 24:60 must not be written as 25:00, which cannot be parsed. */
     assert_string_equal(nano((struct wire_time){ 90000, 0 }, -90000), "1970-01-01T00:00:00-24:60");
     assert_string_equal(nano((struct wire_time){ 0, 0 }, 86400), "1970-01-02T00:00:00+24:00");
     struct buf b = { 0 };
@@ -150,7 +152,7 @@ static void milliseconds_floor_and_saturate(void **state)
     assert_int_equal(t.ns, 999000000);
 }
 
-static void arithmetic_is_inverse(void **state)
+static void time_addition_and_subtraction_are_inverse(void **state)
 {
     (void)state;
     struct rng rng;
@@ -192,7 +194,7 @@ static void years_of_any_length_are_written(void **state)
     }
 }
 
-static void a_time_that_is_cut_or_has_one_wrong_byte_is_none(void **state)
+static void rfc3339_truncated_or_altered_text_is_rejected(void **state)
 {
     (void)state;
     const struct str whole = STR("2026-12-31T23:59:59,5+00:01");
@@ -213,7 +215,7 @@ static void a_time_that_is_cut_or_has_one_wrong_byte_is_none(void **state)
     assert_false(rfc3339_parse(STR("1970-01-01T00:00:00+00:61"), &t, NULL));
 }
 
-static void months_are_as_long_as_the_calendar_says(void **state)
+static void month_lengths_match_the_calendar(void **state)
 {
     (void)state;
     for (int64_t year = 1896; year <= 2004; year++)
@@ -225,7 +227,7 @@ static void months_are_as_long_as_the_calendar_says(void **state)
         }
 }
 
-static void sums_carry_at_a_whole_second_and_stop_at_the_ends(void **state)
+static void time_addition_carries_and_saturates(void **state)
 {
     (void)state;
     struct civil c;
@@ -248,11 +250,11 @@ int main(void)
         cmocka_unit_test(rfc3339_is_written_as_go_does),
         cmocka_unit_test(rfc3339_is_read_as_go_does),
         cmocka_unit_test(milliseconds_floor_and_saturate),
-        cmocka_unit_test(arithmetic_is_inverse),
+        cmocka_unit_test(time_addition_and_subtraction_are_inverse),
         cmocka_unit_test(years_of_any_length_are_written),
-        cmocka_unit_test(a_time_that_is_cut_or_has_one_wrong_byte_is_none),
-        cmocka_unit_test(months_are_as_long_as_the_calendar_says),
-        cmocka_unit_test(sums_carry_at_a_whole_second_and_stop_at_the_ends),
+        cmocka_unit_test(rfc3339_truncated_or_altered_text_is_rejected),
+        cmocka_unit_test(month_lengths_match_the_calendar),
+        cmocka_unit_test(time_addition_carries_and_saturates),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

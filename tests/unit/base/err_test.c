@@ -1,3 +1,4 @@
+/* Tests error values: wrapping, positions, truncation and errno conversion. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,7 +10,7 @@
 
 #include <errno.h>
 
-static void wrapping_reads_from_outer_to_cause(void **state)
+static void wrapped_message_lists_outer_context_first(void **state)
 {
     (void)state;
     struct err err;
@@ -20,7 +21,7 @@ static void wrapping_reads_from_outer_to_cause(void **state)
     assert_int_equal(err.code, ERR_INVALID);
 }
 
-static void place_is_kept_by_wrapping_and_dropped_by_set(void **state)
+static void position_survives_wrap_and_is_cleared_by_set(void **state)
 {
     (void)state;
     struct err err;
@@ -32,7 +33,7 @@ static void place_is_kept_by_wrapping_and_dropped_by_set(void **state)
     assert_int_equal(err.line, 0);
 }
 
-static void system_errors_read_as_in_go(void **state)
+static void system_errors_use_go_wording(void **state)
 {
     (void)state;
     struct err err;
@@ -50,7 +51,7 @@ static void system_errors_read_as_in_go(void **state)
     assert_string_equal(err.text, "x: errno 9999");
 }
 
-static void long_texts_are_cut_between_runes(void **state)
+static void long_message_is_truncated_at_rune_boundary(void **state)
 {
     (void)state;
     for (int shift = 0; shift < 4; shift++) {
@@ -72,7 +73,7 @@ static void long_texts_are_cut_between_runes(void **state)
     }
 }
 
-static void only_a_rune_that_does_not_fit_is_dropped(void **state)
+static void truncation_drops_only_an_incomplete_rune(void **state)
 {
     (void)state;
     static const char *const runes[] = { "a", "\xc2\x80", "\xe0\xa0\x80", "\xf0\x90\x80\x80" };
@@ -91,7 +92,7 @@ static void only_a_rune_that_does_not_fit_is_dropped(void **state)
         }
 }
 
-static void an_errno_has_its_code_and_needs_no_prefix(void **state)
+static void errno_maps_to_code_and_prefix_is_optional(void **state)
 {
     (void)state;
     static const int cases[][2] = { { EDQUOT, ERR_LIMIT },
@@ -113,12 +114,12 @@ static void an_errno_has_its_code_and_needs_no_prefix(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(wrapping_reads_from_outer_to_cause),
-        cmocka_unit_test(place_is_kept_by_wrapping_and_dropped_by_set),
-        cmocka_unit_test(system_errors_read_as_in_go),
-        cmocka_unit_test(long_texts_are_cut_between_runes),
-        cmocka_unit_test(only_a_rune_that_does_not_fit_is_dropped),
-        cmocka_unit_test(an_errno_has_its_code_and_needs_no_prefix),
+        cmocka_unit_test(wrapped_message_lists_outer_context_first),
+        cmocka_unit_test(position_survives_wrap_and_is_cleared_by_set),
+        cmocka_unit_test(system_errors_use_go_wording),
+        cmocka_unit_test(long_message_is_truncated_at_rune_boundary),
+        cmocka_unit_test(truncation_drops_only_an_incomplete_rune),
+        cmocka_unit_test(errno_maps_to_code_and_prefix_is_optional),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

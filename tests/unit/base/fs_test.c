@@ -1,3 +1,4 @@
+/* Tests the file and directory operations on the in-memory file system, with injected faults. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -54,7 +55,7 @@ static void reading_past_the_limit_fails_and_leaves_the_buffer(void **state)
     buf_deinit(&b);
 }
 
-static void replacing_is_all_or_nothing_at_every_cut(void **state)
+static void replace_file_is_atomic_at_every_crash_point(void **state)
 {
     (void)state;
     const struct str new = STR("the new content");
@@ -132,7 +133,7 @@ static void unsynced_changes_are_lost_in_a_crash(void **state)
     fs->close(fs, f);
 }
 
-static void a_file_is_locked_once(void **state)
+static void second_lock_on_a_file_fails(void **state)
 {
     struct memfs *m = *state;
     struct fs *fs = memfs_fs(m);
@@ -148,7 +149,7 @@ static void a_file_is_locked_once(void **state)
     fs->close(fs, b);
 }
 
-static void a_path_is_a_folder_and_a_name(void **state)
+static void path_splits_into_directory_and_name(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -167,7 +168,7 @@ static bool no_size(struct fs *fs, struct fs_file *f, uint64_t *size, struct err
     return true;
 }
 
-static void a_file_that_tells_no_size_is_read_to_its_end_within_the_limit(void **state)
+static void file_without_size_is_read_to_end_within_limit(void **state)
 {
     struct memfs *m = memfs_new();
     struct buf text = { 0 }, b = { 0 };
@@ -176,10 +177,10 @@ static void a_file_that_tells_no_size_is_read_to_its_end_within_the_limit(void *
     buf_fill(&text, 'x', 10000);
     memfs_put(m, STR("f"), buf_view(&text));
     assert_false(fs_read_file(memfs_fs(m), STR("f"), 9999, &b, &err));
-    assert_string_equal(err.text, "f: 10000 bytes are more than the limit of 9999");
+    assert_string_equal(err.text, "f: size of 10000 bytes exceeds the limit of 9999");
     memfs_fs(m)->size = no_size;
     assert_false(fs_read_file(memfs_fs(m), STR("f"), 9999, &b, &err));
-    assert_string_equal(err.text, "f: more bytes than the limit of 9999");
+    assert_string_equal(err.text, "f: size exceeds the limit of 9999 bytes");
     assert_int_equal(b.n, 0);
     assert_true(fs_read_file(memfs_fs(m), STR("f"), 10000, &b, &err));
     assert_string_equal(b.p, text.p);
@@ -188,7 +189,7 @@ static void a_file_that_tells_no_size_is_read_to_its_end_within_the_limit(void *
     memfs_free(m);
 }
 
-static void what_an_interrupted_write_left_is_no_hindrance(void **state)
+static void replace_file_succeeds_with_leftover_temp_file(void **state)
 {
     struct memfs *m = memfs_new();
     struct err err;
@@ -201,7 +202,7 @@ static void what_an_interrupted_write_left_is_no_hindrance(void **state)
     memfs_free(m);
 }
 
-static void a_tree_is_removed_down_to_64_folders_and_a_failure_is_told(void **state)
+static void remove_tree_limits_depth_and_reports_errors(void **state)
 {
     (void)state;
     for (size_t depth = 64; depth <= 65; depth++) {
@@ -217,7 +218,8 @@ static void a_tree_is_removed_down_to_64_folders_and_a_failure_is_told(void **st
         memfs_set_faults(m, NULL);
         assert_int_equal(fs_remove_tree(memfs_fs(m), STR("d"), &err), depth == 64);
         assert_int_equal(fs_exists(memfs_fs(m), STR("d")), depth > 64);
-        assert_true(depth == 64 || str_ends(err_text(&err), STR("/d: more than 64 folders deep")));
+        assert_true(depth == 64 ||
+                    str_ends(err_text(&err), STR("/d: more than 64 directories deep")));
         buf_deinit(&path);
         memfs_free(m);
     }
@@ -238,7 +240,7 @@ static bool no_list(struct fs *fs, struct str path, struct buf *out, struct err 
     return err_set(err, ERR_IO, "no list");
 }
 
-static void what_cannot_be_read_or_listed_is_told_and_changes_nothing(void **state)
+static void read_and_list_errors_are_reported_without_changes(void **state)
 {
     struct memfs *m = memfs_new();
     struct fs *fs = memfs_fs(m);
@@ -264,19 +266,19 @@ static void what_cannot_be_read_or_listed_is_told_and_changes_nothing(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_path_is_a_folder_and_a_name),
+        cmocka_unit_test(path_splits_into_directory_and_name),
         cmocka_unit_test_setup_teardown(a_file_is_read_whole, setup, teardown),
         cmocka_unit_test_setup_teardown(reading_past_the_limit_fails_and_leaves_the_buffer, setup,
                                         teardown),
-        cmocka_unit_test(replacing_is_all_or_nothing_at_every_cut),
+        cmocka_unit_test(replace_file_is_atomic_at_every_crash_point),
         cmocka_unit_test_setup_teardown(a_full_disk_keeps_the_old_file, setup, teardown),
         cmocka_unit_test_setup_teardown(trees_are_made_and_removed, setup, teardown),
         cmocka_unit_test_setup_teardown(unsynced_changes_are_lost_in_a_crash, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_is_locked_once, setup, teardown),
-        cmocka_unit_test(a_file_that_tells_no_size_is_read_to_its_end_within_the_limit),
-        cmocka_unit_test(what_an_interrupted_write_left_is_no_hindrance),
-        cmocka_unit_test(a_tree_is_removed_down_to_64_folders_and_a_failure_is_told),
-        cmocka_unit_test(what_cannot_be_read_or_listed_is_told_and_changes_nothing),
+        cmocka_unit_test_setup_teardown(second_lock_on_a_file_fails, setup, teardown),
+        cmocka_unit_test(file_without_size_is_read_to_end_within_limit),
+        cmocka_unit_test(replace_file_succeeds_with_leftover_temp_file),
+        cmocka_unit_test(remove_tree_limits_depth_and_reports_errors),
+        cmocka_unit_test(read_and_list_errors_are_reported_without_changes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

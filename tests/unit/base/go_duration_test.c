@@ -1,4 +1,5 @@
-/* Durations are read and written as by Go's time package, to the nanosecond and to the ends of their range. */
+/* Tests that durations are parsed and formatted as by Go's time package, to the nanosecond and at
+ * the limits of their range. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,7 +22,7 @@ static enum go_duration_fault read_exactly(const char *text, bool long_units, in
     return fault;
 }
 
-static void what_is_written_reads_back(void **state)
+static void formatted_duration_round_trips(void **state)
 {
     static const struct {
         int64_t ns;
@@ -54,7 +55,7 @@ static void what_is_written_reads_back(void **state)
     }
 }
 
-static void every_unit_has_its_length_and_fractions_are_cut(void **state)
+static void all_units_parse_and_fractions_are_truncated(void **state)
 {
     static const struct {
         const char *text;
@@ -82,7 +83,7 @@ static void every_unit_has_its_length_and_fractions_are_cut(void **state)
     }
 }
 
-static void faults_are_told_apart(void **state)
+static void parse_errors_are_distinguished(void **state)
 {
     static const char *const invalid[] = {
         "",
@@ -111,9 +112,9 @@ static void faults_are_told_apart(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_is_written_reads_back),
-        cmocka_unit_test(every_unit_has_its_length_and_fractions_are_cut),
-        cmocka_unit_test(faults_are_told_apart),
+        cmocka_unit_test(formatted_duration_round_trips),
+        cmocka_unit_test(all_units_parse_and_fractions_are_truncated),
+        cmocka_unit_test(parse_errors_are_distinguished),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the order in which the timer heap returns timers. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -23,7 +24,7 @@ static void equal_deadlines_fire_in_order_of_arming(void **state)
     struct timer_entry t[TIMERS] = { 0 };
     for (size_t i = 0; i < TIMERS; i++)
         timer_arm(&h, &t[i], at(5));
-    timer_arm(&h, &t[0], at(5)); /* armed again: now the last */
+    timer_arm(&h, &t[0], at(5)); /* Rearming moves the timer behind the others. */
     for (size_t i = 1; i < TIMERS; i++)
         assert_ptr_equal(timer_pop(&h, at(5)), &t[i]);
     assert_ptr_equal(timer_pop(&h, at(5)), &t[0]);
@@ -31,7 +32,7 @@ static void equal_deadlines_fire_in_order_of_arming(void **state)
     timer_heap_deinit(&h);
 }
 
-static void nothing_fires_before_its_time(void **state)
+static void timer_does_not_fire_before_its_deadline(void **state)
 {
     (void)state;
     struct timer_heap h = { 0 };
@@ -80,7 +81,7 @@ static void random_arming_keeps_the_order(void **state)
         assert_false(timer_is_armed(&t[i]));
 }
 
-static void a_heap_that_was_given_up_can_be_used_again(void **state)
+static void heap_is_reusable_after_deinit(void **state)
 {
     (void)state;
     struct timer_heap h = { 0 };
@@ -98,9 +99,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(equal_deadlines_fire_in_order_of_arming),
-        cmocka_unit_test(nothing_fires_before_its_time),
+        cmocka_unit_test(timer_does_not_fire_before_its_deadline),
         cmocka_unit_test(random_arming_keeps_the_order),
-        cmocka_unit_test(a_heap_that_was_given_up_can_be_used_again),
+        cmocka_unit_test(heap_is_reusable_after_deinit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

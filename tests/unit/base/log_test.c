@@ -1,3 +1,4 @@
+/* Tests log formatting and output. The expected lines follow the formats of Go's slog package. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -45,7 +46,7 @@ static const char *written(void)
     return line;
 }
 
-static void text_is_slogs(void **state)
+static void logfmt_output_matches_slog(void **state)
 {
     (void)state;
     log_configure(LOG_DEBUG, LOG_LOGFMT);
@@ -85,7 +86,7 @@ static void text_is_slogs(void **state)
         "del=\x7f\n");
 }
 
-static void json_is_slogs(void **state)
+static void json_output_matches_slog(void **state)
 {
     (void)state;
     log_configure(LOG_DEBUG, LOG_JSON);
@@ -106,7 +107,7 @@ static void json_is_slogs(void **state)
                                    "\"d\":\"1.5s\",\"t\":\"1970-01-01T00:00:00.000000005Z\"}\n");
 }
 
-static void levels_below_the_set_one_are_not_evaluated(void **state)
+static void disabled_levels_do_not_evaluate_fields(void **state)
 {
     (void)state;
     log_configure(LOG_WARN, LOG_LOGFMT);
@@ -123,12 +124,12 @@ static void levels_below_the_set_one_are_not_evaluated(void **state)
     assert_non_null(strstr(written(), "msg=bare\n"));
 }
 
-static void a_line_is_bounded_and_stays_whole(void **state)
+static void long_line_is_bounded_and_well_formed(void **state)
 {
     (void)state;
     enum { LONG = 10000 };
     char *text = mem_alloc(LONG + 1);
-    memset(text, '"', LONG); /* doubles when quoted */
+    memset(text, '"', LONG); /* Quoting doubles the length. */
     struct log_field fields[8];
     for (size_t i = 0; i < 7; i++)
         fields[i] = LOG_STR("f", str_of(text, LONG));
@@ -155,7 +156,7 @@ static void logging_allocates_nothing(void **state)
     written();
 }
 
-static void flags_parse(void **state)
+static void level_and_format_flags_parse(void **state)
 {
     (void)state;
     enum log_level level;
@@ -169,7 +170,7 @@ static void flags_parse(void **state)
     assert_false(log_format_parse(STR("xml"), &format));
 }
 
-static void the_journal_is_told_priorities(void **state)
+static void journal_output_has_priority_prefix(void **state)
 {
     (void)state;
     struct stat st;
@@ -182,14 +183,16 @@ static void the_journal_is_told_priorities(void **state)
     log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
     assert_string_equal(written(),
                         "<4>time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n");
-    setenv("JOURNAL_STREAM", "1:2", 1); /* somebody else's: ours was redirected */
+
+    /* The variable names another stream, as after a redirection. */
+    setenv("JOURNAL_STREAM", "1:2", 1);
     log_configure(LOG_DEBUG, LOG_LOGFMT);
     log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
     assert_string_equal(written(), "time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n");
     unsetenv("JOURNAL_STREAM");
 }
 
-static void a_full_pipe_that_does_not_block_loses_no_line(void **state)
+static void full_nonblocking_pipe_loses_no_lines(void **state)
 {
     (void)state;
     size_t full = 0;
@@ -209,7 +212,7 @@ static void a_full_pipe_that_does_not_block_loses_no_line(void **state)
     assert_non_null(strstr(written(), "msg=m\n."));
 }
 
-/* What stands for the field in a line. */
+/* Returns the text that a log line contains for the field. */
 static const char *value_of(enum log_format format, struct log_field field)
 {
     log_configure(LOG_DEBUG, format);
@@ -219,7 +222,7 @@ static const char *value_of(enum log_format format, struct log_field field)
     return format == LOG_JSON ? strstr(line, "\"k\":") + 4 : strstr(line, " k=") + 3;
 }
 
-static void values_at_the_edges_are_slogs(void **state)
+static void edge_case_values_match_slog(void **state)
 {
     (void)state;
     const struct {
@@ -246,7 +249,7 @@ static void values_at_the_edges_are_slogs(void **state)
     }
 }
 
-static void a_value_is_cut_at_4096_bytes_between_runes(void **state)
+static void value_is_truncated_to_4096_bytes_at_rune_boundary(void **state)
 {
     (void)state;
     char text[4200];
@@ -256,13 +259,13 @@ static void a_value_is_cut_at_4096_bytes_between_runes(void **state)
         assert_int_equal(strlen(value_of(LOG_LOGFMT, LOG_STR("k", str_of(text, sizeof text)))),
                          before <= 4092 ? 4096 : before);
     }
-    memset(text, 0x80, sizeof text); /* no rune is longer than four */
+    memset(text, 0x80, sizeof text); /* A rune has at most four bytes. */
     memset(text, 'x', 4090);
     assert_int_equal(strlen(value_of(LOG_LOGFMT, LOG_STR("k", str_of(text, 4097)))),
                      4090 + strlen("\"\\x80\\x80\""));
 }
 
-static void a_field_is_taken_while_the_line_and_a_priority_stay_below_16_kib(void **state)
+static void field_is_omitted_if_line_would_exceed_16_kib(void **state)
 {
     (void)state;
     char text[4096];
@@ -279,7 +282,7 @@ static void a_field_is_taken_while_the_line_and_a_priority_stay_below_16_kib(voi
     assert_int_equal(longest + strlen("<6>"), 16383);
 }
 
-static void a_log_that_cannot_be_written_changes_nothing(void **state)
+static void write_failure_has_no_side_effects(void **state)
 {
     (void)state;
     enum log_format format = LOG_JSON;
@@ -300,7 +303,8 @@ static void a_log_that_cannot_be_written_changes_nothing(void **state)
     assert_true(log_level_parse(STR("error"), &level) && level == LOG_ERROR);
 }
 
-/* In place of libc's. What becomes of the next writes: a digit takes so many bytes, 'i' is a signal. */
+/* Scripts the replacement for write() below. A digit accepts that many bytes, and 'i' simulates an
+ * interruption by a signal. */
 static const char *mishaps = "";
 
 ssize_t write(int fd, const void *p, size_t n)
@@ -310,7 +314,7 @@ ssize_t write(int fd, const void *p, size_t n)
     return mishap == 'i' ? -1 : syscall(SYS_write, fd, p, mishap ? (size_t)(mishap - '0') : n);
 }
 
-static void a_write_goes_on_where_it_was_cut_unless_nothing_is_taken(void **state)
+static void short_write_is_resumed_unless_it_wrote_nothing(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -325,8 +329,8 @@ static void a_write_goes_on_where_it_was_cut_unless_nothing_is_taken(void **stat
     }
 }
 
-/* The last: there is no way back. */
-static void lines_of_thanos_begin_otherwise(void **state)
+/* This test must run last, because the mode cannot be switched off. */
+static void go_kit_mode_uses_thanos_line_prefix(void **state)
 {
     (void)state;
     log_as_go_kit();
@@ -339,20 +343,20 @@ static void lines_of_thanos_begin_otherwise(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(text_is_slogs),
-        cmocka_unit_test(the_journal_is_told_priorities),
-        cmocka_unit_test(json_is_slogs),
-        cmocka_unit_test(levels_below_the_set_one_are_not_evaluated),
-        cmocka_unit_test(a_line_is_bounded_and_stays_whole),
+        cmocka_unit_test(logfmt_output_matches_slog),
+        cmocka_unit_test(journal_output_has_priority_prefix),
+        cmocka_unit_test(json_output_matches_slog),
+        cmocka_unit_test(disabled_levels_do_not_evaluate_fields),
+        cmocka_unit_test(long_line_is_bounded_and_well_formed),
         cmocka_unit_test(logging_allocates_nothing),
-        cmocka_unit_test(flags_parse),
-        cmocka_unit_test(a_full_pipe_that_does_not_block_loses_no_line),
-        cmocka_unit_test(values_at_the_edges_are_slogs),
-        cmocka_unit_test(a_value_is_cut_at_4096_bytes_between_runes),
-        cmocka_unit_test(a_field_is_taken_while_the_line_and_a_priority_stay_below_16_kib),
-        cmocka_unit_test(a_log_that_cannot_be_written_changes_nothing),
-        cmocka_unit_test(a_write_goes_on_where_it_was_cut_unless_nothing_is_taken),
-        cmocka_unit_test(lines_of_thanos_begin_otherwise),
+        cmocka_unit_test(level_and_format_flags_parse),
+        cmocka_unit_test(full_nonblocking_pipe_loses_no_lines),
+        cmocka_unit_test(edge_case_values_match_slog),
+        cmocka_unit_test(value_is_truncated_to_4096_bytes_at_rune_boundary),
+        cmocka_unit_test(field_is_omitted_if_line_would_exceed_16_kib),
+        cmocka_unit_test(write_failure_has_no_side_effects),
+        cmocka_unit_test(short_write_is_resumed_unless_it_wrote_nothing),
+        cmocka_unit_test(go_kit_mode_uses_thanos_line_prefix),
     };
     return cmocka_run_group_tests(tests, setup, NULL);
 }

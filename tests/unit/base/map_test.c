@@ -1,3 +1,4 @@
+/* Tests the hash tables with string and integer keys. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -20,8 +21,8 @@ static struct str key_of(size_t i)
     return str_c(key_texts[i]);
 }
 
-/* Random puts and removes beside an array that does the same. */
-static void agrees_with_an_array(void **state)
+/* Applies the same random insertions and removals to a table and an array. */
+static void random_operations_match_a_reference_array(void **state)
 {
     (void)state;
     struct map m = { 0 };
@@ -89,7 +90,7 @@ static void iteration_visits_each_entry_once(void **state)
     map64_deinit(&m64);
 }
 
-static void an_empty_map_answers(void **state)
+static void empty_map_supports_lookups(void **state)
 {
     (void)state;
     struct map m = { 0 };
@@ -102,7 +103,7 @@ static void an_empty_map_answers(void **state)
     map64_deinit(&m64);
 }
 
-static void the_empty_key_and_key_zero_are_keys(void **state)
+static void empty_string_and_zero_are_valid_keys(void **state)
 {
     (void)state;
     struct map m = { 0 };
@@ -116,12 +117,14 @@ static void the_empty_key_and_key_zero_are_keys(void **state)
     map64_deinit(&m64);
 }
 
-static void a_table_doubles_when_it_would_be_more_than_three_quarters_full(void **state)
+static void capacity_doubles_above_three_quarters_load(void **state)
 {
     (void)state;
     struct map m = { 0 };
     struct map64 m64 = { 0 };
-    for (size_t round = 0; round < 2; round++) { /* the second with what deinit has left */
+
+    /* The second round reuses the tables after deinit. */
+    for (size_t round = 0; round < 2; round++) {
         for (size_t i = 0, capacity = 8; i < 100; i++) {
             capacity *= i == capacity / 4 * 3 ? 2 : 1;
             map_put(&m, key_of(i), &m);
@@ -143,11 +146,11 @@ static void a_table_doubles_when_it_would_be_more_than_three_quarters_full(void 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(agrees_with_an_array),
+        cmocka_unit_test(random_operations_match_a_reference_array),
         cmocka_unit_test(iteration_visits_each_entry_once),
-        cmocka_unit_test(an_empty_map_answers),
-        cmocka_unit_test(the_empty_key_and_key_zero_are_keys),
-        cmocka_unit_test(a_table_doubles_when_it_would_be_more_than_three_quarters_full),
+        cmocka_unit_test(empty_map_supports_lookups),
+        cmocka_unit_test(empty_string_and_zero_are_valid_keys),
+        cmocka_unit_test(capacity_doubles_above_three_quarters_load),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests heap allocation, array growth and checked integer conversions. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -33,7 +34,8 @@ static void memory_is_zeroed_and_never_null(void **state)
     mem_free(NULL);
 }
 
-/* Runs what must not return in a child whose complaint goes nowhere; true if it was aborted. */
+/* Runs a function in a child process with its error output discarded. Returns true if it aborted.
+ */
 static bool aborts(void (*act)(void))
 {
     pid_t child = fork();
@@ -62,7 +64,7 @@ static void overflow_array(void)
     mem_free(mem_alloc_array(SIZE_MAX / 2, 3));
 }
 
-static void what_does_not_fit_ends_the_process(void **state)
+static void out_of_range_size_aborts(void **state)
 {
     (void)state;
     assert_true(aborts(narrow_too_much));
@@ -70,7 +72,7 @@ static void what_does_not_fit_ends_the_process(void **state)
     assert_true(aborts(overflow_array));
 }
 
-static void what_fits_is_narrowed(void **state)
+static void in_range_size_is_converted(void **state)
 {
     (void)state;
     assert_int_equal(u32_from_size(UINT32_MAX), UINT32_MAX);
@@ -91,7 +93,7 @@ static void a_stopwatch_never_runs_backwards(void **state)
     }
 }
 
-static void an_array_keeps_its_elements_as_it_grows(void **state)
+static void array_growth_preserves_elements(void **state)
 {
     (void)state;
     size_t *v = NULL, capacity = 0;
@@ -128,10 +130,10 @@ static void arrays_are_sorted_aligned_and_grown_from_their_smallest_size_to_thei
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_array_keeps_its_elements_as_it_grows),
+        cmocka_unit_test(array_growth_preserves_elements),
         cmocka_unit_test(memory_is_zeroed_and_never_null),
-        cmocka_unit_test(what_does_not_fit_ends_the_process),
-        cmocka_unit_test(what_fits_is_narrowed),
+        cmocka_unit_test(out_of_range_size_aborts),
+        cmocka_unit_test(in_range_size_is_converted),
         cmocka_unit_test(a_stopwatch_never_runs_backwards),
         cmocka_unit_test(
             arrays_are_sorted_aligned_and_grown_from_their_smallest_size_to_their_largest),

@@ -1,3 +1,4 @@
+/* Tests that process-wide metrics register themselves. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,11 +11,11 @@
 static const double bounds[] = { 1, 10 };
 static struct counter knocks;
 static struct metric_vec *waits;
-METRIC_OF_PROCESS(COUNTER, knocks, "knocks_total", "Knocks.");
-METRIC_OF_PROCESS(HISTOGRAM, waits, "wait_seconds", "Waits.", .vec_labels = "door",
-                  .bounds = bounds, .bounds_count = ARRAY_LEN(bounds));
+METRIC_GLOBAL(COUNTER, knocks, "knocks_total", "Knocks.");
+METRIC_GLOBAL(HISTOGRAM, waits, "wait_seconds", "Waits.", .vec_labels = "door", .bounds = bounds,
+              .bounds_count = ARRAY_LEN(bounds));
 
-static void what_is_declared_is_shown_without_being_handed_anywhere(void **state)
+static void declared_metrics_are_registered_automatically(void **state)
 {
     (void)state;
     assert_true(metric_seen("knocks_total", NULL) == 0);
@@ -28,6 +29,6 @@ static void what_is_declared_is_shown_without_being_handed_anywhere(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(
-        what_is_declared_is_shown_without_being_handed_anywhere) };
+        declared_metrics_are_registered_automatically) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

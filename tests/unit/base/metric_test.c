@@ -1,3 +1,4 @@
+/* Tests metric values, vectors, summaries and the registry. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -57,7 +58,7 @@ static void collect(void *stats, void *arg)
     gauge_set(&((struct stats *)stats)->expired, *(double *)arg);
 }
 
-static void a_walk_lists_families_by_name(void **state)
+static void registry_lists_families_by_name(void **state)
 {
     (void)state;
     struct stats stats = { 0 };
@@ -117,7 +118,7 @@ static void families_of_several_groups_are_contiguous(void **state)
     metric_registry_free(r);
 }
 
-static void children_stay_where_they_are_until_removed(void **state)
+static void child_pointers_are_stable_until_removed(void **state)
 {
     (void)state;
     struct stats stats = { 0 };
@@ -152,7 +153,7 @@ static void *hammer(void *arg)
     return NULL;
 }
 
-static void shared_values_lose_nothing(void **state)
+static void concurrent_updates_are_not_lost(void **state)
 {
     (void)state;
     struct stats stats = { 0 };
@@ -172,7 +173,7 @@ static void shared_values_lose_nothing(void **state)
     metric_stats_deinit(descs, ARRAY_LEN(descs), &stats);
 }
 
-static void summaries_know_their_quantiles(void **state)
+static void summary_reports_quantiles(void **state)
 {
     (void)state;
     static const double quantiles[] = { 0.5, 0.99 };
@@ -188,7 +189,7 @@ static void summaries_know_their_quantiles(void **state)
     metric_stats_deinit(rows, 1, &stats);
 }
 
-/* In place of the clock of base/, which is not linked then. */
+/* A fake clock that replaces stopwatch.c at link time. */
 static int64_t now_s;
 
 struct stopwatch stopwatch_start(void)
@@ -205,7 +206,7 @@ static const struct metric_desc summaries[] = {
       .vec_labels = "name" },
 };
 
-static void a_quantile_is_the_middle_of_an_eighth_of_a_power_of_two(void **state)
+static void quantile_is_the_midpoint_of_its_bucket(void **state)
 {
     (void)state;
     static const double cases[][2] = {
@@ -230,12 +231,12 @@ static void a_quantile_is_the_middle_of_an_eighth_of_a_power_of_two(void **state
     metric_registry_free(NULL);
 }
 
-static void quantiles_are_of_two_windows_of_five_minutes(void **state)
+static void quantiles_cover_two_five_minute_windows(void **state)
 {
     (void)state;
     static const struct {
         int64_t after_s;
-        double observed, lowest, highest; /* 0: nothing */
+        double observed, lowest, highest; /* 0 means no value. */
     } steps[] = {
         { 0, 0x1.1p-30, 0x1.1p-30, 0x1.1p-30 },
         { 299, 17, 0x1.1p-30, 17 },
@@ -260,7 +261,7 @@ static void quantiles_are_of_two_windows_of_five_minutes(void **state)
     metric_stats_deinit(summaries, 1, &stats);
 }
 
-static void children_are_listed_in_order_whatever_comes_and_goes(void **state)
+static void children_stay_sorted_after_additions_and_removals(void **state)
 {
     (void)state;
     static const struct metric_desc rows[] = {
@@ -290,14 +291,14 @@ static void children_are_listed_in_order_whatever_comes_and_goes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_walk_lists_families_by_name),
+        cmocka_unit_test(registry_lists_families_by_name),
         cmocka_unit_test(families_of_several_groups_are_contiguous),
-        cmocka_unit_test(children_stay_where_they_are_until_removed),
-        cmocka_unit_test(shared_values_lose_nothing),
-        cmocka_unit_test(summaries_know_their_quantiles),
-        cmocka_unit_test(a_quantile_is_the_middle_of_an_eighth_of_a_power_of_two),
-        cmocka_unit_test(quantiles_are_of_two_windows_of_five_minutes),
-        cmocka_unit_test(children_are_listed_in_order_whatever_comes_and_goes),
+        cmocka_unit_test(child_pointers_are_stable_until_removed),
+        cmocka_unit_test(concurrent_updates_are_not_lost),
+        cmocka_unit_test(summary_reports_quantiles),
+        cmocka_unit_test(quantile_is_the_midpoint_of_its_bucket),
+        cmocka_unit_test(quantiles_cover_two_five_minute_windows),
+        cmocka_unit_test(children_stay_sorted_after_additions_and_removals),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

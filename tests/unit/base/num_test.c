@@ -1,3 +1,4 @@
+/* Tests number parsing and formatting, which must be compatible with Go's strconv package. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -33,7 +34,7 @@ static void check_form(double v, char fmt, int precision, const char *want)
     buf_deinit(&b);
 }
 
-static void shortest_forms_are_gos(void **state)
+static void shortest_format_matches_go(void **state)
 {
     (void)state;
     static const struct {
@@ -85,7 +86,7 @@ static void given_precisions_round_half_to_even(void **state)
     check_form(100000, 'g', 3, "1e+05");
 }
 
-static void json_floats_change_form_where_gos_encoder_does(void **state)
+static void json_float_notation_matches_go(void **state)
 {
     (void)state;
     static const struct {
@@ -106,7 +107,7 @@ static void json_floats_change_form_where_gos_encoder_does(void **state)
     }
 }
 
-static void plain_is_f_in_the_middle_and_e_outside(void **state)
+static void plain_format_is_fixed_for_mid_range_values(void **state)
 {
     (void)state;
     struct rng rng;
@@ -116,7 +117,7 @@ static void plain_is_f_in_the_middle_and_e_outside(void **state)
     for (size_t i = 0; i < 40000; i++) {
         double v = i < ARRAY_LEN(edges) ? edges[i] : double_of(rng_u64(&rng));
         if (i >= ARRAY_LEN(edges) && i % 2)
-            v = (double)(int64_t)rng_below(&rng, 1000000000) / 1000; /* what samples are like */
+            v = (double)(int64_t)rng_below(&rng, 1000000000) / 1000; /* A typical sample value. */
         char text[NUM_PLAIN_MAX];
         struct buf b = { 0 };
         bool plain = v == 0 || (fabs(v) >= 1e-6 && fabs(v) < 1e21);
@@ -126,8 +127,9 @@ static void plain_is_f_in_the_middle_and_e_outside(void **state)
     }
 }
 
-/* Values drift as samples do, over the bounds of a length too, with now and then one of another kind. */
-static void a_row_is_its_values_one_by_one(void **state)
+/* The values drift like samples and change their length. Occasionally one is of a different kind.
+ */
+static void prefixed_batch_matches_single_values(void **state)
 {
     (void)state;
     static const double odd[] = { 0,    -0.0, -7,     -0.25,   0.5, 1e-6, 9e-7,     1e15,
@@ -137,7 +139,7 @@ static void a_row_is_its_values_one_by_one(void **state)
     struct rng rng;
     rng_seed(&rng, 13);
     for (int round = 0; round < 3000; round++) {
-        struct num_lead leads[N];
+        struct num_prefix leads[N];
         struct buf want = { 0 };
         double v[N], step = steps[rng_below(&rng, ARRAY_LEN(steps))],
                      at = pow(10, (double)rng_below(&rng, 22)) - 20 * step;
@@ -151,15 +153,15 @@ static void a_row_is_its_values_one_by_one(void **state)
             buf_append(&want, leads[i].p, leads[i].n);
             buf_append(&want, text, (size_t)(num_put_plain(text, v[i]) - text));
         }
-        char got[N * NUM_LED_MAX];
-        assert_true(
-            str_eq(str_of(got, (size_t)(num_put_row(got, leads, v, N) - got)), buf_view(&want)));
+        char got[N * NUM_PREFIXED_MAX];
+        assert_true(str_eq(str_of(got, (size_t)(num_put_prefixed(got, leads, v, N) - got)),
+                           buf_view(&want)));
         buf_deinit(&want);
     }
 }
 
-/* What is written reads back as the same bits, and no shorter text does. */
-static void shortest_is_exact_and_shortest(void **state)
+/* The text parses back to the same bits, and no shorter text does. */
+static void shortest_format_round_trips_and_is_minimal(void **state)
 {
     (void)state;
     struct rng rng;
@@ -230,7 +232,7 @@ static void floats_parse_to_the_nearest_double(void **state)
     }
 }
 
-static void what_is_no_float_is_refused(void **state)
+static void malformed_floats_are_rejected(void **state)
 {
     (void)state;
     static const char *const texts[] = { "",      "+",    ".",     "e5",   "1e",  "1e+",
@@ -245,7 +247,7 @@ static void what_is_no_float_is_refused(void **state)
     }
 }
 
-static void too_large_is_infinite_and_says_so(void **state)
+static void float_overflow_returns_infinity_and_range_error(void **state)
 {
     (void)state;
     static const char *const texts[] = { "1e309", "-1e309", "1.7976931348623159e308", "0x1p1024",
@@ -300,7 +302,7 @@ static void base_zero_reads_go_literals(void **state)
         assert_false(num_parse_i64(str_c(bad[i]), 0, &v));
 }
 
-static void booleans_are_those_of_strconv(void **state)
+static void booleans_parse_as_in_strconv(void **state)
 {
     (void)state;
     const char *const yes[] = { "1", "t", "T", "true", "True", "TRUE" }, *const no[] = {
@@ -316,7 +318,7 @@ static void booleans_are_those_of_strconv(void **state)
         assert_false(num_parse_bool(str_c(bad[i]), &v));
 }
 
-/* Of the texts that read back as v it is one of the shortest, and of those the nearest. */
+/* Checks that the text of v is the closest among the shortest texts that parse back to v. */
 static void check_shortest(double v)
 {
     struct buf b = { 0 };
@@ -347,7 +349,7 @@ static void shortest_is_nearest_beside_powers_of_two_and_where_an_end_of_the_int
         check_shortest(ldexp((double)(rng_u64(&rng) >> 11), (int)rng_below(&rng, 16) - 4));
 }
 
-static void whole_numbers_of_every_length_are_printfs(void **state)
+static void integers_of_every_length_match_printf(void **state)
 {
     (void)state;
     for (uint64_t power = 1, i = 0; i < 20; i++, power *= 10)
@@ -358,7 +360,7 @@ static void whole_numbers_of_every_length_are_printfs(void **state)
         }
 }
 
-static void capitals_and_the_rarer_bases_are_gos_too(void **state)
+static void upper_case_and_uncommon_bases_match_go(void **state)
 {
     (void)state;
     int64_t v;
@@ -382,22 +384,22 @@ static void capitals_and_the_rarer_bases_are_gos_too(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(shortest_forms_are_gos),
+        cmocka_unit_test(shortest_format_matches_go),
         cmocka_unit_test(given_precisions_round_half_to_even),
-        cmocka_unit_test(json_floats_change_form_where_gos_encoder_does),
-        cmocka_unit_test(plain_is_f_in_the_middle_and_e_outside),
-        cmocka_unit_test(a_row_is_its_values_one_by_one),
-        cmocka_unit_test(shortest_is_exact_and_shortest),
+        cmocka_unit_test(json_float_notation_matches_go),
+        cmocka_unit_test(plain_format_is_fixed_for_mid_range_values),
+        cmocka_unit_test(prefixed_batch_matches_single_values),
+        cmocka_unit_test(shortest_format_round_trips_and_is_minimal),
         cmocka_unit_test(floats_parse_to_the_nearest_double),
-        cmocka_unit_test(what_is_no_float_is_refused),
-        cmocka_unit_test(too_large_is_infinite_and_says_so),
+        cmocka_unit_test(malformed_floats_are_rejected),
+        cmocka_unit_test(float_overflow_returns_infinity_and_range_error),
         cmocka_unit_test(integers_parse_in_full_range_and_not_beyond),
         cmocka_unit_test(base_zero_reads_go_literals),
-        cmocka_unit_test(booleans_are_those_of_strconv),
+        cmocka_unit_test(booleans_parse_as_in_strconv),
         cmocka_unit_test(
             shortest_is_nearest_beside_powers_of_two_and_where_an_end_of_the_interval_is_short),
-        cmocka_unit_test(whole_numbers_of_every_length_are_printfs),
-        cmocka_unit_test(capitals_and_the_rarer_bases_are_gos_too),
+        cmocka_unit_test(integers_of_every_length_match_printf),
+        cmocka_unit_test(upper_case_and_uncommon_bases_match_go),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the pseudorandom number generator against reference values. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +9,7 @@
 
 #include <string.h>
 
-static void matches_the_published_generator(void **state)
+static void output_matches_reference_xoshiro256(void **state)
 {
     (void)state;
     /* xoshiro256** from the state 1, 2, 3, 4 */
@@ -34,7 +35,7 @@ static void equal_seeds_replay_and_others_differ(void **state)
     assert_int_equal(same, 0);
 }
 
-static void below_covers_its_range_evenly(void **state)
+static void bounded_integers_are_uniform(void **state)
 {
     (void)state;
     struct rng r;
@@ -52,7 +53,7 @@ static void below_covers_its_range_evenly(void **state)
         assert_true(rng_below(&r, UINT64_MAX) < UINT64_MAX);
 }
 
-static void unit_is_below_one(void **state)
+static void unit_value_is_below_one(void **state)
 {
     (void)state;
     struct rng r;
@@ -66,7 +67,7 @@ static void unit_is_below_one(void **state)
     assert_true(sum > 4800 && sum < 5200);
 }
 
-static void bytes_fill_exactly(void **state)
+static void random_bytes_fill_exactly_the_buffer(void **state)
 {
     (void)state;
     struct rng r;
@@ -78,7 +79,7 @@ static void bytes_fill_exactly(void **state)
     assert_memory_not_equal(out, zero, 20);
 }
 
-static void a_seed_is_spread_by_splitmix64_and_all_of_the_state_counts(void **state)
+static void seed_expands_by_splitmix64_and_whole_state_is_used(void **state)
 {
     (void)state;
     const struct rng want = { { 0xE220A8397B1DCDAF, 0x6E789E6AA1B965F4, 0x06C45D188009454F,
@@ -92,11 +93,12 @@ static void a_seed_is_spread_by_splitmix64_and_all_of_the_state_counts(void **st
     assert_true(rng_u64(&r) == 2904607092377533576);
 }
 
-static void everything_is_made_of_the_same_numbers(void **state)
+static void derived_values_come_from_the_same_sequence(void **state)
 {
     (void)state;
-    const uint64_t n =
-        (UINT64_C(1) << 63) + 1; /* nearly half of all numbers would make it biased */
+
+    /* With this bound, almost half of all numbers must be rejected to avoid bias. */
+    const uint64_t n = (UINT64_C(1) << 63) + 1;
     struct rng r, model;
     rng_seed(&r, 4);
     rng_seed(&model, 4);
@@ -119,13 +121,13 @@ static void everything_is_made_of_the_same_numbers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(matches_the_published_generator),
+        cmocka_unit_test(output_matches_reference_xoshiro256),
         cmocka_unit_test(equal_seeds_replay_and_others_differ),
-        cmocka_unit_test(below_covers_its_range_evenly),
-        cmocka_unit_test(unit_is_below_one),
-        cmocka_unit_test(bytes_fill_exactly),
-        cmocka_unit_test(a_seed_is_spread_by_splitmix64_and_all_of_the_state_counts),
-        cmocka_unit_test(everything_is_made_of_the_same_numbers),
+        cmocka_unit_test(bounded_integers_are_uniform),
+        cmocka_unit_test(unit_value_is_below_one),
+        cmocka_unit_test(random_bytes_fill_exactly_the_buffer),
+        cmocka_unit_test(seed_expands_by_splitmix64_and_whole_state_is_used),
+        cmocka_unit_test(derived_values_come_from_the_same_sequence),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

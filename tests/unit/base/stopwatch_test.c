@@ -1,4 +1,4 @@
-/* A stopwatch over a clock that the test sets. */
+/* Tests the stopwatch with a fake monotonic clock. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,14 +12,14 @@
 
 static struct timespec monotonic;
 
-/* In place of libc's. */
+/* Replaces the libc function. */
 int clock_gettime(clockid_t clock, struct timespec *t)
 {
     *t = clock == CLOCK_MONOTONIC ? monotonic : (struct timespec){ 0 };
     return 0;
 }
 
-static void it_tells_the_seconds_that_the_monotonic_clock_has_gone_on(void **state)
+static void stopwatch_reports_elapsed_monotonic_seconds(void **state)
 {
     (void)state;
     monotonic = (struct timespec){ 7, 750000000 };
@@ -32,7 +32,7 @@ static void it_tells_the_seconds_that_the_monotonic_clock_has_gone_on(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(it_tells_the_seconds_that_the_monotonic_clock_has_gone_on),
+        cmocka_unit_test(stopwatch_reports_elapsed_monotonic_seconds),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

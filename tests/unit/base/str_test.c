@@ -1,3 +1,4 @@
+/* Tests string slices and the ASCII character classes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +9,7 @@
 
 static const struct str nothing = { NULL, 0 };
 
-static void empty_slices_may_have_no_pointer(void **state)
+static void empty_slice_may_have_null_pointer(void **state)
 {
     (void)state;
     assert_true(str_eq(nothing, STR("")));
@@ -32,7 +33,7 @@ static void comparison_is_bytewise_and_shorter_first(void **state)
     assert_int_equal(str_cmp(STR("a\0b"), STR("a\0c")), -1);
 }
 
-static void split_gives_every_piece_and_ends(void **state)
+static void split_returns_every_field_and_terminates(void **state)
 {
     (void)state;
     struct str rest = STR("a,,b,"), piece;
@@ -88,7 +89,7 @@ static void case_is_ascii_only(void **state)
     assert_int_equal(ascii_upper('['), '[');
 }
 
-static void ascii_classes_hold_for_every_byte(void **state)
+static void ascii_classes_are_correct_for_every_byte(void **state)
 {
     (void)state;
     for (int i = 0; i < 256; i++) {
@@ -124,7 +125,7 @@ static void hash_depends_on_every_byte_and_the_length(void **state)
     }
 }
 
-static void lists_are_searched_from_the_front_and_sorted_without_repeats(void **state)
+static void list_search_finds_first_and_sort_removes_duplicates(void **state)
 {
     (void)state;
     static const char *const words[] = { "a", "", NULL };
@@ -140,7 +141,7 @@ static void lists_are_searched_from_the_front_and_sorted_without_repeats(void **
     assert_int_equal(str_sort_unique(v, 5, 2), 2);
 }
 
-static void letters_change_case_and_digits_have_their_values_for_every_byte(void **state)
+static void case_and_hex_values_are_correct_for_every_byte(void **state)
 {
     (void)state;
     for (int i = 0; i < 256; i++) {
@@ -154,7 +155,7 @@ static void letters_change_case_and_digits_have_their_values_for_every_byte(void
     }
 }
 
-static void texts_of_one_byte_and_lists_of_two_are_no_exception(void **state)
+static void one_byte_strings_and_two_element_lists_work(void **state)
 {
     (void)state;
     struct str two[] = { STR("b"), STR("a") };
@@ -174,18 +175,18 @@ static void texts_of_one_byte_and_lists_of_two_are_no_exception(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(empty_slices_may_have_no_pointer),
+        cmocka_unit_test(empty_slice_may_have_null_pointer),
         cmocka_unit_test(comparison_is_bytewise_and_shorter_first),
-        cmocka_unit_test(split_gives_every_piece_and_ends),
+        cmocka_unit_test(split_returns_every_field_and_terminates),
         cmocka_unit_test(slices_are_clipped),
         cmocka_unit_test(trimming_stops_at_the_first_other_byte),
         cmocka_unit_test(finding_works_from_both_ends),
         cmocka_unit_test(case_is_ascii_only),
-        cmocka_unit_test(ascii_classes_hold_for_every_byte),
+        cmocka_unit_test(ascii_classes_are_correct_for_every_byte),
         cmocka_unit_test(hash_depends_on_every_byte_and_the_length),
-        cmocka_unit_test(lists_are_searched_from_the_front_and_sorted_without_repeats),
-        cmocka_unit_test(letters_change_case_and_digits_have_their_values_for_every_byte),
-        cmocka_unit_test(texts_of_one_byte_and_lists_of_two_are_no_exception),
+        cmocka_unit_test(list_search_finds_first_and_sort_removes_duplicates),
+        cmocka_unit_test(case_and_hex_values_are_correct_for_every_byte),
+        cmocka_unit_test(one_byte_strings_and_two_element_lists_work),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

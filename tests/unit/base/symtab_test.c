@@ -1,3 +1,4 @@
+/* Tests string interning and reference counting. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,7 +10,7 @@
 
 #include <stdio.h>
 
-static void equal_bytes_give_equal_numbers(void **state)
+static void equal_strings_have_equal_symbols(void **state)
 {
     (void)state;
     struct symtab *t = symtab_new();
@@ -35,7 +36,7 @@ static void the_empty_string_is_zero_and_uncounted(void **state)
     symtab_free(t);
 }
 
-static void the_last_release_frees_and_numbers_are_reused(void **state)
+static void last_release_frees_symbol_for_reuse(void **state)
 {
     (void)state;
     struct symtab *t = symtab_new();
@@ -49,7 +50,7 @@ static void the_last_release_frees_and_numbers_are_reused(void **state)
     symtab_free(t);
 }
 
-static void random_use_agrees_with_counts(void **state)
+static void random_operations_match_reference_counts(void **state)
 {
     (void)state;
     enum { NAMES = 300 };
@@ -79,7 +80,7 @@ static void random_use_agrees_with_counts(void **state)
     symtab_free(t);
 }
 
-static void every_free_number_is_used_before_a_new_one_and_entries_show_the_counts(void **state)
+static void free_symbols_are_reused_first_and_counts_are_exposed(void **state)
 {
     (void)state;
     struct symtab *t = symtab_new();
@@ -103,11 +104,11 @@ static void every_free_number_is_used_before_a_new_one_and_entries_show_the_coun
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(equal_bytes_give_equal_numbers),
+        cmocka_unit_test(equal_strings_have_equal_symbols),
         cmocka_unit_test(the_empty_string_is_zero_and_uncounted),
-        cmocka_unit_test(the_last_release_frees_and_numbers_are_reused),
-        cmocka_unit_test(random_use_agrees_with_counts),
-        cmocka_unit_test(every_free_number_is_used_before_a_new_one_and_entries_show_the_counts),
+        cmocka_unit_test(last_release_frees_symbol_for_reuse),
+        cmocka_unit_test(random_operations_match_reference_counts),
+        cmocka_unit_test(free_symbols_are_reused_first_and_counts_are_exposed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests UTF-8 decoding and encoding, Unicode properties and Go-style quoting. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -24,7 +25,7 @@ static void every_rune_round_trips(void **state)
     buf_deinit(&b);
 }
 
-static void what_is_no_rune_is_written_as_the_replacement(void **state)
+static void invalid_code_point_encodes_as_replacement_char(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -34,7 +35,7 @@ static void what_is_no_rune_is_written_as_the_replacement(void **state)
     buf_deinit(&b);
 }
 
-static void bad_bytes_stand_alone(void **state)
+static void invalid_bytes_decode_one_at_a_time(void **state)
 {
     (void)state;
     static const struct {
@@ -66,7 +67,7 @@ static void bad_bytes_stand_alone(void **state)
     assert_int_equal(size, 1);
 }
 
-static void replacing_keeps_what_is_good(void **state)
+static void replacing_invalid_bytes_keeps_valid_text(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -85,7 +86,7 @@ static void prefixes_count_runes(void **state)
     assert_int_equal(utf8_prefix(STR("ab"), 0).n, 0);
 }
 
-static void printable_is_unicode_15_as_in_go(void **state)
+static void printable_runes_match_go(void **state)
 {
     (void)state;
     const rune yes[] = { ' ',    '~',    0xA1,    0xE9,        0x2603, 0x1F600,
@@ -98,7 +99,7 @@ static void printable_is_unicode_15_as_in_go(void **state)
         assert_false(rune_is_printable(no[i]));
 }
 
-static void white_space_is_the_property(void **state)
+static void white_space_matches_unicode_property(void **state)
 {
     (void)state;
     size_t count = 0;
@@ -110,7 +111,7 @@ static void white_space_is_the_property(void **state)
     assert_false(rune_is_white_space(0x200B));
 }
 
-static void quoting_is_strconvs(void **state)
+static void quoting_matches_strconv(void **state)
 {
     (void)state;
     static const struct {
@@ -152,7 +153,7 @@ static void unquoting_reads_every_escape(void **state)
     buf_deinit(&b);
 }
 
-static void what_is_not_quoted_is_refused(void **state)
+static void malformed_literal_is_rejected(void **state)
 {
     (void)state;
     static const char *const bad[] = {
@@ -171,7 +172,7 @@ static void what_is_not_quoted_is_refused(void **state)
     buf_deinit(&b);
 }
 
-static void a_rune_that_is_cut_or_has_a_wrong_byte_is_invalid_wherever_it_stands(void **state)
+static void truncated_or_corrupt_rune_is_invalid_at_any_offset(void **state)
 {
     (void)state;
     static const char *const runes[] = { "é", "☃", "\U0001F600" };
@@ -194,7 +195,7 @@ static void a_rune_that_is_cut_or_has_a_wrong_byte_is_invalid_wherever_it_stands
     assert_false(utf8_valid(STR("\xed\xbf\xbf")));
 }
 
-static void as_many_runes_are_printable_as_unicode_15_has(void **state)
+static void printable_rune_count_matches_unicode_15(void **state)
 {
     (void)state;
     size_t count = 0;
@@ -203,7 +204,7 @@ static void as_many_runes_are_printable_as_unicode_15_has(void **state)
     assert_int_equal(count, 149014 - 16); /* graphic characters, without the spaces beyond ASCII */
 }
 
-static void white_space_of_any_width_is_trimmed_and_the_replacement_itself_is_good(void **state)
+static void trim_handles_wide_spaces_and_u_fffd_is_valid(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -215,7 +216,7 @@ static void white_space_of_any_width_is_trimmed_and_the_replacement_itself_is_go
     buf_deinit(&b);
 }
 
-static void a_character_has_single_quotes_and_a_long_text_is_cut_as_an_error_is(void **state)
+static void rune_uses_single_quotes_and_long_text_is_truncated(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -243,19 +244,19 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_rune_round_trips),
-        cmocka_unit_test(what_is_no_rune_is_written_as_the_replacement),
-        cmocka_unit_test(bad_bytes_stand_alone),
-        cmocka_unit_test(replacing_keeps_what_is_good),
+        cmocka_unit_test(invalid_code_point_encodes_as_replacement_char),
+        cmocka_unit_test(invalid_bytes_decode_one_at_a_time),
+        cmocka_unit_test(replacing_invalid_bytes_keeps_valid_text),
         cmocka_unit_test(prefixes_count_runes),
-        cmocka_unit_test(printable_is_unicode_15_as_in_go),
-        cmocka_unit_test(white_space_is_the_property),
-        cmocka_unit_test(quoting_is_strconvs),
+        cmocka_unit_test(printable_runes_match_go),
+        cmocka_unit_test(white_space_matches_unicode_property),
+        cmocka_unit_test(quoting_matches_strconv),
         cmocka_unit_test(unquoting_reads_every_escape),
-        cmocka_unit_test(what_is_not_quoted_is_refused),
-        cmocka_unit_test(a_rune_that_is_cut_or_has_a_wrong_byte_is_invalid_wherever_it_stands),
-        cmocka_unit_test(as_many_runes_are_printable_as_unicode_15_has),
-        cmocka_unit_test(white_space_of_any_width_is_trimmed_and_the_replacement_itself_is_good),
-        cmocka_unit_test(a_character_has_single_quotes_and_a_long_text_is_cut_as_an_error_is),
+        cmocka_unit_test(malformed_literal_is_rejected),
+        cmocka_unit_test(truncated_or_corrupt_rune_is_invalid_at_any_offset),
+        cmocka_unit_test(printable_rune_count_matches_unicode_15),
+        cmocka_unit_test(trim_handles_wide_spaces_and_u_fffd_is_valid),
+        cmocka_unit_test(rune_uses_single_quotes_and_long_text_is_truncated),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

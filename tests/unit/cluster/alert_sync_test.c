@@ -1,4 +1,5 @@
-/* Replicas with stores of alerts, connected by queues: what one has, all get, and nothing is sent without need. */
+/* Tests the alert sync with replicas that are connected by queues. Every replica must obtain every
+ * alert without unnecessary messages. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -137,7 +138,7 @@ static void step(size_t i, const struct alert_sync_event *ev)
     }
 }
 
-static void news(size_t i, struct str bytes)
+static void records(size_t i, struct str bytes)
 {
     for (size_t at = 0; at + 24 <= bytes.n; at += 24)
         put(i, get_le64(bytes.p + at), (wall_ms)get_le64(bytes.p + at + 8),
@@ -153,7 +154,7 @@ static void mail_free(struct mail *m)
     mem_free(u.out);
 }
 
-/* Time passes in steps of 100 ms; mail arrives in the step after. */
+/* Advances time in steps of 100 ms. Messages arrive in the following step. */
 static void pass(int64_t ms)
 {
     for (int64_t t = 0; t < ms; t += 100) {
@@ -162,8 +163,8 @@ static void pass(int64_t ms)
         size_t n = mails_count;
         for (size_t k = 0; k < n; k++) {
             struct mail m = mails[k];
-            if (sides[m.to].up && str_eq(m.key, STR(ALERT_SYNC_NEWS))) {
-                news(m.to, m.bytes);
+            if (sides[m.to].up && str_eq(m.key, STR(ALERT_SYNC_RECORDS))) {
+                records(m.to, m.bytes);
             } else if (sides[m.to].up) {
                 assert_true(alert_sync_key(m.key));
                 struct alert_sync_event ev = { .kind = ALERT_SYNC_MESSAGE,
@@ -234,7 +235,7 @@ static uint64_t fp(unsigned i)
     return (uint64_t)i * 0x9e3779b97f4a7c15u;
 }
 
-static void what_one_has_all_get(void **state)
+static void alerts_of_one_replica_reach_all(void **state)
 {
     (void)state;
     begin(3);
@@ -251,7 +252,9 @@ static void equal_replicas_exchange_digests_only(void **state)
     begin(2);
     for (unsigned i = 0; i < 5000; i++) {
         put(0, fp(i), wall + 3000000, wall);
-        put(1, fp(i), wall + 3000000 + i, wall + 1 + i); /* times differ: no reason to talk */
+
+        /* Different times alone cause no traffic. */
+        put(1, fp(i), wall + 3000000 + i, wall + 1 + i);
     }
     pass(10 * ALERT_SYNC_INTERVAL_MS);
     assert_int_equal(
@@ -283,14 +286,14 @@ static void a_missed_resolution_is_fetched(void **state)
     put(0, fp(1), wall + 300000, wall);
     put(1, fp(1), wall + 300000, wall);
     pass(ALERT_SYNC_INTERVAL_MS);
-    put(0, fp(1), wall, wall + 5); /* resolved now, and the news was lost */
+    put(0, fp(1), wall, wall + 5); /* The alert resolves now, and the broadcast is lost. */
     pass(2 * ALERT_SYNC_INTERVAL_MS);
     struct alert_sync_entry e = { 0 };
     assert_true(lookup(&sides[1], fp(1), &e));
     assert_true(resolved(&e));
 }
 
-static void what_is_resent_to_one_does_not_expire_at_the_others(void **state)
+static void resend_to_one_replica_prevents_expiry_on_others(void **state)
 {
     (void)state;
     begin(3);
@@ -312,7 +315,7 @@ static void what_is_resent_to_one_does_not_expire_at_the_others(void **state)
     assert_in_range(counter_get(&sides[1].stats.alerts_fetched), 50 * 4, 50 * 9);
 }
 
-static void two_peers_are_not_asked_for_the_same(void **state)
+static void alert_is_fetched_from_only_one_peer(void **state)
 {
     (void)state;
     begin(3);
@@ -325,7 +328,7 @@ static void two_peers_are_not_asked_for_the_same(void **state)
     assert_int_equal(counter_get(&sides[2].stats.alerts_fetched), 500);
 }
 
-static void a_newcomer_does_not_wait_for_the_round_and_work_is_sliced(void **state)
+static void new_peer_syncs_immediately_in_slices(void **state)
 {
     (void)state;
     begin(2);
@@ -342,8 +345,8 @@ static void a_newcomer_does_not_wait_for_the_round_and_work_is_sliced(void **sta
     assert_true(steps > 20000 / 256); /* no step served more than a slice */
 }
 
-/* One that is back under its old name is a member for the others a moment after they are for it. */
-static void who_asked_before_it_was_known_asks_again_when_it_is(void **state)
+/* A node that rejoins under its old name sees its peers slightly before they see it. */
+static void dropped_digest_is_resent_once_peer_knows_sender(void **state)
 {
     (void)state;
     begin(2);
@@ -354,32 +357,33 @@ static void who_asked_before_it_was_known_asks_again_when_it_is(void **state)
     put(0, fp(1), wall, wall);
     meet(1, 0, ALERT_SYNC_PEER_UP);
     pass(1500);
-    assert_int_equal(counter_get(&sides[0].stats.refused), 1);
+    assert_int_equal(counter_get(&sides[0].stats.rejected), 1);
     const uint64_t sent = counter_get(&sides[1].stats.digests_sent);
     meet(0, 1, ALERT_SYNC_PEER_UP);
     pass(2000);
     struct alert_sync_entry e = { 0 };
     assert_true(lookup(&sides[1], fp(1), &e) && resolved(&e));
     put(0, fp(2), wall + 300000, wall);
-    step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY });
+    step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED });
     pass(2000);
     assert_int_equal(counter_get(&sides[1].stats.digests_sent),
-                     sent + 2); /* until the answer has come */
+                     sent + 2); /* The digest is repeated only until a response arrives. */
 }
 
-/* It has not seen the other go, and what waited for it says nothing of now. */
-static void so_does_one_that_slept_until_it_was_taken_for_dead(void **state)
+/* The suspended node never saw its peer leave, and the messages that were queued for it are stale.
+ */
+static void digest_is_resent_after_suspension(void **state)
 {
     (void)state;
     begin(2);
     put(0, fp(1), wall + 300000, wall);
     pass(ALERT_SYNC_INTERVAL_MS + 2000);
     put(0, fp(2), wall + 300000, wall);
-    step(1, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY });
+    step(1, &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED });
     pass(100); /* the list is on its way */
     meet(0, 1, ALERT_SYNC_PEER_DOWN);
     put(0, fp(3), wall + 300000, wall);
-    step(1, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY });
+    step(1, &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED });
     pass(500);
     assert_null(map64_get(&sides[1].alerts, fp(3)));
     meet(0, 1, ALERT_SYNC_PEER_UP);
@@ -389,7 +393,7 @@ static void so_does_one_that_slept_until_it_was_taken_for_dead(void **state)
     assert_int_equal(mails_count, 0);
 }
 
-static void strangers_and_damage_are_refused(void **state)
+static void unknown_senders_and_malformed_messages_are_rejected(void **state)
 {
     (void)state;
     begin(2);
@@ -405,10 +409,10 @@ static void strangers_and_damage_are_refused(void **state)
                                            .bytes = str_of(bad[i], n[i]) };
             step(0, &ev);
         }
-    assert_int_equal(counter_get(&sides[0].stats.refused), ARRAY_LEN(bad) * ARRAY_LEN(keys));
+    assert_int_equal(counter_get(&sides[0].stats.rejected), ARRAY_LEN(bad) * ARRAY_LEN(keys));
 }
 
-static void nobody_is_asked_when_alone(void **state)
+static void single_node_sends_no_digest(void **state)
 {
     (void)state;
     begin(2);
@@ -421,8 +425,9 @@ static void nobody_is_asked_when_alone(void **state)
 
 /* ---- One replica, r0, and messages by hand ---- */
 
-/* From r1, of round 9: `hashes` words of zero, then these. */
-static void tell(const char *key, size_t hashes, const uint64_t *words, size_t n)
+/* Delivers a message from r1 for round 9, which consists of `hashes` zero words followed by
+ * `words`. */
+static void deliver_message(const char *key, size_t hashes, const uint64_t *words, size_t n)
 {
     struct buf b = { 0 };
     buf_str(&b, STR("\1\2r1\x09\0\0\0"));
@@ -434,7 +439,7 @@ static void tell(const char *key, size_t hashes, const uint64_t *words, size_t n
     buf_deinit(&b);
 }
 
-/* The bytes of the one message of its next step; empty: there is none. */
+/* Runs a step and returns its only message, or an empty string if there is none. */
 static struct str next_message(enum alert_sync_event_kind kind, const char *key)
 {
     step(0, &(struct alert_sync_event){ .kind = kind });
@@ -448,10 +453,10 @@ static void the_mix_is_splitmix64(void **state)
     (void)state;
     assert_int_equal(alert_sync_mix(0, true), 0xe220a8397b1dcdaf);
     assert_int_equal(alert_sync_mix(0, false), 0x6e789e6aa1b965f4);
-    assert_false(alert_sync_key(STR(ALERT_SYNC_NEWS)));
+    assert_false(alert_sync_key(STR(ALERT_SYNC_RECORDS)));
 }
 
-static void an_alert_is_asked_for_if_it_is_unknown_ends_otherwise_or_would_run_out(void **state)
+static void unknown_changed_or_expiring_alert_is_fetched(void **state)
 {
     (void)state;
     enum { UNKNOWN = INT32_MIN, SOON = 2 * ALERT_SYNC_INTERVAL_MS, OLD = -ALERT_SYNC_RECENT_MS };
@@ -475,21 +480,21 @@ static void an_alert_is_asked_for_if_it_is_unknown_ends_otherwise_or_would_run_o
             put(0, i, wall + cases[i].ours, 100);
         for (int again = 0; again < 3; again++) { /* once in a round */
             if (again == 2)
-                (void)next_message(ALERT_SYNC_HURRY, ALERT_SYNC_DIGEST);
-            tell(ALERT_SYNC_LIST, 0,
-                 (uint64_t[]){ i, (uint64_t)(wall + cases[i].theirs),
-                               (uint64_t)(100 + cases[i].newer) },
-                 3);
+                (void)next_message(ALERT_SYNC_RESUMED, ALERT_SYNC_DIGEST);
+            deliver_message(ALERT_SYNC_LIST, 0,
+                            (uint64_t[]){ i, (uint64_t)(wall + cases[i].theirs),
+                                          (uint64_t)(100 + cases[i].newer) },
+                            3);
             assert_int_equal(sides[0].out.count, cases[i].asked && again != 1);
         }
         assert_true(!cases[i].asked || (sides[0].out.msgs[0].bytes.n == 16 &&
                                         get_le64(sides[0].out.msgs[0].bytes.p + 8) == i));
     }
     assert_true(counter_get(&sides[0].stats.fetches_sent) == 12 &&
-                counter_get(&sides[0].stats.refused) == 0);
+                counter_get(&sides[0].stats.rejected) == 0);
 }
 
-static void a_digest_names_what_ends_within_two_rounds_or_six_among_more_than_sixteen(void **state)
+static void digest_lists_alerts_expiring_within_two_or_six_rounds(void **state)
 {
     (void)state;
     struct alert_sync_out out = { 0 };
@@ -505,7 +510,7 @@ static void a_digest_names_what_ends_within_two_rounds_or_six_among_more_than_si
                 &out);
         alert_sync_out_reset(&out);
         alert_sync_step(sides[0].sync, now, wall,
-                        &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY }, &out);
+                        &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED }, &out);
         alert_sync_step(sides[0].sync, now, wall,
                         &(struct alert_sync_event){ .kind = ALERT_SYNC_TIMER }, &out);
         assert_int_equal(out.count, peers < 16 ? peers : 16);
@@ -520,15 +525,15 @@ static void a_digest_names_what_ends_within_two_rounds_or_six_among_more_than_si
     alert_sync_out_deinit(&out);
 }
 
-static void of_what_would_run_out_only_that_is_listed_which_is_newer_and_lasts_longer(void **state)
+static void expiring_alert_is_listed_only_if_newer_and_longer(void **state)
 {
     (void)state;
     begin(2);
     for (uint64_t i = 1; i <= 3; i++)
-        put(0, i, 50, 50); /* long over: in no hash */
+        put(0, i, 50, 50); /* These resolved too long ago to be in any hash. */
     put(0, UINT64_MAX, wall + 1000, 50);
-    tell(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS,
-         (uint64_t[]){ 1, 50, 49, 2, 49, 50, 3, 49, 49, 4, 1, 1, UINT64_MAX, 1, 1 }, 15);
+    deliver_message(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS,
+                    (uint64_t[]){ 1, 50, 49, 2, 49, 50, 3, 49, 49, 4, 1, 1, UINT64_MAX, 1, 1 }, 15);
     const struct str list = next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST);
     assert_true(list.n == 8 + 48 && get_le32(list.p + 4) == 9 &&
                 get_le64(list.p + 8) == UINT64_MAX && get_le64(list.p + 32) == 3);
@@ -537,14 +542,14 @@ static void of_what_would_run_out_only_that_is_listed_which_is_newer_and_lasts_l
     assert_true(mono_before(now, alert_sync_deadline(sides[0].sync)));
 }
 
-static void lists_are_cut_into_slices_and_a_bucket_of_thousands_short(void **state)
+static void lists_are_sliced_and_huge_buckets_truncated(void **state)
 {
     (void)state;
     begin(2);
     for (uint64_t i = 0; i < 4096 + 8193; i++)
         put(0, (uint64_t)(i >= 4096) << 56 | i, wall + 99999, 50);
-    for (int twice = 0; twice < 2; twice++) { /* a newer digest begins anew */
-        tell(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS, NULL, 0);
+    for (int twice = 0; twice < 2; twice++) { /* A newer digest restarts the job. */
+        deliver_message(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS, NULL, 0);
         assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST).n, 8 + 24 * 4096);
     }
     assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST).n, 8 + 24 * 8192);
@@ -552,7 +557,7 @@ static void lists_are_cut_into_slices_and_a_bucket_of_thousands_short(void **sta
     assert_true(mono_before(now, alert_sync_deadline(sides[0].sync)));
 }
 
-static void messages_are_taken_up_to_their_bounds_and_eight_fetches_served_in_order(void **state)
+static void message_limits_hold_and_fetches_are_served_in_order(void **state)
 {
     (void)state;
     static const struct {
@@ -562,30 +567,30 @@ static void messages_are_taken_up_to_their_bounds_and_eight_fetches_served_in_or
                    { ALERT_SYNC_LIST, 3 * 8192, 3 },
                    { ALERT_SYNC_FETCH, 8192, 1 } };
     begin(2);
-    const struct counter *refused = &sides[0].stats.refused;
+    const struct counter *refused = &sides[0].stats.rejected;
     for (size_t i = 0; i < ARRAY_LEN(bounds); i++)
         for (size_t more = 0; more < 2; more++) {
-            tell(bounds[i].key, bounds[i].most + more * bounds[i].each, NULL, 0);
+            deliver_message(bounds[i].key, bounds[i].most + more * bounds[i].each, NULL, 0);
             assert_int_equal(counter_get(refused), i + more);
         }
     meet(0, 1, ALERT_SYNC_PEER_DOWN); /* with its jobs */
     meet(0, 1, ALERT_SYNC_PEER_UP);
-    tell(ALERT_SYNC_FETCH, 0, NULL, 0);
+    deliver_message(ALERT_SYNC_FETCH, 0, NULL, 0);
     for (uint64_t round = 0; round < 2; round++) {
         for (uint64_t i = 1; i <= 9; i++) {
             put(0, i, wall + 99999, 50);
-            tell(ALERT_SYNC_FETCH, 256, &i, 1);
+            deliver_message(ALERT_SYNC_FETCH, 256, &i, 1);
         }
         for (uint64_t i = 1; i <= 8; i++) {
-            assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).n,
-                             0); /* a slice of those it has not */
-            assert_int_equal(get_le64(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).p), i);
+            assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_RECORDS).n,
+                             0); /* This slice contains only alerts that the replica lacks. */
+            assert_int_equal(get_le64(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_RECORDS).p), i);
         }
         assert_int_equal(counter_get(refused), 5 + round);
     }
 }
 
-static void peers_that_wait_are_served_in_turn(void **state)
+static void peers_are_served_round_robin(void **state)
 {
     (void)state;
     char fetch[] = "\1\2r?\0\0\0\0\7\0\0\0\0\0\0";
@@ -598,14 +603,14 @@ static void peers_that_wait_are_served_in_turn(void **state)
                                             .key = STR(ALERT_SYNC_FETCH),
                                             .bytes = str_of(fetch, sizeof fetch) });
     }
-    while (next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).n)
+    while (next_message(ALERT_SYNC_TIMER, ALERT_SYNC_RECORDS).n)
         buf_str(&order, sides[0].out.msgs[0].to);
     assert_string_equal(order.p, "r1r2r3r1r2r3r1");
     assert_int_equal(counter_get(&sides[0].stats.alerts_served), 7);
     buf_deinit(&order);
 }
 
-static void what_would_run_out_is_looked_at_4096_at_a_time(void **state)
+static void expiring_alerts_are_checked_4096_per_step(void **state)
 {
     (void)state;
     static uint64_t entries[3 * 4097];
@@ -614,12 +619,12 @@ static void what_would_run_out_is_looked_at_4096_at_a_time(void **state)
         put(0, i + 1, 50, 50);
         entries[3 * i] = i + 1;
     }
-    tell(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS, entries, ARRAY_LEN(entries));
+    deliver_message(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS, entries, ARRAY_LEN(entries));
     assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST).n, 8 + 24 * 4096);
     assert_int_equal(get_le64(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST).p + 8), 4097);
 }
 
-static void of_many_peers_each_is_asked_as_often_and_names_have_255_bytes_at_most(void **state)
+static void peers_are_sampled_evenly_and_names_are_limited(void **state)
 {
     (void)state;
     enum { PEERS = 32, ROUNDS = 400 };
@@ -634,7 +639,7 @@ static void of_many_peers_each_is_asked_as_often_and_names_have_255_bytes_at_mos
     for (unsigned round = 0; round < ROUNDS; round++) {
         alert_sync_out_reset(&out);
         alert_sync_step(sides[0].sync, now, wall,
-                        &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY }, &out);
+                        &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED }, &out);
         for (size_t i = 0; i < out.count; i++) {
             assert_in_range(out.msgs[i].to.n, 256 - PEERS, 255);
             times[255 - out.msgs[i].to.n]++;
@@ -654,7 +659,7 @@ static bool encode_long(void *arg, uint64_t fingerprint, struct buf *out)
     return true;
 }
 
-static void records_are_cut_at_128_kib_whatever_the_list_of_messages_holds_already(void **state)
+static void record_messages_are_split_at_128_kib(void **state)
 {
     (void)state;
     static const uint64_t sizes[] = { (128 << 10) - 1, 1, 5 };
@@ -672,9 +677,9 @@ static void records_are_cut_at_128_kib_whatever_the_list_of_messages_holds_alrea
         buf_le64(&fetch, sizes[i]);
     const struct alert_sync_event events[] = {
         { ALERT_SYNC_PEER_UP, .name = STR("r1") },
-        { .kind = ALERT_SYNC_HURRY },
+        { .kind = ALERT_SYNC_RESUMED },
         { ALERT_SYNC_MESSAGE, .key = STR(ALERT_SYNC_FETCH), .bytes = buf_view(&fetch) },
-        { ALERT_SYNC_MESSAGE, .key = STR(ALERT_SYNC_NEWS), .bytes = buf_view(&fetch) },
+        { ALERT_SYNC_MESSAGE, .key = STR(ALERT_SYNC_RECORDS), .bytes = buf_view(&fetch) },
         { ALERT_SYNC_PEER_DOWN, .name = STR("unknown") },
         { .kind = ALERT_SYNC_TIMER },
         { .kind = ALERT_SYNC_TIMER },
@@ -683,7 +688,7 @@ static void records_are_cut_at_128_kib_whatever_the_list_of_messages_holds_alrea
         alert_sync_step(s, now, wall, &events[i], &out);
     assert_true(out.count == 3 && out.msgs[1].bytes.n == 128 << 10 &&
                 str_eq(out.msgs[2].bytes, STR("xxxxx")));
-    assert_true(str_starts(out.msgs[0].bytes, STR("\1\2r0")) && counter_get(&stats.refused) == 1);
+    assert_true(str_starts(out.msgs[0].bytes, STR("\1\2r0")) && counter_get(&stats.rejected) == 1);
     alert_sync_free(s);
     alert_sync_free(NULL);
     alert_sync_out_deinit(&out);
@@ -695,27 +700,27 @@ static void records_are_cut_at_128_kib_whatever_the_list_of_messages_holds_alrea
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        T(what_one_has_all_get),
+        T(alerts_of_one_replica_reach_all),
         T(equal_replicas_exchange_digests_only),
         T(only_buckets_that_differ_are_listed),
         T(a_missed_resolution_is_fetched),
-        T(what_is_resent_to_one_does_not_expire_at_the_others),
-        T(two_peers_are_not_asked_for_the_same),
-        T(a_newcomer_does_not_wait_for_the_round_and_work_is_sliced),
-        T(who_asked_before_it_was_known_asks_again_when_it_is),
-        T(so_does_one_that_slept_until_it_was_taken_for_dead),
-        T(strangers_and_damage_are_refused),
-        T(nobody_is_asked_when_alone),
+        T(resend_to_one_replica_prevents_expiry_on_others),
+        T(alert_is_fetched_from_only_one_peer),
+        T(new_peer_syncs_immediately_in_slices),
+        T(dropped_digest_is_resent_once_peer_knows_sender),
+        T(digest_is_resent_after_suspension),
+        T(unknown_senders_and_malformed_messages_are_rejected),
+        T(single_node_sends_no_digest),
         T(the_mix_is_splitmix64),
-        T(an_alert_is_asked_for_if_it_is_unknown_ends_otherwise_or_would_run_out),
-        T(a_digest_names_what_ends_within_two_rounds_or_six_among_more_than_sixteen),
-        T(of_what_would_run_out_only_that_is_listed_which_is_newer_and_lasts_longer),
-        T(lists_are_cut_into_slices_and_a_bucket_of_thousands_short),
-        T(messages_are_taken_up_to_their_bounds_and_eight_fetches_served_in_order),
-        T(peers_that_wait_are_served_in_turn),
-        T(what_would_run_out_is_looked_at_4096_at_a_time),
-        T(of_many_peers_each_is_asked_as_often_and_names_have_255_bytes_at_most),
-        T(records_are_cut_at_128_kib_whatever_the_list_of_messages_holds_already),
+        T(unknown_changed_or_expiring_alert_is_fetched),
+        T(digest_lists_alerts_expiring_within_two_or_six_rounds),
+        T(expiring_alert_is_listed_only_if_newer_and_longer),
+        T(lists_are_sliced_and_huge_buckets_truncated),
+        T(message_limits_hold_and_fetches_are_served_in_order),
+        T(peers_are_served_round_robin),
+        T(expiring_alerts_are_checked_4096_per_step),
+        T(peers_are_sampled_evenly_and_names_are_limited),
+        T(record_messages_are_split_at_128_kib),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,8 +1,10 @@
-/* One keeper on a disk in memory, under a clock that goes from deadline to deadline. What it does is written down as a trace:
+/* A fixture that runs one alert engine on an in-memory file system, with a clock that jumps from
+ * deadline to deadline. The engine's effects are recorded as a trace:
  *
- *     @0 alert A fires; broadcast tocsin.alert; write(whole); ok; @1000 sync
+ *      @0 alert A fires; broadcast tocsin.alert; write(whole); ok; @1000 sync
  *
- * `@` is the time in ms. A job appears when it is handed out, a batch with the kinds of its records; `commit` is one that is synced. */
+ * `@` gives the time in milliseconds. A job appears when it is posted. A batch lists the kinds of
+ * its records, and is shown as `commit` if it is synced. */
 #ifndef TOCSIN_TESTS_UNIT_CLUSTER_ENGINE_FIXTURE_H
 #define TOCSIN_TESTS_UNIT_CLUSTER_ENGINE_FIXTURE_H
 
@@ -20,22 +22,24 @@
 
 enum { MAINTENANCE_MS = 1000000, RETENTION_MS = 1000000, HOUR_MS = 3600000, START_MS = 1000 };
 
-struct world {
+struct fixture {
     struct memfs *disk;
-    struct keeper_options options;
-    struct keeper *k;
+    struct alert_engine_options options;
+    struct alert_engine *k;
     int64_t now_ms, traced_ms;
-    struct keeper_job *jobs[KEEPER_JOBS]; /* handed out, oldest first: performed by run_job() */
+
+    /* Outstanding jobs, oldest first. run_job() performs them. */
+    struct engine_job *jobs[ENGINE_JOB_KINDS];
     size_t jobs_count;
-    uint64_t attempt, hear; /* the last that was asked for */
+    uint64_t attempt, pull_id; /* The IDs of the last attempt and of the last state pull. */
     size_t answers, broadcasts, steps;
-    struct buf trace, lines; /* lines: the texts that were logged */
-    struct buf said;         /* to the peers, last */
+    struct buf trace, lines;   /* lines: the texts that were logged */
+    struct buf last_broadcast; /* The last message to the peers. */
     struct arena arena;
 };
 
-struct question {
-    struct keeper_ask ask;
+struct test_request {
+    struct engine_request request;
     struct err err;
     char id[SILENCE_ID_TEXT];
     struct matcher matcher;
@@ -48,14 +52,14 @@ static inline struct wire_time wall_at(int64_t ms)
     return wire_time_add_ms((struct wire_time){ 1767225600, 0 }, ms);
 }
 
-static inline struct keeper_now now(const struct world *w)
+static inline struct engine_time now(const struct fixture *w)
 {
-    return (struct keeper_now){ { START_MS + w->now_ms }, wall_at(w->now_ms) };
+    return (struct engine_time){ { START_MS + w->now_ms }, wall_at(w->now_ms) };
 }
 
 /* ---- The trace ---- */
 
-static inline PRINTF_LIKE(2, 3) void trace(struct world *w, const char *fmt, ...)
+static inline PRINTF_LIKE(2, 3) void trace(struct fixture *w, const char *fmt, ...)
 {
     bool first = w->trace.n == 0;
     va_list ap;
@@ -68,7 +72,7 @@ static inline PRINTF_LIKE(2, 3) void trace(struct world *w, const char *fmt, ...
     va_end(ap);
 }
 
-static inline void forget(struct world *w)
+static inline void forget(struct fixture *w)
 {
     buf_reset(&w->trace);
 }
@@ -76,7 +80,7 @@ static inline void forget(struct world *w)
 #define EXPECT(w, text) (assert_string_equal(buf_view(&(w)->trace).p, text), forget(w))
 
 /* docs/formats/journal.md */
-static inline void trace_batch(struct world *w, const struct keeper_job *job)
+static inline void trace_batch(struct fixture *w, const struct engine_job *job)
 {
     static const char *const types[] = { "", "silence", "nflog", "", "timers", "trial" };
     static const char *const of_alerts[] = { "",      "whole", "times", "timer",
@@ -104,7 +108,7 @@ static inline void trace_batch(struct world *w, const struct keeper_job *job)
     buf_byte(&w->trace, ')');
 }
 
-static inline void trace_line(struct world *w, const struct keeper_effect *e)
+static inline void trace_line(struct fixture *w, const struct engine_effect *e)
 {
     static const char *const levels[] = { "DEBUG", "INFO", "WARN", "ERROR" };
     buf_printf(&w->lines, "%s\n", e->text);
@@ -117,52 +121,54 @@ static inline void trace_line(struct world *w, const struct keeper_effect *e)
                        f->kind == LOG_KIND_F64 ? f->u.f : (double)f->u.i);
 }
 
-static inline void perform_one(struct world *w, const struct keeper_effect *e)
+static inline void perform_one(struct fixture *w, const struct engine_effect *e)
 {
     static const char *const changes[] = { "created", "updated", "expired" };
     switch (e->kind) {
-    case KEEPER_ANSWER:
+    case ENGINE_EFFECT_RESPONSE:
         w->answers++;
-        trace(w, "%s%s", e->ask->ok ? "ok" : "refused: ", e->ask->ok ? "" : e->ask->err->text);
+        trace(w, "%s%s",
+              e->request->ok ? "ok" : "refused: ", e->request->ok ? "" : e->request->err->text);
         break;
-    case KEEPER_BROADCAST:
-    case KEEPER_RELAY:
-        w->broadcasts += e->kind == KEEPER_BROADCAST;
-        buf_reset(&w->said);
-        buf_str(&w->said, e->bytes);
-        trace(w, "%s %.*s", e->kind == KEEPER_RELAY ? "relay" : "broadcast", STR_ARG(e->key));
+    case ENGINE_EFFECT_BROADCAST:
+    case ENGINE_EFFECT_RELAY:
+        w->broadcasts += e->kind == ENGINE_EFFECT_BROADCAST;
+        buf_reset(&w->last_broadcast);
+        buf_str(&w->last_broadcast, e->bytes);
+        trace(w, "%s %.*s", e->kind == ENGINE_EFFECT_RELAY ? "relay" : "broadcast",
+              STR_ARG(e->key));
         break;
-    case KEEPER_DISK:
-        assert_true(w->jobs_count < KEEPER_JOBS);
+    case ENGINE_EFFECT_DISK_JOB:
+        assert_true(w->jobs_count < ENGINE_JOB_KINDS);
         w->jobs[w->jobs_count++] = e->job;
-        if (e->job->kind == KEEPER_WRITE)
+        if (e->job->kind == ENGINE_JOB_WRITE)
             trace_batch(w, e->job);
         else
-            trace(w, "%s", e->job->kind == KEEPER_SYNC ? "sync" : "snapshot");
+            trace(w, "%s", e->job->kind == ENGINE_JOB_SYNC ? "sync" : "snapshot");
         break;
-    case KEEPER_CHANGED:
+    case ENGINE_EFFECT_SILENCE:
         trace(w, "%s", changes[e->change.kind]);
         break;
-    case KEEPER_ALERT:
+    case ENGINE_EFFECT_ALERT:
         trace(w, "alert %.*s %s", STR_ARG(alert_label_value(e->alert, STR("instance"))),
               e->fires ? "fires" : "ended");
         if (!e->fires)
             buf_printf(&w->trace, " %lld", (long long)(e->ended - wire_time_to_ms(wall_at(0))));
         break;
-    case KEEPER_LOG:
+    case ENGINE_EFFECT_LOG:
         trace_line(w, e);
         break;
     }
 }
 
-static inline void perform(struct world *w)
+static inline void perform(struct fixture *w)
 {
-    struct keeper_out *out = keeper_out(w->k);
+    struct engine_output *out = alert_engine_output(w->k);
     for (const struct notify_effect *e = out->notify.v;
          out->notify.n && e < out->notify.v + out->notify.n; e++) {
-        if (e->kind == NOTIFY_HEAR)
-            w->hear = e->hear;
-        if (e->kind == NOTIFY_CLAIM)
+        if (e->kind == NOTIFY_SYNC)
+            w->pull_id = e->sync_id;
+        if (e->kind == NOTIFY_LEASE)
             trace(w, "claim");
         if (e->kind != NOTIFY_ATTEMPT)
             continue;
@@ -173,63 +179,64 @@ static inline void perform(struct world *w)
     }
     for (size_t i = 0; i < out->n; i++)
         perform_one(w, &out->v[i]);
-    keeper_out_reset(w->k);
+    alert_engine_output_reset(w->k);
 }
 
 /* ---- Time and the disk ---- */
 
-static inline void end_turn(struct world *w)
+static inline void end_turn(struct fixture *w)
 {
     perform(w);
-    keeper_flush(w->k, now(w));
+    alert_engine_flush(w->k, now(w));
     perform(w);
 }
 
-static inline void feed(struct world *w, struct dispatch_event ev)
+static inline void feed(struct fixture *w, struct dispatch_event ev)
 {
-    keeper_feed(w->k, now(w), &ev);
+    alert_engine_dispatch_event(w->k, now(w), &ev);
     end_turn(w);
 }
 
-static inline void step(struct world *w)
+static inline void step(struct fixture *w)
 {
     w->steps++;
-    keeper_step(w->k, now(w));
+    alert_engine_step(w->k, now(w));
     end_turn(w);
 }
 
-/* The oldest job is performed, and nobody knows yet. */
-static inline struct keeper_job *do_job(struct world *w)
+/* Performs the oldest job without reporting its completion to the engine. */
+static inline struct engine_job *do_job(struct fixture *w)
 {
-    struct keeper_job *job = w->jobs[0];
+    struct engine_job *job = w->jobs[0];
     assert_true(w->jobs_count > 0);
-    memmove(w->jobs, w->jobs + 1, --w->jobs_count * sizeof(struct keeper_job *));
-    while (keeper_job_step(job))
+    memmove(w->jobs, w->jobs + 1, --w->jobs_count * sizeof(struct engine_job *));
+    while (engine_job_step(job))
         continue;
     return job;
 }
 
-static inline void run_job(struct world *w)
+static inline void run_job(struct fixture *w)
 {
     if (w->jobs_count == 0)
         return;
-    keeper_job_done(w->k, now(w), do_job(w));
+    alert_engine_job_done(w->k, now(w), do_job(w));
     end_turn(w);
 }
 
-static inline int64_t deadline(const struct world *w)
+static inline int64_t deadline(const struct fixture *w)
 {
-    return keeper_deadline(w->k).ms - START_MS;
+    return alert_engine_deadline(w->k).ms - START_MS;
 }
 
-/* Time passes; the disk works at once, or hangs. Receivers take everything at once. */
-static inline void run(struct world *w, int64_t ms, bool disk)
+/* Advances time. Disk jobs finish at once if `disk` is set, and stall otherwise. Notifications
+ * succeed at once. */
+static inline void run(struct fixture *w, int64_t ms, bool disk)
 {
     const int64_t end = w->now_ms + ms;
     for (int turns = 0;; turns++) {
         assert_true(turns < 5000);
         if (w->attempt) {
-            const struct notify_result result = { .attempt = w->attempt, .verdict = SEND_DONE };
+            const struct notify_result result = { .attempt = w->attempt, .outcome = SEND_DONE };
             w->attempt = 0;
             feed(w, (struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &result });
         } else if (disk && w->jobs_count) {
@@ -244,89 +251,89 @@ static inline void run(struct world *w, int64_t ms, bool disk)
     w->now_ms = end;
 }
 
-static inline void leave_room(struct world *w, uint64_t bytes)
+static inline void leave_room(struct fixture *w, uint64_t bytes)
 {
     memfs_set_faults(w->disk,
                      &(struct memfs_faults){ .capacity_bytes = memfs_bytes(w->disk) + bytes });
 }
 
-/* ---- Life ---- */
+/* ---- Lifecycle ---- */
 
-static inline bool open_keeper(struct world *w, struct keeper **k, struct err *err)
+static inline bool open_engine(struct fixture *w, struct alert_engine **k, struct err *err)
 {
-    *k = keeper_new(&w->options, now(w).mono);
-    return keeper_open(*k, memfs_fs(w->disk), STR("data/"), STR("process 7 on here\n"), now(w),
-                       err);
+    *k = alert_engine_new(&w->options, now(w).mono);
+    return alert_engine_open(*k, memfs_fs(w->disk), STR("data/"), STR("process 7 on here\n"),
+                             now(w), err);
 }
 
 /* An empty disk, and options that may be changed before start(). */
-static inline void prepare(struct world *w)
+static inline void prepare(struct fixture *w)
 {
-    *w = (struct world){ .disk = memfs_new(),
-                         .options = { .silences = { .retention_ms = RETENTION_MS },
-                                      .retention_ms = RETENTION_MS,
-                                      .dispatch = { .peer_timeout_ms = 15000 },
-                                      .maintenance_ms = MAINTENANCE_MS,
-                                      .alerts_gc_ms = 2 * MAINTENANCE_MS,
-                                      .clustered = true,
-                                      .trouble_bytes_max = 300 } };
+    *w = (struct fixture){ .disk = memfs_new(),
+                           .options = { .silences = { .retention_ms = RETENTION_MS },
+                                        .retention_ms = RETENTION_MS,
+                                        .dispatch = { .peer_timeout_ms = 15000 },
+                                        .maintenance_ms = MAINTENANCE_MS,
+                                        .alerts_gc_ms = 2 * MAINTENANCE_MS,
+                                        .clustered = true,
+                                        .failure_buffer_bytes_max = 300 } };
     rng_seed(&w->options.rng, 3);
     rng_seed(&w->options.dispatch.rng, 4);
     arena_init(&w->arena, ARENA_NO_LIMIT);
 }
 
-static inline void start(struct world *w)
+static inline void start(struct fixture *w)
 {
     struct err err = { 0 };
-    if (!open_keeper(w, &w->k, &err))
+    if (!open_engine(w, &w->k, &err))
         fail_msg("%s", err.text);
     end_turn(w);
 }
 
-static inline void begin(struct world *w)
+static inline void begin(struct fixture *w)
 {
     prepare(w);
     start(w);
 }
 
-/* The process is killed, the machine is not. */
-static inline void kill_keeper(struct world *w)
+/* Simulates a process crash. Unsynced data survives. */
+static inline void crash_engine(struct fixture *w)
 {
     assert_int_equal(w->jobs_count, 0);
-    keeper_free(w->k);
+    alert_engine_free(w->k);
     w->k = NULL;
     forget(w);
 }
 
-static inline void restart(struct world *w, int64_t down_ms)
+static inline void restart(struct fixture *w, int64_t down_ms)
 {
-    kill_keeper(w);
+    crash_engine(w);
     w->now_ms += down_ms;
     rng_seed(&w->options.rng, 100 + memfs_ops(w->disk));
     start(w);
 }
 
-static inline void end(struct world *w)
+static inline void end(struct fixture *w)
 {
     memfs_set_faults(w->disk, NULL);
     while (w->jobs_count)
         run_job(w);
     if (w->k) {
-        keeper_end(w->k);
+        alert_engine_reject_pending(w->k);
         perform(w);
     }
-    keeper_free(w->k);
+    alert_engine_free(w->k);
     memfs_free(w->disk);
     buf_deinit(&w->trace);
     buf_deinit(&w->lines);
-    buf_deinit(&w->said);
+    buf_deinit(&w->last_broadcast);
     arena_deinit(&w->arena);
 }
 
 /* One route with Alertmanager's default timing to one webhook, a group for each `instance`. The node is the first of `members`. */
-static inline void configure(struct world *w, size_t members)
+static inline void configure(struct fixture *w, size_t members)
 {
-    static const struct claim_member pair[] = { { STR_INIT("a"), true, false },
+    static const struct lease_member pair[] = { { STR_INIT("a"), true, false },
                                                 { STR_INIT("b"), true, false } };
     static const struct notify_integration webhook = { .name = "webhook", .send_resolved = true };
     static const struct notify_receiver receiver = { STR_INIT("r"), &webhook, 1 };
@@ -341,25 +348,26 @@ static inline void configure(struct world *w, size_t members)
         &root, &(struct route_env){ .receivers = &receiver, .receivers_count = 1 }, &err);
     feed(w, (struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &config });
     feed(w, (struct dispatch_event){ .kind = DISPATCH_PEERS,
-                                     .members = &(struct claim_members){ pair, members, 0 },
+                                     .members = &(struct lease_members){ pair, members, 0 },
                                      .settled = true });
     route_tree_release(config.routes);
 }
 
-/* ---- Asks ---- */
+/* ---- Requests ---- */
 
-static inline void ask(struct world *w, struct question *q)
+static inline void ask(struct fixture *w, struct test_request *q)
 {
-    q->ask.err = &q->err;
-    keeper_ask(w->k, now(w), &q->ask);
+    q->request.err = &q->err;
+    alert_engine_submit(w->k, now(w), &q->request);
     end_turn(w);
 }
 
-/* a="b" for an hour, not asked for yet. */
-static inline struct question *silence_of(struct world *w, struct str id, int64_t starts_ms)
+/* Builds a request for a one-hour silence on a="b", without submitting it. */
+static inline struct test_request *silence_of(struct fixture *w, struct str id, int64_t starts_ms)
 {
-    struct question *q = arena_alloc(&w->arena, sizeof *q);
-    *q = (struct question){ .matcher = { .op = MATCH_EQ, .name = STR("a"), .value = STR("b") } };
+    struct test_request *q = arena_alloc(&w->arena, sizeof *q);
+    *q =
+        (struct test_request){ .matcher = { .op = MATCH_EQ, .name = STR("a"), .value = STR("b") } };
     q->set = (struct matchers){ &q->matcher, 1 };
     q->spec = (struct silence_spec){ .id = id,
                                      .sets = &q->set,
@@ -368,48 +376,49 @@ static inline struct question *silence_of(struct world *w, struct str id, int64_
                                      .comment = STR("c"),
                                      .starts_at = wall_at(w->now_ms + starts_ms),
                                      .ends_at = wall_at(w->now_ms + HOUR_MS) };
-    q->ask =
-        (struct keeper_ask){ .what = KEEPER_SET_SILENCE, .silence = &q->spec, .id_out = q->id };
+    q->request =
+        (struct engine_request){ .kind = ENGINE_SET_SILENCE, .silence = &q->spec, .id_out = q->id };
     return q;
 }
 
-static inline struct question *ask_silence(struct world *w, struct str id, int64_t starts_ms)
+static inline struct test_request *submit_silence(struct fixture *w, struct str id,
+                                                  int64_t starts_ms)
 {
-    struct question *q = silence_of(w, id, starts_ms);
+    struct test_request *q = silence_of(w, id, starts_ms);
     ask(w, q);
     return q;
 }
 
-static inline struct str id_of(const struct question *q)
+static inline struct str id_of(const struct test_request *q)
 {
     return str_of(q->id, SILENCE_ID_TEXT);
 }
 
-/* One that is in force, of which nothing is left in the trace. */
-static inline struct str make_silence(struct world *w, int64_t starts_ms)
+/* Creates a committed silence and clears the trace. */
+static inline struct str make_silence(struct fixture *w, int64_t starts_ms)
 {
-    struct question *q = ask_silence(w, STR_EMPTY, starts_ms);
+    struct test_request *q = submit_silence(w, STR_EMPTY, starts_ms);
     run(w, 0, true);
-    assert_true(q->ask.ok);
+    assert_true(q->request.ok);
     forget(w);
     return id_of(q);
 }
 
-static inline struct question *ask_expire(struct world *w, struct str id)
+static inline struct test_request *submit_expire(struct fixture *w, struct str id)
 {
-    struct question *q = arena_alloc(&w->arena, sizeof *q);
-    *q = (struct question){ .ask = { .what = KEEPER_EXPIRE_SILENCE, .id = id } };
+    struct test_request *q = arena_alloc(&w->arena, sizeof *q);
+    *q = (struct test_request){ .request = { .kind = ENGINE_EXPIRE_SILENCE, .id = id } };
     ask(w, q);
     return q;
 }
 
-static inline size_t count(const struct world *w)
+static inline size_t count(const struct fixture *w)
 {
-    return silence_store_count(keeper_silences(w->k));
+    return silence_store_count(alert_engine_silences(w->k));
 }
 
-/* {a="b", instance=...}, said now, firing since 0 or since its end. */
-static inline struct alert_spec *alert_of(struct world *w, const char *instance, int64_t ends_ms)
+/* Builds the alert {a="b", instance=...}, updated now, which starts at 0 or at its end. */
+static inline struct alert_spec *alert_of(struct fixture *w, const char *instance, int64_t ends_ms)
 {
     const struct label labels[] = { { STR("a"), STR("b") }, { STR("instance"), str_c(instance) } };
     const int64_t at_ms = w->now_ms + ends_ms;
@@ -423,7 +432,7 @@ static inline struct alert_spec *alert_of(struct world *w, const char *instance,
 }
 
 /* Instances 0, 1, ... */
-static inline struct alert_spec *alerts_of(struct world *w, size_t n, int64_t ends_ms)
+static inline struct alert_spec *alerts_of(struct fixture *w, size_t n, int64_t ends_ms)
 {
     struct alert_spec *v = arena_alloc_array(&w->arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
@@ -431,53 +440,54 @@ static inline struct alert_spec *alerts_of(struct world *w, size_t n, int64_t en
     return v;
 }
 
-static inline struct question *ask_alerts(struct world *w, const struct alert_spec *specs, size_t n)
+static inline struct test_request *submit_alerts(struct fixture *w, const struct alert_spec *specs,
+                                                 size_t n)
 {
-    struct question *q = arena_alloc(&w->arena, sizeof *q);
-    *q =
-        (struct question){ .ask = { .what = KEEPER_PUT_ALERTS, .specs = specs, .specs_count = n } };
+    struct test_request *q = arena_alloc(&w->arena, sizeof *q);
+    *q = (struct test_request){ .request = {
+                                    .kind = ENGINE_PUT_ALERTS, .specs = specs, .specs_count = n } };
     ask(w, q);
     return q;
 }
 
-static inline void put_alert(struct world *w, const char *instance, int64_t ends_ms)
+static inline void put_alert(struct fixture *w, const char *instance, int64_t ends_ms)
 {
-    ask_alerts(w, alert_of(w, instance, ends_ms), 1);
+    submit_alerts(w, alert_of(w, instance, ends_ms), 1);
 }
 
-static inline void merge_alert(struct world *w, const struct alert_spec *spec)
+static inline void merge_alert(struct fixture *w, const struct alert_spec *spec)
 {
-    keeper_merge_alerts(w->k, now(w), &(struct dispatch_alert){ .spec = spec }, 1);
+    alert_engine_merge_alerts(w->k, now(w), &(struct dispatch_alert){ .spec = spec }, 1);
     end_turn(w);
 }
 
-static inline struct alert_slot *slot_of(struct world *w, const char *instance)
+static inline struct alert_slot *slot_of(struct fixture *w, const char *instance)
 {
-    return alert_store_get(keeper_alerts(w->k),
+    return alert_store_get(alert_engine_alerts(w->k),
                            labels_fingerprint(alert_of(w, instance, 0)->labels));
 }
 
-static inline size_t alerts_count(const struct world *w)
+static inline size_t alerts_count(const struct fixture *w)
 {
-    return alert_store_count(keeper_alerts(w->k));
+    return alert_store_count(alert_engine_alerts(w->k));
 }
 
-/* ---- What a peer has ---- */
+/* ---- Peer state ---- */
 
-static inline void hear(struct world *w, const char *key, struct str bytes)
+static inline void receive_from_peer(struct fixture *w, const char *key, struct str bytes)
 {
     struct buf copy = { 0 };
     buf_str(&copy, bytes);
-    keeper_hear(w->k, now(w), str_c(key), &copy);
+    alert_engine_receive(w->k, now(w), str_c(key), &copy);
     end_turn(w);
 }
 
-/* n silences, made by a clock that is ahead by so much. */
-static inline struct str peer_silences(struct world *w, size_t n, int64_t ahead_ms,
+/* Encodes n silences from a peer whose clock is ahead by ahead_ms. */
+static inline struct str peer_silences(struct fixture *w, size_t n, int64_t ahead_ms,
                                        int64_t starts_ms, size_t comment_bytes)
 {
     struct silence_store *peer = silence_store_new(&w->options.silences);
-    struct question *q = silence_of(w, STR_EMPTY, starts_ms);
+    struct test_request *q = silence_of(w, STR_EMPTY, starts_ms);
     struct buf records = { 0 };
     q->spec.comment = arena_printf(&w->arena, "%*s", (int)comment_bytes, "");
     q->spec.ends_at = wire_time_add_ms(q->spec.ends_at, ahead_ms);
@@ -495,7 +505,7 @@ static inline struct str peer_silences(struct world *w, size_t n, int64_t ahead_
 }
 
 /* Entries of the groups from, from + 1, ... */
-static inline struct str peer_entries(struct world *w, size_t from, size_t n, int64_t ahead_ms)
+static inline struct str peer_entries(struct fixture *w, size_t from, size_t n, int64_t ahead_ms)
 {
     struct nflog *peer = nflog_new(RETENTION_MS);
     struct buf records = { 0 };

@@ -1,14 +1,15 @@
-/* Alerts on their way to the journal and the peers, what the dispatcher leaves to be noted, and the end. */
+/* Tests how the engine journals and broadcasts alerts, persists the dispatcher's changes, and shuts
+ * down. */
 #include "unit/cluster/engine_fixture.h"
 
 #include "base/wire/pb.h"
 #include "cluster/alert_sync.h"
 
-/* The kinds of the records in what was last said to the peers. */
-static void expect_news(struct world *w, size_t wholes, size_t voices)
+/* Checks the kinds of the records in the last broadcast. */
+static void expect_broadcast(struct fixture *w, size_t wholes, size_t sources)
 {
-    struct str rest = buf_view(&w->said), bytes;
-    size_t counts[ALERT_RECORD_VOICES + 1] = { 0 }, all = 0;
+    struct str rest = buf_view(&w->last_broadcast), bytes;
+    size_t counts[ALERT_RECORD_SOURCES + 1] = { 0 }, all = 0;
     bool failed = false;
     for (; pb_delimited(&rest, &bytes, &failed); all++) {
         struct alert_record r;
@@ -18,21 +19,21 @@ static void expect_news(struct world *w, size_t wholes, size_t voices)
     }
     assert_false(failed);
     assert_int_equal(counts[ALERT_RECORD_WHOLE], wholes);
-    assert_int_equal(counts[ALERT_RECORD_VOICES], voices);
-    assert_int_equal(all, wholes + voices);
+    assert_int_equal(counts[ALERT_RECORD_SOURCES], sources);
+    assert_int_equal(all, wholes + sources);
 }
 
-static void news_are_written_whole_and_told_and_a_resend_is_only_times(void **state)
+static void changes_are_broadcast_and_resends_journal_only_times(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
-    ask_alerts(&w, alerts_of(&w, 2, HOUR_MS), 2);
+    submit_alerts(&w, alerts_of(&w, 2, HOUR_MS), 2);
     run(&w, 10, true);
     EXPECT(&w, "@0 alert 0 fires; alert 1 fires; broadcast tocsin.alert; write(whole*2); ok");
-    expect_news(&w, 2, 0);
+    expect_broadcast(&w, 2, 0);
     for (int i = 0; i < 2; i++) {
-        ask_alerts(&w, alerts_of(&w, 2, HOUR_MS), 2);
+        submit_alerts(&w, alerts_of(&w, 2, HOUR_MS), 2);
         assert_int_equal(w.jobs[0]->batch.bytes.n, 9 + 1 + 2 * ALERT_TIMES_BYTES);
         run(&w, 10, true);
     }
@@ -40,16 +41,16 @@ static void news_are_written_whole_and_told_and_a_resend_is_only_times(void **st
     put_alert(&w, "0", 0);
     run(&w, 10, true);
     EXPECT(&w, "@30 alert 0 ended 30; broadcast tocsin.alert; write(whole); ok");
-    put_alert(&w, "1", -15); /* counts from when it was heard */
+    put_alert(&w, "1", -15); /* The end counts from the time of receipt. */
     run(&w, 10, true);
     EXPECT(&w, "@40 alert 1 ended 40; broadcast tocsin.alert; write(whole); ok");
     end(&w);
 }
 
-static void a_resend_whose_end_does_not_fit_in_times_is_written_whole_and_is_no_news(void **state)
+static void resend_with_huge_end_is_journaled_whole_not_broadcast(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     for (int i = 0; i < 2; i++) {
         forget(&w);
@@ -60,10 +61,10 @@ static void a_resend_whose_end_does_not_fit_in_times_is_written_whole_and_is_no_
     end(&w);
 }
 
-static void what_a_peer_says_of_alerts_is_written_if_it_is_newer_and_not_passed_on(void **state)
+static void newer_peer_alert_is_journaled_but_not_relayed(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct alert_spec *spec = alert_of(&w, "A", HOUR_MS), *ran_out = alert_of(&w, "B", 5);
     merge_alert(&w, spec);
@@ -75,7 +76,7 @@ static void what_a_peer_says_of_alerts_is_written_if_it_is_newer_and_not_passed_
     struct dispatch_alert times[] = { { .times = { 7, wall_at(HOUR_MS), now(&w).wall } },
                                       { .times = { slot_of(&w, "A")->fp, wall_at(HOUR_MS + 1),
                                                    now(&w).wall } } };
-    keeper_merge_alerts(w.k, now(&w), times, 2);
+    alert_engine_merge_alerts(w.k, now(&w), times, 2);
     end_turn(&w);
     EXPECT(&w,
            "@0 alert A fires; write(whole); @20 alert B ended 5; write(whole); @30 write(times)");
@@ -86,31 +87,31 @@ static void what_a_peer_says_of_alerts_is_written_if_it_is_newer_and_not_passed_
 static void an_alert_beyond_the_limit_is_not_written(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     w.options.alerts.per_alertname_limit = 1;
     start(&w);
-    ask_alerts(&w, alerts_of(&w, 2, HOUR_MS), 2);
+    submit_alerts(&w, alerts_of(&w, 2, HOUR_MS), 2);
     run(&w, 10, true);
     EXPECT(&w, "@0 alert 0 fires; broadcast tocsin.alert; write(whole); ok");
     end(&w);
 }
 
-static void any_number_of_alerts_is_taken_in_slices(void **state)
+static void large_alert_batch_is_processed_in_slices(void **state)
 {
     (void)state;
     enum { N = 2 * DISPATCH_ALERTS_MAX + 1 };
     for (int from_peer = 0; from_peer < 2; from_peer++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
         const struct alert_spec *specs = alerts_of(&w, N, HOUR_MS);
         struct dispatch_alert *v = mem_alloc_array(N, sizeof *v);
         for (size_t i = 0; i < N; i++)
             v[i].spec = &specs[i];
         if (from_peer)
-            keeper_merge_alerts(w.k, now(&w), v, N);
+            alert_engine_merge_alerts(w.k, now(&w), v, N);
         else
-            ask_alerts(&w, specs, N);
+            submit_alerts(&w, specs, N);
         end_turn(&w);
         assert_true(str_ends(buf_view(&w.trace), STR("write(whole*1001)")));
         assert_int_equal(alerts_count(&w), N);
@@ -120,80 +121,81 @@ static void any_number_of_alerts_is_taken_in_slices(void **state)
     }
 }
 
-static void news_for_the_peers_are_cut_after_256_kib(void **state)
+static void broadcasts_are_split_after_256_kib(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct alert_spec *specs = alerts_of(&w, 5, HOUR_MS);
     const struct label text = { STR("text"), arena_printf(&w.arena, "%65536s", "") };
     for (size_t i = 0; i < 5; i++)
         specs[i].annotations = (struct labels){ &text, 1 };
-    ask_alerts(&w, specs, 5);
+    submit_alerts(&w, specs, 5);
     assert_int_equal(w.broadcasts, 2);
-    expect_news(&w, 1, 0);
+    expect_broadcast(&w, 1, 0);
     end(&w);
 }
 
-/* ---- Voices ---- */
+/* ---- Sources ---- */
 
 enum { OURS = 1, THEIRS = 2, VOICED = DISPATCH_ALERTS_MAX + 1 };
 
-static void say(struct world *w, size_t n, int64_t ends_ms)
+static void report(struct fixture *w, size_t n, int64_t ends_ms)
 {
     struct alert_spec *specs = alerts_of(w, n, ends_ms);
     for (size_t i = 0; i < n; i++)
         specs[i].source = OURS;
-    ask_alerts(w, specs, n);
+    submit_alerts(w, specs, n);
     run(w, 10, true);
 }
 
-static void peer_says(struct world *w, size_t n, int64_t ends_ms)
+static void report_via_peer(struct fixture *w, size_t n, int64_t ends_ms)
 {
-    struct alert_voice *v = arena_alloc_array(&w->arena, n, sizeof *v);
+    struct alert_source_update *v = arena_alloc_array(&w->arena, n, sizeof *v);
     const struct alert_spec *specs = alerts_of(w, n, ends_ms);
     struct buf bytes = { 0 };
     struct alert_record record;
     struct err err;
     for (size_t i = 0; i < n; i++)
-        v[i] = (struct alert_voice){ labels_fingerprint(specs[i].labels), THEIRS,
-                                     wire_time_to_ms(specs[i].ends_at) };
-    alert_record_write_voices(&bytes, v, n);
+        v[i] = (struct alert_source_update){ labels_fingerprint(specs[i].labels), THEIRS,
+                                             wire_time_to_ms(specs[i].ends_at) };
+    alert_record_write_sources(&bytes, v, n);
     assert_true(alert_record_parse(&w->arena, buf_view(&bytes), &record, &err));
-    keeper_hear_voices(w->k, now(w), &record);
+    alert_engine_merge_sources(w->k, now(w), &record);
     end_turn(w);
     buf_deinit(&bytes);
 }
 
-static size_t firing(struct world *w)
+static size_t firing(struct fixture *w)
 {
     const struct alert_slot *s;
     size_t n = 0;
-    for (uint32_t i = 0; (s = alert_store_next(keeper_alerts(w->k), &i)) != NULL;)
+    for (uint32_t i = 0; (s = alert_store_next(alert_engine_alerts(w->k), &i)) != NULL;)
         n += alert_slot_state(s, now(w).wall) == ALERT_FIRING;
     return n;
 }
 
-static void peers_hear_once_that_a_voice_begins(void **state)
+static void new_source_is_broadcast_once(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
-    say(&w, 2, HOUR_MS);
-    expect_news(&w, 2, 1);
-    say(&w, 2, HOUR_MS);
+    report(&w, 2, HOUR_MS);
+    expect_broadcast(&w, 2, 1);
+    report(&w, 2, HOUR_MS);
     assert_int_equal(w.broadcasts, 1);
-    for (uint64_t source = THEIRS; source >= OURS; source--) { /* and again when somebody is new */
-        keeper_repeat_voice(w.k, now(&w), source, ALERT_REPEAT_ALL);
+
+    /* The source is broadcast again for a new peer. */
+    for (uint64_t source = THEIRS; source >= OURS; source--) {
+        alert_engine_rebroadcast_source(w.k, now(&w), source, ALERT_REPEAT_ALL);
         end_turn(&w);
         assert_int_equal(w.broadcasts, source == OURS ? 2 : 1);
     }
-    expect_news(&w, 0, 1);
+    expect_broadcast(&w, 0, 1);
     end(&w);
 }
 
-static void a_peers_voice_prolongs_an_alert_that_would_run_out_before_the_next_exchange(
-    void **state)
+static void peer_source_extends_alert_expiring_before_next_sync(void **state)
 {
     (void)state;
     static const struct {
@@ -204,11 +206,11 @@ static void a_peers_voice_prolongs_an_alert_that_would_run_out_before_the_next_e
                  { ALERT_SYNC_INTERVAL_MS + 1000, 20000, 0 },
                  { -1, 20000, 0 } };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
-        say(&w, VOICED, rows[i].ours_ms);
+        report(&w, VOICED, rows[i].ours_ms);
         w.broadcasts = 0;
-        peer_says(&w, VOICED, rows[i].theirs_ms);
+        report_via_peer(&w, VOICED, rows[i].theirs_ms);
         assert_int_equal(w.broadcasts, 0);
         w.now_ms += 18000;
         assert_int_equal(firing(&w), rows[i].firing);
@@ -216,65 +218,67 @@ static void a_peers_voice_prolongs_an_alert_that_would_run_out_before_the_next_e
     }
 }
 
-static void an_end_is_said_again_as_long_as_another_voice_keeps_the_alert_firing(void **state)
+static void resolution_is_rebroadcast_while_another_source_fires(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
-    say(&w, VOICED, HOUR_MS);
-    peer_says(&w, VOICED, HOUR_MS);
-    for (int ended = 0; ended < 3; ended++) { /* nobody, this node's source, both */
+    report(&w, VOICED, HOUR_MS);
+    report_via_peer(&w, VOICED, HOUR_MS);
+
+    /* No source, this node's source, or both sources have resolved. */
+    for (int ended = 0; ended < 3; ended++) {
         end_turn(&w);
         w.broadcasts = 0;
-        keeper_repeat_voice(w.k, now(&w), THEIRS, ALERT_REPEAT_ENDS);
-        keeper_repeat_voice(w.k, now(&w), OURS, ALERT_REPEAT_ENDS);
+        alert_engine_rebroadcast_source(w.k, now(&w), THEIRS, ALERT_REPEAT_ENDS);
+        alert_engine_rebroadcast_source(w.k, now(&w), OURS, ALERT_REPEAT_ENDS);
         end_turn(&w);
         assert_int_equal(w.broadcasts, ended == 1 ? 2 : 0);
         if (ended == 1)
-            expect_news(&w, 0, 1);
-        (ended ? peer_says : say)(&w, VOICED, 0);
+            expect_broadcast(&w, 0, 1);
+        (ended ? report_via_peer : report)(&w, VOICED, 0);
     }
     end(&w);
 }
 
-static void alerts_end_with_their_last_voice_or_its_node_and_peers_are_told(void **state)
+static void loss_of_last_source_resolves_and_broadcasts_alert(void **state)
 {
     (void)state;
     for (int dies = 0; dies < 2; dies++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
-        say(&w, VOICED, HOUR_MS);
-        peer_says(&w, VOICED, HOUR_MS);
-        say(&w, VOICED, 0);
+        report(&w, VOICED, HOUR_MS);
+        report_via_peer(&w, VOICED, HOUR_MS);
+        report(&w, VOICED, 0);
         assert_int_equal(firing(&w), VOICED);
         w.broadcasts = 0;
         if (dies)
-            keeper_silence_source(w.k, now(&w), THEIRS);
+            alert_engine_remove_source(w.k, now(&w), THEIRS);
         else
-            peer_says(&w, VOICED, 0);
+            report_via_peer(&w, VOICED, 0);
         end_turn(&w);
         assert_int_equal(firing(&w), 0);
         assert_int_equal(w.broadcasts, 2);
-        expect_news(&w, 1, 0);
+        expect_broadcast(&w, 1, 0);
         assert_true(str_ends(buf_view(&w.trace),
                              STR("alert 500 ended 20; broadcast tocsin.alert; write(whole*501)")));
         end(&w);
     }
 }
 
-static void an_end_is_newer_than_what_a_clock_that_is_ahead_wrote(void **state)
+static void resolution_wins_over_update_from_clock_ahead(void **state)
 {
     (void)state;
     for (int64_t ahead_ms = -1; ahead_ms <= 1; ahead_ms++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
-        say(&w, 1, HOUR_MS);
-        peer_says(&w, 1, HOUR_MS);
-        say(&w, 1, 0);
+        report(&w, 1, HOUR_MS);
+        report_via_peer(&w, 1, HOUR_MS);
+        report(&w, 1, 0);
         struct alert_spec *copy = alert_of(&w, "0", HOUR_MS);
         copy->updated_at = wall_at(w.now_ms + ahead_ms);
         merge_alert(&w, copy);
-        peer_says(&w, 1, 0);
+        report_via_peer(&w, 1, 0);
         assert_int_equal(firing(&w), 0);
         assert_int_equal(wire_time_sub_ns(slot_of(&w, "0")->updated_at, now(&w).wall),
                          ahead_ms < 0 ? 0 : ahead_ms * 1000000 + 1);
@@ -284,10 +288,10 @@ static void an_end_is_newer_than_what_a_clock_that_is_ahead_wrote(void **state)
 
 /* ---- Steps ---- */
 
-static void what_the_dispatcher_did_is_noted_once(void **state)
+static void dispatcher_changes_are_journaled_once(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     w.options.clustered = false;
     start(&w);
@@ -310,15 +314,15 @@ static void what_the_dispatcher_did_is_noted_once(void **state)
     end(&w);
 }
 
-static void resolved_alerts_are_collected_each_interval_two_thousand_a_step(void **state)
+static void gc_runs_each_interval_with_2000_alerts_per_step(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     w.options.alerts_gc_ms = 5000;
     start(&w);
     for (int round = 0; round < 2; round++) {
-        ask_alerts(&w, alerts_of(&w, 2001, 0), 2001);
+        submit_alerts(&w, alerts_of(&w, 2001, 0), 2001);
         run(&w, 4999, true);
         assert_int_equal(alerts_count(&w), 2001);
         assert_int_equal(deadline(&w), ++w.now_ms);
@@ -332,17 +336,17 @@ static void resolved_alerts_are_collected_each_interval_two_thousand_a_step(void
     end(&w);
 }
 
-static size_t left_after_making_room(struct world *w)
+static size_t left_after_making_room(struct fixture *w)
 {
-    feed(w, (struct dispatch_event){ .kind = DISPATCH_SHORT });
+    feed(w, (struct dispatch_event){ .kind = DISPATCH_LOW_MEMORY });
     run(w, 1, true);
     return alerts_count(w);
 }
 
-static void short_of_memory_alerts_go_that_are_told_and_over_for_a_minute(void **state)
+static void memory_pressure_collects_old_notified_alerts(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     w.options.alerts_gc_ms = HOUR_MS;
     start(&w);
@@ -360,7 +364,7 @@ static void short_of_memory_alerts_go_that_are_told_and_over_for_a_minute(void *
     assert_int_equal(left_after_making_room(&w), 3);
     assert_null(slot_of(&w, "over"));
     run(&w, 220000, true); /* the second flush of their groups is past */
-    struct dispatch_view *view = dispatch_view(keeper_dispatch(w.k), now(&w).wall, true);
+    struct dispatch_view *view = dispatch_view(alert_engine_dispatch(w.k), now(&w).wall, true);
     assert_int_equal(left_after_making_room(&w), 2);
     assert_int_equal(atomic_load(&view->refs), 1);
     dispatch_view_release(view);
@@ -370,70 +374,72 @@ static void short_of_memory_alerts_go_that_are_told_and_over_for_a_minute(void *
     end(&w);
 }
 
-static void gauges_are_collected_of_all_that_is_kept(void **state)
+static void gauges_cover_all_stores(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     configure(&w, 1);
     make_silence(&w, 0);
     put_alert(&w, "A", HOUR_MS);
-    keeper_collect(w.k, now(&w));
-    assert_true(gauge_get(&dispatch_stats(keeper_dispatch(w.k))->groups) == 1);
-    assert_true(gauge_get(&silence_store_stats(keeper_silences(w.k))->active) == 1);
-    assert_ptr_equal(keeper_replica(w.k, STR("sil"))->state, keeper_silences(w.k));
-    assert_ptr_equal(keeper_replica(w.k, STR("nfl"))->state, keeper_nflog(w.k));
-    assert_null(keeper_replica(w.k, STR("other")));
+    alert_engine_update_gauges(w.k, now(&w));
+    assert_true(gauge_get(&dispatch_stats(alert_engine_dispatch(w.k))->groups) == 1);
+    assert_true(gauge_get(&silence_store_stats(alert_engine_silences(w.k))->active) == 1);
+    assert_ptr_equal(alert_engine_replicated_state(w.k, STR("sil"))->state,
+                     alert_engine_silences(w.k));
+    assert_ptr_equal(alert_engine_replicated_state(w.k, STR("nfl"))->state,
+                     alert_engine_nflog(w.k));
+    assert_null(alert_engine_replicated_state(w.k, STR("other")));
     end(&w);
 }
 
-/* ---- The end ---- */
+/* ---- Shutdown ---- */
 
-static void a_keeper_that_stops_refuses_asks_and_is_done_after_a_snapshot(void **state)
+static void stopping_engine_rejects_requests_and_writes_snapshot(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
-    assert_false(keeper_is_stopping(w.k));
-    keeper_stop(w.k, now(&w));
-    assert_true(keeper_is_stopping(w.k));
-    assert_int_equal(ask_silence(&w, STR_EMPTY, 0)->err.code, ERR_UNAVAILABLE);
+    assert_false(alert_engine_is_stopping(w.k));
+    alert_engine_stop(w.k, now(&w));
+    assert_true(alert_engine_is_stopping(w.k));
+    assert_int_equal(submit_silence(&w, STR_EMPTY, 0)->err.code, ERR_UNAVAILABLE);
     put_alert(&w, "A", HOUR_MS);
     run(&w, 0, false);
     EXPECT(
         &w,
         "@0 refused: the server is shutting down; refused: the server is shutting down; snapshot");
-    assert_false(keeper_is_done(w.k));
+    assert_false(alert_engine_is_done(w.k));
     run_job(&w);
-    assert_true(keeper_is_done(w.k));
+    assert_true(alert_engine_is_done(w.k));
     end(&w);
 }
 
-static void at_the_end_alerts_that_wait_are_taken_and_commands_refused(void **state)
+static void shutdown_accepts_pending_alerts_and_rejects_silences(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct str id = make_silence(&w, 0);
-    ask_silence(&w, id, 0);
-    const struct question *blocked = ask_expire(&w, id);
+    submit_silence(&w, id, 0);
+    const struct test_request *blocked = submit_expire(&w, id);
     put_alert(&w, "A", HOUR_MS);
     forget(&w);
-    keeper_end(w.k);
+    alert_engine_reject_pending(w.k);
     perform(&w);
     EXPECT(&w, "@0 refused: the server is shutting down; ok; refused: the server is shutting down");
     assert_int_equal(blocked->err.code, ERR_UNAVAILABLE);
     end(&w);
 }
 
-static void alerts_of_which_nothing_is_written_are_answered_at_once(void **state)
+static void alerts_without_records_complete_immediately(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     w.options.alerts.per_alertname_limit = 1;
     start(&w);
-    ask_alerts(&w, NULL, 0);
+    submit_alerts(&w, NULL, 0);
     EXPECT(&w, "@0 ok");
     put_alert(&w, "A", HOUR_MS);
     run(&w, 2000, true);
@@ -443,67 +449,67 @@ static void alerts_of_which_nothing_is_written_are_answered_at_once(void **state
     end(&w);
 }
 
-static void a_node_that_is_alone_has_no_news_and_keeps_none(void **state)
+static void standalone_node_queues_no_broadcasts(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     w.options.clustered = false;
     start(&w);
-    say(&w, 1, HOUR_MS);
+    report(&w, 1, HOUR_MS);
     EXPECT(&w, "@0 alert 0 fires; write(whole); ok");
-    assert_int_equal(alert_store_voice_news(keeper_alerts(w.k))->n, 0);
-    assert_int_equal(keeper_out(w.k)->arena.used_bytes, 0);
+    assert_int_equal(alert_store_source_updates(alert_engine_alerts(w.k))->n, 0);
+    assert_int_equal(alert_engine_output(w.k)->arena.used_bytes, 0);
     end(&w);
 }
 
-static void effects_that_were_not_taken_yet_are_not_noted_again_and_go_with_a_reset(void **state)
+static void pending_effects_are_journaled_once_and_freed_on_reset(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     configure(&w, 1);
     put_alert(&w, "A", HOUR_MS);
     run(&w, 29999, true);
     w.now_ms++;
     step(&w);
-    const struct notify_result result = { .attempt = w.attempt, .verdict = SEND_DONE };
+    const struct notify_result result = { .attempt = w.attempt, .outcome = SEND_DONE };
     w.attempt = 0;
     run(&w, 10, true);
     forget(&w);
-    keeper_feed(w.k, now(&w),
-                &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &result });
-    keeper_feed(w.k, now(&w), NULL);
+    alert_engine_dispatch_event(
+        w.k, now(&w), &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &result });
+    alert_engine_dispatch_event(w.k, now(&w), NULL);
     end_turn(&w);
     EXPECT(&w, "@30010 write(nflog timers)");
-    assert_true(keeper_out(w.k)->arena.used_bytes == 0 && keeper_out(w.k)->notify.n == 0);
+    assert_true(alert_engine_output(w.k)->arena.used_bytes == 0 &&
+                alert_engine_output(w.k)->notify.n == 0);
     end(&w);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(news_are_written_whole_and_told_and_a_resend_is_only_times),
-        cmocka_unit_test(a_resend_whose_end_does_not_fit_in_times_is_written_whole_and_is_no_news),
-        cmocka_unit_test(what_a_peer_says_of_alerts_is_written_if_it_is_newer_and_not_passed_on),
+        cmocka_unit_test(changes_are_broadcast_and_resends_journal_only_times),
+        cmocka_unit_test(resend_with_huge_end_is_journaled_whole_not_broadcast),
+        cmocka_unit_test(newer_peer_alert_is_journaled_but_not_relayed),
         cmocka_unit_test(an_alert_beyond_the_limit_is_not_written),
-        cmocka_unit_test(any_number_of_alerts_is_taken_in_slices),
-        cmocka_unit_test(news_for_the_peers_are_cut_after_256_kib),
-        cmocka_unit_test(peers_hear_once_that_a_voice_begins),
-        cmocka_unit_test(
-            a_peers_voice_prolongs_an_alert_that_would_run_out_before_the_next_exchange),
-        cmocka_unit_test(an_end_is_said_again_as_long_as_another_voice_keeps_the_alert_firing),
-        cmocka_unit_test(alerts_end_with_their_last_voice_or_its_node_and_peers_are_told),
-        cmocka_unit_test(an_end_is_newer_than_what_a_clock_that_is_ahead_wrote),
-        cmocka_unit_test(what_the_dispatcher_did_is_noted_once),
-        cmocka_unit_test(resolved_alerts_are_collected_each_interval_two_thousand_a_step),
-        cmocka_unit_test(short_of_memory_alerts_go_that_are_told_and_over_for_a_minute),
-        cmocka_unit_test(gauges_are_collected_of_all_that_is_kept),
-        cmocka_unit_test(a_keeper_that_stops_refuses_asks_and_is_done_after_a_snapshot),
-        cmocka_unit_test(at_the_end_alerts_that_wait_are_taken_and_commands_refused),
-        cmocka_unit_test(alerts_of_which_nothing_is_written_are_answered_at_once),
-        cmocka_unit_test(a_node_that_is_alone_has_no_news_and_keeps_none),
-        cmocka_unit_test(effects_that_were_not_taken_yet_are_not_noted_again_and_go_with_a_reset),
+        cmocka_unit_test(large_alert_batch_is_processed_in_slices),
+        cmocka_unit_test(broadcasts_are_split_after_256_kib),
+        cmocka_unit_test(new_source_is_broadcast_once),
+        cmocka_unit_test(peer_source_extends_alert_expiring_before_next_sync),
+        cmocka_unit_test(resolution_is_rebroadcast_while_another_source_fires),
+        cmocka_unit_test(loss_of_last_source_resolves_and_broadcasts_alert),
+        cmocka_unit_test(resolution_wins_over_update_from_clock_ahead),
+        cmocka_unit_test(dispatcher_changes_are_journaled_once),
+        cmocka_unit_test(gc_runs_each_interval_with_2000_alerts_per_step),
+        cmocka_unit_test(memory_pressure_collects_old_notified_alerts),
+        cmocka_unit_test(gauges_cover_all_stores),
+        cmocka_unit_test(stopping_engine_rejects_requests_and_writes_snapshot),
+        cmocka_unit_test(shutdown_accepts_pending_alerts_and_rejects_silences),
+        cmocka_unit_test(alerts_without_records_complete_immediately),
+        cmocka_unit_test(standalone_node_queues_no_broadcasts),
+        cmocka_unit_test(pending_effects_are_journaled_once_and_freed_on_reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,18 @@
-/* The folder at start. */
+/* Tests how the engine locks the storage directory and restores its state at startup. */
 #include "unit/cluster/engine_fixture.h"
 
 #include "base/wire/crc.h"
 
-#define LEFT_OUT "WARN A record of the journal is left out of="
+#define LEFT_OUT "WARN Skipping invalid journal record of="
 #define DAMAGED                                                                                    \
-    "ERROR A snapshot is damaged; what is whole in it is in force, the rest comes from the other " \
-    "replicas snapshot="
+    "ERROR Snapshot is corrupt; valid records were loaded and the rest will be restored from "     \
+    "peers snapshot="
 
 /* From the journal alone, or from the snapshot alone. */
-static void restart_from(struct world *w, bool snapshot, int64_t down_ms)
+static void restart_from(struct fixture *w, bool snapshot, int64_t down_ms)
 {
     if (snapshot)
-        keeper_stop(w->k, now(w));
+        alert_engine_stop(w->k, now(w));
     run(w, 2, true);
     restart(w, down_ms);
 }
@@ -25,14 +25,14 @@ static void frame(struct buf *segment, char type, struct str payload)
     buf_str(segment, payload);
 }
 
-static void alerts_come_back_with_the_times_of_their_last_resend(void **state)
+static void alerts_are_restored_with_last_resend_times(void **state)
 {
     (void)state;
     for (int snapshot = 0; snapshot < 2; snapshot++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
         for (int i = 0; i < 2; i++) {
-            ask_alerts(&w, alerts_of(&w, 2, HOUR_MS), 2);
+            submit_alerts(&w, alerts_of(&w, 2, HOUR_MS), 2);
             run(&w, 100, true);
         }
         restart_from(&w, snapshot, 98);
@@ -46,12 +46,11 @@ static void alerts_come_back_with_the_times_of_their_last_resend(void **state)
     }
 }
 
-static void what_ran_out_after_the_last_sign_of_life_is_held_also_after_a_second_restart(
-    void **state)
+static void unconfirmed_alerts_stay_unconfirmed_after_second_restart(void **state)
 {
     (void)state;
     for (int snapshot = 0; snapshot < 2; snapshot++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
         put_alert(&w, "before", 14000);
         put_alert(&w, "after", 17000);
@@ -59,20 +58,20 @@ static void what_ran_out_after_the_last_sign_of_life_is_held_also_after_a_second
         for (int i = 0; i < 2; i++) {
             restart_from(&w, snapshot, 5000);
             assert_true(str_ends(buf_view(&w.trace), STR("INFO Restored alerts alerts=2 held=1")));
-            assert_true(slot_of(&w, "after")->held);
+            assert_true(slot_of(&w, "after")->unconfirmed);
         }
         end(&w);
     }
 }
 
-static void a_start_is_a_sign_of_life(void **state)
+static void startup_records_alive_time(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     put_alert(&w, "A", 5000);
     run(&w, 6000, true);
-    keeper_stop(w.k, now(&w));
+    alert_engine_stop(w.k, now(&w));
     run(&w, 0, true);
     struct buf old = { 0 }, record = { 0 };
     alert_record_write_saved(&record,
@@ -94,11 +93,11 @@ static void a_start_is_a_sign_of_life(void **state)
     end(&w);
 }
 
-static void groups_keep_their_timers_and_an_end_that_was_told_makes_no_group(void **state)
+static void timers_are_restored_and_notified_alerts_make_no_group(void **state)
 {
     (void)state;
     for (int snapshot = 0; snapshot < 2; snapshot++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
         configure(&w, 1);
         put_alert(&w, "ends", 100000);
@@ -108,7 +107,7 @@ static void groups_keep_their_timers_and_an_end_that_was_told_makes_no_group(voi
         restart_from(&w, snapshot, 1000);
         configure(&w, 1);
         assert_int_equal(alerts_count(&w), 2);
-        assert_int_equal(dispatch_groups_count(keeper_dispatch(w.k)), 1);
+        assert_int_equal(dispatch_groups_count(alert_engine_dispatch(w.k)), 1);
         run(&w, 630999 - w.now_ms, true);
         assert_false(str_contains(buf_view(&w.trace), STR("attempt")));
         run(&w, 1, true);
@@ -117,11 +116,10 @@ static void groups_keep_their_timers_and_an_end_that_was_told_makes_no_group(voi
     }
 }
 
-static void a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_passed_over(
-    void **state)
+static void invalid_and_unknown_journal_records_are_skipped(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf segment = { 0 };
     prepare(&w);
     for (char type = 1; type <= 6; type++)
@@ -130,21 +128,22 @@ static void a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_
     buf_c(&segment, "torn");
     memfs_put(w.disk, STR("data/journal.0"), buf_view(&segment));
     start(&w);
-    EXPECT(&w, "@0 " LEFT_OUT "silences err=silences: truncated message; " LEFT_OUT
-               "the notification log err=notification log: truncated message; " LEFT_OUT
-               "alerts err=record of an alert: damaged, kind 127; " LEFT_OUT
-               "alerts err=record of an alert: damaged, kind 127; "
-               "WARN The journal was torn or damaged; a part of it is lost lost_bytes=4 records=7");
-    assert_int_equal(nflog_count(keeper_nflog(w.k)), 1);
+    EXPECT(&w,
+           "@0 " LEFT_OUT "silences err=silences: truncated message; " LEFT_OUT
+           "the notification log err=notification log: truncated message; " LEFT_OUT
+           "alerts err=record of an alert: damaged, kind 127; " LEFT_OUT
+           "alerts err=record of an alert: damaged, kind 127; "
+           "WARN Journal is truncated or corrupt, some records were lost lost_bytes=4 records=7");
+    assert_int_equal(nflog_count(alert_engine_nflog(w.k)), 1);
     buf_deinit(&segment);
     end(&w);
 }
 
-static void of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept(void **state)
+static void corrupt_snapshot_loads_valid_records_and_is_kept(void **state)
 {
     (void)state;
     for (int silences = 0; silences < 2; silences++) {
-        struct world w;
+        struct fixture w;
         struct buf file = { 0 }, kept = { 0 };
         prepare(&w);
         for (size_t i = 0; i < 2; i++) {
@@ -158,8 +157,8 @@ static void of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept(vo
                    ? "@0 " DAMAGED
                      "silences records=2 kept=data//silences.damaged err=silence: damaged message"
                    : "@0 " DAMAGED "notification log records=2 kept=data//nflog.damaged "
-                     "err=notification log entry: damaged message");
-        assert_int_equal(silences ? count(&w) : nflog_count(keeper_nflog(w.k)), 2);
+                     "err=notification log entry: corrupt message");
+        assert_int_equal(silences ? count(&w) : nflog_count(alert_engine_nflog(w.k)), 2);
         assert_true(memfs_get(
             w.disk, silences ? STR("data/silences.damaged") : STR("data/nflog.damaged"), &kept));
         assert_true(str_eq(buf_view(&kept), buf_view(&file)));
@@ -169,29 +168,30 @@ static void of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept(vo
     }
 }
 
-static struct str with_other_letter(struct world *w, struct str bytes, struct str in, char letter)
+static struct str with_other_letter(struct fixture *w, struct str bytes, struct str in, char letter)
 {
     struct str copy = arena_str(&w->arena, bytes);
     ((char *)(uintptr_t)copy.p)[str_find(bytes, in)] = letter;
     return copy;
 }
 
-static void assert_state(struct world *w, const char *key, struct str records)
+static void assert_state(struct fixture *w, const char *key, struct str records)
 {
-    const struct replica r = key[0] == 's' ? silence_store_replica(keeper_silences(w->k))
-                                           : nflog_replica(keeper_nflog(w->k));
+    const struct replicated_state r = key[0] == 's'
+                                          ? silence_store_replica(alert_engine_silences(w->k))
+                                          : nflog_replica(alert_engine_nflog(w->k));
     struct buf state = { 0 };
     replica_encode_all(&r, &state);
     assert_true(str_eq(buf_view(&state), records));
     buf_deinit(&state);
 }
 
-static void what_a_changed_snapshot_has_gives_way_to_the_first_other_copy(void **state)
+static void modified_snapshot_records_yield_to_peer_copies(void **state)
 {
     enum { CHANGED = 1, SILENCES = 2, ECHO = 4, CASES = 8 };
     (void)state;
     for (int how = 0; how < CASES; how++) {
-        struct world w;
+        struct fixture w;
         struct buf records = { 0 };
         const char *key = how & SILENCES ? "sil" : "nfl";
         begin(&w);
@@ -203,21 +203,21 @@ static void what_a_changed_snapshot_has_gives_way_to_the_first_other_copy(void *
         struct str sound = how & SILENCES ? peer_silences(&w, 1, 0, 0, 1) : buf_view(&records);
         struct str changed = with_other_letter(&w, sound, STR("me"), 'w'),
                    third = with_other_letter(&w, sound, STR("me"), 'h');
-        hear(&w, key, sound);
-        keeper_stop(w.k, now(&w));
+        receive_from_peer(&w, key, sound);
+        alert_engine_stop(w.k, now(&w));
         run(&w, 2, true);
         if (how & CHANGED)
             memfs_put(w.disk, how & SILENCES ? STR("data/silences") : STR("data/nflog"), changed);
         restart(&w, 0);
         assert_int_equal(
-            str_contains(buf_view(&w.trace), STR("WARN A snapshot is not as tocsin wrote it")),
+            str_contains(buf_view(&w.trace), STR("WARN Snapshot checksum does not match")),
             how & CHANGED);
         struct str own = how & CHANGED ? changed : sound;
         assert_state(&w, key, own);
         if (how & ECHO)
-            hear(&w, key, own);
-        hear(&w, key, how & CHANGED ? sound : changed);
-        hear(&w, key, third);
+            receive_from_peer(&w, key, own);
+        receive_from_peer(&w, key, how & CHANGED ? sound : changed);
+        receive_from_peer(&w, key, third);
         assert_state(&w, key, sound);
         restart_from(&w, false, 0);
         assert_state(&w, key, sound);
@@ -227,10 +227,10 @@ static void what_a_changed_snapshot_has_gives_way_to_the_first_other_copy(void *
     }
 }
 
-static void a_damaged_snapshot_on_a_full_disk_does_not_end_the_start(void **state)
+static void corrupt_snapshot_on_full_disk_does_not_fail_startup(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     memfs_put(w.disk, STR("data/nflog"), STR("\x05\x07torn"));
     leave_room(&w, 0);
@@ -242,23 +242,23 @@ static void a_damaged_snapshot_on_a_full_disk_does_not_end_the_start(void **stat
     end(&w);
 }
 
-static void a_damaged_snapshot_of_alerts_is_left_out(void **state)
+static void corrupt_alert_snapshot_is_skipped(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     memfs_put(w.disk, STR("data/alerts"), STR("x"));
     start(&w);
-    EXPECT(&w, "@0 ERROR The alerts' snapshot is damaged and left out; senders will repeat what "
-               "still fires err=no "
+    EXPECT(&w, "@0 ERROR Alert snapshot is corrupt and was skipped; senders will re-send "
+               "firing alerts err=no "
                "snapshot of alerts");
     end(&w);
 }
 
-static void a_silence_that_does_not_compile_is_told_of(void **state)
+static void uncompilable_silence_is_logged(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     memfs_put(
         w.disk, STR("data/silences"),
@@ -270,19 +270,19 @@ static void a_silence_that_does_not_compile_is_told_of(void **state)
     end(&w);
 }
 
-/* ---- The folder ---- */
+/* ---- The storage directory ---- */
 
-static void expect_refusal(struct world *w, enum err_code code, const char *text)
+static void expect_refusal(struct fixture *w, enum err_code code, const char *text)
 {
-    struct keeper *k;
+    struct alert_engine *k;
     struct err err = { 0 };
-    assert_false(open_keeper(w, &k, &err));
+    assert_false(open_engine(w, &k, &err));
     assert_string_equal(err.text, text);
     assert_int_equal(err.code, code);
-    keeper_free(k);
+    alert_engine_free(k);
 }
 
-static void a_file_that_cannot_be_read_ends_the_start(void **state)
+static void unreadable_file_fails_startup(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -297,7 +297,7 @@ static void a_file_that_cannot_be_read_ends_the_start(void **state)
           "storage path \"data/\" cannot be written: open data/tocsin.lock: is a directory" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         prepare(&w);
         memfs_put(w.disk, str_c(cases[i][0]), STR_EMPTY);
         expect_refusal(&w, ERR_IO, cases[i][1]);
@@ -305,10 +305,10 @@ static void a_file_that_cannot_be_read_ends_the_start(void **state)
     }
 }
 
-static void a_folder_has_one_owner(void **state)
+static void directory_has_one_owner(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     memfs_put(w.disk, STR("data/tocsin.lock"), STR("a process before, with a longer name\n"));
     start(&w);
@@ -318,15 +318,15 @@ static void a_folder_has_one_owner(void **state)
     end(&w);
 }
 
-static void a_full_disk_does_not_keep_it_from_starting(void **state)
+static void full_disk_does_not_fail_startup(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     memfs_put(w.disk, STR("other"), STR("x"));
     leave_room(&w, 0);
     start(&w);
-    assert_true(str_contains(keeper_trouble(w.k), STR("no space left")));
+    assert_true(str_contains(alert_engine_disk_error(w.k), STR("no space left")));
     expect_refusal(
         &w, ERR_CONFLICT,
         "storage path \"data/\" is in use by another process; each process needs one of its own");
@@ -335,14 +335,14 @@ static void a_full_disk_does_not_keep_it_from_starting(void **state)
     run(&w, 2500, true);
     EXPECT(
         &w,
-        "@1000 commit(saved trial); INFO The journal is written again waiting_bytes=0; snapshot");
+        "@1000 commit(saved trial); INFO Journal writes have recovered waiting_bytes=0; snapshot");
     end(&w);
 }
 
-static void a_folder_that_cannot_be_written_ends_the_start(void **state)
+static void unwritable_directory_fails_startup(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     memfs_set_faults(w.disk, &(struct memfs_faults){ .fail_sync_at = 1 });
     expect_refusal(&w, ERR_IO,
@@ -365,32 +365,32 @@ static bool no_locks(struct fs *fs, struct fs_file *f, struct err *err)
 static void a_file_system_without_locks_is_used(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     memfs_fs(w.disk)->lock = no_locks;
     start(&w);
-    EXPECT(&w, "@0 WARN The file system has no locks: nothing keeps a second process out of the "
-               "storage path err=no "
+    EXPECT(&w, "@0 WARN File system does not support locks, the storage path is not protected "
+               "from a second process err=no "
                "locks available");
     end(&w);
 }
 
-static void the_names_that_lead_to_a_new_folder_outlast_a_power_failure(void **state)
+static void new_directory_survives_power_failure(void **state)
 {
     (void)state;
     static const char *const dirs[] = { "a", "a/b/c", "/a/b//" };
     for (size_t i = 0; i < ARRAY_LEN(dirs); i++) {
-        struct world w;
+        struct fixture w;
         struct err err;
         prepare(&w);
         for (size_t round = 0; round < 2; round++) {
-            w.k = keeper_new(&w.options, now(&w).mono);
+            w.k = alert_engine_new(&w.options, now(&w).mono);
             assert_true(
-                keeper_open(w.k, memfs_fs(w.disk), str_c(dirs[i]), STR("me"), now(&w), &err));
+                alert_engine_open(w.k, memfs_fs(w.disk), str_c(dirs[i]), STR("me"), now(&w), &err));
             assert_int_equal(count(&w), round);
             make_silence(&w, 0);
             memfs_crash(w.disk, NULL);
-            kill_keeper(&w);
+            crash_engine(&w);
         }
         end(&w);
     }
@@ -406,7 +406,7 @@ static bool note_sync_dir(struct fs *fs, struct str path, struct err *err)
                                          : real.sync_dir(fs, path, err);
 }
 
-static void names_are_synced_upwards_as_far_as_that_is_allowed(void **state)
+static void parent_directories_are_synced_as_far_as_permitted(void **state)
 {
     (void)state;
     static const char *const cases[][2] = { { "a/b", "a . a/b " },
@@ -414,15 +414,15 @@ static void names_are_synced_upwards_as_far_as_that_is_allowed(void **state)
                                             { "x/closed/c/d",
                                               "x/closed/c x/closed x/closed/c/d " } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         struct err err;
         prepare(&w);
         struct fs *fs = memfs_fs(w.disk);
         assert_true(fs_mkdir_all(fs, str_c(cases[i][0]), &err));
         real = *fs;
         fs->sync_dir = note_sync_dir;
-        w.k = keeper_new(&w.options, now(&w).mono);
-        assert_true(keeper_open(w.k, fs, str_c(cases[i][0]), STR("me"), now(&w), &err));
+        w.k = alert_engine_new(&w.options, now(&w).mono);
+        assert_true(alert_engine_open(w.k, fs, str_c(cases[i][0]), STR("me"), now(&w), &err));
         assert_true(str_starts(buf_view(&synced), str_c(cases[i][1])));
         buf_deinit(&synced);
         end(&w);
@@ -437,10 +437,10 @@ static bool open_lock_to_read_only(struct fs *fs, struct str path, unsigned flag
     return real.open(fs, path, flags, f, err);
 }
 
-static void the_lock_file_of_another_user_locks_all_the_same(void **state)
+static void lock_file_of_another_user_can_be_locked(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     prepare(&w);
     memfs_put(w.disk, STR("data/tocsin.lock"), STR("root\n"));
     real = *memfs_fs(w.disk);
@@ -451,24 +451,25 @@ static void the_lock_file_of_another_user_locks_all_the_same(void **state)
     end(&w);
 }
 
-static void what_groups_have_told_comes_back_also_if_it_is_more_than_a_record_holds(void **state)
+static void notified_markers_spanning_records_are_restored(void **state)
 {
     (void)state;
     for (int snapshot = 0; snapshot < 2; snapshot++) {
         const uint64_t groups = snapshot ? (1 << 17) + 1 : 2;
-        struct world w;
+        struct fixture w;
         begin(&w);
         put_alert(&w, "A", 0);
         const struct alert_slot *s = slot_of(&w, "A");
         for (uint64_t group = 0; group < groups; group++)
-            alert_store_tell(keeper_alerts(w.k), s, group);
-        keeper_feed(w.k, now(&w), NULL);
+            alert_store_mark_notified(alert_engine_alerts(w.k), s, group);
+        alert_engine_dispatch_event(w.k, now(&w), NULL);
         end_turn(&w);
         run(&w, 10, true);
         restart_from(&w, snapshot, 0);
         s = slot_of(&w, "A");
         for (uint64_t group = 0; group <= groups; group++)
-            assert_int_equal(alert_store_was_told(keeper_alerts(w.k), s, group), group < groups);
+            assert_int_equal(alert_store_was_notified(alert_engine_alerts(w.k), s, group),
+                             group < groups);
         end(&w);
     }
 }
@@ -476,27 +477,25 @@ static void what_groups_have_told_comes_back_also_if_it_is_more_than_a_record_ho
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(alerts_come_back_with_the_times_of_their_last_resend),
-        cmocka_unit_test(
-            what_ran_out_after_the_last_sign_of_life_is_held_also_after_a_second_restart),
-        cmocka_unit_test(a_start_is_a_sign_of_life),
-        cmocka_unit_test(groups_keep_their_timers_and_an_end_that_was_told_makes_no_group),
-        cmocka_unit_test(
-            a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_passed_over),
-        cmocka_unit_test(of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept),
-        cmocka_unit_test(what_a_changed_snapshot_has_gives_way_to_the_first_other_copy),
-        cmocka_unit_test(a_damaged_snapshot_on_a_full_disk_does_not_end_the_start),
-        cmocka_unit_test(a_damaged_snapshot_of_alerts_is_left_out),
-        cmocka_unit_test(a_silence_that_does_not_compile_is_told_of),
-        cmocka_unit_test(a_file_that_cannot_be_read_ends_the_start),
-        cmocka_unit_test(a_folder_has_one_owner),
-        cmocka_unit_test(a_full_disk_does_not_keep_it_from_starting),
-        cmocka_unit_test(a_folder_that_cannot_be_written_ends_the_start),
+        cmocka_unit_test(alerts_are_restored_with_last_resend_times),
+        cmocka_unit_test(unconfirmed_alerts_stay_unconfirmed_after_second_restart),
+        cmocka_unit_test(startup_records_alive_time),
+        cmocka_unit_test(timers_are_restored_and_notified_alerts_make_no_group),
+        cmocka_unit_test(invalid_and_unknown_journal_records_are_skipped),
+        cmocka_unit_test(corrupt_snapshot_loads_valid_records_and_is_kept),
+        cmocka_unit_test(modified_snapshot_records_yield_to_peer_copies),
+        cmocka_unit_test(corrupt_snapshot_on_full_disk_does_not_fail_startup),
+        cmocka_unit_test(corrupt_alert_snapshot_is_skipped),
+        cmocka_unit_test(uncompilable_silence_is_logged),
+        cmocka_unit_test(unreadable_file_fails_startup),
+        cmocka_unit_test(directory_has_one_owner),
+        cmocka_unit_test(full_disk_does_not_fail_startup),
+        cmocka_unit_test(unwritable_directory_fails_startup),
         cmocka_unit_test(a_file_system_without_locks_is_used),
-        cmocka_unit_test(the_names_that_lead_to_a_new_folder_outlast_a_power_failure),
-        cmocka_unit_test(names_are_synced_upwards_as_far_as_that_is_allowed),
-        cmocka_unit_test(the_lock_file_of_another_user_locks_all_the_same),
-        cmocka_unit_test(what_groups_have_told_comes_back_also_if_it_is_more_than_a_record_holds),
+        cmocka_unit_test(new_directory_survives_power_failure),
+        cmocka_unit_test(parent_directories_are_synced_as_far_as_permitted),
+        cmocka_unit_test(lock_file_of_another_user_can_be_locked),
+        cmocka_unit_test(notified_markers_spanning_records_are_restored),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* Several consumers and what they share. Providers are known by the order in which they came. */
+/* Runs consumers.scn, which tests several consumers that share providers. Providers are numbered in
+ * creation order. */
 #include "lib/scenario.h"
 
 #include "base/yaml/doc.h"
@@ -12,11 +13,11 @@ static struct {
     struct manager m;
     mono_ms now;
     struct yaml_doc docs[LIST_MAX];
-    int references[LIST_MAX]; /* to each of them */
+    int references[LIST_MAX]; /* Reference count of each configuration. */
     size_t docs_count;
     struct provider *providers[LIST_MAX];
     size_t providers_count;
-    const struct target_set *sets[LIST_MAX]; /* all that were told */
+    const struct target_set *sets[LIST_MAX]; /* All sets that consumers received. */
     size_t sets_count;
 } w;
 
@@ -56,7 +57,7 @@ static void updated(void *arg, struct str consumer, const struct target_set *s)
 
 static void tell(void)
 {
-    manager_tell(&w.m, w.now, (double)w.now.ms / 1000, updated, &w);
+    manager_send_updates(&w.m, w.now, (double)w.now.ms / 1000, updated, &w);
     if (manager_deadline(&w.m).ms != MONO_NEVER.ms)
         scenario_say("more in %lld ms", (long long)(manager_deadline(&w.m).ms - w.now.ms));
 }
@@ -103,19 +104,20 @@ static void apply(void)
     tell();
 }
 
-/* hear PROVIDER [ADDRESS] [--partial] [--unasked]: a change without an answer */
+/* hear PROVIDER [ADDRESS] [--partial] [--unasked]: reports provider data. With --unasked, the
+ * groups change without a response. */
 static void hear(void)
 {
     struct provider *p = w.providers[scenario_word(1).p[0] - '0'];
-    struct group_draft g;
-    group_draft_init(&g, scenario_arena(),
-                     arena_printf(scenario_arena(), "of%s", scenario_word(1).p));
+    struct group_builder g;
+    group_builder_init(&g, scenario_arena(),
+                       arena_printf(scenario_arena(), "of%s", scenario_word(1).p));
     if (scenario_word(2).n)
-        label_put(group_draft_target(&g), "__address__", scenario_word(2));
-    mechanism_put_group(p->m, group_draft_finish(&g, &(struct err){ 0 }));
+        label_put(group_builder_add_target(&g), "__address__", scenario_word(2));
+    mechanism_put_group(p->m, group_builder_finish(&g, &(struct err){ 0 }));
     p->m->received = !scenario_has("unasked");
     p->m->partial = scenario_has("partial");
-    manager_heard(&w.m, p, w.now);
+    manager_provider_updated(&w.m, p, w.now);
     assert_false(p->m->changed || p->m->received);
     tell();
 }
@@ -142,7 +144,7 @@ static void begin(void)
     memset(&w, 0, sizeof w);
     w.now.ms = 1000;
     w.metrics = metric_registry_new();
-    manager_init(&w.m, &(struct mechanism_world){ .stats = discovery_stats_new(w.metrics) },
+    manager_init(&w.m, &(struct mechanism_env){ .stats = discovery_stats_new(w.metrics) },
                  STR("scrape"), 300);
 }
 
@@ -158,7 +160,7 @@ static void end(void)
         yaml_doc_deinit(&w.docs[i]);
     }
     metric_registry_free(w.metrics);
-    discovery_stats_free(w.m.world.stats);
+    discovery_stats_free(w.m.env.stats);
     memset(&w, 0, sizeof w);
 }
 

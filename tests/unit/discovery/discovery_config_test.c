@@ -1,3 +1,4 @@
+/* Tests parsing, validation and path resolution of the service discovery configuration. */
 #include "discovery/discovery_config.h"
 
 #include "base/yaml/doc.h"
@@ -38,7 +39,7 @@ static void done(struct fixture *f)
     arena_deinit(&f->arena);
 }
 
-static void refuses(const char *text, const char *want)
+static void assert_rejected(const char *text, const char *want)
 {
     struct fixture f;
     if (bind(&f, text))
@@ -48,7 +49,7 @@ static void refuses(const char *text, const char *want)
     done(&f);
 }
 
-/* What is written back, with defaults. */
+/* Checks the printed configuration, including defaults. */
 static void prints(const char *text, const char *want)
 {
     struct fixture f;
@@ -64,15 +65,16 @@ static void prints(const char *text, const char *want)
     done(&f);
 }
 
-static void null_sections_are_refused(void **state)
+static void null_sections_are_rejected(void **state)
 {
     (void)state;
-    refuses("static_configs: [null]", "empty or null section in static_configs");
-    refuses("static_configs: [{targets: [a:1]}, null]", "empty or null section in static_configs");
-    refuses("consul_sd_configs: [~]", "empty or null section in consul_sd_configs");
+    assert_rejected("static_configs: [null]", "empty or null section in static_configs");
+    assert_rejected("static_configs: [{targets: [a:1]}, null]",
+                    "empty or null section in static_configs");
+    assert_rejected("consul_sd_configs: [~]", "empty or null section in consul_sd_configs");
 }
 
-static void each_mechanism_checks_as_upstream(void **state)
+static void provider_validation_matches_prometheus(void **state)
 {
     static const char *const cases[][2] = {
         { "static_configs: [{targets: [a], x: 1}]",
@@ -113,10 +115,10 @@ static void each_mechanism_checks_as_upstream(void **state)
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        refuses(cases[i][0], cases[i][1]);
+        assert_rejected(cases[i][0], cases[i][1]);
 }
 
-static void names_of_files_are_relative_to_the_folder(void **state)
+static void file_names_resolve_against_base_directory(void **state)
 {
     (void)state;
     prints(
@@ -128,8 +130,8 @@ static void names_of_files_are_relative_to_the_folder(void **state)
         "http://a\n");
 }
 
-/* No two rows share a place, and every row reads its own struct. */
-static void rows_do_not_get_into_each_others_way(void **state)
+/* No two table entries share a slot, and each entry reads its own struct. */
+static void provider_table_entries_do_not_overlap(void **state)
 {
     struct fixture f;
     (void)state;
@@ -155,7 +157,7 @@ static void rows_do_not_get_into_each_others_way(void **state)
     }
 }
 
-static void a_mechanism_that_is_not_built_says_so_with_its_line(void **state)
+static void unimplemented_provider_is_reported_with_line(void **state)
 {
     struct fixture f;
     (void)state;
@@ -169,13 +171,13 @@ static void a_mechanism_that_is_not_built_says_so_with_its_line(void **state)
     done(&f);
 }
 
-static void the_files_of_targets_are_listed(void **state)
+static void target_files_are_listed(void **state)
 {
     struct fixture f;
     (void)state;
     assert_true(bind(&f, "{vultr_sd_configs: [{}], file_sd_configs: [{files: [a.yml, '/*.yml']}, "
                          "{files: [c.json]}]}"));
-    struct str_list all = discovery_configs_lists(&f.c, &f.arena);
+    struct str_list all = discovery_configs_target_files(&f.c, &f.arena);
     assert_int_equal(all.n, 3);
     assert_true(str_eq(all.v[0], STR("/etc/x/a.yml")) && str_eq(all.v[1], STR("/*.yml")) &&
                 str_eq(all.v[2], STR("/etc/x/c.json")));
@@ -187,7 +189,7 @@ static void note_kind(void *arg, struct str name, bool built)
     buf_printf(arg, "%s%.*s ", built ? "" : "no ", STR_ARG(name));
 }
 
-static void kinds_are_listed_by_their_short_names(void **state)
+static void providers_are_listed_by_short_name(void **state)
 {
     struct buf all = { 0 };
     (void)state;
@@ -198,7 +200,7 @@ static void kinds_are_listed_by_their_short_names(void **state)
     buf_deinit(&all);
 }
 
-static void a_section_that_is_null_is_told_by_its_line(void **state)
+static void null_section_error_has_line_number(void **state)
 {
     struct fixture f;
     (void)state;
@@ -210,14 +212,14 @@ static void a_section_that_is_null_is_told_by_its_line(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(null_sections_are_refused),
-        cmocka_unit_test(each_mechanism_checks_as_upstream),
-        cmocka_unit_test(names_of_files_are_relative_to_the_folder),
-        cmocka_unit_test(rows_do_not_get_into_each_others_way),
-        cmocka_unit_test(a_mechanism_that_is_not_built_says_so_with_its_line),
-        cmocka_unit_test(the_files_of_targets_are_listed),
-        cmocka_unit_test(kinds_are_listed_by_their_short_names),
-        cmocka_unit_test(a_section_that_is_null_is_told_by_its_line),
+        cmocka_unit_test(null_sections_are_rejected),
+        cmocka_unit_test(provider_validation_matches_prometheus),
+        cmocka_unit_test(file_names_resolve_against_base_directory),
+        cmocka_unit_test(provider_table_entries_do_not_overlap),
+        cmocka_unit_test(unimplemented_provider_is_reported_with_line),
+        cmocka_unit_test(target_files_are_listed),
+        cmocka_unit_test(providers_are_listed_by_short_name),
+        cmocka_unit_test(null_section_error_has_line_number),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* The engine on a loop: what is told, to whom, and when. */
+/* Tests the discovery engine on a real event loop: which consumers receive which updates, and when.
+ */
 #include "base/yaml/doc.h"
 #include "discovery/discovery.h"
 #include "io/os/loop.h"
@@ -20,7 +21,9 @@ struct fixture {
     struct loop *loop;
     struct memfs *files;
     struct discovery *d;
-    const struct target_set *sets[CONSUMERS]; /* what "a" and "b" were told last */
+
+    /* The last sets that consumers "a" and "b" received. */
+    const struct target_set *sets[CONSUMERS];
     unsigned told[CONSUMERS];
     int retained;
 };
@@ -77,7 +80,7 @@ static void wait_for(struct fixture *f, size_t consumer, unsigned told)
 {
     for (int i = 0; f->told[consumer] < told; i++) {
         assert_true(i < 1000);
-        loop_turn(f->loop, 100);
+        loop_run_once(f->loop, 100);
     }
 }
 
@@ -108,7 +111,7 @@ static void equal_configurations_run_once_and_survive_a_reload(void **state)
     assert_int_equal(target_set_targets(f.sets[0]), 2);
     assert_int_equal(target_set_targets(f.sets[1]), 1);
     assert_ptr_equal(f.sets[0]->groups[0], f.sets[1]->groups[0]); /* "/t/a.json:0" */
-    assert_int_equal(f.retained, 3);                              /* two consumers, one provider */
+    assert_int_equal(f.retained, 3); /* Two consumers and one provider. */
     const struct target_set *before = target_set_retain(f.sets[0]);
     apply(&f, file, NULL);
     wait_for(&f, 0, 2);
@@ -119,7 +122,7 @@ static void equal_configurations_run_once_and_survive_a_reload(void **state)
     end(&f);
 }
 
-static void who_has_nothing_is_told_so(void **state)
+static void consumer_without_targets_receives_empty_set(void **state)
 {
     struct fixture f;
     (void)state;
@@ -139,7 +142,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(equal_configurations_run_once_and_survive_a_reload),
-        cmocka_unit_test(who_has_nothing_is_told_so),
+        cmocka_unit_test(consumer_without_targets_receives_empty_set),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the encoding of DNS queries and the decoding of valid and malformed responses. */
 #include "discovery/dns_message.h"
 
 #include "base/mem.h"
@@ -11,7 +12,7 @@
 
 #define NAME "\1a\1b\0"
 
-/* id 7, a reply without error; one question for a.b, `answers` records. */
+/* A successful response with ID 7, one question for a.b, and `answers` records. */
 #define HEAD(answers) "\0\7\x81\x80\0\1\0" answers "\0\0\0\0" NAME "\0\41\0\1"
 
 static bool parse(struct arena *a, struct str message, struct dns_reply *out)
@@ -20,7 +21,7 @@ static bool parse(struct arena *a, struct str message, struct dns_reply *out)
     return dns_reply_parse(a, message, 7, out, &err);
 }
 
-static void a_question_is_what_dig_sends(void **state)
+static void query_encoding_matches_dig(void **state)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -32,13 +33,14 @@ static void a_question_is_what_dig_sends(void **state)
     buf_deinit(&b);
 }
 
-static void names_may_point_back(void **state)
+static void compressed_names_are_decoded(void **state)
 {
     struct arena a;
     struct dns_reply r;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    /* c.a.b, port 80, for the question's own name */
+
+    /* The record has target c.a.b and port 80, and its owner is the queried name. */
     assert_true(
         parse(&a, STR(HEAD("\1") "\300\14\0\41\0\1\0\0\0\1\0\12\0\0\0\0\0\120\1c\300\14"), &r));
     assert_int_equal(r.records_count, 1);
@@ -47,7 +49,7 @@ static void names_may_point_back(void **state)
     arena_deinit(&a);
 }
 
-static void a_name_that_points_at_itself_is_refused(void **state)
+static void compression_pointer_loop_is_rejected(void **state)
 {
     struct arena a;
     struct dns_reply r;
@@ -57,7 +59,7 @@ static void a_name_that_points_at_itself_is_refused(void **state)
     arena_deinit(&a);
 }
 
-static void what_breaks_off_or_is_another_answer_is_refused(void **state)
+static void incomplete_or_mismatched_response_is_rejected(void **state)
 {
     const struct str whole = STR(HEAD("\1") "\300\14\0\1\0\1\0\0\0\1\0\4\1\2\3\4");
     struct arena a;
@@ -73,7 +75,7 @@ static void what_breaks_off_or_is_another_answer_is_refused(void **state)
     arena_deinit(&a);
 }
 
-static void edns_says_how_long_an_answer_may_be(void **state)
+static void edns_query_advertises_payload_size(void **state)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -84,7 +86,8 @@ static void edns_says_how_long_an_answer_may_be(void **state)
     buf_deinit(&b);
 }
 
-/* The message from memory of its very size, as "code, name:port, ..." or what is wrong. */
+/* Parses the message from an exactly sized buffer. `want` is "code, name:port, ..." or the error
+ * text. */
 static void reads_as(struct str message, const char *want)
 {
     struct arena a;
@@ -106,7 +109,7 @@ static void reads_as(struct str message, const char *want)
 
 #define RECORD(type, length) "\300\14\0" type "\0\1\0\0\0\1\0" length
 
-static void records_are_read_as_far_as_they_are_known(void **state)
+static void known_record_types_are_decoded(void **state)
 {
     (void)state;
     reads_as(STR(HEAD("\3") RECORD("\5", "\2") "xx" RECORD("\2", "\1") "\0" RECORD(
@@ -125,7 +128,7 @@ static void records_are_read_as_far_as_they_are_known(void **state)
              "0");
 }
 
-static void a_record_that_is_wrong_refuses_the_answer(void **state)
+static void malformed_record_rejects_response(void **state)
 {
     const struct str whole = STR(HEAD("\1") RECORD("\41", "\12") "\0\0\0\0\0\120\1c\300\14");
     (void)state;
@@ -142,8 +145,8 @@ static void a_record_that_is_wrong_refuses_the_answer(void **state)
     reads_as(STR(HEAD("\1") RECORD("\20", "\2") "x"), "dns: bad record");
 }
 
-/* Of 63 bytes a label, and of 255 all, with their lengths and the root's. */
-static void names_are_bounded_both_ways(void **state)
+/* A label has at most 63 bytes. A name has at most 255, including the length bytes and the root. */
+static void name_limits_apply_to_encoding_and_decoding(void **state)
 {
     static const struct {
         size_t labels[4];
@@ -192,14 +195,14 @@ static void a_name_follows_at_most_64_pointers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_question_is_what_dig_sends),
-        cmocka_unit_test(names_may_point_back),
-        cmocka_unit_test(a_name_that_points_at_itself_is_refused),
-        cmocka_unit_test(what_breaks_off_or_is_another_answer_is_refused),
-        cmocka_unit_test(edns_says_how_long_an_answer_may_be),
-        cmocka_unit_test(records_are_read_as_far_as_they_are_known),
-        cmocka_unit_test(a_record_that_is_wrong_refuses_the_answer),
-        cmocka_unit_test(names_are_bounded_both_ways),
+        cmocka_unit_test(query_encoding_matches_dig),
+        cmocka_unit_test(compressed_names_are_decoded),
+        cmocka_unit_test(compression_pointer_loop_is_rejected),
+        cmocka_unit_test(incomplete_or_mismatched_response_is_rejected),
+        cmocka_unit_test(edns_query_advertises_payload_size),
+        cmocka_unit_test(known_record_types_are_decoded),
+        cmocka_unit_test(malformed_record_rejects_response),
+        cmocka_unit_test(name_limits_apply_to_encoding_and_decoding),
         cmocka_unit_test(a_name_follows_at_most_64_pointers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,3 +1,4 @@
+/* Tests label normalization and the size limits of the target group builder. */
 #include "discovery/group_builder.h"
 
 #include <setjmp.h>
@@ -10,21 +11,21 @@
 static void labels_are_sorted_empty_ones_dropped_and_the_last_wins(void **state)
 {
     struct arena a;
-    struct group_draft g;
+    struct group_builder g;
     struct err err = { 0 };
     struct buf text = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    group_draft_init(&g, &a, STR("s"));
-    struct label_draft *t = group_draft_target(&g);
+    group_builder_init(&g, &a, STR("s"));
+    struct target_labels *t = group_builder_add_target(&g);
     label_put(t, "z", STR("1"));
     label_put(t, "empty", STR_EMPTY);
     label_put(t, "b", STR("first"));
     label_put_key(t, "k_", STR("a.b/\xc3\xa4"), STR("v"));
     label_put(t, "b", STR("last"));
     label_put_address(t, STR("fd::1"), 80);
-    const struct target_group *made = group_draft_finish(&g, &err);
-    arena_deinit(&a); /* the group has its own memory */
+    const struct target_group *made = group_builder_finish(&g, &err);
+    arena_deinit(&a); /* The group owns its memory. */
     labels_write(&text, made->targets[0]);
     assert_true(str_eq(buf_view(&text),
                        STR("{__address__=\"[fd::1]:80\", b=\"last\", k_a_b__=\"v\", z=\"1\"}")));
@@ -32,35 +33,36 @@ static void labels_are_sorted_empty_ones_dropped_and_the_last_wins(void **state)
     target_group_release(made);
 }
 
-static void too_many_targets_are_refused(void **state)
+static void too_many_targets_are_rejected(void **state)
 {
     struct arena a;
-    struct group_draft g;
+    struct group_builder g;
     struct err err = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    group_draft_init(&g, &a, STR("s"));
-    for (size_t i = 0; i <= DRAFT_TARGETS_MAX; i++)
-        label_put(group_draft_target(&g), "a", STR("b"));
-    assert_null(group_draft_finish(&g, &err));
+    group_builder_init(&g, &a, STR("s"));
+    for (size_t i = 0; i <= GROUP_BUILDER_TARGETS_MAX; i++)
+        label_put(group_builder_add_target(&g), "a", STR("b"));
+    assert_null(group_builder_finish(&g, &err));
     assert_int_equal(err.code, ERR_LIMIT);
     arena_deinit(&a);
 }
 
-/* The value is never looked at. */
-static void names_values_and_the_source_are_bounded_together(void **state)
+/* The builder never reads the oversized value. */
+static void byte_limit_covers_names_values_and_source(void **state)
 {
     struct arena a;
-    struct group_draft g;
+    struct group_builder g;
     struct err err = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t more = 0; more < 2; more++) {
-        group_draft_init(&g, &a, STR("s"));
-        label_put(&g.labels, "a", str_of("", DRAFT_BYTES_MAX - 2 - sizeof(struct label) + more));
+        group_builder_init(&g, &a, STR("s"));
+        label_put(&g.labels, "a",
+                  str_of("", GROUP_BUILDER_BYTES_MAX - 2 - sizeof(struct label) + more));
         assert_true(g.overflow == more && g.labels.n == !more);
     }
-    assert_null(group_draft_finish(&g, &err));
+    assert_null(group_builder_finish(&g, &err));
     assert_string_equal(err.text, "s: more than 200000 targets or 256 MiB of labels");
     arena_deinit(&a);
 }
@@ -69,8 +71,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(labels_are_sorted_empty_ones_dropped_and_the_last_wins),
-        cmocka_unit_test(too_many_targets_are_refused),
-        cmocka_unit_test(names_values_and_the_source_are_bounded_together),
+        cmocka_unit_test(too_many_targets_are_rejected),
+        cmocka_unit_test(byte_limit_covers_names_values_and_source),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the splitting of JSON streams into values. */
 #include "discovery/json_split.h"
 
 #include <setjmp.h>
@@ -14,7 +15,7 @@ static bool note(void *arg, struct str value)
     return !str_contains(value, STR("stop"));
 }
 
-/* The same whatever the pieces are. */
+/* Checks that the result does not depend on the chunk size. */
 static void splits(enum split_mode mode, const char *text, const char *values, const char *rest)
 {
     for (size_t piece = 1; piece <= strlen(text); piece++) {
@@ -32,14 +33,14 @@ static void splits(enum split_mode mode, const char *text, const char *values, c
     }
 }
 
-static void values_end_where_they_end(void **state)
+static void value_boundaries_are_found(void **state)
 {
     (void)state;
     splits(SPLIT_VALUES, "{\"a\":\"}\\\"{\"}\n{\"b\":[{},{}]} \n [1]",
            "<{\"a\":\"}\\\"{\"}><{\"b\":[{},{}]}><[1]>", NULL);
 }
 
-static void only_items_are_cut_out_of_a_list(void **state)
+static void list_mode_extracts_only_items(void **state)
 {
     (void)state;
     splits(SPLIT_ITEMS,
@@ -51,7 +52,7 @@ static void only_items_are_cut_out_of_a_list(void **state)
     splits(SPLIT_ITEMS, "{\"items\":null}", "", "{\"items\":null}");
 }
 
-static void who_takes_may_end_it(void **state)
+static void callback_can_stop_the_stream(void **state)
 {
     struct json_split s = { 0 };
     struct buf got = { 0 };
@@ -64,7 +65,7 @@ static void who_takes_may_end_it(void **state)
     json_split_deinit(&s);
 }
 
-static void items_are_the_array_of_that_key_at_the_top(void **state)
+static void only_top_level_items_array_is_split(void **state)
 {
     (void)state;
     splits(SPLIT_ITEMS, "{\"items\" :\n[[1],{\"a\":\"\\\\\"}] ,\"b\":[{}]}",
@@ -75,7 +76,7 @@ static void items_are_the_array_of_that_key_at_the_top(void **state)
     splits(SPLIT_VALUES, "{\"items\":[{},{}]}", "<{\"items\":[{},{}]}>", NULL);
 }
 
-static void a_reset_forgets_where_the_stream_was(void **state)
+static void reset_clears_stream_state(void **state)
 {
     struct json_split s = { 0 };
     struct buf got = { 0 };
@@ -90,7 +91,7 @@ static void a_reset_forgets_where_the_stream_was(void **state)
     json_split_deinit(&s);
 }
 
-static void a_value_that_is_too_long_ends_it(void **state)
+static void oversized_value_stops_the_stream(void **state)
 {
     struct json_split s = { 0 };
     struct buf text = { 0 }, got = { 0 };
@@ -110,12 +111,12 @@ static void a_value_that_is_too_long_ends_it(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(values_end_where_they_end),
-        cmocka_unit_test(only_items_are_cut_out_of_a_list),
-        cmocka_unit_test(who_takes_may_end_it),
-        cmocka_unit_test(items_are_the_array_of_that_key_at_the_top),
-        cmocka_unit_test(a_reset_forgets_where_the_stream_was),
-        cmocka_unit_test(a_value_that_is_too_long_ends_it),
+        cmocka_unit_test(value_boundaries_are_found),
+        cmocka_unit_test(list_mode_extracts_only_items),
+        cmocka_unit_test(callback_can_stop_the_stream),
+        cmocka_unit_test(only_top_level_items_array_is_split),
+        cmocka_unit_test(reset_clears_stream_state),
+        cmocka_unit_test(oversized_value_stops_the_stream),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests JSON parsing with invalid UTF-8 and at the memory limit. */
 #include "discovery/json.h"
 
 #include <setjmp.h>
@@ -8,7 +9,7 @@
 
 #include "base/buf.h"
 
-static void a_bad_byte_does_not_cost_the_document(void **state)
+static void invalid_utf8_does_not_reject_document(void **state)
 {
     struct err err = { 0 };
     (void)state;
@@ -21,8 +22,8 @@ static void a_bad_byte_does_not_cost_the_document(void **state)
     json_decref(v);
 }
 
-/* An object is taken for 210 bytes. */
-static void what_would_take_too_much_memory_is_not_parsed(void **state)
+/* The estimate counts 210 bytes for each object. */
+static void document_over_memory_limit_is_rejected(void **state)
 {
     const size_t most = ((size_t)512 << 20) / 210;
     (void)state;
@@ -41,8 +42,8 @@ static void what_would_take_too_much_memory_is_not_parsed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_bad_byte_does_not_cost_the_document),
-        cmocka_unit_test(what_would_take_too_much_memory_is_not_parsed),
+        cmocka_unit_test(invalid_utf8_does_not_reject_document),
+        cmocka_unit_test(document_over_memory_limit_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* Who is told what, and when: without a loop, the mechanisms moved by hand. */
+/* Tests the content and timing of target updates. The tests drive the mechanisms directly, without
+ * an event loop. */
 #include "base/yaml/doc.h"
 #include "discovery/group_builder.h"
 #include "discovery/manager_int.h"
@@ -20,7 +21,7 @@ struct fixture {
     struct memfs *files;
     struct manager m;
     mono_ms now;
-    int64_t targets; /* that "job" was told last; -1: nothing yet */
+    int64_t targets; /* Target count in the last update for "job", or -1 before the first. */
     unsigned told;
 };
 
@@ -28,9 +29,9 @@ static void begin(struct fixture *f)
 {
     *f = (struct fixture){ .files = memfs_new(), .now = { 1000 }, .targets = -1 };
     arena_init(&f->arena, ARENA_NO_LIMIT);
-    struct mechanism_world world = { .fs = memfs_fs(f->files),
-                                     .stats = discovery_stats_new(NULL),
-                                     .seed = 1 };
+    struct mechanism_env world = { .fs = memfs_fs(f->files),
+                                   .stats = discovery_stats_new(NULL),
+                                   .seed = 1 };
     manager_init(&f->m, &world, STR("scrape"), SETTLE_MS);
 }
 
@@ -46,7 +47,7 @@ static void updated(void *arg, struct str consumer, const struct target_set *s)
 static void pass(struct fixture *f, int64_t ms)
 {
     f->now = mono_add(f->now, ms);
-    manager_tell(&f->m, f->now, 0, updated, f);
+    manager_send_updates(&f->m, f->now, 0, updated, f);
 }
 
 static void drop_unwanted(struct fixture *f)
@@ -74,22 +75,22 @@ static void apply(struct fixture *f, const char *config)
     drop_unwanted(f);
 }
 
-/* The first provider has heard of n targets. */
-static void hear(struct fixture *f, size_t n, bool partial)
+/* Makes the first provider report n targets. */
+static void report_targets(struct fixture *f, size_t n, bool partial)
 {
     struct provider *p = f->m.providers;
-    struct group_draft g;
+    struct group_builder g;
     struct arena a;
     struct err err;
     arena_init(&a, ARENA_NO_LIMIT);
-    group_draft_init(&g, &a, STR("source"));
+    group_builder_init(&g, &a, STR("source"));
     for (size_t i = 0; i < n; i++)
-        label_put_i64(group_draft_target(&g), "x", (int64_t)i);
-    mechanism_put_group(p->m, group_draft_finish(&g, &err));
+        label_put_i64(group_builder_add_target(&g), "x", (int64_t)i);
+    mechanism_put_group(p->m, group_builder_finish(&g, &err));
     arena_deinit(&a);
     p->m->received = true;
     p->m->partial = partial;
-    manager_heard(&f->m, p, f->now);
+    manager_provider_updated(&f->m, p, f->now);
 }
 
 static void end(struct fixture *f)
@@ -98,32 +99,32 @@ static void end(struct fixture *f)
         p->wanted = false;
     drop_unwanted(f);
     manager_deinit(&f->m);
-    discovery_stats_free(f->m.world.stats);
+    discovery_stats_free(f->m.env.stats);
     memfs_free(f->files);
     for (size_t i = 0; i < f->docs_count; i++)
         yaml_doc_deinit(&f->docs[i]);
     arena_deinit(&f->arena);
 }
 
-static void a_reload_takes_no_targets_before_the_new_discovery_has_answered(void **state)
+static void reload_keeps_targets_until_new_provider_responds(void **state)
 {
     struct fixture f;
     (void)state;
     begin(&f);
     apply(&f, "http_sd_configs: [{url: 'http://a/'}]");
     pass(&f, 0);
-    assert_int_equal(f.targets, 0); /* it has nothing to lose yet */
-    hear(&f, 3, false);
+    assert_int_equal(f.targets, 0); /* The consumer has no targets to lose yet. */
+    report_targets(&f, 3, false);
     pass(&f, SETTLE_MS);
     assert_int_equal(f.targets, 3);
 
     apply(&f, "http_sd_configs: [{url: 'http://b/'}]");
     pass(&f, SETTLE_MS / 2);
     assert_int_equal(f.targets, 3);
-    hear(&f, 1, true); /* the rest is on its way */
+    report_targets(&f, 1, true); /* The result is still incomplete. */
     pass(&f, 1);
     assert_int_equal(f.targets, 3);
-    hear(&f, 2, false);
+    report_targets(&f, 2, false);
     pass(&f, 1);
     assert_int_equal(f.targets, 2);
 
@@ -135,13 +136,13 @@ static void a_reload_takes_no_targets_before_the_new_discovery_has_answered(void
     end(&f);
 }
 
-static void what_did_not_change_goes_on_over_a_reload(void **state)
+static void unchanged_provider_survives_reload(void **state)
 {
     struct fixture f;
     (void)state;
     begin(&f);
     apply(&f, "http_sd_configs: [{url: 'http://a/'}]");
-    hear(&f, 3, false);
+    report_targets(&f, 3, false);
     const struct provider *before = f.m.providers;
     apply(&f, "static_configs: [{targets: [x, y]}]\nhttp_sd_configs:\n- url: http://a/\n");
     assert_ptr_equal(f.m.providers, before);
@@ -150,20 +151,20 @@ static void what_did_not_change_goes_on_over_a_reload(void **state)
     end(&f);
 }
 
-static void who_changes_all_the_time_is_told_the_more_rarely(void **state)
+static void frequent_changes_increase_update_delay(void **state)
 {
     struct fixture f;
     (void)state;
     begin(&f);
     apply(&f, "http_sd_configs: [{url: 'http://a/'}]");
-    for (int i = 0; i < 600; i++) { /* for a minute, every 100 ms */
-        hear(&f, 1 + (size_t)i % 7, false);
+    for (int i = 0; i < 600; i++) { /* One change every 100 ms for a minute. */
+        report_targets(&f, 1 + (size_t)i % 7, false);
         pass(&f, 100);
     }
     assert_in_range(f.told, 12, 30);
     pass(&f, SETTLE_MS);
     pass(&f, SETTLE_MS);
-    hear(&f, 9, false); /* after a quiet while: at once */
+    report_targets(&f, 9, false); /* After a quiet period, the update is immediate. */
     pass(&f, 0);
     assert_int_equal(f.targets, 9);
     end(&f);
@@ -172,9 +173,9 @@ static void who_changes_all_the_time_is_told_the_more_rarely(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_reload_takes_no_targets_before_the_new_discovery_has_answered),
-        cmocka_unit_test(what_did_not_change_goes_on_over_a_reload),
-        cmocka_unit_test(who_changes_all_the_time_is_told_the_more_rarely),
+        cmocka_unit_test(reload_keeps_targets_until_new_provider_responds),
+        cmocka_unit_test(unchanged_provider_survives_reload),
+        cmocka_unit_test(frequent_changes_increase_update_delay),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* A mechanism driven by hand: its configuration from YAML, its requests answered by the test, its targets as text. */
+/* A test fixture that drives one mechanism without I/O. It reads the configuration from YAML, lets
+ * the test respond to requests, and prints the targets as text. */
 #ifndef TOCSIN_TESTS_UNIT_DISCOVERY_MECHANISM_FIXTURE_H
 #define TOCSIN_TESTS_UNIT_DISCOVERY_MECHANISM_FIXTURE_H
 
@@ -14,113 +15,114 @@
 
 #include <cmocka.h>
 
-struct hand { /* one mechanism in a world without clock */
+struct sd_fixture { /* One mechanism with a simulated environment and clock. */
     struct arena arena;
     struct yaml_doc doc;
     struct memfs *files;
-    struct mechanism_world world;
+    struct mechanism_env env;
     struct mechanism *m;
     mono_ms now;
-    struct buf text; /* of the last hand_targets() */
+    struct buf text; /* Holds the result of the last sd_fixture_targets(). */
 };
 
-/* `config` is the element of the kind's list. */
-static inline void hand_begin(struct hand *h, const struct discovery_kind *kind, const char *config)
+/* Initializes the fixture. `config` is one element of the provider's configuration list. */
+static inline void sd_fixture_begin(struct sd_fixture *h, const struct discovery_kind *kind,
+                                    const char *config)
 {
     struct err err = { 0 };
-    *h = (struct hand){ .now = { 1000 }, .files = memfs_new() };
+    *h = (struct sd_fixture){ .now = { 1000 }, .files = memfs_new() };
     arena_init(&h->arena, ARENA_NO_LIMIT);
     struct binding b = { .arena = &h->arena };
-    struct kind_config *c = arena_alloc(&h->arena, kind->bind.size);
+    struct provider_config *c = arena_alloc(&h->arena, kind->bind.size);
     if (!yaml_parse(&h->doc, str_c(config), &err) ||
         !bind_document(&b, &kind->bind, h->doc.root, c, &err))
         fail_msg("%s: %s", config, err.text);
     if (kind->resolve)
         kind->resolve(c, STR("/"), &h->arena);
-    h->world = (struct mechanism_world){ .fs = memfs_fs(h->files),
-                                         .stats = discovery_stats_new(NULL),
-                                         .seed = 1 };
-    h->m = mechanism_new(kind, c, &h->world, STR("job"));
+    h->env = (struct mechanism_env){ .fs = memfs_fs(h->files),
+                                     .stats = discovery_stats_new(NULL),
+                                     .seed = 1 };
+    h->m = mechanism_new(kind, c, &h->env, STR("job"));
 }
 
-static inline struct mechanism *hand_enter(struct hand *h)
+static inline struct mechanism *sd_fixture_enter(struct sd_fixture *h)
 {
     h->m->now = h->now;
     h->m->wall = wire_time_from_ms(1700000000000 + h->now.ms);
     return h->m;
 }
 
-static inline void hand_start(struct hand *h)
+static inline void sd_fixture_start(struct sd_fixture *h)
 {
-    struct mechanism *m = hand_enter(h);
+    struct mechanism *m = sd_fixture_enter(h);
     m->type->start(m);
 }
 
-/* Time goes on to when it wants to be woken. */
-static inline void hand_wake(struct hand *h)
+/* Advances the clock to the mechanism's wake-up time and wakes it. */
+static inline void sd_fixture_wake(struct sd_fixture *h)
 {
     assert_true(h->m->wake.ms != MONO_NEVER.ms);
     h->now = h->m->wake;
-    struct mechanism *m = hand_enter(h);
+    struct mechanism *m = sd_fixture_enter(h);
     m->wake = MONO_NEVER;
     m->type->wake(m);
 }
 
-/* What was dropped has landed. */
-static inline void hand_land(struct hand *h)
+/* Frees the cancelled requests, as the I/O driver would. */
+static inline void sd_fixture_free_cancelled(struct sd_fixture *h)
 {
-    for (struct ask *a; (a = h->m->dropped) != NULL;) {
+    for (struct sd_request *a; (a = h->m->dropped) != NULL;) {
         h->m->dropped = a->next;
-        ask_free(a);
+        sd_request_free(a);
     }
 }
 
-/* The oldest ask not taken yet, whose URL contains the text; it is taken. */
-static inline struct ask *hand_take(struct hand *h, const char *part)
+/* Removes and returns the oldest queued request whose URL contains `part`. */
+static inline struct sd_request *sd_fixture_pop_request(struct sd_fixture *h, const char *part)
 {
-    struct ask **found = NULL;
-    for (struct ask **at = &h->m->asks; *at; at = &(*at)->next)
+    struct sd_request **found = NULL;
+    for (struct sd_request **at = &h->m->requests; *at; at = &(*at)->next)
         if (str_contains((*at)->url, str_c(part)))
             found = at;
     if (!found)
         fail_msg("nothing was asked with \"%s\" in it", part);
-    struct ask *a = *found;
+    struct sd_request *a = *found;
     *found = a->next;
     a->next = NULL;
     return a;
 }
 
-static inline void hand_answer(struct hand *h, struct ask *a, int status, const char *header,
-                               const char *value, struct str body)
+static inline void sd_fixture_respond(struct sd_fixture *h, struct sd_request *a, int status,
+                                      const char *header, const char *value, struct str body)
 {
     struct http_header *headers = arena_alloc_array(&a->arena, 2, sizeof *headers);
     headers[0] = (struct http_header){ str_c(header), str_c(value) };
     headers[header ? 1 : 0] = (struct http_header){ STR("Content-Type"), STR("application/json") };
-    a->answer.arrived = status != 0;
-    a->answer.status = status;
-    a->answer.headers = headers;
-    a->answer.headers_count = header ? 2 : 1;
+    a->response.arrived = status != 0;
+    a->response.status = status;
+    a->response.headers = headers;
+    a->response.headers_count = header ? 2 : 1;
     if (status)
-        buf_str(&a->answer.body, body);
+        buf_str(&a->response.body, body);
     else
-        err_set(&a->answer.err, ERR_IO, "%.*s", STR_ARG(body));
-    struct mechanism *m = hand_enter(h);
-    m->type->answer(m, a);
+        err_set(&a->response.err, ERR_IO, "%.*s", STR_ARG(body));
+    struct mechanism *m = sd_fixture_enter(h);
+    m->type->on_response(m, a);
 }
 
-/* Takes the ask and answers it with 200. */
-static inline void hand_reply(struct hand *h, const char *part, const char *body)
+/* Responds to the matching request with status 200. */
+static inline void sd_fixture_reply(struct sd_fixture *h, const char *part, const char *body)
 {
-    hand_answer(h, hand_take(h, part), 200, NULL, NULL, str_c(body));
+    sd_fixture_respond(h, sd_fixture_pop_request(h, part), 200, NULL, NULL, str_c(body));
 }
 
-static inline int hand_by_text(const void *a, const void *b)
+static inline int sd_fixture_by_text(const void *a, const void *b)
 {
     return str_cmp(*(const struct str *)a, *(const struct str *)b);
 }
 
-/* All targets with all their labels, a line each, sorted: `{__address__="a:1", x="y"}`. */
-static inline const char *hand_targets(struct hand *h)
+/* Returns all targets with their labels, sorted, one per line: `{__address__="a:1", x="y"}`. */
+static inline const char *sd_fixture_targets(struct sd_fixture *h)
 {
     struct str lines[256];
     size_t n = 0;
@@ -143,7 +145,7 @@ static inline const char *hand_targets(struct hand *h)
             buf_deinit(&line);
         }
     if (n)
-        qsort(lines, n, sizeof lines[0], hand_by_text);
+        qsort(lines, n, sizeof lines[0], sd_fixture_by_text);
     buf_reset(&h->text);
     for (size_t i = 0; i < n; i++)
         buf_printf(&h->text, "%.*s\n", STR_ARG(lines[i]));
@@ -152,12 +154,12 @@ static inline const char *hand_targets(struct hand *h)
     return h->text.p;
 }
 
-static inline void hand_end(struct hand *h)
+static inline void sd_fixture_end(struct sd_fixture *h)
 {
     mechanism_stop(h->m);
-    hand_land(h);
+    sd_fixture_free_cancelled(h);
     mechanism_free(h->m);
-    discovery_stats_free(h->world.stats);
+    discovery_stats_free(h->env.stats);
     memfs_free(h->files);
     buf_deinit(&h->text);
     yaml_doc_deinit(&h->doc);

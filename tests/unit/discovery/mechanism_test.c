@@ -1,6 +1,8 @@
-/* Every mechanism as a conversation: a step is an event, and says what the mechanism asks and what became of its groups.
- * Bodies are written in YAML and sent as JSON or XML; {repeat: N, of: X} is a list of N, with "$" in texts counting from 1.
- * In labels "~" stands for "__meta_KIND_". */
+/* Runs the provider scenarios. Each step delivers one event and prints the mechanism's requests and
+ * group changes.
+ *
+ * Bodies are written in YAML and sent as JSON or XML. {repeat: N, of: X} is a list of N copies of
+ * X, in which "$" in strings counts from 1. In label names, "~" stands for "__meta_KIND_". */
 #include "lib/scenario.h"
 
 #include "base/url/ip.h"
@@ -14,41 +16,41 @@
 
 #include <stdlib.h>
 
-#define LIST_MAX   256 /* of whatever a claim has several of */
+#define LIST_MAX   256 /* Capacity of each list in a scenario. */
 #define START_MS   1000
 #define DNS_HEADER 12
 
 struct reply {
-    struct str to;     /* a part of the request */
-    int status;        /* 0: none came, the body says why */
+    struct str to;     /* A substring that identifies the request. */
+    int status;        /* Zero means a transport error, whose text is in the body. */
     struct str header; /* "Name:value" */
     struct str body;
 };
-struct open_ask {
+struct open_request {
     struct str text;
-    struct ask *ask;
+    struct sd_request *ask;
 };
-struct run { /* a mechanism and its edge */
+struct run { /* A mechanism and its simulated I/O driver. */
     struct mechanism *m;
     bool quiet, has_heard;
     mono_ms now, wake;
-    struct open_ask open[LIST_MAX];
+    struct open_request open[LIST_MAX];
     size_t open_count;
-    struct str groups[LIST_MAX]; /* as they were said last */
+    struct str groups[LIST_MAX]; /* The groups as last printed. */
     size_t groups_count;
 };
 
 static struct {
     struct memfs *files;
     bool (*stat)(struct fs *fs, struct str path, struct fs_stat *st,
-                 struct err *err); /* theirs, which knows no time */
+                 struct err *err); /* The file system's original stat(). */
     struct metric_registry *metrics;
-    struct mechanism_world world;
+    struct mechanism_env world;
     const char *environ[LIST_MAX];
     struct yaml_doc doc;
     struct discovery_walk found;
     struct run run;
-    struct reply replies[LIST_MAX]; /* since the start */
+    struct reply replies[LIST_MAX]; /* All replies since the start. */
     size_t replies_count;
 } w;
 
@@ -57,7 +59,7 @@ static struct str kept(struct buf *b)
     return arena_str_take(scenario_arena(), b);
 }
 
-/* The step's i-th word, else its lines. */
+/* Returns argument i of the step, or the step's body if there is no such argument. */
 static struct str given(size_t i)
 {
     return scenario_word(i).n ? scenario_word(i) : scenario_more();
@@ -100,7 +102,7 @@ static json_t *read_value(struct str text)
     return value;
 }
 
-/* A list is its element several times. */
+/* Writes a value as XML. A list becomes a repeated element. */
 static void write_xml(struct buf *b, const char *name, json_t *value)
 {
     const char *key;
@@ -134,7 +136,7 @@ static void write_xml_rpc(struct buf *b, json_t *value)
     buf_printf(b, "</%s></value>", type);
 }
 
-/* Takes the reference. */
+/* Encodes the value and releases the caller's reference. */
 static struct str encoded(json_t *value)
 {
     struct buf b = { 0 };
@@ -153,7 +155,7 @@ static struct str encoded(json_t *value)
     return kept(&b);
 }
 
-/* Of Kubernetes: "namespace/name@version {the rest}". */
+/* Parses a Kubernetes object written as "namespace/name@version {other members}". */
 static json_t *read_object(struct str text)
 {
     struct str version, name;
@@ -169,7 +171,7 @@ static json_t *read_object(struct str text)
     return object;
 }
 
-/* ---- What is said ---- */
+/* ---- Output ---- */
 
 static void write_client(struct buf *b, const struct http_client_config *c)
 {
@@ -213,14 +215,15 @@ static struct str show_span(int64_t ms)
     return kept(&b);
 }
 
-static struct str show_ask(const struct ask *a)
+static struct str print_request(const struct sd_request *a)
 {
     static const char *const kinds[] = {
-        [ASK_UDP] = "UDP", [ASK_TCP] = "TCP", [ASK_FOLDER] = "watch"
+        [SD_REQUEST_UDP] = "UDP", [SD_REQUEST_TCP] = "TCP", [SD_REQUEST_WATCH_DIR] = "watch"
     };
     struct buf b = { 0 };
-    buf_printf(&b, "%s %.*s", a->kind == ASK_HTTP ? a->method.p : kinds[a->kind], STR_ARG(a->url));
-    if (a->kind == ASK_UDP || a->kind == ASK_TCP)
+    buf_printf(&b, "%s %.*s", a->kind == SD_REQUEST_HTTP ? a->method.p : kinds[a->kind],
+               STR_ARG(a->url));
+    if (a->kind == SD_REQUEST_UDP || a->kind == SD_REQUEST_TCP)
         write_question(&b, a->body);
     if (a->unix_socket.n)
         buf_printf(&b, " at %.*s", STR_ARG(a->unix_socket));
@@ -229,7 +232,7 @@ static struct str show_ask(const struct ask *a)
     write_client(&b, a->http);
     for (size_t i = 0; i < a->headers_count; i++)
         buf_printf(&b, "\n  %.*s: %.*s", STR_ARG(a->headers[i].name), STR_ARG(a->headers[i].value));
-    if (a->kind == ASK_HTTP && a->body.n)
+    if (a->kind == SD_REQUEST_HTTP && a->body.n)
         buf_printf(&b, "\n  %.*s", STR_ARG(a->body));
     return kept(&b);
 }
@@ -260,7 +263,7 @@ static struct str show_group(const struct target_group *g)
     return kept(&b);
 }
 
-static void say_groups(struct run *r)
+static void print_groups(struct run *r)
 {
     struct str now[LIST_MAX];
     size_t n = 0, news = 0;
@@ -281,14 +284,14 @@ static void say_groups(struct run *r)
     r->groups_count = n;
 }
 
-/* ---- The edge ---- */
+/* ---- Simulated I/O driver ---- */
 
 static int by_text(const void *a, const void *b)
 {
-    return str_cmp(((const struct open_ask *)a)->text, ((const struct open_ask *)b)->text);
+    return str_cmp(((const struct open_request *)a)->text, ((const struct open_request *)b)->text);
 }
 
-static void close_ask(struct run *r, const struct ask *a)
+static void close_request(struct run *r, const struct sd_request *a)
 {
     size_t i = 0;
     while (i < r->open_count && r->open[i].ask != a)
@@ -300,15 +303,15 @@ static void close_ask(struct run *r, const struct ask *a)
 static void perform(struct run *r)
 {
     struct mechanism *m = r->m;
-    for (struct ask *a; (a = m->dropped) != NULL; ask_free(a)) {
+    for (struct sd_request *a; (a = m->dropped) != NULL; sd_request_free(a)) {
         m->dropped = a->next;
-        close_ask(r, a);
+        close_request(r, a);
         if (!r->quiet)
             scenario_say("drops %.*s", STR_ARG(a->url));
     }
     size_t before = r->open_count;
-    for (; m->asks; m->asks = m->asks->next)
-        r->open[r->open_count++] = (struct open_ask){ show_ask(m->asks), m->asks };
+    for (; m->requests; m->requests = m->requests->next)
+        r->open[r->open_count++] = (struct open_request){ print_request(m->requests), m->requests };
     qsort(r->open + before, r->open_count - before, sizeof *r->open, by_text);
     bool heard = m->received;
     r->has_heard |= heard;
@@ -317,7 +320,7 @@ static void perform(struct run *r)
         return;
     for (size_t i = before; i < r->open_count; i++)
         scenario_say("%s", r->open[i].text.p);
-    say_groups(r);
+    print_groups(r);
     if (heard)
         scenario_say(m->partial ? "has heard a part" : "has heard");
     if (m->wake.ms != r->wake.ms)
@@ -342,20 +345,20 @@ static void launch(struct run *r, bool quiet)
     perform(r);
 }
 
-/* What is under way has to be dropped. */
+/* Stops the mechanism, which must cancel all requests in flight. */
 static void stop(struct run *r)
 {
     if (r->m) {
         mechanism_stop(r->m);
-        for (const struct ask *a = r->m->dropped; a; a = a->next)
-            close_ask(r, a);
+        for (const struct sd_request *a = r->m->dropped; a; a = a->next)
+            close_request(r, a);
         assert_int_equal(r->open_count, 0);
     }
     mechanism_free(r->m);
     *r = (struct run){ 0 };
 }
 
-static struct ask *find_ask(const struct run *r, struct str part)
+static struct sd_request *find_request(const struct run *r, struct str part)
 {
     for (size_t i = 0; i < r->open_count; i++)
         if (str_contains(r->open[i].text, part))
@@ -363,32 +366,32 @@ static struct ask *find_ask(const struct run *r, struct str part)
     return NULL;
 }
 
-static struct ask *asked(struct str part)
+static struct sd_request *asked(struct str part)
 {
-    struct ask *a = find_ask(&w.run, part);
+    struct sd_request *a = find_request(&w.run, part);
     if (!a)
         fail_msg("nothing was asked with \"%.*s\" in it", STR_ARG(part));
     return a;
 }
 
-static void deliver(struct run *r, struct ask *a, struct reply reply)
+static void deliver(struct run *r, struct sd_request *a, struct reply reply)
 {
     struct http_header *headers = arena_alloc_array(&a->arena, 2, sizeof *headers);
     size_t colon = str_find_byte(reply.header, ':');
     headers[0] =
         (struct http_header){ str_sub(reply.header, 0, colon), str_from(reply.header, colon + 1) };
     headers[1] = (struct http_header){ STR("Content-Type"), STR("application/json") };
-    a->answer = (struct answer){
+    a->response = (struct sd_response){
         .arrived = reply.status, .status = reply.status, .headers = headers, .headers_count = 2
     };
     if (!reply.status)
-        err_set(&a->answer.err, ERR_IO, "%.*s", STR_ARG(reply.body));
+        err_set(&a->response.err, ERR_IO, "%.*s", STR_ARG(reply.body));
     else if (!a->streamed)
-        buf_str(&a->answer.body, reply.body);
-    else if (reply.body.n && !r->m->type->piece(enter(r), a, reply.body) && !r->quiet)
+        buf_str(&a->response.body, reply.body);
+    else if (reply.body.n && !r->m->type->on_data(enter(r), a, reply.body) && !r->quiet)
         scenario_say("wants no more");
-    close_ask(r, a);
-    r->m->type->answer(enter(r), a);
+    close_request(r, a);
+    r->m->type->on_response(enter(r), a);
     perform(r);
 }
 
@@ -421,7 +424,8 @@ static void check(void)
     scenario_say("%s", verdict(scenario_word(1), given(2)));
 }
 
-/* needs KIND CONFIGURATION: it as it is, with each of its values empty in turn, and with an http block that is wrong */
+/* needs KIND CONFIGURATION: checks the configuration unchanged, with each value empty in turn, and
+ * with an invalid HTTP configuration. */
 static void needs(void)
 {
     json_t *all = read_value(given(2)), *value;
@@ -440,7 +444,7 @@ static void needs(void)
 
 /* ---- Events ---- */
 
-/* start KIND CONFIGURATION [--quiet]: in the place of the one before */
+/* start KIND CONFIGURATION [--quiet]: replaces the running mechanism. */
 static void start(void)
 {
     struct err err = { 0 };
@@ -467,14 +471,15 @@ static void reply(void)
     send(scenario_has("raw") ? given(2) : encoded(read_value(given(2))));
 }
 
-/* spoil [--status=500]: all from the start again, once for each reply, which says "no" instead */
+/* spoil [--status=500]: replays the scenario once for each reply, with that reply replaced by "no".
+ */
 static void spoil(void)
 {
     for (size_t bad = 0; bad < w.replies_count; bad++) {
         struct run r;
-        struct ask *a;
+        struct sd_request *a;
         launch(&r, true);
-        for (size_t i = 0; i < w.replies_count && (a = find_ask(&r, w.replies[i].to)) != NULL;
+        for (size_t i = 0; i < w.replies_count && (a = find_request(&r, w.replies[i].to)) != NULL;
              i++) {
             const struct reply no = { .status = (int)scenario_number("status", 500),
                                       .body = STR("no") };
@@ -486,7 +491,7 @@ static void spoil(void)
     }
 }
 
-/* pass SPAN; wake: until it wants to be woken */
+/* pass SPAN: advances the clock. wake: advances it to the mechanism's wake-up time. */
 static void pass(void)
 {
     w.run.now = mono_add(w.run.now, scenario_ms(scenario_word(1)));
@@ -506,7 +511,7 @@ static void wake(void)
 
 static void stream(struct str bytes)
 {
-    if (!w.run.m->type->piece(enter(&w.run), asked(scenario_word(1)), bytes))
+    if (!w.run.m->type->on_data(enter(&w.run), asked(scenario_word(1)), bytes))
         scenario_say("wants no more");
     perform(&w.run);
 }
@@ -517,14 +522,15 @@ static void piece(void)
     stream(given(2));
 }
 
-/* event PART TYPE OBJECT: in a watch of Kubernetes */
+/* event PART TYPE OBJECT: delivers a Kubernetes watch event. */
 static void event(void)
 {
     stream(encoded(
         json_pack("{s:s,s:o}", "type", scenario_word(2).p, "object", read_object(given(3)))));
 }
 
-/* list PART [--continue=TOKEN]: an object of Kubernetes a line; lines that are indented go on */
+/* list PART [--continue=TOKEN]: delivers one Kubernetes object per line. Indented lines continue
+ * the previous object. */
 static void list(void)
 {
     json_t *items = json_array();
@@ -540,7 +546,8 @@ static void list(void)
                            scenario_has("continue") ? scenario_option("continue").p : NULL)));
 }
 
-/* resolve PART [RECORD...] [--code=0] [--cut]: a record is an address, or a name of the type that was asked for */
+/* resolve PART [RECORD...] [--code=0] [--cut]: each record is an address or a name of the queried
+ * type. */
 static void resolve(void)
 {
     struct str question = asked(scenario_word(1))->body, record;
@@ -572,9 +579,9 @@ static void resolve(void)
     send(kept(&b));
 }
 
-/* ---- The world ---- */
+/* ---- Environment ---- */
 
-/* file PATH TEXT; remove PATH; env NAME=VALUE...: all there is */
+/* file PATH TEXT; remove PATH; env NAME=VALUE...: env replaces the whole environment. */
 static void put_file(void)
 {
     memfs_put(w.files, scenario_word(1), given(2));
@@ -618,8 +625,8 @@ static void begin(void)
     memset(&w, 0, sizeof w);
     w.files = memfs_new();
     w.metrics = metric_registry_new();
-    w.world = (struct mechanism_world){ memfs_fs(w.files), w.environ, STR("here"),
-                                        discovery_stats_new(w.metrics), 1 };
+    w.world = (struct mechanism_env){ memfs_fs(w.files), w.environ, STR("here"),
+                                      discovery_stats_new(w.metrics), 1 };
     w.stat = w.world.fs->stat;
     w.world.fs->stat = stat_with_time;
 }

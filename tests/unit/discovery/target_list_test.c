@@ -1,3 +1,4 @@
+/* Tests the parsing of JSON and YAML target lists. */
 #include "discovery/target_list.h"
 
 #include <setjmp.h>
@@ -7,7 +8,7 @@
 
 #include <cmocka.h>
 
-static void both_forms_say_the_same(void **state)
+static void json_and_yaml_give_the_same_targets(void **state)
 {
     const char json[] =
         "[{\"targets\": [\"a:1\", \"b\"], \"labels\": {\"x\": \"y\"}}, {\"targets\": []}]";
@@ -32,7 +33,7 @@ static void both_forms_say_the_same(void **state)
     arena_deinit(&a);
 }
 
-static void one_bad_item_refuses_the_list(void **state)
+static void one_invalid_item_rejects_the_list(void **state)
 {
     static const char *const bad[] = { "[null]",
                                        "[{\"targets\": [\"a\"], \"port\": 1}]",
@@ -56,8 +57,8 @@ static void one_bad_item_refuses_the_list(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(both_forms_say_the_same),
-        cmocka_unit_test(one_bad_item_refuses_the_list),
+        cmocka_unit_test(json_and_yaml_give_the_same_targets),
+        cmocka_unit_test(one_invalid_item_rejects_the_list),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,5 @@
+/* Tests the dispatcher with real stores and a simulated clock and sender: group timers, reloads,
+ * restarts, suspension, views and metrics. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +20,7 @@ static const char *const BASIC =
     "route: {receiver: r, group_by: [alertname], group_wait: 10s, group_interval: 30s, "
     "repeat_interval: 1h}\n"
     "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n";
-static const struct claim_member PAIR[] = { { STR_INIT("a"), true, false },
+static const struct lease_member PAIR[] = { { STR_INIT("a"), true, false },
                                             { STR_INIT("b"), false, false } };
 
 static void begin(struct alert_world *w)
@@ -37,14 +39,14 @@ static void expect_sent(const struct alert_world *w, size_t i, int64_t at_ms, co
     assert_int_equal(w->sent[i].reason, why);
 }
 
-static void group_waits_then_repeats_its_interval(void **state)
+static void group_flushes_after_group_wait_then_each_interval(void **state)
 {
     (void)state;
     struct alert_world w;
     begin(&w);
     alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_world_run(&w, 5000);
-    alert_world_post(&w, "alertname=A,n=b", HOUR_MS); /* does not move the timer */
+    alert_world_post(&w, "alertname=A,n=b", HOUR_MS); /* This does not move the timer. */
     alert_world_run(&w, 15000);
     alert_world_post(&w, "alertname=A,n=c", HOUR_MS);
     alert_world_run(&w, 60000);
@@ -66,7 +68,7 @@ static void old_alert_is_flushed_at_once(void **state)
     alert_world_deinit(&w);
 }
 
-static void resolution_is_said_at_the_next_flush_and_ends_the_group(void **state)
+static void resolution_is_sent_at_next_flush_and_ends_group(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -80,13 +82,15 @@ static void resolution_is_said_at_the_next_flush_and_ends_the_group(void **state
     alert_world_run(&w, 10000);
     expect_sent(&w, 1, 40000, "a(resolved)", NOTIFY_REASON_ALL_RESOLVED);
     assert_int_equal(dispatch_groups_count(w.d), 0);
-    alert_world_post(&w, "alertname=A,n=a", HOUR_MS); /* a new group, with group_wait */
+
+    /* This creates a new group with group_wait. */
+    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_world_run(&w, 10000);
     expect_sent(&w, 2, 52000, "a", NOTIFY_REASON_FIRST);
     alert_world_deinit(&w);
 }
 
-static void resolved_alert_out_of_nowhere_says_nothing(void **state)
+static void unknown_resolved_alert_sends_nothing(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -99,7 +103,7 @@ static void resolved_alert_out_of_nowhere_says_nothing(void **state)
     alert_world_deinit(&w);
 }
 
-static void alert_that_runs_out_is_resolved(void **state)
+static void expired_alert_is_resolved(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -110,7 +114,7 @@ static void alert_that_runs_out_is_resolved(void **state)
     alert_world_deinit(&w);
 }
 
-static enum send_verdict refuse_until_60s(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome refuse_until_60s(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
 {
     (void)arg;
     (void)delay_ms;
@@ -134,14 +138,14 @@ static void failed_flush_keeps_resolved_alerts_for_the_next(void **state)
     alert_world_deinit(&w);
 }
 
-static enum send_verdict slowly(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome slowly(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
 {
     (void)s;
     *delay_ms = *(int64_t *)arg;
     return SEND_DONE;
 }
 
-static void alert_that_fires_again_during_the_flush_stays(void **state)
+static void alert_refiring_during_flush_stays_in_group(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -151,18 +155,18 @@ static void alert_that_fires_again_during_the_flush_stays(void **state)
     alert_world_run(&w, 38000);
     w.answer = slowly;
     w.answer_arg = &delay_ms;
-    alert_world_run(&w, 4000); /* at 40 s: resolved, the answer takes 5 s */
+    alert_world_run(&w, 4000); /* At 40 s the resolution is sent; the response takes 5 s. */
     assert_int_equal(w.sent_count, 2);
     alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_world_run(&w, 10000);
     assert_int_equal(dispatch_groups_count(w.d), 1);
     alert_world_run(&w, 20000);
     expect_sent(&w, 2, 70000, "a",
-                NOTIFY_REASON_FIRST); /* group_interval, not group_wait: the group lives */
+                NOTIFY_REASON_FIRST); /* The group still exists, so group_interval applies. */
     alert_world_deinit(&w);
 }
 
-static void overlong_flush_delays_the_next_which_then_starts_at_once(void **state)
+static void slow_flush_delays_next_which_starts_immediately(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -180,7 +184,7 @@ static void overlong_flush_delays_the_next_which_then_starts_at_once(void **stat
     alert_world_deinit(&w);
 }
 
-static void tick_and_interval_decide_about_repeats(void **state)
+static void repeat_depends_on_tick_and_repeat_interval(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -190,7 +194,8 @@ static void tick_and_interval_decide_about_repeats(void **state)
             "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
     alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_world_run(&w, 61000);
-    /* The entry is 2 ms younger than its tick, so that each repeat slips by one interval. */
+
+    /* The entry is 2 ms newer than its tick, so each repeat slips by one interval. */
     expect_sent(&w, 1, 30000, "a", NOTIFY_REASON_REPEAT);
     expect_sent(&w, 2, 60000, "a", NOTIFY_REASON_REPEAT);
     assert_int_equal(w.sent_count, 3);
@@ -248,7 +253,7 @@ static void unchanged_resends_allocate_nothing(void **state)
     alert_world_deinit(&w);
 }
 
-/* ---- Gates ---- */
+/* ---- Conditions for flushing ---- */
 
 static void nothing_is_flushed_before_the_cluster_has_settled(void **state)
 {
@@ -260,14 +265,14 @@ static void nothing_is_flushed_before_the_cluster_has_settled(void **state)
     alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_world_run(&w, 25000);
     assert_int_equal(w.sent_count, 0);
-    alert_world_post(&w, "alertname=A,n=b", HOUR_MS); /* taken in before the first flush */
+    alert_world_post(&w, "alertname=A,n=b", HOUR_MS); /* This arrives before the first flush. */
     alert_world_peers(&w, NULL, true);
     alert_world_run(&w, 100);
     expect_sent(&w, 0, 25000, "a b", NOTIFY_REASON_FIRST);
     alert_world_deinit(&w);
 }
 
-static void what_is_pending_keeps_nothing_going_before_peers_could_tell_its_end(void **state)
+static void pending_alert_does_not_extend_firing_until_settled(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -289,8 +294,9 @@ static void what_is_pending_keeps_nothing_going_before_peers_could_tell_its_end(
     alert_world_deinit(&w);
 }
 
-/* It is told once, and in a rolling restart nobody has settled for a while. */
-static void but_its_end_counts_at_once(void **state)
+/* A resolution is sent only once, and during a rolling restart no replica is settled for a while.
+ */
+static void pending_alert_resolution_applies_before_settling(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -312,7 +318,7 @@ static void but_its_end_counts_at_once(void **state)
     alert_world_deinit(&w);
 }
 
-static void start_delay_holds_the_first_flush(void **state)
+static void start_delay_postpones_first_flush(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -331,7 +337,7 @@ static void start_delay_holds_the_first_flush(void **state)
 
 /* ---- Reload ---- */
 
-static void reload_makes_new_groups_and_says_nothing_twice(void **state)
+static void reload_rebuilds_groups_without_duplicates(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -344,12 +350,14 @@ static void reload_makes_new_groups_and_says_nothing_twice(void **state)
     assert_int_equal(dispatch_groups_count(w.d), 1);
     alert_world_configure(&w, "route: {receiver: new}\nreceivers: [{name: new, webhook_configs: "
                               "[{url: 'http://x/'}]}]\n");
-    alert_world_run(&w, 0); /* the alert is older than group_wait: at once, to its new receiver */
+
+    /* The alert is older than group_wait, so its new receiver is notified at once. */
+    alert_world_run(&w, 0);
     assert_int_equal(alert_world_sent_to(&w, "new"), 1);
     alert_world_deinit(&w);
 }
 
-static void reload_that_lowers_group_wait_counts_what_was_waited(void **state)
+static void reload_with_lower_group_wait_counts_elapsed_time(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -398,7 +406,7 @@ static void reload_during_a_send_does_not_send_again(void **state)
     w.answer_arg = &delay_ms;
     alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_world_run(&w, 12000);
-    alert_world_configure(&w, BASIC); /* the old alert is flushed at once again */
+    alert_world_configure(&w, BASIC); /* The old alert is flushed again at once. */
     alert_world_run(&w, 60000);
     assert_int_equal(w.sent_count, 1);
     assert_int_equal(w.records, 1);
@@ -433,8 +441,9 @@ static void restart_process(struct alert_world *w, int64_t down_ms)
     alert_world_configure(w, BASIC);
 }
 
-/* The issue's own test: 1,000 firing alerts, ten minutes of downtime, senders return within a minute. */
-static void after_ten_minutes_down_nothing_is_said_but_what_changed(void **state)
+/* 1,000 alerts fire, the process is down for ten minutes, and the senders return within a minute.
+ */
+static void restart_after_downtime_notifies_only_changes(void **state)
 {
     (void)state;
     enum { ALERTS = 1000 };
@@ -450,10 +459,10 @@ static void after_ten_minutes_down_nothing_is_said_but_what_changed(void **state
     for (int i = 0; i < ALERTS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=%d", i % 100, i);
         alert_world_post_at(&w, labels, -60000,
-                            i == 7 ? 0 : 240000); /* one is resolved by its sender */
+                            i == 7 ? 0 : 240000); /* The sender resolves one alert. */
     }
     restart_process(&w, 600000);
-    assert_int_equal(alert_store_held_count(w.alerts), ALERTS - 1);
+    assert_int_equal(alert_store_unconfirmed_count(w.alerts), ALERTS - 1);
     alert_world_run(&w, 10000);
     assert_int_equal(w.sent_count, 100); /* not settled yet */
     alert_world_peers(&w, NULL, true);
@@ -469,7 +478,9 @@ static void after_ten_minutes_down_nothing_is_said_but_what_changed(void **state
     }
     alert_world_run(&w, 100000);
     assert_int_equal(w.sent_count, 101);
-    assert_int_equal(alert_store_held_count(w.alerts), 1); /* of number 8 nobody has spoken */
+
+    /* Alert 8 has not been resent. */
+    assert_int_equal(alert_store_unconfirmed_count(w.alerts), 1);
     alert_world_run(&w, 120000);
     for (int i = 0; i < ALERTS; i++) {
         (void)snprintf(labels, sizeof labels, "alertname=A%d,n=%d", i % 100, i);
@@ -477,7 +488,9 @@ static void after_ten_minutes_down_nothing_is_said_but_what_changed(void **state
             alert_world_post_at(&w, labels, -900000, 240000);
     }
     alert_world_run(&w, 120000);
-    assert_int_equal(w.sent_count, 102); /* resolve_timeout after the node was ready: said once */
+
+    /* Notified once, resolve_timeout after the replica became ready. */
+    assert_int_equal(w.sent_count, 102);
     assert_true(str_contains(w.sent[101].alerts, STR("8(resolved)")));
     alert_world_deinit(&w);
 }
@@ -498,15 +511,17 @@ static void timer_that_fell_due_while_down_fires_when_settled(void **state)
     alert_world_deinit(&w);
 }
 
-static void replica_that_caught_up_goes_back_to_the_beat_of_the_others(void **state)
+static void restarted_replica_returns_to_peers_flush_schedule(void **state)
 {
     (void)state;
     struct alert_world w;
     begin(&w);
     alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_world_run(&w, 12000);
-    restart_process(&w, 65000); /* the others flush at 40 s, 70 s, 100 s; back at 77 s */
-    alert_world_peers(&w, &(struct claim_members){ PAIR, 2, 0 }, true);
+
+    /* The peers flush at 40 s, 70 s and 100 s; this replica is back at 77 s. */
+    restart_process(&w, 65000);
+    alert_world_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, true);
     alert_world_run(&w, 5000);
     alert_world_post(&w, "alertname=A,n=b", HOUR_MS);
     alert_world_run(&w, 30000);
@@ -514,13 +529,13 @@ static void replica_that_caught_up_goes_back_to_the_beat_of_the_others(void **st
     alert_world_deinit(&w);
 }
 
-static void timer_that_is_ahead_keeps_its_instant(void **state)
+static void future_timer_keeps_its_time_after_restart(void **state)
 {
     (void)state;
     struct alert_world w;
     begin(&w);
     alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
-    alert_world_run(&w, 12000); /* said at 10 s, next flush at 40 s */
+    alert_world_run(&w, 12000); /* Notified at 10 s; the next flush is at 40 s. */
     alert_world_post(&w, "alertname=A,n=b", HOUR_MS);
     restart_process(&w, 5000);
     alert_world_peers(&w, NULL, true);
@@ -530,7 +545,7 @@ static void timer_that_is_ahead_keeps_its_instant(void **state)
     alert_world_deinit(&w);
 }
 
-static void stop_keeps_timers_and_what_was_being_said_is_due_at_once(void **state)
+static void stop_keeps_timers_and_makes_flushing_group_due(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -541,7 +556,7 @@ static void stop_keeps_timers_and_what_was_being_said_is_due_at_once(void **stat
     alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
     alert_world_run(&w, 9000);
     alert_world_post(&w, "alertname=B,n=b", HOUR_MS);
-    alert_world_run(&w, 2000); /* 11 s: A is being said, B is due at 19 s */
+    alert_world_run(&w, 2000); /* At 11 s, A is being sent and B is due at 19 s. */
     alert_world_step(&w, &(struct dispatch_event){ .kind = DISPATCH_STOP });
     struct buf timers = { 0 };
     size_t cursor = 0;
@@ -560,15 +575,15 @@ static void stop_keeps_timers_and_what_was_being_said_is_due_at_once(void **stat
     assert_int_equal(due_ms[0], 0);
     assert_int_equal(due_ms[1], 8000);
     alert_world_run(&w, 60000);
-    assert_int_equal(w.sent_count, 1); /* nothing begins any more */
-    assert_int_equal(w.records, 1);    /* but what was in flight is logged */
+    assert_int_equal(w.sent_count, 1); /* No new attempt starts. */
+    assert_int_equal(w.records, 1);    /* The attempt in flight is still logged. */
     arena_deinit(&a);
     buf_deinit(&timers);
     alert_world_deinit(&w);
 }
 
-/* A process that ends while alerts are held leaves them to be held by the next. */
-static void held_alerts_are_held_again_after_a_second_restart(void **state)
+/* Alerts that are unconfirmed when a process stops are unconfirmed in the next process too. */
+static void unconfirmed_alerts_stay_so_after_second_restart(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -581,12 +596,14 @@ static void held_alerts_are_held_again_after_a_second_restart(void **state)
     alert_world_peers(&w, NULL, true);
     alert_world_run(&w, 60000);
     alive = alert_store_alive(w.alerts, alert_world_wall(&w));
-    alert_store_release_held(w.alerts); /* as a fresh process finds it in its files */
+
+    /* This is the state that a new process loads from disk. */
+    alert_store_resolve_unconfirmed(w.alerts);
     assert_int_equal(alert_store_restored(w.alerts, alive, alert_world_wall(&w)), 1);
     alert_world_deinit(&w);
 }
 
-static void what_runs_out_just_after_a_long_absence_is_held(void **state)
+static void alert_expiring_soon_after_downtime_is_unconfirmed(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -596,9 +613,9 @@ static void what_runs_out_just_after_a_long_absence_is_held(void **state)
     alert_world_post(&w, "alertname=B,n=b", 240000);
     restart_process(&w, 210000);
     alert_world_peers(&w, NULL, true);
-    alert_world_run(&w, 55000); /* both run out before their sender's next round */
+    alert_world_run(&w, 55000); /* Both expire before their sender resends them. */
     assert_int_equal(w.sent_count, 2);
-    expect_sent(&w, 1, 230000, "b", NOTIFY_REASON_FIRST); /* until then they fire as any other */
+    expect_sent(&w, 1, 230000, "b", NOTIFY_REASON_FIRST); /* Until then they fire normally. */
     alert_world_post_at(&w, "alertname=A,n=a", -285000, HOUR_MS);
     alert_world_run(&w, 300000);
     assert_int_equal(w.sent_count, 3);
@@ -606,7 +623,7 @@ static void what_runs_out_just_after_a_long_absence_is_held(void **state)
     alert_world_deinit(&w);
 }
 
-static void what_ran_out_over_a_pause_is_held(void **state)
+static void alert_expiring_during_suspension_is_unconfirmed(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -615,12 +632,12 @@ static void what_ran_out_over_a_pause_is_held(void **state)
     alert_world_post(&w, "alertname=B,n=b", 60000);
     alert_world_run(&w, 40000);
     assert_int_equal(w.sent_count, 2);
-    w.now = mono_add(w.now, 90000); /* nobody could tell it that they go on */
+    w.now = mono_add(w.now, 90000); /* No resend could be received. */
     alert_world_run(&w, 40000);
     assert_int_equal(w.sent_count, 2);
-    assert_int_equal(alert_store_held_count(w.alerts), 2);
+    assert_int_equal(alert_store_unconfirmed_count(w.alerts), 2);
     alert_world_post_at(&w, "alertname=A,n=a", -170000, HOUR_MS);
-    alert_world_run(&w, 300000); /* of the other nobody speaks */
+    alert_world_run(&w, 300000); /* The other alert is not resent. */
     assert_int_equal(w.sent_count, 3);
     assert_true(str_contains(w.sent[2].alerts, STR("b(resolved)")));
     alert_world_deinit(&w);
@@ -628,7 +645,7 @@ static void what_ran_out_over_a_pause_is_held(void **state)
 
 /* ---- Slices ---- */
 
-static void twenty_thousand_groups_due_at_once_are_cut_into_slices(void **state)
+static void many_due_groups_are_flushed_in_slices(void **state)
 {
     (void)state;
     enum { GROUPS = 20000 };
@@ -644,8 +661,8 @@ static void twenty_thousand_groups_due_at_once_are_cut_into_slices(void **state)
     w.now = mono_add(w.now, 10000);
     while (w.sent_count < GROUPS) {
         size_t sent = w.sent_count;
-        assert_false(mono_before(
-            w.now, dispatch_deadline(w.d))); /* there is work: it wants to be called again */
+        assert_false(
+            mono_before(w.now, dispatch_deadline(w.d))); /* Work remains, so the deadline is due. */
         alert_world_step(&w, NULL);
         most = w.sent_count - sent > most ? w.sent_count - sent : most;
     }
@@ -671,7 +688,7 @@ static void view_is_shared_until_something_changes(void **state)
     alert_world_silence(&w, "alertname=A", 0, HOUR_MS);
     struct dispatch_view *d = dispatch_view(w.d, alert_world_at(&w, 50001), false);
     assert_int_equal(d->alerts[0].silenced_by_count, 1);
-    assert_int_equal(a->alerts[0].silenced_by_count, 0); /* an old view stays as it was */
+    assert_int_equal(a->alerts[0].silenced_by_count, 0); /* An old view does not change. */
     dispatch_view_release(a);
     dispatch_view_release(b);
     dispatch_view_release(c);
@@ -710,7 +727,7 @@ static void view_shows_groups_with_their_alerts_and_mutes(void **state)
     alert_world_deinit(&w);
 }
 
-static void alerts_are_counted_by_what_the_last_flush_found(void **state)
+static void alert_metrics_reflect_last_flush(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -729,14 +746,14 @@ static void alerts_are_counted_by_what_the_last_flush_found(void **state)
     alert_world_deinit(&w);
 }
 
-static enum send_verdict refusing(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome refusing(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
 {
     (void)arg, (void)s;
     *delay_ms = 2;
     return SEND_FAIL;
 }
 
-static void what_was_refused_is_tried_at_once_after_a_restart(void **state)
+static void failed_flush_is_retried_at_once_after_restart(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -758,7 +775,7 @@ static fingerprint group_of(struct alert_world *w, const char *labels)
     return labels_fingerprint(alert_world_labels(w, labels));
 }
 
-/* Since the world began; -1: never. */
+/* Returns the next flush time in ms since the start of the test, or -1 if there is none. */
 static int64_t next_flush(struct alert_world *w, const char *labels)
 {
     mono_ms at = dispatch_next_flush(w->d, route_tree_at(w->routes, 0), group_of(w, labels));
@@ -783,7 +800,7 @@ static void post_many(struct alert_world *w, const char *name, int n)
         alert_world_post(w, arena_printf(&w->arena, "%s=%d,s=1%c", name, i, 0).p, HOUR_MS);
 }
 
-/* Each as "due", "due flushed" or "gone"; the records are used up. */
+/* Consumes the records and compares each, formatted as "due", "due flushed" or "gone". */
 static void expect_timers(struct alert_world *w, struct buf *records, const char *want)
 {
     struct buf got = { 0 };
@@ -805,7 +822,7 @@ static void expect_timers(struct alert_world *w, struct buf *records, const char
     buf_reset(records);
 }
 
-static void a_group_waits_unless_its_first_alert_is_older_than_the_wait(void **state)
+static void group_wait_is_skipped_if_first_alert_is_older(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -820,12 +837,12 @@ static void a_group_waits_unless_its_first_alert_is_older_than_the_wait(void **s
         dispatch_next_flush(w.d, route_tree_at(old, 0), group_of(&w, "alertname=A")).ms,
         MONO_NEVER.ms);
     route_tree_release(old);
-    const struct route beyond = { .index = 1 }; /* of a tree that was larger */
+    const struct route beyond = { .index = 1 }; /* A route of a larger tree. */
     assert_int_equal(dispatch_next_flush(w.d, &beyond, 0).ms, MONO_NEVER.ms);
     alert_world_deinit(&w);
 }
 
-static void the_journal_hears_of_each_timer_but_that_after_a_failure(void **state)
+static void timers_are_journaled_except_after_failed_flush(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -833,11 +850,11 @@ static void the_journal_hears_of_each_timer_but_that_after_a_failure(void **stat
     w.answer = refuse_until_60s;
     alert_world_post(&w, "alertname=A", 20000);
     alert_world_run(&w, 80000);
-    expect_timers(&w, dispatch_timer_news(w.d), "10000;40000 flushed;gone;");
+    expect_timers(&w, dispatch_timer_records(w.d), "10000;40000 flushed;gone;");
     alert_world_deinit(&w);
 }
 
-static void timers_that_fire_during_a_flush_keep_their_instant_and_their_order(void **state)
+static void timers_firing_during_flush_keep_time_and_order(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -861,13 +878,13 @@ static void timers_that_fire_during_a_flush_keep_their_instant_and_their_order(v
     alert_world_post_at(&w, "alertname=A,n=a", -2000, 0);
     alert_world_run(&w, 10000);
     expect_sent(&w, 1, 2500, "a(resolved) b(resolved)", NOTIFY_REASON_ALL_RESOLVED);
-    expect_timers(&w, dispatch_timer_news(w.d),
-                  "0;1000 flushed;gone;"); /* it ended while it was due again */
+    expect_timers(&w, dispatch_timer_records(w.d),
+                  "0;1000 flushed;gone;"); /* The group ended while it was due again. */
     buf_deinit(&timers);
     alert_world_deinit(&w);
 }
 
-static void a_repeat_is_decided_by_the_instant_of_the_timer_not_of_the_flush(void **state)
+static void repeat_uses_scheduled_time_not_flush_time(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -885,14 +902,14 @@ static void a_repeat_is_decided_by_the_instant_of_the_timer_not_of_the_flush(voi
     alert_world_deinit(&w);
 }
 
-static enum send_verdict never(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome never(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
 {
     (void)arg, (void)s;
     *delay_ms = HOUR_MS;
     return SEND_RETRY;
 }
 
-static void a_flush_has_the_groups_interval_and_ten_seconds_at_least(void **state)
+static void flush_timeout_is_group_interval_or_ten_seconds(void **state)
 {
     (void)state;
     for (int interval_s = 9; interval_s <= 11; interval_s += 2) {
@@ -907,8 +924,7 @@ static void a_flush_has_the_groups_interval_and_ten_seconds_at_least(void **stat
     }
 }
 
-static void a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_of_peers(
-    void **state)
+static void restored_timer_is_capped_and_keeps_peer_schedule(void **state)
 {
     (void)state;
     static const struct {
@@ -924,10 +940,10 @@ static void a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_o
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct alert_world w;
         alert_world_init(&w, 1);
-        alert_world_peers(&w, &(struct claim_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
+        alert_world_peers(&w, &(struct lease_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
         struct alert_timer t = { STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 777),
                                  false, 0 };
-        dispatch_restore_timer(w.d, &t); /* the last one counts */
+        dispatch_restore_timer(w.d, &t); /* The last record wins. */
         t.due = alert_world_at(&w, cases[i].due_ms);
         t.flushed = cases[i].flushed;
         dispatch_restore_timer(w.d, &t);
@@ -945,8 +961,7 @@ static void a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_o
     }
 }
 
-static void a_start_with_another_configuration_flushes_as_a_reload_does_and_goes_back_to_the_beat(
-    void **state)
+static void restart_with_new_config_flushes_like_reload(void **state)
 {
     (void)state;
     static const struct {
@@ -958,7 +973,7 @@ static void a_start_with_another_configuration_flushes_as_a_reload_does_and_goes
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct alert_world w;
         alert_world_init(&w, 1);
-        alert_world_peers(&w, &(struct claim_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
+        alert_world_peers(&w, &(struct lease_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
         dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
                                                            alert_world_at(&w, 7000),
                                                            cases[i].flushed, 42 });
@@ -971,7 +986,7 @@ static void a_start_with_another_configuration_flushes_as_a_reload_does_and_goes
     }
 }
 
-static void restored_timers_wait_for_their_alerts_until_the_grace_is_over(void **state)
+static void restored_timers_are_kept_until_grace_period_ends(void **state)
 {
     (void)state;
     for (int64_t ms = 299999; ms <= 300000; ms++) {
@@ -987,7 +1002,7 @@ static void restored_timers_wait_for_their_alerts_until_the_grace_is_over(void *
     }
 }
 
-static void a_reload_keeps_the_wait_of_a_group_that_was_never_flushed(void **state)
+static void reload_keeps_wait_of_unflushed_group(void **state)
 {
     (void)state;
     static const struct {
@@ -1008,7 +1023,7 @@ static void a_reload_keeps_the_wait_of_a_group_that_was_never_flushed(void **sta
     }
 }
 
-static void an_end_that_was_told_makes_no_group_after_a_reload(void **state)
+static void notified_resolution_creates_no_group_after_reload(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1042,11 +1057,11 @@ static void timers_are_written_in_slices(void **state)
     alert_world_deinit(&w);
 }
 
-/* ---- Pauses ---- */
+/* ---- Suspension ---- */
 
 struct paused {
     struct alert_world w;
-    uint64_t id; /* of the last question to the peers, who do not answer by themselves */
+    uint64_t id; /* ID of the last sync request; the test has to complete it. */
     size_t questions;
 };
 
@@ -1064,18 +1079,17 @@ static struct alert_world *begin_with_peers(struct paused *p, size_t members)
     begin(&p->w);
     p->w.on_hear = note_question;
     p->w.peer_arg = p;
-    alert_world_peers(&p->w, &(struct claim_members){ PAIR, members, 0 }, true);
+    alert_world_peers(&p->w, &(struct lease_members){ PAIR, members, 0 }, true);
     alert_world_post(&p->w, "alertname=A", HOUR_MS);
     return &p->w;
 }
 
 static void event(struct alert_world *w, enum dispatch_event_kind kind, uint64_t heard)
 {
-    alert_world_step(w, &(struct dispatch_event){ .kind = kind, .heard = heard });
+    alert_world_step(w, &(struct dispatch_event){ .kind = kind, .sync_id = heard });
 }
 
-static void a_step_that_is_more_than_a_second_late_hears_the_peers_for_three_seconds_at_most(
-    void **state)
+static void late_step_syncs_with_peers_for_at_most_3_seconds(void **state)
 {
     (void)state;
     static const struct {
@@ -1092,7 +1106,7 @@ static void a_step_that_is_more_than_a_second_late_hears_the_peers_for_three_sec
     }
 }
 
-static void a_wall_clock_that_jumps_ahead_by_more_than_a_second_is_a_pause(void **state)
+static void wall_clock_jump_over_one_second_is_suspension(void **state)
 {
     (void)state;
     static const int64_t jumps_ms[] = { -5000, 1000, 1001 };
@@ -1100,26 +1114,26 @@ static void a_wall_clock_that_jumps_ahead_by_more_than_a_second_is_a_pause(void 
         struct paused p;
         struct alert_world *w = begin_with_peers(&p, 2);
         dispatch_step(w->d, w->now, alert_world_at(w, jumps_ms[i]), NULL, &w->out);
-        assert_int_equal(dispatch_is_hearing(w->d), jumps_ms[i] == 1001);
+        assert_int_equal(dispatch_is_syncing(w->d), jumps_ms[i] == 1001);
         alert_world_deinit(w);
     }
 }
 
-static void only_the_answer_to_the_last_question_ends_the_hearing(void **state)
+static void only_latest_sync_response_ends_sync(void **state)
 {
     (void)state;
     struct paused p;
     struct alert_world *w = begin_with_peers(&p, 2);
     alert_world_run(w, 9000);
     event(w, DISPATCH_PAUSED, 0);
-    event(w, DISPATCH_PAUSED, 0); /* the same pause */
+    event(w, DISPATCH_PAUSED, 0); /* The same suspension is reported again. */
     assert_int_equal(p.questions, 1);
     const uint64_t first = p.id;
     alert_world_run(w, 500);
     event(w, DISPATCH_PAUSED, 0);
-    event(w, DISPATCH_HEARD, first);
+    event(w, DISPATCH_SYNCED, first);
     alert_world_run(w, 2000);
-    event(w, DISPATCH_HEARD, p.id);
+    event(w, DISPATCH_SYNCED, p.id);
     expect_sent(w, 0, 11500, "A", NOTIFY_REASON_FIRST);
     event(w, DISPATCH_STOP, 0);
     event(w, DISPATCH_PAUSED, 0);
@@ -1127,23 +1141,23 @@ static void only_the_answer_to_the_last_question_ends_the_hearing(void **state)
     alert_world_deinit(w);
 }
 
-static void a_pause_holds_a_retry_back_and_does_not_count_against_an_attempt(void **state)
+static void suspension_delays_retry_and_stall_detection(void **state)
 {
     (void)state;
     struct paused p;
     struct alert_world *w = begin_with_peers(&p, 2);
     w->answer = never;
-    alert_world_run(w, 24000); /* half a second before it is said to hang */
+    alert_world_run(w, 24000); /* Half a second before the attempt would stall. */
     event(w, DISPATCH_PAUSED, 0);
     alert_world_run(w, 1000);
-    assert_int_equal(w->notices[NOTIFY_NOTICE_HANGS], 0);
+    assert_int_equal(w->notices[NOTIFY_NOTICE_STALLED], 0);
     w->pending[0].at = w->now;
     alert_world_run(w, 5000);
     expect_sent(w, 1, 27000, "A", NOTIFY_REASON_FIRST);
     alert_world_deinit(w);
 }
 
-static void after_five_seconds_of_a_pause_a_peers_end_counts_more_than_own_sources(void **state)
+static void long_suspension_lets_peer_resolve_stale_sources(void **state)
 {
     (void)state;
     for (int64_t ms = 4999; ms <= 5000; ms++) {
@@ -1167,28 +1181,27 @@ static void after_five_seconds_of_a_pause_a_peers_end_counts_more_than_own_sourc
     }
 }
 
-static void only_a_pause_in_which_alerts_ran_out_begins_a_new_grace(void **state)
+static void grace_period_restarts_only_if_alerts_expired(void **state)
 {
     (void)state;
     struct alert_world w;
     begin(&w);
     alert_world_post(&w, "alertname=A", 310000);
-    alert_world_run(&w, 305000); /* the first is over */
+    alert_world_run(&w, 305000); /* The first grace period is over. */
     w.now = mono_add(w.now, 10000);
     alert_world_run(&w, 100000);
     event(&w, DISPATCH_PAUSED, 0);
     alert_world_run(&w, 199999);
     dispatch_collect(w.d, alert_world_wall(&w));
-    assert_true(gauge_get(&dispatch_stats(w.d)->held) == 1);
+    assert_true(gauge_get(&dispatch_stats(w.d)->unconfirmed) == 1);
     alert_world_run(&w, 1);
-    assert_int_equal(alert_store_held_count(w.alerts), 0);
+    assert_int_equal(alert_store_unconfirmed_count(w.alerts), 0);
     alert_world_deinit(&w);
 }
 
 /* ---- Phases ---- */
 
-static void a_configuration_takes_in_two_hundred_alerts_a_step_and_flushes_none_before_all(
-    void **state)
+static void loading_routes_200_alerts_per_step_before_flushing(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1209,7 +1222,7 @@ static void a_configuration_takes_in_two_hundred_alerts_a_step_and_flushes_none_
     alert_world_deinit(&w);
 }
 
-static void what_reloads_in_a_row_leave_behind_is_let_go_in_slices(void **state)
+static void state_of_repeated_reloads_is_freed_in_slices(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1222,7 +1235,7 @@ static void what_reloads_in_a_row_leave_behind_is_let_go_in_slices(void **state)
         alert_world_configure(&w, BASIC);
     assert_int_equal(dispatch_groups_count(w.d), 0);
     assert_int_equal(first->refs + last->refs,
-                     3); /* the old inhibitor has both, and an old group one */
+                     3); /* The old inhibitor holds both, and an old group holds one. */
     alert_world_run(&w, 0);
     assert_int_equal(dispatch_groups_count(w.d), 1500);
     assert_int_equal(first->refs + last->refs, 2);
@@ -1230,7 +1243,7 @@ static void what_reloads_in_a_row_leave_behind_is_let_go_in_slices(void **state)
     alert_world_deinit(&w);
 }
 
-static void a_source_that_ended_is_let_go_each_quarter_of_an_hour(void **state)
+static void resolved_inhibit_source_is_freed_every_15_minutes(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1247,7 +1260,7 @@ static void a_source_that_ended_is_let_go_each_quarter_of_an_hour(void **state)
     alert_world_deinit(&w);
 }
 
-static void after_a_stop_nothing_is_routed_and_a_second_one_cancels(void **state)
+static void stop_ends_routing_and_second_stop_cancels(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1267,22 +1280,22 @@ static void after_a_stop_nothing_is_routed_and_a_second_one_cancels(void **state
     alert_world_deinit(&w);
 }
 
-static void the_next_turn_is_that_of_who_waits_for_its_position(void **state)
+static void next_dedup_time_is_end_of_peer_wait(void **state)
 {
     (void)state;
     struct alert_world w;
     begin(&w);
     alert_world_peers(
-        &w, &(struct claim_members){ (const struct claim_member[]){ PAIR[1], PAIR[0] }, 2, 1 },
+        &w, &(struct lease_members){ (const struct lease_member[]){ PAIR[1], PAIR[0] }, 2, 1 },
         true);
     alert_world_post(&w, "alertname=A", HOUR_MS);
-    assert_int_equal(dispatch_next_turn(w.d).ms, MONO_NEVER.ms);
+    assert_int_equal(dispatch_next_dedup_time(w.d).ms, MONO_NEVER.ms);
     alert_world_run(&w, 10000);
-    assert_int_equal(dispatch_next_turn(w.d).ms, ALERT_WORLD_START + 25000);
+    assert_int_equal(dispatch_next_dedup_time(w.d).ms, ALERT_WORLD_START + 25000);
     alert_world_deinit(&w);
 }
 
-/* ---- What is told ---- */
+/* ---- Metrics and events ---- */
 
 static double gauge_of(struct alert_world *w, const char *first, const char *second)
 {
@@ -1290,7 +1303,7 @@ static double gauge_of(struct alert_world *w, const char *first, const char *sec
                                       (struct str[]){ str_c(first), str_c(second) }));
 }
 
-static void alerts_are_counted_as_they_come_and_by_group_if_that_is_asked_for(void **state)
+static void alert_metrics_are_optionally_split_by_group(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1306,8 +1319,8 @@ static void alerts_are_counted_as_they_come_and_by_group_if_that_is_asked_for(vo
     alert_world_post(&w, "alertname=A,n=b", HOUR_MS);
     alert_world_post(&w, "alertname=A,n=c", HOUR_MS);
     alert_world_post(&w, "alertname=A,n=d", 11000);
-    assert_int_equal(alert_world_post(&w, "alertname=A,n=e", HOUR_MS), ALERT_REFUSED);
-    assert_int_equal(w.notices[NOTIFY_NOTICE_ALERT_REFUSED], 1);
+    assert_int_equal(alert_world_post(&w, "alertname=A,n=e", HOUR_MS), ALERT_REJECTED);
+    assert_int_equal(w.notices[NOTIFY_NOTICE_ALERT_REJECTED], 1);
     alert_world_run(&w, 12000);
     alert_world_post(&w, "alertname=B", 1000);
     dispatch_collect(w.d, alert_world_wall(&w));
@@ -1317,7 +1330,9 @@ static void alerts_are_counted_as_they_come_and_by_group_if_that_is_asked_for(vo
                 gauge_of(&w, "{}:{alertname=\"B\"}", "unprocessed") == 1);
     alert_world_run(&w, 12000);
     dispatch_collect(w.d, alert_world_wall(&w));
-    assert_true(gauge_of(&w, "{}:{alertname=\"B\"}", "unprocessed") == 0); /* gone with its group */
+
+    /* The series is removed with its group. */
+    assert_true(gauge_of(&w, "{}:{alertname=\"B\"}", "unprocessed") == 0);
     const struct dispatch_stats *stats = dispatch_stats(w.d);
     assert_true(counter_get(&stats->writes_dispatcher) == 6 &&
                 counter_get(&stats->writes_inhibitor) == 6);
@@ -1325,7 +1340,7 @@ static void alerts_are_counted_as_they_come_and_by_group_if_that_is_asked_for(vo
     alert_world_deinit(&w);
 }
 
-static void an_alert_that_comes_back_is_unprocessed_and_a_resolved_one_is_not_counted(void **state)
+static void refiring_alert_is_unprocessed_resolved_is_uncounted(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1339,7 +1354,7 @@ static void an_alert_that_comes_back_is_unprocessed_and_a_resolved_one_is_not_co
     alert_world_deinit(&w);
 }
 
-static void the_life_of_alerts_is_recorded(void **state)
+static void alert_lifecycle_events_are_recorded(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1358,7 +1373,7 @@ static void the_life_of_alerts_is_recorded(void **state)
     alert_world_run(&w, 60000);
     enum event_type type;
     size_t with_muted = 0;
-    for (struct str rest = buf_view(&lines.lines), json; events_take(&rest, &type, &json);) {
+    for (struct str rest = buf_view(&lines.lines), json; events_next(&rest, &type, &json);) {
         buf_printf(&got, "%.*s ", STR_ARG(event_type_name(type)));
         const struct str hash =
             arena_printf(&w.arena, "{\"hash\":\"%llu\"}",
@@ -1376,7 +1391,7 @@ static void the_life_of_alerts_is_recorded(void **state)
     alert_world_deinit(&w);
 }
 
-/* ---- What views show ---- */
+/* ---- View contents ---- */
 
 static uint64_t view_version(struct alert_world *w, int64_t ms, bool groups)
 {
@@ -1387,7 +1402,7 @@ static uint64_t view_version(struct alert_world *w, int64_t ms, bool groups)
     return version;
 }
 
-static void a_view_is_made_once_for_each_change(void **state)
+static void view_is_built_once_per_change(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1427,7 +1442,7 @@ static void expect_as_stored(struct alert_world *w, const struct dispatch_view *
         assert_ptr_equal(row->alert, s->value);
         assert_true(wire_time_cmp(row->ends_at, s->ends_at) == 0 &&
                     wire_time_cmp(row->updated_at, s->updated_at) == 0);
-        assert_true(row->held == s->held && row->routes->n == 1);
+        assert_true(row->unconfirmed == s->unconfirmed && row->routes->n == 1);
         assert_int_equal(row->inhibited_by,
                          row->inhibited ? alert_world_slot(w, "alertname=S,s=1")->fp : 0);
         assert_int_equal(
@@ -1446,7 +1461,7 @@ static void expect_as_stored(struct alert_world *w, const struct dispatch_view *
     assert_int_equal(in_groups, v->alerts_count);
 }
 
-static void views_show_the_stores_whether_their_rows_are_new_or_written_again(void **state)
+static void view_matches_stores_with_new_or_reused_rows(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1476,12 +1491,12 @@ static void views_show_the_stores_whether_their_rows_are_new_or_written_again(vo
     }
     alert_world_deinit(&w);
     assert_true(str_eq(kept->groups[0].key, STR("{}:{alertname=\"S\"}")) &&
-                kept->alerts[0].routes->v[0] == 0); /* it outlives all */
+                kept->alerts[0].routes->v[0] == 0); /* The view outlives the dispatcher. */
     assert_true(str_eq(kept->groups[0].route->receiver, kept->receivers->v[0].name));
     dispatch_view_release(kept);
 }
 
-static void a_group_is_muted_by_the_intervals_that_its_last_flush_found(void **state)
+static void group_muted_by_reflects_last_flush(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1507,7 +1522,7 @@ static void a_group_is_muted_by_the_intervals_that_its_last_flush_found(void **s
     alert_world_deinit(&w);
 }
 
-static void an_alert_leaves_each_of_its_groups_when_that_has_told_its_end(void **state)
+static void alert_leaves_each_group_after_notified_resolution(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1519,7 +1534,7 @@ static void an_alert_leaves_each_of_its_groups_when_that_has_told_its_end(void *
     alert_world_post(&w, "n=a", 5000);
     alert_world_run(&w, 15000);
     assert_int_equal(dispatch_groups_count(w.d), 1);
-    alert_world_post(&w, "n=a", 1000); /* only where it is missing */
+    alert_world_post(&w, "n=a", 1000); /* It is added only to the groups that lack it. */
     assert_int_equal(alert_world_slot(&w, "n=a")->mark, ALERT_ACTIVE);
     alert_world_run(&w, 15000);
     expect_sent(&w, 2, 10000, "a(resolved)", NOTIFY_REASON_ALL_RESOLVED);
@@ -1530,8 +1545,9 @@ static void an_alert_leaves_each_of_its_groups_when_that_has_told_its_end(void *
     alert_world_deinit(&w);
 }
 
-/* Whoever may post alerts can make two label sets with one fingerprint. They are one alert, as upstream, with the last labels. */
-static void an_alert_whose_labels_change_under_its_fingerprint_still_leaves_its_group(void **state)
+/* A client can post two label sets with the same fingerprint. As in Alertmanager, they are one
+ * alert with the latest labels. */
+static void alert_with_fingerprint_collision_leaves_its_group(void **state)
 {
     (void)state;
     static const char *const twins[] = { "8yn0iYCKYHlIj4-BwPqk=1,n=twin",
@@ -1550,38 +1566,38 @@ static void an_alert_whose_labels_change_under_its_fingerprint_still_leaves_its_
     alert_world_deinit(&w);
 }
 
-static void the_name_of_a_group_in_files_is_fnv_of_route_and_labels(void **state)
+static void group_id_is_fnv_of_route_and_labels(void **state)
 {
     (void)state;
     assert_int_equal(dispatch_group_id(STR("{}/{a=\"b\"}/0"), 7), 9051774203836463448u);
 }
 
-static void an_event_is_what_its_kind_says_whatever_else_it_holds(void **state)
+static void event_fields_of_other_kinds_are_ignored(void **state)
 {
     (void)state;
     for (enum dispatch_event_kind kind = DISPATCH_TIMER; kind <= DISPATCH_STOP; kind++) {
         struct paused p;
         struct alert_world *w = begin_with_peers(&p, 2);
         alert_world_peers(w,
-                          &(struct claim_members){
-                              (struct claim_member[]){ PAIR[0], { STR("b"), true, false } }, 2, 0 },
+                          &(struct lease_members){
+                              (struct lease_member[]){ PAIR[0], { STR("b"), true, false } }, 2, 0 },
                           true);
         struct dispatch_config config = alert_world_read(BASIC);
         const struct alert_spec spec = { .labels = alert_world_labels(w, "alertname=B"),
                                          .starts_at = alert_world_wall(w),
                                          .updated_at = alert_world_wall(w),
                                          .ends_at = alert_world_at(w, HOUR_MS) };
-        const struct claim_message claims[] = { { .kind = CLAIM_FAIL, .holder = STR("b") },
-                                                { .kind = CLAIM_FAIL, .holder = STR("b") } };
+        const struct lease_message claims[] = { { .kind = LEASE_RELEASE, .holder = STR("b") },
+                                                { .kind = LEASE_RELEASE, .holder = STR("b") } };
         alert_world_step(w, &(struct dispatch_event){
                                 kind, &config, &(struct dispatch_alert){ .spec = &spec }, 1,
-                                &(struct claim_members){ PAIR, 2, 0 }, false,
+                                &(struct lease_members){ PAIR, 2, 0 }, false,
                                 &(struct notify_result){ 0 }, claims, ARRAY_LEN(claims), 1 });
-        assert_int_equal(dispatch_is_hearing(w->d), kind == DISPATCH_PAUSED);
+        assert_int_equal(dispatch_is_syncing(w->d), kind == DISPATCH_PAUSED);
         assert_int_equal(alert_store_count(w->alerts),
                          1 + (kind == DISPATCH_ALERTS || kind == DISPATCH_PEER_ALERTS));
-        assert_int_equal(counter_get(&dispatch_notify_stats(w->d)->claims_heard),
-                         kind == DISPATCH_CLAIMS ? 2 : 0);
+        assert_int_equal(counter_get(&dispatch_notify_stats(w->d)->lease_messages_received),
+                         kind == DISPATCH_LEASES ? 2 : 0);
         assert_int_equal(dispatch_loaded(w->d), kind != DISPATCH_CONFIG && kind != DISPATCH_STOP);
         alert_world_run(w, 10000);
         assert_int_equal(w->sent_count == 0, kind == DISPATCH_PEERS || kind == DISPATCH_STOP);
@@ -1592,7 +1608,7 @@ static void an_event_is_what_its_kind_says_whatever_else_it_holds(void **state)
     dispatch_free(NULL);
 }
 
-static void a_peer_may_tell_the_times_alone_and_what_is_older_makes_no_group(void **state)
+static void peer_times_apply_and_older_update_creates_no_group(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1620,7 +1636,7 @@ static void a_peer_may_tell_the_times_alone_and_what_is_older_makes_no_group(voi
     alert_world_deinit(&w);
 }
 
-static void groups_that_wait_in_line_behind_a_closed_gate_are_flushed_once_each(void **state)
+static void groups_queued_while_blocked_are_flushed_once(void **state)
 {
     (void)state;
     for (int reload = 0; reload < 2; reload++) {
@@ -1640,7 +1656,7 @@ static void groups_that_wait_in_line_behind_a_closed_gate_are_flushed_once_each(
             configure_timing(&w, 0, 1);
         alert_world_run(&w, 0);
         alert_world_peers(&w, NULL, true);
-        alert_world_run(&w, 10000); /* the first stands in line once more, alone */
+        alert_world_run(&w, 10000); /* The first group is queued again, alone. */
         assert_int_equal(w.sent_count, 3);
         expect_sent(&w, 2, 3000, "a c", NOTIFY_REASON_NEW_ALERTS);
         alert_world_deinit(&w);
@@ -1656,8 +1672,8 @@ static size_t references(const struct alert_world *w)
     return n;
 }
 
-/* A slice is a thousand, and a group costs four beside its alerts. */
-static void a_step_flushes_or_lets_go_two_hundred_groups_of_one(void **state)
+/* A slice is 1,000 units, and a group costs four plus one per alert. */
+static void step_flushes_or_frees_200_single_alert_groups(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1672,7 +1688,7 @@ static void a_step_flushes_or_lets_go_two_hundred_groups_of_one(void **state)
     alert_world_deinit(&w);
 }
 
-static void a_new_silence_is_work_for_the_next_step(void **state)
+static void new_silence_makes_deadline_due(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1686,8 +1702,7 @@ static void a_new_silence_is_work_for_the_next_step(void **state)
     alert_world_deinit(&w);
 }
 
-static void after_the_grace_a_reload_forgets_the_timers_of_groups_that_it_does_not_make(
-    void **state)
+static void reload_after_grace_period_drops_unused_timers(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1704,19 +1719,19 @@ static void after_the_grace_a_reload_forgets_the_timers_of_groups_that_it_does_n
     alert_world_deinit(&w);
 }
 
-static void a_timer_that_is_as_far_ahead_as_a_new_one_keeps_its_instant_and_its_beat(void **state)
+static void restored_timer_at_full_interval_keeps_schedule(void **state)
 {
     (void)state;
     struct alert_world w;
     alert_world_init(&w, 1);
-    alert_world_peers(&w, &(struct claim_members){ PAIR, 2, 0 }, false);
+    alert_world_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, false);
     dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"),
                                                        alert_world_at(&w, 30000), true, 0 });
     alert_world_configure(&w, BASIC);
     alert_world_post(&w, "alertname=A", HOUR_MS);
-    expect_timers(&w, dispatch_timer_news(w.d), "30000 flushed;");
+    expect_timers(&w, dispatch_timer_records(w.d), "30000 flushed;");
     alert_world_run(&w, 35000);
-    alert_world_peers(&w, &(struct claim_members){ PAIR, 2, 0 }, true);
+    alert_world_peers(&w, &(struct lease_members){ PAIR, 2, 0 }, true);
     alert_world_run(&w, 1000);
     assert_int_equal(next_flush(&w, "alertname=A"), 60000);
     alert_world_post_at(&w, "alertname=B", -1000, HOUR_MS);
@@ -1727,7 +1742,7 @@ static void a_timer_that_is_as_far_ahead_as_a_new_one_keeps_its_instant_and_its_
     alert_world_deinit(&w);
 }
 
-static void what_ran_out_before_a_pause_is_not_held(void **state)
+static void alert_expired_before_suspension_is_not_unconfirmed(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1737,11 +1752,11 @@ static void what_ran_out_before_a_pause_is_not_held(void **state)
     alert_world_step(&w, NULL);
     w.now = mono_add(w.now, 90000);
     alert_world_run(&w, 0);
-    assert_int_equal(alert_store_held_count(w.alerts), 0);
+    assert_int_equal(alert_store_unconfirmed_count(w.alerts), 0);
     alert_world_deinit(&w);
 }
 
-static void alerts_are_not_counted_by_state_before_there_are_groups_to_be_in(void **state)
+static void alerts_are_not_counted_by_state_before_config(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1766,7 +1781,7 @@ static void alerts_are_not_counted_by_state_before_there_are_groups_to_be_in(voi
     alert_world_deinit(&w);
 }
 
-static void neither_routing_nor_a_view_keeps_what_it_needed_before(void **state)
+static void routing_and_views_do_not_accumulate_memory(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1785,7 +1800,7 @@ static void neither_routing_nor_a_view_keeps_what_it_needed_before(void **state)
     alert_world_deinit(&w);
 }
 
-static void the_rows_of_a_view_that_was_let_go_serve_the_next_new_one(void **state)
+static void rows_of_released_view_are_reused(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -1806,85 +1821,80 @@ static void the_rows_of_a_view_that_was_let_go_serve_the_next_new_one(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(group_waits_then_repeats_its_interval),
+        cmocka_unit_test(group_flushes_after_group_wait_then_each_interval),
         cmocka_unit_test(old_alert_is_flushed_at_once),
-        cmocka_unit_test(resolution_is_said_at_the_next_flush_and_ends_the_group),
-        cmocka_unit_test(resolved_alert_out_of_nowhere_says_nothing),
-        cmocka_unit_test(alert_that_runs_out_is_resolved),
+        cmocka_unit_test(resolution_is_sent_at_next_flush_and_ends_group),
+        cmocka_unit_test(unknown_resolved_alert_sends_nothing),
+        cmocka_unit_test(expired_alert_is_resolved),
         cmocka_unit_test(failed_flush_keeps_resolved_alerts_for_the_next),
-        cmocka_unit_test(alert_that_fires_again_during_the_flush_stays),
-        cmocka_unit_test(overlong_flush_delays_the_next_which_then_starts_at_once),
-        cmocka_unit_test(tick_and_interval_decide_about_repeats),
+        cmocka_unit_test(alert_refiring_during_flush_stays_in_group),
+        cmocka_unit_test(slow_flush_delays_next_which_starts_immediately),
+        cmocka_unit_test(repeat_depends_on_tick_and_repeat_interval),
         cmocka_unit_test(alert_goes_to_every_route_that_it_matches),
         cmocka_unit_test(unchanged_resends_allocate_nothing),
         cmocka_unit_test(nothing_is_flushed_before_the_cluster_has_settled),
-        cmocka_unit_test(what_is_pending_keeps_nothing_going_before_peers_could_tell_its_end),
-        cmocka_unit_test(but_its_end_counts_at_once),
-        cmocka_unit_test(start_delay_holds_the_first_flush),
-        cmocka_unit_test(reload_makes_new_groups_and_says_nothing_twice),
-        cmocka_unit_test(reload_that_lowers_group_wait_counts_what_was_waited),
+        cmocka_unit_test(pending_alert_does_not_extend_firing_until_settled),
+        cmocka_unit_test(pending_alert_resolution_applies_before_settling),
+        cmocka_unit_test(start_delay_postpones_first_flush),
+        cmocka_unit_test(reload_rebuilds_groups_without_duplicates),
+        cmocka_unit_test(reload_with_lower_group_wait_counts_elapsed_time),
         cmocka_unit_test(new_rules_apply_to_old_alerts),
         cmocka_unit_test(reload_during_a_send_does_not_send_again),
-        cmocka_unit_test(after_ten_minutes_down_nothing_is_said_but_what_changed),
+        cmocka_unit_test(restart_after_downtime_notifies_only_changes),
         cmocka_unit_test(timer_that_fell_due_while_down_fires_when_settled),
-        cmocka_unit_test(replica_that_caught_up_goes_back_to_the_beat_of_the_others),
-        cmocka_unit_test(timer_that_is_ahead_keeps_its_instant),
-        cmocka_unit_test(stop_keeps_timers_and_what_was_being_said_is_due_at_once),
-        cmocka_unit_test(held_alerts_are_held_again_after_a_second_restart),
-        cmocka_unit_test(what_runs_out_just_after_a_long_absence_is_held),
-        cmocka_unit_test(what_ran_out_over_a_pause_is_held),
-        cmocka_unit_test(twenty_thousand_groups_due_at_once_are_cut_into_slices),
+        cmocka_unit_test(restarted_replica_returns_to_peers_flush_schedule),
+        cmocka_unit_test(future_timer_keeps_its_time_after_restart),
+        cmocka_unit_test(stop_keeps_timers_and_makes_flushing_group_due),
+        cmocka_unit_test(unconfirmed_alerts_stay_so_after_second_restart),
+        cmocka_unit_test(alert_expiring_soon_after_downtime_is_unconfirmed),
+        cmocka_unit_test(alert_expiring_during_suspension_is_unconfirmed),
+        cmocka_unit_test(many_due_groups_are_flushed_in_slices),
         cmocka_unit_test(view_is_shared_until_something_changes),
         cmocka_unit_test(view_shows_groups_with_their_alerts_and_mutes),
-        cmocka_unit_test(alerts_are_counted_by_what_the_last_flush_found),
-        cmocka_unit_test(what_was_refused_is_tried_at_once_after_a_restart),
-        cmocka_unit_test(a_group_waits_unless_its_first_alert_is_older_than_the_wait),
-        cmocka_unit_test(the_journal_hears_of_each_timer_but_that_after_a_failure),
-        cmocka_unit_test(timers_that_fire_during_a_flush_keep_their_instant_and_their_order),
-        cmocka_unit_test(a_repeat_is_decided_by_the_instant_of_the_timer_not_of_the_flush),
-        cmocka_unit_test(a_flush_has_the_groups_interval_and_ten_seconds_at_least),
-        cmocka_unit_test(
-            a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_of_peers),
-        cmocka_unit_test(
-            a_start_with_another_configuration_flushes_as_a_reload_does_and_goes_back_to_the_beat),
-        cmocka_unit_test(restored_timers_wait_for_their_alerts_until_the_grace_is_over),
-        cmocka_unit_test(a_reload_keeps_the_wait_of_a_group_that_was_never_flushed),
-        cmocka_unit_test(an_end_that_was_told_makes_no_group_after_a_reload),
+        cmocka_unit_test(alert_metrics_reflect_last_flush),
+        cmocka_unit_test(failed_flush_is_retried_at_once_after_restart),
+        cmocka_unit_test(group_wait_is_skipped_if_first_alert_is_older),
+        cmocka_unit_test(timers_are_journaled_except_after_failed_flush),
+        cmocka_unit_test(timers_firing_during_flush_keep_time_and_order),
+        cmocka_unit_test(repeat_uses_scheduled_time_not_flush_time),
+        cmocka_unit_test(flush_timeout_is_group_interval_or_ten_seconds),
+        cmocka_unit_test(restored_timer_is_capped_and_keeps_peer_schedule),
+        cmocka_unit_test(restart_with_new_config_flushes_like_reload),
+        cmocka_unit_test(restored_timers_are_kept_until_grace_period_ends),
+        cmocka_unit_test(reload_keeps_wait_of_unflushed_group),
+        cmocka_unit_test(notified_resolution_creates_no_group_after_reload),
         cmocka_unit_test(timers_are_written_in_slices),
-        cmocka_unit_test(
-            a_step_that_is_more_than_a_second_late_hears_the_peers_for_three_seconds_at_most),
-        cmocka_unit_test(a_wall_clock_that_jumps_ahead_by_more_than_a_second_is_a_pause),
-        cmocka_unit_test(only_the_answer_to_the_last_question_ends_the_hearing),
-        cmocka_unit_test(a_pause_holds_a_retry_back_and_does_not_count_against_an_attempt),
-        cmocka_unit_test(after_five_seconds_of_a_pause_a_peers_end_counts_more_than_own_sources),
-        cmocka_unit_test(only_a_pause_in_which_alerts_ran_out_begins_a_new_grace),
-        cmocka_unit_test(
-            a_configuration_takes_in_two_hundred_alerts_a_step_and_flushes_none_before_all),
-        cmocka_unit_test(what_reloads_in_a_row_leave_behind_is_let_go_in_slices),
-        cmocka_unit_test(a_source_that_ended_is_let_go_each_quarter_of_an_hour),
-        cmocka_unit_test(after_a_stop_nothing_is_routed_and_a_second_one_cancels),
-        cmocka_unit_test(the_next_turn_is_that_of_who_waits_for_its_position),
-        cmocka_unit_test(alerts_are_counted_as_they_come_and_by_group_if_that_is_asked_for),
-        cmocka_unit_test(an_alert_that_comes_back_is_unprocessed_and_a_resolved_one_is_not_counted),
-        cmocka_unit_test(the_life_of_alerts_is_recorded),
-        cmocka_unit_test(a_view_is_made_once_for_each_change),
-        cmocka_unit_test(views_show_the_stores_whether_their_rows_are_new_or_written_again),
-        cmocka_unit_test(a_group_is_muted_by_the_intervals_that_its_last_flush_found),
-        cmocka_unit_test(an_alert_leaves_each_of_its_groups_when_that_has_told_its_end),
-        cmocka_unit_test(an_alert_whose_labels_change_under_its_fingerprint_still_leaves_its_group),
-        cmocka_unit_test(the_name_of_a_group_in_files_is_fnv_of_route_and_labels),
-        cmocka_unit_test(an_event_is_what_its_kind_says_whatever_else_it_holds),
-        cmocka_unit_test(a_peer_may_tell_the_times_alone_and_what_is_older_makes_no_group),
-        cmocka_unit_test(groups_that_wait_in_line_behind_a_closed_gate_are_flushed_once_each),
-        cmocka_unit_test(a_step_flushes_or_lets_go_two_hundred_groups_of_one),
-        cmocka_unit_test(a_new_silence_is_work_for_the_next_step),
-        cmocka_unit_test(
-            after_the_grace_a_reload_forgets_the_timers_of_groups_that_it_does_not_make),
-        cmocka_unit_test(a_timer_that_is_as_far_ahead_as_a_new_one_keeps_its_instant_and_its_beat),
-        cmocka_unit_test(what_ran_out_before_a_pause_is_not_held),
-        cmocka_unit_test(alerts_are_not_counted_by_state_before_there_are_groups_to_be_in),
-        cmocka_unit_test(neither_routing_nor_a_view_keeps_what_it_needed_before),
-        cmocka_unit_test(the_rows_of_a_view_that_was_let_go_serve_the_next_new_one),
+        cmocka_unit_test(late_step_syncs_with_peers_for_at_most_3_seconds),
+        cmocka_unit_test(wall_clock_jump_over_one_second_is_suspension),
+        cmocka_unit_test(only_latest_sync_response_ends_sync),
+        cmocka_unit_test(suspension_delays_retry_and_stall_detection),
+        cmocka_unit_test(long_suspension_lets_peer_resolve_stale_sources),
+        cmocka_unit_test(grace_period_restarts_only_if_alerts_expired),
+        cmocka_unit_test(loading_routes_200_alerts_per_step_before_flushing),
+        cmocka_unit_test(state_of_repeated_reloads_is_freed_in_slices),
+        cmocka_unit_test(resolved_inhibit_source_is_freed_every_15_minutes),
+        cmocka_unit_test(stop_ends_routing_and_second_stop_cancels),
+        cmocka_unit_test(next_dedup_time_is_end_of_peer_wait),
+        cmocka_unit_test(alert_metrics_are_optionally_split_by_group),
+        cmocka_unit_test(refiring_alert_is_unprocessed_resolved_is_uncounted),
+        cmocka_unit_test(alert_lifecycle_events_are_recorded),
+        cmocka_unit_test(view_is_built_once_per_change),
+        cmocka_unit_test(view_matches_stores_with_new_or_reused_rows),
+        cmocka_unit_test(group_muted_by_reflects_last_flush),
+        cmocka_unit_test(alert_leaves_each_group_after_notified_resolution),
+        cmocka_unit_test(alert_with_fingerprint_collision_leaves_its_group),
+        cmocka_unit_test(group_id_is_fnv_of_route_and_labels),
+        cmocka_unit_test(event_fields_of_other_kinds_are_ignored),
+        cmocka_unit_test(peer_times_apply_and_older_update_creates_no_group),
+        cmocka_unit_test(groups_queued_while_blocked_are_flushed_once),
+        cmocka_unit_test(step_flushes_or_frees_200_single_alert_groups),
+        cmocka_unit_test(new_silence_makes_deadline_due),
+        cmocka_unit_test(reload_after_grace_period_drops_unused_timers),
+        cmocka_unit_test(restored_timer_at_full_interval_keeps_schedule),
+        cmocka_unit_test(alert_expired_before_suspension_is_not_unconfirmed),
+        cmocka_unit_test(alerts_are_not_counted_by_state_before_config),
+        cmocka_unit_test(routing_and_views_do_not_accumulate_memory),
+        cmocka_unit_test(rows_of_released_view_are_reused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* What only a flush finds out, as the history has it. */
+/* Tests the history events that only a flush can detect. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,7 +12,7 @@ enum { HOUR_MS = 3600000 };
 struct world {
     struct alert_world w;
     struct history *history;
-    int64_t seen_ms; /* events until then have been looked at */
+    int64_t seen_ms; /* Events up to this time have been checked. */
 };
 
 static struct alert_world *begin(struct world *f)
@@ -35,7 +35,8 @@ static void end(struct world *f)
     history_free(f->history);
 }
 
-/* What is added within so many ms, oldest first: "second kind who seconds text;". */
+/* Runs for `ms` and returns the new events, oldest first, each as "second kind subject seconds
+ * text;". */
 static const char *found(struct world *f, int64_t ms)
 {
     static const char *const kinds[HISTORY_KINDS] = {
@@ -60,7 +61,7 @@ static const char *found(struct world *f, int64_t ms)
     return text;
 }
 
-static void a_group_is_told_as_due_only_when_it_has_gained_alerts(void **state)
+static void due_event_is_recorded_only_if_group_gained_alerts(void **state)
 {
     (void)state;
     struct world f;
@@ -75,7 +76,7 @@ static void a_group_is_told_as_due_only_when_it_has_gained_alerts(void **state)
     end(&f);
 }
 
-static void an_end_more_than_a_second_after_the_last_word_was_nobodys(void **state)
+static void end_over_one_second_after_update_counts_as_expiry(void **state)
 {
     (void)state;
     struct world f;
@@ -92,7 +93,7 @@ static void an_end_more_than_a_second_after_the_last_word_was_nobodys(void **sta
     end(&f);
 }
 
-static void an_alert_that_is_back_after_it_ran_out_fires_again(void **state)
+static void alert_resent_after_expiry_fires_again(void **state)
 {
     (void)state;
     struct world f;
@@ -105,7 +106,7 @@ static void an_alert_that_is_back_after_it_ran_out_fires_again(void **state)
     end(&f);
 }
 
-static void what_mutes_an_alert_is_told_once(void **state)
+static void mute_cause_is_recorded_once(void **state)
 {
     (void)state;
     struct world f;
@@ -129,7 +130,7 @@ static void what_mutes_an_alert_is_told_once(void **state)
     end(&f);
 }
 
-static void a_flush_tells_of_a_thousand_that_are_muted_and_the_next_of_the_rest(void **state)
+static void mute_events_are_limited_to_1000_per_flush(void **state)
 {
     (void)state;
     struct world f;
@@ -142,7 +143,7 @@ static void a_flush_tells_of_a_thousand_that_are_muted_and_the_next_of_the_rest(
     end(&f);
 }
 
-static void an_alert_is_told_with_its_whole_age_and_with_one_of_its_silences(void **state)
+static void events_have_full_alert_age_and_one_silence(void **state)
 {
     (void)state;
     struct world f;
@@ -159,7 +160,7 @@ static void an_alert_is_told_with_its_whole_age_and_with_one_of_its_silences(voi
     end(&f);
 }
 
-static void an_alert_that_is_over_is_not_told_as_muted(void **state)
+static void resolved_alert_is_not_recorded_as_muted(void **state)
 {
     (void)state;
     struct world f;
@@ -169,7 +170,7 @@ static void an_alert_that_is_over_is_not_told_as_muted(void **state)
     end(&f);
 }
 
-static void an_alert_that_is_only_held_is_not_told_as_back(void **state)
+static void unconfirmed_alert_is_not_recorded_as_firing(void **state)
 {
     (void)state;
     struct world f;
@@ -177,21 +178,21 @@ static void an_alert_that_is_only_held_is_not_told_as_back(void **state)
     const struct wire_time alive = alert_world_wall(w);
     alert_world_post(w, "n=a", 10000);
     alert_store_restored(w->alerts, alive, alert_world_at(w, 10000));
-    assert_string_equal(found(&f, 10000), "10 due {}:{} r 1;"); /* at the very instant of its end */
+    assert_string_equal(found(&f, 10000), "10 due {}:{} r 1;"); /* This is exactly its end time. */
     end(&f);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_group_is_told_as_due_only_when_it_has_gained_alerts),
-        cmocka_unit_test(an_end_more_than_a_second_after_the_last_word_was_nobodys),
-        cmocka_unit_test(an_alert_that_is_back_after_it_ran_out_fires_again),
-        cmocka_unit_test(what_mutes_an_alert_is_told_once),
-        cmocka_unit_test(a_flush_tells_of_a_thousand_that_are_muted_and_the_next_of_the_rest),
-        cmocka_unit_test(an_alert_is_told_with_its_whole_age_and_with_one_of_its_silences),
-        cmocka_unit_test(an_alert_that_is_over_is_not_told_as_muted),
-        cmocka_unit_test(an_alert_that_is_only_held_is_not_told_as_back),
+        cmocka_unit_test(due_event_is_recorded_only_if_group_gained_alerts),
+        cmocka_unit_test(end_over_one_second_after_update_counts_as_expiry),
+        cmocka_unit_test(alert_resent_after_expiry_fires_again),
+        cmocka_unit_test(mute_cause_is_recorded_once),
+        cmocka_unit_test(mute_events_are_limited_to_1000_per_flush),
+        cmocka_unit_test(events_have_full_alert_age_and_one_silence),
+        cmocka_unit_test(resolved_alert_is_not_recorded_as_muted),
+        cmocka_unit_test(unconfirmed_alert_is_not_recorded_as_firing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the sorted member set of an aggregation group. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -23,7 +24,7 @@ static struct alert_slot *put(struct alert_store *st, const char *name, const ch
     return s;
 }
 
-static void order_is_job_then_instance_those_without_last(void **state)
+static void members_sort_by_job_then_instance_missing_last(void **state)
 {
     (void)state;
     struct alert_store_options o = { 0 };
@@ -35,7 +36,7 @@ static void order_is_job_then_instance_those_without_last(void **state)
     struct members m = { 0 };
     for (size_t i = 7; i-- > 0;)
         group_members_add(&m, want[i]);
-    struct member_at at = { 0 };
+    struct member_cursor at = { 0 };
     for (size_t i = 0; i < 7; i++)
         assert_ptr_equal(group_members_next(&m, &at), want[i]);
     assert_null(group_members_next(&m, &at));
@@ -44,7 +45,7 @@ static void order_is_job_then_instance_those_without_last(void **state)
     alert_store_free(st);
 }
 
-static void stays_in_order_through_churn(void **state)
+static void members_stay_sorted_under_churn(void **state)
 {
     (void)state;
     enum { SLOTS = 3000 };
@@ -75,7 +76,7 @@ static void stays_in_order_through_churn(void **state)
         in[i] = !in[i];
     }
     assert_int_equal(m.count, count);
-    struct member_at at = { 0 };
+    struct member_cursor at = { 0 };
     struct alert_slot *s, *before = NULL;
     size_t seen = 0;
     while ((s = group_members_next(&m, &at)) != NULL) {
@@ -92,7 +93,7 @@ static void stays_in_order_through_churn(void **state)
     alert_store_free(st);
 }
 
-static void who_stands_at_the_wrong_place_is_found_all_the_same(void **state)
+static void misplaced_member_is_still_found(void **state)
 {
     (void)state;
     struct alert_store *st = alert_store_new(&(struct alert_store_options){ 0 });
@@ -106,7 +107,7 @@ static void who_stands_at_the_wrong_place_is_found_all_the_same(void **state)
         }
         copies[moved].value = put(st, moved == 2 ? "0" : "Z", "", "")->value;
         assert_true(group_members_remove(&m, &copies[moved]));
-        struct member_at at = { 0 };
+        struct member_cursor at = { 0 };
         for (size_t i = 0; i < 3; i++)
             assert_true(i == moved || group_members_next(&m, &at) == &copies[i]);
         assert_null(group_members_next(&m, &at));
@@ -118,9 +119,9 @@ static void who_stands_at_the_wrong_place_is_found_all_the_same(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(order_is_job_then_instance_those_without_last),
-        cmocka_unit_test(stays_in_order_through_churn),
-        cmocka_unit_test(who_stands_at_the_wrong_place_is_found_all_the_same),
+        cmocka_unit_test(members_sort_by_job_then_instance_missing_last),
+        cmocka_unit_test(members_stay_sorted_under_churn),
+        cmocka_unit_test(misplaced_member_is_still_found),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

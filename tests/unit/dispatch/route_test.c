@@ -1,3 +1,4 @@
+/* Tests the validation, compilation, matching and printing of the routing tree. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -123,7 +124,7 @@ static void unknown_names_are_errors(void **state)
     unload(&l);
 }
 
-/* ---- Against the definition, over random trees ---- */
+/* ---- Comparison with a reference implementation, on random trees ---- */
 
 static void naive(const struct route_tree *t, const struct route *r, struct labels ls,
                   uint32_t *out, size_t *n)
@@ -161,7 +162,7 @@ static void random_routes(struct buf *b, struct rng *rng, int depth, int indent)
     }
 }
 
-static void compiled_tree_agrees_with_the_definition(void **state)
+static void compiled_tree_matches_reference_implementation(void **state)
 {
     (void)state;
     struct rng rng;
@@ -198,7 +199,7 @@ static void compiled_tree_agrees_with_the_definition(void **state)
     }
 }
 
-static void known_answer_costs_no_memory(void **state)
+static void cached_match_does_not_allocate(void **state)
 {
     (void)state;
     struct loaded l;
@@ -216,7 +217,7 @@ static void known_answer_costs_no_memory(void **state)
     unload(&l);
 }
 
-static void the_tree_is_drawn_as_amtool_draws_it(void **state)
+static void tree_is_printed_in_amtool_format(void **state)
 {
     (void)state;
     struct loaded l;
@@ -251,7 +252,7 @@ static void the_tree_is_drawn_as_amtool_draws_it(void **state)
     unload(&l);
 }
 
-static void a_child_has_all_of_its_parent_with_its_own_labels_in_between(void **state)
+static void child_inherits_settings_and_merges_labels(void **state)
 {
     (void)state;
     struct loaded l;
@@ -272,7 +273,7 @@ static void a_child_has_all_of_its_parent_with_its_own_labels_in_between(void **
     unload(&l);
 }
 
-static void a_router_that_has_seen_too_many_values_starts_over(void **state)
+static void router_cache_resets_when_full(void **state)
 {
     (void)state;
     struct loaded l;
@@ -290,7 +291,7 @@ static void a_router_that_has_seen_too_many_values_starts_over(void **state)
     unload(&l);
 }
 
-static void what_is_wrong_in_a_route_is_said_in_upstreams_words(void **state)
+static void route_errors_match_alertmanager(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -326,11 +327,11 @@ static void what_is_wrong_in_a_route_is_said_in_upstreams_words(void **state)
     }
 }
 
-static void from_eight_children_on_they_are_found_by_an_exact_matcher(void **state)
+static void eight_or_more_children_are_indexed(void **state)
 {
     (void)state;
     static const struct {
-        const char *routes; /* behind six that have a regex, the same */
+        const char *routes; /* These follow six routes that share one regex. */
         size_t refs, names;
         uint32_t match;
     } cases[] = {
@@ -359,7 +360,7 @@ static void from_eight_children_on_they_are_found_by_an_exact_matcher(void **sta
     }
 }
 
-static void a_tree_needs_neither_the_configuration_nor_the_names_that_it_was_given(void **state)
+static void tree_outlives_its_configuration_and_environment(void **state)
 {
     (void)state;
     struct loaded l;
@@ -382,7 +383,7 @@ static void a_tree_needs_neither_the_configuration_nor_the_names_that_it_was_giv
     route_tree_release(t);
 }
 
-static void a_million_routes_and_one_are_too_many(void **state)
+static void more_than_a_million_routes_are_rejected(void **state)
 {
     (void)state;
     static struct route_config leaves[999], branches[1000];
@@ -396,7 +397,7 @@ static void a_million_routes_and_one_are_too_many(void **state)
     assert_string_equal(err.text, "more than 1000000 routes");
 }
 
-static void an_empty_list_beside_a_merged_wildcard_makes_one_group(void **state)
+static void empty_group_by_overrides_merged_wildcard(void **state)
 {
     (void)state;
     struct loaded l;
@@ -406,7 +407,7 @@ static void an_empty_list_beside_a_merged_wildcard_makes_one_group(void **state)
     unload(&l);
 }
 
-static void an_objection_to_the_tree_has_the_line_of_its_route_and_no_column(void **state)
+static void tree_error_has_route_line_and_no_column(void **state)
 {
     (void)state;
     static const char *const routes[] = { "group_wait: 1s", "receiver: x",
@@ -434,17 +435,17 @@ int main(void)
         cmocka_unit_test(settings_are_inherited_and_overridden),
         cmocka_unit_test(group_key_is_route_key_and_label_set),
         cmocka_unit_test(unknown_names_are_errors),
-        cmocka_unit_test(compiled_tree_agrees_with_the_definition),
-        cmocka_unit_test(known_answer_costs_no_memory),
-        cmocka_unit_test(the_tree_is_drawn_as_amtool_draws_it),
-        cmocka_unit_test(a_child_has_all_of_its_parent_with_its_own_labels_in_between),
-        cmocka_unit_test(a_router_that_has_seen_too_many_values_starts_over),
-        cmocka_unit_test(what_is_wrong_in_a_route_is_said_in_upstreams_words),
-        cmocka_unit_test(from_eight_children_on_they_are_found_by_an_exact_matcher),
-        cmocka_unit_test(a_tree_needs_neither_the_configuration_nor_the_names_that_it_was_given),
-        cmocka_unit_test(a_million_routes_and_one_are_too_many),
-        cmocka_unit_test(an_empty_list_beside_a_merged_wildcard_makes_one_group),
-        cmocka_unit_test(an_objection_to_the_tree_has_the_line_of_its_route_and_no_column),
+        cmocka_unit_test(compiled_tree_matches_reference_implementation),
+        cmocka_unit_test(cached_match_does_not_allocate),
+        cmocka_unit_test(tree_is_printed_in_amtool_format),
+        cmocka_unit_test(child_inherits_settings_and_merges_labels),
+        cmocka_unit_test(router_cache_resets_when_full),
+        cmocka_unit_test(route_errors_match_alertmanager),
+        cmocka_unit_test(eight_or_more_children_are_indexed),
+        cmocka_unit_test(tree_outlives_its_configuration_and_environment),
+        cmocka_unit_test(more_than_a_million_routes_are_rejected),
+        cmocka_unit_test(empty_group_by_overrides_merged_wildcard),
+        cmocka_unit_test(tree_error_has_route_line_and_no_column),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

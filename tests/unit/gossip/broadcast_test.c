@@ -1,13 +1,14 @@
+/* Tests how updates are disseminated by packets, gossip ticks and TCP. */
 #include "unit/gossip/one_node.h"
 
 #include "base/wire/pb.h"
 
 static struct one o;
 
-/* User messages that wait for a flush or the gossip tick. */
+/* Returns the number of user messages that wait for a flush or the gossip tick. */
 static size_t queued(void)
 {
-    return o.g->user.count + o.g->fresh.count;
+    return o.g->user.count + o.g->pending.count;
 }
 
 static int start(void **state)
@@ -24,7 +25,7 @@ static int stop(void **state)
     return 0;
 }
 
-/* Three members, a and b upstream's, t a tocsin; earlier broadcasts are through. */
+/* Adds the Alertmanager members a and b and the tocsin member t, and drains the queues. */
 static void three_members(void)
 {
     one_alive(&o, "a", 2, 1);
@@ -39,7 +40,7 @@ static struct str record(char fill, size_t n)
     static char bytes[1 << 20];
     assert_true(n <= sizeof bytes);
     memset(bytes, fill, n);
-    for (size_t i = 0; i < n; i++) /* LZW shall not make packets of it that hold anything */
+    for (size_t i = 0; i < n; i++) /* Use data that LZW cannot compress. */
         bytes[i] = (char)(fill + (char)(i * 37 % 11));
     return str_of(bytes, n);
 }
@@ -57,7 +58,7 @@ static size_t sent_to(unsigned n, uint8_t type)
     return count;
 }
 
-static void a_change_goes_to_every_member_in_the_same_step(void **state)
+static void local_update_reaches_all_members_in_one_step(void **state)
 {
     (void)state;
     three_members();
@@ -69,18 +70,20 @@ static void a_change_goes_to_every_member_in_the_same_step(void **state)
     assert_true(str_eq(key, STR("sil")) && str_eq(data, record('r', 100)));
 }
 
-static void it_is_sent_three_rounds_in_all(void **state)
+static void local_update_is_transmitted_three_times(void **state)
 {
     (void)state;
     three_members();
     broadcast(STR("sil"), record('r', 100));
     one_forget(&o);
     one_pass(&o, 5000);
-    assert_int_equal(one_sent(&o, MSG_USER), 2); /* with the one at once: 3 transmissions */
+
+    /* The immediate send makes three transmissions. */
+    assert_int_equal(one_sent(&o, MSG_USER), 2);
     assert_int_equal(queued(), 0);
 }
 
-static void without_members_it_waits_for_one(void **state)
+static void update_without_members_stays_queued(void **state)
 {
     (void)state;
     broadcast(STR("sil"), record('r', 100));
@@ -91,7 +94,7 @@ static void without_members_it_waits_for_one(void **state)
     assert_int_equal(one_sent(&o, MSG_USER), 3);
 }
 
-static void what_is_passed_on_goes_out_in_the_same_step(void **state)
+static void relayed_update_is_sent_in_same_step(void **state)
 {
     (void)state;
     three_members();
@@ -100,15 +103,15 @@ static void what_is_passed_on_goes_out_in_the_same_step(void **state)
     };
     one_step(&o, &ev);
     assert_int_equal(one_sent(&o, MSG_USER), 3);
-    one_pass(&o, 3000); /* its repetitions are over */
+    one_pass(&o, 3000); /* The retransmissions have ended. */
     one_forget(&o);
-    ev.bytes = record('r', 701); /* too large to be passed on */
+    ev.bytes = record('r', 701); /* This is too large to relay. */
     one_step(&o, &ev);
     one_forget(&o);
     one_pass(&o, 1000);
     assert_int_equal(one_sent(&o, MSG_USER), 0);
     assert_int_equal(o.g->streams.count, 0);
-    ev.bytes = record('r', 698); /* small, but its Part is over 700 */
+    ev.bytes = record('r', 698); /* The data is small enough, but its Part exceeds 700 bytes. */
     one_step(&o, &ev);
     assert_int_equal(one_effects(&o, GOSSIP_DIAL), 3);
     ev.key = STR("tocsin.x");
@@ -118,7 +121,7 @@ static void what_is_passed_on_goes_out_in_the_same_step(void **state)
     assert_int_equal(one_sent(&o, MSG_USER), 0);
 }
 
-static void over_700_bytes_it_goes_by_tcp_to_each(void **state)
+static void part_over_700_bytes_goes_by_tcp(void **state)
 {
     (void)state;
     three_members();
@@ -147,7 +150,7 @@ static void over_700_bytes_it_goes_by_tcp_to_each(void **state)
     assert_int_equal(o.g->blob_bytes, 0);
 }
 
-static void one_byte_less_goes_by_packet(void **state)
+static void part_of_700_bytes_goes_by_packet(void **state)
 {
     (void)state;
     three_members();
@@ -160,7 +163,7 @@ static void one_byte_less_goes_by_packet(void **state)
     assert_int_equal(one_sent(&o, MSG_USER), 3);
 }
 
-static void a_small_burst_takes_several_packets_at_once(void **state)
+static void small_burst_uses_several_packets(void **state)
 {
     (void)state;
     three_members();
@@ -176,12 +179,13 @@ static void a_small_burst_takes_several_packets_at_once(void **state)
         assert_int_equal(sent_to(n, MSG_USER), 40);
     assert_true(o.packets_count <= 3 * (1 + GOSSIP_DIRECT_PACKETS));
     assert_int_equal(o.g->streams.count, 0);
-    /* The queue of 40 drains several packets a tick. */
+
+    /* The 40 queued messages are sent in several packets per tick. */
     one_pass(&o, 1000);
     assert_int_equal(queued(), 0);
 }
 
-/* Reads what was written to the first stream that was dialled, and lets every stream succeed. */
+/* Decodes what was written to the first outgoing stream, and lets every stream succeed. */
 static void drain_streams(struct buf *records, size_t *parts)
 {
     for (unsigned rounds = 0; rounds < 50; rounds++) {
@@ -191,7 +195,9 @@ static void drain_streams(struct buf *records, size_t *parts)
         struct stream *s;
         while (count < ARRAY_LEN(ids) && (s = map64_next(&o.g->streams, &at)) != NULL) {
             size_t k = count++;
-            for (; k > 0 && ids[k - 1] > s->id; k--) { /* in the order of dialling */
+
+            /* Sort the streams in the order in which they were opened. */
+            for (; k > 0 && ids[k - 1] > s->id; k--) {
                 ids[k] = ids[k - 1];
                 addrs[k] = addrs[k - 1];
             }
@@ -206,7 +212,9 @@ static void drain_streams(struct buf *records, size_t *parts)
                 struct str key, data;
                 buf_str(&r.raw, e->bytes);
                 assert_int_equal(stream_read(&r, &o.seal), STREAM_DONE);
-                assert_true(r.tail.n > GOSSIP_OVERSIZE_BYTES); /* upstream does not pass it on */
+
+                /* Alertmanager does not relay a Part of this size. */
+                assert_true(r.tail.n > GOSSIP_OVERSIZE_BYTES);
                 assert_true(gossip_part_decode(r.tail, &key, &data));
                 buf_str(records, data);
                 ++*parts;
@@ -218,7 +226,7 @@ static void drain_streams(struct buf *records, size_t *parts)
     }
 }
 
-static void a_large_burst_goes_by_tcp_in_large_parts(void **state)
+static void large_burst_goes_by_tcp_in_large_parts(void **state)
 {
     (void)state;
     struct buf want = { 0 }, got = { 0 };
@@ -230,7 +238,7 @@ static void a_large_burst_goes_by_tcp_in_large_parts(void **state)
         buf_printf(&body, "record %u ", i);
         pb_end(&body, mark);
         broadcast(STR("nfl"), buf_view(&body));
-        if (i > 0) /* the first has gone by packet */
+        if (i > 0) /* The first record was sent in a packet. */
             buf_str(&want, buf_view(&body));
         buf_deinit(&body);
     }
@@ -248,7 +256,7 @@ static void a_large_burst_goes_by_tcp_in_large_parts(void **state)
     buf_deinit(&got);
 }
 
-static void a_member_that_does_not_answer_holds_up_nobody(void **state)
+static void stalled_member_does_not_delay_others(void **state)
 {
     (void)state;
     three_members();
@@ -260,7 +268,7 @@ static void a_member_that_does_not_answer_holds_up_nobody(void **state)
         for (size_t at = 0; (s = map64_next(&o.g->streams, &at)) != NULL;) {
             uint64_t id = s->id;
             if (gossip_addr_eq(s->addr, one_addr(3)))
-                continue; /* b takes the connection and says nothing */
+                continue; /* b accepts the connection and never responds. */
             one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
             one_stream(&o, GOSSIP_STREAM_EOF, id, STR_EMPTY);
             at = 0;
@@ -272,8 +280,9 @@ static void a_member_that_does_not_answer_holds_up_nobody(void **state)
     assert_int_equal(outbox_backlog(node_find(o.g, STR("a"))), 0);
     assert_true(o.g->blob_bytes <= GOSSIP_OUTBOX_BYTES_MAX);
     assert_true(counter_get(metric_vec_counter(o.stats.oversized_sent, &sil)) > 0);
-    /* When it dies, what waited for it is forgotten. */
-    one_accuse(&o, MSG_DEAD, "b", "a", 1);
+
+    /* When b is declared dead, its queued messages are dropped. */
+    one_failure(&o, MSG_DEAD, "b", "a", 1);
     one_pass(&o, 11000);
     assert_int_equal(o.g->blob_bytes, 0);
     assert_int_equal(o.g->streams.count, 0);
@@ -297,11 +306,11 @@ static void own_keys_go_to_tocsin_members_only(void **state)
     assert_int_equal(count, 1);
 }
 
-static void who_failed_a_short_time_ago_is_still_told(void **state)
+static void recently_dead_node_still_receives_own_keys(void **state)
 {
     (void)state;
     three_members();
-    one_accuse(&o, MSG_DEAD, "t", "a", 1);
+    one_failure(&o, MSG_DEAD, "t", "a", 1);
     one_pass(&o, 1000);
     one_forget(&o);
     struct gossip_event ev = {
@@ -319,7 +328,7 @@ static void who_failed_a_short_time_ago_is_still_told(void **state)
     assert_int_equal(sent_to(4, MSG_USER), 0);
 }
 
-static void own_messages_in_a_burst_are_gathered_and_taken_apart_again(void **state)
+static void burst_of_own_messages_is_batched_and_unpacked(void **state)
 {
     (void)state;
     three_members();
@@ -334,7 +343,8 @@ static void own_messages_in_a_burst_are_gathered_and_taken_apart_again(void **st
     one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
     struct buf written = { 0 };
     buf_str(&written, one_effect(&o, GOSSIP_WRITE)->bytes);
-    /* The same bytes, received. */
+
+    /* Feed the same bytes back to the node. */
     uint64_t accepted = one_accept(&o, 4);
     one_stream(&o, GOSSIP_STREAM_BYTES, accepted, buf_view(&written));
     assert_int_equal(one_effects(&o, GOSSIP_DELIVER), 499); /* the first went by packet */
@@ -342,7 +352,7 @@ static void own_messages_in_a_burst_are_gathered_and_taken_apart_again(void **st
     buf_deinit(&written);
 }
 
-static void a_batch_cannot_smuggle_upstreams_keys_or_batches(void **state)
+static void batch_drops_upstream_keys_and_nested_batches(void **state)
 {
     (void)state;
     struct buf inner = { 0 }, batch = { 0 };
@@ -357,7 +367,7 @@ static void a_batch_cannot_smuggle_upstreams_keys_or_batches(void **state)
     buf_deinit(&batch);
 }
 
-static void direct_messages_reach_one_tocsin_and_no_upstream(void **state)
+static void direct_message_reaches_only_a_tocsin_member(void **state)
 {
     (void)state;
     three_members();
@@ -378,7 +388,7 @@ static void direct_messages_reach_one_tocsin_and_no_upstream(void **state)
     assert_int_equal(o.out.count, 0);
 }
 
-static void packets_keep_to_their_budget_and_part_count(void **state)
+static void packets_respect_size_and_part_limits(void **state)
 {
     (void)state;
     struct gossip_event ev = {
@@ -408,7 +418,7 @@ static void packets_keep_to_their_budget_and_part_count(void **state)
     }
 }
 
-static void a_label_and_encryption_take_their_room(void **state)
+static void label_and_encryption_reduce_packet_budget(void **state)
 {
     (void)state;
     one_free(&o);
@@ -445,7 +455,7 @@ static void a_label_and_encryption_take_their_room(void **state)
     buf_deinit(&plain);
 }
 
-static void the_queue_is_pruned_and_bounded(void **state)
+static void user_queue_is_pruned_and_bounded(void **state)
 {
     (void)state;
     struct gossip_event ev = {
@@ -461,7 +471,7 @@ static void the_queue_is_pruned_and_bounded(void **state)
     assert_int_equal(queued(), GOSSIP_QUEUE_PRUNE);
 }
 
-static void sends_and_sizes_are_counted_by_transmission(void **state)
+static void sent_metrics_count_each_transmission(void **state)
 {
     (void)state;
     three_members();
@@ -489,7 +499,7 @@ static void settle(void)
         one_pass(&o, 200);
 }
 
-/* What the next stream that was dialled carries. */
+/* Returns the size of what the next outgoing stream carries. */
 static size_t next_part(uint64_t *id, struct str key)
 {
     struct stream_reader r = { .accepted = true };
@@ -505,8 +515,7 @@ static size_t next_part(uint64_t *id, struct str key)
     return data.n;
 }
 
-static void what_is_passed_on_waits_for_the_beat_unless_the_mesh_is_small_and_has_upstream_members(
-    void **state)
+static void relay_is_immediate_only_in_small_mixed_cluster(void **state)
 {
     (void)state;
     static const struct {
@@ -514,8 +523,8 @@ static void what_is_passed_on_waits_for_the_beat_unless_the_mesh_is_small_and_ha
         size_t at_once;
     } meshes[] = { { 3, 0, 0 }, { 6, 1, 7 }, { 7, 1, 0 } };
     for (size_t i = 0; i < ARRAY_LEN(meshes); i++, stop(NULL), start(NULL)) {
-        one_crowd(&o, 0, meshes[i].tocsin, true);
-        one_crowd(&o, 50, meshes[i].upstream, false);
+        one_add_members(&o, 0, meshes[i].tocsin, true);
+        one_add_members(&o, 50, meshes[i].upstream, false);
         settle();
         one_pass(&o, 150);
         relay(record('r', 692));
@@ -532,7 +541,7 @@ static void what_is_passed_on_waits_for_the_beat_unless_the_mesh_is_small_and_ha
     }
 }
 
-static void half_of_the_configured_peers_are_gossiped_to_and_say_how_often(void **state)
+static void fanout_and_retransmits_follow_configured_peers(void **state)
 {
     (void)state;
     static const struct {
@@ -544,7 +553,7 @@ static void half_of_the_configured_peers_are_gossiped_to_and_say_how_often(void 
         one_free(&o);
         one_new_with(&o, &config);
         one_no_probes(&o);
-        one_crowd(&o, 0, 40, true);
+        one_add_members(&o, 0, 40, true);
         settle();
         const uint64_t before = counter_get(&o.stats.packets_sent);
         relay(STR("x"));
@@ -558,17 +567,17 @@ static void half_of_the_configured_peers_are_gossiped_to_and_say_how_often(void 
     }
 }
 
-static void a_tick_has_four_packets_for_a_member_and_for_who_failed_thirty_seconds_ago(void **state)
+static void tick_sends_four_packets_also_to_recently_dead(void **state)
 {
     (void)state;
     one_tocsin(&o, "t", 4);
-    one_accuse(&o, MSG_DEAD, "t", "x", 1);
+    one_failure(&o, MSG_DEAD, "t", "x", 1);
     one_tocsin(&o, "left", 5);
-    one_accuse(&o, MSG_DEAD, "left", "left", 1);
+    one_failure(&o, MSG_DEAD, "left", "left", 1);
     one_pass(&o, GOSSIP_TO_DEAD_MS - 1);
     one_forget(&o);
     for (int i = 0; i < 9; i++)
-        relay(record('r', 688)); /* two are a packet to the byte */
+        relay(record('r', 688)); /* Two of these fill a packet exactly. */
     one_pass(&o, 1);
     assert_true(o.packets_count == GOSSIP_TICK_PACKETS &&
                 sent_to(4, MSG_USER) == 2 * GOSSIP_TICK_PACKETS);
@@ -577,13 +586,12 @@ static void a_tick_has_four_packets_for_a_member_and_for_who_failed_thirty_secon
                                          .name = STR("t"),
                                          .key = STR("tocsin.x"),
                                          .bytes = record('x', 5000) });
-    assert_int_equal(o.out.count, 0); /* but no stream */
+    assert_int_equal(o.out.count, 0); /* No stream is opened. */
     one_pass(&o, 1000);
     assert_int_equal(o.packets_count, GOSSIP_TICK_PACKETS + 1);
 }
 
-static void a_flush_fills_packets_to_the_byte_and_each_key_decides_about_tcp_for_itself(
-    void **state)
+static void flush_fills_packets_and_selects_tcp_per_key(void **state)
 {
     (void)state;
     static const struct {
@@ -610,7 +618,7 @@ static void a_flush_fills_packets_to_the_byte_and_each_key_decides_about_tcp_for
     }
 }
 
-static void bulk_is_cut_at_256_kib_but_not_before_a_rest_that_upstream_would_pass_on(void **state)
+static void bulk_splits_at_256_kib_without_small_remainder(void **state)
 {
     (void)state;
     uint64_t id = 1;
@@ -636,7 +644,7 @@ static void bulk_is_cut_at_256_kib_but_not_before_a_rest_that_upstream_would_pas
     assert_int_equal(o.g->streams.count + by_key(o.stats.oversized_sent), 3);
 }
 
-static void an_own_message_goes_by_packet_as_long_as_it_fits(void **state)
+static void own_message_uses_packet_if_it_fits(void **state)
 {
     (void)state;
     one_tocsin(&o, "t", 4);
@@ -659,8 +667,7 @@ static void an_own_message_goes_by_packet_as_long_as_it_fits(void **state)
     assert_int_equal(queued(), 1);
 }
 
-static void a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without_a_word(
-    void **state)
+static void tcp_message_counts_as_sent_on_silent_close(void **state)
 {
     (void)state;
     static const struct {
@@ -690,7 +697,7 @@ static void a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without
     }
 }
 
-static void two_hundred_messages_wait_for_a_member_in_order_and_flushes_slow_down(void **state)
+static void backlog_holds_200_messages_and_slows_flushes(void **state)
 {
     (void)state;
     uint64_t id = 1;
@@ -719,17 +726,17 @@ static void two_hundred_messages_wait_for_a_member_in_order_and_flushes_slow_dow
     assert_int_equal(o.g->streams.count + o.g->blob_bytes, 0);
 }
 
-static void a_member_for_whom_no_stream_was_left_gets_the_next_that_ends(void **state)
+static void blocked_member_gets_next_free_stream(void **state)
 {
     (void)state;
-    one_crowd(&o, 0, GOSSIP_DIALS_MAX + 1, false);
+    one_add_members(&o, 0, GOSSIP_DIALS_MAX + 1, false);
     broadcast(STR("sil"), record('r', 800));
     assert_int_equal(one_effects(&o, GOSSIP_DIAL), GOSSIP_DIALS_MAX);
     one_stream(&o, GOSSIP_STREAM_CLOSED, 1, STR("reset"));
     assert_int_equal(one_effects(&o, GOSSIP_DIAL), 1);
 }
 
-static void every_message_that_does_not_decode_is_counted(void **state)
+static void malformed_messages_are_counted(void **state)
 {
     (void)state;
     static const struct str bad[] = { STR_INIT(""),         STR_INIT("\0\xc1"),
@@ -751,7 +758,7 @@ static void every_message_that_does_not_decode_is_counted(void **state)
     assert_int_equal(counter_get(&o.stats.packets_dropped_bad), ARRAY_LEN(bad));
 }
 
-static void a_queue_is_cut_when_it_passes_its_bound_and_every_quarter_of_an_hour(void **state)
+static void queue_is_pruned_at_limit_and_every_15_minutes(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < GOSSIP_QUEUE_MAX; i++)
@@ -767,8 +774,7 @@ static void a_queue_is_cut_when_it_passes_its_bound_and_every_quarter_of_an_hour
     assert_int_equal(counter_get(&o.stats.messages_pruned), pruned);
 }
 
-static void news_ride_on_an_answer_as_far_as_the_packet_has_room_and_those_of_members_first(
-    void **state)
+static void piggyback_fills_response_with_membership_first(void **state)
 {
     (void)state;
     struct buf ack = { 0 }, ping = { 0 };
@@ -791,36 +797,36 @@ static void news_ride_on_an_answer_as_far_as_the_packet_has_room_and_those_of_me
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        T(a_change_goes_to_every_member_in_the_same_step),
-        T(it_is_sent_three_rounds_in_all),
-        T(without_members_it_waits_for_one),
-        T(what_is_passed_on_goes_out_in_the_same_step),
-        T(over_700_bytes_it_goes_by_tcp_to_each),
-        T(one_byte_less_goes_by_packet),
-        T(a_small_burst_takes_several_packets_at_once),
-        T(a_large_burst_goes_by_tcp_in_large_parts),
-        T(a_member_that_does_not_answer_holds_up_nobody),
+        T(local_update_reaches_all_members_in_one_step),
+        T(local_update_is_transmitted_three_times),
+        T(update_without_members_stays_queued),
+        T(relayed_update_is_sent_in_same_step),
+        T(part_over_700_bytes_goes_by_tcp),
+        T(part_of_700_bytes_goes_by_packet),
+        T(small_burst_uses_several_packets),
+        T(large_burst_goes_by_tcp_in_large_parts),
+        T(stalled_member_does_not_delay_others),
         T(own_keys_go_to_tocsin_members_only),
-        T(who_failed_a_short_time_ago_is_still_told),
-        T(own_messages_in_a_burst_are_gathered_and_taken_apart_again),
-        T(a_batch_cannot_smuggle_upstreams_keys_or_batches),
-        T(direct_messages_reach_one_tocsin_and_no_upstream),
-        T(packets_keep_to_their_budget_and_part_count),
-        T(a_label_and_encryption_take_their_room),
-        T(the_queue_is_pruned_and_bounded),
-        T(sends_and_sizes_are_counted_by_transmission),
-        T(what_is_passed_on_waits_for_the_beat_unless_the_mesh_is_small_and_has_upstream_members),
-        T(half_of_the_configured_peers_are_gossiped_to_and_say_how_often),
-        T(a_tick_has_four_packets_for_a_member_and_for_who_failed_thirty_seconds_ago),
-        T(a_flush_fills_packets_to_the_byte_and_each_key_decides_about_tcp_for_itself),
-        T(bulk_is_cut_at_256_kib_but_not_before_a_rest_that_upstream_would_pass_on),
-        T(an_own_message_goes_by_packet_as_long_as_it_fits),
-        T(a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without_a_word),
-        T(two_hundred_messages_wait_for_a_member_in_order_and_flushes_slow_down),
-        T(a_member_for_whom_no_stream_was_left_gets_the_next_that_ends),
-        T(every_message_that_does_not_decode_is_counted),
-        T(a_queue_is_cut_when_it_passes_its_bound_and_every_quarter_of_an_hour),
-        T(news_ride_on_an_answer_as_far_as_the_packet_has_room_and_those_of_members_first),
+        T(recently_dead_node_still_receives_own_keys),
+        T(burst_of_own_messages_is_batched_and_unpacked),
+        T(batch_drops_upstream_keys_and_nested_batches),
+        T(direct_message_reaches_only_a_tocsin_member),
+        T(packets_respect_size_and_part_limits),
+        T(label_and_encryption_reduce_packet_budget),
+        T(user_queue_is_pruned_and_bounded),
+        T(sent_metrics_count_each_transmission),
+        T(relay_is_immediate_only_in_small_mixed_cluster),
+        T(fanout_and_retransmits_follow_configured_peers),
+        T(tick_sends_four_packets_also_to_recently_dead),
+        T(flush_fills_packets_and_selects_tcp_per_key),
+        T(bulk_splits_at_256_kib_without_small_remainder),
+        T(own_message_uses_packet_if_it_fits),
+        T(tcp_message_counts_as_sent_on_silent_close),
+        T(backlog_holds_200_messages_and_slows_flushes),
+        T(blocked_member_gets_next_free_stream),
+        T(malformed_messages_are_counted),
+        T(queue_is_pruned_at_limit_and_every_15_minutes),
+        T(piggyback_fills_response_with_membership_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

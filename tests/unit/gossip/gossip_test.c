@@ -1,11 +1,11 @@
-/* A mesh's configuration, its start, and the list of its effects. */
+/* Tests the configuration, startup and effect list of a gossip instance. */
 #include "unit/gossip/one_node.h"
 
 #include "base/crypto/aead.h"
 
 static struct one o;
 
-static void a_configuration_is_taken_up_to_its_bounds(void **state)
+static void config_is_accepted_up_to_its_limits(void **state)
 {
     (void)state;
     static const char *const texts[] = { "node name must be 1 to 255 bytes of UTF-8",
@@ -41,7 +41,7 @@ static void a_configuration_is_taken_up_to_its_bounds(void **state)
     }
 }
 
-static void nothing_is_taken_before_the_start_and_effects_stay_until_the_reset(void **state)
+static void events_before_start_are_ignored_and_effects_persist(void **state)
 {
     (void)state;
     struct gossip_config config = one_config();
@@ -65,7 +65,7 @@ static void nothing_is_taken_before_the_start_and_effects_stay_until_the_reset(v
     gossip_out_deinit(&out);
 }
 
-static void an_event_logs_sixteen_lines_of_511_bytes_at_most(void **state)
+static void logs_per_event_are_limited_in_count_and_length(void **state)
 {
     (void)state;
     struct buf alive = { 0 }, packet = { 0 };
@@ -99,7 +99,7 @@ static void no_nonce(void *arg, uint8_t nonce[12])
     memset(nonce, 0, 12);
 }
 
-static void keys_need_a_source_of_nonces_and_are_taken_before_the_start(void **state)
+static void keyring_needs_nonces_and_may_precede_start(void **state)
 {
     (void)state;
     struct gossip_config config = one_config();
@@ -125,7 +125,7 @@ static void keys_need_a_source_of_nonces_and_are_taken_before_the_start(void **s
     gossip_out_deinit(&out);
 }
 
-static void the_texts_of_a_configuration_are_copied(void **state)
+static void config_strings_are_copied(void **state)
 {
     (void)state;
     char texts[] = "namemetalabel";
@@ -152,8 +152,7 @@ static void the_texts_of_a_configuration_are_copied(void **state)
     gossip_out_deinit(&out);
 }
 
-static void a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_to_its_most(
-    void **state)
+static void token_bucket_starts_full_and_refills_to_capacity(void **state)
 {
     (void)state;
     static const struct {
@@ -164,12 +163,12 @@ static void a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_t
     for (size_t i = 0; i < ARRAY_LEN(bursts); i++) {
         unsigned taken = 0;
         for (int k = 0; k < 5; k++)
-            taken += ration_take(&ration, (mono_ms){ bursts[i].at_ms }, 10, 3);
+            taken += token_bucket_consume(&ration, (mono_ms){ bursts[i].at_ms }, 10, 3);
         assert_int_equal(taken, bursts[i].taken);
     }
 }
 
-static void the_beat_counts_from_the_start_and_the_first_change_does_not_wait(void **state)
+static void ticks_align_to_start_and_first_flush_is_immediate(void **state)
 {
     (void)state;
     struct gossip_config config = one_config();
@@ -182,7 +181,7 @@ static void the_beat_counts_from_the_start_and_the_first_change_does_not_wait(vo
                 &(struct gossip_event){ .kind = GOSSIP_BROADCAST, .key = STR("sil") }, &out);
     assert_true(gossip_deadline(g).ms == 207 && gauge_get(&stats.messages_queued) == 1);
     gossip_step(g, (mono_ms){ 250 }, &(struct gossip_event){ .kind = GOSSIP_TIMER },
-                &out); /* late: from then on */
+                &out); /* A late tick shifts later ones. */
     assert_int_equal(gossip_deadline(g).ms, 450);
     gossip_free(g);
     gossip_out_deinit(&out);
@@ -191,14 +190,13 @@ static void the_beat_counts_from_the_start_and_the_first_change_does_not_wait(vo
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_configuration_is_taken_up_to_its_bounds),
-        cmocka_unit_test(nothing_is_taken_before_the_start_and_effects_stay_until_the_reset),
-        cmocka_unit_test(an_event_logs_sixteen_lines_of_511_bytes_at_most),
-        cmocka_unit_test(keys_need_a_source_of_nonces_and_are_taken_before_the_start),
-        cmocka_unit_test(the_texts_of_a_configuration_are_copied),
-        cmocka_unit_test(
-            a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_to_its_most),
-        cmocka_unit_test(the_beat_counts_from_the_start_and_the_first_change_does_not_wait),
+        cmocka_unit_test(config_is_accepted_up_to_its_limits),
+        cmocka_unit_test(events_before_start_are_ignored_and_effects_persist),
+        cmocka_unit_test(logs_per_event_are_limited_in_count_and_length),
+        cmocka_unit_test(keyring_needs_nonces_and_may_precede_start),
+        cmocka_unit_test(config_strings_are_copied),
+        cmocka_unit_test(token_bucket_starts_full_and_refills_to_capacity),
+        cmocka_unit_test(ticks_align_to_start_and_first_flush_is_immediate),
     };
     crypto_init();
     return cmocka_run_group_tests(tests, NULL, NULL);

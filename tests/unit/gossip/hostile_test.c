@@ -1,5 +1,5 @@
-/* What crashes or poisons other implementations, thrown at a node from every side; and then everything that the
- * node says, to anyone, is looked at: nothing of it may be of that kind. */
+/* Sends a node input that crashes or corrupts other memberlist implementations, and checks that
+ * nothing the node sends could have the same effect on its peers. */
 #include "unit/gossip/one_node.h"
 
 #include "base/wire/crc.h"
@@ -20,7 +20,7 @@ static int stop(void **state)
     return 0;
 }
 
-/* ---- the watch ----------------------------------------------------------------------------------------------------- */
+/* ---- output validation ---- */
 
 static void watch_unit(struct str unit, unsigned depth);
 
@@ -84,7 +84,7 @@ static void watch_unit(struct str unit, unsigned depth)
     struct msg_alive alive;
     struct msg_ping ping;
     struct msg_ack ack;
-    struct msg_accuse accuse;
+    struct msg_failure accuse;
     switch ((uint8_t)unit.p[0]) {
     case MSG_HAS_CRC:
         assert_int_equal(depth, 0);
@@ -112,7 +112,7 @@ static void watch_unit(struct str unit, unsigned depth)
         break;
     case MSG_SUSPECT:
     case MSG_DEAD:
-        assert_true(msg_accuse_decode(body, &accuse));
+        assert_true(msg_failure_decode(body, &accuse));
         assert_true(accuse.node.n <= GOSSIP_NAME_BYTES_MAX &&
                     accuse.from.n <= GOSSIP_NAME_BYTES_MAX);
         break;
@@ -139,7 +139,8 @@ static void watch(void)
     }
 }
 
-/* Lets time pass and watches; answers what the node asks of its owner; opens its dials. */
+/* Advances time, validates the output, responds to state requests and completes outgoing
+ * connections. */
 static void live(int64_t ms)
 {
     struct gossip_event ev = { .kind = GOSSIP_TIMER };
@@ -171,7 +172,7 @@ static void throw_packet(struct str bytes)
     one_packet(&o, one_addr(50), bytes);
     one_forget(&o);
     watch();
-    buf_byte(&crc, MSG_HAS_CRC); /* and again with a CRC */
+    buf_byte(&crc, MSG_HAS_CRC); /* Send the same message again with a CRC. */
     buf_be32(&crc, crc32_ieee(0, bytes.p, bytes.n));
     buf_str(&crc, bytes);
     one_packet(&o, one_addr(50), buf_view(&crc));
@@ -196,9 +197,9 @@ static void throw_stream(struct str bytes)
     one_forget(&o);
 }
 
-/* ---- what is thrown ---------------------------------------------------------------------------------------------------- */
+/* ---- malicious input ---- */
 
-static void the_known_killers_change_nothing_that_is_passed_on(void **state)
+static void known_crash_inputs_are_not_propagated(void **state)
 {
     (void)state;
     static const struct {
@@ -206,10 +207,10 @@ static void the_known_killers_change_nothing_that_is_passed_on(void **state)
         size_t n;
     } packets[] = {
         { "\x07\x01\x00\x00", 4 },                          /* an empty part */
-        { "\x07\x03\x00\x00\x00\x02\x00\x00\x0b\x80", 10 }, /* between whole ones */
+        { "\x07\x03\x00\x00\x00\x02\x00\x00\x0b\x80", 10 }, /* an empty part between valid ones */
         { "\x07\xff\x00", 3 },                              /* too few lengths for many parts */
-        { "\x07\x80", 2 },                                  /* 128, none */
-        { "\x07\x00", 2 },                                  /* none at all */
+        { "\x07\x80", 2 },                                  /* 128 parts announced, none present */
+        { "\x07\x00", 2 },                                  /* no parts */
         { "\x0c\x00\x00\x00\x00", 5 },                      /* an empty CRC body */
         { "\x09\x82\xa4"
           "Algo\x00\xa3"
@@ -258,7 +259,7 @@ static void put_alive(struct buf *b, const char *name, struct str addr, struct s
     buf_str(b, vsn);
 }
 
-static void malformed_nodes_are_never_passed_on(void **state)
+static void malformed_nodes_are_not_propagated(void **state)
 {
     (void)state;
     static const uint8_t vsn[64] = { 1, 5, 2 };
@@ -284,7 +285,8 @@ static void malformed_nodes_are_never_passed_on(void **state)
     put_alive(&b, "", ip, STR_EMPTY, good_vsn);
     throw_packet(buf_view(&b));
     live(3000);
-    /* More than six bytes of Vsn are taken, as upstream takes them, and passed on as six. */
+
+    /* Like memberlist, the node accepts a Vsn of more than six bytes. It gossips only six. */
     assert_int_equal(one_node_state(&o, "long-vsn") >= 0, 1);
     assert_int_equal(gossip_nodes_count(o.g), 2);
     buf_deinit(&b);
@@ -321,18 +323,18 @@ static void malformed_push_pulls_are_neither_merged_nor_repeated(void **state)
     buf_deinit(&b);
 }
 
-static void forged_deaths_are_answered_by_the_living_and_bounded(void **state)
+static void forged_dead_messages_get_bounded_refutations(void **state)
 {
     (void)state;
     char name[64];
     for (unsigned i = 0; i < 2000; i++) {
         snprintf(name, sizeof name, "ghost%u", i);
-        one_accuse(&o, MSG_DEAD, name, "liar", 1);
+        one_failure(&o, MSG_DEAD, name, "liar", 1);
         one_forget(&o);
     }
     assert_int_equal(gossip_nodes_count(o.g), 1);
     for (uint32_t i = 0; i < 100; i++) {
-        one_accuse(&o, MSG_DEAD, "self", "liar", i * 3);
+        one_failure(&o, MSG_DEAD, "self", "liar", i * 3);
         one_forget(&o);
         watch();
     }
@@ -355,7 +357,7 @@ static void mutated_traffic_does_no_harm(void **state)
     struct msg_indirect_ping ind = {
         .node = STR("z"), .seq = 5, .nack = true, .target = STR("\x0a\x01\x01\x02"), .port = 7
     };
-    struct msg_accuse accuse = { .node = STR("a"), .from = STR("b"), .incarnation = 2 };
+    struct msg_failure accuse = { .node = STR("a"), .from = STR("b"), .incarnation = 2 };
     struct msg_node node = { .name = STR("a"),
                              .addr = STR("\x0a\x00\x00\x02"),
                              .port = 9094,
@@ -364,8 +366,8 @@ static void mutated_traffic_does_no_harm(void **state)
     struct msg_push_pull h = { .join = true, .nodes = 1, .user_state_bytes = 0 };
     msg_ping_encode(&samples[0], &ping);
     msg_indirect_ping_encode(&samples[1], &ind);
-    msg_accuse_encode(&samples[2], MSG_SUSPECT, &accuse);
-    msg_accuse_encode(&samples[3], MSG_DEAD, &accuse);
+    msg_failure_encode(&samples[2], MSG_SUSPECT, &accuse);
+    msg_failure_encode(&samples[3], MSG_DEAD, &accuse);
     put_alive(&samples[4], "a", STR("\x0a\x00\x00\x02"), STR(GOSSIP_META),
               str_of((const char *)vsn_own, 6));
     msg_push_pull_encode(&samples[5], &h);
@@ -398,7 +400,7 @@ static void mutated_traffic_does_no_harm(void **state)
     buf_deinit(&b);
 }
 
-/* ---- well-formed lies: mutated bytes seldom get past the decoders ---- */
+/* ---- well-formed forgeries, because mutated bytes rarely pass the decoders ---- */
 
 static struct rng dice;
 #define ANY(v) ((v)[rng_below(&dice, ARRAY_LEN(v))])
@@ -408,7 +410,7 @@ static const struct str ips[] = { STR_INIT("\x0a\0\0\1"), STR_INIT("\x0a\0\0\2")
                                   STR_INIT("\x0a\0\0\2"), STR_INIT("0123456789abcdef") };
 static const struct str metas[] = { STR_INIT(""), STR_INIT(GOSSIP_META) };
 
-/* Near what the node knows of that name, or at the ends. */
+/* Returns an incarnation that is close to the node's recorded one, or an extreme value. */
 static uint32_t any_incarnation(struct str name)
 {
     const struct node *n = node_find(o.g, name);
@@ -434,8 +436,8 @@ static void any_message(struct buf *b, uint32_t asked)
                                                      .incarnation = incarnation });
         }
     } else if (kind < 5) {
-        msg_accuse_encode(b, kind == 3 ? MSG_SUSPECT : MSG_DEAD,
-                          &(struct msg_accuse){ name, ANY(names), incarnation });
+        msg_failure_encode(b, kind == 3 ? MSG_SUSPECT : MSG_DEAD,
+                           &(struct msg_failure){ name, ANY(names), incarnation });
     } else if (kind == 5) {
         msg_ack_encode(b, &(struct msg_ack){ .seq = asked });
     } else if (kind == 6) {
@@ -481,7 +483,7 @@ static struct gossip_event any_event(struct str message)
     return ev;
 }
 
-static void well_formed_lies_in_any_order_break_no_invariant(void **state)
+static void well_formed_forgeries_preserve_invariants(void **state)
 {
     (void)state;
     static const int64_t pauses_ms[] = { 0, 0, 0, 1, 10, 100, 500 };
@@ -489,7 +491,7 @@ static void well_formed_lies_in_any_order_break_no_invariant(void **state)
     for (uint64_t seed = 0; seed < 8; seed++) {
         struct gossip_config config = one_config();
         struct msg_ping ping = { 0 };
-        config.at_word = seed % 3;
+        config.unverified_burst = seed % 3;
         one_free(&o);
         one_new_with(&o, &config);
         rng_seed(&dice, seed);
@@ -511,12 +513,12 @@ static void well_formed_lies_in_any_order_break_no_invariant(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        T(the_known_killers_change_nothing_that_is_passed_on),
-        T(malformed_nodes_are_never_passed_on),
+        T(known_crash_inputs_are_not_propagated),
+        T(malformed_nodes_are_not_propagated),
         T(malformed_push_pulls_are_neither_merged_nor_repeated),
-        T(forged_deaths_are_answered_by_the_living_and_bounded),
+        T(forged_dead_messages_get_bounded_refutations),
         T(mutated_traffic_does_no_harm),
-        T(well_formed_lies_in_any_order_break_no_invariant),
+        T(well_formed_forgeries_preserve_invariants),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

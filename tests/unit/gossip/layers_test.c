@@ -1,4 +1,4 @@
-/* What is around the messages: streams as they arrive, frames of the TLS transport, keys, and the parts of a state. */
+/* Tests the incremental stream reader, TLS frames, keyrings and the Parts of a full state. */
 #include "unit/gossip/one_node.h"
 
 #include "base/crypto/aead.h"
@@ -20,7 +20,7 @@ static struct seal seal_of(const char *label, const char *key)
                           nonce_of_sevens, NULL };
 }
 
-/* The bytes arrive one by one; nothing but the last may decide. */
+/* Feeds the bytes one at a time, and checks that only the last one produces a result. */
 static enum stream_result trickle(struct stream_reader *r, const struct seal *s, struct str bytes)
 {
     for (size_t i = 0; i < bytes.n; i++) {
@@ -39,7 +39,7 @@ static void expect_refused(const struct seal *s, struct str bytes, enum stream_r
     stream_reader_deinit(&r);
 }
 
-static void a_stream_is_whole_with_its_last_byte_in_any_wrapping(void **state)
+static void stream_completes_at_last_byte_with_any_layers(void **state)
 {
     (void)state;
     struct buf plain = { 0 }, nodes = { 0 }, wire = { 0 };
@@ -71,7 +71,7 @@ static void a_stream_is_whole_with_its_last_byte_in_any_wrapping(void **state)
     buf_deinit(&wire);
 }
 
-static void each_kind_of_stream_ends_where_it_says(void **state)
+static void each_stream_type_ends_at_its_declared_length(void **state)
 {
     (void)state;
     static const struct str bodies[] = {
@@ -93,7 +93,7 @@ static void each_kind_of_stream_ends_where_it_says(void **state)
     }
 }
 
-static void a_stream_is_refused_with_the_first_byte_that_shows_why(void **state)
+static void invalid_stream_is_rejected_at_first_bad_byte(void **state)
 {
     (void)state;
     const struct seal open = seal_of("", ""), labelled = seal_of("ab", ""),
@@ -126,28 +126,28 @@ static void a_stream_is_refused_with_the_first_byte_that_shows_why(void **state)
     expect_refused(&open,
                    STR("\x09\x81\xa3"
                        "Buf\xa3\x06\x02\x02"),
-                   STREAM_BAD, "message is cut");
+                   STREAM_BAD, "message is truncated");
     expect_refused(&open, STR("\x63"), STREAM_BAD, "unknown message type");
     expect_refused(&open, STR("\x06\xc1"), STREAM_BAD, "msgpack decode error");
     expect_refused(&open, STR("\x06\x81\xa5Nodes\x01\xc1"), STREAM_BAD, "msgpack decode error");
     expect_refused(&open, STR("\x08\xc1"), STREAM_BAD, "msgpack decode error");
     expect_refused(&open, STR("\x0d\xc1"), STREAM_BAD, "msgpack decode error");
     expect_refused(&open, STR("\x06\x81\xa5Nodes\xff"), STREAM_BAD,
-                   "push/pull of a size that cannot be");
+                   "push/pull header has an invalid size");
     expect_refused(&open, STR("\x06\x81\xa5Nodes\xcd\x40\x01"), STREAM_BAD,
-                   "push/pull of a size that cannot be");
+                   "push/pull header has an invalid size");
     expect_refused(&open, STR("\x06\x81\xacUserStateLen\xff"), STREAM_BAD,
-                   "push/pull of a size that cannot be");
+                   "push/pull header has an invalid size");
     expect_refused(&open, STR("\x06\x81\xacUserStateLen\xce\x02\x80\x00\x01"), STREAM_BAD,
-                   "push/pull of a size that cannot be");
+                   "push/pull header has an invalid size");
     expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xff"), STREAM_BAD,
-                   "user message of a size that cannot be");
+                   "user message header has an invalid size");
     expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xce\x02\x80\x00\x01"), STREAM_BAD,
-                   "user message of a size that cannot be");
+                   "user message header has an invalid size");
     gossip_keyring_free(secret.keyring);
 }
 
-static void a_stream_may_announce_as_much_as_is_taken(void **state)
+static void stream_may_announce_maximum_size(void **state)
 {
     (void)state;
     static const struct str heads[] = {
@@ -165,7 +165,7 @@ static void a_stream_may_announce_as_much_as_is_taken(void **state)
     }
 }
 
-static void a_ping_that_is_none_after_four_kib_is_refused(void **state)
+static void undecodable_ping_is_rejected_after_4_kib(void **state)
 {
     (void)state;
     const struct seal s = seal_of("", "");
@@ -176,7 +176,7 @@ static void a_ping_that_is_none_after_four_kib_is_refused(void **state)
     stream_reader_deinit(&r);
 }
 
-static void a_frame_is_read_when_all_of_it_is_there_and_no_further(void **state)
+static void tls_frame_is_read_only_when_complete(void **state)
 {
     (void)state;
     const struct str stream = STR("\x08\0\0\0\x0a\x06v0.1.0"),
@@ -206,7 +206,7 @@ static void a_frame_is_read_when_all_of_it_is_there_and_no_further(void **state)
     buf_deinit(&b);
 }
 
-static void a_frame_that_is_not_ours_ends_the_connection(void **state)
+static void invalid_tls_frame_is_rejected(void **state)
 {
     (void)state;
     static const struct {
@@ -230,7 +230,7 @@ static void a_frame_that_is_not_ours_ends_the_connection(void **state)
     }
 }
 
-static void an_answer_leaves_out_the_data_of_parts_with_the_same_records_in_any_order(void **state)
+static void state_response_omits_parts_with_equal_records(void **state)
 {
     (void)state;
     static const struct {
@@ -252,11 +252,12 @@ static void an_answer_leaves_out_the_data_of_parts_with_the_same_records_in_any_
         gossip_full_state_add(&theirs, STR("sil"), str_c(cases[i].theirs));
         gossip_full_state_add(&want, STR("sil"), str_c(cases[i].same ? "" : cases[i].own));
         gossip_full_state_add(&want, STR("new"), STR("\x01n"));
-        full_state_answer(&got, buf_view(&own), buf_view(&theirs), 7);
+        full_state_response_encode(&got, buf_view(&own), buf_view(&theirs), 7);
         assert_true(str_eq(buf_view(&got), buf_view(&want)));
-        /* What cannot be taken apart goes as it is. */
+
+        /* A state that does not decode is sent unchanged. */
         buf_c(&own, i % 2 ? "\x08\x01" : "\x0a\x7f");
-        full_state_answer(&got, buf_view(&own), buf_view(&theirs), 7);
+        full_state_response_encode(&got, buf_view(&own), buf_view(&theirs), 7);
         assert_true(str_eq(str_from(buf_view(&got), want.n), buf_view(&own)));
         buf_deinit(&own);
         buf_deinit(&theirs);
@@ -265,7 +266,7 @@ static void an_answer_leaves_out_the_data_of_parts_with_the_same_records_in_any_
     }
 }
 
-static void a_keyring_has_one_to_sixty_four_keys_of_the_sizes_of_aes(void **state)
+static void keyring_accepts_1_to_64_aes_keys(void **state)
 {
     (void)state;
     char bytes[100];
@@ -283,7 +284,7 @@ static void a_keyring_has_one_to_sixty_four_keys_of_the_sizes_of_aes(void **stat
     assert_string_equal(err.text, "key size must be 16, 24 or 32 bytes, not 17");
 }
 
-static void a_key_file_has_sixty_four_keys_at_most_of_64_characters(void **state)
+static void key_file_limits_key_count_and_line_length(void **state)
 {
     (void)state;
     struct buf file = { 0 };
@@ -306,7 +307,7 @@ static void a_key_file_has_sixty_four_keys_at_most_of_64_characters(void **state
     buf_deinit(&file);
 }
 
-static void a_state_is_walked_past_unknown_fields_and_up_to_damage(void **state)
+static void full_state_skips_unknown_fields_and_stops_at_error(void **state)
 {
     (void)state;
     static const struct {
@@ -334,8 +335,8 @@ static void a_state_is_walked_past_unknown_fields_and_up_to_damage(void **state)
     buf_deinit(&part);
 }
 
-/* memberlist compresses whatever the size. */
-static void an_encrypted_stream_that_came_in_pieces_is_inflated_to_its_end(void **state)
+/* memberlist compresses streams of any size. */
+static void fragmented_encrypted_stream_is_decompressed(void **state)
 {
     (void)state;
     enum { BYTES = 600 << 10 };
@@ -363,7 +364,7 @@ static void an_encrypted_stream_that_came_in_pieces_is_inflated_to_its_end(void 
     buf_deinit(&wire);
 }
 
-static void a_stream_may_have_64_kib_around_the_longest_state(void **state)
+static void stream_allows_64_kib_over_maximum_state(void **state)
 {
     (void)state;
     const struct seal s = seal_of("", "");
@@ -379,19 +380,19 @@ static void a_stream_may_have_64_kib_around_the_longest_state(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_stream_is_whole_with_its_last_byte_in_any_wrapping),
-        cmocka_unit_test(each_kind_of_stream_ends_where_it_says),
-        cmocka_unit_test(a_stream_is_refused_with_the_first_byte_that_shows_why),
-        cmocka_unit_test(a_stream_may_announce_as_much_as_is_taken),
-        cmocka_unit_test(a_ping_that_is_none_after_four_kib_is_refused),
-        cmocka_unit_test(a_frame_is_read_when_all_of_it_is_there_and_no_further),
-        cmocka_unit_test(a_frame_that_is_not_ours_ends_the_connection),
-        cmocka_unit_test(an_answer_leaves_out_the_data_of_parts_with_the_same_records_in_any_order),
-        cmocka_unit_test(a_keyring_has_one_to_sixty_four_keys_of_the_sizes_of_aes),
-        cmocka_unit_test(a_key_file_has_sixty_four_keys_at_most_of_64_characters),
-        cmocka_unit_test(a_state_is_walked_past_unknown_fields_and_up_to_damage),
-        cmocka_unit_test(an_encrypted_stream_that_came_in_pieces_is_inflated_to_its_end),
-        cmocka_unit_test(a_stream_may_have_64_kib_around_the_longest_state),
+        cmocka_unit_test(stream_completes_at_last_byte_with_any_layers),
+        cmocka_unit_test(each_stream_type_ends_at_its_declared_length),
+        cmocka_unit_test(invalid_stream_is_rejected_at_first_bad_byte),
+        cmocka_unit_test(stream_may_announce_maximum_size),
+        cmocka_unit_test(undecodable_ping_is_rejected_after_4_kib),
+        cmocka_unit_test(tls_frame_is_read_only_when_complete),
+        cmocka_unit_test(invalid_tls_frame_is_rejected),
+        cmocka_unit_test(state_response_omits_parts_with_equal_records),
+        cmocka_unit_test(keyring_accepts_1_to_64_aes_keys),
+        cmocka_unit_test(key_file_limits_key_count_and_line_length),
+        cmocka_unit_test(full_state_skips_unknown_fields_and_stops_at_error),
+        cmocka_unit_test(fragmented_encrypted_stream_is_decompressed),
+        cmocka_unit_test(stream_allows_64_kib_over_maximum_state),
     };
     crypto_init();
     return cmocka_run_group_tests(tests, NULL, NULL);

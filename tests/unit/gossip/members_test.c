@@ -1,3 +1,4 @@
+/* Tests the membership state machine: alive, suspect and dead messages, expiry and leaving. */
 #include "unit/gossip/one_node.h"
 
 static struct one o;
@@ -29,7 +30,7 @@ static void first_alive_has_incarnation_one_and_self_joins(void **state)
     assert_int_equal(gossip_members_count(o.g), 1);
 }
 
-static void alive_of_a_stranger_joins_and_is_passed_on(void **state)
+static void alive_of_unknown_node_joins_and_is_gossiped(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -39,10 +40,10 @@ static void alive_of_a_stranger_joins_and_is_passed_on(void **state)
     assert_false(e->tocsin);
     one_forget(&o);
     one_pass(&o, 250);
-    assert_true(one_sent(&o, MSG_ALIVE) >= 2); /* its own and a's */
+    assert_true(one_sent(&o, MSG_ALIVE) >= 2); /* One is for the local node and one for a. */
 }
 
-static void alive_with_incarnation_zero_is_no_node(void **state)
+static void alive_with_incarnation_zero_is_ignored(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 0);
@@ -53,7 +54,7 @@ static void older_or_equal_alive_is_ignored(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 5);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 5);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 5);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
     one_alive(&o, "a", 2, 5);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
@@ -71,20 +72,22 @@ static void another_address_is_a_conflict_unless_the_node_has_left(void **state)
     assert_true(gossip_addr_eq(m.addr, one_addr(2)));
     assert_int_equal(counter_get(&o.stats.name_conflicts), 1);
 
-    one_accuse(&o, MSG_DEAD, "a", "b", 1); /* dead: still a conflict */
+    one_failure(&o, MSG_DEAD, "a", "b", 1); /* dead: still a conflict */
     one_alive(&o, "a", 3, 9);
     assert_int_equal(counter_get(&o.stats.name_conflicts), 2);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_DEAD);
 
     one_alive(&o, "c", 4, 3);
-    one_accuse(&o, MSG_DEAD, "c", "c", 3); /* left: taken at once, whatever the incarnation */
+
+    /* After a leave, the new address is accepted with any incarnation. */
+    one_failure(&o, MSG_DEAD, "c", "c", 3);
     one_alive(&o, "c", 5, 1);
     assert_true(one_node(&o, "c", &m));
     assert_int_equal(m.state, GOSSIP_ALIVE);
     assert_true(gossip_addr_eq(m.addr, one_addr(5)));
 }
 
-static void a_stranger_with_our_name_is_a_conflict_and_never_refuted(void **state)
+static void own_name_at_other_address_is_conflict_not_refuted(void **state)
 {
     (void)state;
     one_forget(&o);
@@ -131,7 +134,7 @@ static void alives_are_counted_by_peer(void **state)
     assert_int_equal(counter_get(metric_vec_counter(o.stats.alive_messages, &name)), 2);
 }
 
-static void malformed_vsn_is_neither_taken_nor_passed_on(void **state)
+static void malformed_vsn_is_ignored_and_not_gossiped(void **state)
 {
     (void)state;
     static const char *const bad[] = { "",
@@ -177,7 +180,7 @@ static void the_node_list_is_bounded(void **state)
         one_forget(&o);
     }
     assert_int_equal(gossip_nodes_count(o.g), GOSSIP_NODES_MAX);
-    assert_int_equal(counter_get(&o.stats.nodes_refused), 51);
+    assert_int_equal(counter_get(&o.stats.nodes_rejected), 51);
 }
 
 /* ---- suspect ---- */
@@ -187,13 +190,13 @@ static void suspicion_of_self_is_refuted_with_the_next_incarnation(void **state)
     (void)state;
     one_alive(&o, "a", 2, 1);
     one_forget(&o);
-    one_accuse(&o, MSG_SUSPECT, "self", "a", 1);
+    one_failure(&o, MSG_SUSPECT, "self", "a", 1);
     struct gossip_member m;
     assert_true(one_node(&o, "self", &m));
     assert_int_equal(m.incarnation, 2);
     assert_int_equal(m.state, GOSSIP_ALIVE);
     assert_int_equal(o.g->health, 1);
-    one_accuse(&o, MSG_DEAD, "self", "a", 40);
+    one_failure(&o, MSG_DEAD, "self", "a", 40);
     assert_true(one_node(&o, "self", &m));
     assert_int_equal(m.incarnation, 41);
     one_pass(&o, 250);
@@ -206,32 +209,31 @@ static void suspicion_of_self_is_refuted_with_the_next_incarnation(void **state)
             str_eq(alive.node, STR("self")))
             found = alive.incarnation == 41;
     assert_true(found);
-    one_accuse(&o, MSG_SUSPECT, "self", "a",
-               42); /* the very one that would be next: an equal one refutes nothing */
+    one_failure(&o, MSG_SUSPECT, "self", "a", 42); /* An equal number would not refute. */
     assert_true(one_node(&o, "self", &m));
     assert_int_equal(m.incarnation, 43);
 }
 
-/* After it nothing that a node says of itself would be newer: it would be locked out. */
-static void accusations_and_news_far_ahead_are_forged(void **state)
+/* Accepting such a report would exhaust the node's incarnation numbers and lock it out. */
+static void incarnation_far_ahead_is_ignored(void **state)
 {
     (void)state;
     struct gossip_member m;
-    one_accuse(&o, MSG_DEAD, "self", "a", UINT32_MAX);
+    one_failure(&o, MSG_DEAD, "self", "a", UINT32_MAX);
     assert_true(one_node(&o, "self", &m));
     assert_int_equal(m.incarnation, 1);
     one_alive(&o, "a", 2, 7);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", UINT32_MAX);
-    one_accuse(&o, MSG_DEAD, "a", "b", UINT32_MAX);
+    one_failure(&o, MSG_SUSPECT, "a", "b", UINT32_MAX);
+    one_failure(&o, MSG_DEAD, "a", "b", UINT32_MAX);
     one_alive(&o, "a", 2, UINT32_MAX);
     assert_true(one_node(&o, "a", &m));
     assert_int_equal(m.state, GOSSIP_ALIVE);
     assert_int_equal(m.incarnation, 7);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 9);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 9);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
 }
 
-static void suspicion_times_are_upstreams(void **state)
+static void suspicion_timeouts_match_memberlist(void **state)
 {
     (void)state;
     assert_int_equal(suspicion_timeout_ms(3, 1000), 4000);
@@ -245,12 +247,12 @@ static void suspicion_times_are_upstreams(void **state)
     assert_int_equal(suspicion_duration_ms(4000, 2, 2), 4000);
 }
 
-static void three_nodes_suspect_for_four_seconds(void **state)
+static void suspicion_in_three_node_cluster_lasts_4s(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
     one_alive(&o, "b", 3, 1);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 1);
     one_pass(&o, 3999);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
     one_pass(&o, 1);
@@ -264,7 +266,7 @@ static void five_nodes(void)
     one_alive(&o, "b", 3, 1);
     one_alive(&o, "c", 4, 1);
     one_alive(&o, "d", 5, 1);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 1);
 }
 
 static void confirmations_shorten_the_suspicion(void **state)
@@ -272,89 +274,91 @@ static void confirmations_shorten_the_suspicion(void **state)
     (void)state;
     five_nodes();
     one_pass(&o, 1000);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 1); /* the same accuser again counts for nothing */
-    one_accuse(&o, MSG_SUSPECT, "a", "c", 1);
+
+    /* A repeated report from the same node does not count. */
+    one_failure(&o, MSG_SUSPECT, "a", "b", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "c", 1);
     one_pass(&o, 10380);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
     one_pass(&o, 1);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_DEAD);
 }
 
-static void three_accusers_end_it_after_the_minimum(void **state)
+static void three_reporters_give_shortest_suspicion(void **state)
 {
     (void)state;
     five_nodes();
-    one_accuse(&o, MSG_SUSPECT, "a", "c", 1);
-    one_accuse(&o, MSG_SUSPECT, "a", "d", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "c", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "d", 1);
     one_pass(&o, 3999);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
     one_pass(&o, 1);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_DEAD);
 }
 
-static void late_third_accuser_ends_it_at_once(void **state)
+static void late_third_reporter_ends_suspicion_immediately(void **state)
 {
     (void)state;
     five_nodes();
     one_pass(&o, 4500);
-    one_accuse(&o, MSG_SUSPECT, "a", "c", 1);
-    one_accuse(&o, MSG_SUSPECT, "a", "d", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "c", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "d", 1);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_DEAD);
 }
 
-static void suspicion_of_the_unknown_or_old_is_ignored(void **state)
+static void unknown_or_outdated_suspicion_is_ignored(void **state)
 {
     (void)state;
-    one_accuse(&o, MSG_SUSPECT, "nobody", "b", 1);
+    one_failure(&o, MSG_SUSPECT, "nobody", "b", 1);
     assert_int_equal(gossip_nodes_count(o.g), 1);
     one_alive(&o, "a", 2, 5);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 4);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 4);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
 }
 
-/* ---- dead, left, reaping ---- */
+/* ---- dead and departed nodes, expiry ---- */
 
-static void dead_from_itself_is_left_and_neither_becomes_the_other(void **state)
+static void self_reported_dead_means_left_and_states_persist(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    one_accuse(&o, MSG_DEAD, "a", "a", 1);
+    one_failure(&o, MSG_DEAD, "a", "a", 1);
     const struct gossip_effect *e = one_effect(&o, GOSSIP_MEMBER_LEFT);
     assert_non_null(e);
     assert_false(e->dead);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_GONE);
-    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_GONE);
 
     one_alive(&o, "b", 3, 1);
-    one_accuse(&o, MSG_DEAD, "b", "a", 1);
+    one_failure(&o, MSG_DEAD, "b", "a", 1);
     e = one_effect(&o, GOSSIP_MEMBER_LEFT);
     assert_non_null(e);
     assert_true(e->dead);
-    one_accuse(&o, MSG_DEAD, "b", "b", 1);
+    one_failure(&o, MSG_DEAD, "b", "b", 1);
     assert_int_equal(one_node_state(&o, "b"), GOSSIP_DEAD);
     assert_int_equal(gossip_members_count(o.g), 1);
 }
 
-static void gone_nodes_are_reaped_after_thirty_seconds_and_do_not_come_back(void **state)
+static void departed_nodes_expire_after_30s(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    one_accuse(&o, MSG_DEAD, "a", "a", 1);
+    one_failure(&o, MSG_DEAD, "a", "a", 1);
     one_pass(&o, 29000);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_GONE);
     one_pass(&o, 4000);
     assert_int_equal(one_node_state(&o, "a"), -1);
-    one_accuse(&o, MSG_DEAD, "a", "b", 1);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
+    one_failure(&o, MSG_DEAD, "a", "b", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 1);
     assert_int_equal(one_node_state(&o, "a"), -1);
 }
 
-static void leaving_waits_until_the_message_is_out(void **state)
+static void leave_waits_for_message_transmission(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    one_pass(&o, 3000); /* earlier broadcasts are through */
+    one_pass(&o, 3000); /* Drain the earlier broadcasts. */
     struct gossip_event ev = { .kind = GOSSIP_LEAVE };
     one_forget(&o);
     one_step(&o, &ev);
@@ -367,25 +371,26 @@ static void leaving_waits_until_the_message_is_out(void **state)
     }
     assert_true(left);
     assert_in_range(ms, 1, 1100); /* four times, on ticks of 200 ms or with pings */
-    struct msg_accuse m;
+    struct msg_failure m;
     const struct sent *s = one_sent_first(&o, MSG_DEAD);
     assert_non_null(s);
-    assert_true(msg_accuse_decode(buf_view(&s->body), &m));
+    assert_true(msg_failure_decode(buf_view(&s->body), &m));
     assert_true(str_eq(m.node, STR("self")) && str_eq(m.from, STR("self")));
     assert_int_equal(one_sent(&o, MSG_DEAD), 4);
-    /* No refutation any more, and no coming back. */
+
+    /* A node that has left neither refutes nor rejoins. */
     one_alive(&o, "self", 1, 50);
     assert_int_equal(one_node_state(&o, "self"), GOSSIP_GONE);
 }
 
-static void leaving_ends_when_everybody_else_has_left(void **state)
+static void leave_ends_when_all_other_members_left(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
     struct gossip_event ev = { .kind = GOSSIP_LEAVE };
     one_step(&o, &ev);
     assert_null(one_effect(&o, GOSSIP_LEFT));
-    one_accuse(&o, MSG_DEAD, "a", "a", 1);
+    one_failure(&o, MSG_DEAD, "a", "a", 1);
     assert_non_null(one_effect(&o, GOSSIP_LEFT));
 }
 
@@ -397,10 +402,12 @@ static void leaving_alone_is_immediate(void **state)
     assert_non_null(one_effect(&o, GOSSIP_LEFT));
 }
 
-static void leaving_ends_after_ten_seconds_whatever_happens(void **state)
+static void leave_times_out_after_10s(void **state)
 {
     (void)state;
-    /* The only other member is suspect; nobody hears, but packets go out: so cut the transmissions by an empty tick. */
+
+    /* The only other member is suspect. Packets to it would count as transmissions, so an empty
+     * tick suppresses them. */
     one_alive(&o, "a", 2, 1);
     struct gossip_event ev = { .kind = GOSSIP_LEAVE };
     one_step(&o, &ev);
@@ -412,7 +419,7 @@ static void leaving_ends_after_ten_seconds_whatever_happens(void **state)
     assert_true(left || !timer_is_armed(&o.g->leave_timer.entry));
 }
 
-static void transmit_limits_are_upstreams(void **state)
+static void transmit_limits_match_memberlist(void **state)
 {
     (void)state;
     assert_int_equal(transmit_limit(4, 1), 4);
@@ -422,7 +429,7 @@ static void transmit_limits_are_upstreams(void **state)
     assert_int_equal(transmit_limit(3, 100), 9);
 }
 
-static void each_membership_message_goes_out_four_times(void **state)
+static void membership_message_is_transmitted_four_times(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -445,7 +452,7 @@ static uint32_t incarnation_of(const char *name)
     return m.incarnation;
 }
 
-static void a_tocsin_is_known_by_the_first_three_bytes_of_its_meta(void **state)
+static void meta_prefix_identifies_tocsin_nodes(void **state)
 {
     (void)state;
     static const struct {
@@ -465,7 +472,7 @@ static void a_tocsin_is_known_by_the_first_three_bytes_of_its_meta(void **state)
     assert_int_equal(o.out.count, 0);
 }
 
-static void what_is_said_of_this_node_is_refuted_unless_it_is_true_or_old(void **state)
+static void false_current_report_about_self_is_refuted(void **state)
 {
     (void)state;
     static const struct {
@@ -485,11 +492,11 @@ static void what_is_said_of_this_node_is_refuted_unless_it_is_true_or_old(void *
         assert_int_equal(incarnation_of("self"), cases[i].then);
     }
     assert_true(gauge_get(&o.stats.health_score) == 4);
-    one_alive(&o, "new", 2, UINT32_MAX); /* of a new one nothing is known */
+    one_alive(&o, "new", 2, UINT32_MAX); /* An unknown node may start at any incarnation. */
     assert_int_equal(incarnation_of("new"), UINT32_MAX);
 }
 
-static void changes_of_state_are_counted_logged_and_keep_their_incarnation(void **state)
+static void state_changes_are_counted_logged_and_keep_incarnation(void **state)
 {
     (void)state;
     one_no_probes(&o);
@@ -497,31 +504,30 @@ static void changes_of_state_are_counted_logged_and_keep_their_incarnation(void 
     one_alive(&o, "a", 3, 2);
     one_expect_log(&o, LOG_WARN,
                    "Peer name a is in use at 10.0.0.2:9094, ignoring the node at 10.0.0.3:9094");
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 3);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 3);
     assert_true(incarnation_of("a") == 3 && gauge_get(&o.stats.members) == 2);
-    one_accuse(&o, MSG_DEAD, "a", "b", 2);
+    one_failure(&o, MSG_DEAD, "a", "b", 2);
     one_pass(&o, 4000);
     one_expect_log(&o, LOG_INFO,
                    "Peer a did not refute the suspicion and is declared dead (reporters: 1)");
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 9);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 9);
     assert_true(one_node_state(&o, "a") == GOSSIP_DEAD && gauge_get(&o.stats.members) == 1);
     one_alive(&o, "a", 2, 4);
-    one_accuse(&o, MSG_DEAD, "a", "b", 6);
+    one_failure(&o, MSG_DEAD, "a", "b", 6);
     assert_int_equal(incarnation_of("a"), 6);
 }
 
-static void of_four_nodes_one_accuser_takes_six_times_as_long_and_only_new_ones_are_passed_on(
-    void **state)
+static void unconfirmed_suspicion_lasts_six_times_longer(void **state)
 {
     (void)state;
     char long_name[GOSSIP_NAME_BYTES_MAX + 2] = { 0 };
     one_no_probes(&o);
-    one_crowd(&o, 0, 3, false);
+    one_add_members(&o, 0, 3, false);
     memset(long_name, 'x', GOSSIP_NAME_BYTES_MAX + 1);
-    one_accuse(&o, MSG_SUSPECT, "n0", long_name, 1);
-    one_accuse(&o, MSG_DEAD, "n0", long_name, 1);
+    one_failure(&o, MSG_SUSPECT, "n0", long_name, 1);
+    one_failure(&o, MSG_DEAD, "n0", long_name, 1);
     assert_int_equal(one_node_state(&o, "n0"), GOSSIP_ALIVE);
-    one_accuse(&o, MSG_SUSPECT, "n0", long_name + 1, 1);
+    one_failure(&o, MSG_SUSPECT, "n0", long_name + 1, 1);
     one_pass(&o, 23999);
     assert_int_equal(one_node_state(&o, "n0"), GOSSIP_SUSPECT);
     one_pass(&o, 1);
@@ -530,24 +536,23 @@ static void of_four_nodes_one_accuser_takes_six_times_as_long_and_only_new_ones_
     static const char *const accusers[] = { "a", "a", "b", "c", "d" };
     for (size_t i = 0; i < ARRAY_LEN(accusers); i++) {
         one_forget(&o);
-        one_accuse(&o, MSG_SUSPECT, "n1", accusers[i], 1);
+        one_failure(&o, MSG_SUSPECT, "n1", accusers[i], 1);
         one_pass(&o, 600);
         assert_int_equal(one_sent(&o, MSG_SUSPECT), i == 1 || i == 4 ? 0 : 4);
     }
-    one_accuse(&o, MSG_DEAD, "n2", long_name + 1, 1);
+    one_failure(&o, MSG_DEAD, "n2", long_name + 1, 1);
     assert_int_equal(one_node_state(&o, "n2"), GOSSIP_DEAD);
 }
 
-static void a_node_is_reaped_with_its_series_when_it_has_been_gone_for_more_than_thirty_seconds(
-    void **state)
+static void expired_node_loses_its_metric_series(void **state)
 {
     (void)state;
     const struct str name = STR("a");
-    one_pass(&o, 1000); /* on the beat of the probes */
+    one_pass(&o, 1000); /* Expiry runs on a probe tick. */
     one_alive(&o, "a", 2, 1);
     histogram_observe(metric_vec_histogram(o.stats.pings_seconds, &name), 0);
     one_command(&o, GOSSIP_BROADCAST, STR("sil"), (struct str){ (char[1000]){ 0 }, 1000 });
-    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    one_failure(&o, MSG_DEAD, "a", "b", 1);
     one_pass(&o, GOSSIP_TO_DEAD_MS);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_DEAD);
     one_pass(&o, 2000);
@@ -556,7 +561,7 @@ static void a_node_is_reaped_with_its_series_when_it_has_been_gone_for_more_than
     assert_int_equal(metric_vec_histogram(o.stats.pings_seconds, &name)->buckets[0], 0);
 }
 
-static void a_good_bye_that_cannot_leave_is_over_after_ten_seconds_and_told_once(void **state)
+static void unsent_leave_times_out_and_is_reported_once(void **state)
 {
     (void)state;
     one_free(&o);
@@ -570,29 +575,29 @@ static void a_good_bye_that_cannot_leave_is_over_after_ten_seconds_and_told_once
     assert_int_equal(gossip_deadline(o.g).ms, o.now.ms + 5000);
     one_pass(&o, 5000);
     assert_int_equal(one_effects(&o, GOSSIP_LEFT), 1);
-    one_accuse(&o, MSG_DEAD, "a", "a", 1);
+    one_failure(&o, MSG_DEAD, "a", "a", 1);
     assert_int_equal(one_effects(&o, GOSSIP_LEFT), 0);
 }
 
-static void an_address_is_a_members_only_while_it_is_one_and_this_node_never_ends(void **state)
+static void address_lookup_finds_members_and_self_never_ends(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 1);
     assert_non_null(node_by_addr(o.g, one_addr(2)));
-    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_null(node_by_addr(o.g, one_addr(2)));
     members_refused(o.g, one_addr(1));
     assert_false(o.g->self->ended);
 }
 
-static void who_has_left_is_not_reaped_itself_and_does_not_hear_that_it_lives(void **state)
+static void departed_self_never_expires_and_ignores_alive(void **state)
 {
     (void)state;
     one_command(&o, GOSSIP_LEAVE, STR_EMPTY, STR_EMPTY);
     one_pass(&o, 2 * GOSSIP_TO_DEAD_MS);
     one_alive(&o, "self", 7, 2);
-    one_accuse(&o, MSG_DEAD, "self", "a", 5);
+    one_failure(&o, MSG_DEAD, "self", "a", 5);
     assert_true(one_node_state(&o, "self") == GOSSIP_GONE && incarnation_of("self") == 1);
 }
 
@@ -600,7 +605,7 @@ static void own_incarnation_does_not_wrap_around(void **state)
 {
     (void)state;
     o.g->self->incarnation = UINT32_MAX - 1;
-    one_accuse(&o, MSG_SUSPECT, "self", "a", UINT32_MAX);
+    one_failure(&o, MSG_SUSPECT, "self", "a", UINT32_MAX);
     assert_int_equal(incarnation_of("self"), UINT32_MAX);
 }
 
@@ -608,7 +613,7 @@ static void expired_node_leaves_no_queued_message(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    one_accuse(&o, MSG_DEAD, "a", "a", 1);
+    one_failure(&o, MSG_DEAD, "a", "a", 1);
     assert_true(queue_has(&o.g->membership, STR("a")));
     one_pass(&o, GOSSIP_TO_DEAD_MS + 2000);
     assert_false(queue_has(&o.g->membership, STR("a")));
@@ -619,43 +624,43 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         T(first_alive_has_incarnation_one_and_self_joins),
-        T(alive_of_a_stranger_joins_and_is_passed_on),
-        T(alive_with_incarnation_zero_is_no_node),
+        T(alive_of_unknown_node_joins_and_is_gossiped),
+        T(alive_with_incarnation_zero_is_ignored),
         T(older_or_equal_alive_is_ignored),
         T(another_address_is_a_conflict_unless_the_node_has_left),
-        T(a_stranger_with_our_name_is_a_conflict_and_never_refuted),
+        T(own_name_at_other_address_is_conflict_not_refuted),
         T(v4_in_16_bytes_is_another_address),
         T(meta_change_is_an_update),
         T(alives_are_counted_by_peer),
-        T(malformed_vsn_is_neither_taken_nor_passed_on),
+        T(malformed_vsn_is_ignored_and_not_gossiped),
         T(names_and_metas_over_their_bounds_are_ignored),
         T(the_node_list_is_bounded),
         T(own_incarnation_does_not_wrap_around),
         T(expired_node_leaves_no_queued_message),
         T(suspicion_of_self_is_refuted_with_the_next_incarnation),
-        T(accusations_and_news_far_ahead_are_forged),
-        T(suspicion_times_are_upstreams),
-        T(three_nodes_suspect_for_four_seconds),
+        T(incarnation_far_ahead_is_ignored),
+        T(suspicion_timeouts_match_memberlist),
+        T(suspicion_in_three_node_cluster_lasts_4s),
         T(confirmations_shorten_the_suspicion),
-        T(three_accusers_end_it_after_the_minimum),
-        T(late_third_accuser_ends_it_at_once),
-        T(suspicion_of_the_unknown_or_old_is_ignored),
-        T(dead_from_itself_is_left_and_neither_becomes_the_other),
-        T(gone_nodes_are_reaped_after_thirty_seconds_and_do_not_come_back),
-        T(leaving_waits_until_the_message_is_out),
+        T(three_reporters_give_shortest_suspicion),
+        T(late_third_reporter_ends_suspicion_immediately),
+        T(unknown_or_outdated_suspicion_is_ignored),
+        T(self_reported_dead_means_left_and_states_persist),
+        T(departed_nodes_expire_after_30s),
+        T(leave_waits_for_message_transmission),
         T(leaving_alone_is_immediate),
-        T(leaving_ends_when_everybody_else_has_left),
-        T(leaving_ends_after_ten_seconds_whatever_happens),
-        T(transmit_limits_are_upstreams),
-        T(each_membership_message_goes_out_four_times),
-        T(a_tocsin_is_known_by_the_first_three_bytes_of_its_meta),
-        T(what_is_said_of_this_node_is_refuted_unless_it_is_true_or_old),
-        T(changes_of_state_are_counted_logged_and_keep_their_incarnation),
-        T(of_four_nodes_one_accuser_takes_six_times_as_long_and_only_new_ones_are_passed_on),
-        T(a_node_is_reaped_with_its_series_when_it_has_been_gone_for_more_than_thirty_seconds),
-        T(a_good_bye_that_cannot_leave_is_over_after_ten_seconds_and_told_once),
-        T(an_address_is_a_members_only_while_it_is_one_and_this_node_never_ends),
-        T(who_has_left_is_not_reaped_itself_and_does_not_hear_that_it_lives),
+        T(leave_ends_when_all_other_members_left),
+        T(leave_times_out_after_10s),
+        T(transmit_limits_match_memberlist),
+        T(membership_message_is_transmitted_four_times),
+        T(meta_prefix_identifies_tocsin_nodes),
+        T(false_current_report_about_self_is_refuted),
+        T(state_changes_are_counted_logged_and_keep_incarnation),
+        T(unconfirmed_suspicion_lasts_six_times_longer),
+        T(expired_node_loses_its_metric_series),
+        T(unsent_leave_times_out_and_is_reported_once),
+        T(address_lookup_finds_members_and_self_never_ends),
+        T(departed_self_never_expires_and_ignores_alive),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the encoding and decoding of memberlist messages, Parts and addresses. */
 #include "unit/gossip/one_node.h"
 
 static struct buf out;
@@ -33,7 +34,7 @@ static void keys_are_written_in_byte_order_and_strings_raw(void **state)
                                          "0123456789012345678901234567890123456789")));
 }
 
-static void empty_source_fields_are_left_out(void **state)
+static void empty_source_fields_are_omitted(void **state)
 {
     (void)state;
     struct msg_ping m = {
@@ -65,7 +66,7 @@ static void every_integer_form_is_read(void **state)
     assert_true(m.join);
 }
 
-static void strings_come_raw_str8_bin_or_nil_and_unknown_keys_are_skipped(void **state)
+static void all_string_forms_decode_and_unknown_keys_are_skipped(void **state)
 {
     (void)state;
     struct msg_alive m;
@@ -96,7 +97,7 @@ static void negative_and_oversized_numbers_are_errors(void **state)
     assert_int_equal(ack.seq, 0);
 }
 
-static void cut_messages_are_short_and_wrong_ones_bad(void **state)
+static void truncated_message_is_short_and_invalid_one_is_bad(void **state)
 {
     (void)state;
     struct msg_node node;
@@ -119,7 +120,7 @@ static void cut_messages_are_short_and_wrong_ones_bad(void **state)
     assert_int_equal(msg_node_decode(B("\xa1x"), &node, &used), MSG_BAD); /* no map */
 }
 
-static void a_map_that_never_ends_is_refused(void **state)
+static void endless_map_is_rejected(void **state)
 {
     (void)state;
     struct msg_node node;
@@ -177,10 +178,12 @@ static void addresses_print_as_go_does(void **state)
         assert_false(gossip_addr_parse(str_c(bad[i]), &a));
 }
 
-static void a_value_of_any_type_under_an_unknown_key_is_passed_to_the_byte(void **state)
+static void unknown_value_of_any_type_is_skipped_exactly(void **state)
 {
     (void)state;
-    /* How it begins, by the msgpack specification, and how many bytes follow. */
+
+    /* Each case has the first bytes of a value, from the MessagePack specification, and the number
+     * of bytes that follow. */
     static const struct {
         struct str head;
         size_t more;
@@ -253,15 +256,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         T(keys_are_written_in_byte_order_and_strings_raw),
-        T(empty_source_fields_are_left_out),
+        T(empty_source_fields_are_omitted),
         T(every_integer_form_is_read),
-        T(strings_come_raw_str8_bin_or_nil_and_unknown_keys_are_skipped),
+        T(all_string_forms_decode_and_unknown_keys_are_skipped),
         T(negative_and_oversized_numbers_are_errors),
-        T(cut_messages_are_short_and_wrong_ones_bad),
-        T(a_map_that_never_ends_is_refused),
+        T(truncated_message_is_short_and_invalid_one_is_bad),
+        T(endless_map_is_rejected),
         T(parts_and_full_states_round_trip),
         T(addresses_print_as_go_does),
-        T(a_value_of_any_type_under_an_unknown_key_is_passed_to_the_byte),
+        T(unknown_value_of_any_type_is_skipped_exactly),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     buf_deinit(&out);

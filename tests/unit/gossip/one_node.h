@@ -1,5 +1,5 @@
-/* One gossip core in a test's hand: it gets events, its effects are kept apart by kind, time is the test's. The packets
- * that it sends are taken apart into messages. Each test program includes this once. */
+/* A fixture that drives one gossip instance with a simulated clock. It records the effects and
+ * decodes the sent packets into messages. Each test program includes this header once. */
 #ifndef TOCSIN_TESTS_UNIT_GOSSIP_ONE_NODE_H
 #define TOCSIN_TESTS_UNIT_GOSSIP_ONE_NODE_H
 
@@ -15,9 +15,9 @@
 
 #define UNUSED __attribute__((unused))
 
-struct sent { /* one message in a packet that the node sent */
+struct sent { /* One message of a packet that the node sent. */
     struct gossip_addr to;
-    size_t packet; /* which one */
+    size_t packet; /* The index of the packet. */
     uint8_t type;
     struct buf body;
 };
@@ -25,7 +25,7 @@ struct sent { /* one message in a packet that the node sent */
 struct one {
     struct gossip *g;
     struct gossip_stats stats;
-    struct gossip_out out; /* of the last call */
+    struct gossip_out out; /* The effects of the last step. */
     mono_ms now;
     struct sent sent[4096];
     size_t sent_count, packets_count;
@@ -110,7 +110,7 @@ UNUSED static void one_free(struct one *o)
         buf_deinit(&o->sent[i].body);
 }
 
-/* Lets time pass, with every deadline met on the way. */
+/* Advances the clock and fires every deadline on the way. */
 UNUSED static void one_pass(struct one *o, int64_t ms)
 {
     mono_ms end = mono_add(o->now, ms);
@@ -122,7 +122,7 @@ UNUSED static void one_pass(struct one *o, int64_t ms)
     o->now = end;
 }
 
-/* Nobody answers in these tests: where probes would spoil the picture, they stay away. */
+/* Disables probes, which would fail because no peer responds in these tests. */
 UNUSED static void one_no_probes(struct one *o)
 {
     timer_disarm(&o->g->timers, &o->g->probe.tick.entry);
@@ -139,7 +139,7 @@ UNUSED static void one_packet(struct one *o, struct gossip_addr from, struct str
     one_step(o, &ev);
 }
 
-/* Messages from node n (at one_addr(n)). */
+/* The following functions deliver messages from node n, which is at one_addr(n). */
 UNUSED static void one_alive_full(struct one *o, struct str name, struct gossip_addr addr,
                                   uint32_t inc, struct str meta, struct str vsn)
 {
@@ -167,12 +167,12 @@ UNUSED static void one_tocsin(struct one *o, const char *name, unsigned n)
 {
     one_alive_full(o, str_c(name), one_addr(n), 1, STR(GOSSIP_META), (struct str){ NULL, 0 });
 }
-UNUSED static void one_accuse(struct one *o, enum message_type type, const char *node,
-                              const char *from, uint32_t inc)
+UNUSED static void one_failure(struct one *o, enum message_type type, const char *node,
+                               const char *from, uint32_t inc)
 {
     struct buf b = { 0 };
-    struct msg_accuse m = { .node = str_c(node), .from = str_c(from), .incarnation = inc };
-    msg_accuse_encode(&b, type, &m);
+    struct msg_failure m = { .node = str_c(node), .from = str_c(from), .incarnation = inc };
+    msg_failure_encode(&b, type, &m);
     one_packet(o, one_addr(99), buf_view(&b));
     buf_deinit(&b);
 }
@@ -215,7 +215,7 @@ UNUSED static void one_state(struct one *o, uint64_t tag, struct str state)
     one_step(o, &ev);
 }
 
-/* The first effect of a kind in the last step, or NULL. */
+/* Returns the first effect of a kind in the last step, or NULL. */
 UNUSED static const struct gossip_effect *one_effect(const struct one *o,
                                                      enum gossip_effect_kind kind)
 {
@@ -262,7 +262,7 @@ UNUSED static int one_node_state(const struct one *o, const char *name)
     return one_node(o, name, &m) ? (int)m.state : -1;
 }
 
-/* The one line that the last step logged. */
+/* Checks the single log message of the last step. */
 UNUSED static void one_expect_log(const struct one *o, enum log_level level, const char *text)
 {
     const struct gossip_effect *e = one_effect(o, GOSSIP_LOG);
@@ -271,8 +271,8 @@ UNUSED static void one_expect_log(const struct one *o, enum log_level level, con
         fail_msg("%d %.*s", (int)e->level, STR_ARG(e->bytes));
 }
 
-/* Members n<from>, ... at one_addr(100 + from), ... */
-UNUSED static void one_crowd(struct one *o, unsigned from, unsigned count, bool tocsin)
+/* Adds `count` members, starting with n<from> at one_addr(100 + from). */
+UNUSED static void one_add_members(struct one *o, unsigned from, unsigned count, bool tocsin)
 {
     for (unsigned i = from; i < from + count; i++) {
         char name[16];

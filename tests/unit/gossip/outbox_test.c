@@ -1,4 +1,5 @@
-/* Who is chosen to be told, in which form, and what waits for them. */
+/* Tests the selection of recipients, protocol version handling and the queues of outgoing messages.
+ */
 #include "unit/gossip/one_node.h"
 
 static struct one o;
@@ -18,7 +19,7 @@ static int stop(void **state)
     return 0;
 }
 
-/* ---- who ---- */
+/* ---- recipients ---- */
 
 static bool is_other(const struct gossip *g, const struct node *n, const void *arg)
 {
@@ -26,12 +27,12 @@ static bool is_other(const struct gossip *g, const struct node *n, const void *a
     return n != g->self;
 }
 
-static void each_is_picked_as_often_and_nobody_twice_among_few_or_many(void **state)
+static void node_selection_is_uniform_without_duplicates(void **state)
 {
     (void)state;
     for (unsigned others = 4; others <= 12; others += 8) {
         unsigned times[12] = { 0 };
-        one_crowd(&o, 0, others, false);
+        one_add_members(&o, 0, others, false);
         for (unsigned round = 0; round < 1000 * others / 2; round++) {
             struct node *picked[2];
             assert_int_equal(members_pick(o.g, 2, is_other, NULL, picked), 2);
@@ -44,11 +45,11 @@ static void each_is_picked_as_often_and_nobody_twice_among_few_or_many(void **st
     }
 }
 
-static void a_shuffle_gives_each_order_as_often(void **state)
+static void shuffle_is_uniform(void **state)
 {
     (void)state;
     unsigned times[3][3] = { 0 };
-    one_crowd(&o, 0, 2, false);
+    one_add_members(&o, 0, 2, false);
     for (unsigned round = 0; round < 6000; round++) {
         struct node *first = o.g->nodes[0], *second = o.g->nodes[1];
         nodes_shuffle(o.g);
@@ -58,20 +59,20 @@ static void a_shuffle_gives_each_order_as_often(void **state)
         assert_in_range(times[i / 3][i % 3], i % 4 ? 890 : 0, i % 4 ? 1110 : 0);
 }
 
-static void newcomers_take_any_place_in_the_list(void **state)
+static void new_node_gets_random_table_position(void **state)
 {
     (void)state;
     unsigned last = 0;
     for (unsigned i = 0; i < 40; i++) {
-        one_crowd(&o, i, 1, false);
+        one_add_members(&o, i, 1, false);
         last += gossip_addr_eq(o.g->nodes[i + 1]->addr, one_addr(100 + i));
     }
     assert_in_range(last, 0, 10);
 }
 
-/* ---- in which form ---- */
+/* ---- protocol versions ---- */
 
-static void a_node_is_taken_if_each_understands_what_the_other_speaks(void **state)
+static void node_is_accepted_only_with_compatible_versions(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < 7 * 7 * 7 + 8; i++) {
@@ -89,7 +90,8 @@ static void a_node_is_taken_if_each_understands_what_the_other_speaks(void **sta
     }
 }
 
-/* Of the last step: a bit for each of the addresses 2 and 3 that got a packet with a checksum, and two above for those without. */
+/* Returns a bit for each of the addresses 2 and 3 that received a packet with a checksum in the
+ * last step, and two higher bits for packets without one. */
 static unsigned checksums(void)
 {
     unsigned seen = 0;
@@ -99,7 +101,7 @@ static unsigned checksums(void)
     return seen;
 }
 
-static void a_packet_has_a_checksum_if_all_who_get_it_read_that(void **state)
+static void packet_has_crc_if_all_recipients_support_it(void **state)
 {
     (void)state;
     one_tocsin(&o, "new", 2);
@@ -117,7 +119,7 @@ static void a_packet_has_a_checksum_if_all_who_get_it_read_that(void **state)
     assert_int_equal(checksums(), 4 | 8);
 }
 
-static void a_suspects_ping_has_a_checksum_if_it_reads_that(void **state)
+static void ping_to_suspect_has_crc_if_supported(void **state)
 {
     for (unsigned old = 0; old < 2; old++) {
         stop(state);
@@ -125,7 +127,7 @@ static void a_suspects_ping_has_a_checksum_if_it_reads_that(void **state)
         one_alive_full(&o, STR("a"), one_addr(2), 1, STR_EMPTY,
                        old ? STR("\1\4\2\0\0\0") : STR("\1\5\2\0\0\0"));
         one_pass(&o, 800);
-        one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
+        one_failure(&o, MSG_SUSPECT, "a", "b", 1);
         timer_disarm(&o.g->timers, &o.g->gossip_timer.entry);
         one_forget(&o);
         one_pass(&o, 200);
@@ -133,7 +135,7 @@ static void a_suspects_ping_has_a_checksum_if_it_reads_that(void **state)
     }
 }
 
-static void a_datagram_has_64_kib_at_most(void **state)
+static void datagram_over_64_kib_is_dropped(void **state)
 {
     (void)state;
     static const char zeros[GOSSIP_PACKET_BYTES_MAX];
@@ -147,9 +149,9 @@ static void a_datagram_has_64_kib_at_most(void **state)
                 counter_get(&o.stats.packets_received) == 3);
 }
 
-/* ---- what waits ---- */
+/* ---- queues ---- */
 
-static void changes_do_not_wait_for_the_gap_once_they_fill_a_queue(void **state)
+static void full_pending_list_is_flushed_immediately(void **state)
 {
     (void)state;
     const struct str record = STR("twenty-eight bytes of record");
@@ -172,7 +174,7 @@ static void send_long(unsigned number)
                                          .bytes = str_of(bytes, sizeof bytes) });
 }
 
-/* Opens the stream, and ends it; returns the number of the message that was written. */
+/* Opens and ends the stream, and returns the number of the message that was written. */
 static unsigned receive_long(uint64_t stream)
 {
     struct stream_reader r = { .accepted = true };
@@ -187,8 +189,7 @@ static unsigned receive_long(uint64_t stream)
     return number;
 }
 
-static void an_outbox_keeps_its_order_round_the_ring_and_begins_anew_when_its_member_was_gone(
-    void **state)
+static void outbox_keeps_order_and_resets_after_member_leaves(void **state)
 {
     (void)state;
     enum { WAITING = 20, SENT = GOSSIP_OUTBOX_MAX + 190 };
@@ -199,7 +200,7 @@ static void an_outbox_keeps_its_order_round_the_ring_and_begins_anew_when_its_me
             assert_int_equal(receive_long(1 + 2 * (i - WAITING)), i - WAITING);
     }
     assert_int_equal(outbox_backlog(node_find(o.g, STR("t"))), WAITING);
-    one_accuse(&o, MSG_DEAD, "t", "t", 1);
+    one_failure(&o, MSG_DEAD, "t", "t", 1);
     for (unsigned i = SENT; i < SENT + GOSSIP_OUTBOX_STREAMS; i++)
         assert_int_equal(receive_long(1 + 2 * i), i);
     assert_int_equal(o.g->blob_bytes, 0);
@@ -208,7 +209,7 @@ static void an_outbox_keeps_its_order_round_the_ring_and_begins_anew_when_its_me
     assert_int_equal(receive_long(one_effect(&o, GOSSIP_DIAL)->stream), 7);
 }
 
-static void a_message_that_does_not_fit_beside_the_others_is_counted_under_its_key(void **state)
+static void dropped_message_is_counted_under_its_key(void **state)
 {
     (void)state;
     const struct str sil = STR("sil");
@@ -221,7 +222,9 @@ static void a_message_that_does_not_fit_beside_the_others_is_counted_under_its_k
     assert_true(counter_get(stats_by_key(o.stats.oversized_dropped, sil)) == 1 &&
                 counter_get(&o.stats.outbox_dropped) == 1);
     o.g->blob_bytes = 0;
-    assert_null(blob_new(o.g, sil, str_of("", GOSSIP_STATE_BYTES_MAX - 2))); /* not looked at */
+
+    /* The data is never read. */
+    assert_null(blob_new(o.g, sil, str_of("", GOSSIP_STATE_BYTES_MAX - 2)));
 }
 
 static void count_series(void *arg, const struct metric_sample *m)
@@ -229,7 +232,7 @@ static void count_series(void *arg, const struct metric_sample *m)
     *(unsigned *)arg += strstr(m->desc->name, "oversize") != NULL;
 }
 
-static void upstreams_keys_have_their_series_from_the_start(void **state)
+static void upstream_key_series_exist_from_start(void **state)
 {
     (void)state;
     struct metric_registry *r = metric_registry_new();
@@ -244,17 +247,17 @@ static void upstreams_keys_have_their_series_from_the_start(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        T(each_is_picked_as_often_and_nobody_twice_among_few_or_many),
-        T(a_shuffle_gives_each_order_as_often),
-        T(newcomers_take_any_place_in_the_list),
-        T(a_node_is_taken_if_each_understands_what_the_other_speaks),
-        T(a_packet_has_a_checksum_if_all_who_get_it_read_that),
-        T(a_suspects_ping_has_a_checksum_if_it_reads_that),
-        T(a_datagram_has_64_kib_at_most),
-        T(changes_do_not_wait_for_the_gap_once_they_fill_a_queue),
-        T(an_outbox_keeps_its_order_round_the_ring_and_begins_anew_when_its_member_was_gone),
-        T(a_message_that_does_not_fit_beside_the_others_is_counted_under_its_key),
-        T(upstreams_keys_have_their_series_from_the_start),
+        T(node_selection_is_uniform_without_duplicates),
+        T(shuffle_is_uniform),
+        T(new_node_gets_random_table_position),
+        T(node_is_accepted_only_with_compatible_versions),
+        T(packet_has_crc_if_all_recipients_support_it),
+        T(ping_to_suspect_has_crc_if_supported),
+        T(datagram_over_64_kib_is_dropped),
+        T(full_pending_list_is_flushed_immediately),
+        T(outbox_keeps_order_and_resets_after_member_leaves),
+        T(dropped_message_is_counted_under_its_key),
+        T(upstream_key_series_exist_from_start),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

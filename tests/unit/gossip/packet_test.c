@@ -1,3 +1,4 @@
+/* Tests the packet layers: compound messages, compression, CRC, label and encryption. */
 #include "unit/gossip/one_node.h"
 
 #include "base/crypto/aead.h"
@@ -40,13 +41,15 @@ static void put_compress(struct buf *out, struct str plain)
     buf_deinit(&packed);
 }
 
-static void compound_gives_its_parts_in_order(void **state)
+static void compound_yields_parts_in_order(void **state)
 {
     (void)state;
     struct packet_parts p = { 0 };
     struct buf b = { 0 };
     packet_parts_add(&p, MSG_USER, STR("one"));
-    assert_true(str_eq(packet_parts_join(&p, &b), STR("\x08one"))); /* one is sent bare */
+
+    /* A single message is sent without a compound. */
+    assert_true(str_eq(packet_parts_join(&p, &b), STR("\x08one")));
     packet_parts_add(&p, -1, STR("\x0b\x80"));
     struct str joined = packet_parts_join(&p, &b);
     assert_true(str_eq(joined, str_of("\x07\x02\x00\x04\x00\x02\x08one\x0b\x80", 12)));
@@ -59,7 +62,7 @@ static void compound_gives_its_parts_in_order(void **state)
     buf_deinit(&b);
 }
 
-static void cut_compound_gives_what_is_whole(void **state)
+static void truncated_compound_yields_complete_parts(void **state)
 {
     (void)state;
     struct seen s = walk_all(str_of("\x07\x02\x00\x04\x00\x09\x08one\x0b\x80", 12));
@@ -74,7 +77,7 @@ static void cut_compound_gives_what_is_whole(void **state)
     assert_int_equal(s.count, 0);
 }
 
-static void empty_units_are_left_out(void **state)
+static void empty_messages_are_dropped(void **state)
 {
     (void)state;
     struct seen s =
@@ -116,7 +119,7 @@ static void nesting_is_bounded(void **state)
     buf_deinit(&next);
 }
 
-static void bombs_stop_at_the_bound(void **state)
+static void decompression_bomb_stops_at_limit(void **state)
 {
     (void)state;
     struct buf big = { 0 }, bomb = { 0 }, compound = { 0 };
@@ -128,7 +131,7 @@ static void bombs_stop_at_the_bound(void **state)
     assert_int_equal(s.count, 0);
     assert_true(s.bad);
 
-    /* Many small ones: all together stay under it. */
+    /* The limit also applies to the total of many small messages. */
     buf_truncate(&big, 20000);
     buf_reset(&bomb);
     put_compress(&bomb, buf_view(&big));
@@ -147,7 +150,7 @@ static void bombs_stop_at_the_bound(void **state)
     buf_deinit(&compound);
 }
 
-static void crc_is_only_taken_outermost_and_must_match(void **state)
+static void crc_must_be_outermost_and_match(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -164,7 +167,7 @@ static void crc_is_only_taken_outermost_and_must_match(void **state)
     buf_be16(&compound, (uint16_t)b.n);
     buf_str(&compound, buf_view(&b));
     struct seen s = walk_all(buf_view(&compound));
-    assert_int_equal(s.types[0], MSG_HAS_CRC); /* handed on as what nobody knows */
+    assert_int_equal(s.types[0], MSG_HAS_CRC); /* An inner CRC is passed on as an unknown type. */
     buf_deinit(&b);
     buf_deinit(&compound);
 }
@@ -185,7 +188,7 @@ static void compression_is_used_only_where_it_is_shorter(void **state)
     buf_deinit(&text);
 }
 
-static void labels_must_be_equal_and_whole(void **state)
+static void label_must_match_and_be_complete(void **state)
 {
     (void)state;
     struct seal prod = { .label = STR("prod") };
@@ -231,7 +234,8 @@ static void encrypted_packets_open_with_any_key_of_the_ring(void **state)
     buf_reset(&b);
     packet_seal(&next, &scratch, &b, STR("\x0b\x80"), true);
     assert_int_equal(packet_open(&old, &scratch, buf_view(&b), &plain), UNSEAL_CRYPT);
-    /* Nothing encrypted is empty or cut. */
+
+    /* Empty and truncated ciphertexts are rejected. */
     for (size_t n = 3; n < b.n; n++)
         assert_int_equal(packet_open(&next, &scratch, str_of(b.p, n), &plain), UNSEAL_CRYPT);
     gossip_keyring_free(old.keyring);
@@ -239,7 +243,7 @@ static void encrypted_packets_open_with_any_key_of_the_ring(void **state)
     buf_deinit(&b);
 }
 
-static void bad_padding_of_version_zero_is_refused(void **state)
+static void version_zero_with_bad_padding_is_rejected(void **state)
 {
     (void)state;
     struct err err;
@@ -254,7 +258,7 @@ static void bad_padding_of_version_zero_is_refused(void **state)
         buf_append(&padded, tails[i], 1);
         buf_reset(&unit);
         crypt_seal(&unit, ring, nonce, buf_view(&padded), STR_EMPTY);
-        unit.p[0] = 0; /* says that it was padded */
+        unit.p[0] = 0; /* Version 0 implies padding. */
         buf_reset(&out);
         assert_false(crypt_open(&out, ring, buf_view(&unit), STR_EMPTY));
         assert_int_equal(out.n, 0);
@@ -282,7 +286,7 @@ static void key_files_are_checked_line_by_line(void **state)
         { "# only\n", "no keys" },
         { "MDEy\n", "line 1: key size must be 16, 24 or 32 bytes" },
         { "MDEyMzQ1Njc4OWFiY2RlZg==\n!!\n", "line 2: not a key in base64" },
-        { "MDEyMzQ1Njc4OWFiY2RlZg==\n\nMDEyMzQ1Njc4OWFiY2RlZg==\n", "line 3: key is there twice" },
+        { "MDEyMzQ1Njc4OWFiY2RlZg==\n\nMDEyMzQ1Njc4OWFiY2RlZg==\n", "line 3: duplicate key" },
     };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         assert_null(gossip_keyring_parse(str_c(bad[i].file), &err));
@@ -296,7 +300,7 @@ static void version_zero_is_padded_by_one_to_sixteen_bytes(void **state)
     static const struct {
         struct str sealed;
         char version;
-        int left; /* -1: refused */
+        int left; /* -1 means rejected. */
     } cases[] = {
         { STR_INIT(""), 1, 0 },
         { STR_INIT(""), 0, -1 },
@@ -314,7 +318,7 @@ static void version_zero_is_padded_by_one_to_sixteen_bytes(void **state)
         struct buf unit = { 0 }, out = { 0 };
         crypt_seal(&unit, ring, nonce, cases[i].sealed, STR_EMPTY);
         unit.p[0] = cases[i].version;
-        buf_c(&out, "\1\1"); /* what was there stays */
+        buf_c(&out, "\1\1"); /* Existing content of the buffer must be preserved. */
         assert_int_equal(crypt_open(&out, ring, buf_view(&unit), STR_EMPTY), cases[i].left >= 0);
         assert_int_equal(out.n, 2 + (cases[i].left > 0 ? cases[i].left : 0));
         buf_deinit(&unit);
@@ -323,7 +327,7 @@ static void version_zero_is_padded_by_one_to_sixteen_bytes(void **state)
     gossip_keyring_free(ring);
 }
 
-static void a_compound_is_bad_as_soon_as_one_byte_is_missing(void **state)
+static void compound_missing_one_byte_is_malformed(void **state)
 {
     (void)state;
     struct packet_parts p = { 0 };
@@ -343,7 +347,7 @@ static void a_compound_is_bad_as_soon_as_one_byte_is_missing(void **state)
     buf_deinit(&b);
 }
 
-static void a_label_alone_is_no_packet(void **state)
+static void label_without_payload_is_rejected(void **state)
 {
     (void)state;
     const struct seal s = { .label = STR("l") };
@@ -355,7 +359,7 @@ static void a_label_alone_is_no_packet(void **state)
     assert_true(str_eq(plain, STR("\x0c")));
 }
 
-static void an_unknown_compression_is_bad(void **state)
+static void unknown_compression_is_rejected(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -387,21 +391,21 @@ int main(void)
 {
     crypto_init();
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(compound_gives_its_parts_in_order),
-        cmocka_unit_test(cut_compound_gives_what_is_whole),
-        cmocka_unit_test(empty_units_are_left_out),
+        cmocka_unit_test(compound_yields_parts_in_order),
+        cmocka_unit_test(truncated_compound_yields_complete_parts),
+        cmocka_unit_test(empty_messages_are_dropped),
         cmocka_unit_test(nesting_is_bounded),
-        cmocka_unit_test(bombs_stop_at_the_bound),
-        cmocka_unit_test(crc_is_only_taken_outermost_and_must_match),
+        cmocka_unit_test(decompression_bomb_stops_at_limit),
+        cmocka_unit_test(crc_must_be_outermost_and_match),
         cmocka_unit_test(compression_is_used_only_where_it_is_shorter),
-        cmocka_unit_test(labels_must_be_equal_and_whole),
+        cmocka_unit_test(label_must_match_and_be_complete),
         cmocka_unit_test(encrypted_packets_open_with_any_key_of_the_ring),
-        cmocka_unit_test(bad_padding_of_version_zero_is_refused),
+        cmocka_unit_test(version_zero_with_bad_padding_is_rejected),
         cmocka_unit_test(key_files_are_checked_line_by_line),
         cmocka_unit_test(version_zero_is_padded_by_one_to_sixteen_bytes),
-        cmocka_unit_test(a_compound_is_bad_as_soon_as_one_byte_is_missing),
-        cmocka_unit_test(a_label_alone_is_no_packet),
-        cmocka_unit_test(an_unknown_compression_is_bad),
+        cmocka_unit_test(compound_missing_one_byte_is_malformed),
+        cmocka_unit_test(label_without_payload_is_rejected),
+        cmocka_unit_test(unknown_compression_is_rejected),
         cmocka_unit_test(streams_are_compressed_up_to_256_kib),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);

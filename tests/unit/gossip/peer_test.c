@@ -1,3 +1,4 @@
+/* Tests the peer layer: resolving, joining, settling, reconnecting and the send order. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -105,7 +106,7 @@ static void join_result(uint64_t tag, bool ok)
     step(&ev);
 }
 
-/* Time passes; counts effects of one kind on the way. */
+/* Advances the clock and returns the number of effects of one kind on the way. */
 static size_t pass(int64_t ms, enum peer_effect_kind kind)
 {
     mono_ms end = mono_add(now, ms);
@@ -129,7 +130,7 @@ static void started_with(const char *peer)
     assert_int_equal(count(PEER_STARTED), 1);
 }
 
-static void without_peers_it_starts_at_once_and_settles_after_ten_seconds(void **state)
+static void node_without_peers_starts_and_settles_after_10s(void **state)
 {
     (void)state;
     struct peer_view view;
@@ -144,7 +145,7 @@ static void without_peers_it_starts_at_once_and_settles_after_ten_seconds(void *
     assert_int_equal(pass(600000, PEER_READY), 0);
 }
 
-static void a_change_of_members_starts_the_count_again(void **state)
+static void membership_change_restarts_settling(void **state)
 {
     (void)state;
     begin(NULL, 0);
@@ -192,7 +193,7 @@ static void settling_begins_with_the_first_join_and_ends_after_the_last(void **s
     }
 }
 
-static void who_is_missing_is_told_once_and_so_is_the_return(void **state)
+static void peer_failure_and_recovery_are_logged_once(void **state)
 {
     (void)state;
     begin(NULL, 0);
@@ -202,13 +203,13 @@ static void who_is_missing_is_told_once_and_so_is_the_return(void **state)
         .kind = PEER_MEMBER_LEFT, .name = STR("b"), .addr = addr(2), .dead = true });
     assert_int_equal(count(PEER_LOG), 1);
     assert_int_equal(first(PEER_LOG)->level, LOG_WARN);
-    assert_true(str_starts(first(PEER_LOG)->bytes, STR("b is missing")));
+    assert_true(str_starts(first(PEER_LOG)->bytes, STR("Peer b is missing")));
     member(PEER_MEMBER_JOINED, "b", 2);
     assert_int_equal(count(PEER_LOG), 1);
-    assert_true(str_eq(first(PEER_LOG)->bytes, STR("b is back")));
+    assert_true(str_eq(first(PEER_LOG)->bytes, STR("Peer b has rejoined the cluster")));
 }
 
-static void names_are_looked_up_and_every_address_is_joined(void **state)
+static void names_are_resolved_and_all_addresses_joined(void **state)
 {
     (void)state;
     static const char *const peers[] = { "am.example:9094", "10.0.0.3:9095" };
@@ -217,12 +218,12 @@ static void names_are_looked_up_and_every_address_is_joined(void **state)
     assert_true(str_eq(first(PEER_RESOLVE)->host, STR("am.example")));
     uint64_t tag = first(PEER_RESOLVE)->tag;
     resolved(tag + 1, true, 1, 3u);
-    assert_int_equal(count(PEER_JOIN), 0); /* still waits for the other */
+    assert_int_equal(count(PEER_JOIN), 0); /* The other lookup is still pending. */
     resolved(tag, true, 3, 1u, 2u, 4u);
-    assert_int_equal(count(PEER_JOIN), 4); /* the own address is no exception */
+    assert_int_equal(count(PEER_JOIN), 4); /* The local address is joined too. */
     struct peer_view view;
     peer_view_get(p, &view);
-    assert_int_equal(view.failed_count, 3); /* but it has not failed */
+    assert_int_equal(view.failed_count, 3); /* The local address does not count as failed. */
     uint64_t tags[4];
     for (size_t i = 0, k = 0; i < out.count; i++)
         if (out.effects[i].kind == PEER_JOIN)
@@ -233,13 +234,13 @@ static void names_are_looked_up_and_every_address_is_joined(void **state)
     }
 }
 
-static void it_has_started_when_another_member_has_answered_whatever_hangs(void **state)
+static void startup_completes_at_first_join_with_another_member(void **state)
 {
     (void)state;
     begin((const char *[]){ "all:9094" }, 1);
     resolved(first(PEER_RESOLVE)->tag, true, 4, 1u, 2u, 3u, 4u);
     const uint64_t tag = first(PEER_JOIN)->tag;
-    join_result(tag, true); /* itself */
+    join_result(tag, true); /* This is the join with the local node. */
     assert_int_equal(count(PEER_STARTED), 0);
     member(PEER_MEMBER_JOINED, "b", 3);
     for (uint64_t i = 1; i < 4; i++) {
@@ -248,7 +249,7 @@ static void it_has_started_when_another_member_has_answered_whatever_hangs(void 
     }
 }
 
-static void what_cannot_be_looked_up_is_joined_by_name(void **state)
+static void unresolvable_peer_is_joined_by_name(void **state)
 {
     (void)state;
     static const char *const peers[] = { "nope.example:9094" };
@@ -263,7 +264,7 @@ static void what_cannot_be_looked_up_is_joined_by_name(void **state)
     assert_non_null(first(PEER_LOG));
 }
 
-static void a_look_up_that_hangs_ends_with_the_resolve_timeout(void **state)
+static void stalled_lookup_ends_at_resolve_timeout(void **state)
 {
     (void)state;
     static const char *const peers[] = { "slow.example:9094" };
@@ -272,7 +273,7 @@ static void a_look_up_that_hangs_ends_with_the_resolve_timeout(void **state)
     assert_int_equal(pass(1, PEER_JOIN_NAME), 1);
 }
 
-static void an_empty_answer_is_asked_again_every_two_seconds_and_then_fatal(void **state)
+static void empty_lookup_is_retried_every_2s_then_fatal(void **state)
 {
     (void)state;
     static const char *const peers[] = { "empty.example:9094" };
@@ -286,13 +287,14 @@ static void an_empty_answer_is_asked_again_every_two_seconds_and_then_fatal(void
         asked += count(PEER_RESOLVE);
         fatal += count(PEER_FATAL);
         if (count(PEER_RESOLVE))
-            resolved(first(PEER_RESOLVE)->tag, true, 1, 1u); /* only ourselves: as good as none */
+            /* A result with only the local address counts as empty. */
+            resolved(first(PEER_RESOLVE)->tag, true, 1, 1u);
     }
     assert_int_equal(asked, 7);
     assert_int_equal(fatal, 1);
 }
 
-static void failed_peers_are_tried_every_ten_seconds_until_forgotten(void **state)
+static void failed_peers_are_retried_every_10s_until_expiry(void **state)
 {
     (void)state;
     started_with("10.0.0.2:9094");
@@ -328,7 +330,7 @@ static void failed_peers_are_tried_every_ten_seconds_until_forgotten(void **stat
     assert_int_equal(counter_get(&stats.left), 1);
 }
 
-static void a_new_name_at_an_old_address_leaves_no_ghost(void **state)
+static void new_name_at_failed_address_clears_failed_peer(void **state)
 {
     (void)state;
     started_with("10.0.0.2:9094");
@@ -338,7 +340,7 @@ static void a_new_name_at_an_old_address_leaves_no_ghost(void **state)
     assert_int_equal(gauge_get(&stats.failed_peers), 0);
 }
 
-static void refresh_joins_addresses_that_nobody_has(void **state)
+static void refresh_joins_addresses_without_member(void **state)
 {
     (void)state;
     started_with("am.example:9094");
@@ -353,12 +355,13 @@ static void refresh_joins_addresses_that_nobody_has(void **state)
     assert_true(gossip_addr_eq(first(PEER_JOIN)->addr, addr(7)));
     join_result(first(PEER_JOIN)->tag, true);
     assert_int_equal(counter_get(&stats.refresh_join), 1);
-    /* A look-up that does not come back is not asked again meanwhile. */
+
+    /* A pending lookup is not repeated. */
     assert_int_equal(pass(15000, PEER_RESOLVE), 1);
     assert_int_equal(pass(60000, PEER_RESOLVE), 0);
 }
 
-static void position_is_the_place_among_sorted_names(void **state)
+static void position_is_index_among_sorted_names(void **state)
 {
     (void)state;
     struct peer_view view;
@@ -379,7 +382,7 @@ static void position_is_the_place_among_sorted_names(void **state)
     assert_int_equal(gauge_get(&stats.position), 1);
 }
 
-static void forged_members_do_not_become_an_endless_list(void **state)
+static void failed_peer_list_is_bounded(void **state)
 {
     (void)state;
     started_with("10.0.0.2:9094");
@@ -393,7 +396,7 @@ static void forged_members_do_not_become_an_endless_list(void **state)
     assert_true(pass(10000, PEER_JOIN) <= 128);
 }
 
-static void after_stop_nothing_is_tried(void **state)
+static void stop_ends_all_connection_attempts(void **state)
 {
     (void)state;
     started_with("10.0.0.2:9094");
@@ -402,7 +405,7 @@ static void after_stop_nothing_is_tried(void **state)
     assert_int_equal(peer_deadline(p).ms, INT64_MAX);
 }
 
-static void peers_without_a_port_are_refused(void **state)
+static void peer_without_port_is_rejected(void **state)
 {
     (void)state;
     static const char *const bad[] = { "host",    "host:", "host:0",    "host:x",
@@ -418,7 +421,7 @@ static void peers_without_a_port_are_refused(void **state)
     }
 }
 
-/* ---- turns: who failed may only pause ---- */
+/* ---- send order: a failed peer may only be suspended ---- */
 
 static void leave(const char *name, bool dead)
 {
@@ -426,41 +429,41 @@ static void leave(const char *name, bool dead)
     step(&ev);
 }
 
-static struct peer_view turns(size_t count, size_t own)
+static struct peer_view expect_send_order(size_t count, size_t own)
 {
     struct peer_view view;
     peer_view_get(p, &view);
-    assert_int_equal(view.turns_count, count);
-    assert_int_equal(view.turn, own);
+    assert_int_equal(view.send_order_count, count);
+    assert_int_equal(view.send_position, own);
     return view;
 }
 
-static void who_failed_keeps_its_turn_for_the_linger_time(void **state)
+static void failed_peer_keeps_position_for_linger_time(void **state)
 {
     (void)state;
     begin_lingering(NULL, 0, 11000);
     member(PEER_MEMBER_JOINED, "a", 2);
     leave("a", true);
-    struct peer_view view = turns(2, 1);
-    assert_true(str_eq(view.turns[0], STR("a")));
-    assert_int_equal(view.members_count, 1); /* but it is no member */
+    struct peer_view view = expect_send_order(2, 1);
+    assert_true(str_eq(view.send_order[0], STR("a")));
+    assert_int_equal(view.members_count, 1); /* The failed peer is not a member. */
     assert_int_equal(view.position, 0);
     (void)pass(10999, PEER_CHANGED);
-    turns(2, 1);
+    expect_send_order(2, 1);
     assert_int_equal(pass(1, PEER_CHANGED), 1);
-    turns(1, 0);
+    expect_send_order(1, 0);
 }
 
-static void who_says_good_bye_gives_its_turn_up(void **state)
+static void graceful_leave_frees_position(void **state)
 {
     (void)state;
     begin_lingering(NULL, 0, 11000);
     member(PEER_MEMBER_JOINED, "a", 2);
     leave("a", false);
-    turns(1, 0);
+    expect_send_order(1, 0);
 }
 
-static void who_is_known_to_have_ended_gives_its_turn_up(void **state)
+static void exited_peer_loses_position(void **state)
 {
     (void)state;
     begin_lingering(NULL, 0, 11000);
@@ -468,29 +471,29 @@ static void who_is_known_to_have_ended_gives_its_turn_up(void **state)
     member(PEER_MEMBER_JOINED, "b", 3);
     leave("a", true);
     leave("b", true);
-    turns(3, 2);
+    expect_send_order(3, 2);
     struct peer_event ev = { .kind = PEER_MEMBER_ENDED, .name = STR("a") };
     step(&ev);
     assert_int_equal(count(PEER_CHANGED), 1);
-    struct peer_view view = turns(2, 1);
-    assert_true(str_eq(view.turns[0], STR("b")));
-    step(&ev); /* is known already */
+    struct peer_view view = expect_send_order(2, 1);
+    assert_true(str_eq(view.send_order[0], STR("b")));
+    step(&ev); /* A repeated event changes nothing. */
     assert_int_equal(count(PEER_CHANGED), 0);
 }
 
-static void who_comes_back_has_one_turn(void **state)
+static void rejoined_peer_is_listed_once(void **state)
 {
     (void)state;
     begin_lingering(NULL, 0, 11000);
     member(PEER_MEMBER_JOINED, "a", 2);
     leave("a", true);
     member(PEER_MEMBER_JOINED, "a", 2);
-    turns(2, 1);
+    expect_send_order(2, 1);
     (void)pass(20000, PEER_CHANGED);
-    turns(2, 1);
+    expect_send_order(2, 1);
 }
 
-static void silence_before_the_verdict_counts(void **state)
+static void linger_time_excludes_suspicion_timeout(void **state)
 {
     (void)state;
     assert_int_equal(peer_linger_ms(15000, 1000),
@@ -505,7 +508,7 @@ static void expect_log(enum log_level level, const char *text)
         fail_msg("%.*s instead of %s", STR_ARG(e ? e->bytes : STR_EMPTY), text);
 }
 
-/* To the next deadline, which is so far away. */
+/* Advances to the next deadline, which must be `ms` away. */
 static void wake_after(int64_t ms)
 {
     assert_int_equal(peer_deadline(p).ms - now.ms, ms);
@@ -513,7 +516,7 @@ static void wake_after(int64_t ms)
     step(&(struct peer_event){ .kind = PEER_TIMER });
 }
 
-static void joins_are_logged_and_counted_by_what_they_were_for(void **state)
+static void joins_are_logged_and_counted_by_kind(void **state)
 {
     (void)state;
     begin((const char *[]){ "am:9094" }, 1);
@@ -542,14 +545,14 @@ static void joins_are_logged_and_counted_by_what_they_were_for(void **state)
     wake_after(5000);
     assert_int_equal(count(PEER_JOIN), 1);
     wake_after(10000);
-    assert_int_equal(count(PEER_JOIN), 0); /* that one is under way */
+    assert_int_equal(count(PEER_JOIN), 0); /* That join is still in progress. */
     const uint64_t look_up = first(PEER_RESOLVE)->tag;
     step(&(struct peer_event){ .kind = PEER_STOP });
     resolved(look_up, true, 1, 7u);
     assert_int_equal(out.count, 0);
 }
 
-static void an_empty_name_is_asked_again_alone_and_named_when_it_stays_empty(void **state)
+static void only_empty_name_is_retried_and_named_in_error(void **state)
 {
     (void)state;
     begin((const char *[]){ "full:1", "slow:2", "empty:3" }, 3);
@@ -565,7 +568,7 @@ static void an_empty_name_is_asked_again_alone_and_named_when_it_stays_empty(voi
     assert_int_equal(peer_deadline(p).ms, MONO_NEVER.ms);
 }
 
-static void addresses_get_the_port_of_their_name_and_are_bounded_as_are_joins(void **state)
+static void resolved_addresses_get_port_and_are_bounded(void **state)
 {
     (void)state;
     struct gossip_addr addrs[PEER_ADDRS_MAX + 1];
@@ -587,10 +590,12 @@ static void addresses_get_the_port_of_their_name_and_are_bounded_as_are_joins(vo
     wake_after(5000);
     resolved(first(PEER_RESOLVE)->tag, true, 1, 7u);
     assert_int_equal(first(PEER_JOIN)->addr.port, 65535);
-    assert_int_equal(pass(5000, PEER_JOIN), 127); /* the next ones, as far as there is room */
+
+    /* The next addresses are joined, up to the limit. */
+    assert_int_equal(pass(5000, PEER_JOIN), 127);
 }
 
-static void a_failed_address_is_forgotten_six_hours_after_it_failed_last(void **state)
+static void failed_address_expires_6h_after_last_failure(void **state)
 {
     (void)state;
     begin(NULL, 0);
@@ -610,7 +615,7 @@ static void a_failed_address_is_forgotten_six_hours_after_it_failed_last(void **
     expect_log(LOG_DEBUG, "failed peer has timed out: 10.0.0.3:9094");
 }
 
-static void intervals_of_zero_switch_their_tasks_off(void **state)
+static void zero_intervals_disable_their_tasks(void **state)
 {
     (void)state;
     struct err err;
@@ -623,10 +628,12 @@ static void intervals_of_zero_switch_their_tasks_off(void **state)
     expect_log(LOG_INFO, "gossip not settled but continuing anyway elapsed=0.500s");
     assert_int_equal(peer_deadline(p).ms, MONO_NEVER.ms);
     member(PEER_MEMBER_JOINED, "a", 2);
-    assert_int_equal(turns(1, 0).position, 0); /* it is not among them itself */
+
+    /* The local node is not a member yet. */
+    assert_int_equal(expect_send_order(1, 0).position, 0);
 }
 
-static void turns_are_in_the_order_of_names_with_64_ghosts_at_most(void **state)
+static void send_order_is_sorted_with_at_most_64_lingering(void **state)
 {
     (void)state;
     begin_lingering(NULL, 0, 11000);
@@ -635,24 +642,24 @@ static void turns_are_in_the_order_of_names_with_64_ghosts_at_most(void **state)
                2 + i);
     for (unsigned i = 0; i < 65; i++)
         leave((char[]){ i % 2 ? 'a' : 'z', (char)('0' + i * 29 % 66), 0 }, true);
-    const struct peer_view view = turns(66, 33);
-    for (size_t i = 1; i < view.turns_count; i++)
-        assert_true(str_cmp(view.turns[i - 1], view.turns[i]) < 0);
+    const struct peer_view view = expect_send_order(66, 33);
+    for (size_t i = 1; i < view.send_order_count; i++)
+        assert_true(str_cmp(view.send_order[i - 1], view.send_order[i]) < 0);
     member(PEER_MEMBER_UPDATED, "m", 200);
     assert_true(counter_get(&stats.updated) == 1 &&
-                str_eq(turns(66, 33).members[1].address, STR("10.0.0.200:9094")));
+                str_eq(expect_send_order(66, 33).members[1].address, STR("10.0.0.200:9094")));
     member(PEER_MEMBER_JOINED, "z0", 201);
-    expect_log(LOG_INFO, "z0 is back");
-    for (int i = 0; i < 100; i++) /* lines stay until the reset */
+    expect_log(LOG_INFO, "Peer z0 has rejoined the cluster");
+    for (int i = 0; i < 100; i++) /* Log messages stay valid until the reset. */
         peer_step(p, now,
                   &(struct peer_event){ .kind = i % 2 ? PEER_MEMBER_LEFT : PEER_MEMBER_JOINED,
                                         .name = STR("x"),
                                         .addr = addr(9) },
                   &out);
-    expect_log(LOG_INFO, "z0 is back");
+    expect_log(LOG_INFO, "Peer z0 has rejoined the cluster");
 }
 
-static void a_look_up_that_ends_after_the_timeout_is_not_taken_and_is_made_again(void **state)
+static void late_lookup_result_is_ignored_and_repeated(void **state)
 {
     (void)state;
     begin((const char *[]){ "slow:1" }, 1);
@@ -666,8 +673,7 @@ static void a_look_up_that_ends_after_the_timeout_is_not_taken_and_is_made_again
     assert_int_equal(pass(15000, PEER_RESOLVE), 1);
 }
 
-static void empty_names_are_asked_again_two_seconds_after_the_first_and_not_while_they_are(
-    void **state)
+static void empty_names_retry_after_2s_without_overlap(void **state)
 {
     (void)state;
     begin((const char *[]){ "a:1", "b:2" }, 2);
@@ -685,7 +691,7 @@ static void empty_names_are_asked_again_two_seconds_after_the_first_and_not_whil
     assert_true(count(PEER_JOIN) == 1 && count(PEER_JOIN_NAME) == 1);
 }
 
-static void of_too_many_failed_peers_the_first_goes_and_the_others_are_tried_in_turn(void **state)
+static void failed_list_evicts_oldest_and_retries_round_robin(void **state)
 {
     (void)state;
     begin(NULL, 0);
@@ -693,7 +699,9 @@ static void of_too_many_failed_peers_the_first_goes_and_the_others_are_tried_in_
         member(PEER_MEMBER_JOINED, "a", 100 + i);
         leave("a", true);
     }
-    assert_int_equal(turns(1, 0).failed_count, 1024); /* without a linger time no turn is kept */
+
+    /* Without a linger time, failed peers keep no position. */
+    assert_int_equal(expect_send_order(1, 0).failed_count, 1024);
     for (unsigned round = 0; round < 2; round++) {
         (void)pass(9999, PEER_JOIN);
         wake_after(1);
@@ -703,7 +711,7 @@ static void of_too_many_failed_peers_the_first_goes_and_the_others_are_tried_in_
     }
 }
 
-static void a_refresh_takes_256_addresses_of_a_name(void **state)
+static void refresh_uses_256_addresses_per_name(void **state)
 {
     (void)state;
     struct gossip_addr addrs[PEER_ADDRS_MAX + 1];
@@ -724,7 +732,7 @@ static void a_refresh_takes_256_addresses_of_a_name(void **state)
     expect_log(LOG_DEBUG, "refresh success for 10.0.0.255:9094 why");
 }
 
-static void at_the_resolve_timeout_only_who_has_not_answered_is_joined_by_name(void **state)
+static void resolve_timeout_joins_only_pending_peers_by_name(void **state)
 {
     (void)state;
     begin((const char *[]){ "quick:1", "slow:2" }, 2);
@@ -734,13 +742,13 @@ static void at_the_resolve_timeout_only_who_has_not_answered_is_joined_by_name(v
                 first(PEER_JOIN_NAME)->port == 2);
 }
 
-static void the_end_of_one_that_is_a_member_changes_nothing(void **state)
+static void ended_event_for_member_is_ignored(void **state)
 {
     (void)state;
     begin(NULL, 0);
     member(PEER_MEMBER_JOINED, "a", 2);
     member(PEER_MEMBER_ENDED, "a", 2);
-    assert_true(counter_get(&stats.left) == 0 && turns(2, 1).members_count == 2);
+    assert_true(counter_get(&stats.left) == 0 && expect_send_order(2, 1).members_count == 2);
     assert_int_equal(pass(10000, PEER_READY), 1);
 }
 
@@ -748,40 +756,40 @@ static void the_end_of_one_that_is_a_member_changes_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        T(without_peers_it_starts_at_once_and_settles_after_ten_seconds),
-        T(a_change_of_members_starts_the_count_again),
+        T(node_without_peers_starts_and_settles_after_10s),
+        T(membership_change_restarts_settling),
         T(settling_ends_with_its_timeout),
         T(settling_begins_with_the_first_join_and_ends_after_the_last),
-        T(who_is_missing_is_told_once_and_so_is_the_return),
-        T(names_are_looked_up_and_every_address_is_joined),
-        T(it_has_started_when_another_member_has_answered_whatever_hangs),
-        T(what_cannot_be_looked_up_is_joined_by_name),
-        T(a_look_up_that_hangs_ends_with_the_resolve_timeout),
-        T(an_empty_answer_is_asked_again_every_two_seconds_and_then_fatal),
-        T(failed_peers_are_tried_every_ten_seconds_until_forgotten),
-        T(a_new_name_at_an_old_address_leaves_no_ghost),
-        T(refresh_joins_addresses_that_nobody_has),
-        T(position_is_the_place_among_sorted_names),
-        T(forged_members_do_not_become_an_endless_list),
-        T(after_stop_nothing_is_tried),
-        T(peers_without_a_port_are_refused),
-        T(who_failed_keeps_its_turn_for_the_linger_time),
-        T(who_says_good_bye_gives_its_turn_up),
-        T(who_is_known_to_have_ended_gives_its_turn_up),
-        T(who_comes_back_has_one_turn),
-        T(silence_before_the_verdict_counts),
-        T(joins_are_logged_and_counted_by_what_they_were_for),
-        T(an_empty_name_is_asked_again_alone_and_named_when_it_stays_empty),
-        T(addresses_get_the_port_of_their_name_and_are_bounded_as_are_joins),
-        T(a_failed_address_is_forgotten_six_hours_after_it_failed_last),
-        T(intervals_of_zero_switch_their_tasks_off),
-        T(turns_are_in_the_order_of_names_with_64_ghosts_at_most),
-        T(a_look_up_that_ends_after_the_timeout_is_not_taken_and_is_made_again),
-        T(empty_names_are_asked_again_two_seconds_after_the_first_and_not_while_they_are),
-        T(of_too_many_failed_peers_the_first_goes_and_the_others_are_tried_in_turn),
-        T(a_refresh_takes_256_addresses_of_a_name),
-        T(at_the_resolve_timeout_only_who_has_not_answered_is_joined_by_name),
-        T(the_end_of_one_that_is_a_member_changes_nothing),
+        T(peer_failure_and_recovery_are_logged_once),
+        T(names_are_resolved_and_all_addresses_joined),
+        T(startup_completes_at_first_join_with_another_member),
+        T(unresolvable_peer_is_joined_by_name),
+        T(stalled_lookup_ends_at_resolve_timeout),
+        T(empty_lookup_is_retried_every_2s_then_fatal),
+        T(failed_peers_are_retried_every_10s_until_expiry),
+        T(new_name_at_failed_address_clears_failed_peer),
+        T(refresh_joins_addresses_without_member),
+        T(position_is_index_among_sorted_names),
+        T(failed_peer_list_is_bounded),
+        T(stop_ends_all_connection_attempts),
+        T(peer_without_port_is_rejected),
+        T(failed_peer_keeps_position_for_linger_time),
+        T(graceful_leave_frees_position),
+        T(exited_peer_loses_position),
+        T(rejoined_peer_is_listed_once),
+        T(linger_time_excludes_suspicion_timeout),
+        T(joins_are_logged_and_counted_by_kind),
+        T(only_empty_name_is_retried_and_named_in_error),
+        T(resolved_addresses_get_port_and_are_bounded),
+        T(failed_address_expires_6h_after_last_failure),
+        T(zero_intervals_disable_their_tasks),
+        T(send_order_is_sorted_with_at_most_64_lingering),
+        T(late_lookup_result_is_ignored_and_repeated),
+        T(empty_names_retry_after_2s_without_overlap),
+        T(failed_list_evicts_oldest_and_retries_round_robin),
+        T(refresh_uses_256_addresses_per_name),
+        T(resolve_timeout_joins_only_pending_peers_by_name),
+        T(ended_event_for_member_is_ignored),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the failure detector, responses to pings, and indirect pings on behalf of other nodes. */
 #include "unit/gossip/one_node.h"
 
 static struct one o;
@@ -41,7 +42,7 @@ static void ping_from(struct gossip_addr from, struct msg_ping m)
     buf_deinit(&b);
 }
 
-/* To the point at which a's first ping has gone out; returns its number. */
+/* Advances until the first ping to a has been sent, and returns its sequence number. */
 static uint32_t until_ping(void)
 {
     for (int i = 0; i < 5000 && one_sent(&o, MSG_PING) == 0; i++)
@@ -49,7 +50,7 @@ static uint32_t until_ping(void)
     return sent_ping().seq;
 }
 
-static void an_acked_probe_is_the_end_of_it(void **state)
+static void ack_completes_probe(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -71,13 +72,14 @@ static void an_acked_probe_is_the_end_of_it(void **state)
     assert_int_equal(atomic_load(&h->buckets[2]), 1); /* 20 ms: up to 0.025 s */
 }
 
-static void an_unanswered_probe_asks_others_then_suspects(void **state)
+static void probe_without_ack_escalates_then_suspects(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
     one_forget(&o);
     uint32_t seq = until_ping();
-    /* Now others join: they are asked, and not yet probed. */
+
+    /* Further members join. They serve as helpers and have not been probed yet. */
     one_alive(&o, "b", 3, 1);
     one_alive(&o, "c", 4, 1);
     one_alive(&o, "d", 5, 1);
@@ -100,7 +102,7 @@ static void an_unanswered_probe_asks_others_then_suspects(void **state)
     assert_int_equal(o.g->health, 3); /* three nacks expected, none came */
 }
 
-static void nacks_spare_the_health(void **state)
+static void nacks_prevent_health_penalty(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -119,7 +121,7 @@ static void nacks_spare_the_health(void **state)
     assert_int_equal(o.g->health, 1);
 }
 
-static void a_late_ack_through_a_relay_counts(void **state)
+static void late_relayed_ack_completes_probe(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -131,7 +133,7 @@ static void a_late_ack_through_a_relay_counts(void **state)
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
 }
 
-static void a_tcp_ping_saves_a_node_whose_packets_are_lost(void **state)
+static void tcp_ack_prevents_suspicion_when_udp_is_lost(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -158,7 +160,7 @@ static void a_tcp_ping_saves_a_node_whose_packets_are_lost(void **state)
     assert_int_equal(o.g->health, 0);
 }
 
-static void the_tcp_ping_ends_with_the_round(void **state)
+static void tcp_ping_is_aborted_at_probe_end(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -171,7 +173,7 @@ static void the_tcp_ping_ends_with_the_round(void **state)
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
 }
 
-static void a_write_error_skips_the_wait(void **state)
+static void send_error_escalates_immediately(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -182,11 +184,11 @@ static void a_write_error_skips_the_wait(void **state)
     assert_non_null(one_effect(&o, GOSSIP_DIAL));
 }
 
-static void a_suspect_is_told_in_the_same_packet(void **state)
+static void ping_to_suspect_includes_suspect_message(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 1);
     one_pass(&o, 900);
     one_forget(&o);
     (void)until_ping();
@@ -197,7 +199,7 @@ static void a_suspect_is_told_in_the_same_packet(void **state)
     assert_true(together);
 }
 
-static void health_stretches_the_round(void **state)
+static void health_score_extends_probe_deadline(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -243,7 +245,7 @@ static void acks_go_to_the_source_that_the_ping_names(void **state)
     assert_true(gossip_addr_eq(one_sent_first(&o, MSG_ACK)->to, there));
 }
 
-static void a_third_partys_address_gets_few_and_small_answers(void **state)
+static void unknown_address_gets_few_small_responses(void **state)
 {
     (void)state;
     struct gossip_addr victim = gossip_addr_v4(0x08080808, 53);
@@ -262,12 +264,12 @@ static void a_third_partys_address_gets_few_and_small_answers(void **state)
                 gossip_addr_eq(o.out.effects[k].addr, victim))
                 bytes += o.out.effects[k].bytes.n;
     }
-    assert_true(one_sent(&o, MSG_ACK) <= GOSSIP_STRANGERS_PER_S);
+    assert_true(one_sent(&o, MSG_ACK) <= GOSSIP_UNKNOWN_ADDR_PACKETS_PER_S);
     assert_int_equal(one_sent(&o, MSG_ALIVE), 0);
     assert_true(bytes <= 500);
 }
 
-static void one_packet_gets_a_bounded_number_of_answers(void **state)
+static void responses_per_packet_are_bounded(void **state)
 {
     (void)state;
     struct buf ping = { 0 }, compound = { 0 };
@@ -300,7 +302,7 @@ static void indirect_ping(uint32_t seq, bool nack, unsigned from, struct gossip_
     buf_deinit(&b);
 }
 
-static void a_relay_pings_with_a_number_of_its_own_and_passes_the_ack_on(void **state)
+static void relay_uses_own_sequence_and_forwards_ack(void **state)
 {
     (void)state;
     indirect_ping(777, true, 3, one_addr(8));
@@ -320,12 +322,12 @@ static void a_relay_pings_with_a_number_of_its_own_and_passes_the_ack_on(void **
     assert_true(gossip_addr_eq(s->to, one_addr(3)));
     one_forget(&o);
     one_pass(&o, 1000);
-    assert_int_equal(one_sent(&o, MSG_NACK), 0); /* once is enough */
+    assert_int_equal(one_sent(&o, MSG_NACK), 0); /* No nack follows the ack. */
     ack(ping.seq);
     assert_int_equal(one_sent(&o, MSG_ACK), 0);
 }
 
-static void a_relay_says_nack_after_the_probe_timeout_if_asked(void **state)
+static void relay_sends_requested_nack_after_timeout(void **state)
 {
     (void)state;
     indirect_ping(5, true, 3, one_addr(8));
@@ -349,20 +351,20 @@ static void relays_are_bounded(void **state)
     assert_int_equal(o.g->relays.count, GOSSIP_RELAYS_MAX);
 }
 
-static void strangers_are_pinged_for_others_only_so_often(void **state)
+static void relayed_pings_to_unknown_hosts_are_rate_limited(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < 200; i++)
         indirect_ping(i, false, 3, gossip_addr_v4(0x08080000u + i, 53));
-    assert_true(one_sent(&o, MSG_PING) <= GOSSIP_STRANGERS_PER_S);
+    assert_true(one_sent(&o, MSG_PING) <= GOSSIP_UNKNOWN_ADDR_PACKETS_PER_S);
 }
 
-static void one_missed_tick_is_made_up_for(void **state)
+static void one_missed_tick_runs_after_probe(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
     one_alive(&o, "b", 3, 1);
-    health_add(o.g, 1); /* a failing round takes 2 s, so a tick passes under it */
+    health_add(o.g, 1); /* A failing probe now takes 2 s, so a tick falls due during it. */
     one_forget(&o);
     (void)until_ping();
     one_pass(&o, 1999);
@@ -379,11 +381,11 @@ static void nack(uint32_t seq)
     buf_deinit(&b);
 }
 
-static void health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_one(void **state)
+static void missing_requested_nacks_raise_health_score(void **state)
 {
     (void)state;
     static const struct {
-        const char *vsn; /* of the two others */
+        const char *vsn; /* The versions of the two helpers. */
         unsigned nacks, health;
     } cases[] = { { "\1\4\2\0\0\0", 0, 2 },
                   { "\1\4\2\0\0\0", 2, 0 },
@@ -395,7 +397,7 @@ static void health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_o
         one_alive_full(&o, STR("b"), one_addr(3), 1, STR_EMPTY, str_of(cases[i].vsn, VSN_BYTES));
         one_alive_full(&o, STR("c"), one_addr(4), 1, STR_EMPTY, str_of(cases[i].vsn, VSN_BYTES));
         one_alive(&o, "suspect", 5, 1);
-        one_accuse(&o, MSG_SUSPECT, "suspect", "b", 1);
+        one_failure(&o, MSG_SUSPECT, "suspect", "b", 1);
         nack(seq); /* too early */
         one_pass(&o, 500);
         assert_int_equal(one_sent(&o, MSG_INDIRECT_PING), 2);
@@ -408,7 +410,7 @@ static void health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_o
     }
 }
 
-static void an_answer_mends_the_health_unless_the_ping_could_not_be_sent(void **state)
+static void ack_improves_health_unless_send_failed(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -432,7 +434,7 @@ static void an_answer_mends_the_health_unless_the_ping_could_not_be_sent(void **
         metric_vec_histogram(o.stats.pings_seconds, &(struct str){ "a", 1 })->buckets[0], 2);
 }
 
-static void only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once(void **state)
+static void only_matching_tcp_ack_counts_and_only_once(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -462,7 +464,7 @@ static void only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once(void **s
     }
 }
 
-static void a_tcp_ack_does_not_count_for_the_next_round(void **state)
+static void tcp_ack_does_not_count_for_next_probe(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -477,11 +479,11 @@ static void a_tcp_ack_does_not_count_for_the_next_round(void **state)
     one_pass(&o, 500);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
     (void)until_ping();
-    one_pass(&o, 1000); /* no answer of any kind */
+    one_pass(&o, 1000); /* No response arrives. */
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
 }
 
-static void who_is_too_old_for_it_gets_no_tcp_ping(void **state)
+static void old_protocol_version_gets_no_tcp_ping(void **state)
 {
     (void)state;
     for (char max = 2; max <= 3; max++, one_free(&o), one_new(&o)) {
@@ -493,11 +495,11 @@ static void who_is_too_old_for_it_gets_no_tcp_ping(void **state)
     }
 }
 
-static void every_member_is_probed_once_a_round_on_a_beat_that_a_late_step_keeps(void **state)
+static void members_are_probed_once_per_pass_on_fixed_ticks(void **state)
 {
     (void)state;
     unsigned probes[5] = { 0 };
-    one_crowd(&o, 0, 5, false);
+    one_add_members(&o, 0, 5, false);
     o.now.ms += 3300;
     for (unsigned i = 0; i < 20; i++) {
         one_forget(&o);
@@ -508,7 +510,7 @@ static void every_member_is_probed_once_a_round_on_a_beat_that_a_late_step_keeps
     }
 }
 
-static void answers_carry_news_only_to_the_senders_host_or_a_member(void **state)
+static void piggyback_only_to_sender_host_or_member(void **state)
 {
     (void)state;
     static const struct {
@@ -532,7 +534,7 @@ static void answers_carry_news_only_to_the_senders_host_or_a_member(void **state
     assert_true(one_sent(&o, MSG_ALIVE) > 0);
 }
 
-static void strangers_get_twenty_packets_at_once_and_twenty_a_second(void **state)
+static void unknown_addresses_get_20_packets_per_second(void **state)
 {
     (void)state;
     static const struct {
@@ -548,7 +550,7 @@ static void strangers_get_twenty_packets_at_once_and_twenty_a_second(void **stat
     }
 }
 
-static void others_are_asked_to_ping_the_very_node_and_both_questions_carry_news(void **state)
+static void direct_and_indirect_pings_name_target_and_piggyback(void **state)
 {
     (void)state;
     struct msg_indirect_ping m;
@@ -573,7 +575,7 @@ static void others_are_asked_to_ping_the_very_node_and_both_questions_carry_news
     assert_true(m.source_port == 9094 && str_eq(m.source_node, STR("self")));
 }
 
-static void nacks_and_a_missed_tick_do_not_count_for_the_next_round(void **state)
+static void nacks_and_missed_tick_reset_for_next_probe(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -582,11 +584,11 @@ static void nacks_and_a_missed_tick_do_not_count_for_the_next_round(void **state
     one_pass(&o, 500);
     nack(seq);
     one_forget(&o);
-    one_pass(&o, 500); /* the tick that comes with the end of the round */
+    one_pass(&o, 500); /* This tick coincides with the end of the probe. */
     assert_true(o.g->health == 0 && sent_ping().seq == seq + 1);
     ack(seq + 1);
     assert_int_equal(one_sent(&o, MSG_PING), 1);
-    one_accuse(&o, MSG_DEAD, "a", "a", 1);
+    one_failure(&o, MSG_DEAD, "a", "a", 1);
     one_forget(&o);
     (void)until_ping();
     one_alive(&o, "c", 4, 1);
@@ -594,7 +596,7 @@ static void nacks_and_a_missed_tick_do_not_count_for_the_next_round(void **state
     assert_int_equal(o.g->health, 1);
 }
 
-static void a_probe_timeout_longer_than_the_round_is_cut_to_it(void **state)
+static void probe_timeout_is_capped_at_interval(void **state)
 {
     (void)state;
     struct gossip_config config = one_config();
@@ -607,7 +609,7 @@ static void a_probe_timeout_longer_than_the_round_is_cut_to_it(void **state)
     assert_true(one_node_state(&o, "a") == GOSSIP_SUSPECT && o.g->health == 1);
 }
 
-static void a_relay_takes_names_of_255_bytes_and_answers_a_member_with_news(void **state)
+static void relay_accepts_long_name_and_piggybacks_to_member(void **state)
 {
     (void)state;
     static const char name[GOSSIP_NAME_BYTES_MAX + 1];
@@ -621,7 +623,9 @@ static void a_relay_takes_names_of_255_bytes_and_answers_a_member_with_news(void
         one_packet(&o, one_addr(3), buf_view(&b));
         assert_int_equal(o.sent_count, n == GOSSIP_NAME_BYTES_MAX);
     }
-    assert_true(gossip_addr_eq(o.sent[0].to, one_addr(8))); /* without a port: ours */
+
+    /* A missing port defaults to the local one. */
+    assert_true(gossip_addr_eq(o.sent[0].to, one_addr(8)));
     one_forget(&o);
     one_pass(&o, 500);
     assert_true(msg_nack_decode(buf_view(&o.sent[0].body), &m) && m.seq == 5 &&
@@ -645,7 +649,7 @@ static void ack_cancels_an_earlier_refused_connection(void **state)
     one_alive(&o, "a", 2, 1);
     members_refused(o.g, one_addr(2));
     ack(until_ping());
-    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
 }
 
@@ -653,38 +657,38 @@ static void ack_cancels_an_earlier_refused_connection(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        T(an_acked_probe_is_the_end_of_it),
-        T(an_unanswered_probe_asks_others_then_suspects),
-        T(nacks_spare_the_health),
+        T(ack_completes_probe),
+        T(probe_without_ack_escalates_then_suspects),
+        T(nacks_prevent_health_penalty),
         T(failed_probe_suspects_the_current_incarnation),
         T(ack_cancels_an_earlier_refused_connection),
-        T(a_late_ack_through_a_relay_counts),
-        T(a_tcp_ping_saves_a_node_whose_packets_are_lost),
-        T(the_tcp_ping_ends_with_the_round),
-        T(a_write_error_skips_the_wait),
-        T(a_suspect_is_told_in_the_same_packet),
-        T(health_stretches_the_round),
+        T(late_relayed_ack_completes_probe),
+        T(tcp_ack_prevents_suspicion_when_udp_is_lost),
+        T(tcp_ping_is_aborted_at_probe_end),
+        T(send_error_escalates_immediately),
+        T(ping_to_suspect_includes_suspect_message),
+        T(health_score_extends_probe_deadline),
         T(pings_for_another_name_are_ignored),
         T(acks_go_to_the_source_that_the_ping_names),
-        T(a_third_partys_address_gets_few_and_small_answers),
-        T(one_packet_gets_a_bounded_number_of_answers),
-        T(a_relay_pings_with_a_number_of_its_own_and_passes_the_ack_on),
-        T(a_relay_says_nack_after_the_probe_timeout_if_asked),
+        T(unknown_address_gets_few_small_responses),
+        T(responses_per_packet_are_bounded),
+        T(relay_uses_own_sequence_and_forwards_ack),
+        T(relay_sends_requested_nack_after_timeout),
         T(relays_are_bounded),
-        T(strangers_are_pinged_for_others_only_so_often),
-        T(one_missed_tick_is_made_up_for),
-        T(health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_one),
-        T(an_answer_mends_the_health_unless_the_ping_could_not_be_sent),
-        T(only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once),
-        T(a_tcp_ack_does_not_count_for_the_next_round),
-        T(who_is_too_old_for_it_gets_no_tcp_ping),
-        T(every_member_is_probed_once_a_round_on_a_beat_that_a_late_step_keeps),
-        T(answers_carry_news_only_to_the_senders_host_or_a_member),
-        T(strangers_get_twenty_packets_at_once_and_twenty_a_second),
-        T(others_are_asked_to_ping_the_very_node_and_both_questions_carry_news),
-        T(nacks_and_a_missed_tick_do_not_count_for_the_next_round),
-        T(a_probe_timeout_longer_than_the_round_is_cut_to_it),
-        T(a_relay_takes_names_of_255_bytes_and_answers_a_member_with_news),
+        T(relayed_pings_to_unknown_hosts_are_rate_limited),
+        T(one_missed_tick_runs_after_probe),
+        T(missing_requested_nacks_raise_health_score),
+        T(ack_improves_health_unless_send_failed),
+        T(only_matching_tcp_ack_counts_and_only_once),
+        T(tcp_ack_does_not_count_for_next_probe),
+        T(old_protocol_version_gets_no_tcp_ping),
+        T(members_are_probed_once_per_pass_on_fixed_ticks),
+        T(piggyback_only_to_sender_host_or_member),
+        T(unknown_addresses_get_20_packets_per_second),
+        T(direct_and_indirect_pings_name_target_and_piggyback),
+        T(nacks_and_missed_tick_reset_for_next_probe),
+        T(probe_timeout_is_capped_at_interval),
+        T(relay_accepts_long_name_and_piggybacks_to_member),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

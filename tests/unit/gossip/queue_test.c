@@ -1,3 +1,4 @@
+/* Tests the ranking, replacement and pruning of the broadcast queue. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,29 +11,29 @@
 
 #include <stdio.h>
 
-static struct buf taken; /* "name/" of what a fill took */
+static struct buf selected_names; /* The messages that fill() selected, each as "name/". */
 
 /* Transmits one packet and returns the bytes used. */
 static size_t fill(struct queue *q, size_t limit, size_t overhead, size_t parts, uint32_t transmits)
 {
     struct queue_item *items[100];
     size_t room = limit, count = queue_select(q, &room, overhead, items, parts);
-    buf_reset(&taken);
+    buf_reset(&selected_names);
     for (size_t i = 0; i < count; i++) {
-        buf_str(&taken, items[i]->bytes);
-        buf_byte(&taken, '/');
+        buf_str(&selected_names, items[i]->bytes);
+        buf_byte(&selected_names, '/');
         queue_sent(q, items[i], transmits);
     }
     return limit - room;
 }
-#define assert_taken(want) assert_true(str_eq(buf_view(&taken), STR(want)))
+#define assert_taken(want) assert_true(str_eq(buf_view(&selected_names), STR(want)))
 
 static void put(struct queue *q, const char *name, const char *bytes)
 {
     (void)queue_put(q, str_c(name), str_c(bytes));
 }
 
-static void fewest_then_longest_then_newest(void **state)
+static void rank_is_fewest_transmits_then_longest_then_newest(void **state)
 {
     (void)state;
     struct queue q = { 0 };
@@ -47,7 +48,7 @@ static void fewest_then_longest_then_newest(void **state)
     queue_deinit(&q);
 }
 
-static void what_does_not_fit_leaves_room_for_shorter(void **state)
+static void oversized_item_is_skipped_for_shorter_ones(void **state)
 {
     (void)state;
     struct queue q = { 0 };
@@ -62,7 +63,7 @@ static void what_does_not_fit_leaves_room_for_shorter(void **state)
     queue_deinit(&q);
 }
 
-static void an_item_is_sent_its_number_of_times(void **state)
+static void item_is_removed_at_transmit_limit(void **state)
 {
     (void)state;
     struct queue q = { 0 };
@@ -107,7 +108,7 @@ static void pruning_drops_the_most_sent_and_shortest(void **state)
     queue_deinit(&q);
 }
 
-static void any_order_of_calls_keeps_the_books(void **state)
+static void random_operations_keep_counts_consistent(void **state)
 {
     (void)state;
     struct rng rng;
@@ -145,7 +146,7 @@ static void any_order_of_calls_keeps_the_books(void **state)
     queue_deinit(&q);
 }
 
-static void an_item_keeps_its_texts_and_what_is_sent_otherwise_counts(void **state)
+static void item_copies_strings_and_counts_direct_sends(void **state)
 {
     (void)state;
     struct queue q = { 0 };
@@ -156,7 +157,7 @@ static void an_item_keeps_its_texts_and_what_is_sent_otherwise_counts(void **sta
     queue_sent(&q, item, 2);
     assert_int_equal(q.count, 0);
     put(&q, "n", "");
-    assert_int_equal(fill(&q, 2, 2, 10, 3), 0); /* no room but for its overhead */
+    assert_int_equal(fill(&q, 2, 2, 10, 3), 0); /* Only the overhead would fit. */
     assert_int_equal(fill(&q, 3, 2, 10, 3), 2);
     queue_deinit(&q);
     assert_true(q.count == 0 && q.items == NULL);
@@ -180,16 +181,16 @@ static void pruning_spans_transmission_counts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(fewest_then_longest_then_newest),
-        cmocka_unit_test(what_does_not_fit_leaves_room_for_shorter),
-        cmocka_unit_test(an_item_is_sent_its_number_of_times),
+        cmocka_unit_test(rank_is_fewest_transmits_then_longest_then_newest),
+        cmocka_unit_test(oversized_item_is_skipped_for_shorter_ones),
+        cmocka_unit_test(item_is_removed_at_transmit_limit),
         cmocka_unit_test(message_with_same_subject_is_replaced),
         cmocka_unit_test(pruning_drops_the_most_sent_and_shortest),
-        cmocka_unit_test(any_order_of_calls_keeps_the_books),
-        cmocka_unit_test(an_item_keeps_its_texts_and_what_is_sent_otherwise_counts),
+        cmocka_unit_test(random_operations_keep_counts_consistent),
+        cmocka_unit_test(item_copies_strings_and_counts_direct_sends),
         cmocka_unit_test(pruning_spans_transmission_counts),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
-    buf_deinit(&taken);
+    buf_deinit(&selected_names);
     return failed;
 }

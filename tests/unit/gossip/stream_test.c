@@ -1,3 +1,4 @@
+/* Tests TCP streams: push/pull, TCP pings, user messages, error handling and resource limits. */
 #include "unit/gossip/one_node.h"
 
 #include "base/crypto/aead.h"
@@ -66,7 +67,7 @@ static struct str full_state(const char *const *keys, size_t count)
     return buf_view(&state);
 }
 
-static void a_request_is_answered_with_the_list_as_it_was_before_the_merge(void **state)
+static void response_has_node_list_from_before_merge(void **state)
 {
     (void)state;
     struct msg_node n = node("a", 2, GOSSIP_ALIVE);
@@ -93,8 +94,8 @@ static void a_request_is_answered_with_the_list_as_it_was_before_the_merge(void 
     assert_int_equal(o.g->streams.count, 0);
 }
 
-/* What both have need not travel twice: in whatever order the records stand. */
-static void an_answer_leaves_out_what_the_request_had(void **state)
+/* Records that both sides have are not sent back, regardless of their order. */
+static void response_omits_records_present_in_request(void **state)
 {
     (void)state;
     static const struct {
@@ -128,7 +129,7 @@ static void an_answer_leaves_out_what_the_request_had(void **state)
     }
 }
 
-static void own_keys_are_asked_for_only_if_the_request_has_some(void **state)
+static void response_has_own_keys_only_if_request_does(void **state)
 {
     (void)state;
     put_push_pull(&b, false, NULL, 0, full_state((const char *[]){ "sil", "tocsin.claim" }, 2));
@@ -137,7 +138,7 @@ static void own_keys_are_asked_for_only_if_the_request_has_some(void **state)
     assert_true(one_effect(&o, GOSSIP_NEED_STATE)->own);
 }
 
-static void our_request_carries_own_keys_only_toward_a_tocsin(void **state)
+static void request_has_own_keys_only_for_tocsin_peer(void **state)
 {
     (void)state;
     one_alive(&o, "am", 2, 1);
@@ -163,7 +164,7 @@ static uint64_t join(void)
     return id;
 }
 
-static void a_join_merges_the_answer_and_succeeds(void **state)
+static void join_merges_response_and_succeeds(void **state)
 {
     (void)state;
     struct msg_node nodes[] = { node("a", 2, GOSSIP_ALIVE), node("gone", 3, GOSSIP_GONE),
@@ -209,7 +210,7 @@ static void joins_fail_with_a_reason(void **state)
     assert_int_equal(o.g->streams.count, 0);
 }
 
-/* ---- a refused dial: a process that is only paused would not refuse ---- */
+/* ---- refused connections, which show that a process has exited ---- */
 
 static void refused_by(unsigned n)
 {
@@ -219,44 +220,44 @@ static void refused_by(unsigned n)
                STR("connection refused"));
 }
 
-static void who_refused_before_it_failed_has_ended(void **state)
+static void refused_connection_marks_peer_as_exited(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
     one_alive(&o, "b", 3, 1);
     refused_by(2);
     assert_false(one_effect(&o, GOSSIP_JOINED)->ok);
-    assert_null(one_effect(&o, GOSSIP_MEMBER_ENDED)); /* it is a member still */
-    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    assert_null(one_effect(&o, GOSSIP_MEMBER_ENDED)); /* The node is still a member. */
+    one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_false(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
-    one_accuse(&o, MSG_DEAD, "b", "a", 1);
+    one_failure(&o, MSG_DEAD, "b", "a", 1);
     assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
     refused_by(3);
     const struct gossip_effect *e = one_effect(&o, GOSSIP_MEMBER_ENDED);
     assert_non_null(e);
     assert_true(str_eq(e->name, STR("b")));
     refused_by(3);
-    assert_null(one_effect(&o, GOSSIP_MEMBER_ENDED)); /* once */
+    assert_null(one_effect(&o, GOSSIP_MEMBER_ENDED)); /* The exit is reported only once. */
 }
 
-static void who_lives_after_it_refused_may_pause_again(void **state)
+static void alive_after_refused_connection_clears_exit_mark(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
     refused_by(2);
     one_alive(&o, "a", 2, 2);
-    one_accuse(&o, MSG_DEAD, "a", "b", 2);
+    one_failure(&o, MSG_DEAD, "a", "b", 2);
     assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
 }
 
-static void other_ends_of_a_stream_prove_nothing(void **state)
+static void other_stream_errors_do_not_mark_exit(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
     struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = one_addr(2), .tag = 1 };
     one_step(&o, &ev);
     one_stream(&o, GOSSIP_STREAM_CLOSED, one_effect(&o, GOSSIP_DIAL)->stream, STR("i/o timeout"));
-    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
 }
 
@@ -272,12 +273,12 @@ static size_t compared(void)
     return n;
 }
 
-static void comparison_asks_every_upstream_member_and_two_tocsin_ones(void **state)
+static void compare_contacts_all_upstream_and_two_tocsin_peers(void **state)
 {
     (void)state;
     static const char *const upstream[] = { "u1", "u2", "u3" }, *const tocsin[] = { "t1", "t2",
                                                                                     "t3", "t4" };
-    assert_int_equal(compared(), 0); /* alone */
+    assert_int_equal(compared(), 0); /* There is no other member. */
     for (unsigned i = 0; i < 3; i++)
         one_alive(&o, upstream[i], 10 + i, 1);
     for (unsigned i = 0; i < 4; i++)
@@ -285,8 +286,8 @@ static void comparison_asks_every_upstream_member_and_two_tocsin_ones(void **sta
     assert_int_equal(compared(), 3 + 2);
 }
 
-/* One that hangs does not stop the next: after 1.5 s it is taken to wait for a host that is gone. */
-static void comparison_under_way_is_not_begun_again(void **state)
+/* A stalled push/pull blocks a new one for only 1.5 s, because its host may be gone. */
+static void compare_in_progress_is_not_restarted(void **state)
 {
     (void)state;
     one_tocsin(&o, "t", 20);
@@ -313,10 +314,10 @@ static void versions_without_a_common_range_merge_nothing(void **state)
         assert_int_equal(one_node_state(&o, "a"), -1);
         assert_null(one_effect(&o, GOSSIP_DELIVER));
     }
-    assert_int_equal(counter_get(&o.stats.merges_refused), 3);
+    assert_int_equal(counter_get(&o.stats.merges_rejected), 3);
 }
 
-static void dead_nodes_without_a_version_refuse_the_merge_too(void **state)
+static void dead_node_without_version_rejects_merge(void **state)
 {
     (void)state;
     static const char names[][3] = { "v0", "v1", "v5" };
@@ -338,7 +339,7 @@ static void dead_nodes_without_a_version_refuse_the_merge_too(void **state)
     }
 }
 
-static void outer_layers_that_cannot_be_read_are_answered_with_err(void **state)
+static void outer_layer_error_gets_error_response(void **state)
 {
     (void)state;
     static const struct {
@@ -368,7 +369,7 @@ static void outer_layers_that_cannot_be_read_are_answered_with_err(void **state)
     }
 }
 
-static void bad_content_is_closed_without_an_answer(void **state)
+static void invalid_content_is_closed_without_response(void **state)
 {
     (void)state;
     static const char *const bad[] = { "c", "\xf4\x01x", "\x06\xc1", "\x03\x80",
@@ -379,13 +380,13 @@ static void bad_content_is_closed_without_an_answer(void **state)
         assert_null(one_effect(&o, GOSSIP_WRITE));
         assert_int_equal(one_effects(&o, GOSSIP_CLOSE) + one_effects(&o, GOSSIP_ABORT), 1);
     }
-    uint64_t id = one_accept(&o, 2); /* EOF before the first byte: silent */
+    uint64_t id = one_accept(&o, 2); /* EOF before the first byte gets no response. */
     one_stream(&o, GOSSIP_STREAM_EOF, id, STR_EMPTY);
     assert_null(one_effect(&o, GOSSIP_WRITE));
     assert_int_equal(o.g->streams.count, 0);
 }
 
-static void sizes_that_cannot_be_are_refused_before_they_arrive(void **state)
+static void invalid_sizes_are_rejected_from_header(void **state)
 {
     (void)state;
     static const struct {
@@ -416,7 +417,7 @@ static void an_empty_compressed_body_does_no_harm(void **state)
     assert_int_equal(o.g->streams.count, 0);
 }
 
-static void tcp_pings_are_answered_for_our_name_only(void **state)
+static void tcp_ping_is_acked_only_for_own_name(void **state)
 {
     (void)state;
     struct msg_ping m = { .node = STR("self"), .seq = 77 };
@@ -458,12 +459,12 @@ static void accepted_streams_are_bounded_in_number_and_time(void **state)
     for (unsigned i = 0; i < GOSSIP_STREAMS_MAX; i++)
         (void)one_accept(&o, 2);
     assert_null(one_effect(&o, GOSSIP_ABORT));
-    uint64_t newcomer = one_accept(&o, 3); /* who has said nothing gives way */
+    uint64_t new_stream = one_accept(&o, 3); /* An idle stream is evicted. */
     const struct gossip_effect *e = one_effect(&o, GOSSIP_ABORT);
     assert_non_null(e);
-    assert_true(e->stream < newcomer);
-    assert_non_null(map64_get(&o.g->streams, newcomer));
-    assert_int_equal(counter_get(&o.stats.streams_refused), 1);
+    assert_true(e->stream < new_stream);
+    assert_non_null(map64_get(&o.g->streams, new_stream));
+    assert_int_equal(counter_get(&o.stats.streams_rejected), 1);
     o.now.ms += 10000;
     struct gossip_event ev = { .kind = GOSSIP_TIMER };
     one_step(&o, &ev);
@@ -472,7 +473,7 @@ static void accepted_streams_are_bounded_in_number_and_time(void **state)
     assert_int_equal(o.g->streams_accepted, 0);
 }
 
-static void all_streams_together_hold_bounded_memory(void **state)
+static void total_stream_memory_is_bounded(void **state)
 {
     (void)state;
     struct msg_push_pull h = { .user_state_bytes = GOSSIP_STREAM_BYTES_MAX };
@@ -489,7 +490,7 @@ static void all_streams_together_hold_bounded_memory(void **state)
     buf_deinit(&b);
 }
 
-static void a_state_that_comes_too_late_is_dropped(void **state)
+static void late_state_is_dropped(void **state)
 {
     (void)state;
     put_push_pull(&b, false, NULL, 0, STR_EMPTY);
@@ -501,7 +502,7 @@ static void a_state_that_comes_too_late_is_dropped(void **state)
     assert_int_equal(o.out.count, 0);
 }
 
-static void push_pulls_come_in_their_interval(void **state)
+static void push_pulls_follow_their_interval(void **state)
 {
     (void)state;
     one_no_probes(&o);
@@ -519,30 +520,30 @@ static void push_pulls_come_in_their_interval(void **state)
     assert_in_range(second - first, 59900, 60100);
 }
 
-static void a_node_that_was_lost_is_asked_for_its_state_when_it_is_back(void **state)
+static void recovered_node_triggers_push_pull(void **state)
 {
     (void)state;
     one_no_probes(&o);
     one_alive(&o, "a", 2, 1);
-    assert_null(one_effect(&o, GOSSIP_DIAL)); /* a new one has joined us, or will */
+    assert_null(one_effect(&o, GOSSIP_DIAL)); /* A new node runs its own join. */
     uint32_t inc = 1;
     size_t dials = 0;
     for (unsigned i = 0; i < 10; i++) {
-        one_accuse(&o, i % 2 ? MSG_SUSPECT : MSG_DEAD, "a", "b", inc);
+        one_failure(&o, i % 2 ? MSG_SUSPECT : MSG_DEAD, "a", "b", inc);
         one_alive(&o, "a", 2, ++inc);
         dials += one_effects(&o, GOSSIP_DIAL);
     }
-    assert_int_equal(dials, GOSSIP_HEALS_BURST); /* flapping makes no storm */
-    one_accuse(&o, MSG_DEAD, "a", "a", inc);
-    one_pass(&o, GOSSIP_HEALS_EVERY_MS);
+    assert_int_equal(dials, GOSSIP_RESYNC_BURST); /* Flapping is rate limited. */
+    one_failure(&o, MSG_DEAD, "a", "a", inc);
+    one_pass(&o, GOSSIP_RESYNC_EVERY_MS);
     one_alive(&o, "a", 2, ++inc);
-    assert_null(one_effect(&o, GOSSIP_DIAL)); /* it had left, and joins */
-    one_accuse(&o, MSG_DEAD, "a", "b", inc);
+    assert_null(one_effect(&o, GOSSIP_DIAL)); /* A node that had left runs its own join. */
+    one_failure(&o, MSG_DEAD, "a", "b", inc);
     one_alive(&o, "a", 2, ++inc);
     assert_true(gossip_addr_eq(one_effect(&o, GOSSIP_DIAL)->addr, one_addr(2)));
 }
 
-static void a_few_bytes_that_become_many_do_not_hold_up_the_others(void **state)
+static void large_decompression_does_not_block_other_streams(void **state)
 {
     (void)state;
     enum { BYTES = 8 << 20 };
@@ -576,8 +577,7 @@ static uint64_t dial_for(enum gossip_event_kind kind, uint64_t tag)
     return one_effect(&o, GOSSIP_DIAL)->stream;
 }
 
-static void each_phase_of_a_push_pull_has_the_whole_timeout_and_takes_only_its_own_event(
-    void **state)
+static void push_pull_phase_has_full_timeout_and_own_event(void **state)
 {
     (void)state;
     one_no_probes(&o);
@@ -602,12 +602,12 @@ static void each_phase_of_a_push_pull_has_the_whole_timeout_and_takes_only_its_o
     assert_true(one_effect(&o, GOSSIP_ABORT)->stream == id && !one_effect(&o, GOSSIP_COMPARED));
 }
 
-static void a_comparison_with_a_tag_is_over_with_the_last_of_its_streams(void **state)
+static void tagged_compare_ends_with_last_stream(void **state)
 {
     (void)state;
     one_step(&o, &(struct gossip_event){ .kind = GOSSIP_COMPARE, .tag = 4 });
     assert_int_equal(one_effect(&o, GOSSIP_COMPARED)->tag, 4);
-    one_crowd(&o, 0, 2, false);
+    one_add_members(&o, 0, 2, false);
     (void)dial_for(GOSSIP_JOIN, 5);
     const uint64_t untagged = dial_for(GOSSIP_COMPARE, 0), first = dial_for(GOSSIP_COMPARE, 5);
     assert_true(one_effects(&o, GOSSIP_DIAL) == 2 && !one_effect(&o, GOSSIP_COMPARED));
@@ -620,11 +620,11 @@ static void a_comparison_with_a_tag_is_over_with_the_last_of_its_streams(void **
     assert_int_equal(one_effect(&o, GOSSIP_COMPARED)->tag, 5);
 }
 
-static void lists_are_sent_whole_and_the_dead_in_them_only_suspected(void **state)
+static void full_list_is_sent_and_dead_entries_are_suspected(void **state)
 {
     (void)state;
     one_no_probes(&o);
-    one_crowd(&o, 0, 4, true);
+    one_add_members(&o, 0, 4, true);
     struct msg_node nodes[] = { node("n0", 2, GOSSIP_DEAD), node("n1", 3, GOSSIP_SUSPECT),
                                 node("n2", 4, GOSSIP_GONE), node("n3", 5, 4) };
     struct buf damaged = { 0 };
@@ -632,7 +632,7 @@ static void lists_are_sent_whole_and_the_dead_in_them_only_suspected(void **stat
     buf_c(&damaged, "\x0a\x05");
     put_push_pull(&b, false, nodes, 4, buf_view(&damaged));
     one_stream(&o, GOSSIP_STREAM_BYTES, join(), buf_view(&b));
-    one_expect_log(&o, LOG_WARN, "Received a full state that does not decode");
+    one_expect_log(&o, LOG_WARN, "Failed to decode full state received from peer");
     assert_true(one_effects(&o, GOSSIP_DELIVER) == 1 &&
                 gossip_addr_eq(one_effect(&o, GOSSIP_DELIVER)->addr, one_addr(2)));
     assert_true(counter_get(&o.stats.received_full) == 1 &&
@@ -652,7 +652,7 @@ static void lists_are_sent_whole_and_the_dead_in_them_only_suspected(void **stat
     buf_deinit(&damaged);
 }
 
-static void what_anybody_speaks_must_be_understood_by_all_that_live(void **state)
+static void versions_in_use_must_suit_all_live_nodes(void **state)
 {
     (void)state;
     static const struct {
@@ -665,7 +665,7 @@ static void what_anybody_speaks_must_be_understood_by_all_that_live(void **state
     for (size_t i = 0; i < ARRAY_LEN(cases); i++, buf_reset(&b)) {
         struct msg_node n = node("a", 2, cases[i].state);
         n.vsn = str_of(cases[i].vsn, VSN_BYTES);
-        n.incarnation = 0; /* it does not stay */
+        n.incarnation = 0; /* Incarnation 0 keeps the node out of the table. */
         put_push_pull(&b, true, &n, 1, STR_EMPTY);
         one_stream(&o, GOSSIP_STREAM_BYTES, join(), buf_view(&b));
         assert_int_equal(one_effect(&o, GOSSIP_JOINED)->ok, cases[i].ok);
@@ -674,8 +674,7 @@ static void what_anybody_speaks_must_be_understood_by_all_that_live(void **state
     assert_int_equal(counter_get(&o.stats.received_full), 0);
 }
 
-static void a_state_that_nears_upstreams_limit_is_told_once_and_one_beyond_it_each_time(
-    void **state)
+static void large_state_warns_once_and_oversized_state_always(void **state)
 {
     (void)state;
     static const struct {
@@ -683,13 +682,13 @@ static void a_state_that_nears_upstreams_limit_is_told_once_and_one_beyond_it_ea
         const char *line;
     } states[] = {
         { GOSSIP_STATE_WARN_BYTES,
-          "Full state of 12582912 bytes nears the 20971520 that Alertmanager takes" },
+          "Full state of 12582912 bytes is approaching Alertmanager's limit of 20971520 bytes" },
         { GOSSIP_STATE_BYTES_MAX, NULL },
-        { GOSSIP_STATE_BYTES_MAX + 1, "Full state of 20971521 bytes is over what Alertmanager "
-                                      "takes; peer falls behind: 10.0.0.2:9094" },
+        { GOSSIP_STATE_BYTES_MAX + 1, "Full state of 20971521 bytes exceeds Alertmanager's "
+                                      "limit, peer may fall behind: 10.0.0.2:9094" },
         { GOSSIP_STATE_WARN_BYTES - 1, NULL },
         { GOSSIP_STATE_BYTES_MAX,
-          "Full state of 20971520 bytes nears the 20971520 that Alertmanager takes" },
+          "Full state of 20971520 bytes is approaching Alertmanager's limit of 20971520 bytes" },
     };
     buf_fill(&b, 0, GOSSIP_STATE_BYTES_MAX + 1);
     for (size_t i = 0; i < ARRAY_LEN(states); i++) {
@@ -704,14 +703,14 @@ static void a_state_that_nears_upstreams_limit_is_told_once_and_one_beyond_it_ea
     buf_deinit(&b);
 }
 
-static void push_pulls_are_rarer_by_one_interval_for_each_doubling_beyond_32_nodes(void **state)
+static void push_pull_interval_scales_above_32_nodes(void **state)
 {
     (void)state;
     static const unsigned nodes[] = { 1, 32, 33, 64, 65 }, minutes[] = { 0, 1, 2, 2, 3 };
     one_no_probes(&o);
     for (size_t i = 1; i < ARRAY_LEN(nodes); i++) {
         int64_t at[2];
-        one_crowd(&o, nodes[i - 1], nodes[i] - nodes[i - 1], false);
+        one_add_members(&o, nodes[i - 1], nodes[i] - nodes[i - 1], false);
         for (size_t k = 0; k < 2; at[k++] = o.now.ms)
             do {
                 one_forget(&o);
@@ -721,9 +720,7 @@ static void push_pulls_are_rarer_by_one_interval_for_each_doubling_beyond_32_nod
     }
 }
 
-static void
-the_oldest_silent_stream_of_the_host_with_most_gives_way_and_one_place_is_left_to_others(
-    void **state)
+static void eviction_picks_oldest_idle_stream_of_busiest_host(void **state)
 {
     (void)state;
     put_push_pull(&b, false, NULL, 0, STR_EMPTY);
@@ -731,16 +728,16 @@ the_oldest_silent_stream_of_the_host_with_most_gives_way_and_one_place_is_left_t
     for (unsigned i = 0; i < GOSSIP_STREAMS_MAX; i++)
         ids[i] = one_accept(&o, i < 60 ? 2 : 3);
     one_stream(&o, GOSSIP_STREAM_BYTES, ids[60], buf_view(&b));
-    const uint64_t newcomer = one_accept(&o, 4);
+    const uint64_t new_stream = one_accept(&o, 4);
     assert_int_equal(one_effect(&o, GOSSIP_ABORT)->stream, ids[61]);
-    ids[61] = newcomer;
+    ids[61] = new_stream;
     for (unsigned i = 0; i < GOSSIP_STREAMS_MAX; i++) {
         one_stream(&o, GOSSIP_STREAM_BYTES, ids[i], buf_view(&b));
         assert_int_equal(one_effects(&o, GOSSIP_CLOSE), i == GOSSIP_STREAMS_MAX - 1);
     }
-    assert_int_equal(counter_get(&o.stats.streams_refused), 2);
+    assert_int_equal(counter_get(&o.stats.streams_rejected), 2);
     one_stream(&o, GOSSIP_STREAM_EOF, ids[0],
-               STR_EMPTY); /* half closed: it is answered all the same */
+               STR_EMPTY); /* A half-closed stream gets a response. */
     one_state(&o, ids[0], STR_EMPTY);
     (void)wrote(false);
     assert_false(written.header.join);
@@ -766,7 +763,7 @@ static void start_sealed(const char *label, bool encrypted)
     one_new_with(&o, &config);
 }
 
-static void a_message_is_read_byte_by_byte_through_every_layer(void **state)
+static void message_is_decoded_bytewise_through_all_layers(void **state)
 {
     (void)state;
     for (unsigned layers = 0; layers < 8; layers++) {
@@ -792,15 +789,13 @@ static void a_message_is_read_byte_by_byte_through_every_layer(void **state)
     }
 }
 
-static void
-a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if_that_is_an_outer_one(
-    void **state)
+static void decode_errors_are_counted_and_reported_by_layer(void **state)
 {
     (void)state;
     enum { LABEL, CRYPT, BAD };
     static const struct {
         bool encrypted;
-        struct str bytes; /* then it ends */
+        struct str bytes; /* The stream ends after these bytes. */
         int counted;
         const char *answer;
     } cases[] = {
@@ -841,7 +836,7 @@ a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if_that_is_an_
     }
 }
 
-static void the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not(void **state)
+static void maximum_sizes_wait_but_truncated_content_fails(void **state)
 {
     (void)state;
     struct buf packed = { 0 }, message = { 0 };
@@ -853,7 +848,7 @@ static void the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not(void 
     lzw_encode(buf_view(&b), &packed);
     msg_compress_encode(&message, buf_view(&packed));
     one_stream(&o, GOSSIP_STREAM_BYTES, join(), buf_view(&message));
-    assert_true(str_eq(one_effect(&o, GOSSIP_JOINED)->bytes, STR("message is cut")));
+    assert_true(str_eq(one_effect(&o, GOSSIP_JOINED)->bytes, STR("message is truncated")));
     for (size_t more = 0; more < 2; more++) {
         buf_reset(&b);
         msg_user_header_encode(&b, GOSSIP_STREAM_BYTES_MAX + more);
@@ -867,7 +862,7 @@ static void the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not(void 
     buf_deinit(&message);
 }
 
-/* A user message of a few KiB that is inflated in three slices. */
+/* Appends a user message of a few KiB that decompresses in three slices. */
 static void put_inflating(struct buf *out)
 {
     struct buf data = { 0 }, part = { 0 }, plain = { 0 };
@@ -883,7 +878,7 @@ static void put_inflating(struct buf *out)
     buf_deinit(&plain);
 }
 
-static void a_step_inflates_one_slice_of_all_streams_and_only_an_error_ends_that(void **state)
+static void step_decompresses_one_slice_across_streams(void **state)
 {
     (void)state;
     uint64_t ids[3];
@@ -904,7 +899,7 @@ static void a_step_inflates_one_slice_of_all_streams_and_only_an_error_ends_that
     }
 }
 
-static void a_stream_that_ends_while_it_is_inflated_leaves_no_timer(void **state)
+static void stream_ending_during_decompression_leaves_no_timer(void **state)
 {
     (void)state;
     const mono_ms before = gossip_deadline(o.g);
@@ -915,8 +910,7 @@ static void a_stream_that_ends_while_it_is_inflated_leaves_no_timer(void **state
     assert_int_equal(gossip_deadline(o.g).ms, before.ms);
 }
 
-static void the_stream_is_cut_whose_bytes_pass_the_bound_of_all_as_they_come_or_are_inflated(
-    void **state)
+static void stream_exceeding_total_byte_limit_is_aborted(void **state)
 {
     (void)state;
     const uint64_t id = one_accept(&o, 2), inflated = one_accept(&o, 2);
@@ -931,16 +925,16 @@ static void the_stream_is_cut_whose_bytes_pass_the_bound_of_all_as_they_come_or_
     o.g->stream_bytes = of_others;
     one_stream(&o, GOSSIP_STREAM_BYTES, inflated, buf_view(&b));
     assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_ABORT)->stream == inflated);
-    assert_true(o.g->stream_bytes == of_others && counter_get(&o.stats.streams_refused) == 2);
+    assert_true(o.g->stream_bytes == of_others && counter_get(&o.stats.streams_rejected) == 2);
 }
 
-static void a_stream_is_refused_if_nobody_can_give_way_or_its_number_is_taken(void **state)
+static void stream_is_rejected_if_full_or_id_is_in_use(void **state)
 {
     (void)state;
     const uint64_t first = one_accept(&o, 2);
     one_step(&o, &(struct gossip_event){ .kind = GOSSIP_STREAM_ACCEPTED, .stream = first });
     assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_ABORT)->stream == first);
-    (void)join(); /* ours do not count, and do not give way */
+    (void)join(); /* Outgoing streams are neither counted nor evicted. */
     put_push_pull(&b, false, NULL, 0, STR_EMPTY);
     for (unsigned i = 1; i < GOSSIP_STREAMS_MAX; i++)
         one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), buf_view(&b));
@@ -950,10 +944,10 @@ static void a_stream_is_refused_if_nobody_can_give_way_or_its_number_is_taken(vo
     const uint64_t late = one_accept(&o, 3);
     assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_ABORT)->stream == late);
     assert_true(o.g->streams.count == 1 + GOSSIP_STREAMS_MAX &&
-                counter_get(&o.stats.streams_refused) == 2);
+                counter_get(&o.stats.streams_rejected) == 2);
 }
 
-static void a_message_may_outlive_its_member_and_the_mesh(void **state)
+static void message_may_outlive_member_and_instance(void **state)
 {
     (void)state;
     const struct str sil = STR("sil");
@@ -961,10 +955,10 @@ static void a_message_may_outlive_its_member_and_the_mesh(void **state)
     config.tcp_timeout_ms = 60000;
     one_free(&o);
     one_new_with(&o, &config);
-    one_crowd(&o, 0, 2, false);
+    one_add_members(&o, 0, 2, false);
     one_command(&o, GOSSIP_BROADCAST, sil, (struct str){ (char[1000]){ 0 }, 1000 });
-    one_accuse(&o, MSG_DEAD, "n0", "n0", 1);
-    one_accuse(&o, MSG_DEAD, "n1", "n1", 1);
+    one_failure(&o, MSG_DEAD, "n0", "n0", 1);
+    one_failure(&o, MSG_DEAD, "n1", "n1", 1);
     one_pass(&o, GOSSIP_TO_DEAD_MS + 5000);
     assert_int_equal(gossip_nodes_count(o.g), 1);
     one_stream(&o, GOSSIP_STREAM_CLOSED, 1, STR("reset"));
@@ -972,11 +966,11 @@ static void a_message_may_outlive_its_member_and_the_mesh(void **state)
                 counter_get(stats_by_key(o.stats.oversized_failed, sil)) == 0);
 }
 
-static void events_of_streams_that_are_no_more_change_nothing(void **state)
+static void events_for_closed_streams_are_ignored(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    one_failure(&o, MSG_DEAD, "a", "b", 1);
     const uint64_t id = join();
     one_stream(&o, GOSSIP_STREAM_BYTES, id, STR_EMPTY);
     one_stream(&o, GOSSIP_STREAM_CLOSED, id, STR_EMPTY);
@@ -987,7 +981,7 @@ static void events_of_streams_that_are_no_more_change_nothing(void **state)
     }
 }
 
-static void two_hundred_bytes_of_a_remote_error_are_told(void **state)
+static void remote_error_is_truncated_to_200_bytes(void **state)
 {
     (void)state;
     char text[201];
@@ -997,7 +991,7 @@ static void two_hundred_bytes_of_a_remote_error_are_told(void **state)
     assert_int_equal(one_effect(&o, GOSSIP_JOINED)->bytes.n, strlen("remote error: ") + 200);
 }
 
-static void a_ping_without_a_name_is_answered_and_an_empty_message_is_none(void **state)
+static void nameless_ping_is_acked_and_empty_message_dropped(void **state)
 {
     (void)state;
     msg_ping_encode(&b, &(struct msg_ping){ .seq = 1 });
@@ -1012,14 +1006,13 @@ static void a_ping_without_a_name_is_answered_and_an_empty_message_is_none(void 
     }
 }
 
-static void a_comparison_passes_over_suspects_and_is_kept_from_a_member_only_by_a_push_pull_with_it(
-    void **state)
+static void compare_skips_suspects_and_active_push_pulls(void **state)
 {
     (void)state;
     one_no_probes(&o);
     one_alive(&o, "a", 3, 1);
     one_alive(&o, "suspect", 4, 1);
-    one_accuse(&o, MSG_SUSPECT, "suspect", "a", 1);
+    one_failure(&o, MSG_SUSPECT, "suspect", "a", 1);
     (void)dial_for(GOSSIP_JOIN, 1);
     one_command(&o, GOSSIP_BROADCAST, STR("sil"), (struct str){ (char[1000]){ 0 }, 1000 });
     const uint64_t id = dial_for(GOSSIP_COMPARE, 0);
@@ -1031,16 +1024,15 @@ static void a_comparison_passes_over_suspects_and_is_kept_from_a_member_only_by_
     put_push_pull(&b, false, NULL, 0, STR_EMPTY);
     one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
     assert_true(o.out.count == 1 &&
-                one_effect(&o, GOSSIP_CLOSE)->stream == id); /* nobody waits for it */
+                one_effect(&o, GOSSIP_CLOSE)->stream == id); /* No result is reported. */
 }
 
-static void push_pulls_of_the_interval_and_with_who_is_back_are_no_joins_and_nobody_waits_for_them(
-    void **state)
+static void periodic_and_resync_push_pulls_report_no_result(void **state)
 {
     (void)state;
     one_no_probes(&o);
     one_tocsin(&o, "a", 2);
-    one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
+    one_failure(&o, MSG_SUSPECT, "a", "b", 1);
     one_alive(&o, "a", 2, 2);
     for (int i = 0; i < 2; i++) {
         while (!one_effect(&o, GOSSIP_DIAL))
@@ -1051,7 +1043,7 @@ static void push_pulls_of_the_interval_and_with_who_is_back_are_no_joins_and_nob
     }
 }
 
-static void an_interval_of_zero_means_no_push_pulls(void **state)
+static void zero_interval_disables_push_pulls(void **state)
 {
     (void)state;
     for (int64_t interval_ms = 0; interval_ms < 2; interval_ms++) {
@@ -1065,7 +1057,7 @@ static void an_interval_of_zero_means_no_push_pulls(void **state)
     }
 }
 
-static void a_new_keyring_takes_the_place_of_the_old_one(void **state)
+static void new_keyring_replaces_old_one(void **state)
 {
     (void)state;
     const struct str keys[] = { STR("0123456789abcdef"), STR("fedcba9876543210") };
@@ -1089,53 +1081,53 @@ static void a_new_keyring_takes_the_place_of_the_old_one(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        T(a_request_is_answered_with_the_list_as_it_was_before_the_merge),
-        T(an_answer_leaves_out_what_the_request_had),
-        T(own_keys_are_asked_for_only_if_the_request_has_some),
-        T(our_request_carries_own_keys_only_toward_a_tocsin),
-        T(a_join_merges_the_answer_and_succeeds),
+        T(response_has_node_list_from_before_merge),
+        T(response_omits_records_present_in_request),
+        T(response_has_own_keys_only_if_request_does),
+        T(request_has_own_keys_only_for_tocsin_peer),
+        T(join_merges_response_and_succeeds),
         T(joins_fail_with_a_reason),
-        T(who_refused_before_it_failed_has_ended),
-        T(who_lives_after_it_refused_may_pause_again),
-        T(other_ends_of_a_stream_prove_nothing),
-        T(comparison_asks_every_upstream_member_and_two_tocsin_ones),
-        T(comparison_under_way_is_not_begun_again),
+        T(refused_connection_marks_peer_as_exited),
+        T(alive_after_refused_connection_clears_exit_mark),
+        T(other_stream_errors_do_not_mark_exit),
+        T(compare_contacts_all_upstream_and_two_tocsin_peers),
+        T(compare_in_progress_is_not_restarted),
         T(versions_without_a_common_range_merge_nothing),
-        T(dead_nodes_without_a_version_refuse_the_merge_too),
-        T(outer_layers_that_cannot_be_read_are_answered_with_err),
-        T(bad_content_is_closed_without_an_answer),
-        T(sizes_that_cannot_be_are_refused_before_they_arrive),
+        T(dead_node_without_version_rejects_merge),
+        T(outer_layer_error_gets_error_response),
+        T(invalid_content_is_closed_without_response),
+        T(invalid_sizes_are_rejected_from_header),
         T(an_empty_compressed_body_does_no_harm),
-        T(a_few_bytes_that_become_many_do_not_hold_up_the_others),
-        T(tcp_pings_are_answered_for_our_name_only),
+        T(large_decompression_does_not_block_other_streams),
+        T(tcp_ping_is_acked_only_for_own_name),
         T(user_messages_by_tcp_are_delivered),
         T(accepted_streams_are_bounded_in_number_and_time),
-        T(all_streams_together_hold_bounded_memory),
-        T(a_state_that_comes_too_late_is_dropped),
-        T(push_pulls_come_in_their_interval),
-        T(a_node_that_was_lost_is_asked_for_its_state_when_it_is_back),
-        T(each_phase_of_a_push_pull_has_the_whole_timeout_and_takes_only_its_own_event),
-        T(a_comparison_with_a_tag_is_over_with_the_last_of_its_streams),
-        T(lists_are_sent_whole_and_the_dead_in_them_only_suspected),
-        T(what_anybody_speaks_must_be_understood_by_all_that_live),
-        T(a_state_that_nears_upstreams_limit_is_told_once_and_one_beyond_it_each_time),
-        T(push_pulls_are_rarer_by_one_interval_for_each_doubling_beyond_32_nodes),
-        T(the_oldest_silent_stream_of_the_host_with_most_gives_way_and_one_place_is_left_to_others),
-        T(a_message_is_read_byte_by_byte_through_every_layer),
-        T(a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if_that_is_an_outer_one),
-        T(the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not),
-        T(a_step_inflates_one_slice_of_all_streams_and_only_an_error_ends_that),
-        T(a_stream_that_ends_while_it_is_inflated_leaves_no_timer),
-        T(the_stream_is_cut_whose_bytes_pass_the_bound_of_all_as_they_come_or_are_inflated),
-        T(a_stream_is_refused_if_nobody_can_give_way_or_its_number_is_taken),
-        T(a_message_may_outlive_its_member_and_the_mesh),
-        T(events_of_streams_that_are_no_more_change_nothing),
-        T(two_hundred_bytes_of_a_remote_error_are_told),
-        T(a_ping_without_a_name_is_answered_and_an_empty_message_is_none),
-        T(a_comparison_passes_over_suspects_and_is_kept_from_a_member_only_by_a_push_pull_with_it),
-        T(push_pulls_of_the_interval_and_with_who_is_back_are_no_joins_and_nobody_waits_for_them),
-        T(an_interval_of_zero_means_no_push_pulls),
-        T(a_new_keyring_takes_the_place_of_the_old_one),
+        T(total_stream_memory_is_bounded),
+        T(late_state_is_dropped),
+        T(push_pulls_follow_their_interval),
+        T(recovered_node_triggers_push_pull),
+        T(push_pull_phase_has_full_timeout_and_own_event),
+        T(tagged_compare_ends_with_last_stream),
+        T(full_list_is_sent_and_dead_entries_are_suspected),
+        T(versions_in_use_must_suit_all_live_nodes),
+        T(large_state_warns_once_and_oversized_state_always),
+        T(push_pull_interval_scales_above_32_nodes),
+        T(eviction_picks_oldest_idle_stream_of_busiest_host),
+        T(message_is_decoded_bytewise_through_all_layers),
+        T(decode_errors_are_counted_and_reported_by_layer),
+        T(maximum_sizes_wait_but_truncated_content_fails),
+        T(step_decompresses_one_slice_across_streams),
+        T(stream_ending_during_decompression_leaves_no_timer),
+        T(stream_exceeding_total_byte_limit_is_aborted),
+        T(stream_is_rejected_if_full_or_id_is_in_use),
+        T(message_may_outlive_member_and_instance),
+        T(events_for_closed_streams_are_ignored),
+        T(remote_error_is_truncated_to_200_bytes),
+        T(nameless_ping_is_acked_and_empty_message_dropped),
+        T(compare_skips_suspects_and_active_push_pulls),
+        T(periodic_and_resync_push_pulls_report_no_result),
+        T(zero_interval_disables_push_pulls),
+        T(new_keyring_replaces_old_one),
     };
     crypto_init();
     int failed = cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,3 +1,4 @@
+/* Checks that a gossip instance does not allocate memory in steady state. */
 #include "unit/gossip/one_node.h"
 
 #include "lib/alloc_count.h"
@@ -10,8 +11,8 @@ static void raw_step(const struct gossip_event *ev)
     gossip_step(o.g, o.now, ev, &o.out);
 }
 
-/* A second in the life of a member: ticks, a probe with its ack, pings of others, a message. */
-static void live_a_second(struct str ping, struct str user)
+/* Simulates one second: ticks, a probe with its ack, pings from peers and a user message. */
+static void simulate_second(struct str ping, struct str user)
 {
     for (unsigned i = 0; i < 20; i++) {
         struct gossip_event ev = { .kind = GOSSIP_TIMER };
@@ -35,7 +36,7 @@ static void live_a_second(struct str ping, struct str user)
     }
 }
 
-static void a_warm_node_asks_for_no_memory(void **state)
+static void steady_state_does_not_allocate(void **state)
 {
     (void)state;
     struct buf ping = { 0 }, user = { 0 }, plain = { 0 };
@@ -54,10 +55,10 @@ static void a_warm_node_asks_for_no_memory(void **state)
         STR("xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"));
     packet_seal(&o.seal, &o.scratch, &user, buf_view(&plain), true);
     for (unsigned i = 0; i < 20; i++)
-        live_a_second(buf_view(&ping), buf_view(&user));
+        simulate_second(buf_view(&ping), buf_view(&user));
     uint64_t before = alloc_count();
     for (unsigned i = 0; i < 30; i++)
-        live_a_second(buf_view(&ping), buf_view(&user));
+        simulate_second(buf_view(&ping), buf_view(&user));
     assert_int_equal(alloc_count() - before, 0);
     assert_int_equal(gossip_members_count(o.g), 3);
     buf_deinit(&ping);
@@ -68,6 +69,6 @@ static void a_warm_node_asks_for_no_memory(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(a_warm_node_asks_for_no_memory) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(steady_state_does_not_allocate) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

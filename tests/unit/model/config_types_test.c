@@ -1,11 +1,12 @@
-/* The values of this folder that configurations hold, from YAML to what they do, as text. Results and errors are the peers'.
+/* Scenario driver for the configuration field types. The expected results and errors follow
+ * Prometheus and Alertmanager.
  *
- *     load YAML [--mode=classic|utf8] [--no-zones]     an object with a field for each type; says what it is dumped as
- *               [--no-env] [--line]                    without a config_env; with the line of its error
- *     within UNIX...                                   which of the loaded intervals contain each time
- *     relabel YAML LABELS... [--legacy]                a list of rules on each set
- *     matchers|matcher MODE TEXT...
- *     size TEXT..., duration TEXT... */
+ *     load YAML [--mode=classic|utf8] [--no-zones]   loads an object and prints its dump
+ *               [--no-env] [--line]                  omits the config_env; prints the error line
+ *     within UNIX...                                 lists the intervals that contain each time
+ *     relabel YAML LABELS... [--legacy]              applies the rules to each label set
+ *     matchers|matcher MODE TEXT...                  parses matchers
+ *     size TEXT..., duration TEXT...                 parses sizes or durations */
 #include "lib/memfs.h"
 #include "lib/scenario_bytes.h"
 #include "model/duration.h"

@@ -1,4 +1,5 @@
-/* Durations as text: both dialects, their errors, their printed forms. Go's side was compared with Go's time package. */
+/* Tests parsing, formatting and errors of Prometheus and Go durations. The Go cases were compared
+ * with Go's time package. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,7 +8,7 @@
 
 #include "model/duration.h"
 
-static void prometheus_texts_parse_and_print(void **state)
+static void prometheus_duration_round_trips(void **state)
 {
     (void)state;
     static const struct {
@@ -36,7 +37,7 @@ static void prometheus_texts_parse_and_print(void **state)
     }
 }
 
-static void prometheus_errors_name_the_text(void **state)
+static void prometheus_duration_error_quotes_input(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -62,7 +63,7 @@ static void prometheus_errors_name_the_text(void **state)
     }
 }
 
-static void a_sign_is_taken_where_it_is_allowed(void **state)
+static void signed_duration_accepts_minus(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -75,7 +76,7 @@ static void a_sign_is_taken_where_it_is_allowed(void **state)
     buf_deinit(&b);
 }
 
-static void go_texts_parse_and_print(void **state)
+static void go_duration_round_trips(void **state)
 {
     (void)state;
     static const struct {
@@ -108,7 +109,7 @@ static void go_texts_parse_and_print(void **state)
     }
 }
 
-static void go_errors_are_gos(void **state)
+static void go_duration_errors_match_go(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -127,7 +128,7 @@ static void go_errors_are_gos(void **state)
     }
 }
 
-static void flags_have_days_and_weeks(void **state)
+static void flag_duration_accepts_days_and_weeks(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -139,12 +140,12 @@ static void flags_have_days_and_weeks(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(prometheus_texts_parse_and_print),
-        cmocka_unit_test(prometheus_errors_name_the_text),
-        cmocka_unit_test(a_sign_is_taken_where_it_is_allowed),
-        cmocka_unit_test(go_texts_parse_and_print),
-        cmocka_unit_test(go_errors_are_gos),
-        cmocka_unit_test(flags_have_days_and_weeks),
+        cmocka_unit_test(prometheus_duration_round_trips),
+        cmocka_unit_test(prometheus_duration_error_quotes_input),
+        cmocka_unit_test(signed_duration_accepts_minus),
+        cmocka_unit_test(go_duration_round_trips),
+        cmocka_unit_test(go_duration_errors_match_go),
+        cmocka_unit_test(flag_duration_accepts_days_and_weeks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

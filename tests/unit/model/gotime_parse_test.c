@@ -1,9 +1,11 @@
-/* Layouts and zones, as text. The results are snapshots; those of well-formed input agree with Go 1.26.
+/* Scenario driver for time layouts and zones. The results are snapshots; those for well-formed
+ * input agree with Go 1.26.
  *
- *     zone RULE --types=NAME:OFFSET[:dst],... --times=UNIX:TYPE,... [--v1]     the zone from here on, made of TZif bytes
+ *     zone RULE --types=NAME:OFFSET[:dst],... --times=UNIX:TYPE,... [--v1]
+ *                            builds a TZif file and uses it as the zone for later steps
  *     format LAYOUT UNIX.NS[:OFFSET[:NAME]]...
  *     parse LAYOUT TEXT...
- *     changes FROM UNTIL     what holds at FROM, and each second before UNTIL at which that changes */
+ *     changes FROM UNTIL     prints the offset at FROM and every transition before UNTIL */
 #include "base/num.h"
 #include "lib/scenario_bytes.h"
 #include "model/gotime.h"
@@ -28,7 +30,7 @@ static int64_t cut_number(struct str *s, char separator)
     return v;
 }
 
-/* With one leap second and with the indicators, which are only to be skipped. */
+/* Writes one TZif data block, with a leap second and indicators that the parser must skip. */
 static void write_part(struct buf *out, bool wide)
 {
     struct buf times = { 0 }, time_types = { 0 }, types = { 0 }, names = { 0 };
@@ -99,7 +101,7 @@ static void parse(void)
         struct err err = { 0 };
         struct buf b = { 0 };
         char *exact = memcpy(test_malloc(text.n + 1), text.p, text.n);
-        exact[text.n] = '0'; /* what is read past the end makes a difference */
+        exact[text.n] = '0'; /* A read past the end would change the result. */
         if (go_time_parse(scenario_bytes(1), str_of(exact, text.n), &t, &err)) {
             go_time_format(&b, STR("2006-01-02 15:04:05.999999999 -07:00:00 MST"), &t);
         } else {
@@ -118,7 +120,7 @@ static struct str holding_at(int64_t unix_s)
                         o.dst ? " dst" : "");
 }
 
-/* Goes in fifty strides, and halves one in which something has changed. */
+/* Scans the range in fifty steps and bisects each step that contains a transition. */
 static void changes(void)
 {
     int64_t at = (int64_t)scenario_f64(scenario_word(1)),

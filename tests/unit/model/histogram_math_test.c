@@ -1,8 +1,11 @@
-/* Histograms and what becomes of them, as text. Results and errors are those of Prometheus 3.14, where no comment says otherwise.
+/* Scenario driver for native histograms. Results and errors are those of Prometheus 3.14 unless a
+ * comment notes a difference.
  *
- *     let NAME [LIKE] --schema --threshold --zero --count --sum --hint --bounds=1,2 --positive=OFFSET:LENGTH,.../COUNT,... --negative
+ *     let NAME [LIKE] --schema --threshold --zero --count --sum --hint --bounds=1,2
+ *                     --positive=OFFSET:LENGTH,.../COUNT,... --negative
  *
- * A result shows its buckets as INDEX:COUNT, without the empty ones. A verb with two operands takes the first with each other. */
+ * A result lists its non-empty buckets as INDEX:COUNT. A binary command combines its first operand
+ * with each of the others. */
 #include "lib/scenario.h"
 #include "model/histogram.h"
 
@@ -52,7 +55,8 @@ static void read_number(const char *option, double *v)
         *v = scenario_f64(scenario_option(option));
 }
 
-/* A copy of the one that word i names, or an empty one, with what the options say. */
+/* Returns a copy of the histogram that argument i names, or an empty one, with the options applied.
+ */
 static struct float_histogram operand(size_t i)
 {
     struct float_histogram h = { 0 };
@@ -104,7 +108,7 @@ static struct int_histogram ints_of(struct float_histogram h)
     return copy;
 }
 
-/* ---- showing ---- */
+/* ---- printing ---- */
 
 static void write_side(struct buf *b, const char *sign, const struct float_side *s, bool spans)
 {
@@ -137,7 +141,7 @@ static const char *shown(const struct float_histogram *h, bool spans)
     return arena_str_take(scenario_arena(), &b).p;
 }
 
-/* ---- verbs ---- */
+/* ---- commands ---- */
 
 static void let(void)
 {
@@ -161,7 +165,7 @@ static void combine(void)
     }
 }
 
-/* Of all operands, with compensation. */
+/* Sums all operands with Kahan compensation. */
 static void sum(void)
 {
     struct float_histogram h = operand(1), c;
@@ -190,8 +194,9 @@ static void scale(void)
     }
 }
 
-/* Both forms must come to the same. */
-static void say_both(const struct float_histogram *h, const struct int_histogram *ints, bool spans)
+/* Prints a result and checks that its integer and float forms agree. */
+static void print_both_forms(const struct float_histogram *h, const struct int_histogram *ints,
+                             bool spans)
 {
     struct float_histogram converted;
     float_histogram_from_int(scenario_arena(), ints, &converted);
@@ -205,7 +210,7 @@ static void compact(void)
     struct int_histogram ints = ints_of(h);
     float_histogram_compact(scenario_arena(), &h);
     int_histogram_compact(scenario_arena(), &ints);
-    say_both(&h, &ints, true);
+    print_both_forms(&h, &ints, true);
 }
 
 static void reduce(void)
@@ -215,12 +220,12 @@ static void reduce(void)
         struct int_histogram ints = ints_of(h);
         float_histogram_reduce(scenario_arena(), &h, (int32_t)scenario_f64(scenario_word(i)));
         int_histogram_reduce(scenario_arena(), &ints, h.schema);
-        say_both(&h, &ints, true);
+        print_both_forms(&h, &ints, true);
     }
 }
 
-/* Says those of the others of which it holds. */
-static void say_which(bool (*holds)(struct float_histogram a, struct float_histogram b))
+/* Prints the other operands for which the predicate holds against the first. */
+static void print_matching(bool (*holds)(struct float_histogram a, struct float_histogram b))
 {
     struct buf b = { 0 };
     for (size_t i = 2; scenario_word(i).n; i++)
@@ -246,12 +251,12 @@ static bool is_equal(struct float_histogram a, struct float_histogram b)
 
 static void reset_after(void)
 {
-    say_which(is_reset);
+    print_matching(is_reset);
 }
 
 static void equal(void)
 {
-    say_which(is_equal);
+    print_matching(is_equal);
 }
 
 static void check(void)
@@ -268,7 +273,7 @@ static void check(void)
     scenario_say("%s", ok ? "good" : err.text);
 }
 
-/* The text, the size, and the walks in both directions. */
+/* Prints the text form, the size and the buckets in both directions. */
 static void show(void)
 {
     const struct float_histogram h = operand(1);

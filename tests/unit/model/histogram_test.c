@@ -1,4 +1,5 @@
-/* Native histograms: bounds, walks, text, arithmetic, resets, checks. */
+/* Tests the bounds, iteration, text form, arithmetic, reset detection and validation of native
+ * histograms. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -28,7 +29,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* A side from (index, count) pairs, one span each. */
+/* Builds a side from (index, count) pairs, with one span per pair. */
 static struct float_side side(size_t n, const double pairs[][2])
 {
     struct histogram_span *spans = arena_alloc_array(&arena, n + 1, sizeof *spans);
@@ -55,7 +56,7 @@ static void text_is(const struct float_histogram *h, const char *want)
     buf_deinit(&b);
 }
 
-static void bounds_are_those_of_prometheus(void **state)
+static void bucket_bounds_match_prometheus(void **state)
 {
     (void)state;
     assert_true(histogram_bound(0, 0, NULL, 0) == 1);
@@ -63,7 +64,7 @@ static void bounds_are_those_of_prometheus(void **state)
     assert_true(histogram_bound(-4, 1, NULL, 0) == 65536);
     assert_true(histogram_bound(-4, -2, NULL, 0) == 0x1p-32);
     assert_true(histogram_bound(1, 1, NULL, 0) ==
-                1.414213562373095); /* not the nearest double of the root of 2 */
+                1.414213562373095); /* This is not the double that is nearest to sqrt(2). */
     assert_true(histogram_bound(8, -255, NULL, 0) == 0x1.00b1afa5abcbfp-1);
     assert_true(histogram_bound(0, 1024, NULL, 0) == DBL_MAX);
     assert_true(isinf(histogram_bound(0, 1025, NULL, 0)));
@@ -88,7 +89,7 @@ static struct float_histogram two_sided(void)
     };
 }
 
-static void walks_go_both_ways_and_mind_the_zero_bucket(void **state)
+static void iteration_in_both_directions_clips_at_zero_bucket(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided();
@@ -113,7 +114,7 @@ static void walks_go_both_ways_and_mind_the_zero_bucket(void **state)
     }
 }
 
-static void a_bucket_too_small_for_a_number_is_at_zero(void **state)
+static void underflowing_bucket_bound_is_zero(void **state)
 {
     (void)state;
     struct histogram_span span = { -5000, 1 };
@@ -157,7 +158,7 @@ static void equal_layouts_add_in_place(void **state)
     assert_true(float_histogram_eq(&h, &other));
 }
 
-static void other_layouts_and_schemas_meet_at_the_lower(void **state)
+static void different_layouts_add_at_lower_schema(void **state)
 {
     (void)state;
     struct float_histogram h = {
@@ -187,7 +188,8 @@ static void zero_thresholds_are_raised_past_populated_buckets(void **state)
     };
     assert_true(float_histogram_add(&arena, &h, &other, NULL));
     text_is(&h, "{count:17, sum:0, [-4,-2):4, [-1,1]:8, (1,2]:3, (2,4]:2}");
-    /* A bucket that is there but empty does not push the threshold. */
+
+    /* An empty bucket does not raise the threshold. */
     struct float_histogram empty = { .zero_threshold = 1e-3, .positive = SIDE({ 0, 0 }, { 1, 3 }) };
     struct float_histogram wide = { .zero_threshold = 0.6 };
     assert_true(float_histogram_add(&arena, &empty, &wide, NULL));
@@ -243,7 +245,7 @@ static void hints_are_joined(void **state)
     }
 }
 
-static void compensation_keeps_what_rounding_loses(void **state)
+static void kahan_sum_preserves_rounding_error(void **state)
 {
     (void)state;
     struct float_histogram h = { .zero_threshold = 0.001,
@@ -338,7 +340,7 @@ static bool is_reset(struct float_histogram cur, struct float_histogram prev)
     return float_histogram_is_reset(&arena, &cur, &prev);
 }
 
-static void resets_are_seen(void **state)
+static void counter_resets_are_detected(void **state)
 {
     (void)state;
     struct float_histogram base = {
@@ -360,7 +362,7 @@ static void resets_are_seen(void **state)
     with_empty.positive = SIDE({ 1, 4 }, { 2, 0 });
     with_empty.count = 5;
     cur.positive = SIDE({ 1, 4 });
-    assert_false(is_reset(cur, with_empty)); /* an empty one may go */
+    assert_false(is_reset(cur, with_empty)); /* An empty bucket may disappear. */
     cur = base;
     cur.schema = 1;
     assert_true(is_reset(cur, base));
@@ -371,7 +373,7 @@ static void resets_are_seen(void **state)
     cur = base;
     cur.zero_threshold = 1.5;
     cur.zero_count = 5;
-    assert_true(is_reset(cur, base)); /* cuts through (1,2] */
+    assert_true(is_reset(cur, base)); /* The threshold is inside (1,2]. */
     cur.zero_threshold = 2;
     cur.positive = SIDE({ 2, 5 });
     assert_false(is_reset(cur, base));
@@ -400,53 +402,54 @@ static void resets_of_custom_buckets_compare_common_bounds(void **state)
     assert_true(is_reset(cur, exponential));
 }
 
-static void check_refuses(struct float_histogram h, const char *want)
+static void assert_rejected(struct float_histogram h, const char *want)
 {
     struct err err = { 0 };
     assert_false(float_histogram_check(&h, &err));
     assert_string_equal(err.text, want);
 }
 
-static void outside_data_is_checked(void **state)
+static void invalid_histograms_are_rejected(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided();
     struct err err = { 0 };
     assert_true(float_histogram_check(&h, &err));
     h.positive.buckets_count = 2;
-    check_refuses(h, "positive side: spans need 3 buckets, have 2 buckets: histogram spans specify "
-                     "different number "
-                     "of buckets than provided");
+    assert_rejected(h,
+                    "positive side: spans need 3 buckets, have 2 buckets: histogram spans specify "
+                    "different number "
+                    "of buckets than provided");
     h = two_sided();
     h.negative.buckets[1] = -1;
-    check_refuses(
+    assert_rejected(
         h,
         "negative side: bucket number 2 has observation count of -1: histogram has a bucket whose "
         "observation count is negative");
     h = two_sided();
     h.schema = 9;
-    check_refuses(h, "histogram has an invalid schema, which must be between -4 and 8 for "
-                     "exponential buckets, or -53 "
-                     "for custom buckets, got schema 9");
+    assert_rejected(h, "histogram has an invalid schema, which must be between -4 and 8 for "
+                       "exponential buckets, or -53 "
+                       "for custom buckets, got schema 9");
     const double falling[] = { 2, 1 };
     h = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM,
                                   .custom_values = falling,
                                   .custom_values_count = 2 };
-    check_refuses(h, "custom buckets: previous bound is 2.000000 and current is 1.000000: "
-                     "histogram custom bounds must "
-                     "be in strictly increasing order");
+    assert_rejected(h, "custom buckets: previous bound is 2.000000 and current is 1.000000: "
+                       "histogram custom bounds must "
+                       "be in strictly increasing order");
     const double none[] = { normal_nan() }, lowest[] = { -INFINITY, 1 };
     h.custom_values = lowest;
     assert_true(float_histogram_check(&h, &err));
     h = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM,
                                   .custom_values = none,
                                   .custom_values_count = 1 };
-    check_refuses(h, "custom buckets: histogram custom bounds must not be NaN");
-    check_refuses((struct float_histogram){ .count = -1 },
-                  "observation count is  -1: histogram's observation count is negative");
-    check_refuses((struct float_histogram){ .zero_count = -1 },
-                  "zero bucket has observation count of -1: histogram has a bucket whose "
-                  "observation count is negative");
+    assert_rejected(h, "custom buckets: histogram custom bounds must not be NaN");
+    assert_rejected((struct float_histogram){ .count = -1 },
+                    "observation count is  -1: histogram's observation count is negative");
+    assert_rejected((struct float_histogram){ .zero_count = -1 },
+                    "zero bucket has observation count of -1: histogram has a bucket whose "
+                    "observation count is negative");
     int64_t deltas[] = { 2, -1 };
     struct histogram_span span = { 0, 2 };
     struct int_histogram ints = { .count = 4, .positive = { &span, 1, deltas, 2 } };
@@ -459,7 +462,7 @@ static void outside_data_is_checked(void **state)
     assert_true(int_histogram_check(&ints, &err));
 }
 
-static void a_stale_marker_is_a_sum(void **state)
+static void stale_marker_is_stored_in_sum(void **state)
 {
     (void)state;
     struct float_histogram h = { .sum = stale_nan() };
@@ -468,14 +471,14 @@ static void a_stale_marker_is_a_sum(void **state)
     assert_false(float_histogram_is_stale(&h));
 }
 
-static void size_counts_what_upstream_counts(void **state)
+static void size_matches_prometheus(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided();
     assert_int_equal(float_histogram_size(&h), 168 + 8 * (3 + 3 + 2 + 2));
 }
 
-static void a_threshold_that_is_no_number_is_left_as_it_is(void **state)
+static void nan_threshold_is_left_unchanged(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided(), damaged = { .zero_threshold = NAN, .zero_count = 1 };
@@ -485,7 +488,7 @@ static void a_threshold_that_is_no_number_is_left_as_it_is(void **state)
     assert_true(isnan(damaged.zero_threshold) && damaged.zero_count == 4);
 }
 
-static void a_walk_ends_with_the_spans_or_the_buckets_whichever_are_fewer(void **state)
+static void iteration_stops_at_shorter_of_spans_and_buckets(void **state)
 {
     (void)state;
     for (size_t buckets = 1; buckets <= 3; buckets += 2)
@@ -504,7 +507,7 @@ static void a_walk_ends_with_the_spans_or_the_buckets_whichever_are_fewer(void *
         }
 }
 
-static void a_copy_shares_no_array(void **state)
+static void copy_shares_no_arrays(void **state)
 {
     (void)state;
     struct float_histogram h = two_sided(), copy;
@@ -519,27 +522,27 @@ static void a_copy_shares_no_array(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(bounds_are_those_of_prometheus),
-        cmocka_unit_test(walks_go_both_ways_and_mind_the_zero_bucket),
-        cmocka_unit_test(a_bucket_too_small_for_a_number_is_at_zero),
+        cmocka_unit_test(bucket_bounds_match_prometheus),
+        cmocka_unit_test(iteration_in_both_directions_clips_at_zero_bucket),
+        cmocka_unit_test(underflowing_bucket_bound_is_zero),
         cmocka_unit_test(text_shows_populated_buckets),
         cmocka_unit_test(equal_layouts_add_in_place),
-        cmocka_unit_test(other_layouts_and_schemas_meet_at_the_lower),
+        cmocka_unit_test(different_layouts_add_at_lower_schema),
         cmocka_unit_test(zero_thresholds_are_raised_past_populated_buckets),
         cmocka_unit_test(custom_bounds_are_intersected),
         cmocka_unit_test(hints_are_joined),
-        cmocka_unit_test(compensation_keeps_what_rounding_loses),
+        cmocka_unit_test(kahan_sum_preserves_rounding_error),
         cmocka_unit_test(scaling_by_a_negative_number_makes_a_gauge),
         cmocka_unit_test(compacting_drops_empty_buckets_and_joins_spans),
         cmocka_unit_test(int_and_float_forms_reduce_alike),
-        cmocka_unit_test(resets_are_seen),
+        cmocka_unit_test(counter_resets_are_detected),
         cmocka_unit_test(resets_of_custom_buckets_compare_common_bounds),
-        cmocka_unit_test(outside_data_is_checked),
-        cmocka_unit_test(a_stale_marker_is_a_sum),
-        cmocka_unit_test(size_counts_what_upstream_counts),
-        cmocka_unit_test(a_threshold_that_is_no_number_is_left_as_it_is),
-        cmocka_unit_test(a_walk_ends_with_the_spans_or_the_buckets_whichever_are_fewer),
-        cmocka_unit_test(a_copy_shares_no_array),
+        cmocka_unit_test(invalid_histograms_are_rejected),
+        cmocka_unit_test(stale_marker_is_stored_in_sum),
+        cmocka_unit_test(size_matches_prometheus),
+        cmocka_unit_test(nan_threshold_is_left_unchanged),
+        cmocka_unit_test(iteration_stops_at_shorter_of_spans_and_buckets),
+        cmocka_unit_test(copy_shares_no_arrays),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -1,4 +1,4 @@
-/* Label sets: normal form, order, hashes, text. */
+/* Tests the normalization, ordering, hashing and encoding of label sets. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -45,7 +45,7 @@ static void large_sets_sort_as_small_ones(void **state)
     struct labels ls = labels_normalize(v, N);
     for (size_t i = 1; i < ls.n; i++)
         assert_true(str_cmp(ls.v[i - 1].name, ls.v[i].name) < 0);
-    for (size_t i = 0; i < N; i++) { /* the last of each name decides */
+    for (size_t i = 0; i < N; i++) { /* The last value of each name is kept. */
         bool last = true;
         for (size_t k = i + 1; k < N; k++)
             last = last && !str_eq(copy[k].name, copy[i].name);
@@ -70,7 +70,7 @@ static void order_puts_fewer_labels_first(void **state)
     assert_true(labels_cmp_prometheus((struct labels){ e, 1 }, lb) < 0);
 }
 
-static void hashes_are_those_of_upstream(void **state)
+static void hashes_match_upstream(void **state)
 {
     (void)state;
     struct label v[] = { L("a", "b") };
@@ -83,7 +83,7 @@ static void hashes_are_those_of_upstream(void **state)
     buf_deinit(&b);
 }
 
-static void copies_do_not_share(void **state)
+static void copies_share_no_memory(void **state)
 {
     (void)state;
     char value[] = "one";
@@ -130,7 +130,7 @@ static void json_is_an_object_of_strings(void **state)
     buf_deinit(&b);
 }
 
-static void names_follow_both_schemes(void **state)
+static void classic_and_utf8_names_are_validated(void **state)
 {
     (void)state;
     assert_true(label_name_is_classic(STR("_a9")));
@@ -154,7 +154,9 @@ static void sets_of_every_size_keep_the_last_value_of_each_name(void **state)
         struct label v[64];
         struct str want[20] = { 0 };
         size_t n = round / 4, swap = (size_t)rng_below(&rng, 64), kept = 0;
-        for (size_t i = 0; i < n; i++) { /* at random, in order, and in order but for one */
+
+        /* The input is random, sorted, or sorted except for one label. */
+        for (size_t i = 0; i < n; i++) {
             size_t name = round % 4 < 2 || (round % 4 == 3 && i == swap % n)
                               ? (size_t)rng_below(&rng, 20)
                               : i * 20 / n;
@@ -181,7 +183,7 @@ static void both_orders_are_total(void **state)
     static const struct {
         struct label v[2];
         size_t n;
-        int rank; /* in Alertmanager's order; the rows are in Prometheus's */
+        int rank; /* The rank in Alertmanager's order. The table is in Prometheus's order. */
     } rows[] = {
         { { L("", "") }, 0, 0 },
         { { L("a", "1") }, 1, 3 },
@@ -213,7 +215,7 @@ static void protobuf_has_a_message_for_each_label(void **state)
     buf_deinit(&b);
 }
 
-static void json_is_read_into_normal_form_up_to_a_bound(void **state)
+static void json_input_is_normalized_and_limited(void **state)
 {
     (void)state;
     struct arena a;
@@ -246,15 +248,15 @@ int main(void)
         cmocka_unit_test(normal_form_is_sorted_unique_and_without_empty_values),
         cmocka_unit_test(large_sets_sort_as_small_ones),
         cmocka_unit_test(order_puts_fewer_labels_first),
-        cmocka_unit_test(hashes_are_those_of_upstream),
-        cmocka_unit_test(copies_do_not_share),
+        cmocka_unit_test(hashes_match_upstream),
+        cmocka_unit_test(copies_share_no_memory),
         cmocka_unit_test(text_quotes_values_and_odd_names),
         cmocka_unit_test(json_is_an_object_of_strings),
-        cmocka_unit_test(names_follow_both_schemes),
+        cmocka_unit_test(classic_and_utf8_names_are_validated),
         cmocka_unit_test(sets_of_every_size_keep_the_last_value_of_each_name),
         cmocka_unit_test(both_orders_are_total),
         cmocka_unit_test(protobuf_has_a_message_for_each_label),
-        cmocka_unit_test(json_is_read_into_normal_form_up_to_a_bound),
+        cmocka_unit_test(json_input_is_normalized_and_limited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* The classic matcher parser: forgiving about quotes and braces, strict about names. */
+/* Tests the classic matcher parser, which is lenient about quotes and braces but strict about
+ * names. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,7 +8,7 @@
 
 #include "model/matcher.h"
 
-/* The list as it prints, or the error. */
+/* Checks the printed form of the parsed list, or the error message. */
 static void outcome_is(const char *text, size_t n, const char *want)
 {
     struct arena a;
@@ -26,7 +27,7 @@ static void outcome_is(const char *text, size_t n, const char *want)
 }
 #define OUTCOME(text, want) outcome_is(text, sizeof(text) - 1, want)
 
-static void braces_are_optional_each(void **state)
+static void each_brace_is_optional(void **state)
 {
     (void)state;
     OUTCOME("", "{}");
@@ -38,7 +39,7 @@ static void braces_are_optional_each(void **state)
     OUTCOME(",a=b", "bad matcher format: ");
 }
 
-static void the_first_operator_that_fits_wins(void **state)
+static void first_matching_operator_is_used(void **state)
 {
     (void)state;
     OUTCOME("a==b", "{a=\"=b\"}");
@@ -52,7 +53,7 @@ static void the_first_operator_that_fits_wins(void **state)
     OUTCOME("a=~(", "error parsing regexp: missing closing ): `^(?:()$`");
 }
 
-static void quotes_protect_commas(void **state)
+static void quoted_comma_does_not_split_list(void **state)
 {
     (void)state;
     OUTCOME("a=\"b,c\",d=e", "{a=\"b,c\",d=\"e\"}");
@@ -60,7 +61,7 @@ static void quotes_protect_commas(void **state)
     OUTCOME("a=b\\,c=d", "{a=\"b\\\\\",c=\"d\"}");
 }
 
-static void escapes_are_few(void **state)
+static void only_three_escapes_are_decoded(void **state)
 {
     (void)state;
     OUTCOME("a=\\n\\\"\\\\\\x\\", "{a=\"\\n\\\"\\\\\\\\x\\\\\"}");
@@ -71,7 +72,7 @@ static void escapes_are_few(void **state)
     OUTCOME("a=\xFF", "{a=\"\xEF\xBF\xBD\"}");
 }
 
-static void a_single_matcher_minds_utf8(void **state)
+static void single_matcher_rejects_invalid_utf8(void **state)
 {
     (void)state;
     struct arena a;
@@ -88,11 +89,11 @@ static void a_single_matcher_minds_utf8(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(braces_are_optional_each),
-        cmocka_unit_test(the_first_operator_that_fits_wins),
-        cmocka_unit_test(quotes_protect_commas),
-        cmocka_unit_test(escapes_are_few),
-        cmocka_unit_test(a_single_matcher_minds_utf8),
+        cmocka_unit_test(each_brace_is_optional),
+        cmocka_unit_test(first_matching_operator_is_used),
+        cmocka_unit_test(quoted_comma_does_not_split_list),
+        cmocka_unit_test(only_three_escapes_are_decoded),
+        cmocka_unit_test(single_matcher_rejects_invalid_utf8),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

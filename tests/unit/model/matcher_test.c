@@ -1,4 +1,4 @@
-/* Matchers: what they match, how they print, which parser decides, what lists own. */
+/* Tests matching, printing, parser selection and the ownership of matcher lists. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -46,7 +46,7 @@ static void error_is(enum matcher_mode mode, const char *text, const char *want)
     assert_int_equal(ms.n, 0);
 }
 
-static void a_missing_label_is_the_empty_value(void **state)
+static void missing_label_matches_empty_value(void **state)
 {
     (void)state;
     struct label v[] = { { STR_INIT("a"), STR_INIT("xy") } };
@@ -67,7 +67,7 @@ static void a_missing_label_is_the_empty_value(void **state)
     }
 }
 
-static void a_dot_does_not_match_a_newline(void **state)
+static void regex_dot_does_not_match_newline(void **state)
 {
     (void)state;
     struct matchers ms = parse(MATCHER_UTF8, "a=~\".*\"", NULL);
@@ -87,7 +87,7 @@ static void names_with_reserved_runes_are_printed_quoted(void **state)
     matchers_deinit(&ms);
 }
 
-static void the_classic_result_wins_with_a_notice(void **state)
+static void fallback_uses_classic_result_with_notice(void **state)
 {
     (void)state;
     struct matcher_notice notice;
@@ -106,16 +106,16 @@ static void the_classic_result_wins_with_a_notice(void **state)
     matchers_deinit(&ms);
 }
 
-static void a_failing_list_holds_no_regex(void **state)
+static void failed_parse_retains_no_regex(void **state)
 {
-    (void)state; /* leaks would be the sanitizer's to report */
+    (void)state; /* The leak sanitizer performs the check. */
     error_is(MATCHER_UTF8, "a=~\"x|.y\",b=~\"(\"",
              "failed to create matcher: error parsing regexp: missing closing ): `^(?:()$`");
     error_is(MATCHER_CLASSIC, "a=~\"x|.y\",b", "bad matcher format: b");
     error_is(MATCHER_FALLBACK, "a=~\"x|.y\",b", "bad matcher format: b");
 }
 
-static void a_copy_outlives_its_source(void **state)
+static void copy_outlives_source(void **state)
 {
     (void)state;
     struct matchers ms = parse(MATCHER_UTF8, "b=~\"x.*|y.*\",a!=c", NULL);
@@ -142,7 +142,7 @@ static void order_is_name_value_operator(void **state)
     matchers_deinit(&ms);
 }
 
-static void sets_are_equal_in_order_operator_name_and_value(void **state)
+static void list_equality_compares_order_operator_name_value(void **state)
 {
     (void)state;
     struct matcher v[] = { { .op = MATCH_EQ, .name = STR("a"), .value = STR("1") },
@@ -160,7 +160,7 @@ static void sets_are_equal_in_order_operator_name_and_value(void **state)
     }
 }
 
-static void a_list_past_its_share_of_steps_matches_by_no_operator(void **state)
+static void list_over_step_budget_never_matches(void **state)
 {
     (void)state;
     const struct label l = { STR("a"), STR("abc") };
@@ -194,7 +194,7 @@ static void json_has_two_flags_for_the_operator(void **state)
     matchers_deinit(&ms);
 }
 
-static void a_message_is_read_back_and_its_dot_matches_a_newline(void **state)
+static void protobuf_round_trips_and_dot_matches_newline(void **state)
 {
     (void)state;
     struct matchers ms = parse(MATCHER_UTF8, "a=.,a!=.,a=~.,a!~.", NULL);
@@ -222,7 +222,7 @@ static void a_message_is_read_back_and_its_dot_matches_a_newline(void **state)
     matchers_deinit(&ms);
 }
 
-static void a_notice_is_of_the_last_text_alone(void **state)
+static void notice_is_reset_by_each_parse(void **state)
 {
     (void)state;
     struct matcher_notice notice = { .disagreement = true, .classic_used = true };
@@ -234,18 +234,18 @@ static void a_notice_is_of_the_last_text_alone(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sets_are_equal_in_order_operator_name_and_value),
-        cmocka_unit_test(a_missing_label_is_the_empty_value),
-        cmocka_unit_test(a_dot_does_not_match_a_newline),
+        cmocka_unit_test(list_equality_compares_order_operator_name_value),
+        cmocka_unit_test(missing_label_matches_empty_value),
+        cmocka_unit_test(regex_dot_does_not_match_newline),
         cmocka_unit_test(names_with_reserved_runes_are_printed_quoted),
-        cmocka_unit_test(the_classic_result_wins_with_a_notice),
-        cmocka_unit_test(a_failing_list_holds_no_regex),
-        cmocka_unit_test(a_copy_outlives_its_source),
+        cmocka_unit_test(fallback_uses_classic_result_with_notice),
+        cmocka_unit_test(failed_parse_retains_no_regex),
+        cmocka_unit_test(copy_outlives_source),
         cmocka_unit_test(order_is_name_value_operator),
-        cmocka_unit_test(a_list_past_its_share_of_steps_matches_by_no_operator),
+        cmocka_unit_test(list_over_step_budget_never_matches),
         cmocka_unit_test(json_has_two_flags_for_the_operator),
-        cmocka_unit_test(a_message_is_read_back_and_its_dot_matches_a_newline),
-        cmocka_unit_test(a_notice_is_of_the_last_text_alone),
+        cmocka_unit_test(protobuf_round_trips_and_dot_matches_newline),
+        cmocka_unit_test(notice_is_reset_by_each_parse),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -1,4 +1,4 @@
-/* The UTF-8 matcher parser: positions and words of its errors, quoting, braces. */
+/* Tests the UTF-8 matcher parser: quoting, braces, and the positions and wording of errors. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -36,7 +36,7 @@ static void printed_is(const char *text, const char *want)
     arena_deinit(&a);
 }
 
-static void good_lists_are_taken(void **state)
+static void valid_lists_are_accepted(void **state)
 {
     (void)state;
     printed_is("", "{}");
@@ -47,14 +47,15 @@ static void good_lists_are_taken(void **state)
                "{\xC3\xA9=\"\xC3\xA9\"}"); /* an em space ends the value */
 }
 
-static void errors_say_where_and_what(void **state)
+static void errors_include_position_and_cause(void **state)
 {
     (void)state;
     error_is("=", "0:1: unexpected =: expected label name");
     error_is("a", "end of input: expected an operator such as '=', '!=', '=~' or '!~'");
     error_is("a b", "2:3: unexpected b: expected an operator such as '=', '!=', '=~' or '!~'");
-    error_is("\xC3\xA9=\xC3\xA9 x",
-             "4:5: unexpected x: expected a comma or close brace"); /* columns are runes */
+
+    /* Columns count characters, not bytes. */
+    error_is("\xC3\xA9=\xC3\xA9 x", "4:5: unexpected x: expected a comma or close brace");
     error_is("a=b,=", "4:5: unexpected =: expected a matcher or close brace after comma");
     error_is("a!b",
              "1:2: !: expected one of '=~': expected an operator such as '=', '!=', '=~' or '!~'");
@@ -70,7 +71,7 @@ static void errors_say_where_and_what(void **state)
     error_is("{", "0:1: end of input: expected close brace");
 }
 
-static void a_single_matcher_is_one(void **state)
+static void single_matcher_requires_exactly_one(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -92,9 +93,9 @@ static void a_single_matcher_is_one(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(good_lists_are_taken),
-        cmocka_unit_test(errors_say_where_and_what),
-        cmocka_unit_test(a_single_matcher_is_one),
+        cmocka_unit_test(valid_lists_are_accepted),
+        cmocka_unit_test(errors_include_position_and_cause),
+        cmocka_unit_test(single_matcher_requires_exactly_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

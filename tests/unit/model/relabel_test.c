@@ -1,4 +1,5 @@
-/* Relabeling: checks of rules, and what the recorded cases do not show: sharing, order, limits of names. */
+/* Tests rule validation, and behaviour that the recorded cases do not cover: memory sharing, order
+ * and limits on names. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -30,7 +31,7 @@ static const struct str one_source[] = { STR_INIT("a") };
 #define REPLACEMENT(text) .replacement = STR_INIT(text), .has_replacement = true
 #define TARGET(text)      .target_label = STR_INIT(text)
 
-static void bad_rules_are_refused_in_upstreams_words(void **state)
+static void invalid_rules_fail_with_prometheus_messages(void **state)
 {
     (void)state;
     static const struct {
@@ -117,7 +118,7 @@ static struct label input_v[] = { { STR_INIT("a"), STR_INIT("x") },
                                   { STR_INIT("c"), STR_INIT("x") } };
 static const struct labels input = { input_v, 2 };
 
-static void an_untouched_set_is_given_back_as_it_is(void **state)
+static void unchanged_set_is_returned_without_copy(void **state)
 {
     (void)state;
     bool kept;
@@ -126,10 +127,10 @@ static void an_untouched_set_is_given_back_as_it_is(void **state)
     assert_true(kept);
     assert_ptr_equal(out.v, input.v);
     out = apply((struct relabel_rule){ FROM_A, TARGET("c") }, NAMES_UTF8, input, &kept);
-    assert_ptr_equal(out.v, input.v); /* the same value again */
+    assert_ptr_equal(out.v, input.v); /* Setting the same value does not copy. */
 }
 
-static void the_input_is_never_written(void **state)
+static void input_is_not_modified(void **state)
 {
     (void)state;
     bool kept;
@@ -143,7 +144,7 @@ static void the_input_is_never_written(void **state)
     text_is(input, "{a=\"x\", c=\"x\"}");
 }
 
-static void a_target_that_expands_to_no_name_is_skipped(void **state)
+static void invalid_expanded_target_is_skipped(void **state)
 {
     (void)state;
     bool kept;
@@ -153,7 +154,7 @@ static void a_target_that_expands_to_no_name_is_skipped(void **state)
     text_is(apply(empty, NAMES_UTF8, input, &kept), "{a=\"x\", c=\"x\"}");
 }
 
-static void a_list_of_names_to_keep_may_be_longer_than_a_query_may(void **state)
+static void relabel_regex_may_exceed_query_regex_limit(void **state)
 {
     (void)state;
     bool kept;
@@ -168,7 +169,7 @@ static void a_list_of_names_to_keep_may_be_longer_than_a_query_may(void **state)
     buf_deinit(&names);
 }
 
-static void hashes_are_of_the_last_eight_bytes(void **state)
+static void hashmod_uses_last_eight_md5_bytes(void **state)
 {
     (void)state;
     bool kept;
@@ -194,7 +195,7 @@ static void case_changes_by_character(void **state)
             "e i\xC7\x86\"}");
 }
 
-static void the_first_rejection_ends_the_list(void **state)
+static void first_drop_stops_processing(void **state)
 {
     (void)state;
     struct relabel_rule rules[] = { { ACTION("drop"), FROM_A, REGEX("x") },
@@ -213,15 +214,15 @@ static void the_first_rejection_ends_the_list(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(bad_rules_are_refused_in_upstreams_words),
+        cmocka_unit_test(invalid_rules_fail_with_prometheus_messages),
         cmocka_unit_test(legacy_names_may_hold_variables),
-        cmocka_unit_test(an_untouched_set_is_given_back_as_it_is),
-        cmocka_unit_test(the_input_is_never_written),
-        cmocka_unit_test(a_target_that_expands_to_no_name_is_skipped),
-        cmocka_unit_test(a_list_of_names_to_keep_may_be_longer_than_a_query_may),
-        cmocka_unit_test(hashes_are_of_the_last_eight_bytes),
+        cmocka_unit_test(unchanged_set_is_returned_without_copy),
+        cmocka_unit_test(input_is_not_modified),
+        cmocka_unit_test(invalid_expanded_target_is_skipped),
+        cmocka_unit_test(relabel_regex_may_exceed_query_regex_limit),
+        cmocka_unit_test(hashmod_uses_last_eight_md5_bytes),
         cmocka_unit_test(case_changes_by_character),
-        cmocka_unit_test(the_first_rejection_ends_the_list),
+        cmocka_unit_test(first_drop_stops_processing),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

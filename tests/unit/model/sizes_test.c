@@ -1,3 +1,4 @@
+/* Tests parsing and formatting of byte sizes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -20,7 +21,7 @@ static void is(const char *text, int64_t want, const char *printed)
     buf_deinit(&out);
 }
 
-static void refuses(const char *text, const char *want)
+static void assert_rejected(const char *text, const char *want)
 {
     int64_t bytes;
     struct err err = { 0 };
@@ -41,11 +42,11 @@ static void units_are_powers_of_1024(void **state)
 static void bare_numbers_need_a_unit(void **state)
 {
     (void)state;
-    refuses("5", "units: unknown unit  in 5");
-    refuses("5X", "units: unknown unit X in 5X");
-    refuses("", "units: invalid ");
-    refuses("MB", "units: invalid MB");
-    refuses("16EiB", "units: overflow parsing unit");
+    assert_rejected("5", "units: unknown unit  in 5");
+    assert_rejected("5X", "units: unknown unit X in 5X");
+    assert_rejected("", "units: invalid ");
+    assert_rejected("MB", "units: invalid MB");
+    assert_rejected("16EiB", "units: overflow parsing unit");
 }
 
 int main(void)

@@ -1,3 +1,4 @@
+/* Tests copying, comparison and sets of target groups. */
 #include "model/target_group.h"
 
 #include <setjmp.h>
@@ -19,7 +20,7 @@ static const struct target_group *group_of(const char *source, const char *first
     return target_group_new(&g);
 }
 
-static void a_group_is_a_copy(void **state)
+static void new_group_is_deep_copy(void **state)
 {
     char address[] = "a:1";
     (void)state;
@@ -37,7 +38,7 @@ static void a_group_is_a_copy(void **state)
     target_group_release(g);
 }
 
-static void a_set_holds_its_groups_in_order_of_source(void **state)
+static void set_sorts_groups_by_source(void **state)
 {
     const struct target_group *groups[] = { group_of("z", "a:1", "b:1"),
                                             group_of("b", "c:1", "d:1") };
@@ -55,7 +56,7 @@ static void a_set_holds_its_groups_in_order_of_source(void **state)
     target_set_release(NULL);
 }
 
-static void groups_differ_in_any_part(void **state)
+static void group_equality_checks_every_field(void **state)
 {
     const struct label a = { STR("a"), STR("1") }, b = { STR("a"), STR("2") };
     const struct labels ab[] = { { &a, 1 }, { &b, 1 } }, bb[] = { ab[1], ab[1] };
@@ -75,7 +76,7 @@ static void groups_differ_in_any_part(void **state)
     target_group_release(NULL);
 }
 
-static void a_name_that_is_the_same_slice_as_before_is_kept_once(void **state)
+static void repeated_label_name_is_stored_once(void **state)
 {
     const char *name = "abc";
     const struct label first[] = { { { name, 1 }, STR("1") } },
@@ -95,10 +96,10 @@ static void a_name_that_is_the_same_slice_as_before_is_kept_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_group_is_a_copy),
-        cmocka_unit_test(a_set_holds_its_groups_in_order_of_source),
-        cmocka_unit_test(groups_differ_in_any_part),
-        cmocka_unit_test(a_name_that_is_the_same_slice_as_before_is_kept_once),
+        cmocka_unit_test(new_group_is_deep_copy),
+        cmocka_unit_test(set_sorts_groups_by_source),
+        cmocka_unit_test(group_equality_checks_every_field),
+        cmocka_unit_test(repeated_label_name_is_stored_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

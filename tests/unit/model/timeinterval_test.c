@@ -1,4 +1,4 @@
-/* Time intervals: texts, errors, containment at the edges, printed forms. */
+/* Tests parsing, errors, boundary cases and printing of time intervals. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +17,7 @@ static void error_is(parse_text *parse, const char *text, const char *want)
     assert_string_equal(err.text, want);
 }
 
-static void errors_are_upstreams(void **state)
+static void errors_match_alertmanager(void **state)
 {
     (void)state;
     error_is(interval_parse_weekdays, "Funday", "funday is not a valid weekday");
@@ -104,7 +104,7 @@ static void days_count_from_both_ends_of_the_month(void **state)
     assert_false(on_day((struct interval_range){ -31, -30 }, feb_28 - 27 * 86400));
 }
 
-static void the_zone_decides_what_day_it_is(void **state)
+static void zone_determines_day(void **state)
 {
     (void)state;
     const struct str an_hour_east = STR("TZif\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
@@ -125,11 +125,11 @@ static void the_zone_decides_what_day_it_is(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(errors_are_upstreams),
+        cmocka_unit_test(errors_match_alertmanager),
         cmocka_unit_test(texts_round_trip),
         cmocka_unit_test(absent_allows_all_and_empty_allows_none),
         cmocka_unit_test(days_count_from_both_ends_of_the_month),
-        cmocka_unit_test(the_zone_decides_what_day_it_is),
+        cmocka_unit_test(zone_determines_day),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

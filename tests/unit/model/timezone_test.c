@@ -1,4 +1,5 @@
-/* Zones: TZif bytes made here, so that no test depends on the tzdata of the machine. */
+/* Tests time zones. The TZif files are generated here, so the tests do not depend on the system's
+ * tzdata. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -87,7 +88,7 @@ static void offset_is(const struct zone *z, int64_t unix_s, int32_t offset_s,
     assert_true(str_eq(o.abbreviation, str_c(abbreviation)));
 }
 
-static void transitions_then_the_rule_decide(void **state)
+static void offset_comes_from_transitions_then_rule(void **state)
 {
     (void)state;
     struct zone *z = berlin("CET-1CEST,M3.5.0,M10.5.0/3");
@@ -112,7 +113,7 @@ static void version_1_ends_with_its_last_transition(void **state)
     zone_release(z);
 }
 
-static void the_southern_summer_spans_the_new_year(void **state)
+static void southern_dst_spans_new_year(void **state)
 {
     (void)state;
     struct zone *z = berlin("AEST-10AEDT,M10.1.0,M4.1.0/3");
@@ -122,7 +123,7 @@ static void the_southern_summer_spans_the_new_year(void **state)
     zone_release(z);
 }
 
-static void odd_rules_are_read(void **state)
+static void unusual_rules_are_parsed(void **state)
 {
     (void)state;
     struct zone *z = berlin("<+0330>-3:30<+0430>,J79/24,J263/24");
@@ -132,7 +133,7 @@ static void odd_rules_are_read(void **state)
     z = berlin("<-03>3");
     offset_is(z, 1711000000, -10800, "-03");
     zone_release(z);
-    z = berlin("no rule"); /* as if there were none */
+    z = berlin("no rule"); /* An invalid rule is ignored. */
     offset_is(z, 1711000000, 3600, "CET");
     zone_release(z);
 }
@@ -143,7 +144,7 @@ static void civil_times_in_gaps_and_overlaps_follow_go(void **state)
     struct zone *z = berlin("CET-1CEST,M3.5.0,M10.5.0/3");
     struct civil gap = { .year = 2024, .month = 3, .day = 31, .hour = 2, .minute = 30 };
     assert_int_equal(zone_from_civil(z, &gap).s,
-                     1711848600); /* read with the summer offset's guess: 03:30 CEST */
+                     1711848600); /* The skipped time resolves to 03:30 CEST. */
     struct civil twice = { .year = 2024, .month = 10, .day = 27, .hour = 2, .minute = 30 };
     assert_int_equal(zone_from_civil(z, &twice).s, 1729992600);
     struct civil carried = { .year = 2024, .month = 13, .day = 32, .ns = 5 };
@@ -153,7 +154,7 @@ static void civil_times_in_gaps_and_overlaps_follow_go(void **state)
     zone_release(z);
 }
 
-static void damaged_files_are_refused_at_every_length(void **state)
+static void truncated_or_corrupt_file_is_rejected(void **state)
 {
     (void)state;
     struct shape shape = { berlin_times, berlin_types, 3, "CET-1" };
@@ -248,14 +249,14 @@ static void names_are_looked_up_as_go_does(void **state)
     buf_deinit(&b);
 }
 
-static void no_zone_is_utc(void **state)
+static void null_zone_is_utc(void **state)
 {
     (void)state;
     offset_is(NULL, 0, 0, "UTC");
     assert_true(str_eq(zone_name(NULL), STR("UTC")));
 }
 
-static void a_file_that_contradicts_itself_is_refused(void **state)
+static void inconsistent_file_is_rejected(void **state)
 {
     (void)state;
     enum { HEADER = 44 + 10, TIMES = HEADER + 44, TYPES = TIMES + 3 * 9, NAMES = TYPES + 3 * 6 };
@@ -267,14 +268,14 @@ static void a_file_that_contradicts_itself_is_refused(void **state)
         { 3, STR_INIT("F"), false },
         { HEADER + 3, STR_INIT("F"), false },
         { HEADER + 39, STR_INIT("\0"), false },              /* no types */
-        { TIMES + 20, STR_INIT("\x31\x5d\xd9\x10"), false }, /* the time before, again */
+        { TIMES + 20, STR_INIT("\x31\x5d\xd9\x10"), false }, /* a repeated transition time */
         { TIMES + 20, STR_INIT("\x31\x5d\xd9\x11"), true },
         { TIMES + 8, STR_INIT("\xff\xff\xff\xff\0\0\0\0"), false }, /* before the first */
         { TYPES, STR_INIT("\x00\x09\x3a\x81"), false },             /* more than a week ahead */
         { TYPES, STR_INIT("\xff\xf6\xc5\x7f"), false },             /* or behind */
         { TYPES + 5, STR_INIT("\14"), true },
-        { TYPES + 5, STR_INIT("\15"), false }, /* a name behind the names */
-        { NAMES + 12, STR_INIT("x"), false },  /* or without an end */
+        { TYPES + 5, STR_INIT("\15"), false }, /* an abbreviation index out of range */
+        { NAMES + 12, STR_INIT("x"), false },  /* an unterminated abbreviation */
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct buf b = { 0 };
@@ -289,7 +290,7 @@ static void a_file_that_contradicts_itself_is_refused(void **state)
     }
 }
 
-static void a_rule_counts_between_two_newlines_in_a_file_of_bounded_size(void **state)
+static void footer_needs_newlines_and_file_size_is_limited(void **state)
 {
     (void)state;
     static const struct {
@@ -311,7 +312,7 @@ static void a_rule_counts_between_two_newlines_in_a_file_of_bounded_size(void **
     buf_deinit(&b);
 }
 
-static void the_local_zone_is_what_tz_names_or_utc(void **state)
+static void local_zone_follows_tz_or_defaults_to_utc(void **state)
 {
     (void)state;
     static const struct {
@@ -342,7 +343,7 @@ static void the_local_zone_is_what_tz_names_or_utc(void **state)
     buf_deinit(&b);
 }
 
-static void a_name_that_cannot_be_loaded_says_why(void **state)
+static void load_failure_reports_cause(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
@@ -368,18 +369,18 @@ static void a_name_that_cannot_be_loaded_says_why(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(transitions_then_the_rule_decide),
+        cmocka_unit_test(offset_comes_from_transitions_then_rule),
         cmocka_unit_test(version_1_ends_with_its_last_transition),
-        cmocka_unit_test(the_southern_summer_spans_the_new_year),
-        cmocka_unit_test(odd_rules_are_read),
+        cmocka_unit_test(southern_dst_spans_new_year),
+        cmocka_unit_test(unusual_rules_are_parsed),
         cmocka_unit_test(civil_times_in_gaps_and_overlaps_follow_go),
-        cmocka_unit_test(damaged_files_are_refused_at_every_length),
+        cmocka_unit_test(truncated_or_corrupt_file_is_rejected),
         cmocka_unit_test(names_are_looked_up_as_go_does),
-        cmocka_unit_test(no_zone_is_utc),
-        cmocka_unit_test(a_file_that_contradicts_itself_is_refused),
-        cmocka_unit_test(a_rule_counts_between_two_newlines_in_a_file_of_bounded_size),
-        cmocka_unit_test(the_local_zone_is_what_tz_names_or_utc),
-        cmocka_unit_test(a_name_that_cannot_be_loaded_says_why),
+        cmocka_unit_test(null_zone_is_utc),
+        cmocka_unit_test(inconsistent_file_is_rejected),
+        cmocka_unit_test(footer_needs_newlines_and_file_size_is_limited),
+        cmocka_unit_test(local_zone_follows_tz_or_defaults_to_utc),
+        cmocka_unit_test(load_failure_reports_cause),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the active query file: reporting unfinished queries, slot sizes and write errors. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,87 +8,90 @@
 #include "lib/memfs.h"
 #include "promql/active_query_tracker.h"
 
-static void take(void *arg, struct str json)
+static void collect_query(void *arg, struct str json)
 {
     buf_str(arg, json);
     buf_byte(arg, '\n');
 }
 
-static void what_was_running_is_told_at_the_next_start(void **state)
+static void unfinished_queries_are_reported_at_next_start(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
     struct fs *fs = memfs_fs(m);
-    struct active_log *l;
+    struct active_query_tracker *l;
     struct err err = { 0 };
     struct buf seen = { 0 };
     assert_true(fs_mkdir_all(fs, STR("d"), &err));
-    assert_true(active_log_open(fs, STR("d"), 2, take, &seen, &l, &err));
+    assert_true(active_query_tracker_open(fs, STR("d"), 2, collect_query, &seen, &l, &err));
     assert_int_equal(seen.n, 0);
-    size_t a = active_log_begin(l, STR("up"), 5000),
-           b = active_log_begin(l, STR("rate(x[\"5m\"])"), 6000);
-    assert_int_equal(active_log_begin(l, STR("third"), 7000), SIZE_MAX);
+    size_t a = active_query_tracker_begin(l, STR("up"), 5000),
+           b = active_query_tracker_begin(l, STR("rate(x[\"5m\"])"), 6000);
+    assert_int_equal(active_query_tracker_begin(l, STR("third"), 7000), SIZE_MAX);
     assert_int_not_equal(a, b);
-    active_log_end(l, a);
-    active_log_close(l);
-    assert_true(active_log_open(fs, STR("d"), 2, take, &seen, &l, &err));
+    active_query_tracker_end(l, a);
+    active_query_tracker_close(l);
+    assert_true(active_query_tracker_open(fs, STR("d"), 2, collect_query, &seen, &l, &err));
     assert_string_equal(seen.p, "{\"query\":\"rate(x[\\\"5m\\\"])\",\"timestamp_sec\":6}\n");
-    active_log_close(l);
+    active_query_tracker_close(l);
     buf_deinit(&seen);
     memfs_free(m);
 }
 
-static void a_slot_has_a_thousand_bytes_and_a_long_query_is_halved_until_it_fits(void **state)
+static void long_query_is_halved_until_it_fits_its_slot(void **state)
 {
     enum { AROUND = sizeof "{\"query\":\"\",\"timestamp_sec\":1000}," - 1 };
     static const size_t rows[][2] = { { 999 - AROUND, 999 - AROUND },
                                       { 1000 - AROUND, (1000 - AROUND) / 2 },
                                       { 5000, 500 } };
     struct memfs *m = memfs_new();
-    struct active_log *l;
+    struct active_query_tracker *l;
     struct err err = { 0 };
     struct buf query = { 0 }, want = { 0 }, got = { 0 };
     (void)state;
     memfs_put(m, STR("d/queries.active"), STR("[{left, and shown to nobody}"));
-    assert_true(active_log_open(memfs_fs(m), STR("d"), ARRAY_LEN(rows) + 1, NULL, NULL, &l, &err));
+    assert_true(active_query_tracker_open(memfs_fs(m), STR("d"), ARRAY_LEN(rows) + 1, NULL, NULL,
+                                          &l, &err));
     buf_fill(&query, 'x', 5000);
     buf_byte(&want, '[');
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        assert_int_equal(active_log_begin(l, str_of(query.p, rows[i][0]), 1000999), i);
+        assert_int_equal(active_query_tracker_begin(l, str_of(query.p, rows[i][0]), 1000999), i);
         buf_printf(&want, "{\"query\":\"%.*s\",\"timestamp_sec\":1000},", (int)rows[i][1], query.p);
         buf_fill(&want, '\0', 1000 - AROUND - rows[i][1]);
     }
     for (int round = 0; round < 2; round++) {
-        assert_int_equal(active_log_begin(l, str_of(query.p, rows[0][0]), 1000999),
+        assert_int_equal(active_query_tracker_begin(l, str_of(query.p, rows[0][0]), 1000999),
                          ARRAY_LEN(rows));
-        active_log_end(l, ARRAY_LEN(rows));
+        active_query_tracker_end(l, ARRAY_LEN(rows));
     }
-    active_log_end(l, SIZE_MAX);
+    active_query_tracker_end(l, SIZE_MAX);
     buf_fill(&want, '\0', 1000);
     assert_true(memfs_get(m, STR("d/queries.active"), &got) &&
                 str_eq(buf_view(&got), buf_view(&want)));
-    active_log_close(l);
+    active_query_tracker_close(l);
     buf_deinit(&query);
     buf_deinit(&want);
     buf_deinit(&got);
     memfs_free(m);
 }
 
-static void a_file_that_cannot_be_written_still_tells_what_was_left(void **state)
+static void unwritable_file_still_reports_unfinished_queries(void **state)
 {
     struct memfs *m = memfs_new();
-    struct active_log *l = NULL;
+    struct active_query_tracker *l = NULL;
     struct err err = { 0 };
     struct buf file = { 0 }, seen = { 0 };
     (void)state;
     buf_printf(&file, "[%-1000s{cut", "no entry");
     memfs_put(m, STR("d/queries.active"), buf_view(&file));
     memfs_set_faults(m, &(struct memfs_faults){ .fail_write_at = 1 });
-    assert_false(active_log_open(memfs_fs(m), STR("d"), 1, take, &seen, &l, &err));
-    assert_false(active_log_open(memfs_fs(m), STR("nowhere"), 1, take, &seen, &l, &err));
+    assert_false(
+        active_query_tracker_open(memfs_fs(m), STR("d"), 1, collect_query, &seen, &l, &err));
+    assert_false(
+        active_query_tracker_open(memfs_fs(m), STR("nowhere"), 1, collect_query, &seen, &l, &err));
     assert_string_equal(seen.p, "{cut\n");
     assert_null(l);
-    active_log_close(l);
+    active_query_tracker_close(l);
     buf_deinit(&file);
     buf_deinit(&seen);
     memfs_free(m);
@@ -96,9 +100,9 @@ static void a_file_that_cannot_be_written_still_tells_what_was_left(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_was_running_is_told_at_the_next_start),
-        cmocka_unit_test(a_slot_has_a_thousand_bytes_and_a_long_query_is_halved_until_it_fits),
-        cmocka_unit_test(a_file_that_cannot_be_written_still_tells_what_was_left),
+        cmocka_unit_test(unfinished_queries_are_reported_at_next_start),
+        cmocka_unit_test(long_query_is_halved_until_it_fits_its_slot),
+        cmocka_unit_test(unwritable_file_still_reports_unfinished_queries),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

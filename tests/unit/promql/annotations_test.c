@@ -1,4 +1,4 @@
-/* Annotations: one for each gist, and not without end. */
+/* Tests the deduplication, merging and limit of query annotations. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,40 +18,40 @@ static struct eval begin(void)
 
 static void end(struct eval *ev)
 {
-    map_deinit(&ev->notes.by_gist);
+    map_deinit(&ev->annotations.by_key);
     arena_deinit(&arena);
 }
 
-static void ten_thousand_are_kept_and_those_still_move(void **state)
+static void annotations_at_limit_still_update_positions(void **state)
 {
     struct eval ev = begin();
     struct str_list warnings, infos;
     (void)state;
     for (int i = 0; i <= 10000; i++)
-        note_warning(&ev, 1, "%d", i);
-    note_info(&ev, 0, "one too many");
-    note_forced(&ev, 0, STR("x"), 1, 2, 3, 4);
-    note_warning(&ev, 4, "0");
-    notes_finish(&ev, true, &warnings);
-    notes_finish(&ev, false, &infos);
+        annotate_warning(&ev, 1, "%d", i);
+    annotate_info(&ev, 0, "one too many");
+    annotate_forced_monotonicity(&ev, 0, STR("x"), 1, 2, 3, 4);
+    annotate_warning(&ev, 4, "0");
+    annotations_format(&ev, true, &warnings);
+    annotations_format(&ev, false, &infos);
     assert_true(warnings.n == 10000 && infos.n == 0);
     assert_string_equal(warnings.v[0].p, "PromQL warning: 0 (2:2)");
     assert_string_equal(warnings.v[9999].p, "PromQL warning: 9999 (1:2)");
     end(&ev);
 }
 
-static void forced_buckets_are_told_by_their_extremes(void **state)
+static void forced_monotonicity_reports_merged_extremes(void **state)
 {
     struct eval ev = begin();
     struct str_list infos;
     (void)state;
-    note_forced(&ev, 0, STR("x"), 2, 3, 1, 0);
-    note_forced(&ev, 0, STR("x"), 1.25, 4.125, 1.26, -1001);
-    note_forced(&ev, 0, STR("x"), 2, 3, 1, 1999);
-    note_forced(&ev, 1, STR("x"), 2, 3, 1, 0);
-    note_forced(&ev, 3, STR("y"), 5, 6, 7, -1000000);
-    note_forced(&ev, 3, STR("z"), -6, -5, 7, 1001000);
-    notes_finish(&ev, false, &infos);
+    annotate_forced_monotonicity(&ev, 0, STR("x"), 2, 3, 1, 0);
+    annotate_forced_monotonicity(&ev, 0, STR("x"), 1.25, 4.125, 1.26, -1001);
+    annotate_forced_monotonicity(&ev, 0, STR("x"), 2, 3, 1, 1999);
+    annotate_forced_monotonicity(&ev, 1, STR("x"), 2, 3, 1, 0);
+    annotate_forced_monotonicity(&ev, 3, STR("y"), 5, 6, 7, -1000000);
+    annotate_forced_monotonicity(&ev, 3, STR("z"), -6, -5, 7, 1001000);
+    annotations_format(&ev, false, &infos);
     assert_int_equal(infos.n, 3);
     assert_string_equal(
         strstr(infos.v[0].p, " for metric"),
@@ -69,8 +69,8 @@ static void forced_buckets_are_told_by_their_extremes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(ten_thousand_are_kept_and_those_still_move),
-        cmocka_unit_test(forced_buckets_are_told_by_their_extremes),
+        cmocka_unit_test(annotations_at_limit_still_update_positions),
+        cmocka_unit_test(forced_monotonicity_reports_merged_extremes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

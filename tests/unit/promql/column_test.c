@@ -1,4 +1,4 @@
-/* Label sets as keys and as results, and the memory that columns are made of. */
+/* Tests label set keys and operations, and the memory limits of the evaluator. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -19,7 +19,7 @@ static struct eval begin(size_t memory_max, struct promql_budget *budget)
     return (struct eval){ .run = &run, .a = &arena, .err = &err, .memory_max = memory_max };
 }
 
-static void a_key_has_an_end_behind_each_name_and_value(void **state)
+static void label_key_terminates_each_name_and_value(void **state)
 {
     const struct label v[] = { { STR("__name__"), STR("x") },
                                { STR("ab"), STR("cde") },
@@ -39,7 +39,7 @@ static void a_key_has_an_end_behind_each_name_and_value(void **state)
     arena_deinit(&arena);
 }
 
-/* Label i is there if bit i is set. */
+/* Returns the label set that contains all[i] for each bit i that is set. */
 static struct labels subset(const struct label *all, size_t count, unsigned bits)
 {
     struct label *v = arena_alloc_array(&arena, count, sizeof *v);
@@ -50,7 +50,7 @@ static struct labels subset(const struct label *all, size_t count, unsigned bits
     return (struct labels){ v, n };
 }
 
-static void any_label_is_set_or_dropped_in_any_set(void **state)
+static void labels_set_and_drop_work_on_every_subset(void **state)
 {
     const struct label all[] = { { STR("A"), STR("1") },         { STR("__name__"), STR("2") },
                                  { STR("__other__"), STR("3") }, { STR("__type__"), STR("4") },
@@ -73,7 +73,7 @@ static void any_label_is_set_or_dropped_in_any_set(void **state)
     arena_deinit(&arena);
 }
 
-static void memory_is_given_up_to_the_last_byte(void **state)
+static void allocation_succeeds_up_to_exact_memory_limit(void **state)
 {
     struct eval ev = begin(160, NULL);
     (void)state;
@@ -88,7 +88,7 @@ static void memory_is_given_up_to_the_last_byte(void **state)
     arena_deinit(&arena);
 }
 
-static void a_vector_keeps_its_columns_as_it_grows(void **state)
+static void vector_growth_preserves_columns(void **state)
 {
     struct column columns[100];
     struct vector vec = { 0 };
@@ -103,33 +103,35 @@ static void a_vector_keeps_its_columns_as_it_grows(void **state)
     arena_deinit(&arena);
 }
 
-static void memory_is_booked_before_it_is_taken_with_a_mebibyte_in_advance(void **state)
+static void allocation_reserves_budget_with_one_mib_spare(void **state)
 {
     const size_t mib = 1 << 20;
     struct promql_budget b = { .max_bytes = 30 * mib, .used_bytes = 10 * mib };
     struct eval ev = begin(SIZE_MAX, &b);
     (void)state;
     assert_non_null(eval_alloc(&ev, 4, 16));
-    assert_true(ev.booked == mib + 64 && b.used_bytes == 11 * mib + 64);
-    assert_true(promql_budget_book(&b, &ev.booked, mib + 64, &err) && ev.booked == mib + 64);
-    assert_true(promql_budget_book(&b, &ev.booked, 19 * mib, &err) && b.used_bytes == 30 * mib);
-    promql_budget_keep(&b, &ev.booked, 21 * mib);
-    assert_true(ev.booked == 20 * mib && b.used_bytes == 30 * mib);
-    promql_budget_keep(&b, &ev.booked, 5 * mib);
-    assert_true(ev.booked == 5 * mib && b.used_bytes == 15 * mib);
+    assert_true(ev.reserved_bytes == mib + 64 && b.used_bytes == 11 * mib + 64);
+    assert_true(promql_budget_reserve(&b, &ev.reserved_bytes, mib + 64, &err) &&
+                ev.reserved_bytes == mib + 64);
+    assert_true(promql_budget_reserve(&b, &ev.reserved_bytes, 19 * mib, &err) &&
+                b.used_bytes == 30 * mib);
+    promql_budget_shrink(&b, &ev.reserved_bytes, 21 * mib);
+    assert_true(ev.reserved_bytes == 20 * mib && b.used_bytes == 30 * mib);
+    promql_budget_shrink(&b, &ev.reserved_bytes, 5 * mib);
+    assert_true(ev.reserved_bytes == 5 * mib && b.used_bytes == 15 * mib);
     assert_null(eval_alloc(&ev, 19 * mib - 63, 1));
     assert_string_equal(err.text, "all queries together need more than 31457280 bytes of memory");
     assert_int_equal(arena.used_bytes, 64);
     arena_deinit(&arena);
 }
 
-static void a_small_query_is_booked_whatever_others_hold(void **state)
+static void small_query_is_accepted_when_budget_is_full(void **state)
 {
     (void)state;
     for (size_t over = 0; over < 2; over++) {
         struct promql_budget b = { .max_bytes = 1, .used_bytes = 1 };
         assert_int_equal(
-            promql_budget_book(&b, &(size_t){ 0 }, PROMQL_BUDGET_SMALL - (1 << 20) + over, &err),
+            promql_budget_reserve(&b, &(size_t){ 0 }, PROMQL_BUDGET_SMALL - (1 << 20) + over, &err),
             !over);
     }
 }
@@ -137,12 +139,12 @@ static void a_small_query_is_booked_whatever_others_hold(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_key_has_an_end_behind_each_name_and_value),
-        cmocka_unit_test(any_label_is_set_or_dropped_in_any_set),
-        cmocka_unit_test(memory_is_given_up_to_the_last_byte),
-        cmocka_unit_test(a_vector_keeps_its_columns_as_it_grows),
-        cmocka_unit_test(memory_is_booked_before_it_is_taken_with_a_mebibyte_in_advance),
-        cmocka_unit_test(a_small_query_is_booked_whatever_others_hold),
+        cmocka_unit_test(label_key_terminates_each_name_and_value),
+        cmocka_unit_test(labels_set_and_drop_work_on_every_subset),
+        cmocka_unit_test(allocation_succeeds_up_to_exact_memory_limit),
+        cmocka_unit_test(vector_growth_preserves_columns),
+        cmocka_unit_test(allocation_reserves_budget_with_one_mib_spare),
+        cmocka_unit_test(small_query_is_accepted_when_budget_is_full),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

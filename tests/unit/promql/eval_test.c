@@ -1,3 +1,5 @@
+/* Tests query evaluation with short scripts, the limits on samples and memory, and the agreement of
+ * the fast paths with step-by-step evaluation. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -27,7 +29,7 @@ static void script(const char *text)
     buf_deinit(&report);
 }
 
-static void ranges_are_open_on_the_left(void **state)
+static void range_excludes_its_start(void **state)
 {
     (void)state;
     script("load 1m\n  x_total 0+60x10\n\n"
@@ -35,21 +37,21 @@ static void ranges_are_open_on_the_left(void **state)
            "eval instant at 15m x_total\n\n"
            "eval instant at 14m59s x_total\n  x_total 600\n");
 }
-static void a_rate_reaches_its_edge_across_a_tenth_more_than_an_interval(void **state)
+static void rate_extrapolates_to_edge_within_threshold(void **state)
 {
     (void)state;
     script("load 1s\n  x_total _x23 1000 _x19 1020 _x19 1040\n\n"
            "eval range from 63s to 63s500ms step 500ms increase(x_total[61s])\n  {} 61 61\n\n"
            "eval range from 63s to 63s500ms step 500ms increase(x_total[63s])\n  {} 50 50.5\n");
 }
-static void start_times_make_zero_points(void **state)
+static void start_timestamps_act_as_zero_samples(void **state)
 {
     (void)state;
     script("load 1m\n  x_total@st -30s -90s -150s\n  x_total 10 20 30\n\n"
            "eval instant at 2m increase(x_total[3m])\n  {} 30\n\n"
            "eval instant at 1m start_timestamp(x_total)\n  {} -30\n");
 }
-static void anchored_takes_samples_at_the_edges(void **state)
+static void anchored_range_uses_samples_at_edges(void **state)
 {
     (void)state;
     script("load 15s\n  x 1+1x4 _x9 9+1x4\n\n"
@@ -57,14 +59,14 @@ static void anchored_takes_samples_at_the_edges(void **state)
            "eval instant at 30s increase(x[30s] anchored)\n  {} 2\n\n"
            "eval instant at 40s x smoothed\n  x 3.6666666666666665\n");
 }
-static void fill_stands_in_for_the_missing(void **state)
+static void fill_modifier_replaces_missing_series(void **state)
 {
     (void)state;
     script("load 5m\n  a{l=\"1\"} 1\n  a{l=\"2\"} 2\n  b{l=\"2\"} 20\n  b{l=\"3\"} 30\n\n"
            "eval instant at 0 a + fill(0) b\n  {l=\"1\"} 1\n  {l=\"2\"} 22\n  {l=\"3\"} 30\n\n"
            "eval instant at 0 a + fill_left(5) b\n  {l=\"2\"} 22\n  {l=\"3\"} 35\n");
 }
-static void info_joins_by_identity(void **state)
+static void info_joins_on_identifying_labels(void **state)
 {
     (void)state;
     script("load 5m\n  m{instance=\"a\",job=\"1\"} 0 1 2\n  "
@@ -73,7 +75,7 @@ static void info_joins_by_identity(void **state)
            "0 1 2\n\n"
            "eval instant at 5m info(m, {nothing=\"x\"})\n");
 }
-static void duration_expressions_are_seconds(void **state)
+static void duration_expressions_evaluate_to_seconds(void **state)
 {
     (void)state;
     script("load 5m\n  x 0+1x10\n\n"
@@ -81,21 +83,21 @@ static void duration_expressions_are_seconds(void **state)
            "eval instant at 50m x offset (5m + 5m)\n  x 8\n\n"
            "eval range from 0 to 10m step 5m count_over_time(x[step()*2])\n  {} 1 2 2\n");
 }
-static void equal_labels_are_an_error(void **state)
+static void duplicate_label_sets_fail_the_query(void **state)
 {
     (void)state;
     script("load 5m\n  a{x=\"1\"} 1\n  a{x=\"2\"} 1\n\n"
            "eval instant at 0 label_replace(a, \"x\", \"\", \"x\", \".*\")\n"
            "  expect fail msg: vector cannot contain metrics with the same labelset\n");
 }
-static void absent_has_no_label_of_which_values_are_excluded(void **state)
+static void absent_omits_labels_with_negative_matchers(void **state)
 {
     (void)state;
     script("eval instant at 0 absent(x{j!~\"b.*\",j=\"a\",k=\"c\"})\n  {k=\"c\"} 1\n\n"
            "eval instant at 0 absent_over_time(x{j!=\"b\",j=\"a\"}[5m])\n  {} 1\n\n"
            "eval instant at 0 absent(x{j!=\"\",j=\"a\"})\n  {j=\"a\"} 1\n");
 }
-static void a_warning_is_expected_with_or_without_its_place(void **state)
+static void expected_warning_matches_with_or_without_position(void **state)
 {
     (void)state;
     script("eval instant at 0 quantile(2, vector(1))\n"
@@ -103,7 +105,7 @@ static void a_warning_is_expected_with_or_without_its_place(void **state)
            "  expect warn msg: PromQL warning: quantile value should be between 0 and 1, got 2 "
            "(1:10)\n  {} +Inf\n");
 }
-static void wrong_expectations_are_found(void **state)
+static void script_reports_wrong_expectations(void **state)
 {
     (void)state;
     struct buf report = { 0 };
@@ -116,9 +118,9 @@ static void wrong_expectations_are_found(void **state)
     buf_deinit(&report);
 }
 
-/* ---- limits ---- */
+/* ---- Limits ---- */
 
-static struct storage *filled(size_t series, size_t samples)
+static struct storage *filled_storage(size_t series, size_t samples)
 {
     struct storage *st = memory_storage_new();
     struct appender *ap;
@@ -159,14 +161,14 @@ static enum err_code run_code(struct storage *st, const char *text, size_t sampl
     promql_expr_free(e);
     return ok ? ERR_NONE : err.code;
 }
-static void limits_end_queries(void **state)
+static void query_over_limit_fails(void **state)
 {
     (void)state;
-    struct storage *st = filled(100, 100);
-    assert_int_equal(run_code(st, "x", 0, 0, PROMQL_GO_ON), ERR_NONE);
-    assert_int_equal(run_code(st, "x", 5000, 0, PROMQL_GO_ON), ERR_LIMIT);
-    assert_int_equal(run_code(st, "sum(rate(x[1m]))", 11000, 0, PROMQL_GO_ON), ERR_NONE);
-    assert_int_equal(run_code(st, "x * on(i) x", 0, 65536, PROMQL_GO_ON), ERR_LIMIT);
+    struct storage *st = filled_storage(100, 100);
+    assert_int_equal(run_code(st, "x", 0, 0, PROMQL_CONTINUE), ERR_NONE);
+    assert_int_equal(run_code(st, "x", 5000, 0, PROMQL_CONTINUE), ERR_LIMIT);
+    assert_int_equal(run_code(st, "sum(rate(x[1m]))", 11000, 0, PROMQL_CONTINUE), ERR_NONE);
+    assert_int_equal(run_code(st, "x * on(i) x", 0, 65536, PROMQL_CONTINUE), ERR_LIMIT);
     assert_int_equal(run_code(st, "x", 0, 0, PROMQL_CANCELLED), ERR_CANCELLED);
     assert_int_equal(run_code(st, "x", 0, 0, PROMQL_TIMED_OUT), ERR_TIMEOUT);
     memory_storage_free(st);
@@ -191,51 +193,52 @@ static enum err_code run_within(struct storage *st, const char *text, struct pro
     return ok ? ERR_NONE : err.code;
 }
 
-static void queries_share_a_bound_and_small_ones_always_run(void **state)
+static void shared_budget_limits_all_but_small_queries(void **state)
 {
     (void)state;
-    struct storage *st = filled(500, 100);
+    struct storage *st = filled_storage(500, 100);
     struct promql_budget b = { .max_bytes = (size_t)64 << 20 };
     assert_int_equal(run_within(st, GROWING, &b, NULL), ERR_LIMIT);
     assert_int_equal(b.used_bytes, 0);
-    b.used_bytes = b.max_bytes; /* others hold it all */
+    b.used_bytes = b.max_bytes; /* Other queries hold the whole budget. */
     assert_int_equal(run_within(st, GROWING, &b, NULL), ERR_LIMIT);
     assert_int_equal(run_within(st, "sum(rate(x[1m]))", &b, NULL), ERR_NONE);
     assert_int_equal(b.used_bytes, b.max_bytes);
     memory_storage_free(st);
 }
 
-struct leaver {
+struct canceller {
     struct promql_budget budget;
     _Atomic int stop;
 };
 
-/* Goes when the query has grown a little. */
-static void *leave(void *arg)
+/* Cancels the query once its memory use has grown. */
+static void *cancel_after_growth(void *arg)
 {
-    struct leaver *l = arg;
+    struct canceller *l = arg;
     while (atomic_load(&l->budget.used_bytes) < (size_t)8 << 20)
         sched_yield();
     atomic_store(&l->stop, PROMQL_CANCELLED);
     return NULL;
 }
 
-static void growing_labels_stop_when_nobody_waits(void **state)
+static void query_with_growing_labels_stops_when_cancelled(void **state)
 {
     (void)state;
-    struct storage *st = filled(500, 100);
-    struct leaver l = { .budget = { .max_bytes = PROMQL_MEMORY_MAX } };
+    struct storage *st = filled_storage(500, 100);
+    struct canceller l = { .budget = { .max_bytes = PROMQL_MEMORY_MAX } };
     pthread_t thread;
-    assert_int_equal(pthread_create(&thread, NULL, leave, &l), 0);
+    assert_int_equal(pthread_create(&thread, NULL, cancel_after_growth, &l), 0);
     assert_int_equal(run_within(st, GROWING, &l.budget, &l.stop), ERR_CANCELLED);
     pthread_join(thread, NULL);
     memory_storage_free(st);
 }
 
-/* ---- all steps at once ---- */
+/* ---- Fast paths over all steps ---- */
 
-/* Counters with resets, values with NaN and infinities; series 0 to 2 share their times, 3 has its own, with gaps. */
-static struct storage *rough(struct rng *rng)
+/* Returns a storage with counter resets, NaNs and infinities. Series 0 to 2 have the same
+ * timestamps. Series 3 has different ones, with gaps. */
+static struct storage *irregular_storage(struct rng *rng)
 {
     struct storage *st = memory_storage_new();
     struct appender *ap;
@@ -272,7 +275,8 @@ static struct promql_result *run_over(struct storage *st, const struct promql_ex
     assert_true(promql_run(e, &run, &r, &err));
     return r;
 }
-/* The value of the series with these labels at t; false: there is none. */
+
+/* Finds the value at t of the series with these labels. Returns false if there is none. */
 static bool value_at(const struct promql_result *r, struct labels ls, int64_t t, double *v)
 {
     for (size_t k = 0; k < r->n; k++)
@@ -283,7 +287,7 @@ static bool value_at(const struct promql_result *r, struct labels ls, int64_t t,
             }
     return false;
 }
-static void each_step_of_a_range_is_what_it_is_alone(void **state)
+static void range_query_steps_equal_instant_queries(void **state)
 {
     (void)state;
     static const char *const queries[] = {
@@ -309,7 +313,7 @@ static void each_step_of_a_range_is_what_it_is_alone(void **state)
     };
     struct rng rng;
     rng_seed(&rng, 5);
-    struct storage *st = rough(&rng);
+    struct storage *st = irregular_storage(&rng);
     for (size_t q = 0; q < ARRAY_LEN(queries); q++) {
         struct err err = { 0 };
         struct promql_expr *e = promql_parse(str_c(queries[q]), 0, &err);
@@ -337,7 +341,7 @@ static void each_step_of_a_range_is_what_it_is_alone(void **state)
 
 static double sorted_quantile(double q, double *v, size_t n)
 {
-    for (size_t i = 1; i < n; i++) /* NaN first */
+    for (size_t i = 1; i < n; i++) /* NaN sorts first. */
         for (size_t k = i; k > 0 && (isnan(v[k]) ? !isnan(v[k - 1]) : v[k] < v[k - 1]); k--) {
             double t = v[k];
             v[k] = v[k - 1];
@@ -347,7 +351,7 @@ static double sorted_quantile(double q, double *v, size_t n)
     size_t lo = (size_t)low, hi = lo + 1 < n ? lo + 1 : n - 1;
     return v[lo] * (1 - (rank - low)) + v[hi] * (rank - low);
 }
-static void quantiles_need_no_order(void **state)
+static void quantile_selection_matches_sorting(void **state)
 {
     (void)state;
     struct rng rng;
@@ -364,28 +368,28 @@ static void quantiles_need_no_order(void **state)
     }
 }
 
-static void falls_and_nans_are_found_wherever_they_are(void **state)
+static void scans_find_decreases_and_nans_at_any_position(void **state)
 {
     (void)state;
     double v[40] = { 0 };
     for (size_t n = 1; n <= ARRAY_LEN(v); n++) {
-        assert_int_equal(scan_fall(v, 1, n), n);
+        assert_int_equal(scan_decrease(v, 1, n), n);
         assert_false(scan_has_nan(v, n));
         for (size_t at = 0; at < n; at++) {
             v[at] = -1;
             for (size_t from = 1; at && from <= at; from++) {
-                size_t found = scan_fall(v, from, n);
+                size_t found = scan_decrease(v, from, n);
                 assert_true(found <= at && at < found + SCAN_BLOCK && found >= from);
             }
             v[at] = (double)NAN;
             assert_true(scan_has_nan(v, n));
-            assert_int_equal(scan_fall(v, 1, n), n);
+            assert_int_equal(scan_decrease(v, 1, n), n);
             v[at] = 0;
         }
     }
 }
 
-static void anchored_and_smoothed_ranges_see_resets(void **state)
+static void anchored_and_smoothed_ranges_detect_resets(void **state)
 {
     (void)state;
     script(
@@ -416,8 +420,9 @@ static void anchored_and_smoothed_ranges_see_resets(void **state)
         "eval instant at 6m h smoothed\n  h {{count:4 sum:4 buckets:[4]}}\n\n");
 }
 
-/* A series `x` with the label `l` of so many bytes. */
-static const char *refusal_over_label(const char *query, size_t bytes)
+/* Runs the query over a series `x` whose label `l` has the given size, and returns the error text.
+ */
+static const char *error_with_label_size(const char *query, size_t bytes)
 {
     static struct err err;
     struct storage *st = memory_storage_new();
@@ -439,19 +444,20 @@ static const char *refusal_over_label(const char *query, size_t bytes)
     return ok ? "" : err.text;
 }
 
-static void labels_that_are_made_or_searched_are_bounded(void **state)
+static void oversized_label_values_are_rejected(void **state)
 {
     (void)state;
-    assert_string_equal(refusal_over_label("label_join(x, 'l', '--', 'l', 'l', 'l', 'l')", 4 << 20),
-                        "a label value needs more than 16777216 bytes");
     assert_string_equal(
-        refusal_over_label("label_replace(x, 'l', '', 'l', '(a|bc){500}')", 1 << 20),
+        error_with_label_size("label_join(x, 'l', '--', 'l', 'l', 'l', 'l')", 4 << 20),
+        "a label value needs more than 16777216 bytes");
+    assert_string_equal(
+        error_with_label_size("label_replace(x, 'l', '', 'l', '(a|bc){500}')", 1 << 20),
         "a label value of 1048576 bytes is too long for the regular expression of label_replace()");
 }
 
-static void a_result_keeps_its_memory_booked_and_tells_its_times(void **state)
+static void result_holds_reservation_and_reports_timings(void **state)
 {
-    struct storage *st = filled(1, 1);
+    struct storage *st = filled_storage(1, 1);
     struct promql_budget b = { .max_bytes = PROMQL_MEMORY_MAX };
     struct promql_result *r;
     struct err err = { 0 };
@@ -460,7 +466,7 @@ static void a_result_keeps_its_memory_booked_and_tells_its_times(void **state)
     assert_true(promql_run(e, &(struct promql_run){ .storage = st, .is_range = true, .budget = &b },
                            &r, &err));
     assert_true(r->n == 1 && r->stats.steps_count == 1 && !r->stats.per_step);
-    assert_true(r->booked_bytes >= r->arena.used_bytes && r->booked_bytes == b.used_bytes);
+    assert_true(r->reserved_bytes >= r->arena.used_bytes && r->reserved_bytes == b.used_bytes);
     assert_true(r->stats.eval_s >= r->stats.inner_s && r->stats.eval_s >= r->stats.prepare_s);
     promql_result_free(r);
     assert_int_equal(b.used_bytes, 0);
@@ -468,7 +474,7 @@ static void a_result_keeps_its_memory_booked_and_tells_its_times(void **state)
     memory_storage_free(st);
 }
 
-static void an_evaluation_has_at_most_64_expectations(void **state)
+static void eval_block_is_limited_to_64_expectations(void **state)
 {
     struct buf text = { 0 }, report = { 0 };
     struct testscript_counts counts = { 0 };
@@ -487,27 +493,27 @@ static void an_evaluation_has_at_most_64_expectations(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_rate_reaches_its_edge_across_a_tenth_more_than_an_interval),
-        cmocka_unit_test(ranges_are_open_on_the_left),
-        cmocka_unit_test(start_times_make_zero_points),
-        cmocka_unit_test(anchored_takes_samples_at_the_edges),
-        cmocka_unit_test(fill_stands_in_for_the_missing),
-        cmocka_unit_test(info_joins_by_identity),
-        cmocka_unit_test(duration_expressions_are_seconds),
-        cmocka_unit_test(equal_labels_are_an_error),
-        cmocka_unit_test(wrong_expectations_are_found),
-        cmocka_unit_test(a_warning_is_expected_with_or_without_its_place),
-        cmocka_unit_test(absent_has_no_label_of_which_values_are_excluded),
-        cmocka_unit_test(queries_share_a_bound_and_small_ones_always_run),
-        cmocka_unit_test(growing_labels_stop_when_nobody_waits),
-        cmocka_unit_test(limits_end_queries),
-        cmocka_unit_test(each_step_of_a_range_is_what_it_is_alone),
-        cmocka_unit_test(quantiles_need_no_order),
-        cmocka_unit_test(falls_and_nans_are_found_wherever_they_are),
-        cmocka_unit_test(anchored_and_smoothed_ranges_see_resets),
-        cmocka_unit_test(labels_that_are_made_or_searched_are_bounded),
-        cmocka_unit_test(a_result_keeps_its_memory_booked_and_tells_its_times),
-        cmocka_unit_test(an_evaluation_has_at_most_64_expectations),
+        cmocka_unit_test(rate_extrapolates_to_edge_within_threshold),
+        cmocka_unit_test(range_excludes_its_start),
+        cmocka_unit_test(start_timestamps_act_as_zero_samples),
+        cmocka_unit_test(anchored_range_uses_samples_at_edges),
+        cmocka_unit_test(fill_modifier_replaces_missing_series),
+        cmocka_unit_test(info_joins_on_identifying_labels),
+        cmocka_unit_test(duration_expressions_evaluate_to_seconds),
+        cmocka_unit_test(duplicate_label_sets_fail_the_query),
+        cmocka_unit_test(script_reports_wrong_expectations),
+        cmocka_unit_test(expected_warning_matches_with_or_without_position),
+        cmocka_unit_test(absent_omits_labels_with_negative_matchers),
+        cmocka_unit_test(shared_budget_limits_all_but_small_queries),
+        cmocka_unit_test(query_with_growing_labels_stops_when_cancelled),
+        cmocka_unit_test(query_over_limit_fails),
+        cmocka_unit_test(range_query_steps_equal_instant_queries),
+        cmocka_unit_test(quantile_selection_matches_sorting),
+        cmocka_unit_test(scans_find_decreases_and_nans_at_any_position),
+        cmocka_unit_test(anchored_and_smoothed_ranges_detect_resets),
+        cmocka_unit_test(oversized_label_values_are_rejected),
+        cmocka_unit_test(result_holds_reservation_and_reports_timings),
+        cmocka_unit_test(eval_block_is_limited_to_64_expectations),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* What each feature flag opens. */
+/* Tests which language elements each feature flag enables. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,13 +8,13 @@
 
 #include "promql/promql.h"
 
-static void note_if_on(void *arg, const char *category, struct str name, bool on)
+static void collect_enabled(void *arg, const char *category, struct str name, bool on)
 {
     if (on)
         buf_printf(arg, "%s.%.*s\n", category, STR_ARG(name));
 }
 
-static void a_flag_opens_its_own_words_and_no_others(void **state)
+static void feature_flag_enables_only_its_own_elements(void **state)
 {
     static const char *const rows[][2] = {
         { "promql-delayed-name-removal", " promql.delayed_name_removal" },
@@ -26,10 +26,10 @@ static void a_flag_opens_its_own_words_and_no_others(void **state)
     };
     struct buf always = { 0 }, with = { 0 }, opened = { 0 };
     (void)state;
-    promql_list_features(0, note_if_on, &always);
+    promql_list_features(0, collect_enabled, &always);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++, buf_reset(&with), buf_reset(&opened)) {
         assert_int_not_equal(promql_feature(str_c(rows[i][0])), 0);
-        promql_list_features(promql_feature(str_c(rows[i][0])), note_if_on, &with);
+        promql_list_features(promql_feature(str_c(rows[i][0])), collect_enabled, &with);
         for (struct str rest = buf_view(&with), line; rest.n && str_split(&rest, '\n', &line);)
             if (!str_contains(buf_view(&always), str_of(line.p, line.n + 1)))
                 buf_printf(&opened, " %.*s", STR_ARG(line));
@@ -41,7 +41,7 @@ static void a_flag_opens_its_own_words_and_no_others(void **state)
     buf_deinit(&opened);
 }
 
-static void all_operators_and_functions_are_listed_and_experiments_are_off(void **state)
+static void default_list_is_complete_with_experiments_disabled(void **state)
 {
     static const struct {
         const char *line;
@@ -54,8 +54,9 @@ static void all_operators_and_functions_are_listed_and_experiments_are_off(void 
     };
     struct buf always = { 0 }, with = { 0 };
     (void)state;
-    promql_list_features(0, note_if_on, &always);
-    promql_list_features(promql_feature(STR("promql-experimental-functions")), note_if_on, &with);
+    promql_list_features(0, collect_enabled, &always);
+    promql_list_features(promql_feature(STR("promql-experimental-functions")), collect_enabled,
+                         &with);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         assert_int_equal(str_contains(buf_view(&always), str_c(rows[i].line)),
                          !rows[i].experimental);
@@ -68,8 +69,8 @@ static void all_operators_and_functions_are_listed_and_experiments_are_off(void 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_flag_opens_its_own_words_and_no_others),
-        cmocka_unit_test(all_operators_and_functions_are_listed_and_experiments_are_off),
+        cmocka_unit_test(feature_flag_enables_only_its_own_elements),
+        cmocka_unit_test(default_list_is_complete_with_experiments_disabled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

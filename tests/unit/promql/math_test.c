@@ -1,4 +1,4 @@
-/* The engine's arithmetic at its edges. */
+/* Tests edge cases of the evaluator's floating-point arithmetic. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,7 +11,7 @@
 #include <float.h>
 #include <math.h>
 
-static void nearness_is_relative_but_at_zero(void **state)
+static void tolerance_is_relative_except_at_zero(void **state)
 {
     const struct {
         double a, b, eps;
@@ -43,7 +43,7 @@ static void nearness_is_relative_but_at_zero(void **state)
     }
 }
 
-static void an_infinity_beats_nan_and_zeros_have_an_order(void **state)
+static void min_max_prefer_infinity_to_nan_and_order_zeros(void **state)
 {
     const double ascending[] = { -F64_INF, -1, -0.0, 0.0, 0.5, F64_INF };
     (void)state;
@@ -62,7 +62,7 @@ static void an_infinity_beats_nan_and_zeros_have_an_order(void **state)
     }
 }
 
-/* Each of 0 to n - 1 once, so that the first, the middle and the last of what is left keep being small. */
+/* Fills v with a permutation of 0 to n - 1 for which the median-of-three pivot is always small. */
 static void fill_against_pivots(double *v, size_t n)
 {
     const size_t half = n / 2;
@@ -72,7 +72,7 @@ static void fill_against_pivots(double *v, size_t n)
     }
 }
 
-static void no_order_of_values_misleads_a_quantile(void **state)
+static void quantile_is_correct_for_adversarial_order(void **state)
 {
     enum { N = 512 };
     double v[N];
@@ -87,7 +87,7 @@ static void no_order_of_values_misleads_a_quantile(void **state)
     }
 }
 
-static void an_average_keeps_what_was_compensated_when_its_sum_overflows(void **state)
+static void average_keeps_compensation_after_overflow(void **state)
 {
     struct average a = { .k = { 0x1p1023, 24 }, .n = 3 };
     (void)state;
@@ -100,10 +100,10 @@ static void an_average_keeps_what_was_compensated_when_its_sum_overflows(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nearness_is_relative_but_at_zero),
-        cmocka_unit_test(an_infinity_beats_nan_and_zeros_have_an_order),
-        cmocka_unit_test(no_order_of_values_misleads_a_quantile),
-        cmocka_unit_test(an_average_keeps_what_was_compensated_when_its_sum_overflows),
+        cmocka_unit_test(tolerance_is_relative_except_at_zero),
+        cmocka_unit_test(min_max_prefer_infinity_to_nan_and_order_zeros),
+        cmocka_unit_test(quantile_is_correct_for_adversarial_order),
+        cmocka_unit_test(average_keeps_compensation_after_overflow),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

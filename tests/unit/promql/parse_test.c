@@ -1,3 +1,4 @@
+/* Tests the parser's precedence, canonical output, error positions and size limits. */
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -30,7 +31,7 @@ static void fails_with(const char *text, unsigned features, const char *want)
     assert_string_equal(err.text, want);
 }
 
-static void precedence_is_upstreams(void **state)
+static void operator_precedence_matches_prometheus(void **state)
 {
     (void)state;
     prints_as("-1 ^ 2", "-1 ^ 2");
@@ -39,7 +40,7 @@ static void precedence_is_upstreams(void **state)
     prints_as("x offset -2 ^ 2", "x offset -2s ^ 2");
     prints_as("x offset (1) + 2", "x offset (1) + 2");
 }
-static void canonical_text_sorts_and_quotes(void **state)
+static void canonical_text_is_sorted_and_quoted(void **state)
 {
     (void)state;
     prints_as("x{b=\"2\",a='1'}", "x{a=\"1\",b=\"2\"}");
@@ -50,7 +51,7 @@ static void canonical_text_sorts_and_quotes(void **state)
     prints_as("a + fill(1) b", "a + fill (1) b");
     prints_as("x[5m:]", "x[5m:]");
 }
-static void numbers_have_their_forms(void **state)
+static void number_literals_parse_in_all_forms(void **state)
 {
     (void)state;
     prints_as("0x1F", "31");
@@ -60,7 +61,7 @@ static void numbers_have_their_forms(void **state)
     prints_as("5m", "5m");
     prints_as("9223372036854775808", "9223372036854776000");
 }
-static void errors_say_where(void **state)
+static void parse_errors_include_position(void **state)
 {
     (void)state;
     fails_with("", ALL, "unknown position: parse error: no expression found in input");
@@ -75,7 +76,7 @@ static void errors_say_where(void **state)
     fails_with("\n  nosuch(x)", ALL, "2:3: parse error: unknown function with name \"nosuch\"");
     fails_with("x[1/0]", ALL, "1:4: parse error: division by zero");
 }
-static void features_open_what_they_name(void **state)
+static void experimental_syntax_requires_its_feature(void **state)
 {
     (void)state;
     fails_with("mad_over_time(x[5m])", 0,
@@ -86,7 +87,7 @@ static void features_open_what_they_name(void **state)
     fails_with("a + fill(1) b", 0,
                "1:1: parse error: binop fill modifiers are experimental and not enabled");
 }
-static void depth_is_bounded(void **state)
+static void excessive_nesting_is_rejected(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -105,8 +106,9 @@ static void *parse_deep(void *arg)
     return ok ? arg : NULL;
 }
 
-/* One request must not overflow the stack of the thread that reads it; this one is smaller than any of those. */
-static void calls_as_deep_as_allowed_fit_the_stack(void **state)
+/* A request must not overflow the stack of the thread that parses it. The stack in this test is
+ * smaller than that of any such thread. */
+static void calls_at_maximum_depth_fit_the_stack(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -126,8 +128,8 @@ static void calls_as_deep_as_allowed_fit_the_stack(void **state)
     buf_deinit(&text);
 }
 
-/* As Prometheus 3.14 shows them. */
-static void durations_are_shown_with_their_expressions(void **state)
+/* The expected output is that of Prometheus 3.14. */
+static void durations_are_printed_with_their_expressions(void **state)
 {
     static const char *const rows[][2] = {
         { "m[5m] offset -(2m)",
@@ -156,8 +158,9 @@ static void durations_are_shown_with_their_expressions(void **state)
     }
 }
 
-/* head, so many times `before`, middle, as many times `behind`, tail. NULL: it is taken; else the error. */
-static const char *refusal_of_repeated(const char *const parts[5], size_t times)
+/* Parses the concatenation of the five parts, with the second and fourth repeated `times` times.
+ * Returns the error text, or NULL if the query is accepted. */
+static const char *error_of_repeated(const char *const parts[5], size_t times)
 {
     static struct err err;
     struct buf b = { 0 };
@@ -171,7 +174,7 @@ static const char *refusal_of_repeated(const char *const parts[5], size_t times)
     return text;
 }
 
-static void each_bound_takes_its_last_and_refuses_the_next(void **state)
+static void limits_accept_maximum_and_reject_one_more(void **state)
 {
 #define TOO_DEEP "expression is nested too deeply, more than 1000 levels"
     static const struct {
@@ -195,12 +198,12 @@ static void each_bound_takes_its_last_and_refuses_the_next(void **state)
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        assert_null(refusal_of_repeated(rows[i].parts, rows[i].most));
-        assert_string_equal(refusal_of_repeated(rows[i].parts, rows[i].most + 1), rows[i].refusal);
+        assert_null(error_of_repeated(rows[i].parts, rows[i].most));
+        assert_string_equal(error_of_repeated(rows[i].parts, rows[i].most + 1), rows[i].refusal);
     }
 }
 
-static void a_selector_or_a_metric_that_is_too_long_is_refused(void **state)
+static void oversized_selector_or_metric_is_rejected(void **state)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -212,21 +215,21 @@ static void a_selector_or_a_metric_that_is_too_long_is_refused(void **state)
     buf_deinit(&b);
 }
 
-static void an_expression_has_a_hundred_thousand_parts(void **state)
+static void expression_is_limited_to_100000_nodes(void **state)
 {
     struct buf call = { 0 };
     (void)state;
     buf_c(&call, "+sort_by_label(x");
-    for (int i = 0; i < 997; i++) /* with the operator, the call and x: a thousand */
+    for (int i = 0; i < 997; i++) /* The operator, the call and x bring this to 1000 nodes. */
         buf_c(&call, ",``");
     buf_byte(&call, ')');
-    assert_null(refusal_of_repeated((const char *[]){ "", call.p, "", "", "" }, 100));
-    assert_non_null(strstr(refusal_of_repeated((const char *[]){ "x", call.p, "", "", "" }, 100),
+    assert_null(error_of_repeated((const char *[]){ "", call.p, "", "", "" }, 100));
+    assert_non_null(strstr(error_of_repeated((const char *[]){ "x", call.p, "", "", "" }, 100),
                            "expression has too many parts, more than 100000"));
     buf_deinit(&call);
 }
 
-static void regular_expressions_of_several_queries_are_bounded_together(void **state)
+static void regex_effort_limit_is_shared_between_queries(void **state)
 {
     struct err err = { 0 };
     size_t effort = 0;
@@ -241,7 +244,7 @@ static void regular_expressions_of_several_queries_are_bounded_together(void **s
     assert_int_equal(err.column, 30);
 }
 
-static void bytes_that_are_no_text_are_refused(void **state)
+static void invalid_bytes_are_rejected(void **state)
 {
     (void)state;
     fails_with("\"\x80\"", ALL, "1:1: parse error: invalid UTF-8 rune");
@@ -250,7 +253,7 @@ static void bytes_that_are_no_text_are_refused(void **state)
     prints_as("\"\x7f\xef\xbf\xbd\"", "\"\\x7f\xef\xbf\xbd\"");
 }
 
-static void more_than_64_matchers_are_printed_in_their_own_order(void **state)
+static void more_than_64_matchers_are_printed_unsorted(void **state)
 {
     (void)state;
     for (int count = 64; count <= 65; count++) {
@@ -269,20 +272,20 @@ static void more_than_64_matchers_are_printed_in_their_own_order(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(calls_as_deep_as_allowed_fit_the_stack),
-        cmocka_unit_test(precedence_is_upstreams),
-        cmocka_unit_test(canonical_text_sorts_and_quotes),
-        cmocka_unit_test(numbers_have_their_forms),
-        cmocka_unit_test(errors_say_where),
-        cmocka_unit_test(features_open_what_they_name),
-        cmocka_unit_test(depth_is_bounded),
-        cmocka_unit_test(durations_are_shown_with_their_expressions),
-        cmocka_unit_test(each_bound_takes_its_last_and_refuses_the_next),
-        cmocka_unit_test(a_selector_or_a_metric_that_is_too_long_is_refused),
-        cmocka_unit_test(an_expression_has_a_hundred_thousand_parts),
-        cmocka_unit_test(regular_expressions_of_several_queries_are_bounded_together),
-        cmocka_unit_test(bytes_that_are_no_text_are_refused),
-        cmocka_unit_test(more_than_64_matchers_are_printed_in_their_own_order),
+        cmocka_unit_test(calls_at_maximum_depth_fit_the_stack),
+        cmocka_unit_test(operator_precedence_matches_prometheus),
+        cmocka_unit_test(canonical_text_is_sorted_and_quoted),
+        cmocka_unit_test(number_literals_parse_in_all_forms),
+        cmocka_unit_test(parse_errors_include_position),
+        cmocka_unit_test(experimental_syntax_requires_its_feature),
+        cmocka_unit_test(excessive_nesting_is_rejected),
+        cmocka_unit_test(durations_are_printed_with_their_expressions),
+        cmocka_unit_test(limits_accept_maximum_and_reject_one_more),
+        cmocka_unit_test(oversized_selector_or_metric_is_rejected),
+        cmocka_unit_test(expression_is_limited_to_100000_nodes),
+        cmocka_unit_test(regex_effort_limit_is_shared_between_queries),
+        cmocka_unit_test(invalid_bytes_are_rejected),
+        cmocka_unit_test(more_than_64_matchers_are_printed_unsorted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,18 @@
-/* Queries and all of their answers. The verbs of the scenarios in queries/:
+/* Runs the scenarios in queries/, which check complete query results. The commands are:
  *
- *     load 1m [--from=T]     lines of a test script, a sample every so often; --stale-histograms: markers are of that kind
- *     query TEXT             from 0 to 5m by the minute, or --from= --to= --step=, or --at=; --lookback= --subquery-step=
- *                            --delayed --starts --types: features. --tells: what the store is asked. --warns=TEXT: the store does
- *     starve TEXT            the same query under every limit that is too small for it, and over a store that fails at each call
+ * - `load 1m [--from=T]` loads series in test script notation at the given interval. With
+ *   --stale-histograms, staleness markers are histograms.
+ * - `query TEXT` evaluates from 0 to 5m with a step of 1m. --from=, --to=, --step=, --at=,
+ *   --lookback= and --subquery-step= change the times. --delayed, --starts and --types enable
+ *   features. --tells prints the requests that the storage receives, and --warns=TEXT makes the
+ *   storage return a warning.
+ * - `starve TEXT` runs the query under every limit that is too small for it, and with a storage
+ *   that fails at each of its calls in turn.
  *
- * An answer is its series, its annotations, and "(samples looked at by step; held at most)": a histogram is looked at as one
- * sample, where Prometheus counts its size. Numbers have ten digits. A histogram is <count sum ... +[index]count hint>; the
- * hint "on" is that it goes on without a reset. */
+ * The output lists the series, the annotations, and "(samples read per step; peak samples held)". A
+ * histogram counts as one sample read, whereas Prometheus counts its size. Numbers have ten digits.
+ * A histogram is written as <count sum ... +[index]count hint>, where the hint "on" means that
+ * there was no reset. */
 #include "lib/scenario.h"
 
 #include "base/map.h"
@@ -24,11 +29,11 @@ static struct {
     struct script_store *samples;
     struct map texts;
     bool tells;
-    size_t calls, fails_at, stops_at; /* calls count from 1 */
+    size_t calls, fails_at, stops_at; /* Calls are numbered from 1. */
     _Atomic int stop;
 } store;
 
-/* ---- a store that keeps to its cut, has each text once, and takes back what it may ---- */
+/* ---- A strict storage: it enforces time ranges, interns strings and reuses memory ---- */
 
 struct strict_set {
     struct series_set base, *inner;
@@ -42,7 +47,7 @@ struct strict_querier {
     struct strict_set *sets;
 };
 
-static bool works(struct err *err)
+static bool storage_call_succeeds(struct err *err)
 {
     if (++store.calls == store.stops_at)
         store.stop = PROMQL_CANCELLED;
@@ -53,11 +58,11 @@ static bool strict_read(struct series *s, int64_t mint, int64_t maxt, struct col
                         struct err *err)
 {
     const struct strict_set *set = container_of(s, struct strict_set, series);
-    return works(err) && series_read(set->of, mint > set->mint ? mint : set->mint,
-                                     maxt < set->maxt ? maxt : set->maxt, out, err);
+    return storage_call_succeeds(err) && series_read(set->of, mint > set->mint ? mint : set->mint,
+                                                     maxt < set->maxt ? maxt : set->maxt, out, err);
 }
 
-static struct str only_copy(struct str text)
+static struct str intern_string(struct str text)
 {
     if (!map_get(&store.texts, text))
         map_put(&store.texts, text, (void *)(uintptr_t)text.p);
@@ -72,7 +77,7 @@ static bool strict_next(struct series_set *base, struct series **out, struct err
         scenario_say("  lends its series");
     mem_free(set->lent);
     set->lent = NULL;
-    if (!works(err) || !series_set_next(set->inner, &set->of, err))
+    if (!storage_call_succeeds(err) || !series_set_next(set->inner, &set->of, err))
         return false;
     *out = set->of ? &set->series : NULL;
     if (!set->of)
@@ -81,12 +86,12 @@ static bool strict_next(struct series_set *base, struct series **out, struct err
     struct label *v = base->may_reuse ? set->lent = mem_alloc_array(ls.n, sizeof *v)
                                       : arena_alloc_array(scenario_arena(), ls.n, sizeof *v);
     for (size_t i = 0; i < ls.n; i++)
-        v[i] = (struct label){ only_copy(ls.v[i].name), only_copy(ls.v[i].value) };
+        v[i] = (struct label){ intern_string(ls.v[i].name), intern_string(ls.v[i].value) };
     set->series = (struct series){ &ops, { v, ls.n } };
     return true;
 }
 
-static void tell_select(const struct matchers *ms, const struct select_hints *h)
+static void print_select(const struct matchers *ms, const struct select_hints *h)
 {
     struct buf b = { 0 };
     matchers_write(&b, ms);
@@ -112,8 +117,8 @@ static bool strict_select(struct querier *base, const struct matchers *ms,
     q->sets = set;
     *out = &set->base;
     if (store.tells)
-        tell_select(ms, h);
-    return works(err) && querier_select(q->inner, ms, h, &set->inner, err);
+        print_select(ms, h);
+    return storage_call_succeeds(err) && querier_select(q->inner, ms, h, &set->inner, err);
 }
 
 static struct strs strict_warnings(const struct querier *q)
@@ -144,7 +149,7 @@ static bool strict_querier(struct storage *st, struct arena *a, int64_t mint, in
     (void)st;
     if (store.tells)
         scenario_say("querier %lld..%lld", (long long)mint, (long long)maxt);
-    if (!works(err))
+    if (!storage_call_succeeds(err))
         return false;
     struct strict_querier *q = MEM_NEW(struct strict_querier);
     q->base = (struct querier){ &ops, a, mint, maxt };
@@ -174,7 +179,7 @@ static void load(void)
     }
 }
 
-/* ---- answers as text ---- */
+/* ---- Formatting results ---- */
 
 static void write_number(struct buf *b, const char *lead, double v)
 {
@@ -182,7 +187,7 @@ static void write_number(struct buf *b, const char *lead, double v)
     num_write_f64(b, v, 'g', 10);
 }
 
-/* Each bucket that is there, behind its index. */
+/* Writes each bucket after its index. */
 static void write_side(struct buf *b, char sign, const struct float_side *side)
 {
     int32_t index = 0;
@@ -213,7 +218,8 @@ static void write_histogram(struct buf *b, const struct float_histogram *h)
     buf_printf(b, "%s>", hints[h->hint]);
 }
 
-/* Of a range each step up to the last sample; of a range vector the samples with their seconds. */
+/* Writes each step up to the last sample for a range query, or the samples with their times in
+ * seconds for a range vector. */
 static void write_series(struct buf *b, const struct promql_run *run, bool with_times,
                          const struct promql_series *s)
 {
@@ -236,7 +242,7 @@ static void write_series(struct buf *b, const struct promql_run *run, bool with_
     buf_byte(b, '\n');
 }
 
-static struct str answer(const struct promql_run *run, const struct promql_result *r)
+static struct str format_result(const struct promql_run *run, const struct promql_result *r)
 {
     struct buf b = { 0 };
     assert_true(r->t == run->start_ms && (!run->is_range || r->type == PROMQL_MATRIX));
@@ -268,7 +274,7 @@ static const char *statistics(const struct promql_run *run, const struct promql_
     return arena_str_take(scenario_arena(), &b).p;
 }
 
-/* ---- queries ---- */
+/* ---- Queries ---- */
 
 static struct promql_expr *prepare(struct promql_run *run)
 {
@@ -295,13 +301,13 @@ static struct promql_expr *prepare(struct promql_run *run)
     return e;
 }
 
-/* NULL, with err. */
-static struct promql_result *attempt(const struct promql_expr *e, const struct promql_run *run,
-                                     struct err *err)
+/* Runs the query. Returns NULL and sets err on failure. */
+static struct promql_result *try_query(const struct promql_expr *e, const struct promql_run *run,
+                                       struct err *err)
 {
     struct promql_result unset, *r = &unset;
     store.calls = 0;
-    store.stop = PROMQL_GO_ON;
+    store.stop = PROMQL_CONTINUE;
     err->code = ERR_NONE;
     bool ok = promql_run(e, run, &r, err);
     if (ok != (r != NULL) || ok != (err->code == ERR_NONE))
@@ -310,15 +316,16 @@ static struct promql_result *attempt(const struct promql_expr *e, const struct p
     return r;
 }
 
-/* True: refused, with this code and these words at the end. False: the answer is whole. */
-static bool is_refused(const struct promql_expr *e, const struct promql_run *run, struct str whole,
-                       enum err_code code, const char *words)
+/* Returns true if the query fails with the given code and message suffix, or false if it returns
+ * the complete result. */
+static bool is_rejected(const struct promql_expr *e, const struct promql_run *run, struct str whole,
+                        enum err_code code, const char *words)
 {
     static struct err err;
-    struct promql_result *r = attempt(e, run, &err);
-    if (r ? !str_eq(answer(run, r), whole)
+    struct promql_result *r = try_query(e, run, &err);
+    if (r ? !str_eq(format_result(run, r), whole)
           : err.code != code || !str_ends(err_text(&err), str_c(words)))
-        fail_msg("%.*s: %s", STR_ARG(promql_text(e)), r ? answer(run, r).p : err.text);
+        fail_msg("%.*s: %s", STR_ARG(promql_text(e)), r ? format_result(run, r).p : err.text);
     promql_result_free(r);
     return !r;
 }
@@ -328,8 +335,8 @@ static bool is_too_many(const struct promql_expr *e, struct promql_run run, stru
 {
     run.samples_max = samples_max;
     run.features &= ~(unsigned)PROMQL_PER_STEP_STATS;
-    return is_refused(e, &run, whole, ERR_LIMIT,
-                      "would load too many samples into memory in query execution");
+    return is_rejected(e, &run, whole, ERR_LIMIT,
+                       "would load too many samples into memory in query execution");
 }
 
 static void query(void)
@@ -338,10 +345,10 @@ static void query(void)
     struct err err = { 0 };
     struct promql_expr *e = prepare(&run);
     store.tells = scenario_has("tells");
-    struct promql_result *r = attempt(e, &run, &err);
+    struct promql_result *r = try_query(e, &run, &err);
     store.tells = false;
     if (r)
-        scenario_say("%s%s", answer(&run, r).p, statistics(&run, &r->stats));
+        scenario_say("%s%s", format_result(&run, r).p, statistics(&run, &r->stats));
     else
         scenario_say_err(&err);
     assert_true(!r || r->stats.samples_peak < 2 ||
@@ -355,23 +362,24 @@ static void starve(void)
     struct promql_run run;
     struct err err = { 0 };
     struct promql_expr *e = prepare(&run);
-    struct promql_result *r = attempt(e, &run, &err);
+    struct promql_result *r = try_query(e, &run, &err);
     assert_non_null(r);
-    const struct str whole = answer(&run, r);
+    const struct str whole = format_result(&run, r);
     const size_t calls = store.calls, peak = r->stats.samples_peak;
     for (size_t samples = 1; samples <= peak; samples++)
         assert_int_equal(is_too_many(e, run, whole, samples), samples < peak);
     for (store.fails_at = calls; store.fails_at; store.fails_at--)
-        assert_true(is_refused(e, &run, whole, ERR_IO, "the store fails"));
-    /* One that is stopped may get to its end, but not past the next series. */
+        assert_true(is_rejected(e, &run, whole, ERR_IO, "the store fails"));
+
+    /* A cancelled query may still finish, but it must not continue past the next series. */
     for (store.stops_at = calls; store.stops_at; store.stops_at--) {
-        (void)is_refused(e, &run, whole, ERR_CANCELLED,
-                         "query was canceled in expression evaluation");
+        (void)is_rejected(e, &run, whole, ERR_CANCELLED,
+                          "query was canceled in expression evaluation");
         assert_true(store.calls <= store.stops_at + 2);
     }
     do
         run.memory_max_bytes += sizeof(max_align_t) / 2;
-    while (is_refused(e, &run, whole, ERR_LIMIT, " bytes of memory"));
+    while (is_rejected(e, &run, whole, ERR_LIMIT, " bytes of memory"));
     assert_true(run.memory_max_bytes <= r->arena.used_bytes + sizeof(max_align_t));
     promql_result_free(r);
     promql_expr_free(e);

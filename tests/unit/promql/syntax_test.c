@@ -1,8 +1,11 @@
-/* What the parser makes of a text, and what is printed of it. The verbs of the scenarios in syntax/ take a word or lines:
+/* Runs the scenarios in syntax/, which check parsing and printing. Each command accepts a word or
+ * several lines:
  *
- *     parse      the canonical text, or the error; --plain: without features
- *     shape      the source with <> around each node, then the type and the depth of the whole
- *     tokens, pretty, json, selector, metric */
+ * - `parse` prints the canonical text or the error. --plain disables all features.
+ * - `shape` prints the source with <> around each node, followed by the type and depth of the
+ *   expression.
+ * - `tokens`, `pretty` and `json` print those representations.
+ * - `selector` and `metric` use the parsers for a single selector and a single metric. */
 #include "lib/scenario.h"
 
 #include "promql/lex_int.h"
@@ -16,12 +19,12 @@ static struct str text(void)
                              : scenario_word(1);
 }
 
-static void say(struct buf *b)
+static void print_buffer(struct buf *b)
 {
     scenario_say("%s", arena_str_take(scenario_arena(), b).p);
 }
 
-static void say_refusal(const struct err *err)
+static void print_parse_error(const struct err *err)
 {
     assert_int_equal(err->code, ERR_INVALID);
     assert_true(text().n == 0 ||
@@ -30,18 +33,18 @@ static void say_refusal(const struct err *err)
     scenario_say("%s", err->text);
 }
 
-static void parse_and(void (*write)(struct buf *b, const struct promql_node *n))
+static void parse_and_print(void (*write)(struct buf *b, const struct promql_node *n))
 {
     struct err err = { 0 };
     struct buf b = { 0 };
     struct promql_expr *e = promql_parse(text(), scenario_has("plain") ? 0 : ALL, &err);
     if (!e) {
-        say_refusal(&err);
+        print_parse_error(&err);
         return;
     }
     assert_true(err.code == ERR_NONE && str_eq(promql_text(e), text()));
     write(&b, promql_root(e));
-    say(&b);
+    print_buffer(&b);
     promql_expr_free(e);
 }
 
@@ -77,22 +80,22 @@ static void write_json(struct buf *b, const struct promql_node *n)
 
 static void parse(void)
 {
-    parse_and(promql_print);
+    parse_and_print(promql_print);
 }
 
 static void shape(void)
 {
-    parse_and(write_shape);
+    parse_and_print(write_shape);
 }
 
 static void pretty(void)
 {
-    parse_and(promql_print_pretty);
+    parse_and_print(promql_print_pretty);
 }
 
 static void json(void)
 {
-    parse_and(write_json);
+    parse_and_print(write_json);
 }
 
 static void tokens(void)
@@ -103,7 +106,7 @@ static void tokens(void)
     for (const struct token *t = all.v; t < all.v + all.n; t++)
         buf_printf(&b, "%s%u-%u %.*s", b.n ? ", " : "", t->start, t->end,
                    STR_ARG(t->kind == T_ERROR ? t->text : promql_token_desc(scenario_arena(), t)));
-    say(&b);
+    print_buffer(&b);
 }
 
 static void selector(void)
@@ -113,12 +116,12 @@ static void selector(void)
     struct matchers ms = { .n = 1 };
     if (!promql_parse_selector(scenario_arena(), text(), &ms, &err)) {
         assert_int_equal(ms.n, 0);
-        say_refusal(&err);
+        print_parse_error(&err);
         return;
     }
     matchers_write(&b, &ms);
     buf_c(&b, matchers_match(&ms, scenario_labels(STR("x,a=1"))) ? " selects x{a=\"1\"}" : "");
-    say(&b);
+    print_buffer(&b);
     matchers_deinit(&ms);
 }
 
@@ -129,11 +132,11 @@ static void metric(void)
     if (promql_parse_metric(scenario_arena(), text(), &ls, &err))
         scenario_say("%s", scenario_show(ls));
     else
-        say_refusal(&err);
+        print_parse_error(&err);
     assert_true(err.code == ERR_NONE || !ls.v);
 }
 
-static void nothing(void)
+static void no_op(void)
 {
 }
 
@@ -146,5 +149,5 @@ int main(void)
     };
     static const char *const paths[] = { HERE "words.scn", HERE "grammar.scn", HERE "printing.scn",
                                          NULL };
-    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths);
+    return scenario_main(&(struct scenario_world){ no_op, no_op, verbs }, paths);
 }

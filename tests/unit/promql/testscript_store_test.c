@@ -1,4 +1,4 @@
-/* The store of a script, as a store. */
+/* Tests the storage interface of the test script store. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +8,7 @@
 
 #include "promql/testscript_int.h"
 
-static void it_gives_the_samples_of_a_closed_range_and_nothing_else(void **state)
+static void read_returns_only_samples_in_closed_range(void **state)
 {
     const struct labels ls = { &(struct label){ STR("a"), STR("b") }, 1 };
     struct script_store *store = script_store_new();
@@ -47,6 +47,6 @@ static void it_gives_the_samples_of_a_closed_range_and_nothing_else(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(
-        it_gives_the_samples_of_a_closed_range_and_nothing_else) };
+        read_returns_only_samples_in_closed_range) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

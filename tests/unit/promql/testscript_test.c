@@ -1,7 +1,8 @@
-/* Test scripts: what they load, and that they find and name whatever differs from what they expect. The verbs:
+/* Runs the scenarios for test scripts, which check loading and the reporting of mismatches. The
+ * commands are:
  *
- *     script                   the report, the counts, and the error that ended it
- *     line TEXT [--first=N]    the series and samples of one line */
+ * - `script` prints the report, the counts, and any error that ended the script.
+ * - `line TEXT [--first=N]` prints the series and samples of one line. */
 #include "lib/scenario.h"
 
 #include "model/sample.h"
@@ -60,7 +61,7 @@ static void line(void)
     scenario_say("%s%s", scenario_show(l.labels), arena_str_take(scenario_arena(), &b).p);
 }
 
-static void nothing(void)
+static void no_op(void)
 {
 }
 
@@ -71,5 +72,5 @@ int main(void)
                                                   { NULL, NULL } };
     static const char *const paths[] = { "tests/unit/promql/testscript.scn",
                                          "tests/unit/promql/testscript_line.scn", NULL };
-    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths);
+    return scenario_main(&(struct scenario_world){ no_op, no_op, verbs }, paths);
 }

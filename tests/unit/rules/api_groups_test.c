@@ -1,4 +1,5 @@
-/* rules/api_groups: replicas come to have the same groups, whoever was told what. */
+/* Tests that replicas converge on the same API rule groups, regardless of which replica received
+ * each change. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,15 +14,16 @@
 static void set(struct api_groups *g, const char *space, const char *name, const char *text,
                 wall_ms at)
 {
-    struct buf news = { 0 };
+    struct buf updates = { 0 };
     struct err err;
-    assert_true(api_groups_set(g, str_c(space), str_c(name), str_c(text), NOW + at, &news, &err));
-    assert_true(news.n > 0);
-    buf_deinit(&news);
+    assert_true(
+        api_groups_set(g, str_c(space), str_c(name), str_c(text), NOW + at, &updates, &err));
+    assert_true(updates.n > 0);
+    buf_deinit(&updates);
 }
 
-/* Whatever is answered, the other one hears, until nobody has anything to say. How often that was. */
-static int talk(struct api_groups *x, struct api_groups *y, wall_ms at)
+/* Exchanges messages between two replicas until neither responds, and returns their number. */
+static int exchange(struct api_groups *x, struct api_groups *y, wall_ms at)
 {
     struct api_groups *who[] = { x, y };
     struct buf said = { 0 };
@@ -29,10 +31,11 @@ static int talk(struct api_groups *x, struct api_groups *y, wall_ms at)
     int n = 0;
     api_groups_summary(x, NOW + at, &said);
     for (; said.n && n < 10; n++) {
-        struct buf answer = { 0 };
-        assert_true(api_groups_hear(who[(n + 1) % 2], buf_view(&said), NOW + at, &answer, &err));
+        struct buf response = { 0 };
+        assert_true(
+            api_groups_receive(who[(n + 1) % 2], buf_view(&said), NOW + at, &response, &err));
         buf_deinit(&said);
-        said = answer;
+        said = response;
     }
     buf_deinit(&said);
     return n;
@@ -40,9 +43,9 @@ static int talk(struct api_groups *x, struct api_groups *y, wall_ms at)
 
 static void agree(struct api_groups *x, struct api_groups *y, wall_ms at)
 {
-    (void)talk(x, y, at);
-    (void)talk(y, x, at);
-    assert_int_equal(talk(x, y, at), 1); /* a summary, and no answer */
+    (void)exchange(x, y, at);
+    (void)exchange(y, x, at);
+    assert_int_equal(exchange(x, y, at), 1); /* The summary gets no response. */
 }
 
 static void expect(const struct api_groups *g, const char *space, const char *name,
@@ -52,7 +55,7 @@ static void expect(const struct api_groups *g, const char *space, const char *na
     assert_true(text ? x && str_eq(x->text, str_c(text)) : !x);
 }
 
-static void the_newest_wins_group_by_group(void **state)
+static void merge_keeps_newest_version_of_each_group(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 };
     (void)state;
@@ -74,7 +77,7 @@ static void the_newest_wins_group_by_group(void **state)
     api_groups_deinit(&y);
 }
 
-static void what_was_deleted_does_not_come_back(void **state)
+static void deleted_group_is_not_restored_by_peer(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 }, late = { 0 };
     (void)state;
@@ -98,7 +101,7 @@ static void what_was_deleted_does_not_come_back(void **state)
     api_groups_deinit(&late);
 }
 
-static void a_change_counts_although_the_clock_went_back(void **state)
+static void change_after_clock_rollback_still_wins(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 };
     (void)state;
@@ -111,7 +114,7 @@ static void a_change_counts_although_the_clock_went_back(void **state)
     api_groups_deinit(&y);
 }
 
-static void a_namespace_is_one_file(void **state)
+static void namespace_is_saved_as_one_file(void **state)
 {
     struct api_groups x = { 0 };
     struct buf out = { 0 };
@@ -132,42 +135,45 @@ static void a_namespace_is_one_file(void **state)
     api_groups_deinit(&x);
 }
 
-static void names_and_clocks_that_cannot_be_are_refused(void **state)
+static void invalid_names_and_times_are_rejected(void **state)
 {
     struct api_groups x = { 0 }, far = { 0 };
-    struct buf news = { 0 }, answer = { 0 };
+    struct buf updates = { 0 }, response = { 0 };
     struct err err = { 0 };
     (void)state;
-    assert_false(api_groups_set(&x, STR("s"), STR_EMPTY, STR("a"), NOW, &news, &err));
+    assert_false(api_groups_set(&x, STR("s"), STR_EMPTY, STR("a"), NOW, &updates, &err));
     char name[300];
     memset(name, 'n', sizeof name);
     assert_false(
-        api_groups_set(&x, str_of(name, sizeof name), STR("g"), STR("a"), NOW, &news, &err));
-    assert_int_equal(news.n, 0);
-    assert_true(api_groups_set(&far, STR("s"), STR("g"), STR("a"), NOW + 400 * DAY, &news, &err));
-    assert_true(api_groups_hear(&x, buf_view(&news), NOW, &answer, &err));
-    assert_true(api_groups_hear(&x, STR("\21\12\1s\22\1g\30\x80\x80\x80\x80\x80\x80\x80\x80\x80\1"),
-                                NOW, &answer, &err)); /* deleted at INT64_MIN */
+        api_groups_set(&x, str_of(name, sizeof name), STR("g"), STR("a"), NOW, &updates, &err));
+    assert_int_equal(updates.n, 0);
+    assert_true(
+        api_groups_set(&far, STR("s"), STR("g"), STR("a"), NOW + 400 * DAY, &updates, &err));
+    assert_true(api_groups_receive(&x, buf_view(&updates), NOW, &response, &err));
+    assert_true(api_groups_receive(&x,
+                                   STR("\21\12\1s\22\1g\30\x80\x80\x80\x80\x80\x80\x80\x80\x80\1"),
+                                   NOW, &response, &err)); /* deleted at INT64_MIN */
     assert_int_equal(x.n, 0);
-    assert_false(api_groups_hear(&x, str_of(news.p, news.n - 1), NOW, &answer, &err));
-    buf_deinit(&news);
-    buf_deinit(&answer);
+    assert_false(api_groups_receive(&x, str_of(updates.p, updates.n - 1), NOW, &response, &err));
+    buf_deinit(&updates);
+    buf_deinit(&response);
     api_groups_deinit(&far);
     api_groups_deinit(&x);
 }
 
-/* Why it is refused; empty: it is not. */
-static const char *refusal(struct api_groups *g, struct str space, struct str name, struct str text)
+/* Returns the error text for setting a group, or an empty string on success. */
+static const char *rejection_text(struct api_groups *g, struct str space, struct str name,
+                                  struct str text)
 {
     static struct err err;
-    struct buf news = { 0 };
-    bool ok = api_groups_set(g, space, name, text, NOW, &news, &err);
-    assert_int_equal(news.n > 0, ok);
-    buf_deinit(&news);
+    struct buf updates = { 0 };
+    bool ok = api_groups_set(g, space, name, text, NOW, &updates, &err);
+    assert_int_equal(updates.n > 0, ok);
+    buf_deinit(&updates);
     return ok ? "" : err.text;
 }
 
-static void each_limit_may_be_reached_and_not_passed(void **state)
+static void limits_can_be_reached_but_not_exceeded(void **state)
 {
     static const char too_many[] =
         "there are too many groups (at most 10000, of 67108864 bytes together)";
@@ -176,34 +182,36 @@ static void each_limit_may_be_reached_and_not_passed(void **state)
     (void)state;
     buf_fill(&x, 'x', API_GROUP_BYTES_MAX + 1);
     assert_string_equal(
-        refusal(&g, str_of(x.p, 240), str_of(x.p, 1024), str_of(x.p, API_GROUP_BYTES_MAX)), "");
-    assert_string_equal(refusal(&g, str_of(x.p, 241), STR("g"), STR("t")),
+        rejection_text(&g, str_of(x.p, 240), str_of(x.p, 1024), str_of(x.p, API_GROUP_BYTES_MAX)),
+        "");
+    assert_string_equal(rejection_text(&g, str_of(x.p, 241), STR("g"), STR("t")),
                         "the name of the namespace is too long");
-    assert_string_equal(refusal(&g, STR("s"), str_of(x.p, 1025), STR("t")),
+    assert_string_equal(rejection_text(&g, STR("s"), str_of(x.p, 1025), STR("t")),
                         "the name of the group is too long");
-    assert_string_equal(refusal(&g, STR("s"), STR("g"), buf_view(&x)),
+    assert_string_equal(rejection_text(&g, STR("s"), STR("g"), buf_view(&x)),
                         "a group may have 1048576 bytes");
-    assert_string_equal(refusal(&g, STR("s"), STR("g"), STR("\xff")), "a group must be UTF-8");
-    assert_string_equal(refusal(&g, STR_EMPTY, STR("g"), STR("t")),
+    assert_string_equal(rejection_text(&g, STR("s"), STR("g"), STR("\xff")),
+                        "a group must be UTF-8");
+    assert_string_equal(rejection_text(&g, STR_EMPTY, STR("g"), STR("t")),
                         "a namespace and a group must have names");
-    assert_string_equal(refusal(&g, STR("\xff"), STR("g"), STR("t")),
+    assert_string_equal(rejection_text(&g, STR("\xff"), STR("g"), STR("t")),
                         "the names of a namespace and a group must be UTF-8");
-    assert_string_equal(refusal(&g, STR("s"), STR("\xff"), STR("t")),
+    assert_string_equal(rejection_text(&g, STR("s"), STR("\xff"), STR("t")),
                         "the names of a namespace and a group must be UTF-8");
-    assert_string_equal(refusal(&g, str_of(x.p, 240), str_of(x.p, 1024), STR("abc")), "");
+    assert_string_equal(rejection_text(&g, str_of(x.p, 240), str_of(x.p, 1024), STR("abc")), "");
     assert_int_equal(g.bytes, 3);
     g.bytes = API_GROUPS_BYTES_MAX - 2;
-    assert_string_equal(refusal(&g, STR("s"), STR("g"), STR("12")), "");
-    assert_string_equal(refusal(&g, STR("s"), STR("g"), STR("34")), "");
-    assert_string_equal(refusal(&g, STR("s"), STR("g"), STR("123")), too_many);
+    assert_string_equal(rejection_text(&g, STR("s"), STR("g"), STR("12")), "");
+    assert_string_equal(rejection_text(&g, STR("s"), STR("g"), STR("34")), "");
+    assert_string_equal(rejection_text(&g, STR("s"), STR("g"), STR("123")), too_many);
     api_groups_deinit(&g);
     for (int i = 0; i <= API_GROUPS_MAX; i++) {
         buf_reset(&x);
         buf_printf(&x, "%05d", i);
-        assert_string_equal(refusal(&g, STR("s"), buf_view(&x), STR("t")),
+        assert_string_equal(rejection_text(&g, STR("s"), buf_view(&x), STR("t")),
                             i < API_GROUPS_MAX ? "" : too_many);
     }
-    assert_string_equal(refusal(&g, STR("s"), STR("00000"), STR("changed")), "");
+    assert_string_equal(rejection_text(&g, STR("s"), STR("00000"), STR("changed")), "");
     api_groups_deinit(&g);
     buf_deinit(&x);
 }
@@ -211,16 +219,16 @@ static void each_limit_may_be_reached_and_not_passed(void **state)
 /* `to` reads the file of `from`. */
 static void restart(const struct api_groups *from, struct api_groups *to, wall_ms at)
 {
-    struct buf file = { 0 }, answer = { 0 };
+    struct buf file = { 0 }, response = { 0 };
     struct err err;
     api_groups_deinit(to);
     api_groups_write(from, &file);
-    assert_true(api_groups_hear(to, buf_view(&file), NOW + at, &answer, &err));
-    assert_int_equal(answer.n, 0);
+    assert_true(api_groups_receive(to, buf_view(&file), NOW + at, &response, &err));
+    assert_int_equal(response.n, 0);
     buf_deinit(&file);
 }
 
-static void deletions_are_kept_for_a_week_and_until_they_are_saved(void **state)
+static void tombstones_are_kept_for_a_week_and_until_saved(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 };
     struct buf out = { 0 };
@@ -249,7 +257,7 @@ static void deletions_are_kept_for_a_week_and_until_they_are_saved(void **state)
     api_groups_deinit(&y);
 }
 
-static void a_peer_is_told_only_what_it_lacks(void **state)
+static void peer_receives_only_missing_groups(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 }, listener = { 0 };
     struct buf summary = { 0 }, listing = { 0 }, told = { 0 }, nothing = { 0 };
@@ -259,15 +267,15 @@ static void a_peer_is_told_only_what_it_lacks(void **state)
     set(&x, "s", "older", "1\n", 0), set(&y, "s", "older", "2\n", 1);
     set(&x, "s", "newer", "1\n", 1), set(&y, "s", "newer", "1\n", 0);
     api_groups_summary(&x, NOW, &summary);
-    assert_true(api_groups_hear(&y, buf_view(&summary), NOW, &listing, &err));
-    assert_true(api_groups_hear(&x, buf_view(&listing), NOW, &told, &err));
-    assert_true(api_groups_hear(&listener, buf_view(&told), NOW, &nothing, &err));
+    assert_true(api_groups_receive(&y, buf_view(&summary), NOW, &listing, &err));
+    assert_true(api_groups_receive(&x, buf_view(&listing), NOW, &told, &err));
+    assert_true(api_groups_receive(&listener, buf_view(&told), NOW, &nothing, &err));
     assert_true(listener.n == 1 && nothing.n == 0);
     expect(&listener, "s", "newer", "1\n");
     api_groups_deinit(&y);
-    assert_int_equal(talk(&x, &y, 0), 3); /* and who has nothing, all of it */
+    assert_int_equal(exchange(&x, &y, 0), 3); /* An empty replica receives all groups. */
     assert_int_equal(y.n, 3);
-    assert_false(api_groups_hear(&y, STR("\x01\x08"), NOW, &nothing, &err));
+    assert_false(api_groups_receive(&y, STR("\x01\x08"), NOW, &nothing, &err));
     assert_int_equal(nothing.n, 0);
     buf_deinit(&summary);
     buf_deinit(&listing);
@@ -277,30 +285,30 @@ static void a_peer_is_told_only_what_it_lacks(void **state)
     api_groups_deinit(&listener);
 }
 
-static void what_is_heard_again_changes_nothing(void **state)
+static void repeated_update_changes_nothing(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 };
-    struct buf file = { 0 }, answer = { 0 };
+    struct buf file = { 0 }, response = { 0 };
     struct str space;
     struct err err;
     (void)state;
-    set(&x, "s", "first", "1\n", 1 - NOW); /* the earliest time that is one */
+    set(&x, "s", "first", "1\n", 1 - NOW); /* The earliest valid time. */
     api_groups_write(&x, &file);
     for (int i = 0; i < 2; i++) {
-        assert_true(api_groups_hear(&y, buf_view(&file), NOW, &answer, &err));
+        assert_true(api_groups_receive(&y, buf_view(&file), NOW, &response, &err));
         assert_int_equal(api_groups_unsaved(&y, &space), i == 0);
     }
-    assert_true(
-        api_groups_hear(&y, STR("\11\12\1s\22\1g\42\1t"), NOW, &answer, &err)); /* without a time */
+    assert_true(api_groups_receive(&y, STR("\11\12\1s\22\1g\42\1t"), NOW, &response,
+                                   &err)); /* without a time */
     assert_int_equal(y.n, 1);
-    set(&y, "s", "first", "0\n", 1 - NOW); /* in the same millisecond, and it would lose a tie */
+    set(&y, "s", "first", "0\n", 1 - NOW); /* This has the same time and would lose a tie. */
     assert_int_equal(y.v[0]->at, 2);
     buf_deinit(&file);
     api_groups_deinit(&x);
     api_groups_deinit(&y);
 }
 
-static void much_that_is_missing_is_told_in_several_rounds(void **state)
+static void large_difference_is_sent_in_several_rounds(void **state)
 {
     struct api_groups x = { 0 }, y = { 0 };
     struct buf text = { 0 };
@@ -308,9 +316,9 @@ static void much_that_is_missing_is_told_in_several_rounds(void **state)
     buf_fill(&text, 'x', API_GROUP_BYTES_MAX);
     for (char name[] = "a"; *name <= 'e'; ++*name)
         set(&x, "s", name, text.p, 0);
-    (void)talk(&x, &y, 0);
+    (void)exchange(&x, &y, 0);
     assert_int_equal(y.n, 4);
-    (void)talk(&x, &y, 0);
+    (void)exchange(&x, &y, 0);
     assert_int_equal(y.n, 5);
     buf_deinit(&text);
     api_groups_deinit(&x);
@@ -321,16 +329,16 @@ static void much_that_is_missing_is_told_in_several_rounds(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_newest_wins_group_by_group),
-        cmocka_unit_test(what_was_deleted_does_not_come_back),
-        cmocka_unit_test(a_change_counts_although_the_clock_went_back),
-        cmocka_unit_test(a_namespace_is_one_file),
-        cmocka_unit_test(names_and_clocks_that_cannot_be_are_refused),
-        cmocka_unit_test(each_limit_may_be_reached_and_not_passed),
-        cmocka_unit_test(deletions_are_kept_for_a_week_and_until_they_are_saved),
-        cmocka_unit_test(a_peer_is_told_only_what_it_lacks),
-        cmocka_unit_test(what_is_heard_again_changes_nothing),
-        cmocka_unit_test(much_that_is_missing_is_told_in_several_rounds),
+        cmocka_unit_test(merge_keeps_newest_version_of_each_group),
+        cmocka_unit_test(deleted_group_is_not_restored_by_peer),
+        cmocka_unit_test(change_after_clock_rollback_still_wins),
+        cmocka_unit_test(namespace_is_saved_as_one_file),
+        cmocka_unit_test(invalid_names_and_times_are_rejected),
+        cmocka_unit_test(limits_can_be_reached_but_not_exceeded),
+        cmocka_unit_test(tombstones_are_kept_for_a_week_and_until_saved),
+        cmocka_unit_test(peer_receives_only_missing_groups),
+        cmocka_unit_test(repeated_update_changes_nothing),
+        cmocka_unit_test(large_difference_is_sent_in_several_rounds),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

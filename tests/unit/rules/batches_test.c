@@ -1,3 +1,4 @@
+/* Tests how the rules of a group are divided into batches for concurrent evaluation. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,7 +11,7 @@
 
 struct order {
     struct buf
-        text; /* "[b a] c d": in brackets what was offered together, in the order of its evaluation */
+        text; /* The evaluation order, such as "[b a] c d". Brackets enclose a concurrent batch. */
 };
 
 static void last_first(void *arg, void (*run)(void *ctx, size_t i), void *ctx, size_t n)
@@ -39,11 +40,11 @@ static void check(const struct rule_spec *rules, size_t n, const char *want)
         &(struct rule_group_spec){
             .name = STR("g"), .interval_ms = 1000, .rules = rules, .rules_count = n },
         &err);
-    const struct rule_world w = {
-        .storage = st, .arg = &o, .query_begins = note, .side_by_side = last_first
+    const struct rule_env w = {
+        .storage = st, .arg = &o, .query_begins = note, .run_concurrently = last_first
     };
     assert_non_null(g);
-    rule_group_evaluate(g, &w, &(struct rule_turn){ .at = 0, .now = 0 });
+    rule_group_evaluate(g, &w, &(struct rule_tick){ .at = 0, .now = 0 });
     assert_string_equal(o.text.p, want);
     rule_group_release(g);
     memory_storage_free(st);
@@ -52,7 +53,7 @@ static void check(const struct rule_spec *rules, size_t n, const char *want)
 #define RECORD(name_, expr_) { .name = STR_INIT(name_), .expr = STR_INIT(expr_) }
 #define ALERT(name_, expr_)  { .is_alert = true, .name = STR_INIT(name_), .expr = STR_INIT(expr_) }
 
-static void only_what_is_independent_runs_side_by_side(void **state)
+static void only_independent_rules_run_concurrently(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { RECORD("a", "x"), RECORD("b", "a"), RECORD("c", "b"),
@@ -60,7 +61,7 @@ static void only_what_is_independent_runs_side_by_side(void **state)
     check(rules, 5, "[y;x;]a;b;[a + c;]");
 }
 
-static void rules_that_look_at_alerts_wait_for_them(void **state)
+static void rules_selecting_alerts_wait_for_alerting_rules(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { ALERT("One", "x"), ALERT("Two", "y"),
@@ -68,14 +69,14 @@ static void rules_that_look_at_alerts_wait_for_them(void **state)
     check(rules, 3, "[y;x;][ALERTS{alertname=\"One\"};]");
 }
 
-static void a_selector_without_a_name_may_read_anything(void **state)
+static void nameless_selector_forces_sequential_order(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { RECORD("a", "x"), RECORD("b", "{job=\"j\"}") };
     check(rules, 2, "[]x;{job=\"j\"};[]");
 }
 
-static void a_rule_waits_only_for_the_alerts_that_it_may_select(void **state)
+static void rule_waits_only_for_matching_alerts(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { ALERT("One", "x"),
@@ -88,7 +89,7 @@ static void a_rule_waits_only_for_the_alerts_that_it_may_select(void **state)
     check((struct rule_spec[]){ ALERT("One", "x"), RECORD("r", "ALERTS") }, 2, "[x;][ALERTS;]");
 }
 
-static void a_rule_does_not_wait_for_itself_or_for_later_ones(void **state)
+static void rule_does_not_wait_for_itself_or_later_rules(void **state)
 {
     (void)state;
     check((struct rule_spec[]){ RECORD("a", "a + b"), RECORD("b", "x") }, 2, "[x;a + b;][]");
@@ -97,11 +98,11 @@ static void a_rule_does_not_wait_for_itself_or_for_later_ones(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_what_is_independent_runs_side_by_side),
-        cmocka_unit_test(rules_that_look_at_alerts_wait_for_them),
-        cmocka_unit_test(a_selector_without_a_name_may_read_anything),
-        cmocka_unit_test(a_rule_waits_only_for_the_alerts_that_it_may_select),
-        cmocka_unit_test(a_rule_does_not_wait_for_itself_or_for_later_ones),
+        cmocka_unit_test(only_independent_rules_run_concurrently),
+        cmocka_unit_test(rules_selecting_alerts_wait_for_alerting_rules),
+        cmocka_unit_test(nameless_selector_forces_sequential_order),
+        cmocka_unit_test(rule_waits_only_for_matching_alerts),
+        cmocka_unit_test(rule_does_not_wait_for_itself_or_later_rules),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* What a group's evaluation writes, tells, reports and counts. Times are since 1970. */
+/* Scenario driver that shows what the evaluation of a rule group writes, sends, reports and counts.
+ * Times are relative to the Unix epoch. */
 #include "lib/scenario.h"
 
 #include "lib/rules_fixture.h"
@@ -6,7 +7,7 @@
 #include "rules/rule_file.h"
 
 static struct {
-    struct rule_world world;
+    struct rule_env world;
     struct rule_list *groups;
     struct metric_registry *registry;
     struct rule_stats *stats;
@@ -54,8 +55,8 @@ static void report(void *arg, const struct rule_report *r)
                      (long long)r->at, r->stats ? " with statistics" : "", r->err ? " badly" : "");
 }
 
-/* Backwards, to show that the order does not matter. */
-static void side_by_side(void *arg, void (*run)(void *ctx, size_t i), void *ctx, size_t n)
+/* Runs a batch in reverse to show that the order does not matter. */
+static void run_reversed(void *arg, void (*run)(void *ctx, size_t i), void *ctx, size_t n)
 {
     (void)arg;
     scenario_say("%zu side by side", n);
@@ -63,9 +64,10 @@ static void side_by_side(void *arg, void (*run)(void *ctx, size_t i), void *ctx,
         run(ctx, --n);
 }
 
-/* Its further lines answer: "BEGINNING-OF-THE-QUERY LABELS VALUE". */
-static bool ask(void *arg, struct arena *a, const struct rule_question *q,
-                struct rule_elements *out, struct err *err)
+/* Simulates remote queries. The step's further lines give the results as "QUERY-PREFIX LABELS
+ * VALUE". */
+static bool remote_query(void *arg, struct arena *a, const struct rule_remote_query *q,
+                         struct rule_elements *out, struct err *err)
 {
     struct rule_element *v = arena_alloc_array(a, 8, sizeof *v);
     (void)arg;
@@ -82,7 +84,7 @@ static bool ask(void *arg, struct arena *a, const struct rule_question *q,
            err_set(err, ERR_UNAVAILABLE, "nobody answers");
 }
 
-/* ---- verbs ---- */
+/* ---- Scenario commands ---- */
 
 static void count(void)
 {
@@ -90,7 +92,8 @@ static void count(void)
         rule_stats_group(w.stats, w.groups->v[i]);
 }
 
-/* rules: a start. reload: the first group inherits from the one before. */
+/* `rules` creates groups as at startup. With `reload`, the first group inherits from its
+ * predecessor. */
 static void rules(void)
 {
     struct rule_list *before = w.groups;
@@ -111,9 +114,9 @@ static void world(void)
     w.world.resend_ms = scenario_span("resend", 60000);
     w.world.grace_ms = scenario_span("grace", 0);
     w.world.graph_before = scenario_has("own-page") ? STR("/q?e=") : STR_EMPTY;
-    w.world.side_by_side = scenario_has("side-by-side") ? side_by_side : NULL;
-    w.world.ask = scenario_has("asks") ? ask : NULL;
-    w.stop = scenario_has("cancelled") ? PROMQL_CANCELLED : PROMQL_GO_ON;
+    w.world.run_concurrently = scenario_has("side-by-side") ? run_reversed : NULL;
+    w.world.remote_query = scenario_has("asks") ? remote_query : NULL;
+    w.stop = scenario_has("cancelled") ? PROMQL_CANCELLED : PROMQL_CONTINUE;
 }
 
 /* evaluate AT.. [--queries] [--url] */
@@ -167,7 +170,7 @@ static void counters(void)
     scenario_say_metrics(w.registry, scenario_word(1));
 }
 
-/* check [--legacy] [--group] [--ruler]: a file */
+/* check [--legacy] [--group] [--ruler]: validates a rule file. */
 static void check(void)
 {
     const struct rule_file_options options = { .names = scenario_has("legacy") ? NAMES_LEGACY
@@ -193,16 +196,16 @@ static void begin(void)
     w.sink.send = tell;
     w.registry = metric_registry_new();
     w.stats = rule_stats_new(w.registry);
-    w.world = (struct rule_world){ .storage = spy_store_begin(),
-                                   .sink = &w.sink,
-                                   .external_url = STR("http://p"),
-                                   .path_prefix = STR("/x"),
-                                   .external_labels = scenario_labels(STR("site=s")),
-                                   .resend_ms = 60000,
-                                   .outage_tolerance_ms = 3600000,
-                                   .query.stop = &w.stop,
-                                   .query_begins = query_begins,
-                                   .report = report };
+    w.world = (struct rule_env){ .storage = spy_store_begin(),
+                                 .sink = &w.sink,
+                                 .external_url = STR("http://p"),
+                                 .path_prefix = STR("/x"),
+                                 .external_labels = scenario_labels(STR("site=s")),
+                                 .resend_ms = 60000,
+                                 .outage_tolerance_ms = 3600000,
+                                 .query.stop = &w.stop,
+                                 .query_begins = query_begins,
+                                 .report = report };
 }
 
 static void end(void)

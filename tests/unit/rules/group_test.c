@@ -1,5 +1,5 @@
-/* What makes a group another one at a reload: its state is only kept as it is while nothing of it differs.
- * And what the templates of a turn may take. */
+/* Tests the comparison of rule groups on reload, the limits on template expansion, and the
+ * isolation of rule queries from concurrent scrapes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +18,7 @@ static struct rule_group *group_of(const struct rule_group_spec *spec)
     return g;
 }
 
-static void groups_are_equal_while_nothing_of_them_differs(void **state)
+static void groups_are_equal_only_if_all_settings_match(void **state)
 {
     (void)state;
     struct label a[] = { { STR("a"), STR("1") } }, b[] = { { STR("a"), STR("2") } };
@@ -67,17 +67,18 @@ static void groups_are_equal_while_nothing_of_them_differs(void **state)
     rule_group_release(first);
 }
 
-/* A letter for each rule: its alert's label is as meant (k), is an error (e), or there is no alert (-). */
-static void see(void *arg, const struct rule_view *v)
+/* Records one letter per rule: 'k' if the alert has the expected label, 'e' if the label is an
+ * error, and '-' if there is no alert. */
+static void record_outcome(void *arg, const struct rule_view *v)
 {
     struct str text = v->alerts_count ? labels_get(v->alerts[0]->labels, STR("a")) : STR_EMPTY;
-    buf_byte(arg, str_eq(text, STR("ok"))                              ? 'k'
-                  : str_contains(text, STR("too many steps together")) ? 'e'
-                  : v->alerts_count                                    ? '?'
-                                                                       : '-');
+    buf_byte(arg, str_eq(text, STR("ok"))                          ? 'k'
+                  : str_contains(text, STR("combined step limit")) ? 'e'
+                  : v->alerts_count                                ? '?'
+                                                                   : '-');
 }
 
-static void turns_give(struct rule_world w, bool of_api, const char *const *texts, const char *want)
+static void turns_give(struct rule_env w, bool of_api, const char *const *texts, const char *want)
 {
     struct label labels[8];
     struct rule_spec rules[8];
@@ -98,8 +99,8 @@ static void turns_give(struct rule_world w, bool of_api, const char *const *text
     for (rule_time at = RULE_NS_PER_SECOND; at <= 2 * RULE_NS_PER_SECOND;
          at += RULE_NS_PER_SECOND) {
         struct buf got = { 0 };
-        rule_group_evaluate(g, &w, &(struct rule_turn){ .at = at, .now = at });
-        rule_group_read(g, &(struct rule_reader){ .arg = &got, .rule = see });
+        rule_group_evaluate(g, &w, &(struct rule_tick){ .at = at, .now = at });
+        rule_group_read(g, &(struct rule_reader){ .arg = &got, .rule = record_outcome });
         assert_string_equal(got.p, want);
         buf_deinit(&got);
     }
@@ -110,14 +111,15 @@ static void turns_give(struct rule_world w, bool of_api, const char *const *text
 #define PLAIN "{{ if $value }}ok{{ end }}"
 #define LOOP  "{{ range 10000 }}{{ end }}ok"
 
-static void the_templates_of_a_posted_group_are_bounded_together(void **state)
+static void api_group_templates_share_one_step_limit(void **state)
 {
     (void)state;
-    /* Worth some 24 million steps, and quickly done. */
+
+    /* This template costs about 24 million steps but runs quickly. */
     const char *heavy = "{{ if match \"a.{300}\" (printf \"%320000s\" \"\") }}{{ end }}ok";
     const char *const texts[] = { LOOP, heavy, heavy, LOOP, PLAIN };
-    turns_give((struct rule_world){ 0 }, true, texts, "kkeek");
-    turns_give((struct rule_world){ 0 }, false, texts, "kkkkk");
+    turns_give((struct rule_env){ 0 }, true, texts, "kkeek");
+    turns_give((struct rule_env){ 0 }, false, texts, "kkkkk");
 }
 
 struct stopper {
@@ -135,37 +137,37 @@ static void stop_after_a_query(void *arg, const struct rule_report *r)
 static size_t renew(void *arg, struct str query)
 {
     (void)query;
-    ((struct stopper *)arg)->stop = PROMQL_GO_ON;
+    ((struct stopper *)arg)->stop = PROMQL_CONTINUE;
     return 0;
 }
 
-static void templates_that_are_cut_short_make_no_other_alert(void **state)
+static void interrupted_templates_create_no_new_alert(void **state)
 {
     (void)state;
     const char *const texts[] = { PLAIN, LOOP };
     struct stopper s = { .how = PROMQL_TIMED_OUT };
-    const struct rule_world w = {
+    const struct rule_env w = {
         .query.stop = &s.stop, .arg = &s, .query_begins = renew, .report = stop_after_a_query
     };
     turns_give(w, false, texts, "kk");
     turns_give(w, true, texts, "ke");
     s.how = PROMQL_CANCELLED;
     turns_give(w, false, texts, "--");
-    s.stop = PROMQL_GO_ON;
+    s.stop = PROMQL_CONTINUE;
     turns_give(w, false, (const char *const[]){ "{{ query \"1\" }}" },
-               "-"); /* which would renew it */
+               "-"); /* A new alert would replace the existing one. */
 }
 
-static void a_query_of_a_template_counts_as_many_steps(void **state)
+static void template_query_counts_toward_step_limit(void **state)
 {
     (void)state;
     const char *heavy = "{{ if match \"a.{300}\" (printf \"%320000s\" \"\") }}{{ end }}ok";
     const char *const texts[] = { heavy, heavy, "{{ range 3 }}{{ $r := query \"1\" }}{{ end }}ok",
                                   "{{ range 5 }}{{ $r := query \"1\" }}{{ end }}ok" };
-    turns_give((struct rule_world){ 0 }, true, texts, "keke");
+    turns_give((struct rule_env){ 0 }, true, texts, "keke");
 }
 
-static void a_group_with_an_expression_that_does_not_parse_is_none(void **state)
+static void group_with_invalid_expression_is_rejected(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { { .name = STR("r"), .expr = STR("x") },
@@ -177,7 +179,8 @@ static void a_group_with_an_expression_that_does_not_parse_is_none(void **state)
                         "group \"g\", rule \"s\": 1:2: parse error: unclosed left parenthesis");
 }
 
-/* A scrape of a and b that began before the turn, and ends when a rule's query has. Both say its number. */
+/* A scrape of a and b that starts before the evaluation and commits when a rule's query ends. Both
+ * samples have the number of the scrape as their value. */
 struct scraper {
     struct storage *storage;
     int64_t scrapes;
@@ -208,7 +211,7 @@ static void count_alerts(void *arg, const struct rule_view *v)
     *(size_t *)arg += v->alerts_count;
 }
 
-static void a_rule_sees_all_of_a_scrape_or_nothing(void **state)
+static void rule_sees_all_or_none_of_a_scrape(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = {
@@ -217,17 +220,17 @@ static void a_rule_sees_all_of_a_scrape_or_nothing(void **state)
         { .is_alert = true, .name = STR("Torn"), .expr = STR("a != b") }
     };
     struct scraper s = { .storage = memory_storage_new() };
-    const struct rule_world w = { .storage = s.storage, .arg = &s, .report = scrape_meanwhile };
+    const struct rule_env w = { .storage = s.storage, .arg = &s, .report = scrape_meanwhile };
     struct rule_group *g = group_of(&(struct rule_group_spec){
         .name = STR("g"), .rules = rules, .rules_count = ARRAY_LEN(rules) });
     size_t alerts = 0;
     for (rule_time at = RULE_NS_PER_SECOND; at <= 3 * RULE_NS_PER_SECOND;
          at += RULE_NS_PER_SECOND) {
-        rule_group_evaluate(g, &w, &(struct rule_turn){ .at = at, .now = at });
+        rule_group_evaluate(g, &w, &(struct rule_tick){ .at = at, .now = at });
         rule_group_read(g, &(struct rule_reader){ .arg = &alerts, .rule = count_alerts });
     }
     assert_int_equal(alerts, 0);
-    assert_int_equal(g->reads.served, 2); /* r and s still share */
+    assert_int_equal(g->reads.served, 2); /* Rules r and s still share the cache. */
     rule_group_release(g);
     memory_storage_free(s.storage);
 }
@@ -235,12 +238,12 @@ static void a_rule_sees_all_of_a_scrape_or_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(groups_are_equal_while_nothing_of_them_differs),
-        cmocka_unit_test(the_templates_of_a_posted_group_are_bounded_together),
-        cmocka_unit_test(templates_that_are_cut_short_make_no_other_alert),
-        cmocka_unit_test(a_query_of_a_template_counts_as_many_steps),
-        cmocka_unit_test(a_group_with_an_expression_that_does_not_parse_is_none),
-        cmocka_unit_test(a_rule_sees_all_of_a_scrape_or_nothing),
+        cmocka_unit_test(groups_are_equal_only_if_all_settings_match),
+        cmocka_unit_test(api_group_templates_share_one_step_limit),
+        cmocka_unit_test(interrupted_templates_create_no_new_alert),
+        cmocka_unit_test(template_query_counts_toward_step_limit),
+        cmocka_unit_test(group_with_invalid_expression_is_rejected),
+        cmocka_unit_test(rule_sees_all_or_none_of_a_scrape),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,5 @@
+/* Tests the scheduling of rule groups and the transfer of their state on reload, with a simulated
+ * clock. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,38 +16,40 @@
 #define SECOND RULE_NS_PER_SECOND
 #define START  (1000000 * SECOND)
 
-/* A manager whose work is done on the spot, over a store in memory; what a sink is told. */
-struct world {
+/* A manager whose work runs synchronously on an in-memory storage, and a record of the alerts that
+ * it sends. */
+struct fixture {
     struct rule_manager *m;
-    struct metric_registry *registry; /* NULL: nobody counts */
+    struct metric_registry *registry; /* NULL if the test exports no metrics. */
     struct rule_stats *stats;
     struct storage *store;
-    struct rule_world rules;
+    struct rule_env rules;
     struct alert_sink sink;
-    size_t told, evaluated, retired;
+    size_t sent, evaluated, retired;
     struct wire_time starts_at, ends_at;
     rule_time last_at;
 };
 
-static void told(void *arg, const struct alert_spec *alerts, size_t n)
+static void on_alerts(void *arg, const struct alert_spec *alerts, size_t n)
 {
-    struct world *w = arg;
-    w->told += n;
+    struct fixture *w = arg;
+    w->sent += n;
     w->starts_at = alerts[n - 1].starts_at;
     w->ends_at = alerts[n - 1].ends_at;
 }
 
-static void begin(struct world *w)
+static void begin(struct fixture *w)
 {
-    *w = (struct world){ .m = rule_manager_new(NULL, NULL, false), .store = memory_storage_new() };
-    w->sink = (struct alert_sink){ .arg = w, .send = told };
-    w->rules = (struct rule_world){ .storage = w->store,
-                                    .sink = &w->sink,
-                                    .resend_ms = 60000,
-                                    .grace_ms = 1000,
-                                    .outage_tolerance_ms = 3600000 };
+    *w =
+        (struct fixture){ .m = rule_manager_new(NULL, NULL, false), .store = memory_storage_new() };
+    w->sink = (struct alert_sink){ .arg = w, .send = on_alerts };
+    w->rules = (struct rule_env){ .storage = w->store,
+                                  .sink = &w->sink,
+                                  .resend_ms = 60000,
+                                  .grace_ms = 1000,
+                                  .outage_tolerance_ms = 3600000 };
 }
-static void begin_counting(struct world *w)
+static void begin_counting(struct fixture *w)
 {
     begin(w);
     w->registry = metric_registry_new();
@@ -53,28 +57,28 @@ static void begin_counting(struct world *w)
     rule_manager_free(w->m);
     w->m = rule_manager_new(w->stats, NULL, false);
 }
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     rule_manager_free(w->m);
     memory_storage_free(w->store);
     if (w->registry)
         metric_registry_free(w->registry);
     rule_stats_free(w->stats);
-    *w = (struct world){ 0 }; /* what is still held is a leak */
+    *w = (struct fixture){ 0 }; /* Clear the pointers so that leaks are detected. */
 }
 
-static void do_work(struct world *w, const struct rule_work *work)
+static void do_work(struct fixture *w, const struct rule_work *work)
 {
     if (work->retires)
-        rule_group_retire(work->group, &w->rules, work->turn.at);
+        rule_group_retire(work->group, &w->rules, work->tick.at);
     else
-        rule_group_evaluate(work->group, &w->rules, &work->turn);
+        rule_group_evaluate(work->group, &w->rules, &work->tick);
     w->evaluated += !work->retires;
     w->retired += work->retires;
-    w->last_at = work->turn.at;
+    w->last_at = work->tick.at;
 }
 
-static void run_until(struct world *w, rule_time now)
+static void run_until(struct fixture *w, rule_time now)
 {
     struct rule_work work;
     for (rule_time due; (due = rule_manager_deadline(w->m)) <= now;) {
@@ -86,12 +90,12 @@ static void run_until(struct world *w, rule_time now)
 }
 
 struct shape {
-    const char *group, *name, *expr, *file; /* file NULL: "f" */
+    const char *group, *name, *expr, *file; /* A NULL file means "f". */
     int64_t for_ms, keep_ms;
     bool is_alert, restores, of_api;
 };
 #define RECORDS(group_, name_, expr_) { .group = (group_), .name = (name_), .expr = (expr_) }
-static void apply(struct world *w, rule_time now, const struct shape *shapes, size_t n)
+static void apply(struct fixture *w, rule_time now, const struct shape *shapes, size_t n)
 {
     struct rule_group *groups[8];
     struct err err;
@@ -114,7 +118,7 @@ static void apply(struct world *w, rule_time now, const struct shape *shapes, si
     rule_manager_apply(w->m, now, groups, n);
 }
 
-static double value(struct world *w, const char *query, rule_time at)
+static double value(struct fixture *w, const char *query, rule_time at)
 {
     struct err err;
     struct promql_result *r;
@@ -129,9 +133,9 @@ static double value(struct world *w, const char *query, rule_time at)
     return v;
 }
 
-static void turns_stand_at_a_fixed_offset(void **state)
+static void evaluations_have_a_fixed_offset(void **state)
 {
-    struct world a, b;
+    struct fixture a, b;
     const struct shape one = RECORDS("g", "r", "1");
     (void)state;
     begin(&a);
@@ -146,27 +150,29 @@ static void turns_stand_at_a_fixed_offset(void **state)
     end(&b);
 }
 
-static void missed_turns_are_left_out(void **state)
+static void missed_evaluations_are_skipped(void **state)
 {
-    struct world w;
+    struct fixture w;
     struct rule_work work;
     (void)state;
     begin(&w);
     apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
     rule_time first = rule_manager_deadline(w.m);
     assert_true(rule_manager_next(w.m, first, &work));
-    assert_false(rule_manager_next(w.m, first + 35 * SECOND, &work)); /* it still works */
+
+    /* The group is still working. */
+    assert_false(rule_manager_next(w.m, first + 35 * SECOND, &work));
     rule_manager_done(w.m, first + 35 * SECOND, work.group);
     assert_true(rule_manager_next(w.m, first + 35 * SECOND, &work));
-    assert_int_equal(work.turn.at, first + 30 * SECOND);
+    assert_int_equal(work.tick.at, first + 30 * SECOND);
     rule_manager_done(w.m, first + 36 * SECOND, work.group);
     assert_int_equal(rule_manager_deadline(w.m), first + 40 * SECOND);
     end(&w);
 }
 
-static void a_clock_that_goes_back_is_followed(void **state)
+static void schedule_follows_clock_rollback(void **state)
 {
-    struct world w;
+    struct fixture w;
     struct rule_work work;
     (void)state;
     begin(&w);
@@ -178,25 +184,25 @@ static void a_clock_that_goes_back_is_followed(void **state)
     end(&w);
 }
 
-static void a_changed_group_goes_on_where_the_old_one_was(void **state)
+static void changed_group_inherits_state(void **state)
 {
-    struct world w;
+    struct fixture w;
     const struct shape before[] = { { "g", "A", "vector(1)", .for_ms = 30000, .is_alert = true } };
     const struct shape after[] = { { "g", "A", "vector(2)", .for_ms = 30000, .is_alert = true } };
     (void)state;
     begin(&w);
     apply(&w, START, before, 1);
     run_until(&w, START + 25 * SECOND);
-    assert_int_equal(w.told, 0);
+    assert_int_equal(w.sent, 0);
     apply(&w, START + 25 * SECOND, after, 1);
     run_until(&w, START + 45 * SECOND);
-    assert_int_equal(w.told, 1); /* 30 s after the first evaluation of the old one */
+    assert_int_equal(w.sent, 1); /* 30 s after the first evaluation of the old one */
     end(&w);
 }
 
-static void a_successor_waits_for_the_end_of_the_old_one(void **state)
+static void successor_waits_for_running_predecessor(void **state)
 {
-    struct world w;
+    struct fixture w;
     struct rule_work work, other;
     (void)state;
     begin(&w);
@@ -214,9 +220,9 @@ static void a_successor_waits_for_the_end_of_the_old_one(void **state)
     end(&w);
 }
 
-static void series_of_removed_groups_end(void **state)
+static void removed_group_series_become_stale(void **state)
 {
-    struct world w;
+    struct fixture w;
     (void)state;
     begin(&w);
     apply(&w, START, (struct shape[]){ RECORDS("a", "r", "1"), RECORDS("b", "s", "1") }, 2);
@@ -230,7 +236,7 @@ static void series_of_removed_groups_end(void **state)
     end(&w);
 }
 
-static void put(struct world *w, const char *name, rule_time at, double v)
+static void put(struct fixture *w, const char *name, rule_time at, double v)
 {
     const struct label l = { STR("__name__"), str_c(name) };
     const struct labels ls = { &l, 1 };
@@ -242,10 +248,10 @@ static void put(struct world *w, const char *name, rule_time at, double v)
     assert_true(append_commit(a, &err));
 }
 
-/* Upstream forgets such an alert at a restart. */
-static void an_alert_that_is_kept_firing_survives_a_restart(void **state)
+/* Prometheus does not restore such an alert. */
+static void kept_firing_alert_survives_restart(void **state)
 {
-    struct world w;
+    struct fixture w;
     const struct shape rule = {
         "g", "A", "x > 1", .keep_ms = 120000, .is_alert = true, .restores = true
     };
@@ -261,10 +267,10 @@ static void an_alert_that_is_kept_firing_survives_a_restart(void **state)
 
     rule_manager_free(w.m);
     w.m = rule_manager_new(NULL, NULL, false);
-    w.told = 0;
+    w.sent = 0;
     apply(&w, START + 80 * SECOND, &rule, 1);
     run_until(&w, START + 130 * SECOND);
-    assert_int_equal(w.told, 1); /* it still fires, and since then */
+    assert_int_equal(w.sent, 1); /* It fires with its original start time. */
     assert_int_equal(w.starts_at.s, since.s);
     run_until(&w, START + 159 * SECOND);
     assert_true(w.ends_at.s > START / SECOND + 170);
@@ -274,10 +280,10 @@ static void an_alert_that_is_kept_firing_survives_a_restart(void **state)
     end(&w);
 }
 
-static void a_longer_for_makes_a_firing_alert_wait_again(void **state)
+static void longer_for_makes_firing_alert_pending(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct shape alert = { .group = "g", .name = "A", .expr = "x > 0", .is_alert = true };
     put(&w, "x", START, 1);
@@ -293,44 +299,44 @@ static void a_longer_for_makes_a_firing_alert_wait_again(void **state)
     end(&w);
 }
 
-/* NaN: the group has no metrics. */
-static double turns_of(struct world *w, const char *group)
+/* Returns the iteration count of a group, or NaN if it has no metrics. */
+static double iterations_of(struct fixture *w, const char *group)
 {
     return metric_seen_in(w->registry, "prometheus_rule_group_iterations_total", group);
 }
 
-static void groups_whose_metrics_have_one_name_keep_them_until_the_last_is_gone(void **state)
+static void shared_metrics_remain_until_last_group_is_removed(void **state)
 {
     (void)state;
     const struct shape both[] = { { "b;c", "r", "1", .file = "a" },
                                   { "c", "s", "1", .file = "a;b" } };
-    struct world w;
+    struct fixture w;
     struct rule_work work[2];
     begin_counting(&w);
     apply(&w, START, both, 2);
     apply(&w, START, both, 1);
     run_until(&w, START + 30 * SECOND);
-    assert_true(turns_of(&w, "a;b;c") == 3);
+    assert_true(iterations_of(&w, "a;b;c") == 3);
 
     apply(&w, START + 30 * SECOND, both, 2);
     for (size_t i = 0; i < 2; i++)
         assert_true(rule_manager_next(w.m, START + 40 * SECOND, &work[i]));
     apply(&w, START + 40 * SECOND, NULL, 0);
     for (size_t i = 0; i < 2; i++) {
-        assert_true(turns_of(&w, "a;b;c") == 5);
+        assert_true(iterations_of(&w, "a;b;c") == 5);
         do_work(&w, &work[i]);
         rule_manager_done(w.m, START + 40 * SECOND, work[i].group);
     }
-    assert_true(isnan(turns_of(&w, "a;b;c")));
+    assert_true(isnan(iterations_of(&w, "a;b;c")));
     end(&w);
 }
 
-static void the_offset_is_prometheuss_hash_of_file_and_name(void **state)
+static void offset_matches_prometheus_group_hash(void **state)
 {
     (void)state;
     static const struct {
         size_t n;
-        struct str size; /* as its labels have it */
+        struct str size; /* The length prefix in the Prometheus label encoding. */
     } files[] = { { 1, STR_INIT("\x01") },
                   { 254, STR_INIT("\xfe") },
                   { 255, STR_INIT("\xff\xff\x00\x00") },
@@ -346,28 +352,28 @@ static void the_offset_is_prometheuss_hash_of_file_and_name(void **state)
                                            .name = STR("g"),
                                            .interval_ms = 10000 };
         const rule_time turn = START + (rule_time)(hash_xxh64(buf_view(&b)) % (10 * SECOND));
-        assert_int_equal(rule_turn_before(&g, turn), turn);
-        assert_int_equal(rule_turn_before(&g, turn - 1), turn - 10 * SECOND);
+        assert_int_equal(rule_tick_before(&g, turn), turn);
+        assert_int_equal(rule_tick_before(&g, turn - 1), turn - 10 * SECOND);
         buf_deinit(&b);
     }
 }
 
-static struct rule_work take(struct world *w, rule_time now)
+static struct rule_work take(struct fixture *w, rule_time now)
 {
     struct rule_work work;
     assert_true(rule_manager_next(w->m, now, &work));
-    assert_int_equal(work.turn.now, now);
+    assert_int_equal(work.tick.now, now);
     return work;
 }
 
-static void finish(struct world *w, rule_time now, struct rule_work work)
+static void finish(struct fixture *w, rule_time now, struct rule_work work)
 {
     do_work(w, &work);
     rule_manager_done(w->m, now, work.group);
 }
 
-/* Nothing is to be done before it. */
-static struct rule_work take_at_deadline(struct world *w, rule_time deadline)
+/* Checks that no work is due before the deadline, and returns the work that is due at it. */
+static struct rule_work take_at_deadline(struct fixture *w, rule_time deadline)
 {
     struct rule_work work;
     assert_int_equal(rule_manager_deadline(w->m), deadline);
@@ -380,27 +386,27 @@ static rule_time turn_after(const char *group, rule_time now)
     const struct rule_group_spec g = { .file = STR("f"),
                                        .name = str_c(group),
                                        .interval_ms = 10000 };
-    return rule_turn_before(&g, now) + 10 * SECOND;
+    return rule_tick_before(&g, now) + 10 * SECOND;
 }
 
-static void the_deadline_is_the_first_turn_of_a_group_that_is_not_worked_on(void **state)
+static void deadline_is_earliest_evaluation_of_an_idle_group(void **state)
 {
     (void)state;
     const struct shape shapes[] = { RECORDS("a", "r", "1"), RECORDS("b", "s", "1"),
                                     RECORDS("c", "t", "1") };
     struct rule_work work[3];
-    struct world w;
+    struct fixture w;
     begin(&w);
     apply(&w, START, shapes, 3);
     for (size_t i = 0; i < 3; i++) {
         work[i] = take_at_deadline(&w, rule_manager_deadline(w.m));
-        assert_int_equal(work[i].turn.at, turn_after(rule_group_name(work[i].group).p, START));
-        assert_true(!work[i].retires && (i == 0 || work[i - 1].turn.at < work[i].turn.at));
+        assert_int_equal(work[i].tick.at, turn_after(rule_group_name(work[i].group).p, START));
+        assert_true(!work[i].retires && (i == 0 || work[i - 1].tick.at < work[i].tick.at));
     }
     assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
     for (size_t i = 3; i-- > 0;) {
         finish(&w, START + 10 * SECOND, work[i]);
-        assert_int_equal(rule_manager_deadline(w.m), work[i].turn.at + 10 * SECOND);
+        assert_int_equal(rule_manager_deadline(w.m), work[i].tick.at + 10 * SECOND);
     }
     end(&w);
 }
@@ -415,27 +421,30 @@ static void note_seconds(void *arg, const struct rule_group_view *g)
     ((double *)arg)[0] = g->evaluation_s;
 }
 
-static void among_peers_a_group_that_slept_waits_for_new_samples_once(void **state)
+static void clustered_group_waits_once_after_suspension(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct rule_work work;
     begin_counting(&w);
     rule_manager_free(w.m);
     w.m = rule_manager_new(w.stats, NULL, true);
     apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
     const rule_time first = rule_manager_deadline(w.m);
-    finish(&w, first + 9 * SECOND, take(&w, first + 9 * SECOND)); /* late, but none was missed */
+
+    /* Late, but no evaluation is missed. */
+    finish(&w, first + 9 * SECOND, take(&w, first + 9 * SECOND));
     assert_false(rule_manager_next(w.m, first + 29 * SECOND, &work));
     finish(&w, first + 30 * SECOND, take_at_deadline(&w, first + 30 * SECOND));
     assert_true(
         metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 2);
     assert_true(metric_seen_in(w.registry, "prometheus_rule_group_iterations_total", "f;g") == 4);
     assert_false(rule_manager_next(w.m, first + 59 * SECOND + 1, &work));
-    assert_false(
-        rule_manager_next(w.m, first + 60 * SECOND, &work)); /* less than a second after it woke */
-    work = take(&w, first + 95 * SECOND);                    /* it slept again */
-    finish(&w, first + 100 * SECOND, work); /* and now its own work takes an interval */
+
+    /* Less than a second has passed since the process resumed. */
+    assert_false(rule_manager_next(w.m, first + 60 * SECOND, &work));
+    work = take(&w, first + 95 * SECOND);   /* The process was suspended again. */
+    finish(&w, first + 100 * SECOND, work); /* The evaluation itself takes a whole interval. */
     finish(&w, first + 115 * SECOND, take(&w, first + 115 * SECOND));
     assert_false(rule_manager_next(w.m, first + 135 * SECOND, &work));
     assert_false(rule_manager_next(w.m, first + 5 * SECOND, &work)); /* the clock goes back */
@@ -443,7 +452,7 @@ static void among_peers_a_group_that_slept_waits_for_new_samples_once(void **sta
     end(&w);
 }
 
-static void among_peers_a_start_waits_an_interval_and_a_second_and_a_reload_does_not(void **state)
+static void clustered_startup_delays_evaluation_but_reload_does_not(void **state)
 {
     (void)state;
     const rule_time turn = turn_after("g", START);
@@ -457,7 +466,7 @@ static void among_peers_a_start_waits_an_interval_and_a_second_and_a_reload_does
         { false, true, turn - SECOND, turn },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct world w;
+        struct fixture w;
         begin_counting(&w);
         rule_manager_free(w.m);
         w.m = rule_manager_new(w.stats, NULL, rows[i].has_peers);
@@ -473,10 +482,10 @@ static void among_peers_a_start_waits_an_interval_and_a_second_and_a_reload_does
     }
 }
 
-static void turns_are_counted_whether_they_were_missed_or_not(void **state)
+static void iteration_count_includes_missed_evaluations(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     double seconds[2] = { 0 };
     begin_counting(&w);
     apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
@@ -484,7 +493,7 @@ static void turns_are_counted_whether_they_were_missed_or_not(void **state)
     finish(&w, first, take(&w, first));
     const struct rule_work late = take(&w, first + 39 * SECOND);
     finish(&w, first + 39 * SECOND, late);
-    assert_true(turns_of(&w, "f;g") == 4);
+    assert_true(iterations_of(&w, "f;g") == 4);
     assert_true(
         metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 2);
     rule_group_read(late.group, &(struct rule_reader){ seconds, note_seconds, add_seconds });
@@ -497,7 +506,7 @@ static void turns_are_counted_whether_they_were_missed_or_not(void **state)
     end(&w);
 }
 
-/* Takes the reference. */
+/* Checks the names in a list and releases it. */
 static void expect_list(struct rule_list *l, const char *want)
 {
     struct buf b = { 0 };
@@ -509,13 +518,13 @@ static void expect_list(struct rule_list *l, const char *want)
     rule_list_release(l);
 }
 
-static void a_list_is_by_file_then_name_and_outlives_its_groups_time(void **state)
+static void group_list_is_sorted_and_retains_its_groups(void **state)
 {
     (void)state;
     const struct shape shapes[] = { { "a", "r", "1", .file = "y" },
                                     { "c", "r", "1", .file = "x" },
                                     { "b", "r", "1", .file = "x" } };
-    struct world w;
+    struct fixture w;
     begin(&w);
     apply(&w, START, shapes, 3);
     struct rule_list *l = rule_manager_list(w.m);
@@ -527,86 +536,86 @@ static void a_list_is_by_file_then_name_and_outlives_its_groups_time(void **stat
     rule_manager_free(NULL);
 }
 
-static void a_group_that_did_not_change_goes_on_as_it_is(void **state)
+static void unchanged_group_keeps_its_schedule(void **state)
 {
     (void)state;
     const struct shape shapes[] = { { "b", "r", "1", .of_api = true },
                                     RECORDS("a", "s", "1"),
                                     RECORDS("c", "t", "1") };
-    struct world w;
+    struct fixture w;
     begin_counting(&w);
     apply(&w, START, shapes, 1);
     const struct rule_work work = take_at_deadline(&w, turn_after("b", START));
-    apply(&w, work.turn.at, shapes, 3);
-    assert_true(rule_manager_settled(w.m) && !rule_group_in_the_way(work.group));
-    finish(&w, work.turn.at, work);
-    apply(&w, work.turn.at + 11 * SECOND, shapes, 1); /* its turn is overdue */
-    const struct rule_work next = take_at_deadline(&w, work.turn.at + 10 * SECOND);
+    apply(&w, work.tick.at, shapes, 3);
+    assert_true(rule_manager_settled(w.m) && !rule_group_should_cancel(work.group));
+    finish(&w, work.tick.at, work);
+    apply(&w, work.tick.at + 11 * SECOND, shapes, 1); /* Its evaluation is already due. */
+    const struct rule_work next = take_at_deadline(&w, work.tick.at + 10 * SECOND);
     assert_ptr_equal(next.group, work.group);
-    finish(&w, next.turn.at, next);
-    assert_true(turns_of(&w, "f;b") == 2 && isnan(turns_of(&w, "f;a")) &&
-                isnan(turns_of(&w, "f;c")));
+    finish(&w, next.tick.at, next);
+    assert_true(iterations_of(&w, "f;b") == 2 && isnan(iterations_of(&w, "f;a")) &&
+                isnan(iterations_of(&w, "f;c")));
     end(&w);
 }
 
-static void a_successor_begins_with_the_first_turn_after_the_end_of_the_old_one(void **state)
+static void successor_starts_at_first_slot_after_predecessor(void **state)
 {
     (void)state;
     for (int of_api = 0; of_api < 2; of_api++) {
         struct shape alert = {
             "g", "A", "vector(1)", .for_ms = 30000, .is_alert = true, .of_api = of_api
         };
-        struct world w;
+        struct fixture w;
         begin_counting(&w);
         apply(&w, START, &alert, 1);
         const rule_time t = turn_after("g", START);
         const struct rule_work old = take(&w, t);
         alert.expr = "vector(2)";
         apply(&w, t, &alert, 1);
-        assert_true(rule_group_of_api(old.group) == of_api &&
-                    rule_group_in_the_way(old.group) == of_api);
+        assert_true(rule_group_is_from_api(old.group) == of_api &&
+                    rule_group_should_cancel(old.group) == of_api);
         assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
         finish(&w, t + 25 * SECOND, old);
         finish(&w, t + 30 * SECOND, take_at_deadline(&w, t + 30 * SECOND));
-        assert_true(w.told == 1 && turns_of(&w, "f;g") == 2);
+        assert_true(w.sent == 1 && iterations_of(&w, "f;g") == 2);
         run_until(&w, t + 60 * SECOND);
         assert_int_equal(w.retired, 0);
         end(&w);
     }
 }
 
-static void a_removed_group_is_retired_two_intervals_later_and_once(void **state)
+static void removed_group_is_retired_once_after_two_intervals(void **state)
 {
     (void)state;
     const struct shape shapes[] = { RECORDS("b", "r", "1"), RECORDS("a", "s", "1") };
     struct rule_work none;
-    struct world w;
+    struct fixture w;
     begin_counting(&w);
     apply(&w, START, shapes, 2);
     apply(&w, START, shapes, 1);
     const rule_time t = turn_after("b", START);
     const struct rule_work last = take(&w, t);
     apply(&w, t, NULL, 0);
-    assert_true(!rule_manager_settled(w.m) && turns_of(&w, "f;b") == 1);
+    assert_true(!rule_manager_settled(w.m) && iterations_of(&w, "f;b") == 1);
     struct rule_work work = take_at_deadline(&w, START + 20 * SECOND);
-    assert_true(work.retires && work.turn.at == START &&
+    assert_true(work.retires && work.tick.at == START &&
                 str_eq(rule_group_name(work.group), STR("a")));
     assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
     assert_false(rule_manager_next(w.m, t + 20 * SECOND, &none));
     finish(&w, t + 15 * SECOND, last);
-    assert_true(isnan(turns_of(&w, "f;b")));
+    assert_true(isnan(iterations_of(&w, "f;b")));
     finish(&w, t + 15 * SECOND, work);
     assert_true(rule_manager_settled(w.m));
 
-    apply(&w, t + 15 * SECOND, shapes, 1); /* one of its name has come since */
+    apply(&w, t + 15 * SECOND, shapes, 1); /* A new group with the same name appears. */
     run_until(&w, t + 20 * SECOND);
-    assert_true(w.retired == 2 && w.last_at == t && turns_of(&w, "f;b") == 1);
+    assert_true(w.retired == 2 && w.last_at == t && iterations_of(&w, "f;b") == 1);
     run_until(&w, t + 60 * SECOND);
     assert_int_equal(w.retired, 2);
     end(&w);
 }
 
-static void alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_turn(void **state)
+static void uninherited_alerts_are_withdrawn_once(void **state)
 {
     static const struct {
         const char *group, *name;
@@ -617,7 +626,7 @@ static void alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_tur
     };
     (void)state;
     for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
-        struct world w;
+        struct fixture w;
         struct rule_work work;
         bool working = i % 2;
         begin(&w);
@@ -634,22 +643,21 @@ static void alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_tur
               &(struct shape){ rows[i / 2].group, rows[i / 2].name, "vector(2)", .is_alert = true },
               1);
         if (working) {
-            assert_int_equal(w.told, 1);
+            assert_int_equal(w.sent, 1);
             rule_manager_done(w.m, t + SECOND, work.group);
         }
-        assert_int_equal(w.told, 1 + rows[i / 2].withdrawn);
+        assert_int_equal(w.sent, 1 + rows[i / 2].withdrawn);
         assert_int_equal(wire_time_cmp(w.ends_at, rule_time_to_wire(t + SECOND)) == 0,
                          rows[i / 2].withdrawn);
         end(&w);
     }
 }
 
-static void among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_waits_for_samples(
-    void **state)
+static void stalled_group_withdraws_alerts_and_waits_for_samples(void **state)
 {
     (void)state;
     for (int has_peers = 0; has_peers < 2; has_peers++) {
-        struct world w;
+        struct fixture w;
         struct rule_work work, none;
         begin(&w);
         w.sink.takes_pending = true;
@@ -662,7 +670,7 @@ static void among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_wait
         assert_int_equal(rule_manager_deadline(w.m), has_peers ? t + 15 * SECOND : INT64_MAX);
         for (int64_t s = 14; s <= 16; s++) {
             assert_false(rule_manager_next(w.m, t + s * SECOND, &none));
-            assert_int_equal(w.told, 1 + (has_peers && s >= 15));
+            assert_int_equal(w.sent, 1 + (has_peers && s >= 15));
         }
         assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
         rule_manager_done(w.m, t + 25 * SECOND, work.group);
@@ -676,9 +684,9 @@ static void among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_wait
     }
 }
 
-static void so_does_one_that_a_reload_has_replaced_meanwhile(void **state)
+static void stalled_replaced_group_withdraws_its_alerts(void **state)
 {
-    struct world w;
+    struct fixture w;
     struct rule_work work, none;
     (void)state;
     begin(&w);
@@ -692,18 +700,18 @@ static void so_does_one_that_a_reload_has_replaced_meanwhile(void **state)
     apply(&w, t + SECOND, &(struct shape){ "g", "A", "vector(2)", .is_alert = true }, 1);
     assert_int_equal(rule_manager_deadline(w.m), t + 15 * SECOND);
     assert_false(rule_manager_next(w.m, t + 15 * SECOND, &none));
-    assert_int_equal(w.told, 2);
+    assert_int_equal(w.sent, 2);
     rule_manager_done(w.m, free_at, work.group);
     assert_int_equal(rule_manager_deadline(w.m), free_at + 1);
     assert_false(rule_manager_next(w.m, free_at + 1, &none));
     end(&w);
 }
 
-static void among_peers_a_sleep_counts_toward_keep_firing_for(void **state)
+static void suspension_counts_toward_keep_firing_for(void **state)
 {
     (void)state;
     for (int has_peers = 0; has_peers < 2; has_peers++) {
-        struct world w;
+        struct fixture w;
         struct rule_work work;
         begin(&w);
         rule_manager_free(w.m);
@@ -729,29 +737,28 @@ static void among_peers_a_sleep_counts_toward_keep_firing_for(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_longer_for_makes_a_firing_alert_wait_again),
-        cmocka_unit_test(turns_stand_at_a_fixed_offset),
-        cmocka_unit_test(missed_turns_are_left_out),
-        cmocka_unit_test(a_clock_that_goes_back_is_followed),
-        cmocka_unit_test(a_changed_group_goes_on_where_the_old_one_was),
-        cmocka_unit_test(a_successor_waits_for_the_end_of_the_old_one),
-        cmocka_unit_test(series_of_removed_groups_end),
-        cmocka_unit_test(an_alert_that_is_kept_firing_survives_a_restart),
-        cmocka_unit_test(groups_whose_metrics_have_one_name_keep_them_until_the_last_is_gone),
-        cmocka_unit_test(the_offset_is_prometheuss_hash_of_file_and_name),
-        cmocka_unit_test(the_deadline_is_the_first_turn_of_a_group_that_is_not_worked_on),
-        cmocka_unit_test(among_peers_a_group_that_slept_waits_for_new_samples_once),
-        cmocka_unit_test(among_peers_a_start_waits_an_interval_and_a_second_and_a_reload_does_not),
-        cmocka_unit_test(turns_are_counted_whether_they_were_missed_or_not),
-        cmocka_unit_test(a_list_is_by_file_then_name_and_outlives_its_groups_time),
-        cmocka_unit_test(a_group_that_did_not_change_goes_on_as_it_is),
-        cmocka_unit_test(a_successor_begins_with_the_first_turn_after_the_end_of_the_old_one),
-        cmocka_unit_test(a_removed_group_is_retired_two_intervals_later_and_once),
-        cmocka_unit_test(alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_turn),
-        cmocka_unit_test(
-            among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_waits_for_samples),
-        cmocka_unit_test(so_does_one_that_a_reload_has_replaced_meanwhile),
-        cmocka_unit_test(among_peers_a_sleep_counts_toward_keep_firing_for),
+        cmocka_unit_test(longer_for_makes_firing_alert_pending),
+        cmocka_unit_test(evaluations_have_a_fixed_offset),
+        cmocka_unit_test(missed_evaluations_are_skipped),
+        cmocka_unit_test(schedule_follows_clock_rollback),
+        cmocka_unit_test(changed_group_inherits_state),
+        cmocka_unit_test(successor_waits_for_running_predecessor),
+        cmocka_unit_test(removed_group_series_become_stale),
+        cmocka_unit_test(kept_firing_alert_survives_restart),
+        cmocka_unit_test(shared_metrics_remain_until_last_group_is_removed),
+        cmocka_unit_test(offset_matches_prometheus_group_hash),
+        cmocka_unit_test(deadline_is_earliest_evaluation_of_an_idle_group),
+        cmocka_unit_test(clustered_group_waits_once_after_suspension),
+        cmocka_unit_test(clustered_startup_delays_evaluation_but_reload_does_not),
+        cmocka_unit_test(iteration_count_includes_missed_evaluations),
+        cmocka_unit_test(group_list_is_sorted_and_retains_its_groups),
+        cmocka_unit_test(unchanged_group_keeps_its_schedule),
+        cmocka_unit_test(successor_starts_at_first_slot_after_predecessor),
+        cmocka_unit_test(removed_group_is_retired_once_after_two_intervals),
+        cmocka_unit_test(uninherited_alerts_are_withdrawn_once),
+        cmocka_unit_test(stalled_group_withdraws_alerts_and_waits_for_samples),
+        cmocka_unit_test(stalled_replaced_group_withdraws_its_alerts),
+        cmocka_unit_test(suspension_counts_toward_keep_firing_for),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

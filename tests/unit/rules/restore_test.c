@@ -1,4 +1,5 @@
-/* Alerts of a ruler after a restart: its own store has what was active, and others, who are asked, have what the rules look at. */
+/* Tests the restore of a ruler's alerts after a restart. The local storage has the alert states,
+ * and a remote storage has the series that the rules query. */
 #include "model/storage/memory.h"
 #include "rules/rules.h"
 
@@ -13,15 +14,15 @@
 
 struct stores {
     struct storage *own, *others;
-    struct rule_world world;
+    struct rule_env env;
     struct rule_group *group;
-    bool away; /* nobody answers */
+    bool away; /* Remote queries fail. */
     size_t results_count;
     struct promql_result *results[64];
 };
 
-static bool ask(void *arg, struct arena *a, const struct rule_question *q,
-                struct rule_elements *out, struct err *err)
+static bool remote_query(void *arg, struct arena *a, const struct rule_remote_query *q,
+                         struct rule_elements *out, struct err *err)
 {
     struct stores *s = arg;
     struct promql_result *r;
@@ -71,9 +72,10 @@ static void start(struct stores *s)
 static void begin(struct stores *s)
 {
     *s = (struct stores){ .own = memory_storage_new(), .others = memory_storage_new() };
-    s->world = (struct rule_world){
-        .storage = s->own, .ask = ask, .ask_arg = s, .outage_tolerance_ms = 100 * STEP_MS
-    };
+    s->env = (struct rule_env){ .storage = s->own,
+                                .remote_query = remote_query,
+                                .remote_query_arg = s,
+                                .outage_tolerance_ms = 100 * STEP_MS };
     start(s);
 }
 
@@ -91,12 +93,13 @@ static void see(void *arg, const struct rule_view *v)
     *(enum rule_state *)arg = v->state;
 }
 
-/* The state after one evaluation at a step at which x has this value; 0: none. */
+/* Evaluates once at `step` and returns the state. The series x has the given value, or no sample if
+ * it is 0. */
 static enum rule_state evaluate(struct stores *s, int64_t step, double x)
 {
     const struct label name = { STR("__name__"), STR("x") };
     const struct labels ls = { &name, 1 };
-    const struct rule_turn turn = { .at = step * STEP_MS * RULE_NS_PER_MS,
+    const struct rule_tick tick = { .at = step * STEP_MS * RULE_NS_PER_MS,
                                     .now = step * STEP_MS * RULE_NS_PER_MS };
     enum rule_state state = RULE_UNKNOWN;
     const struct rule_reader reader = { .arg = &state, .rule = see };
@@ -107,12 +110,12 @@ static enum rule_state evaluate(struct stores *s, int64_t step, double x)
     if (x > 0)
         (void)append_sample(a, &ref, &ls, step * STEP_MS, x);
     assert_true(append_commit(a, &err));
-    rule_group_evaluate(s->group, &s->world, &turn);
+    rule_group_evaluate(s->group, &s->env, &tick);
     rule_group_read(s->group, &reader);
     return state;
 }
 
-static void an_alert_goes_on_firing_until_its_time_is_over(void **state)
+static void restored_alert_fires_until_keep_firing_for_ends(void **state)
 {
     struct stores s;
     (void)state;
@@ -121,7 +124,7 @@ static void an_alert_goes_on_firing_until_its_time_is_over(void **state)
         assert_int_equal(evaluate(&s, i, 7), RULE_FIRING);
     assert_int_equal(evaluate(&s, 5, 0), RULE_FIRING);
     assert_int_equal(evaluate(&s, 6, 0), RULE_FIRING);
-    start(&s); /* x was last found at 4: it is missed since 5, and 10 steps later the alert ends */
+    start(&s); /* x was last present at step 4, so the alert resolves 10 steps after step 5. */
     assert_int_equal(evaluate(&s, 8, 0), RULE_INACTIVE);
     for (int64_t i = 9; i < 15; i++)
         assert_int_equal(evaluate(&s, i, 0), RULE_FIRING);
@@ -129,7 +132,7 @@ static void an_alert_goes_on_firing_until_its_time_is_over(void **state)
     end(&s);
 }
 
-static void alerts_are_restored_once_somebody_answers(void **state)
+static void restore_waits_for_successful_remote_query(void **state)
 {
     struct stores s;
     (void)state;
@@ -146,7 +149,7 @@ static void alerts_are_restored_once_somebody_answers(void **state)
     end(&s);
 }
 
-static void a_reload_soon_after_the_start_does_not_keep_alerts_from_being_restored(void **state)
+static void early_reload_does_not_prevent_restore(void **state)
 {
     (void)state;
     for (int64_t before = 0; before < 2; before++) { /* evaluations between start and reload */
@@ -167,7 +170,7 @@ static void a_reload_soon_after_the_start_does_not_keep_alerts_from_being_restor
     }
 }
 
-static void a_cancelled_turn_leaves_the_restoring_to_the_next(void **state)
+static void cancelled_evaluation_defers_restore(void **state)
 {
     struct stores s;
     const _Atomic int stop = PROMQL_CANCELLED;
@@ -177,9 +180,9 @@ static void a_cancelled_turn_leaves_the_restoring_to_the_next(void **state)
         assert_int_equal(evaluate(&s, i, 3), RULE_FIRING);
     start(&s);
     assert_int_equal(evaluate(&s, 5, 0), RULE_INACTIVE);
-    s.world.query.stop = &stop;
+    s.env.query.stop = &stop;
     assert_int_equal(evaluate(&s, 6, 0), RULE_INACTIVE);
-    s.world.query.stop = NULL;
+    s.env.query.stop = NULL;
     assert_int_equal(evaluate(&s, 7, 0), RULE_FIRING);
     end(&s);
 }
@@ -187,10 +190,10 @@ static void a_cancelled_turn_leaves_the_restoring_to_the_next(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_alert_goes_on_firing_until_its_time_is_over),
-        cmocka_unit_test(alerts_are_restored_once_somebody_answers),
-        cmocka_unit_test(a_reload_soon_after_the_start_does_not_keep_alerts_from_being_restored),
-        cmocka_unit_test(a_cancelled_turn_leaves_the_restoring_to_the_next),
+        cmocka_unit_test(restored_alert_fires_until_keep_firing_for_ends),
+        cmocka_unit_test(restore_waits_for_successful_remote_query),
+        cmocka_unit_test(early_reload_does_not_prevent_restore),
+        cmocka_unit_test(cancelled_evaluation_defers_restore),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

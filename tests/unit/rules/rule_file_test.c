@@ -1,3 +1,4 @@
+/* Tests the parsing and validation of rule files, and their conversion to group specifications. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -23,7 +24,7 @@ static void refuses(const char *text, const char *want)
     rule_file_deinit(&f);
 }
 
-static void groups_are_read_and_given_to_the_engine(void **state)
+static void parsed_groups_convert_to_specs(void **state)
 {
     (void)state;
     static const char text[] =
@@ -57,7 +58,7 @@ static void groups_are_read_and_given_to_the_engine(void **state)
     rule_file_deinit(&f);
 }
 
-static void a_rulers_groups_say_what_a_partial_answer_is(void **state)
+static void ruler_groups_accept_partial_response_strategy(void **state)
 {
     (void)state;
     static const struct rule_file_options of_ruler = { .names = NAMES_UTF8, .of_ruler = true };
@@ -73,12 +74,14 @@ static void a_rulers_groups_say_what_a_partial_answer_is(void **state)
     assert_false(rule_file_parse(&f, STR("groups: [{name: a, partial_response_strategy: maybe}]"),
                                  &of_ruler));
     rule_file_deinit(&f);
-    assert_false(rule_file_parse(&f, str_c(text), &options)); /* a server's have no such field */
+
+    /* The field is not allowed without the ruler option. */
+    assert_false(rule_file_parse(&f, str_c(text), &options));
     rule_file_deinit(&f);
     arena_deinit(&a);
 }
 
-static void every_error_is_told_with_its_place(void **state)
+static void every_error_is_reported_with_its_position(void **state)
 {
     (void)state;
     refuses("groups:\n- name: a\n  rules:\n  - {record: x, expr: 'sum('}\n  - {alert: y, expr: up, "
@@ -100,14 +103,14 @@ static void every_error_is_told_with_its_place(void **state)
             "yaml: unmarshal errors:\n  line 2: field nam not found in type rulefmt.RuleGroup");
 }
 
-static void what_is_wrong_in_both_readings_is_told_twice(void **state)
+static void error_in_both_passes_is_reported_twice(void **state)
 {
     (void)state;
     refuses("groups:\n- name: a\n  interval: 5\n",
             "not a valid duration string: \"5\"|not a valid duration string: \"5\"");
 }
 
-static void null_elements_are_left_out_and_other_documents_noticed(void **state)
+static void nulls_are_ignored_and_extra_documents_detected(void **state)
 {
     (void)state;
     struct rule_file f;
@@ -116,7 +119,7 @@ static void null_elements_are_left_out_and_other_documents_noticed(void **state)
         &options));
     assert_int_equal(f.groups_count, 1);
     assert_int_equal(f.groups[0].rules_count, 1);
-    assert_true(f.doc.goes_on);
+    assert_true(f.doc.has_more_documents);
     rule_file_deinit(&f);
 }
 
@@ -130,7 +133,7 @@ static void unknown_fields_can_be_ignored(void **state)
     rule_file_deinit(&f);
 }
 
-static void labels_of_rule_and_group_are_merged_by_name_and_a_limit_is_positive(void **state)
+static void group_labels_merge_and_negative_limit_is_ignored(void **state)
 {
     (void)state;
     struct rule_file f;
@@ -177,8 +180,8 @@ static void errors_are_bounded(void **state)
         RULE_FILE_ERRORS_MAX);
 }
 
-/* One that does not compile is worth an eighth of what all may take. */
-static void regular_expressions_of_a_posted_group_are_bounded_together(void **state)
+/* An expression that fails to compile uses an eighth of the total budget. */
+static void api_group_regexes_share_one_limit(void **state)
 {
     (void)state;
     const char *rule = "{alert: A, expr: 'x{a=~\"(\"}'}";
@@ -191,15 +194,15 @@ static void regular_expressions_of_a_posted_group_are_bounded_together(void **st
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(groups_are_read_and_given_to_the_engine),
-        cmocka_unit_test(a_rulers_groups_say_what_a_partial_answer_is),
-        cmocka_unit_test(every_error_is_told_with_its_place),
-        cmocka_unit_test(what_is_wrong_in_both_readings_is_told_twice),
-        cmocka_unit_test(null_elements_are_left_out_and_other_documents_noticed),
+        cmocka_unit_test(parsed_groups_convert_to_specs),
+        cmocka_unit_test(ruler_groups_accept_partial_response_strategy),
+        cmocka_unit_test(every_error_is_reported_with_its_position),
+        cmocka_unit_test(error_in_both_passes_is_reported_twice),
+        cmocka_unit_test(nulls_are_ignored_and_extra_documents_detected),
         cmocka_unit_test(unknown_fields_can_be_ignored),
-        cmocka_unit_test(labels_of_rule_and_group_are_merged_by_name_and_a_limit_is_positive),
+        cmocka_unit_test(group_labels_merge_and_negative_limit_is_ignored),
         cmocka_unit_test(errors_are_bounded),
-        cmocka_unit_test(regular_expressions_of_a_posted_group_are_bounded_together),
+        cmocka_unit_test(api_group_regexes_share_one_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

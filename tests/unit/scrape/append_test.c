@@ -1,3 +1,4 @@
+/* Tests the scrape appender against a storage fake: samples, staleness, limits and metadata. */
 #include "scrape/append_int.h"
 
 #include "base/mem.h"
@@ -9,7 +10,7 @@
 #include <stdarg.h>
 #include <cmocka.h>
 
-/* ---- a store that writes down what it is given ---- */
+/* ---- A storage fake that records appended samples ---- */
 
 enum { SERIES_MAX = 4096 };
 struct log_appender {
@@ -18,7 +19,7 @@ struct log_appender {
     size_t n;
     struct buf text; /* "{...} 1@t\n" */
     bool quiet;
-    bool forgets; /* references without labels are unknown */
+    bool forgets; /* Makes appends by reference fail with an unknown series. */
     uint64_t samples;
 };
 
@@ -61,94 +62,96 @@ static const struct appender_ops log_ops = { .sample = log_sample };
 
 /* ---- a target ---- */
 
-struct world {
+struct fixture {
     struct log_appender store;
     struct scrape_config config;
     struct label job;
-    struct intake_rules rules;
+    struct scrape_append_rules rules;
     struct scrape_cache cache;
     struct scrape_stats stats;
-    struct intake intake;
+    struct scrape_appender intake;
     wall_ms t;
     struct err err;
 };
 
 static int set_up(void **state)
 {
-    struct world *w = MEM_NEW(struct world);
+    struct fixture *w = MEM_NEW(struct fixture);
     w->store.base.ops = &log_ops;
     w->config.honor_timestamps = true;
     w->job = (struct label){ STR("job"), STR("j") };
-    w->rules =
-        (struct intake_rules){ .config = &w->config, .target = { &w->job, 1 }, .schema_max = 8 };
+    w->rules = (struct scrape_append_rules){ .config = &w->config,
+                                             .target = { &w->job, 1 },
+                                             .schema_max = 8 };
     cache_init(&w->cache);
-    intake_init(&w->intake, 7);
+    scrape_append_init(&w->intake, 7);
     *state = w;
     return 0;
 }
 
 static int tear_down(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     for (size_t i = 0; i < w->store.n; i++)
         mem_free((void *)(uintptr_t)w->store.names[i].p);
     buf_deinit(&w->store.text);
     cache_deinit(&w->cache);
-    intake_deinit(&w->intake);
+    scrape_append_deinit(&w->intake);
     mem_free(w);
     return 0;
 }
 
-/* One scrape as the edge does it; an empty body: none came. False: it failed. */
-static bool scrape_text(struct world *w, struct str body)
+/* Runs one scrape as the scraper thread does. An empty body stands for a failed request. Returns
+ * false if the scrape fails. */
+static bool scrape_text(struct fixture *w, struct str body)
 {
-    struct intake_page page = { .rules = &w->rules,
-                                .cache = &w->cache,
-                                .appender = &w->store.base,
-                                .stats = &w->stats,
-                                .syntax = EXPFMT_SYNTAX_TEXT,
-                                .body = body,
-                                .t = ++w->t,
-                                .t_max = 1000000 };
-    enum intake_state state = INTAKE_MORE;
+    struct scrape_append_input page = { .rules = &w->rules,
+                                        .cache = &w->cache,
+                                        .appender = &w->store.base,
+                                        .stats = &w->stats,
+                                        .syntax = EXPFMT_SYNTAX_TEXT,
+                                        .body = body,
+                                        .t = ++w->t,
+                                        .t_max = 1000000 };
+    enum scrape_append_state state = SCRAPE_APPEND_MORE;
     buf_reset(&w->store.text);
     w->err.code = ERR_NONE;
     if (body.n) {
-        intake_begin(&w->intake, &page);
-        while (state == INTAKE_MORE)
-            state = intake_go_on(&w->intake, 3, &w->err);
+        scrape_append_begin(&w->intake, &page);
+        while (state == SCRAPE_APPEND_MORE)
+            state = scrape_append_step(&w->intake, 3, &w->err);
     }
-    if (state == INTAKE_DONE)
+    if (state == SCRAPE_APPEND_DONE)
         return true;
     buf_reset(&w->store.text); /* rolled back */
-    intake_nothing(&w->intake, &page);
+    scrape_append_mark_all_stale(&w->intake, &page);
     return false;
 }
 
-static bool scrape(struct world *w, const char *body)
+static bool scrape(struct fixture *w, const char *body)
 {
     return scrape_text(w, str_c(body));
 }
 
-static void expect(struct world *w, const char *log)
+static void expect(struct fixture *w, const char *log)
 {
     buf_byte(&w->store.text, '\0');
     assert_string_equal(w->store.text.p, log);
 }
 
-/* ---- claims ---- */
+/* ---- Tests ---- */
 
 static void series_get_the_targets_labels(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     assert_true(scrape(w, "a{x=\"1\"} 2\nb{job=\"theirs\"} 3 500\n"));
     expect(w, "{__name__=\"a\", job=\"j\", x=\"1\"} 2@1\n{__name__=\"b\", exported_job=\"theirs\", "
               "job=\"j\"} 3@500\n");
 }
 
-static void what_is_missing_has_ended(void **state)
+static void missing_series_gets_staleness_marker(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     scrape(w, "a 1\nb 1\nc 1\n");
     assert_int_equal(w->intake.counts.added, 3);
     scrape(w, "a 2\nc 2\n");
@@ -163,22 +166,23 @@ static void what_is_missing_has_ended(void **state)
     expect(w, "{__name__=\"c\", job=\"j\"} 5@5\n{__name__=\"a\", job=\"j\"} ended@5\n");
 }
 
-static void a_failed_scrape_ends_everything_once(void **state)
+static void failed_scrape_marks_all_series_stale_once(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     scrape(w, "a 1\nb 1\n");
     assert_false(scrape(w, ""));
     expect(w, "{__name__=\"a\", job=\"j\"} ended@2\n{__name__=\"b\", job=\"j\"} ended@2\n");
     assert_false(scrape(w, ""));
     expect(w, "");
     assert_true(scrape(w, "a 4\nb 4\n"));
-    assert_int_equal(w->intake.counts.added, 0); /* they were known */
+    assert_int_equal(w->intake.counts.added, 0); /* The series were still cached. */
 }
 
-/* What 3.14 was seen to do: lines before the one that fails the page get no mark. */
-static void a_broken_page_marks_what_it_did_not_reach(void **state)
+/* Observed in Prometheus 3.14: series before the line that fails the scrape get no staleness
+ * marker. */
+static void parse_error_marks_only_unreached_series_stale(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     scrape(w, "a 1\nb 1\nc 1\n");
     assert_false(scrape(w, "a 2\nb two\nc 2\n"));
     expect(w, "{__name__=\"b\", job=\"j\"} ended@2\n{__name__=\"c\", job=\"j\"} ended@2\n");
@@ -189,9 +193,9 @@ static void a_broken_page_marks_what_it_did_not_reach(void **state)
     expect(w, "{__name__=\"a\", job=\"j\"} ended@3\n");
 }
 
-static void one_series_under_two_texts_ends_with_the_last(void **state)
+static void series_with_two_spellings_is_stale_after_both_go(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     scrape(w, "a{x=\"1\",y=\"2\"} 1\n");
     scrape(w, "a{y=\"2\",x=\"1\"} 2\n");
     expect(w, "{__name__=\"a\", job=\"j\", x=\"1\", y=\"2\"} 2@2\n");
@@ -203,7 +207,7 @@ static void one_series_under_two_texts_ends_with_the_last(void **state)
 
 static void a_repeated_line_counts_once(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     for (int i = 0; i < 3; i++) {
         scrape(w, "a 1\na 2\nb 3\na 4\n");
         assert_int_equal(w->intake.counts.scraped, 4);
@@ -212,9 +216,9 @@ static void a_repeated_line_counts_once(void **state)
         assert_int_equal(w->intake.counts.added, i ? 0 : 2);
     }
     expect(w, "{__name__=\"a\", job=\"j\"} 1@3\n{__name__=\"b\", job=\"j\"} 3@3\n");
-    scrape(
-        w,
-        "a 1 10\na 2 11\n"); /* with times of their own they are no duplicates, and their ends are nobody's business */
+
+    /* Samples with explicit timestamps are not duplicates and get no staleness markers. */
+    scrape(w, "a 1 10\na 2 11\n");
     expect(w, "{__name__=\"a\", job=\"j\"} 1@10\n{__name__=\"a\", job=\"j\"} "
               "2@11\n{__name__=\"a\", job=\"j\"} ended@4\n"
               "{__name__=\"b\", job=\"j\"} ended@4\n");
@@ -222,18 +226,18 @@ static void a_repeated_line_counts_once(void **state)
     expect(w, "{__name__=\"b\", job=\"j\"} 1@5\n");
 }
 
-static void a_series_that_the_store_forgot_is_found_again(void **state)
+static void series_unknown_to_storage_is_recreated(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     scrape(w, "a{x=\"y\"} 1\n");
     w->store.forgets = true;
     assert_true(scrape(w, "a{x=\"y\"} 2\n"));
     expect(w, "{__name__=\"a\", job=\"j\", x=\"y\"} 2@2\n");
 }
 
-static void the_sample_limit_fails_the_page_after_its_end(void **state)
+static void sample_limit_fails_scrape_after_reading_it(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     w->config.limits.samples = 2;
     assert_true(scrape(w, "a 1\nb 1\n"));
     assert_false(scrape(w, "a 2\nb 2\nc 2\nd 2\n"));
@@ -242,22 +246,22 @@ static void the_sample_limit_fails_the_page_after_its_end(void **state)
     assert_int_equal(counter_get(&w->stats.exceeded_samples), 1);
 }
 
-static void a_target_that_explodes_keeps_what_it_had(void **state)
+static void series_limit_keeps_existing_series(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     w->config.limits.series = 2;
     assert_true(scrape(w, "a 1\nb 1\n"));
     assert_true(scrape(w, "c 2\na 2\nd 2\nb 2\n"));
     expect(w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"b\", job=\"j\"} 2@2\n");
-    assert_int_equal(w->intake.counts.left_out, 2);
+    assert_int_equal(w->intake.counts.series_limit_dropped, 2);
     assert_true(scrape(w, "a 3\n"));
-    assert_true(scrape(w, "a 4\nd 4\n")); /* there is a place again */
+    assert_true(scrape(w, "a 4\nd 4\n")); /* The target is below the limit again. */
     expect(w, "{__name__=\"a\", job=\"j\"} 4@4\n{__name__=\"d\", job=\"j\"} 4@4\n");
 }
 
-static void metadata_outlives_its_line_by_ten_pages(void **state)
+static void metadata_is_kept_for_ten_scrapes(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     scrape(w, "# HELP a h\n# TYPE a counter\na 1\n");
     scrape(w, "# HELP a h\n# TYPE a counter\na 1\n");
     assert_int_equal(w->cache.families_by_name.count, 1);
@@ -268,11 +272,11 @@ static void metadata_outlives_its_line_by_ten_pages(void **state)
     assert_int_equal(w->cache.families_by_name.count, 0);
 }
 
-/* Looking through all places for each of them takes minutes. */
-static void many_families_find_their_places_at_once_and_leave_them_to_others(void **state)
+/* A linear search for each free slot would take minutes. */
+static void many_families_allocate_and_reuse_slots_quickly(void **state)
 {
     enum { MANY = 200000 };
-    struct world *w = *state;
+    struct fixture *w = *state;
     struct buf page = { 0 };
     const struct stopwatch watch = stopwatch_start();
     for (int i = 0; i < MANY; i++)
@@ -287,18 +291,18 @@ static void many_families_find_their_places_at_once_and_leave_them_to_others(voi
     buf_deinit(&page);
 }
 
-static void types_are_known_on_pages_that_repeat(void **state)
+static void types_are_known_in_repeated_responses(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     scrape(w, "# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
     scrape(w, "# TYPE h histogram\nh_bucket{le=\"1\"} 1\nh_bucket{le=\"2\"} 1\n");
     expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@2\n{__name__=\"h_bucket\", "
               "job=\"j\", le=\"2.0\"} 1@2\n");
 }
 
-static void a_page_like_the_last_one_allocates_nothing(void **state)
+static void unchanged_response_allocates_nothing(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     struct buf pages[2] = { { 0 }, { 0 } };
     for (int k = 0; k < 2; k++) {
         for (int i = 0; i < 2000; i++) {
@@ -320,33 +324,34 @@ static void a_page_like_the_last_one_allocates_nothing(void **state)
     buf_deinit(&pages[1]);
 }
 
-static enum intake_state read_some(struct world *w, enum expfmt_syntax syntax, struct str body,
-                                   size_t lines)
+static enum scrape_append_state read_some(struct fixture *w, enum expfmt_syntax syntax,
+                                          struct str body, size_t lines)
 {
-    intake_begin(&w->intake, &(struct intake_page){ &w->rules, &w->cache, &w->store.base, &w->stats,
-                                                    syntax, body, ++w->t, 1000000 });
-    return intake_go_on(&w->intake, lines, &w->err);
+    scrape_append_begin(&w->intake,
+                        &(struct scrape_append_input){ &w->rules, &w->cache, &w->store.base,
+                                                       &w->stats, syntax, body, ++w->t, 1000000 });
+    return scrape_append_step(&w->intake, lines, &w->err);
 }
 
 #define ROOM "# enough room behind the last sample for it to be read by the short way\n"
 
-static void a_page_is_read_so_many_lines_at_a_time(void **state)
+static void response_is_processed_in_slices(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     for (int page = 0; page < 2; page++) {
         assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, STR("a 1\nb 1\nc 1\nd 1\ne 1\n" ROOM), 3),
-                         INTAKE_MORE);
+                         SCRAPE_APPEND_MORE);
         assert_int_equal(w->intake.counts.scraped, 3);
-        assert_int_equal(intake_go_on(&w->intake, 3, &w->err), INTAKE_MORE);
+        assert_int_equal(scrape_append_step(&w->intake, 3, &w->err), SCRAPE_APPEND_MORE);
         assert_true(w->intake.counts.kept == 5 && !w->store.base.options.may_be_refused);
-        assert_int_equal(intake_go_on(&w->intake, 1, &w->err), INTAKE_DONE);
+        assert_int_equal(scrape_append_step(&w->intake, 1, &w->err), SCRAPE_APPEND_DONE);
         assert_int_equal(w->intake.walk.differs, page == 0);
     }
 }
 
-static void steady_lines_count_towards_the_limit_and_do_not_end(void **state)
+static void fast_path_lines_count_towards_limit_and_stay_fresh(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     static const char page[] = "a 1\nb 1\nb 2\nc 1\nd 1\n" ROOM;
     for (uint64_t limit = 4; limit > 0; limit--) {
         w->config.limits.samples = 0;
@@ -354,7 +359,7 @@ static void steady_lines_count_towards_the_limit_and_do_not_end(void **state)
         w->config.limits.samples = limit;
         w->store.samples = 0;
         assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, str_c(page), 99),
-                         limit == 4 ? INTAKE_DONE : INTAKE_FAILED);
+                         limit == 4 ? SCRAPE_APPEND_DONE : SCRAPE_APPEND_FAILED);
         assert_int_equal(w->store.samples, limit);
         if (limit < 4)
             scrape(w, "");
@@ -363,7 +368,7 @@ static void steady_lines_count_towards_the_limit_and_do_not_end(void **state)
 
 static void comments_that_move_keep_their_families_and_types(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     scrape(w, "# TYPE h histogram\n# any\n# HELP g text\n");
     for (int i = 0; i <= FAMILY_ROUNDS + 1; i++) {
         assert_true(scrape(w, "# HELP g text\n# any\n# TYPE h histogram\n# unended"));
@@ -376,23 +381,23 @@ static void comments_that_move_keep_their_families_and_types(void **state)
     expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@14\n");
 }
 
-static void lines_that_are_expected_are_not_taken_apart_again(void **state)
+static void expected_lines_are_not_parsed_again(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     for (int page = 0; page < 2; page++) {
         assert_int_equal(
             read_some(w, EXPFMT_SYNTAX_TEXT, STR("# TYPE a summary\na{b=\"1\"} 1 5\n"), 2),
-            INTAKE_MORE);
+            SCRAPE_APPEND_MORE);
         assert_int_equal(w->intake.parser.type, EXPFMT_SUMMARY);
         assert_int_equal(w->intake.parser.family.n, page == 0);
         assert_int_equal(w->intake.parser.spans_known, page == 0);
-        assert_int_equal(intake_go_on(&w->intake, 1, &w->err), INTAKE_DONE);
+        assert_int_equal(scrape_append_step(&w->intake, 1, &w->err), SCRAPE_APPEND_DONE);
     }
 }
 
-static void a_dropped_line_is_no_series_and_stays_known_through_a_flush(void **state)
+static void dropped_line_is_not_a_series_and_survives_flush(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     struct relabel_rule rule = { .has_regex = true,
                                  .regex_text = STR(".*"),
                                  .has_action = true,
@@ -414,9 +419,9 @@ static void a_dropped_line_is_no_series_and_stays_known_through_a_flush(void **s
     relabel_rule_deinit(&rule);
 }
 
-static void memory_is_that_of_one_series(void **state)
+static void scratch_memory_is_bounded_by_one_series(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     scrape(w, "a 1\n");
     const size_t bytes = w->intake.memory.used_bytes;
     scrape(w, "b 1\nc 1\n");
@@ -429,24 +434,24 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CLAIM(series_get_the_targets_labels),
-        CLAIM(what_is_missing_has_ended),
-        CLAIM(a_failed_scrape_ends_everything_once),
-        CLAIM(a_broken_page_marks_what_it_did_not_reach),
-        CLAIM(one_series_under_two_texts_ends_with_the_last),
+        CLAIM(missing_series_gets_staleness_marker),
+        CLAIM(failed_scrape_marks_all_series_stale_once),
+        CLAIM(parse_error_marks_only_unreached_series_stale),
+        CLAIM(series_with_two_spellings_is_stale_after_both_go),
         CLAIM(a_repeated_line_counts_once),
-        CLAIM(a_series_that_the_store_forgot_is_found_again),
-        CLAIM(the_sample_limit_fails_the_page_after_its_end),
-        CLAIM(a_target_that_explodes_keeps_what_it_had),
-        CLAIM(metadata_outlives_its_line_by_ten_pages),
-        CLAIM(many_families_find_their_places_at_once_and_leave_them_to_others),
-        CLAIM(types_are_known_on_pages_that_repeat),
-        CLAIM(a_page_like_the_last_one_allocates_nothing),
-        CLAIM(a_page_is_read_so_many_lines_at_a_time),
-        CLAIM(steady_lines_count_towards_the_limit_and_do_not_end),
+        CLAIM(series_unknown_to_storage_is_recreated),
+        CLAIM(sample_limit_fails_scrape_after_reading_it),
+        CLAIM(series_limit_keeps_existing_series),
+        CLAIM(metadata_is_kept_for_ten_scrapes),
+        CLAIM(many_families_allocate_and_reuse_slots_quickly),
+        CLAIM(types_are_known_in_repeated_responses),
+        CLAIM(unchanged_response_allocates_nothing),
+        CLAIM(response_is_processed_in_slices),
+        CLAIM(fast_path_lines_count_towards_limit_and_stay_fresh),
         CLAIM(comments_that_move_keep_their_families_and_types),
-        CLAIM(lines_that_are_expected_are_not_taken_apart_again),
-        CLAIM(a_dropped_line_is_no_series_and_stays_known_through_a_flush),
-        CLAIM(memory_is_that_of_one_series),
+        CLAIM(expected_lines_are_not_parsed_again),
+        CLAIM(dropped_line_is_not_a_series_and_survives_flush),
+        CLAIM(scratch_memory_is_bounded_by_one_series),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* What is known of the last page, and how the next one is recognised. */
+/* Tests how the scrape cache recognizes the lines of consecutive responses. */
 #include "scrape/cache_int.h"
 
 #include "base/rng.h"
@@ -30,24 +30,27 @@ static int tear_down(void **state)
     cache_walk_deinit(&w.walk);
     assert_null(w.walk.order);
     buf_deinit(&w.trace);
-    memset(&w, 0, sizeof w); /* what is still held is a leak */
+
+    /* Clear the pointers, so that unfreed memory is reported as a leak. */
+    memset(&w, 0, sizeof w);
     return 0;
 }
 
 #define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
-/* Traces "=" if it was expected, "?" if it was looked for, "+" if it is new. Many lines have one hash, and many hashes one place. */
-static struct known *line(uint32_t id, enum known_kind kind)
+/* Processes one line and traces "=" if it was expected, "?" if it was looked up, or "+" if it is
+ * new. The hashes collide on purpose. */
+static struct scrape_cache_entry *line(uint32_t id, enum scrape_cache_entry_kind kind)
 {
     const struct expfmt_mark mark = { ~(uint64_t)(id / 2 * 40), 1 + id % 2 };
-    const bool comment = kind == KNOWN_COMMENT;
-    struct known *k = cache_expected(&w.walk);
+    const bool comment = kind == CACHE_ENTRY_COMMENT;
+    struct scrape_cache_entry *k = cache_expected(&w.walk);
     const bool expected =
-        k && k->hash == mark.hash && k->n == mark.n && (k->kind == KNOWN_COMMENT) == comment;
+        k && k->hash == mark.hash && k->n == mark.n && (k->kind == CACHE_ENTRY_COMMENT) == comment;
     k = expected ? k : cache_find(&w.walk, mark, comment);
     buf_byte(&w.trace, expected ? '=' : k ? '?' : '+');
     if (k)
-        cache_pass(&w.walk, k);
+        cache_advance(&w.walk, k);
     else
         k = cache_add(&w.walk, mark, kind);
     k->seen = w.cache.round;
@@ -60,31 +63,32 @@ static void note_end(void *arg, series_ref ref)
     buf_byte(&w.trace, (char)ref);
 }
 
-/* A letter is the line of a series, its capital another line of the same series; "." has no sample for the series that follows, "#" is a
- * comment of its letter's mark, "-" is dropped; "!" fails the page. Gives the trace, the series that ended, and "*" for a flush. */
-static const char *page(const char *lines)
+/* Runs one round. A letter is a series line, and its capital is another line of the same series.
+ * The prefix "." omits the sample, "#" makes the line a comment, and "-" drops it. "!" fails the
+ * scrape. Returns the trace, the stale series, and "*" after a flush. */
+static const char *run_round(const char *lines)
 {
     const bool whole = !strchr(lines, '!');
     buf_reset(&w.trace);
     cache_walk_begin(&w.walk, &w.cache);
     for (const char *c = lines; *c && *c != '!'; c++) {
         const char how = ascii_is_alpha(*c) ? ' ' : *c++;
-        struct known *k = line((uint32_t)*c, how == '#'   ? KNOWN_COMMENT
-                                             : how == '-' ? KNOWN_DROPPED
-                                                          : KNOWN_SERIES);
-        if (k->kind != KNOWN_SERIES)
+        struct scrape_cache_entry *k = line((uint32_t)*c, how == '#'   ? CACHE_ENTRY_COMMENT
+                                                          : how == '-' ? CACHE_ENTRY_DROPPED
+                                                                       : CACHE_ENTRY_SERIES);
+        if (k->kind != CACHE_ENTRY_SERIES)
             continue;
         k->ref = (series_ref)ascii_lower(*c);
         cache_track(&w.walk, k, how != '.');
     }
     if (!whole)
         cache_walk_begin(&w.walk, &w.cache);
-    cache_each_ended(&w.walk, note_end, NULL);
+    cache_each_stale(&w.walk, note_end, NULL);
     buf_c(&w.trace, cache_round_end(&w.walk, whole) ? "*" : "");
     return buf_view(&w.trace).p;
 }
 
-static void after_a_line_that_was_looked_for_its_old_neighbour_is_expected(void **state)
+static void lookup_makes_previous_successor_expected(void **state)
 {
     (void)state;
     static const char *const pages[][2] = {
@@ -97,22 +101,22 @@ static void after_a_line_that_was_looked_for_its_old_neighbour_is_expected(void 
         { "!", "" },        { "acde", "====" },
     };
     for (size_t i = 0; i < ARRAY_LEN(pages); i++)
-        if (strcmp(page(pages[i][0]), pages[i][1]) != 0)
+        if (strcmp(run_round(pages[i][0]), pages[i][1]) != 0)
             fail_msg("page %zu, %s: %s", i, pages[i][0], w.trace.p);
 }
 
-static void in_a_page_with_repeated_lines_the_place_is_found_16_lines_ahead(void **state)
+static void repeated_lines_resynchronize_within_16_lines(void **state)
 {
     (void)state;
-    page("aabcdefghijklmnopq");
-    assert_string_equal(page("op"), "?=abcdefghijklmnq");
-    page("aabcdefghijklmnopq");
-    assert_string_equal(page("pq"), "??abcdefghijklmno");
-    page("abb");
-    assert_string_equal(page("abba"), "===?");
+    run_round("aabcdefghijklmnopq");
+    assert_string_equal(run_round("op"), "?=abcdefghijklmnq");
+    run_round("aabcdefghijklmnopq");
+    assert_string_equal(run_round("pq"), "??abcdefghijklmno");
+    run_round("abb");
+    assert_string_equal(run_round("abba"), "===?");
 }
 
-static void any_page_is_expected_once_it_was_read(void **state)
+static void any_response_is_expected_after_one_read(void **state)
 {
     (void)state;
     struct rng r;
@@ -124,7 +128,7 @@ static void any_page_is_expected_once_it_was_read(void **state)
         size_t n = rng_below(&r, round % 2 ? 60 : 8), distinct = 0, ended = 0, added = 0;
         for (size_t i = 0; i < n; i++)
             now[(lines[i] = (char)('a' + rng_below(&r, 26))) - 'a'] = true;
-        const char *trace = page(lines);
+        const char *trace = run_round(lines);
         for (size_t i = 0; i < n; i++)
             added += trace[i] == '+';
         for (int i = 0; i < 26; i++) {
@@ -138,11 +142,11 @@ static void any_page_is_expected_once_it_was_read(void **state)
         assert_true(w.cache.n == distinct && w.cache.series == distinct &&
                     !w.cache.order == (distinct == n));
         assert_true(w.cache.capacity <= distinct + distinct / 8 + 8);
-        assert_true(strspn(page(lines), "=") == n && w.trace.n == n && !w.walk.differs);
+        assert_true(strspn(run_round(lines), "=") == n && w.trace.n == n && !w.walk.differs);
     }
 }
 
-static void many_lines(uint32_t from, uint32_t n, enum known_kind kind)
+static void many_lines(uint32_t from, uint32_t n, enum scrape_cache_entry_kind kind)
 {
     buf_reset(&w.trace);
     cache_walk_begin(&w.walk, &w.cache);
@@ -153,18 +157,18 @@ static void many_lines(uint32_t from, uint32_t n, enum known_kind kind)
     }
 }
 
-static void memory_follows_a_page_that_has_shrunk_by_more_than_a_little(void **state)
+static void memory_shrinks_with_a_much_smaller_response(void **state)
 {
     (void)state;
-    many_lines(0, 200, KNOWN_SERIES);
+    many_lines(0, 200, CACHE_ENTRY_SERIES);
     cache_round_end(&w.walk, true);
-    many_lines(0, 80, KNOWN_SERIES);
-    cache_round_end(&w.walk, true);
-    assert_int_equal(w.cache.capacity, 80);
-    many_lines(0, 64, KNOWN_SERIES);
+    many_lines(0, 80, CACHE_ENTRY_SERIES);
     cache_round_end(&w.walk, true);
     assert_int_equal(w.cache.capacity, 80);
-    many_lines(0, 63, KNOWN_SERIES);
+    many_lines(0, 64, CACHE_ENTRY_SERIES);
+    cache_round_end(&w.walk, true);
+    assert_int_equal(w.cache.capacity, 80);
+    many_lines(0, 63, CACHE_ENTRY_SERIES);
     cache_round_end(&w.walk, true);
     assert_int_equal(w.cache.capacity, 63);
 }
@@ -192,7 +196,7 @@ static const char *families(void)
     return buf_view(&w.trace).p;
 }
 
-static void a_family_changes_only_by_what_its_line_says(void **state)
+static void metadata_line_changes_only_its_own_field(void **state)
 {
     (void)state;
     static const struct {
@@ -210,65 +214,65 @@ static void a_family_changes_only_by_what_its_line_says(void **state)
     for (size_t i = 0; i < ARRAY_LEN(lines); i++) {
         assert_int_equal(say(lines[i].entry, "a", lines[i].type, lines[i].text), 0);
         assert_string_equal(families(), lines[i].families);
-        page("");
+        run_round("");
     }
 }
 
-static void a_family_lives_while_its_line_is_passed_and_leaves_its_place_to_the_next(void **state)
+static void family_lives_while_seen_and_its_slot_is_reused(void **state)
 {
     (void)state;
     for (const char *name = "a\0b\0c\0d\0"; *name; name += 2)
         say(EXPFMT_HELP, name, EXPFMT_UNKNOWN, "");
-    page("#a#b#c#d");
+    run_round("#a#b#c#d");
     for (size_t i = 0; i < 4; i++)
         w.cache.v[i].ref = 1 + i;
     for (int i = 0; i < FAMILY_ROUNDS; i++)
-        page("#b#d");
+        run_round("#b#d");
     assert_string_equal(families(), "a:0,, b:0,, c:0,, d:0,, ");
-    page("#b#d");
+    run_round("#b#d");
     assert_string_equal(families(), "b:0,, d:0,, ");
-    assert_false(w.cache.families_leave);
+    assert_false(w.cache.families_expiring);
     for (int i = 0; i < 5; i++)
-        page("#b#d");
+        run_round("#b#d");
     for (int i = 0; i < FAMILY_ROUNDS; i++)
-        page("#d");
+        run_round("#d");
     assert_int_equal(say(EXPFMT_HELP, "e", EXPFMT_UNKNOWN, ""), 0);
     assert_int_equal(say(EXPFMT_HELP, "f", EXPFMT_UNKNOWN, ""), 2);
     assert_int_equal(say(EXPFMT_HELP, "g", EXPFMT_UNKNOWN, ""), 4);
-    assert_int_equal(w.cache.families_taken, 5);
-    page("#d");
+    assert_int_equal(w.cache.families_first_free, 5);
+    run_round("#d");
     assert_string_equal(families(), "e:0,, f:0,, d:0,, g:0,, ");
 }
 
-/* Two lines and two families were there, so 1008 may be. */
-static void pages_that_fail_may_add_a_thousand_and_as_many_again(void **state)
+/* The cache held two lines and two families, so it may grow to 1008 entries. */
+static void failed_scrapes_grow_cache_to_double_plus_1000(void **state)
 {
     (void)state;
     say(EXPFMT_HELP, "old", EXPFMT_UNKNOWN, "");
     say(EXPFMT_HELP, "passed", EXPFMT_UNKNOWN, "");
-    page("a#b");
+    run_round("a#b");
     w.cache.v[1].ref = 2;
     for (int i = 0; i < FAMILY_ROUNDS; i++)
-        page("a#b!");
-    many_lines(1000, 1004, KNOWN_DROPPED);
-    assert_string_equal(page("!"), "a");
+        run_round("a#b!");
+    many_lines(1000, 1004, CACHE_ENTRY_DROPPED);
+    assert_string_equal(run_round("!"), "a");
     assert_int_equal(w.cache.series, 1);
-    assert_string_equal(page("x-y!"), "++*");
+    assert_string_equal(run_round("x-y!"), "++*");
     assert_true(w.cache.n == 2 && w.cache.series == 1);
     assert_string_equal(families(), "passed:0,, ");
-    assert_string_equal(page("x-y"), "==");
+    assert_string_equal(run_round("x-y"), "==");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(after_a_line_that_was_looked_for_its_old_neighbour_is_expected),
-        CLAIM(in_a_page_with_repeated_lines_the_place_is_found_16_lines_ahead),
-        CLAIM(any_page_is_expected_once_it_was_read),
-        CLAIM(memory_follows_a_page_that_has_shrunk_by_more_than_a_little),
-        CLAIM(a_family_changes_only_by_what_its_line_says),
-        CLAIM(a_family_lives_while_its_line_is_passed_and_leaves_its_place_to_the_next),
-        CLAIM(pages_that_fail_may_add_a_thousand_and_as_many_again),
+        CLAIM(lookup_makes_previous_successor_expected),
+        CLAIM(repeated_lines_resynchronize_within_16_lines),
+        CLAIM(any_response_is_expected_after_one_read),
+        CLAIM(memory_shrinks_with_a_much_smaller_response),
+        CLAIM(metadata_line_changes_only_its_own_field),
+        CLAIM(family_lives_while_seen_and_its_slot_is_reused),
+        CLAIM(failed_scrapes_grow_cache_to_double_plus_1000),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* A job as it is configured: its targets, and what their pages become. A target is scraped at 1000, 2000, .. ms. */
+/* Runs the scenario files for configured jobs: their targets and the samples from their responses.
+ * A target is scraped at 1000 ms, 2000 ms and so on. */
 #include "lib/scenario.h"
 
 #include "lib/config_fixture.h"
@@ -14,9 +15,9 @@ static struct {
     struct scrape_stats stats;
     struct metric_registry *registry;
     struct scrape_pools *pools;
-    struct target *target; /* the last that started */
+    struct target *target; /* The target that started last. */
     struct scrape_cache cache;
-    struct intake intake;
+    struct scrape_appender intake;
     wall_ms now;
 } w;
 
@@ -76,7 +77,8 @@ static void configure(void)
     scrape_pools_apply(w.pools, jobs, w.config->prometheus.jobs_count);
 }
 
-/* discover LABELS.. [--group=LABELS] [--all] [--quiet]: of the first job; a name alone is the address */
+/* discover LABELS.. [--group=LABELS] [--all] [--quiet] updates the targets of the first job. A bare
+ * name is the address. */
 static void discover(void)
 {
     struct labels targets[16];
@@ -102,7 +104,7 @@ static void say_pool(void *arg, const struct scrape_pool_view *v)
     scenario_say("%.*s: %zu dropped, %zu of them kept", STR_ARG(v->name), v->dropped_total,
                  v->dropped_count);
     for (const struct pool_target *p = v->active; p < v->active + v->active_count; p++)
-        scenario_say("  %u: %.*s%s%.*s", p->place.at, STR_ARG(p->target->url),
+        scenario_say("  %u: %.*s%s%.*s", p->position.at, STR_ARG(p->target->url),
                      p->target->forced_error.n ? ", " : "", STR_ARG(p->target->forced_error));
 }
 
@@ -117,7 +119,7 @@ static void counters(void)
     scenario_say_metrics(w.registry, scenario_word(1));
 }
 
-/* ---- pages ---- */
+/* ---- Scrape responses ---- */
 
 /* type [CONTENT-TYPE] */
 static void content_type(void)
@@ -143,10 +145,10 @@ static struct str body(void)
         return arena_str_take(scenario_arena(), &b);
     }
     return str_from(pb_of_text(arena_printf(scenario_arena(), "1{%s}", scenario_more().p)),
-                    1); /* one family, behind its length */
+                    1); /* Write one metric family, preceded by its length. */
 }
 
-static void say_counts(const struct intake_counts *c)
+static void say_counts(const struct scrape_append_counts *c)
 {
     const struct {
         const char *name;
@@ -155,7 +157,7 @@ static void say_counts(const struct intake_counts *c)
         { "scraped", c->scraped },
         { "kept", c->kept },
         { "added", c->added },
-        { "left out", c->left_out },
+        { "left out", c->series_limit_dropped },
         { "out of order", c->out_of_order },
         { "twice", c->duplicates },
         { "out of bounds", c->out_of_bounds },
@@ -168,35 +170,36 @@ static void say_counts(const struct intake_counts *c)
     scenario_say("%s", arena_str_take(scenario_arena(), &b).p);
 }
 
-/* page [--om] [--pb] [--series=N --from=] [--blank=LINES] [--schema=] [--type-and-unit] [--times=], as the scraping thread takes it */
+/* page [--om] [--pb] [--series=N --from=] [--blank=LINES] [--schema=] [--type-and-unit] [--times=]
+ * processes a response as the scraper thread does. */
 static void one_page(void)
 {
-    const struct intake_rules rules = { job(),
-                                        w.target->visible,
-                                        w.target->native_histograms,
-                                        w.target->always_classic_histograms,
-                                        w.target->classic_to_nhcb,
-                                        scenario_has("type-and-unit"),
-                                        (int32_t)scenario_number("schema", 8) };
-    struct intake_page p = { .rules = &rules,
-                             .cache = &w.cache,
-                             .stats = &w.stats,
-                             .body = body(),
-                             .t = w.now += 1000,
-                             .t_max = scenario_number("latest", 100000),
-                             .syntax = scenario_has("pb")   ? EXPFMT_SYNTAX_PROTOBUF
-                                       : scenario_has("om") ? EXPFMT_SYNTAX_OPENMETRICS
-                                                            : EXPFMT_SYNTAX_TEXT };
-    enum intake_state state = INTAKE_MORE;
+    const struct scrape_append_rules rules = { job(),
+                                               w.target->visible,
+                                               w.target->native_histograms,
+                                               w.target->always_classic_histograms,
+                                               w.target->classic_to_nhcb,
+                                               scenario_has("type-and-unit"),
+                                               (int32_t)scenario_number("schema", 8) };
+    struct scrape_append_input p = { .rules = &rules,
+                                     .cache = &w.cache,
+                                     .stats = &w.stats,
+                                     .body = body(),
+                                     .t = w.now += 1000,
+                                     .t_max = scenario_number("latest", 100000),
+                                     .syntax = scenario_has("pb")   ? EXPFMT_SYNTAX_PROTOBUF
+                                               : scenario_has("om") ? EXPFMT_SYNTAX_OPENMETRICS
+                                                                    : EXPFMT_SYNTAX_TEXT };
+    enum scrape_append_state state = SCRAPE_APPEND_MORE;
     struct err err = { 0 };
     assert_true(storage_appender(w.store, NULL, &p.appender, &err));
-    for (intake_begin(&w.intake, &p); state == INTAKE_MORE;)
-        state = intake_go_on(&w.intake, 4, &err);
-    if (state == INTAKE_FAILED) {
+    for (scrape_append_begin(&w.intake, &p); state == SCRAPE_APPEND_MORE;)
+        state = scrape_append_step(&w.intake, 4, &err);
+    if (state == SCRAPE_APPEND_FAILED) {
         scenario_say_err(&err);
         append_rollback(p.appender);
         assert_true(storage_appender(w.store, NULL, &p.appender, &err));
-        intake_nothing(&w.intake, &p);
+        scrape_append_mark_all_stale(&w.intake, &p);
     }
     assert_true(append_commit(p.appender, &err));
 }
@@ -236,12 +239,12 @@ static void begin(void)
     w.pools = scrape_pools_new(&(struct scrape_pools_options){
         .stats = &w.stats, .start = on_start, .change = on_change, .stop = on_stop });
     cache_init(&w.cache);
-    intake_init(&w.intake, 7);
+    scrape_append_init(&w.intake, 7);
 }
 
 static void end(void)
 {
-    intake_deinit(&w.intake);
+    scrape_append_deinit(&w.intake);
     cache_deinit(&w.cache);
     target_release(w.target);
     scrape_pools_free(w.pools);
@@ -249,7 +252,9 @@ static void end(void)
     metric_stats_deinit(scrape_metrics, scrape_metrics_count, &w.stats);
     config_release(w.config);
     spy_store_end();
-    memset(&w, 0, sizeof w); /* what is still held is a leak */
+
+    /* Clear the pointers, so that unfreed memory is reported as a leak. */
+    memset(&w, 0, sizeof w);
 }
 
 int main(void)

@@ -1,3 +1,5 @@
+/* Tests which targets the scrape pools start, change and stop after discovery updates and reloads.
+ */
 #include "scrape/scrape.h"
 
 #include "base/mem.h"
@@ -6,8 +8,8 @@
 #include <stdarg.h>
 #include <cmocka.h>
 
-/* What the pools told: "+url -url ~url". */
-struct world {
+/* Records the callbacks as "+url" for start, "-url" for stop and "~url" for change. */
+struct fixture {
     struct scrape_stats stats;
     struct scrape_pools *pools;
     struct buf told;
@@ -17,26 +19,26 @@ struct world {
 static void on_start(void *arg, struct target *t, struct scrape_job *job)
 {
     (void)job;
-    buf_printf(&((struct world *)arg)->told, "+%.*s ",
+    buf_printf(&((struct fixture *)arg)->told, "+%.*s ",
                STR_ARG(labels_get(t->labels, STR("__address__"))));
 }
 
 static void on_change(void *arg, struct target *t, struct scrape_job *job, bool keep_series)
 {
     (void)job;
-    buf_printf(&((struct world *)arg)->told, "%c%.*s ", keep_series ? '=' : '~',
+    buf_printf(&((struct fixture *)arg)->told, "%c%.*s ", keep_series ? '=' : '~',
                STR_ARG(labels_get(t->labels, STR("__address__"))));
 }
 
 static void on_stop(void *arg, struct target *t, bool mark)
 {
-    buf_printf(&((struct world *)arg)->told, "%c%.*s ", mark ? '-' : '!',
+    buf_printf(&((struct fixture *)arg)->told, "%c%.*s ", mark ? '-' : '!',
                STR_ARG(labels_get(t->labels, STR("__address__"))));
 }
 
 static int set_up(void **state)
 {
-    struct world *w = MEM_NEW(struct world);
+    struct fixture *w = MEM_NEW(struct fixture);
     metric_stats_init(scrape_metrics, scrape_metrics_count, &w->stats);
     const struct scrape_pools_options o = {
         .stats = &w->stats, .arg = w, .start = on_start, .change = on_change, .stop = on_stop
@@ -49,7 +51,7 @@ static int set_up(void **state)
 
 static int tear_down(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     scrape_pools_free(w->pools);
     metric_stats_deinit(scrape_metrics, scrape_metrics_count, &w->stats);
     buf_deinit(&w->told);
@@ -58,7 +60,7 @@ static int tear_down(void **state)
     return 0;
 }
 
-static struct scrape_config *config(struct world *w, const char *name)
+static struct scrape_config *config(struct fixture *w, const char *name)
 {
     struct scrape_config *c = ARENA_NEW(&w->memory, struct scrape_config);
     *c = (struct scrape_config){ .job_name = str_c(name),
@@ -69,13 +71,13 @@ static struct scrape_config *config(struct world *w, const char *name)
     return c;
 }
 
-static void apply(struct world *w, const struct scrape_config *c)
+static void apply(struct fixture *w, const struct scrape_config *c)
 {
     struct scrape_job *job = c ? scrape_job_new(c, NULL, NULL) : NULL;
     scrape_pools_apply(w->pools, &job, c != NULL);
 }
 
-static void discover(struct world *w, const char *job, const char *const *addresses, size_t n)
+static void discover(struct fixture *w, const char *job, const char *const *addresses, size_t n)
 {
     struct labels *targets = arena_alloc_array(&w->memory, n, sizeof *targets);
     for (size_t i = 0; i < n; i++) {
@@ -91,16 +93,16 @@ static void discover(struct world *w, const char *job, const char *const *addres
     target_group_release(group);
 }
 
-static void expect(struct world *w, const char *told)
+static void expect(struct fixture *w, const char *told)
 {
     buf_byte(&w->told, '\0');
     assert_string_equal(w->told.p, told);
     buf_reset(&w->told);
 }
 
-static void only_what_changes_is_told(void **state)
+static void only_changed_targets_trigger_callbacks(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     static const char *const first[] = { "a:1", "b:1", "a:1" }, *const second[] = { "c:1", "b:1" };
     apply(w, config(w, "j"));
     discover(w, "j", first, 3);
@@ -113,9 +115,9 @@ static void only_what_changes_is_told(void **state)
     expect(w, "");
 }
 
-static void what_was_dropped_is_looked_at_when_it_or_the_job_changes(void **state)
+static void dropped_target_is_rechecked_when_it_or_job_changes(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     static const char *const addresses[] = { "a:1", "b:1" };
     static const struct str source = STR_INIT("__address__");
     struct relabel_rule rule = { .source_labels = &source,
@@ -139,9 +141,9 @@ static void what_was_dropped_is_looked_at_when_it_or_the_job_changes(void **stat
     relabel_rule_deinit(&rule);
 }
 
-static void a_reload_keeps_what_it_can(void **state)
+static void reload_keeps_unchanged_targets_running(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     static const char *const addresses[] = { "a:1" };
     struct scrape_config *c = config(w, "j");
     apply(w, c);
@@ -156,7 +158,7 @@ static void a_reload_keeps_what_it_can(void **state)
     apply(w, c);
     expect(w, "~a:1 ");
     c = config(w, "j");
-    c->timeout_ms = 9000; /* it is in the target's labels */
+    c->timeout_ms = 9000; /* The timeout is one of the target's labels. */
     apply(w, c);
     expect(w, "-a:1 +a:1 ");
     apply(w, NULL);
@@ -169,7 +171,7 @@ struct seen {
 
 static void look(void *arg, const struct scrape_pool_view *v)
 {
-    struct world *w = arg;
+    struct fixture *w = arg;
     buf_printf(&w->told, "%.*s: %zu active, %zu of %zu dropped", STR_ARG(v->name), v->active_count,
                v->dropped_count, v->dropped_total);
     for (size_t i = 0; i < v->active_count; i++)
@@ -180,7 +182,7 @@ static void look(void *arg, const struct scrape_pool_view *v)
 
 static void targets_are_relabeled_limited_and_shown(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     static const char *const addresses[] = { "a:1", "b:1", "drop1:1", "drop2:1", "with/path" };
     struct str source = STR("__address__");
     struct relabel_rule rule = { .source_labels = &source,
@@ -214,19 +216,19 @@ static void targets_are_relabeled_limited_and_shown(void **state)
 
 static void tell_places(void *arg, const struct scrape_pool_view *v)
 {
-    struct world *w = arg;
+    struct fixture *w = arg;
     for (const struct pool_target *p = v->active; p < v->active + v->active_count; p++)
         buf_printf(&w->told, "%.*s@%u.%u ",
-                   STR_ARG(labels_get(p->target->labels, STR("__address__"))), p->place.group,
-                   p->place.at);
+                   STR_ARG(labels_get(p->target->labels, STR("__address__"))), p->position.group,
+                   p->position.at);
     buf_c(&w->told, "dropped");
     for (size_t i = 0; i < v->dropped_count; i++)
         buf_printf(&w->told, " %u.%u", v->dropped[i].group, v->dropped[i].at);
 }
 
-static void a_group_that_was_dropped_whole_is_not_relabeled_again(void **state)
+static void fully_dropped_group_is_not_relabeled_again(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     static const struct str source = STR_INIT("__address__");
     struct relabel_rule rule = { .source_labels = &source,
                                  .source_labels_count = 1,
@@ -259,7 +261,7 @@ static void a_group_that_was_dropped_whole_is_not_relabeled_again(void **state)
         target_set_release(set);
         scrape_pools_read(w->pools, tell_places, w);
         expect(w, told[i]);
-        c->relabel_count = 0; /* behind the pools' back */
+        c->relabel_count = 0; /* Change the rules without notifying the pools. */
     }
     target_group_release(groups[0]);
     target_group_release(groups[1]);
@@ -271,11 +273,11 @@ static void a_group_that_was_dropped_whole_is_not_relabeled_again(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(only_what_changes_is_told),
-        CLAIM(what_was_dropped_is_looked_at_when_it_or_the_job_changes),
-        CLAIM(a_reload_keeps_what_it_can),
+        CLAIM(only_changed_targets_trigger_callbacks),
+        CLAIM(dropped_target_is_rechecked_when_it_or_job_changes),
+        CLAIM(reload_keeps_unchanged_targets_running),
         CLAIM(targets_are_relabeled_limited_and_shown),
-        CLAIM(a_group_that_was_dropped_whole_is_not_relabeled_again),
+        CLAIM(fully_dropped_group_is_not_relabeled_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

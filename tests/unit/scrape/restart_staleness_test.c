@@ -1,4 +1,4 @@
-/* Which series get a stale marker after a replica's first scrape of a target. */
+/* Tests which series get a staleness marker after a replica's first scrape of a target. */
 #include "scrape/restart_staleness_int.h"
 
 #include "model/storage/memory.h"
@@ -69,9 +69,9 @@ static void check(bool honor_labels, const struct row *rows)
     }
     assert_true(append_commit(batch, &err));
     const struct scrape_config config = { .honor_labels = honor_labels };
-    missed_ends_mark(st,
-                     &(struct intake_rules){ .config = &config, .target = labels_of(&a, &OWN[1]) },
-                     STARTED, NOW);
+    restart_staleness_mark(
+        st, &(struct scrape_append_rules){ .config = &config, .target = labels_of(&a, &OWN[1]) },
+        STARTED, NOW);
     for (const struct row *r = rows; r->labels; r++) {
         if (is_marked(st, &a, labels_of(&a, r->labels)) != r->ends)
             fail_msg("%s: %s", r->labels, r->ends ? "not marked" : "marked");
@@ -82,7 +82,7 @@ static void check(bool honor_labels, const struct row *rows)
 #define ROW(text, ...)    { .labels = text, .t = __VA_ARGS__ }
 #define CHECK(honor, ...) check(honor, (const struct row[]){ __VA_ARGS__, { 0 } })
 
-static void only_what_the_last_scrape_had_and_this_has_not_ends(void **state)
+static void only_series_missing_since_last_scrape_become_stale(void **state)
 {
     (void)state;
     CHECK(false, ROW(UP, LAST - 1000), ROW(UP, LAST), ROW(UP, NOW),
@@ -95,7 +95,7 @@ static void only_what_the_last_scrape_had_and_this_has_not_ends(void **state)
           ROW("__name__=later" OWN, LAST + 1), ROW("__name__=gone,instance=i,job=j,zone=b", LAST));
 }
 
-static void honored_labels_may_differ_but_for_job_and_instance(void **state)
+static void honored_labels_may_differ_except_job_and_instance(void **state)
 {
     (void)state;
     CHECK(true, ROW(UP, LAST), ROW(UP, NOW),
@@ -104,7 +104,7 @@ static void honored_labels_may_differ_but_for_job_and_instance(void **state)
           ROW("__name__=m,instance=i,job=other,zone=a", LAST));
 }
 
-static void the_last_scrape_is_from_before_the_start_and_within_five_minutes(void **state)
+static void last_scrape_must_precede_start_within_five_minutes(void **state)
 {
     (void)state;
     CHECK(false, ROW(UP, NOW), ROW("__name__=m" OWN, LAST));
@@ -125,9 +125,9 @@ static void a_target_with_more_labels_keeps_its_series(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_what_the_last_scrape_had_and_this_has_not_ends),
-        cmocka_unit_test(honored_labels_may_differ_but_for_job_and_instance),
-        cmocka_unit_test(the_last_scrape_is_from_before_the_start_and_within_five_minutes),
+        cmocka_unit_test(only_series_missing_since_last_scrape_become_stale),
+        cmocka_unit_test(honored_labels_may_differ_except_job_and_instance),
+        cmocka_unit_test(last_scrape_must_precede_start_within_five_minutes),
         cmocka_unit_test(a_target_with_more_labels_keeps_its_series),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,3 +1,4 @@
+/* Tests scrape offsets, time slots and timestamp alignment. */
 #include "scrape/schedule_int.h"
 
 #include <setjmp.h>
@@ -11,14 +12,14 @@ static mono_ms at(int64_t ms)
     return (mono_ms){ ms };
 }
 
-static void a_target_keeps_its_place_in_the_grid(void **state)
+static void target_offset_is_stable_across_restarts(void **state)
 {
     (void)state;
-    struct beats beats = { 0 };
+    struct time_slots beats = { 0 };
     struct schedule a, b;
     schedule_begin(&a, &beats, at(500), 1000000123, 15000, 77777);
     schedule_begin(&b, &beats, at(90500), 1000090123 + 777, 15000,
-                   77777); /* another start, whenever */
+                   77777); /* Restart at an arbitrary time. */
     int64_t first = 1000000123 + a.due.ms - 500, second = 1000090900 + b.due.ms - 90500;
     assert_int_equal(first % 15000, second % 15000);
     assert_int_equal(first % 15000, 2750);
@@ -28,43 +29,45 @@ static void a_target_keeps_its_place_in_the_grid(void **state)
 static void times_are_aligned_within_the_tolerance(void **state)
 {
     (void)state;
-    struct beats beats = { 0 };
+    struct time_slots beats = { 0 };
     struct schedule s;
     schedule_begin(&s, &beats, at(0), 7000000, 1000, 0);
     mono_ms first = s.due;
-    assert_int_equal(schedule_turn(&s, first, 8000000, 2), 8000000);
+    assert_int_equal(schedule_start_scrape(&s, first, 8000000, 2), 8000000);
     assert_int_equal(s.due.ms, first.ms + 1000);
-    assert_int_equal(schedule_turn(&s, at(first.ms + 1002), 8001002, 2), 8001000);
-    assert_int_equal(schedule_turn(&s, at(first.ms + 1999), 8001999, 2),
-                     8002000); /* the clocks' milliseconds differ */
-    assert_int_equal(schedule_turn(&s, at(first.ms + 3005), 8003005, 2), 8003005);
-    assert_int_equal(schedule_turn(&s, at(first.ms + 4001), 8004001, -1), 8004001);
+    assert_int_equal(schedule_start_scrape(&s, at(first.ms + 1002), 8001002, 2), 8001000);
+    assert_int_equal(schedule_start_scrape(&s, at(first.ms + 1999), 8001999, 2),
+                     8002000); /* The two clocks tick at different moments. */
+    assert_int_equal(schedule_start_scrape(&s, at(first.ms + 3005), 8003005, 2), 8003005);
+    assert_int_equal(schedule_start_scrape(&s, at(first.ms + 4001), 8004001, -1), 8004001);
 }
 
-static void a_slow_scrape_loses_turns_but_one(void **state)
+static void slow_scrape_skips_all_but_one_missed_scrape(void **state)
 {
     (void)state;
-    struct beats beats = { 0 };
+    struct time_slots beats = { 0 };
     struct schedule s;
     schedule_begin(&s, &beats, at(0), 7000000, 1000, 0);
     int64_t t0 = s.due.ms;
-    schedule_turn(&s, at(t0), 8000000, 2);
+    schedule_start_scrape(&s, at(t0), 8000000, 2);
     assert_int_equal(schedule_next(&s, at(t0 + 300)).ms, t0 + 1000);
-    assert_int_equal(schedule_next(&s, at(t0 + 1400)).ms, t0 + 1000); /* it has passed: now */
-    schedule_turn(&s, at(t0 + 1400), 8001400, 2);
+
+    /* The scrape is overdue and starts immediately. */
+    assert_int_equal(schedule_next(&s, at(t0 + 1400)).ms, t0 + 1000);
+    schedule_start_scrape(&s, at(t0 + 1400), 8001400, 2);
     assert_int_equal(schedule_next(&s, at(t0 + 5700)).ms, t0 + 5000);
-    schedule_turn(&s, at(t0 + 5700), 8005700, 2);
+    schedule_start_scrape(&s, at(t0 + 5700), 8005700, 2);
     assert_int_equal(schedule_next(&s, at(t0 + 5800)).ms, t0 + 6000);
 }
 
-static void a_beat_takes_a_few_and_the_rest_stay_spread(void **state)
+static void full_time_slot_leaves_other_targets_spread(void **state)
 {
     (void)state;
-    struct beats beats = { 0 };
-    struct schedule s[BEAT_SCRAPES + 1];
-    for (int64_t i = 0; i <= BEAT_SCRAPES; i++) {
+    struct time_slots beats = { 0 };
+    struct schedule s[TIME_SLOT_SCRAPES_MAX + 1];
+    for (int64_t i = 0; i <= TIME_SLOT_SCRAPES_MAX; i++) {
         schedule_begin(&s[i], &beats, at(0), 7000000 + i % 2, 1000, 260 + (uint64_t)i);
-        assert_int_equal(s[i].due.ms, i < BEAT_SCRAPES ? 250 : 260 + i);
+        assert_int_equal(s[i].due.ms, i < TIME_SLOT_SCRAPES_MAX ? 250 : 260 + i);
     }
     schedule_end(&s[0]);
     schedule_begin(&s[0], &beats, at(0), 7000000, 1000, 240);
@@ -73,17 +76,17 @@ static void a_beat_takes_a_few_and_the_rest_stay_spread(void **state)
     assert_int_equal(s[1].due.ms, 510);
 }
 
-static void a_late_first_turn_does_not_cost_the_later_ones_their_alignment(void **state)
+static void late_first_scrape_keeps_later_ones_aligned(void **state)
 {
     (void)state;
-    struct beats beats = { 0 };
+    struct time_slots beats = { 0 };
     struct schedule s;
     schedule_begin(&s, &beats, at(0), 7000000, 1000, 0);
-    assert_int_equal(schedule_turn(&s, at(1040), 7001040, 2), 7001040);
-    assert_int_equal(schedule_turn(&s, at(2001), 7002001, 2), 7002000);
+    assert_int_equal(schedule_start_scrape(&s, at(1040), 7001040, 2), 7001040);
+    assert_int_equal(schedule_start_scrape(&s, at(2001), 7002001, 2), 7002000);
 }
 
-static void a_target_goes_to_the_nearest_beat_and_is_counted_there(void **state)
+static void target_joins_nearest_time_slot_and_is_counted(void **state)
 {
     (void)state;
     static const struct {
@@ -97,9 +100,9 @@ static void a_target_goes_to_the_nearest_beat_and_is_counted_there(void **state)
         { 1000, 0, 0, 1000, 86400 },     { 3500, 3503, 7, 3, 0 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct beats beats = { 0 };
+        struct time_slots beats = { 0 };
         struct schedule s;
-        assert_int_equal(schedule_beat(cases[i].interval_ms, cases[i].hash), cases[i].beat);
+        assert_int_equal(schedule_time_slot(cases[i].interval_ms, cases[i].hash), cases[i].beat);
         schedule_begin(&s, &beats, at(50), 7000000, cases[i].interval_ms, cases[i].hash);
         assert_int_equal(s.due.ms, 50 + cases[i].due_ms);
         assert_int_equal(beats.scrapes_a_day[cases[i].beat], cases[i].scrapes_a_day);
@@ -109,23 +112,23 @@ static void a_target_goes_to_the_nearest_beat_and_is_counted_there(void **state)
     }
 }
 
-static void clocks_that_are_a_millisecond_further_apart_are_as_they_were(void **state)
+static void clock_offset_ignores_one_millisecond_change(void **state)
 {
     (void)state;
     static const int64_t cases[][2] = { { 7000001, 7000000 - 50 },
                                         { 6999999, 7000000 - 50 },
                                         { 7000002, 7000002 - 50 } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct beats beats = { .clocks_apart_ms = 7000000 - 50 };
+        struct time_slots beats = { .clock_offset_ms = 7000000 - 50 };
         struct schedule s;
         schedule_begin(&s, &beats, at(50), cases[i][0], 1000, 250);
-        assert_int_equal(beats.clocks_apart_ms, cases[i][1]);
+        assert_int_equal(beats.clock_offset_ms, cases[i][1]);
         assert_int_equal(s.due.ms, 7000250 - cases[i][1]);
     }
 }
 
-/* The last turn was at 50000 by the wall clock; the next is due at 2000 by the other. */
-static void a_turn_is_aligned_within_one_percent_and_those_slept_through_are_lost(void **state)
+/* The last scrape was at wall time 50000, and the next is due at monotonic time 2000. */
+static void scrape_aligns_within_one_percent_and_skips_missed(void **state)
 {
     (void)state;
     static const struct {
@@ -140,8 +143,9 @@ static void a_turn_is_aligned_within_one_percent_and_those_slept_through_are_los
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct schedule s = { .interval_ms = 1000, .due = at(2000), .aligned = 50000 };
-        assert_int_equal(schedule_turn(&s, at(cases[i].now), cases[i].wall, cases[i].tolerance_ms),
-                         cases[i].t);
+        assert_int_equal(
+            schedule_start_scrape(&s, at(cases[i].now), cases[i].wall, cases[i].tolerance_ms),
+            cases[i].t);
         assert_true(s.aligned == cases[i].aligned && s.due.ms == cases[i].due);
     }
     struct schedule s = { .interval_ms = 1000, .due = at(2000) };
@@ -152,14 +156,14 @@ static void a_turn_is_aligned_within_one_percent_and_those_slept_through_are_los
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_target_keeps_its_place_in_the_grid),
+        cmocka_unit_test(target_offset_is_stable_across_restarts),
         cmocka_unit_test(times_are_aligned_within_the_tolerance),
-        cmocka_unit_test(a_slow_scrape_loses_turns_but_one),
-        cmocka_unit_test(a_beat_takes_a_few_and_the_rest_stay_spread),
-        cmocka_unit_test(a_late_first_turn_does_not_cost_the_later_ones_their_alignment),
-        cmocka_unit_test(a_target_goes_to_the_nearest_beat_and_is_counted_there),
-        cmocka_unit_test(clocks_that_are_a_millisecond_further_apart_are_as_they_were),
-        cmocka_unit_test(a_turn_is_aligned_within_one_percent_and_those_slept_through_are_lost),
+        cmocka_unit_test(slow_scrape_skips_all_but_one_missed_scrape),
+        cmocka_unit_test(full_time_slot_leaves_other_targets_spread),
+        cmocka_unit_test(late_first_scrape_keeps_later_ones_aligned),
+        cmocka_unit_test(target_joins_nearest_time_slot_and_is_counted),
+        cmocka_unit_test(clock_offset_ignores_one_millisecond_change),
+        cmocka_unit_test(scrape_aligns_within_one_percent_and_skips_missed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

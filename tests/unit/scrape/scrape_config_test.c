@@ -1,4 +1,4 @@
-/* What holds for a job once it has inherited, and what is refused. */
+/* Tests the inheritance and validation of scrape job settings. */
 #include "scrape/scrape_config.h"
 
 #include "server/config/config.h"
@@ -39,7 +39,7 @@ static void show_job(struct buf *b, const struct scrape_config *c)
         buf_printf(b, " %.*s", STR_ARG(c->http.tls_config.ca_file));
 }
 
-/* The job begins in line 3, what is given of it stands in line 4. */
+/* The job starts on line 3, and the setting under test is on line 4. */
 static void expect(const char *const (*cases)[3], size_t n)
 {
     for (size_t i = 0; i < n; i++) {
@@ -71,7 +71,7 @@ static void expect(const char *const (*cases)[3], size_t n)
     ", convert_classic_histograms_to_nhcb: " #v ", extra_scrape_metrics: " #v
 #define LEGACY "metric_name_validation_scheme: legacy"
 
-static void a_job_inherits_what_it_leaves_open(void **state)
+static void job_inherits_omitted_settings(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -110,7 +110,7 @@ static void a_job_inherits_what_it_leaves_open(void **state)
     " name escaping method specified, must be one of 'allow-utf-8', 'underscores', 'dots', or "    \
     "'values', got \"x\""
 
-static void what_cannot_hold_is_refused_with_its_line(void **state)
+static void invalid_job_is_rejected_with_line_number(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -144,8 +144,8 @@ static void what_cannot_hold_is_refused_with_its_line(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_job_inherits_what_it_leaves_open),
-        cmocka_unit_test(what_cannot_hold_is_refused_with_its_line),
+        cmocka_unit_test(job_inherits_omitted_settings),
+        cmocka_unit_test(invalid_job_is_rejected_with_line_number),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

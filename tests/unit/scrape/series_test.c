@@ -1,4 +1,4 @@
-/* From the labels that a page gives to those that are stored. */
+/* Tests how exposed labels become stored labels. */
 #include "scrape/series_int.h"
 
 #include <setjmp.h>
@@ -10,7 +10,7 @@
 
 static struct arena arena;
 
-/* "a=1,b=" as it is: with empty values, and names twice. */
+/* Parses text such as "a=1,b=", keeping empty values and duplicate names. */
 static struct labels labels_of(const char *text)
 {
     struct label *v = arena_alloc_array(&arena, strlen(text), sizeof *v);
@@ -27,13 +27,13 @@ static void expect(struct scrape_config config, const char *target, const char *
 {
     static const char *const fates[] = { [SERIES_KEPT] = "",
                                          [SERIES_DROPPED] = "dropped",
-                                         [SERIES_REFUSED] = "refused: ",
-                                         [SERIES_TOO_WIDE] = "too wide: " };
+                                         [SERIES_REJECTED] = "refused: ",
+                                         [SERIES_LABEL_LIMIT_EXCEEDED] = "too wide: " };
     struct labels ls;
     struct err err = { 0 };
     struct buf b = { 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
-    const enum series_fate fate =
+    const enum series_outcome fate =
         series_for(&config, labels_of(target), labels_of(exposed), true, &arena, &ls, &err);
     buf_printf(&b, "%s%s", fates[fate], err.text);
     for (size_t i = 0; fate == SERIES_KEPT && i < ls.n; i++)
@@ -45,7 +45,7 @@ static void expect(struct scrape_config config, const char *target, const char *
 
 #define NAME "__name__=m"
 
-static void labels_of_the_target_win_or_give_way(void **state)
+static void label_conflicts_follow_honor_labels(void **state)
 {
     (void)state;
     static const char *const cases[][4] = {
@@ -78,7 +78,7 @@ static void labels_of_the_target_win_or_give_way(void **state)
 #define INVALID "refused: invalid metric name or label names: "
 #define TEN     "0123456789"
 
-static void the_first_label_is_checked_as_the_last(void **state)
+static void first_and_last_labels_are_validated(void **state)
 {
     (void)state;
     const struct scrape_config any = { .validation = NAMES_UTF8 };
@@ -105,8 +105,8 @@ static void the_first_label_is_checked_as_the_last(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(labels_of_the_target_win_or_give_way),
-        cmocka_unit_test(the_first_label_is_checked_as_the_last),
+        cmocka_unit_test(label_conflicts_follow_honor_labels),
+        cmocka_unit_test(first_and_last_labels_are_validated),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* A target by itself: what it is made of, and what it says of its last scrape. targets.scn has those of whole jobs. */
+/* Tests the construction and scrape status of a single target. targets.scn covers whole jobs. */
 #include "scrape/target.h"
 
 #include <setjmp.h>
@@ -21,7 +21,7 @@ static struct target *bare_target(void)
     return target_new(&job, (struct labels){ v, ARRAY_LEN(v) });
 }
 
-static void what_its_labels_do_not_say_is_the_jobs(void **state)
+static void unset_target_settings_come_from_job(void **state)
 {
     (void)state;
     struct target *t = bare_target();
@@ -33,7 +33,7 @@ static void what_its_labels_do_not_say_is_the_jobs(void **state)
     target_release(t);
 }
 
-static void the_last_report_stands(void **state)
+static void latest_report_replaces_status(void **state)
 {
     (void)state;
     struct target *t = bare_target();
@@ -43,7 +43,7 @@ static void the_last_report_stands(void **state)
     const char *text = t->last_error.p;
     target_report(t, (struct wire_time){ 4, 5 }, 1.5, 6, &err);
     assert_true(t->last_scrape.s == 4 && t->last_scrape.ns == 5 && t->last_duration_s == 1.5 &&
-                t->left_out == 6);
+                t->series_limit_dropped == 6);
     assert_true(str_eq(target_health_text(t->health), STR("down")) &&
                 str_eq(t->last_error, STR("first")) && t->last_error.p == text);
     err.code = ERR_NONE;
@@ -55,7 +55,7 @@ static void the_last_report_stands(void **state)
     target_release(t);
 }
 
-static void an_empty_label_gives_way_to_the_job_and_a_value_must_be_utf8(void **state)
+static void empty_label_uses_job_default_and_values_must_be_utf8(void **state)
 {
     (void)state;
     struct label own[] = { { STR("__address__"), STR("h") },
@@ -82,9 +82,9 @@ static void an_empty_label_gives_way_to_the_job_and_a_value_must_be_utf8(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_its_labels_do_not_say_is_the_jobs),
-        cmocka_unit_test(the_last_report_stands),
-        cmocka_unit_test(an_empty_label_gives_way_to_the_job_and_a_value_must_be_utf8),
+        cmocka_unit_test(unset_target_settings_come_from_job),
+        cmocka_unit_test(latest_report_replaces_status),
+        cmocka_unit_test(empty_label_uses_job_default_and_values_must_be_utf8),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

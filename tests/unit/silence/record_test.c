@@ -1,4 +1,5 @@
-/* Silences as bytes (docs/formats/snapshots.md), as the store takes them from peers and writes them. */
+/* Tests the encoding of silences (docs/formats/snapshots.md) as the store receives and writes them.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,29 +14,29 @@
 #define A     "{2'a' 3'x'} "
 #define B     "{1=2 2'b' 3'y'} "
 
-struct world {
+struct fixture {
     struct silence_store *st;
-    struct replica row;
+    struct replicated_state row;
     struct arena arena;
     struct err err;
 };
 
-static void begin(struct world *w, int64_t size_bytes_max)
+static void begin(struct fixture *w, int64_t size_bytes_max)
 {
-    *w = (struct world){ .st = silence_store_new(&(struct silence_options){
-                             .retention_ms = 100000, .size_bytes_max = size_bytes_max }) };
+    *w = (struct fixture){ .st = silence_store_new(&(struct silence_options){
+                               .retention_ms = 100000, .size_bytes_max = size_bytes_max }) };
     w->row = silence_store_replica(w->st);
     arena_init(&w->arena, ARENA_NO_LIMIT);
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     silence_store_free(w->st);
     arena_deinit(&w->arena);
 }
 
-/* The silence "i" with these further fields, and these beside it. */
-static const struct silence *take(struct world *w, const char *fields, const char *beside)
+/* Merges the silence "i" with extra fields inside it and next to it in the record. */
+static const struct silence *take(struct fixture *w, const char *fields, const char *beside)
 {
     assert_true(silence_store_load(
         w->st, pb_literal(&w->arena, "{1{1'i' " TIMES "%s} 2{1=600} %s}", fields, beside), NULL,
@@ -49,7 +50,7 @@ static void expect_bytes(struct str got, struct str want)
     assert_memory_equal(got.p, want.p, want.n);
 }
 
-static void a_silence_is_written_as_upstream_writes_it_and_limited_without_the_copy(void **state)
+static void encoding_matches_upstream_and_size_limit_omits_copy(void **state)
 {
     (void)state;
     struct matcher v[] = { { MATCH_EQ, STR("a"), STR("x"), NULL },
@@ -66,7 +67,7 @@ static void a_silence_is_written_as_upstream_writes_it_and_limited_without_the_c
     for (int comment = 0; comment < 24;
          comment++) /* around the size at which the length of the message gets longer */
         for (int64_t less = 0; less < 2; less++) {
-            struct world w;
+            struct fixture w;
             struct silence_changes c;
             struct rng rng;
             char id[SILENCE_ID_TEXT] = { 0 };
@@ -104,7 +105,7 @@ static void a_silence_is_written_as_upstream_writes_it_and_limited_without_the_c
 static void every_field_is_read(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf text = { 0 };
     begin(&w, 0);
     const struct silence *s = take(
@@ -133,7 +134,7 @@ static void every_field_is_read(void **state)
     end(&w);
 }
 
-static void a_record_is_rewritten_only_for_the_copy_of_its_first_set_and_old_comments(void **state)
+static void record_is_rewritten_only_for_set_copy_and_old_comments(void **state)
 {
     (void)state;
 #define UNKNOWN "6'six' 12=1 13#2 14%3 "
@@ -150,7 +151,7 @@ static void a_record_is_rewritten_only_for_the_copy_of_its_first_set_and_old_com
         { "2" A "9'y' 7{1'me'}", "1'i' " TIMES "2" A "8'me'" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 0);
         const struct silence *s = take(&w, cases[i][0], "3=4");
         expect_bytes(s->record,
@@ -161,12 +162,12 @@ static void a_record_is_rewritten_only_for_the_copy_of_its_first_set_and_old_com
     }
 }
 
-static void an_end_keeps_all_that_the_record_had(void **state)
+static void expiry_preserves_all_fields(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct silence_changes c;
-    begin(&w, 1); /* no limit holds for an end */
+    begin(&w, 1); /* The size limit does not apply to an expiry. */
     take(&w, "2" A "8'me' 9'why' 10{1'k' 2'v'} 11{1" A "} " UNKNOWN, "3=4");
     assert_true(silence_store_expire(w.st, (struct wire_time){ 20, 0 }, STR("i"), &c, &w.err));
     expect_bytes(c.v[0].silence->record,
@@ -179,7 +180,7 @@ static void an_end_keeps_all_that_the_record_had(void **state)
     end(&w);
 }
 
-static void damage_anywhere_refuses_the_record(void **state)
+static void corruption_anywhere_rejects_record(void **state)
 {
     (void)state;
     static const char *const damaged[] = {
@@ -211,7 +212,7 @@ static void damage_anywhere_refuses_the_record(void **state)
         "2{!ff} 1{}",
         "1{} !ff",
     };
-    struct world w;
+    struct fixture w;
     begin(&w, 0);
     for (size_t i = 0; i < ARRAY_LEN(damaged); i++) {
         if (w.row.check(pb_literal(&w.arena, "{1{}} {%s}", damaged[i]), &w.err))
@@ -225,7 +226,7 @@ static void damage_anywhere_refuses_the_record(void **state)
     end(&w);
 }
 
-static void bounds_of_a_record_hold_to_the_last(void **state)
+static void record_limits_are_exact(void **state)
 {
     (void)state;
     static const struct {
@@ -235,7 +236,7 @@ static void bounds_of_a_record_hold_to_the_last(void **state)
                   { "11{", "1{}", "}", SILENCE_MATCHERS_MAX },
                   { "", "11{}", "", SILENCE_SETS_MAX },
                   { "", "10{}", "", SILENCE_ANNOTATIONS_MAX } };
-    struct world w;
+    struct fixture w;
     struct buf text = { 0 };
     begin(&w, 0);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -259,13 +260,13 @@ static void bounds_of_a_record_hold_to_the_last(void **state)
     end(&w);
 }
 
-static void one_bad_matcher_hides_the_silence_whatever_follows_it(void **state)
+static void one_bad_matcher_hides_silence(void **state)
 {
     (void)state;
     static const char *const bad[] = { "2{1=4 2'a'} 2" A, "11{1{1=1 2'a' 3'('} 1" A "} 11{1" A "}",
                                        "2" A "2{1=3 2'a' 3'('}" };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 0);
         assert_null(take(&w, bad[i], ""));
         assert_int_equal(silence_store_count(w.st), 1);
@@ -277,7 +278,7 @@ static void one_bad_matcher_hides_the_silence_whatever_follows_it(void **state)
     }
 }
 
-static void a_peers_record_is_taken_if_it_can_be_named_changed_and_has_not_run_out(void **state)
+static void peer_record_needs_valid_id_and_times(void **state)
 {
     (void)state;
     static const struct {
@@ -290,7 +291,7 @@ static void a_peers_record_is_taken_if_it_can_be_named_changed_and_has_not_run_o
                   { 1, 253370764799, 20, true, true },
                   { 1, 253370764800, 20, false, true } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 0);
         struct str bytes =
             pb_literal(&w.arena, "{1{1'%*s' 2" A "5{1=%lld}} 2{1=%lld}} {1{1'.' 2" A "} 2{1=99}}",
@@ -303,10 +304,10 @@ static void a_peers_record_is_taken_if_it_can_be_named_changed_and_has_not_run_o
     }
 }
 
-static void merges_are_counted_and_cut_by_the_weight_of_records(void **state)
+static void merge_slices_are_limited_by_record_weight(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     const struct wire_time now = { 20, 0 };
     begin(&w, 0);
     const struct silence_stats *stats = silence_store_stats(w.st);
@@ -340,15 +341,15 @@ static void merges_are_counted_and_cut_by_the_weight_of_records(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_silence_is_written_as_upstream_writes_it_and_limited_without_the_copy),
+        cmocka_unit_test(encoding_matches_upstream_and_size_limit_omits_copy),
         cmocka_unit_test(every_field_is_read),
-        cmocka_unit_test(a_record_is_rewritten_only_for_the_copy_of_its_first_set_and_old_comments),
-        cmocka_unit_test(an_end_keeps_all_that_the_record_had),
-        cmocka_unit_test(damage_anywhere_refuses_the_record),
-        cmocka_unit_test(bounds_of_a_record_hold_to_the_last),
-        cmocka_unit_test(one_bad_matcher_hides_the_silence_whatever_follows_it),
-        cmocka_unit_test(a_peers_record_is_taken_if_it_can_be_named_changed_and_has_not_run_out),
-        cmocka_unit_test(merges_are_counted_and_cut_by_the_weight_of_records),
+        cmocka_unit_test(record_is_rewritten_only_for_set_copy_and_old_comments),
+        cmocka_unit_test(expiry_preserves_all_fields),
+        cmocka_unit_test(corruption_anywhere_rejects_record),
+        cmocka_unit_test(record_limits_are_exact),
+        cmocka_unit_test(one_bad_matcher_hides_silence),
+        cmocka_unit_test(peer_record_needs_valid_id_and_times),
+        cmocka_unit_test(merge_slices_are_limited_by_record_weight),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the silencer's per-alert cache and the matching of new silences in slices. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,7 +14,7 @@
 
 enum { ALERTS = 200, IDS = 64 };
 
-struct world {
+struct fixture {
     struct alert_store *alerts;
     struct silence_store *silences;
     struct silencer *sl;
@@ -27,23 +28,23 @@ static struct wire_time at(int64_t s)
     return (struct wire_time){ 1767225600 + s, 0 };
 }
 
-static void begin(struct world *w)
+static void begin(struct fixture *w)
 {
     struct alert_store_options ao = { 0 };
     struct silence_options so = { .retention_ms = 3600 * 1000 };
-    *w = (struct world){ .alerts = alert_store_new(&ao), .silences = silence_store_new(&so) };
+    *w = (struct fixture){ .alerts = alert_store_new(&ao), .silences = silence_store_new(&so) };
     w->sl = silencer_new(w->silences, w->alerts);
     rng_seed(&w->rng, 3);
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     silencer_free(w->sl);
     silence_store_free(w->silences);
     alert_store_free(w->alerts);
 }
 
-static struct alert_slot *put(struct world *w, int i, int64_t now, int64_t end_s)
+static struct alert_slot *put(struct fixture *w, int i, int64_t now, int64_t end_s)
 {
     char instance[24], job[24];
     (void)snprintf(instance, sizeof instance, "i%d", i);
@@ -61,7 +62,7 @@ static struct alert_slot *put(struct world *w, int i, int64_t now, int64_t end_s
     return s;
 }
 
-static void silence(struct world *w, int64_t now, enum match_op op, const char *name,
+static void silence(struct fixture *w, int64_t now, enum match_op op, const char *name,
                     const char *value, int64_t start, int64_t end_s)
 {
     struct matcher m = { .op = op, .name = str_c(name), .value = str_c(value) };
@@ -79,7 +80,7 @@ static void silence(struct world *w, int64_t now, enum match_op op, const char *
     silence_changes_deinit(&c);
 }
 
-static size_t muted(struct world *w, int64_t now, struct alert_slot *s)
+static size_t muted(struct fixture *w, int64_t now, struct alert_slot *s)
 {
     struct str ids[IDS];
     return silencer_query(w->sl, at(now), s, ids, IDS);
@@ -88,7 +89,7 @@ static size_t muted(struct world *w, int64_t now, struct alert_slot *s)
 static void new_silence_mutes_at_once_even_before_its_slice(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct alert_slot *s = put(&w, 1, 0, 900);
     assert_int_equal(muted(&w, 0, s), 0);
@@ -105,7 +106,7 @@ static void new_silence_mutes_at_once_even_before_its_slice(void **state)
 static void pending_silence_takes_effect_by_the_clock_alone(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct alert_slot *s = put(&w, 1, 0, 900);
     silence(&w, 0, MATCH_RE, "instance", "i.", 100, 500);
@@ -119,7 +120,7 @@ static void pending_silence_takes_effect_by_the_clock_alone(void **state)
 static void expiring_unmutes_at_once(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct alert_slot *s = put(&w, 1, 0, 900);
     silence(&w, 0, MATCH_EQ, "job", "j1", 0, 500);
@@ -132,10 +133,10 @@ static void expiring_unmutes_at_once(void **state)
     end(&w);
 }
 
-static void answer_that_is_known_costs_no_search_and_no_memory(void **state)
+static void cached_result_needs_no_search_or_allocation(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct alert_slot *s = put(&w, 1, 0, 900);
     silence(&w, 0, MATCH_EQ, "instance", "i1", 0, 500);
@@ -153,7 +154,7 @@ static void answer_that_is_known_costs_no_search_and_no_memory(void **state)
 static void ids_are_ordered_and_capped(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct alert_slot *s = put(&w, 1, 0, 900);
     for (int i = 0; i < 20; i++)
@@ -165,10 +166,10 @@ static void ids_are_ordered_and_capped(void **state)
     end(&w);
 }
 
-static void work_is_cut_into_slices(void **state)
+static void matching_runs_in_slices(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     for (int i = 0; i < 5000; i++)
         muted(&w, 0, put(&w, i, 0, 900));
@@ -182,9 +183,9 @@ static void work_is_cut_into_slices(void **state)
     end(&w);
 }
 
-/* ---- Against a plain search, through a random life ---- */
+/* ---- Comparison with a linear search under random changes ---- */
 
-static size_t expected(struct world *w, int64_t now, const struct alert_slot *s)
+static size_t expected(struct fixture *w, int64_t now, const struct alert_slot *s)
 {
     struct silence_view *v = silence_store_view(w->silences);
     struct arena arena;
@@ -198,7 +199,7 @@ static size_t expected(struct world *w, int64_t now, const struct alert_slot *s)
     return n;
 }
 
-static void random_silence(struct world *w, int64_t now)
+static void random_silence(struct fixture *w, int64_t now)
 {
     char value[24];
     int64_t start = now + (int64_t)rng_below(&w->rng, 30),
@@ -228,8 +229,8 @@ static void random_silence(struct world *w, int64_t now)
     }
 }
 
-/* A known silence ends now, or comes back from a peer with a later end. */
-static void random_change(struct world *w, int64_t now)
+/* Expires a known silence now, or merges a peer's version with a later end. */
+static void random_change(struct fixture *w, int64_t now)
 {
     struct silence_view *v = silence_store_view(w->silences);
     if (v->n) {
@@ -253,10 +254,10 @@ static void random_change(struct world *w, int64_t now)
     silence_view_release(v);
 }
 
-static void answers_agree_with_a_plain_search_through_a_random_life(void **state)
+static void results_match_linear_search_under_random_changes(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     for (int64_t now = 0; now < 2500; now++) {
         int i = (int)rng_below(&w.rng, ALERTS);
@@ -281,7 +282,7 @@ static void answers_agree_with_a_plain_search_through_a_random_life(void **state
     end(&w);
 }
 
-static size_t steps_of(struct world *w, size_t slots_max)
+static size_t steps_of(struct fixture *w, size_t slots_max)
 {
     size_t steps = 1;
     while (silencer_step(w->sl, slots_max))
@@ -289,10 +290,10 @@ static size_t steps_of(struct world *w, size_t slots_max)
     return steps;
 }
 
-static void a_silence_is_matched_in_one_go_if_the_index_names_4096_alerts_at_most(void **state)
+static void silence_with_up_to_4096_candidates_matches_in_one_step(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     for (int i = 0; i < 4096; i++)
         muted(&w, 0, put(&w, i, 0, 900));
@@ -314,7 +315,7 @@ static void a_silence_is_matched_in_one_go_if_the_index_names_4096_alerts_at_mos
 static void each_set_is_matched_by_its_rarest_value(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     for (int i = 0; i < 4200; i++)
         muted(&w, 0, put(&w, i, 0, 900));
@@ -335,10 +336,10 @@ static void each_set_is_matched_by_its_rarest_value(void **state)
     end(&w);
 }
 
-static void up_to_eight_new_silences_are_tried_and_more_are_looked_up(void **state)
+static void over_eight_queued_silences_use_the_index(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct alert_slot *s = put(&w, 1, 0, 900);
     muted(&w, 0, s);
@@ -350,15 +351,15 @@ static void up_to_eight_new_silences_are_tried_and_more_are_looked_up(void **sta
     end(&w);
 }
 
-/* Those that it remembers end or have not begun, and one of the others is in force. */
-static void an_alert_is_muted_by_any_of_more_silences_than_it_remembers(void **state)
+/* The cached silences have expired or are pending, and one that is not cached is active. */
+static void alert_is_muted_by_silence_beyond_cache_limit(void **state)
 {
     (void)state;
-    for (int asked_before = 0; asked_before < 2; asked_before++) {
-        struct world w;
+    for (int queried_before = 0; queried_before < 2; queried_before++) {
+        struct fixture w;
         begin(&w);
         struct alert_slot *s = put(&w, 1, 0, 900);
-        if (asked_before)
+        if (queried_before)
             assert_int_equal(muted(&w, 0, s), 0);
         for (size_t i = 0; i < 4 * SILENCER_IDS_MAX; i++)
             silence(&w, 0, MATCH_EQ, "instance", "i1", i % 2 ? 0 : 100, i % 2 ? 10 : 110);
@@ -376,13 +377,13 @@ static void an_alert_is_muted_by_any_of_more_silences_than_it_remembers(void **s
     }
 }
 
-/* A query takes one expired silence out of the index; the other one stays there, and is news all the same. */
-static void whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither(
-    void **state)
+/* A query removes one expired silence from the index. The other stays indexed, but must also be
+ * matched again when it is extended. */
+static void extending_either_expired_silence_mutes_new_alert(void **state)
 {
     (void)state;
     for (size_t prolonged = 0; prolonged < 2; prolonged++) {
-        struct world w;
+        struct fixture w;
         struct arena a;
         struct str ids[2];
         begin(&w);
@@ -405,18 +406,18 @@ static void whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_k
     }
 }
 
-static void a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better(void **state)
+static void silence_changed_by_peer_reaches_cached_alerts(void **state)
 {
     (void)state;
     static const char *const later[] = { "2{2'instance' 3'i1'} 4{1=1767226500}",
                                          "2{2'job' 3'j1'} 4{1=1767226500}" };
     for (size_t i = 0; i < 3 * ARRAY_LEN(later); i++) {
-        struct world w;
+        struct fixture w;
         struct arena a;
         begin(&w);
         arena_init(&a, ARENA_NO_LIMIT);
         silence(&w, 0, MATCH_EQ, "instance", "i1", 0, 10);
-        if (i % 3 == 2) /* the alert comes when it is over, and never hears of it */
+        if (i % 3 == 2) /* This alert arrives after the expiry and has not cached the silence. */
             steps_of(&w, 10);
         struct alert_slot *s = put(&w, 1, 0, 900);
         if (i % 3 == 1)
@@ -436,11 +437,11 @@ static void a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_
     }
 }
 
-/* A type of matcher that is not known here reads like `=`: the two records seem to have the same matchers. */
+/* An unknown matcher type decodes like `=`, so the two records appear to have the same matchers. */
 static void a_silence_mutes_only_while_its_latest_record_compiles(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct arena a;
     begin(&w);
     arena_init(&a, ARENA_NO_LIMIT);
@@ -461,16 +462,16 @@ static void a_silence_mutes_only_while_its_latest_record_compiles(void **state)
     end(&w);
 }
 
-static uint64_t searches(struct world *w)
+static uint64_t searches(struct fixture *w)
 {
     return counter_get(&silence_store_stats(w->silences)->queries);
 }
 
-static void an_alert_remembers_256_silences_and_of_more_those_that_are_active(void **state)
+static void cache_holds_256_silences_and_prefers_active_ones(void **state)
 {
     (void)state;
     for (size_t more = 0; more < 2; more++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
         for (size_t i = 0; i < SILENCER_IDS_MAX + more; i++)
             silence(&w, 0, MATCH_EQ, "instance", "i1", 10, 20);
@@ -488,7 +489,7 @@ static void an_alert_remembers_256_silences_and_of_more_those_that_are_active(vo
     }
 }
 
-static void only_what_may_mute_more_than_before_is_matched_and_once(void **state)
+static void only_extended_silences_are_matched_again(void **state)
 {
     (void)state;
     static const struct {
@@ -501,7 +502,7 @@ static void only_what_may_mute_more_than_before_is_matched_and_once(void **state
                     { "2{2'job' 3'j1'}", 500, true },
                     { "11{}", 600, false },
                     { "2{2'job' 3'j2'}", 400, true } };
-    struct world w;
+    struct fixture w;
     struct arena a;
     begin(&w);
     arena_init(&a, ARENA_NO_LIMIT);
@@ -523,10 +524,10 @@ static void only_what_may_mute_more_than_before_is_matched_and_once(void **state
     silencer_free(NULL);
 }
 
-static void the_4096_alerts_of_one_go_are_those_of_all_sets_and_literals_together(void **state)
+static void candidate_limit_covers_all_sets_and_literals(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     for (int i = 0; i < 4095; i++)
         muted(&w, 0, put(&w, i, 0, 900));
@@ -546,10 +547,10 @@ static void the_4096_alerts_of_one_go_are_those_of_all_sets_and_literals_togethe
     end(&w);
 }
 
-static void silences_that_come_while_others_wait_keep_their_turn(void **state)
+static void queued_silences_are_matched_in_order(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     char name[16];
     begin(&w);
     for (int i = 0; i < 60; i++)
@@ -572,23 +573,21 @@ int main(void)
         cmocka_unit_test(new_silence_mutes_at_once_even_before_its_slice),
         cmocka_unit_test(pending_silence_takes_effect_by_the_clock_alone),
         cmocka_unit_test(expiring_unmutes_at_once),
-        cmocka_unit_test(answer_that_is_known_costs_no_search_and_no_memory),
+        cmocka_unit_test(cached_result_needs_no_search_or_allocation),
         cmocka_unit_test(ids_are_ordered_and_capped),
-        cmocka_unit_test(work_is_cut_into_slices),
-        cmocka_unit_test(answers_agree_with_a_plain_search_through_a_random_life),
-        cmocka_unit_test(a_silence_is_matched_in_one_go_if_the_index_names_4096_alerts_at_most),
+        cmocka_unit_test(matching_runs_in_slices),
+        cmocka_unit_test(results_match_linear_search_under_random_changes),
+        cmocka_unit_test(silence_with_up_to_4096_candidates_matches_in_one_step),
         cmocka_unit_test(each_set_is_matched_by_its_rarest_value),
-        cmocka_unit_test(up_to_eight_new_silences_are_tried_and_more_are_looked_up),
-        cmocka_unit_test(
-            whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither),
-        cmocka_unit_test(an_alert_is_muted_by_any_of_more_silences_than_it_remembers),
-        cmocka_unit_test(
-            a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better),
+        cmocka_unit_test(over_eight_queued_silences_use_the_index),
+        cmocka_unit_test(extending_either_expired_silence_mutes_new_alert),
+        cmocka_unit_test(alert_is_muted_by_silence_beyond_cache_limit),
+        cmocka_unit_test(silence_changed_by_peer_reaches_cached_alerts),
         cmocka_unit_test(a_silence_mutes_only_while_its_latest_record_compiles),
-        cmocka_unit_test(an_alert_remembers_256_silences_and_of_more_those_that_are_active),
-        cmocka_unit_test(only_what_may_mute_more_than_before_is_matched_and_once),
-        cmocka_unit_test(the_4096_alerts_of_one_go_are_those_of_all_sets_and_literals_together),
-        cmocka_unit_test(silences_that_come_while_others_wait_keep_their_turn),
+        cmocka_unit_test(cache_holds_256_silences_and_prefers_active_ones),
+        cmocka_unit_test(only_extended_silences_are_matched_again),
+        cmocka_unit_test(candidate_limit_covers_all_sets_and_literals),
+        cmocka_unit_test(queued_silences_are_matched_in_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

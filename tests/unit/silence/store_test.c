@@ -1,3 +1,4 @@
+/* Tests the silence store: commands, replication, queries and limits. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,7 +15,7 @@
 
 static const int64_t RETENTION_S = 120 * 3600;
 
-struct world {
+struct fixture {
     struct silence_store *st;
     struct rng rng;
     char id[SILENCE_ID_TEXT];
@@ -27,19 +28,19 @@ static struct wire_time at(int64_t s)
     return (struct wire_time){ 1767225600 + s, 0 };
 }
 
-static void begin_with(struct world *w, int64_t silences_max, int64_t size_max)
+static void begin_with(struct fixture *w, int64_t silences_max, int64_t size_max)
 {
     struct silence_options o = { RETENTION_S * 1000, silences_max, size_max, MATCHER_FALLBACK };
-    *w = (struct world){ .st = silence_store_new(&o) };
+    *w = (struct fixture){ .st = silence_store_new(&o) };
     rng_seed(&w->rng, 1);
 }
 
-static void begin(struct world *w)
+static void begin(struct fixture *w)
 {
     begin_with(w, 0, 0);
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     silence_changes_deinit(&w->changes);
     silence_store_free(w->st);
@@ -51,7 +52,7 @@ static struct matcher m(enum match_op op, const char *name, const char *value)
 }
 
 /* Sets a silence over one matcher. */
-static bool set_matcher(struct world *w, int64_t now, const char *id, struct matcher matcher,
+static bool set_matcher(struct fixture *w, int64_t now, const char *id, struct matcher matcher,
                         int64_t start, int64_t end_s)
 {
     struct matchers set = { &matcher, 1 };
@@ -69,26 +70,26 @@ static bool set_matcher(struct world *w, int64_t now, const char *id, struct mat
     return ok;
 }
 
-static bool set(struct world *w, int64_t now, const char *id, const char *value, int64_t start,
+static bool set(struct fixture *w, int64_t now, const char *id, const char *value, int64_t start,
                 int64_t end_s)
 {
     return set_matcher(w, now, id, m(MATCH_EQ, "a", value), start, end_s);
 }
 
-static struct str id_of(const struct world *w)
+static struct str id_of(const struct fixture *w)
 {
     return str_of(w->id, SILENCE_ID_TEXT);
 }
 
-static const struct silence *get(const struct world *w, struct str id)
+static const struct silence *get(const struct fixture *w, struct str id)
 {
     return silence_store_get(w->st, id);
 }
 
-static void new_silence_has_a_random_id_and_starts_no_earlier_than_now(void **state)
+static void new_silence_has_random_id_and_no_past_start(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     assert_true(set(&w, 100, "", "x", 50, 500));
     const struct silence *s = get(&w, id_of(&w));
@@ -99,15 +100,17 @@ static void new_silence_has_a_random_id_and_starts_no_earlier_than_now(void **st
     assert_int_equal(w.changes.n, 1);
     assert_int_equal(w.changes.v[0].kind, SILENCE_CREATED);
     assert_int_equal(silence_state_at(s, at(100)), SILENCE_ACTIVE);
-    assert_int_equal(silence_state_at(s, at(500)), SILENCE_ACTIVE); /* both ends belong to it */
+
+    /* The start and the end are both inclusive. */
+    assert_int_equal(silence_state_at(s, at(500)), SILENCE_ACTIVE);
     assert_int_equal(silence_state_at(s, at(501)), SILENCE_EXPIRED);
     end(&w);
 }
 
-static void invalid_silences_are_refused_in_upstreams_words(void **state)
+static void invalid_silences_are_rejected_with_upstream_errors(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     static const struct {
         enum match_op op;
@@ -150,7 +153,7 @@ static void invalid_silences_are_refused_in_upstreams_words(void **state)
 static void unknown_id_is_not_found_after_validation(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     assert_false(set(&w, 0, "00000000-0000-4000-8000-000000000000", "x", 0, 500));
     assert_int_equal(w.err.code, ERR_NOT_FOUND);
@@ -160,10 +163,10 @@ static void unknown_id_is_not_found_after_validation(void **state)
     end(&w);
 }
 
-static void active_silence_is_updated_in_place_only_if_start_and_matchers_stay(void **state)
+static void active_silence_updates_in_place_if_start_and_matchers_stay(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     char id[SILENCE_ID_TEXT + 1] = { 0 };
     begin(&w);
     assert_true(set(&w, 0, "", "x", 0, 500));
@@ -185,7 +188,7 @@ static void active_silence_is_updated_in_place_only_if_start_and_matchers_stay(v
 static void pending_silence_is_updated_in_place_if_it_stays_pending(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     char id[SILENCE_ID_TEXT + 1] = { 0 };
     begin(&w);
     set(&w, 0, "", "x", 100, 500);
@@ -204,7 +207,7 @@ static void pending_silence_is_updated_in_place_if_it_stays_pending(void **state
 static void expired_silence_is_replaced_without_touching_it(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     char id[SILENCE_ID_TEXT + 1] = { 0 };
     begin(&w);
     set(&w, 0, "", "x", 0, 10);
@@ -219,7 +222,7 @@ static void expired_silence_is_replaced_without_touching_it(void **state)
 static void a_plan_changes_nothing_until_it_is_applied(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     set(&w, 0, "", "x", 0, 500);
     char id[SILENCE_ID_TEXT];
@@ -229,7 +232,8 @@ static void a_plan_changes_nothing_until_it_is_applied(void **state)
     assert_int_equal(c.n, 1);
     silence_changes_deinit(&c);
     assert_int_equal(silence_state_at(get(&w, str_of(id, sizeof id)), at(11)), SILENCE_ACTIVE);
-    /* What is planned counts in the limit. */
+
+    /* Planned silences count towards the limit. */
     struct silence_store *st =
         silence_store_new(&(struct silence_options){ .retention_ms = 1000, .silences_max = 1 });
     struct matcher matcher = m(MATCH_EQ, "a", "b");
@@ -254,10 +258,10 @@ static void a_plan_changes_nothing_until_it_is_applied(void **state)
     end(&w);
 }
 
-static void what_its_maker_saw_is_so_by_every_clock(void **state)
+static void state_at_last_write_holds_despite_clock_skew(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     struct silence_changes c;
     set(&w, 100, "", "x", 100, 500); /* by a clock that is 90 s ahead */
@@ -279,7 +283,7 @@ static void what_its_maker_saw_is_so_by_every_clock(void **state)
 static void expiring_twice_is_fine_and_changes_once(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     set(&w, 0, "", "x", 0, 500);
     struct silence_changes c;
@@ -294,10 +298,10 @@ static void expiring_twice_is_fine_and_changes_once(void **state)
     end(&w);
 }
 
-static void limits_refuse_before_anything_changes(void **state)
+static void limits_reject_before_any_change(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     char id[SILENCE_ID_TEXT + 1] = { 0 };
     begin_with(&w, 2, 0);
     set(&w, 0, "", "x", 0, 500);
@@ -320,7 +324,7 @@ static void limits_refuse_before_anything_changes(void **state)
 static void silences_are_dropped_when_retention_has_passed(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     set(&w, 0, "", "x", 0, 500);
     size_t cursor = 0;
@@ -332,24 +336,26 @@ static void silences_are_dropped_when_retention_has_passed(void **state)
     end(&w);
 }
 
-static void the_same_silence_a_hundred_thousand_times_is_dropped_at_once(void **state)
+static void gc_of_100000_identical_silences_is_fast(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     for (int i = 0; i < 100000; i++)
         assert_true(set(&w, 0, "", "x", 0, 10));
     clock_t began = clock();
     size_t cursor = 0;
     silence_store_gc(w.st, at(20), &cursor, SIZE_MAX);
-    assert_true(clock() - began < 2 * CLOCKS_PER_SEC); /* it was a minute */
+
+    /* Quadratic removal would take about a minute. */
+    assert_true(clock() - began < 2 * CLOCKS_PER_SEC);
     end(&w);
 }
 
 static void own_change_wins_over_a_clock_that_is_ahead(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     set(&w, 100, "", "x", 0, 500);
     struct silence_changes c;
@@ -413,34 +419,34 @@ struct heard {
     size_t n;
 };
 
-static void hear(void *arg, struct str record)
+static void receive(void *arg, struct str record)
 {
     struct heard *h = arg;
     buf_str(&h->bytes, record);
     h->n++;
 }
 
-static size_t merge(struct world *w, int64_t now, const struct buf *b, struct heard *h)
+static size_t merge(struct fixture *w, int64_t now, const struct buf *b, struct heard *h)
 {
-    struct replica r = silence_store_replica(w->st);
+    struct replicated_state r = silence_store_replica(w->st);
     struct err err;
     size_t before = h ? h->n : 0;
     assert_true(r.check(buf_view(b), &err));
-    assert_int_equal(r.merge(w->st, at(now), buf_view(b), SIZE_MAX, h ? hear : NULL, h), b->n);
+    assert_int_equal(r.merge(w->st, at(now), buf_view(b), SIZE_MAX, h ? receive : NULL, h), b->n);
     return h ? h->n - before : 0;
 }
 
-static size_t matches(struct world *w, int64_t now, const char *value)
+static size_t matches(struct fixture *w, int64_t now, const char *value)
 {
     struct label l[] = { { STR("a"), str_c(value) }, { STR("b"), STR("1") } };
     struct str ids[8];
     return silence_store_match(w->st, at(now), labels_normalize(l, 2), ids, 8);
 }
 
-static void newer_record_of_a_peer_wins_older_and_expired_ones_do_not(void **state)
+static void peer_record_wins_only_if_newer_and_retained(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf first = { 0 }, older = { 0 }, newer = { 0 }, gone = { 0 };
     struct heard h = { 0 };
     begin(&w);
@@ -462,10 +468,10 @@ static void newer_record_of_a_peer_wins_older_and_expired_ones_do_not(void **sta
     end(&w);
 }
 
-static void of_two_updates_at_one_instant_the_one_that_lasts_longer_wins_everywhere(void **state)
+static void equal_update_times_prefer_later_end(void **state)
 {
     (void)state;
-    struct world a, b;
+    struct fixture a, b;
     struct buf shorter = { 0 }, longer = { 0 };
     begin(&a);
     begin(&b);
@@ -483,17 +489,18 @@ static void of_two_updates_at_one_instant_the_one_that_lasts_longer_wins_everywh
     end(&b);
 }
 
-static void record_is_passed_on_unchanged_with_unknown_fields(void **state)
+static void record_is_relayed_unchanged_with_unknown_fields(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf in = { 0 };
     struct heard h = { 0 };
     begin(&w);
     write_record(&in, "id", 10, 500, OLD_FIELD | NEW_FIELD | UNKNOWN);
     merge(&w, 10, &in, &h);
     assert_true(str_eq(buf_view(&h.bytes), buf_view(&in)));
-    /* Expiring it here keeps what we do not understand. */
+
+    /* Expiring the silence locally preserves the unknown fields. */
     struct silence_changes c;
     assert_true(silence_store_expire(w.st, at(20), STR("id"), &c, &w.err));
     silence_store_apply(w.st, &c);
@@ -504,18 +511,18 @@ static void record_is_passed_on_unchanged_with_unknown_fields(void **state)
     end(&w);
 }
 
-/* An old peer takes a record without field 2 for "matches everything". */
-static void copy_of_the_first_set_is_put_in_before_sending(void **state)
+/* An old peer treats a record without field 2 as matching everything. */
+static void first_set_is_copied_before_sending(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf in = { 0 }, want = { 0 };
     struct heard h = { 0 };
     begin(&w);
     write_record(&in, "id", 10, 500, NEW_FIELD | UNKNOWN);
     merge(&w, 10, &in, &h);
     assert_false(str_eq(buf_view(&h.bytes), buf_view(&in)));
-    struct world again;
+    struct fixture again;
     begin(&again);
     merge(&again, 10, &h.bytes, NULL);
     const struct silence *s = get(&again, STR("id"));
@@ -545,7 +552,7 @@ static void copy_of_the_first_set_is_put_in_before_sending(void **state)
 static void old_comments_become_author_and_comment(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf in = { 0 };
     begin(&w);
     write_record(&in, "id", 10, 500, OLD_FIELD | COMMENTS);
@@ -560,7 +567,7 @@ static void old_comments_become_author_and_comment(void **state)
 static void silence_without_matchers_matches_nothing_and_is_never_sent(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf in = { 0 }, out = { 0 }, file = { 0 };
     struct heard h = { 0 };
     begin(&w);
@@ -569,7 +576,7 @@ static void silence_without_matchers_matches_nothing_and_is_never_sent(void **st
     assert_int_equal(merge(&w, 10, &in, &h), 0);
     assert_int_equal(silence_store_count(w.st), 2);
     assert_int_equal(matches(&w, 10, "x"), 0);
-    struct replica r = silence_store_replica(w.st);
+    struct replicated_state r = silence_store_replica(w.st);
     replica_encode_all(&r, &out);
     assert_int_equal(out.n, 0);
     uint64_t cursor = 0;
@@ -591,10 +598,10 @@ static void count_bad(void *arg, struct str id, const struct err *why)
     bad_seen++;
 }
 
-static void silence_that_does_not_compile_is_kept_hidden_and_disturbs_nobody(void **state)
+static void uncompilable_silence_is_stored_but_hidden(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf in = { 0 }, out = { 0 };
     begin(&w);
     write_record(&in, "bad", 10, 500, BAD_REGEX | OLD_FIELD);
@@ -607,7 +614,7 @@ static void silence_that_does_not_compile_is_kept_hidden_and_disturbs_nobody(voi
     struct silence_view *v = silence_store_view(w.st);
     assert_int_equal(v->n, 1);
     silence_view_release(v);
-    struct replica r = silence_store_replica(w.st);
+    struct replicated_state r = silence_store_replica(w.st);
     replica_encode_all(&r, &out);
     assert_true(str_contains(buf_view(&out), STR("bad"))); /* peers get it as it is */
     assert_int_equal(counter_get(&silence_store_stats(w.st)->compile_errors_load), 1);
@@ -619,7 +626,7 @@ static void silence_that_does_not_compile_is_kept_hidden_and_disturbs_nobody(voi
 static void new_matchers_under_a_known_id_take_effect(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf in = { 0 };
     begin(&w);
     write_record(&in, "id", 10, 500, OLD_FIELD);
@@ -642,14 +649,14 @@ static void new_matchers_under_a_known_id_take_effect(void **state)
     end(&w);
 }
 
-static void one_bad_record_spoils_the_message(void **state)
+static void one_bad_record_rejects_the_message(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf in = { 0 };
     struct err err;
     begin(&w);
-    struct replica r = silence_store_replica(w.st);
+    struct replicated_state r = silence_store_replica(w.st);
     write_record(&in, "id", 10, 500, OLD_FIELD);
     for (size_t n = 1; n < in.n; n++)
         assert_false(r.check(str_of(in.p, n), &err));
@@ -663,7 +670,7 @@ static void one_bad_record_spoils_the_message(void **state)
 static void state_encoded_in_slices_is_the_whole_state(void **state)
 {
     (void)state;
-    struct world w, other;
+    struct fixture w, other;
     struct buf out = { 0 };
     begin(&w);
     begin(&other);
@@ -672,7 +679,7 @@ static void state_encoded_in_slices_is_the_whole_state(void **state)
         (void)snprintf(value, sizeof value, "v%d", i);
         set(&w, 0, "", value, 0, 500);
     }
-    struct replica r = silence_store_replica(w.st);
+    struct replicated_state r = silence_store_replica(w.st);
     uint64_t cursor = 0;
     size_t slices = 1;
     while (r.encode(w.st, &cursor, 1000, &out))
@@ -690,7 +697,7 @@ static void state_encoded_in_slices_is_the_whole_state(void **state)
 static void list_is_sorted_by_state_and_time(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     set(&w, 0, "", "active_late", 0, 900);
     set(&w, 0, "", "expired_early", 0, 10);
@@ -713,7 +720,7 @@ static void list_is_sorted_by_state_and_time(void **state)
 static void filters_compare_text(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     set_matcher(&w, 0, "", m(MATCH_RE, "a", "x.*"), 0, 900);
     const struct silence *s = get(&w, id_of(&w));
@@ -726,17 +733,17 @@ static void filters_compare_text(void **state)
     end(&w);
 }
 
-static void next_edge_is_when_a_state_changes_by_itself(void **state)
+static void next_transition_is_next_start_or_end(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     set(&w, 0, "", "x", 100, 500);
     set(&w, 0, "", "y", 0, 300);
-    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(0)), at(100)), 0);
-    assert_int_equal(wire_time_sub_ns(silence_store_next_edge(w.st, at(100)), at(300)), 1);
-    assert_int_equal(wire_time_sub_ns(silence_store_next_edge(w.st, at(301)), at(500)), 1);
-    assert_true(silence_store_next_edge(w.st, at(501)).s > at(1000000).s);
+    assert_int_equal(wire_time_cmp(silence_store_next_transition(w.st, at(0)), at(100)), 0);
+    assert_int_equal(wire_time_sub_ns(silence_store_next_transition(w.st, at(100)), at(300)), 1);
+    assert_int_equal(wire_time_sub_ns(silence_store_next_transition(w.st, at(301)), at(500)), 1);
+    assert_true(silence_store_next_transition(w.st, at(501)).s > at(1000000).s);
     end(&w);
 }
 
@@ -759,10 +766,10 @@ static void write_many(struct buf *b, const char *id, bool as_set, size_t count,
     pb_end(b, record);
 }
 
-static void a_silence_that_could_not_be_ended_is_not_taken(void **state)
+static void silence_too_large_to_expire_is_rejected(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf in = { 0 }, value = { 0 };
     begin(&w);
     buf_fill(&value, 'x', SILENCE_RECORD_BYTES_MAX / 2); /* matchers are written twice */
@@ -775,7 +782,10 @@ static void a_silence_that_could_not_be_ended_is_not_taken(void **state)
     write_many(&in, "..", false, 1, "x", 0);
     merge(&w, 10, &in, NULL);
     assert_int_equal(silence_store_count(w.st), 0);
-    do /* about the longest that can be made here; its end, with nanoseconds, is longer */
+
+    /* This is about the longest silence that can be created. Its expiry record is longer because of
+     * the nanoseconds. */
+    do
         value.p[value.n -= 4] = 0;
     while (!set(&w, 10, "", value.p, 10, 500));
     silence_changes_deinit(&w.changes);
@@ -786,12 +796,12 @@ static void a_silence_that_could_not_be_ended_is_not_taken(void **state)
     end(&w);
 }
 
-static void costly_expressions_are_bounded_in_a_silence_and_in_a_slice(void **state)
+static void regex_cost_is_limited_per_silence_and_per_slice(void **state)
 {
     (void)state;
     static const char costly[] =
         "x|a{0,1000}b{0,1000}c{0,1000}d{0,1000}e{0,1000}f{0,1000}g{0,1000}h{0,1000}";
-    struct world w;
+    struct fixture w;
     struct buf in = { 0 };
     struct matcher v[] = { m(MATCH_RE, "a", costly), m(MATCH_RE, "a", costly),
                            m(MATCH_RE, "a", costly) };
@@ -812,7 +822,7 @@ static void costly_expressions_are_bounded_in_a_silence_and_in_a_slice(void **st
     end(&w);
 }
 
-static void what_a_client_may_ask_for_is_bounded(void **state)
+static void client_requests_are_limited(void **state)
 {
     (void)state;
     static const struct {
@@ -828,7 +838,7 @@ static void what_a_client_may_ask_for_is_bounded(void **state)
     for (size_t i = 0; i < ARRAY_LEN(v); i++)
         v[i] = m(MATCH_EQ, "a", "x");
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
         for (size_t k = 0; k < cases[i].sets; k++)
             sets[k] = (struct matchers){ v, cases[i].matchers };
@@ -844,7 +854,7 @@ static void what_a_client_may_ask_for_is_bounded(void **state)
     }
 }
 
-static void a_refusal_names_the_first_matcher_that_is_wrong(void **state)
+static void error_names_first_invalid_matcher(void **state)
 {
     (void)state;
     static const struct {
@@ -862,8 +872,8 @@ static void a_refusal_names_the_first_matcher_that_is_wrong(void **state)
         { MATCHER_FALLBACK, MATCH_NRE, "a", "x?", "invalid zero end timestamp" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct world w = { .st = silence_store_new(
-                               &(struct silence_options){ .mode = rows[i].mode }) };
+        struct fixture w = { .st = silence_store_new(
+                                 &(struct silence_options){ .mode = rows[i].mode }) };
         struct matcher v[] = { m(MATCH_EQ, "b", "x"), m(MATCH_EQ, "c", ""),
                                m(rows[i].op, rows[i].name, rows[i].value), m(MATCH_EQ, "d", "") };
         const struct silence_spec spec = {
@@ -879,7 +889,7 @@ static void a_refusal_names_the_first_matcher_that_is_wrong(void **state)
     }
 }
 
-static void an_edit_is_in_place_up_to_the_very_instant(void **state)
+static void in_place_update_boundary_is_exact(void **state)
 {
     (void)state;
     static const struct {
@@ -891,7 +901,7 @@ static void an_edit_is_in_place_up_to_the_very_instant(void **state)
                  { 100, 50, 50, true },
                  { 100, 49, 500, false } };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct world w;
+        struct fixture w;
         char id[SILENCE_ID_TEXT + 1] = { 0 };
         begin(&w);
         assert_true(set(&w, 0, "", "x", rows[i].start, 500));
@@ -905,10 +915,10 @@ static void an_edit_is_in_place_up_to_the_very_instant(void **state)
     }
 }
 
-static void a_plan_loses_to_what_a_peer_has_made_meanwhile(void **state)
+static void planned_change_loses_to_newer_peer_record(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf first = { 0 }, newer = { 0 };
     begin(&w);
     write_record(&first, "id", 10, 500, OLD_FIELD);
@@ -926,7 +936,7 @@ static void a_plan_loses_to_what_a_peer_has_made_meanwhile(void **state)
 static void every_change_moves_the_version_and_states_are_counted(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     const struct silence_stats *stats = silence_store_stats(w.st);
     for (int64_t i = 0; i < 6; i++)
@@ -946,11 +956,11 @@ static void every_change_moves_the_version_and_states_are_counted(void **state)
     assert_int_equal(silence_store_count(w.st), 4);
     assert_false(silence_store_gc(w.st, at(10 + RETENTION_S), &cursor, 1));
     assert_true(silence_store_version(w.st) > version);
-    set(&w, 0, "", "x", 0, 500); /* in a place that came free */
+    set(&w, 0, "", "x", 0, 500); /* This reuses a free position. */
     assert_false(silence_store_gc(w.st, at(0), &(size_t){ 0 }, 6));
-    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(20)), at(101)), 0);
+    assert_int_equal(wire_time_cmp(silence_store_next_transition(w.st, at(20)), at(101)), 0);
     set(&w, 20, "", "x", 50, 500);
-    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(20)), at(50)), 0);
+    assert_int_equal(wire_time_cmp(silence_store_next_transition(w.st, at(20)), at(50)), 0);
     set(&w, 20, "", "x", 60, 500); /* the older ones have left the index with the collection */
     struct str ids[2];
     assert_int_equal(
@@ -961,8 +971,8 @@ static void every_change_moves_the_version_and_states_are_counted(void **state)
     end(&w);
 }
 
-/* How many sets a question about {a=value, b="1"} looks at. */
-static uint64_t scanned(struct world *w, int64_t now, const char *value)
+/* Returns the number of sets that a query for {a=value, b="1"} examines. */
+static uint64_t scanned(struct fixture *w, int64_t now, const char *value)
 {
     const struct silence_stats *stats = silence_store_stats(w->st);
     const uint64_t before = counter_get(&stats->scanned), skipped = counter_get(&stats->skipped),
@@ -974,7 +984,7 @@ static uint64_t scanned(struct world *w, int64_t now, const char *value)
     return n;
 }
 
-static void set_two(struct world *w, struct matcher first, struct matcher second, size_t sets)
+static void set_two(struct fixture *w, struct matcher first, struct matcher second, size_t sets)
 {
     struct matcher v[] = { first, second };
     const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 3 - sets }, { v + 1, 1 } },
@@ -985,7 +995,7 @@ static void set_two(struct world *w, struct matcher first, struct matcher second
     silence_store_apply(w->st, &w->changes);
 }
 
-static void a_question_looks_only_at_silences_of_its_values_and_those_without_any(void **state)
+static void query_scans_only_indexed_and_unindexable_sets(void **state)
 {
     (void)state;
     static const struct {
@@ -996,7 +1006,7 @@ static void a_question_looks_only_at_silences_of_its_values_and_those_without_an
                  { MATCH_RE, "x.*", 1, 1 }, { MATCH_NRE, "y|z", 1, 1 }, { MATCH_NE, "y", 1, 1 },
                  { MATCH_EQ, "", 1, 1 } };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct world w;
+        struct fixture w;
         begin(&w);
         set_two(&w, m(MATCH_NE, "c", "1"), m(rows[i].op, "a", rows[i].value), 1);
         assert_int_equal(scanned(&w, 1, "x"), rows[i].of_x);
@@ -1005,10 +1015,10 @@ static void a_question_looks_only_at_silences_of_its_values_and_those_without_an
     }
 }
 
-static void a_silence_is_kept_under_its_rarest_value_until_it_is_met_expired(void **state)
+static void silence_is_indexed_by_rarest_value_until_expired(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w);
     set_two(&w, m(MATCH_EQ, "b", "1"), m(MATCH_EQ, "a", "first"), 1); /* of equals the first */
     assert_int_equal(scanned(&w, 1, "other"), 1);
@@ -1042,7 +1052,7 @@ static void an_expression_of_up_to_256_literals_is_indexed(void **state)
         buf_printf(&value, "|v%d", n);
         if (n < 256)
             continue;
-        struct world w;
+        struct fixture w;
         begin(&w);
         assert_true(set_matcher(&w, 0, "", m(MATCH_RE, "a", value.p), 0, 500));
         assert_int_equal(scanned(&w, 1, "other"), n > 256);
@@ -1056,7 +1066,7 @@ static void silences_that_share_a_value_leave_the_index_in_any_order(void **stat
 {
     (void)state;
     static const int64_t ends[] = { 20, 50, 10, 40, 30 };
-    struct world w;
+    struct fixture w;
     begin(&w);
     for (size_t i = 0; i < ARRAY_LEN(ends); i++) {
         assert_true(set_matcher(&w, 0, "", m(MATCH_RE, "a", "x|y"), 0, ends[i]));
@@ -1103,7 +1113,7 @@ static void each_state_is_sorted_by_its_own_time_and_then_by_id(void **state)
 static void a_change_within_the_same_instant_is_newer(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     char id[SILENCE_ID_TEXT + 1] = { 0 };
     begin(&w);
     set(&w, 10, "", "x", 10, 500);
@@ -1114,10 +1124,10 @@ static void a_change_within_the_same_instant_is_newer(void **state)
     end(&w);
 }
 
-static void walks_pass_over_the_places_of_what_was_collected(void **state)
+static void iteration_skips_collected_entries(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf out = { 0 };
     const int64_t now = 10 + RETENTION_S;
     begin(&w);
@@ -1130,8 +1140,8 @@ static void walks_pass_over_the_places_of_what_was_collected(void **state)
     struct silence_view *after = silence_store_view(w.st);
     assert_true(before->n == 3 && after->n == 2 &&
                 str_eq(before->v[0]->sets[0].v[0].value, STR("gone")));
-    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(now)), at(now + 5)), 0);
-    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(now + 10)),
+    assert_int_equal(wire_time_cmp(silence_store_next_transition(w.st, at(now)), at(now + 5)), 0);
+    assert_int_equal(wire_time_cmp(silence_store_next_transition(w.st, at(now + 10)),
                                    (struct wire_time){ 253402300799, 0 }),
                      0);
     silence_store_begin(w.st, at(now), at(now + 5));
@@ -1152,10 +1162,10 @@ static void walks_pass_over_the_places_of_what_was_collected(void **state)
     silence_store_free(NULL);
 }
 
-static void a_refusal_quotes_256_bytes_and_no_bytes_end_the_process(void **state)
+static void error_quotes_256_bytes_and_handles_any_input(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     char value[300] = "\xff";
     memset(value + 1, 'x', 255);
     value[256] = 'Y';
@@ -1176,10 +1186,10 @@ static void a_refusal_quotes_256_bytes_and_no_bytes_end_the_process(void **state
     end(&w);
 }
 
-static void a_peer_hears_each_record_by_itself_and_one_more_set_is_another_silence(void **state)
+static void records_are_relayed_singly_and_extra_set_replaces(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct buf in = { 0 };
     struct heard h = { 0 };
     begin(&w);
@@ -1198,11 +1208,11 @@ static void a_peer_hears_each_record_by_itself_and_one_more_set_is_another_silen
     end(&w);
 }
 
-static void one_matcher_more_than_8192_in_all_sets_is_refused(void **state)
+static void over_8192_matchers_in_all_sets_are_rejected(void **state)
 {
     (void)state;
     static struct matcher v[SILENCE_MATCHERS_MAX / 2];
-    struct world w;
+    struct fixture w;
     begin(&w);
     const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 1 }, { v, ARRAY_LEN(v) } },
                                        .sets_count = 2,
@@ -1215,50 +1225,50 @@ static void one_matcher_more_than_8192_in_all_sets_is_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(new_silence_has_a_random_id_and_starts_no_earlier_than_now),
-        cmocka_unit_test(invalid_silences_are_refused_in_upstreams_words),
+        cmocka_unit_test(new_silence_has_random_id_and_no_past_start),
+        cmocka_unit_test(invalid_silences_are_rejected_with_upstream_errors),
         cmocka_unit_test(unknown_id_is_not_found_after_validation),
-        cmocka_unit_test(active_silence_is_updated_in_place_only_if_start_and_matchers_stay),
+        cmocka_unit_test(active_silence_updates_in_place_if_start_and_matchers_stay),
         cmocka_unit_test(pending_silence_is_updated_in_place_if_it_stays_pending),
         cmocka_unit_test(expired_silence_is_replaced_without_touching_it),
         cmocka_unit_test(a_plan_changes_nothing_until_it_is_applied),
-        cmocka_unit_test(what_its_maker_saw_is_so_by_every_clock),
+        cmocka_unit_test(state_at_last_write_holds_despite_clock_skew),
         cmocka_unit_test(expiring_twice_is_fine_and_changes_once),
-        cmocka_unit_test(limits_refuse_before_anything_changes),
+        cmocka_unit_test(limits_reject_before_any_change),
         cmocka_unit_test(silences_are_dropped_when_retention_has_passed),
-        cmocka_unit_test(the_same_silence_a_hundred_thousand_times_is_dropped_at_once),
+        cmocka_unit_test(gc_of_100000_identical_silences_is_fast),
         cmocka_unit_test(own_change_wins_over_a_clock_that_is_ahead),
-        cmocka_unit_test(newer_record_of_a_peer_wins_older_and_expired_ones_do_not),
-        cmocka_unit_test(of_two_updates_at_one_instant_the_one_that_lasts_longer_wins_everywhere),
-        cmocka_unit_test(record_is_passed_on_unchanged_with_unknown_fields),
-        cmocka_unit_test(copy_of_the_first_set_is_put_in_before_sending),
+        cmocka_unit_test(peer_record_wins_only_if_newer_and_retained),
+        cmocka_unit_test(equal_update_times_prefer_later_end),
+        cmocka_unit_test(record_is_relayed_unchanged_with_unknown_fields),
+        cmocka_unit_test(first_set_is_copied_before_sending),
         cmocka_unit_test(old_comments_become_author_and_comment),
         cmocka_unit_test(silence_without_matchers_matches_nothing_and_is_never_sent),
-        cmocka_unit_test(silence_that_does_not_compile_is_kept_hidden_and_disturbs_nobody),
+        cmocka_unit_test(uncompilable_silence_is_stored_but_hidden),
         cmocka_unit_test(new_matchers_under_a_known_id_take_effect),
-        cmocka_unit_test(one_bad_record_spoils_the_message),
+        cmocka_unit_test(one_bad_record_rejects_the_message),
         cmocka_unit_test(state_encoded_in_slices_is_the_whole_state),
         cmocka_unit_test(list_is_sorted_by_state_and_time),
         cmocka_unit_test(filters_compare_text),
-        cmocka_unit_test(next_edge_is_when_a_state_changes_by_itself),
-        cmocka_unit_test(a_silence_that_could_not_be_ended_is_not_taken),
-        cmocka_unit_test(costly_expressions_are_bounded_in_a_silence_and_in_a_slice),
-        cmocka_unit_test(what_a_client_may_ask_for_is_bounded),
-        cmocka_unit_test(a_refusal_names_the_first_matcher_that_is_wrong),
-        cmocka_unit_test(an_edit_is_in_place_up_to_the_very_instant),
-        cmocka_unit_test(a_plan_loses_to_what_a_peer_has_made_meanwhile),
+        cmocka_unit_test(next_transition_is_next_start_or_end),
+        cmocka_unit_test(silence_too_large_to_expire_is_rejected),
+        cmocka_unit_test(regex_cost_is_limited_per_silence_and_per_slice),
+        cmocka_unit_test(client_requests_are_limited),
+        cmocka_unit_test(error_names_first_invalid_matcher),
+        cmocka_unit_test(in_place_update_boundary_is_exact),
+        cmocka_unit_test(planned_change_loses_to_newer_peer_record),
         cmocka_unit_test(every_change_moves_the_version_and_states_are_counted),
-        cmocka_unit_test(a_question_looks_only_at_silences_of_its_values_and_those_without_any),
-        cmocka_unit_test(a_silence_is_kept_under_its_rarest_value_until_it_is_met_expired),
+        cmocka_unit_test(query_scans_only_indexed_and_unindexable_sets),
+        cmocka_unit_test(silence_is_indexed_by_rarest_value_until_expired),
         cmocka_unit_test(states_have_upstreams_names),
         cmocka_unit_test(an_expression_of_up_to_256_literals_is_indexed),
         cmocka_unit_test(silences_that_share_a_value_leave_the_index_in_any_order),
         cmocka_unit_test(each_state_is_sorted_by_its_own_time_and_then_by_id),
         cmocka_unit_test(a_change_within_the_same_instant_is_newer),
-        cmocka_unit_test(walks_pass_over_the_places_of_what_was_collected),
-        cmocka_unit_test(a_refusal_quotes_256_bytes_and_no_bytes_end_the_process),
-        cmocka_unit_test(a_peer_hears_each_record_by_itself_and_one_more_set_is_another_silence),
-        cmocka_unit_test(one_matcher_more_than_8192_in_all_sets_is_refused),
+        cmocka_unit_test(iteration_skips_collected_entries),
+        cmocka_unit_test(error_quotes_256_bytes_and_handles_any_input),
+        cmocka_unit_test(records_are_relayed_singly_and_extra_set_replaces),
+        cmocka_unit_test(over_8192_matchers_in_all_sets_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* tsdb/head: what goes in, how it is cut into chunks, and what a reader sees of it. */
+/* Runs the scenarios for appending to the head, cutting chunks and querying the head. */
 #include "lib/tsdb_fixture.h"
 
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tsdb/db: which blocks go, which stop the start, and what is said and counted of them; bounds; what an operator asks for. */
+/* Tests the TSDB as a whole: corrupt blocks, retention and compaction metrics, block names, and the
+ * limits of the head. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -35,7 +36,7 @@ static void write_at(struct world *w, int64_t t)
     assert_true(append_commit(a, &err));
 }
 
-/* Two hours of samples, of which five blocks are made and merged up to that length. */
+/* Writes two hours of samples, which become five blocks that are merged up to block_max_ms. */
 static struct world begin(int64_t block_max_ms)
 {
     struct world w = { .fs = memfs_new() };
@@ -52,7 +53,7 @@ static struct world begin(int64_t block_max_ms)
     return w;
 }
 
-static void a_corrupted_block_is_named_with_its_own_damage(void **state)
+static void corrupt_block_error_names_block_and_cause(void **state)
 {
     struct world w = begin(3 * RANGE_MS);
     struct buf meta = { 0 };
@@ -64,7 +65,7 @@ static void a_corrupted_block_is_named_with_its_own_damage(void **state)
     assert_true(memfs_get(w.fs, PATH("d/%s/meta.json", merged->ulid.text), &meta));
     tsdb_close(w.db);
 
-    /* The damage of one that was merged into another is forgiven. */
+    /* Corruption in a block that has been compacted into another is ignored. */
     memfs_put(w.fs, PATH("d/%s/meta.json", replaced.text), buf_view(&meta));
     memfs_put(w.fs, PATH("d/%s/index", replaced.text), STR("short"));
     memfs_put(w.fs, STR("d/7ZZZZZZZZZZZZZZZZZZZZZZZZZ/meta.json"), buf_view(&meta));
@@ -76,7 +77,7 @@ static void a_corrupted_block_is_named_with_its_own_damage(void **state)
     memfs_free(w.fs);
 }
 
-static void retention_is_counted_once_under_the_limit_that_was_passed(void **state)
+static void retention_is_counted_once_for_the_exceeded_limit(void **state)
 {
     (void)state;
     for (int by_size = 0; by_size < 2; by_size++) {
@@ -94,14 +95,16 @@ static void retention_is_counted_once_under_the_limit_that_was_passed(void **sta
     }
 }
 
-static void a_merge_of_blocks_that_overlap_is_counted_as_vertical(void **state)
+static void overlapping_compaction_is_counted_as_vertical(void **state)
 {
     struct world w = begin(3 * RANGE_MS);
     (void)state;
     assert_int_equal(counter_get(&w.db->stats.vertical_compactions), 0);
     tsdb_reconfigure(w.db, 300 * MINUTE, 0, 0, 0);
     write_at(&w, NOW + 1);
-    write_at(&w, NOW + 135 * MINUTE); /* late samples become blocks when the head does */
+
+    /* Out-of-order samples are compacted together with the head. */
+    write_at(&w, NOW + 135 * MINUTE);
     tsdb_maintain(w.db, NOW, NULL);
     assert_int_equal(counter_get(&w.db->stats.vertical_compactions), 1);
     tsdb_close(w.db);
@@ -123,7 +126,7 @@ static void end(struct world *w)
     memfs_free(w->fs);
 }
 
-static void the_largest_block_is_a_tenth_of_the_retention_and_31_days_at_most(void **state)
+static void max_block_is_tenth_of_retention_up_to_31_days(void **state)
 {
     const int64_t most = 31 * 24 * 60 * MINUTE;
     const int64_t cases[][2] = {
@@ -134,7 +137,7 @@ static void the_largest_block_is_a_tenth_of_the_retention_and_31_days_at_most(vo
         assert_int_equal(tsdb_block_max_ms(cases[i][0]), cases[i][1]);
 }
 
-static void names_of_blocks_ascend_although_the_clock_stands_or_goes_back(void **state)
+static void block_ulids_ascend_when_clock_stalls_or_goes_back(void **state)
 {
     static const int64_t cases[][2] = { { -5, 0 }, { 0, 1 }, { 1, 2 }, { 9, 9 }, { 3, 10 } };
     struct world w = begin_empty();
@@ -148,14 +151,14 @@ static void names_of_blocks_ascend_although_the_clock_stands_or_goes_back(void *
     end(&w);
 }
 
-static void appenders_and_ids_of_series_run_out_with_a_refusal(void **state)
+static void exhausted_appenders_and_series_ids_are_rejected(void **state)
 {
     struct world w = begin_empty();
     struct label name = { STR("__name__"), STR("m") };
     struct appender *a, *other;
     struct err err = { 0 };
     (void)state;
-    w.db->head.appenders_made = UNLOGGED_NOBODY - 3;
+    w.db->head.appenders_made = UNLOGGED_UNASSIGNED - 3;
     assert_true(storage_appender(tsdb_storage(w.db), NULL, &a, &err));
     for (int i = 0; i < 3; i++) {
         assert_false(storage_appender(tsdb_storage(w.db), NULL, &other, &err));
@@ -163,7 +166,7 @@ static void appenders_and_ids_of_series_run_out_with_a_refusal(void **state)
     }
     w.db->head.index.next_id = UINT32_MAX - 1;
     assert_int_equal(append_sample(a, &(series_ref){ 0 }, &(struct labels){ &name, 1 }, 1, 1),
-                     APPEND_REFUSED);
+                     APPEND_STORAGE_FULL);
     append_rollback(a);
     assert_true(storage_appender(tsdb_storage(w.db), NULL, &other, &err));
     assert_ptr_equal(other, a);
@@ -171,7 +174,7 @@ static void appenders_and_ids_of_series_run_out_with_a_refusal(void **state)
     end(&w);
 }
 
-static void labels_with_the_same_hash_are_another_series(void **state)
+static void label_hash_collision_creates_separate_series(void **state)
 {
     const struct label v[] = { { STR("a"), STR("x") }, { STR("b"), STR("x") },
                                { STR("c"), STR("x") }, { STR("b"), STR("x") },
@@ -193,7 +196,7 @@ static void labels_with_the_same_hash_are_another_series(void **state)
     end(&w);
 }
 
-static void series_beyond_the_first_huge_page_have_records_of_their_own(void **state)
+static void series_beyond_first_huge_page_are_distinct(void **state)
 {
     struct world w = begin_empty();
     struct head *h = &w.db->head;
@@ -211,7 +214,7 @@ static void series_beyond_the_first_huge_page_have_records_of_their_own(void **s
     end(&w);
 }
 
-/* What it allocates. */
+/* Writes a batch and returns how much it allocated. */
 static uint64_t write_batch(struct tsdb_builder *b, int64_t n, bool with_histogram)
 {
     static int64_t t;
@@ -230,7 +233,7 @@ static uint64_t write_batch(struct tsdb_builder *b, int64_t n, bool with_histogr
     return alloc_count() - before;
 }
 
-static void a_warm_appender_allocates_nothing_and_keeps_nothing_of_a_large_batch(void **state)
+static void reused_appender_allocates_nothing_and_frees_large_buffers(void **state)
 {
     struct memfs *fs = memfs_new();
     struct err err = { 0 };
@@ -247,25 +250,25 @@ static void a_warm_appender_allocates_nothing_and_keeps_nothing_of_a_large_batch
     memfs_free(fs);
 }
 
-static void selections_are_all_forgotten_at_their_bound(void **state)
+static void select_cache_is_cleared_at_its_limit(void **state)
 {
     struct world w = begin_empty();
-    struct selections *s = &w.db->head.selections;
+    struct select_cache *s = &w.db->head.select_cache;
     struct matcher names[] = { { .name = STR("a"), .value = STR("x") },
                                { .name = STR("b"), .value = STR("x") } };
     const uint32_t slot = 0;
     (void)state;
     write_at(&w, NOW);
     for (size_t i = 0; i < 4; i++) {
-        s->ids = i == 3 ? SELECTIONS_IDS_MAX - 1 : s->ids;
-        selections_put(&w.db->head, &(struct matchers){ names + i / 2, 1 }, &slot, 1);
+        s->ids = i == 3 ? SELECT_CACHE_IDS_MAX - 1 : s->ids;
+        select_cache_put(&w.db->head, &(struct matchers){ names + i / 2, 1 }, &slot, 1);
     }
-    assert_true(s->by_text.count == 2 && s->ids == SELECTIONS_IDS_MAX);
-    for (uint64_t hash = 1; s->seen.count < SELECTIONS_SEEN_MAX; hash++)
+    assert_true(s->by_text.count == 2 && s->ids == SELECT_CACHE_IDS_MAX);
+    for (uint64_t hash = 1; s->seen.count < SELECT_CACHE_SEEN_MAX; hash++)
         map64_put(&s->seen, hash, s);
-    selections_put(&w.db->head, &(struct matchers){ names, 1 }, &slot, 1);
-    assert_true(s->by_text.count == 1 && s->ids == 1 && s->seen.count == SELECTIONS_SEEN_MAX);
-    selections_put(&w.db->head, &(struct matchers){ names, 2 }, &slot, 1);
+    select_cache_put(&w.db->head, &(struct matchers){ names, 1 }, &slot, 1);
+    assert_true(s->by_text.count == 1 && s->ids == 1 && s->seen.count == SELECT_CACHE_SEEN_MAX);
+    select_cache_put(&w.db->head, &(struct matchers){ names, 2 }, &slot, 1);
     assert_int_equal(s->seen.count, 0);
     end(&w);
 }
@@ -273,16 +276,16 @@ static void selections_are_all_forgotten_at_their_bound(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_corrupted_block_is_named_with_its_own_damage),
-        cmocka_unit_test(retention_is_counted_once_under_the_limit_that_was_passed),
-        cmocka_unit_test(a_merge_of_blocks_that_overlap_is_counted_as_vertical),
-        cmocka_unit_test(the_largest_block_is_a_tenth_of_the_retention_and_31_days_at_most),
-        cmocka_unit_test(names_of_blocks_ascend_although_the_clock_stands_or_goes_back),
-        cmocka_unit_test(appenders_and_ids_of_series_run_out_with_a_refusal),
-        cmocka_unit_test(labels_with_the_same_hash_are_another_series),
-        cmocka_unit_test(series_beyond_the_first_huge_page_have_records_of_their_own),
-        cmocka_unit_test(a_warm_appender_allocates_nothing_and_keeps_nothing_of_a_large_batch),
-        cmocka_unit_test(selections_are_all_forgotten_at_their_bound),
+        cmocka_unit_test(corrupt_block_error_names_block_and_cause),
+        cmocka_unit_test(retention_is_counted_once_for_the_exceeded_limit),
+        cmocka_unit_test(overlapping_compaction_is_counted_as_vertical),
+        cmocka_unit_test(max_block_is_tenth_of_retention_up_to_31_days),
+        cmocka_unit_test(block_ulids_ascend_when_clock_stalls_or_goes_back),
+        cmocka_unit_test(exhausted_appenders_and_series_ids_are_rejected),
+        cmocka_unit_test(label_hash_collision_creates_separate_series),
+        cmocka_unit_test(series_beyond_first_huge_page_are_distinct),
+        cmocka_unit_test(reused_appender_allocates_nothing_and_frees_large_buffers),
+        cmocka_unit_test(select_cache_is_cleared_at_its_limit),
     };
     static const char *const paths[] = { "tests/unit/tsdb/admin.scn", "tests/unit/tsdb/tools.scn",
                                          NULL };

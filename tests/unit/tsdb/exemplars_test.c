@@ -1,4 +1,5 @@
-/* The buffer of exemplars, against a list that is kept the slow way: late ones take their place, the oldest arrivals make room. */
+/* Compares the exemplar buffer with a simple reference list. Out-of-order exemplars are inserted in
+ * time order, and the earliest arrivals are evicted. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -24,7 +25,8 @@ static struct labels series_of(unsigned i)
     return (struct labels){ &names[i], 1 };
 }
 
-/* Both sorted by time: the ring's own chain, and what is left of the arrivals. */
+/* Compares the buffer's exemplars of a series with the arrivals that should remain, both sorted by
+ * time. */
 static void compare(struct exemplar_ring *r, const struct arrival *left, size_t n, unsigned series)
 {
     struct arena a;
@@ -53,7 +55,7 @@ static void compare(struct exemplar_ring *r, const struct arrival *left, size_t 
     arena_deinit(&a);
 }
 
-static void late_ones_within_the_window_are_kept_in_order_of_time(void **state)
+static void out_of_order_exemplars_in_window_are_sorted(void **state)
 {
     (void)state;
     struct exemplar_ring *r = exemplar_ring_new(PLACES);
@@ -77,7 +79,7 @@ static void late_ones_within_the_window_are_kept_in_order_of_time(void **state)
     exemplar_ring_free(r);
 }
 
-static void without_a_window_late_ones_are_refused(void **state)
+static void out_of_order_exemplars_without_window_are_rejected(void **state)
 {
     (void)state;
     struct exemplar_ring *r = exemplar_ring_new(PLACES);
@@ -89,15 +91,15 @@ static void without_a_window_late_ones_are_refused(void **state)
     assert_int_equal(exemplar_ring_check(r, series_of(0), &late, 11), APPEND_OK);
     assert_false(exemplar_ring_add(r, series_of(0), &late, 0));
     assert_true(exemplar_ring_add(r, series_of(0), &late, 11));
-    assert_false(exemplar_ring_add(r, series_of(0), &late, 11)); /* it is there */
+    assert_false(exemplar_ring_add(r, series_of(0), &late, 11)); /* It is already stored. */
     exemplar_ring_free(r);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(late_ones_within_the_window_are_kept_in_order_of_time),
-        cmocka_unit_test(without_a_window_late_ones_are_refused),
+        cmocka_unit_test(out_of_order_exemplars_in_window_are_sorted),
+        cmocka_unit_test(out_of_order_exemplars_without_window_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

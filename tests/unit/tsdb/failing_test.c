@@ -1,4 +1,5 @@
-/* tsdb: each call of the disk fails once. It is told, and nothing is lost. */
+/* Runs the scenarios in which each file system call fails once. The error must be reported and no
+ * data may be lost. */
 #include "lib/tsdb_fixture.h"
 
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tsdb/head with threads: writers and readers at once, and the log read back with helpers. Runs in the TSan tier, too. */
+/* Tests the head with concurrent writers and readers, multi-threaded replay, crashes and corrupt
+ * files. The tests also run under ThreadSanitizer. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -46,8 +47,9 @@ struct work {
     struct tsdb *db;
     unsigned number;
     _Atomic bool *done;
-    pthread_barrier_t
-        *step; /* writers keep together: what is far behind the newest sample is refused */
+
+    /* Keeps the writers in step, because samples far behind the newest one are rejected. */
+    pthread_barrier_t *step;
     uint64_t failures;
 };
 
@@ -60,7 +62,8 @@ static struct labels labels_of(struct label v[3], char text[16], unsigned writer
     return (struct labels){ v, 3 };
 }
 
-/* Every batch writes its number to all series of the writer, now and then one that was late, and churns one series. */
+/* Each batch writes its number to all series of the writer, sometimes adds an out-of-order sample,
+ * and replaces one series. */
 static void *writes(void *arg)
 {
     struct work *w = arg;
@@ -88,7 +91,8 @@ static void *writes(void *arg)
     return NULL;
 }
 
-/* The last samples of a series that ends with batch `last`, as who asks for them again and again reads them. */
+/* Checks the last samples of a series that ends with batch `last`, read as a repeated query would
+ * read them. */
 static bool ends_with(struct querier *q, const struct matchers *ms, struct columns *c, double last)
 {
     const struct select_hints hints = { .range_ms = 10 * 15000 };
@@ -106,7 +110,8 @@ static bool ends_with(struct querier *q, const struct matchers *ms, struct colum
     return ok;
 }
 
-/* All series of a writer end with the same batch, whose number is the value, and miss none before it. */
+/* Checks that all series of a writer end with the same batch and miss no earlier one. The value of
+ * a sample is its batch number. */
 static void *reads(void *arg)
 {
     struct work *w = arg;
@@ -130,7 +135,9 @@ static void *reads(void *arg)
         while (series_set_next(set, &s, &err) && s) {
             columns_reset(&c);
             w->failures += !series_read(s, INT64_MIN, INT64_MAX, &c, &err);
-            if (s->labels.v[1].value.n > 2 || c.n == 0) /* late and short-lived ones */
+
+            /* Skip out-of-order and short-lived series. */
+            if (s->labels.v[1].value.n > 2 || c.n == 0)
                 continue;
             w->failures += last >= 0 && c.v[c.n - 1] != last;
             last = c.v[c.n - 1];
@@ -163,7 +170,7 @@ static void *maintains(void *arg)
     return NULL;
 }
 
-static void readers_see_whole_batches_while_writers_and_maintenance_run(void **state)
+static void readers_see_whole_batches_during_writes_and_maintenance(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -198,7 +205,7 @@ static void readers_see_whole_batches_while_writers_and_maintenance_run(void **s
 
 /* ---- replay ---- */
 
-enum { MANY = 6000 }; /* more than two segments of slots */
+enum { MANY = 6000 }; /* This fills more than two segments of slots. */
 
 static void put_many(struct tsdb *db, int64_t t, unsigned from, unsigned step, double value)
 {
@@ -226,7 +233,7 @@ static void put_many(struct tsdb *db, int64_t t, unsigned from, unsigned step, d
     assert_true(append_commit(a, &err));
 }
 
-/* A sum over everything that changes with any sample's place or value. */
+/* Returns a checksum that depends on the position and value of every sample. */
 static uint64_t digest(struct tsdb *db, size_t *samples)
 {
     struct arena a;
@@ -257,7 +264,7 @@ static uint64_t digest(struct tsdb *db, size_t *samples)
     return sum;
 }
 
-static void log_reads_back_the_same_with_and_without_helpers(void **state)
+static void replay_gives_same_data_with_and_without_workers(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -266,7 +273,7 @@ static void log_reads_back_the_same_with_and_without_helpers(void **state)
     for (unsigned k = 0; k < 9; k++)
         put_many(db, NOW + (int64_t)k * 15000, k % 3 == 2 ? 1 : 0, k % 3 + 1, k);
     put_many(db, NOW + INT64_C(40) * 24 * 3600 * 1000, 3, 11,
-             3); /* further off than a difference of 32 bits */
+             3); /* The time difference does not fit 32 bits. */
     struct err err = { 0 };
     struct matcher v;
     struct matchers ms = { &v, 1 };
@@ -284,7 +291,7 @@ static void log_reads_back_the_same_with_and_without_helpers(void **state)
     memfs_free(m);
 }
 
-/* Chunks of every length up to several pieces are cut, kept and read. */
+/* Chunks of every length up to several buffer pieces are cut, stored and read. */
 static void noisy_chunks_survive_growth_and_restart(void **state)
 {
     (void)state;
@@ -378,8 +385,9 @@ static void log_marker(struct wal *w, uint64_t chunk_ref)
     buf_deinit(&b);
 }
 
-/* A crash took chunks_head, and chunks that are written after it get the references of those that were lost. */
-static void late_samples_outlive_the_chunks_that_their_log_names(void **state)
+/* A crash loses chunks_head, and the chunks written afterwards get the references of the lost ones.
+ */
+static void ooo_samples_survive_loss_of_marked_chunks(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -393,7 +401,9 @@ static void late_samples_outlive_the_chunks_that_their_log_names(void **state)
         log_late(&w, NOW + i * 1000);
     log_marker(&w, UINT64_C(1) << 32 | 1000);
     log_late(&w, NOW + 4000);
-    log_marker(&w, UINT64_C(1) << 32 | 8); /* where the first chunk of a new file goes */
+
+    /* This is the reference of the first chunk in a new file. */
+    log_marker(&w, UINT64_C(1) << 32 | 8);
     wal_close(&w);
     for (int i = 0; i < 3; i++) {
         db = open_small_chunks(m);
@@ -405,9 +415,9 @@ static void late_samples_outlive_the_chunks_that_their_log_names(void **state)
     memfs_free(m);
 }
 
-/* ---- edges of time ---- */
+/* ---- time boundaries ---- */
 
-static void a_late_sample_at_the_first_instant_of_a_block_is_kept(void **state)
+static void ooo_sample_at_block_start_is_kept(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -421,7 +431,7 @@ static void a_late_sample_at_the_first_instant_of_a_block_is_kept(void **state)
     memfs_free(m);
 }
 
-static void the_window_for_late_samples_includes_its_first_instant(void **state)
+static void ooo_window_includes_its_lower_bound(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -433,7 +443,7 @@ static void the_window_for_late_samples_includes_its_first_instant(void **state)
     memfs_free(m);
 }
 
-static void a_query_that_begins_at_the_last_sample_of_a_block_finds_it(void **state)
+static void query_starting_at_last_block_sample_finds_it(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -493,9 +503,9 @@ static bool has_unbegun(struct memfs *m)
 }
 
 #ifndef __SANITIZE_THREAD__ /* The test has one thread, and takes minutes under TSan. */
-/* Power goes at every change of files, with every kind of leftover: no file of chunks is there without its whole header, and
- * what was not one yet is cleaned away. */
-static void a_power_cut_leaves_no_torn_file_of_chunks(void **state)
+/* Simulates a power failure at every file operation, with every possible outcome. No chunk file may
+ * have an incomplete header, and temporary files must be removed. */
+static void power_failure_leaves_no_torn_chunk_file(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -537,7 +547,7 @@ static size_t samples_with_snapshot(struct memfs *m, bool killed)
     return n;
 }
 
-static void a_power_cut_after_a_stop_with_a_snapshot_costs_nothing(void **state)
+static void power_failure_after_snapshot_loses_nothing(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -547,11 +557,13 @@ static void a_power_cut_after_a_stop_with_a_snapshot_costs_nothing(void **state)
     memfs_free(m);
 }
 
-/* A snapshot has only the chunks that were open: without the files of the others the log has to give theirs, also at
- * the start after that, when the process was killed before it had written them again. */
-static void damaged_chunks_are_made_again_from_the_log_in_spite_of_a_snapshot(void **state)
+/* A snapshot has only the open chunks. If the chunk files are corrupt, their samples must come from
+ * the WAL. That also holds for the following startup, if the process is killed before it has
+ * written them again. */
+static void corrupt_chunks_are_restored_from_wal_despite_snapshot(void **state)
 {
-    static const size_t places[] = { 1, 4, 20 }; /* magic number, version, a chunk */
+    /* The offsets of the magic number, the version and a chunk. */
+    static const size_t places[] = { 1, 4, 20 };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(places); i++) {
         struct memfs *m = memfs_new();
@@ -569,7 +581,7 @@ static void damaged_chunks_are_made_again_from_the_log_in_spite_of_a_snapshot(vo
     }
 }
 
-static void a_snapshot_is_read_without_a_log(void **state)
+static void snapshot_is_loaded_without_wal(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -596,7 +608,7 @@ static struct tsdb *kill_and_open(struct memfs *m, struct tsdb *db)
     return db;
 }
 
-/* Every whole segment; the last one is being written. */
+/* Corrupts every finished segment. The last segment is still being written. */
 static void damage_log(struct memfs *m)
 {
     char path[32];
@@ -614,13 +626,13 @@ static void damage_log(struct memfs *m)
     buf_deinit(&next);
 }
 
-/* Segments go bad on the disk while the server runs: memory has it all, and the next checkpoint takes it from there. */
-static void a_damaged_log_costs_nothing_that_memory_has(void **state)
+/* Segments are corrupted while the server runs. The next checkpoint is written from memory. */
+static void corrupt_wal_loses_nothing_that_is_in_memory(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
     struct tsdb *db = open_db(m, 0);
-    for (int i = 0; i < 32; i++) { /* a checkpoint at 19 and at 27 */
+    for (int i = 0; i < 32; i++) { /* Checkpoints are written at 19 and at 27. */
         put_one(db, NOW + i * BLOCK / 4);
         if (i == 14)
             damage_log(m);
@@ -633,8 +645,8 @@ static void a_damaged_log_costs_nothing_that_memory_has(void **state)
     memfs_free(m);
 }
 
-/* Whoever needs room removes files of the log; one of them is being written. */
-static void a_log_that_somebody_removed_is_written_again(void **state)
+/* WAL segments are deleted externally, including the one that is being written. */
+static void deleted_wal_is_rewritten(void **state)
 {
     static const char *const removed[] = { "d/wal/00000000", "d/wal/00000001", "d/wal/00000002",
                                            "d/wal/00000003", "" };
@@ -661,8 +673,9 @@ static void a_log_that_somebody_removed_is_written_again(void **state)
     }
 }
 
-/* "rm -rf data" while it runs: what is full is in files that have no name any more, the rest in memory. */
-static void log_and_chunks_that_somebody_removed_are_written_again(void **state)
+/* The data directory is deleted while the server runs. Full chunks are still readable from the
+ * unlinked files, and the rest is in memory. */
+static void deleted_wal_and_chunks_are_rewritten(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -681,8 +694,8 @@ static void log_and_chunks_that_somebody_removed_are_written_again(void **state)
     memfs_free(m);
 }
 
-/* The log still has what a block had that is deleted and cleaned away. */
-static void what_was_deleted_and_cleaned_does_not_come_back(void **state)
+/* The WAL still has the samples of a block that is emptied by deletion and cleaning. */
+static void deleted_and_cleaned_samples_stay_deleted(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -705,7 +718,7 @@ static void what_was_deleted_and_cleaned_does_not_come_back(void **state)
     memfs_free(m);
 }
 
-static void a_stop_leaves_no_damaged_log_behind(void **state)
+static void shutdown_repairs_corrupt_wal(void **state)
 {
     (void)state;
     enum { WHOLE, CHANGED, SHORTENED, REMOVED, WAYS };
@@ -726,7 +739,7 @@ static void a_stop_leaves_no_damaged_log_behind(void **state)
         else if (way != WHOLE)
             memfs_put(m, path, buf_view(&file));
         if (way == CHANGED)
-            put_one(db, NOW + 2); /* the file has its length again */
+            put_one(db, NOW + 2); /* This restores the length of the file. */
         tsdb_close(db);
         assert_int_equal(fs_exists(memfs_fs(m), STR("d/wal/checkpoint.00000000")), way != WHOLE);
         db = open_db(m, 0);
@@ -754,8 +767,9 @@ static void harm(struct memfs *m, const char *path, enum harm how)
     buf_deinit(&file);
 }
 
-/* The segment is being written, or was when it was damaged. Of the late samples most are in chunks, which go as well. */
-static void a_kill_after_a_look_at_either_log_loses_nothing(void **state)
+/* The corrupt segment is the current one, or was when it was corrupted. Most out-of-order samples
+ * are in chunk files, which are removed too. */
+static void crash_after_wal_or_wbl_check_loses_nothing(void **state)
 {
     (void)state;
     for (int way = 0; way < HARMS * 4; way++) {
@@ -782,7 +796,7 @@ static void a_kill_after_a_look_at_either_log_loses_nothing(void **state)
     }
 }
 
-static void a_damaged_checkpoint_is_written_again_when_there_is_room(void **state)
+static void corrupt_checkpoint_is_rewritten_when_disk_has_space(void **state)
 {
     (void)state;
     static const char *const files[] = { "d/wal/checkpoint.00000000/00000000", "d/wal/00000001" };
@@ -808,7 +822,7 @@ static void a_damaged_checkpoint_is_written_again_when_there_is_room(void **stat
     }
 }
 
-static void a_log_from_memory_has_exemplars_and_integer_histograms(void **state)
+static void rewritten_wal_has_exemplars_and_int_histograms(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -848,11 +862,12 @@ static void *maintains_once(void *arg)
     return NULL;
 }
 
-/* A commit is in the segment that goes, and held up before it reaches the series that is written again first. */
-static void a_log_from_memory_has_the_commit_that_was_under_way(void **state)
+/* A commit is in the segment that is removed, but is blocked before it reaches the series that is
+ * rewritten first. */
+static void rewritten_wal_includes_concurrent_commit(void **state)
 {
     (void)state;
-    enum { COUNT = 40 }; /* two stripes */
+    enum { COUNT = 40 }; /* The series span two stripes. */
     struct memfs *m = memfs_new();
     struct err err = { 0 };
     struct appender *a;
@@ -869,16 +884,18 @@ static void a_log_from_memory_has_the_commit_that_was_under_way(void **state)
         assert_true(round || append_commit(a, &err));
     }
     harm(m, "d/wal/00000000", HARM_REMOVE);
-    struct lock *stripe = &head_stripe(&db->head, head_at(&db->head, COUNT - 1))->lock;
+    struct mutex *stripe = &head_stripe(&db->head, head_at(&db->head, COUNT - 1))->lock;
     const uint64_t before = tsdb_tail_end(db).offset;
-    lock_take(stripe);
+    mutex_lock(stripe);
     assert_int_equal(pthread_create(&committer, NULL, commits, a), 0);
     while (tsdb_tail_end(db).offset == before)
         usleep(1000);
     assert_int_equal(pthread_create(&maintainer, NULL, maintains_once, db), 0);
-    usleep(
-        100000); /* for a maintenance that does not wait to get ahead; one that waits passes however long this takes */
-    lock_give(stripe);
+
+    /* This lets a maintenance run that does not wait get ahead. A correct one passes however long
+     * the delay is. */
+    usleep(100000);
+    mutex_unlock(stripe);
     pthread_join(committer, NULL);
     pthread_join(maintainer, NULL);
     db = kill_and_open(m, db);
@@ -887,8 +904,8 @@ static void a_log_from_memory_has_the_commit_that_was_under_way(void **state)
     memfs_free(m);
 }
 
-/* Each start begins a file. The log is whole, but a start believes the chunks. */
-static void a_file_of_chunks_that_lost_some_hides_nothing_of_the_log(void **state)
+/* Each startup begins a new chunk file. The WAL is intact, but replay trusts the chunk files. */
+static void incomplete_chunk_file_hides_no_wal_samples(void **state)
 {
     (void)state;
     static const char *const files[] = { "d/chunks_head/000001", "d/chunks_head/000002" };
@@ -907,7 +924,7 @@ static void a_file_of_chunks_that_lost_some_hides_nothing_of_the_log(void **stat
             harm(m, files[way], HARM_REMOVE);
         } else {
             assert_true(memfs_get(m, str_c(files[0]), &file));
-            memset(file.p + 8, 0, 32); /* looks like the end of the file */
+            memset(file.p + 8, 0, 32); /* Zeros look like the end of the file. */
             memfs_put(m, str_c(files[0]), buf_view(&file));
         }
         tsdb_maintain(db, NOW, NULL);
@@ -919,7 +936,7 @@ static void a_file_of_chunks_that_lost_some_hides_nothing_of_the_log(void **stat
     }
 }
 
-static void a_stale_histogram_may_come_twice(void **state)
+static void duplicate_stale_histogram_is_accepted(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -939,7 +956,7 @@ static void a_stale_histogram_may_come_twice(void **state)
     memfs_free(m);
 }
 
-static void a_first_sample_at_the_beginning_of_time_does_not_stop_compaction(void **state)
+static void first_sample_at_minimum_time_does_not_stop_compaction(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -962,7 +979,7 @@ static void a_first_sample_at_the_beginning_of_time_does_not_stop_compaction(voi
     memfs_free(m);
 }
 
-/* How many series, label names and metric names there are from mint on. */
+/* Checks the number of series, label names and metric names from mint onward. */
 static void lists_from(struct tsdb *db, int64_t mint, size_t series, size_t names)
 {
     struct arena a;
@@ -987,7 +1004,7 @@ static void lists_from(struct tsdb *db, int64_t mint, size_t series, size_t name
     arena_deinit(&a);
 }
 
-static void what_has_ended_before_a_range_is_not_listed(void **state)
+static void series_ending_before_range_are_not_listed(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -1010,7 +1027,7 @@ static void what_has_ended_before_a_range_is_not_listed(void **state)
     memfs_free(m);
 }
 
-static void values_in_a_block_are_those_of_the_series_that_match(void **state)
+static void block_label_values_come_from_matching_series(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -1044,33 +1061,33 @@ int main(void)
     if (null >= 0)
         log_set_fd(null);
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_first_sample_at_the_beginning_of_time_does_not_stop_compaction),
-        cmocka_unit_test(readers_see_whole_batches_while_writers_and_maintenance_run),
-        cmocka_unit_test(log_reads_back_the_same_with_and_without_helpers),
+        cmocka_unit_test(first_sample_at_minimum_time_does_not_stop_compaction),
+        cmocka_unit_test(readers_see_whole_batches_during_writes_and_maintenance),
+        cmocka_unit_test(replay_gives_same_data_with_and_without_workers),
         cmocka_unit_test(noisy_chunks_survive_growth_and_restart),
-        cmocka_unit_test(a_late_sample_at_the_first_instant_of_a_block_is_kept),
-        cmocka_unit_test(the_window_for_late_samples_includes_its_first_instant),
-        cmocka_unit_test(a_query_that_begins_at_the_last_sample_of_a_block_finds_it),
-        cmocka_unit_test(late_samples_outlive_the_chunks_that_their_log_names),
+        cmocka_unit_test(ooo_sample_at_block_start_is_kept),
+        cmocka_unit_test(ooo_window_includes_its_lower_bound),
+        cmocka_unit_test(query_starting_at_last_block_sample_finds_it),
+        cmocka_unit_test(ooo_samples_survive_loss_of_marked_chunks),
 #ifndef __SANITIZE_THREAD__
-        cmocka_unit_test(a_power_cut_leaves_no_torn_file_of_chunks),
+        cmocka_unit_test(power_failure_leaves_no_torn_chunk_file),
 #endif
-        cmocka_unit_test(a_power_cut_after_a_stop_with_a_snapshot_costs_nothing),
-        cmocka_unit_test(a_damaged_log_costs_nothing_that_memory_has),
-        cmocka_unit_test(a_log_that_somebody_removed_is_written_again),
-        cmocka_unit_test(log_and_chunks_that_somebody_removed_are_written_again),
-        cmocka_unit_test(damaged_chunks_are_made_again_from_the_log_in_spite_of_a_snapshot),
-        cmocka_unit_test(a_snapshot_is_read_without_a_log),
-        cmocka_unit_test(what_was_deleted_and_cleaned_does_not_come_back),
-        cmocka_unit_test(a_stop_leaves_no_damaged_log_behind),
-        cmocka_unit_test(a_kill_after_a_look_at_either_log_loses_nothing),
-        cmocka_unit_test(a_damaged_checkpoint_is_written_again_when_there_is_room),
-        cmocka_unit_test(a_log_from_memory_has_exemplars_and_integer_histograms),
-        cmocka_unit_test(a_log_from_memory_has_the_commit_that_was_under_way),
-        cmocka_unit_test(a_file_of_chunks_that_lost_some_hides_nothing_of_the_log),
-        cmocka_unit_test(a_stale_histogram_may_come_twice),
-        cmocka_unit_test(what_has_ended_before_a_range_is_not_listed),
-        cmocka_unit_test(values_in_a_block_are_those_of_the_series_that_match),
+        cmocka_unit_test(power_failure_after_snapshot_loses_nothing),
+        cmocka_unit_test(corrupt_wal_loses_nothing_that_is_in_memory),
+        cmocka_unit_test(deleted_wal_is_rewritten),
+        cmocka_unit_test(deleted_wal_and_chunks_are_rewritten),
+        cmocka_unit_test(corrupt_chunks_are_restored_from_wal_despite_snapshot),
+        cmocka_unit_test(snapshot_is_loaded_without_wal),
+        cmocka_unit_test(deleted_and_cleaned_samples_stay_deleted),
+        cmocka_unit_test(shutdown_repairs_corrupt_wal),
+        cmocka_unit_test(crash_after_wal_or_wbl_check_loses_nothing),
+        cmocka_unit_test(corrupt_checkpoint_is_rewritten_when_disk_has_space),
+        cmocka_unit_test(rewritten_wal_has_exemplars_and_int_histograms),
+        cmocka_unit_test(rewritten_wal_includes_concurrent_commit),
+        cmocka_unit_test(incomplete_chunk_file_hides_no_wal_samples),
+        cmocka_unit_test(duplicate_stale_histogram_is_accepted),
+        cmocka_unit_test(series_ending_before_range_are_not_listed),
+        cmocka_unit_test(block_label_values_come_from_matching_series),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

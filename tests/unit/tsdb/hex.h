@@ -1,10 +1,10 @@
-/* Bytes as they are written down in a test. */
+/* Parses hexadecimal test data. */
 #ifndef TOCSIN_TESTS_UNIT_TSDB_HEX_H
 #define TOCSIN_TESTS_UNIT_TSDB_HEX_H
 
 #include "base/buf.h"
 
-/* Appends them; blanks do not count. */
+/* Appends the decoded bytes to b. Spaces are ignored. */
 static inline struct str buf_unhex(struct buf *b, const char *hex)
 {
     for (; *hex; hex += *hex == ' ' ? 1 : 2)

@@ -1,4 +1,4 @@
-/* tsdb/head/isolation: who sees which commit and who is still there, against lists that are kept the slow way. */
+/* Compares commit visibility and epochs in tsdb/head/isolation with a simple reference model. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +18,7 @@ struct user {
     bool open;
     uint64_t epoch;
     int64_t mint;
-    bool sees[STEPS]; /* readers: by the order of commits */
+    bool sees[STEPS]; /* For readers; indexed in commit order. */
 };
 
 struct model {
@@ -60,7 +60,7 @@ static void turn_commit(struct model *m, size_t back)
     m->n++;
 }
 
-/* A commit is needed from the first on that somebody does not see. */
+/* Every commit from the first one that some reader cannot see must be reported as needed. */
 static void check_commits(struct model *m)
 {
     bool needed = false;
@@ -93,7 +93,7 @@ static void check_users(struct model *m, uint64_t epoch, int64_t mint)
     assert_int_equal(isolation_appenders_count(&m->iso), appenders);
 }
 
-static void a_reader_sees_what_had_ended_when_it_began_also_where_numbers_wrap(void **state)
+static void reader_sees_completed_commits_across_wraparound(void **state)
 {
     static struct model m;
     struct rng r;
@@ -125,7 +125,7 @@ static void a_reader_sees_what_had_ended_when_it_began_also_where_numbers_wrap(v
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_reader_sees_what_had_ended_when_it_began_also_where_numbers_wrap),
+        cmocka_unit_test(reader_sees_completed_commits_across_wraparound),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* tsdb: from the head to blocks, and what leaves the head then. */
+/* Runs the scenarios for compaction and for garbage collection of the head. */
 #include "lib/tsdb_fixture.h"
 
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tsdb/head/mapper: the files of chunks_head, what is refused of them, and chunks that wait for the disk. */
+/* Tests the files in chunks_head: their format, the detection of corruption, and the buffering of
+ * chunks while writes fail. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -16,7 +17,7 @@
 
 #define HEADER "0130bc91 01 000000 "
 #define PLACE  "0000000000000007 000000000000000a 0000000000000014 "
-#define CHUNK  PLACE "81 03 000278" /* and its checksum */
+#define CHUNK  PLACE "81 03 000278" /* The checksum follows. */
 #define ZEROS  "0000000000000000 0000000000000000 0000000000000000 "
 
 enum { CHUNK_BYTES = 33 };
@@ -64,7 +65,7 @@ static uint64_t at(uint32_t file, uint32_t offset)
     return (uint64_t)file << 32 | offset;
 }
 
-/* Two samples, it says, and then as many x as make it n bytes long. */
+/* Writes a chunk of n bytes: a header that claims two samples, padded with the letter x. */
 static uint64_t put(size_t n)
 {
     buf_reset(&text);
@@ -95,7 +96,7 @@ static void assert_unreadable(uint64_t ref, const char *why)
     assert_string_equal(err.text, why);
 }
 
-/* Names and sizes. */
+/* Checks the names and sizes of the files. */
 static void assert_files(const char *wanted)
 {
     struct fs *fs = memfs_fs(disk);
@@ -112,7 +113,8 @@ static void assert_files(const char *wanted)
     buf_deinit(&names);
 }
 
-/* A # stands for the checksum of what came since the header, or since the last one. */
+/* Creates a file from hex. A # stands for the checksum of the bytes since the header or the
+ * previous checksum. */
 static void give_file(const char *path, const char *hex)
 {
     struct buf b = { 0 };
@@ -135,7 +137,7 @@ static void note(void *arg, const struct mapped_chunk *c)
                (unsigned long long)c->ref, c->encoding, c->out_of_order ? ", late" : "");
 }
 
-static void a_file_is_its_header_and_chunks_with_their_checksums(void **state)
+static void file_has_header_and_checksummed_chunks(void **state)
 {
     (void)state;
     assert_true(start(false));
@@ -152,7 +154,7 @@ static void a_file_is_its_header_and_chunks_with_their_checksums(void **state)
     assert_true(str_eq(buf_view(&text), buf_view(&scratch)));
 }
 
-static void a_walk_ends_at_zeros_and_names_what_is_damaged(void **state)
+static void walk_stops_at_zeros_and_reports_corruption(void **state)
 {
     static const char *const cases[][3] = {
         { HEADER, "", "" },
@@ -194,7 +196,7 @@ static void a_walk_ends_at_zeros_and_names_what_is_damaged(void **state)
     assert_non_null(strstr(err.text, "c/000002: checksum mismatch expected:1, actual:"));
 }
 
-static void a_start_removes_what_was_only_begun_and_refuses_what_is_torn(void **state)
+static void open_removes_temporary_files_and_rejects_torn_ones(void **state)
 {
     static const struct {
         const char *name, *hex, *files, *error, *read_only_error;
@@ -230,7 +232,7 @@ static void a_start_removes_what_was_only_begun_and_refuses_what_is_torn(void **
     }
 }
 
-static void a_chunk_is_read_from_the_buffer_from_the_open_file_and_from_a_mapping(void **state)
+static void chunk_is_read_from_buffer_open_file_and_mapping(void **state)
 {
     static const size_t sizes[] = { 3, 992, 993, 994, 5000, 4 };
     uint64_t refs[ARRAY_LEN(sizes)];
@@ -246,11 +248,11 @@ static void a_chunk_is_read_from_the_buffer_from_the_open_file_and_from_a_mappin
         assert_unreadable(at(1, 7), "head chunk file index 1 does not exist on disk");
         assert_unreadable(at(3, 8), "head chunk file index 3 does not exist on disk");
         assert_unreadable(end, stage < 2 ? "head chunk reference past the end of file 1"
-                                         : "head chunk at 8178 of file 1 is damaged");
+                                         : "head chunk at 8178 of file 1 is corrupt");
         assert_unreadable(end - 25, stage < 2 ? "head chunk ends inside its header"
-                                              : "head chunk at 8153 of file 1 is damaged");
+                                              : "head chunk at 8153 of file 1 is corrupt");
         assert_unreadable(at(1, 9), stage < 2 ? "head chunk: checksum mismatch"
-                                              : "head chunk at 9 of file 1 is damaged");
+                                              : "head chunk at 9 of file 1 is corrupt");
         assert_true(stage == 0 ? mapper_flush(&m, &err) : start(false));
         assert_int_equal(mapper_pending_bytes(&m), 0);
     }
@@ -263,12 +265,12 @@ static bool no_mapping(struct fs *fs, struct fs_file *f, struct fs_map *map, str
     return err_set(why, ERR_IO, "no mapping");
 }
 
-static void a_chunk_that_claims_more_than_its_file_has_is_refused(void **state)
+static void chunk_longer_than_its_file_is_rejected(void **state)
 {
     (void)state;
     give_file("c/000001", HEADER CHUNK "#" PLACE "01 80808040" PLACE "01 81808040" CHUNK "000000");
     assert_true(start(false));
-    assert_unreadable(at(1, 99), "head chunk at 99 of file 1 is damaged");
+    assert_unreadable(at(1, 99), "head chunk at 99 of file 1 is corrupt");
     assert_true(start(false));
     memfs_fs(disk)->map = no_mapping;
     assert_chunk(at(1, 8), 3);
@@ -278,7 +280,7 @@ static void a_chunk_that_claims_more_than_its_file_has_is_refused(void **state)
     assert_unreadable(at(1, 8), "memfs read: input/output error");
 }
 
-static void a_file_is_synced_before_the_next_is_begun(void **state)
+static void file_is_synced_before_next_is_created(void **state)
 {
     (void)state;
     assert_true(start(false));
@@ -321,7 +323,7 @@ static void the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk
     assert_int_equal(put(3), at(2, 8));
 }
 
-static void a_file_that_cannot_be_begun_leaves_nothing_and_its_chunks_wait(void **state)
+static void failed_file_creation_cleans_up_and_buffers_chunks(void **state)
 {
     static const struct memfs_faults faults[] = { { .fail_write_at = 1, .fail_writes = 2 },
                                                   { .fail_sync_at = 1 } };
@@ -340,7 +342,7 @@ static void a_file_that_cannot_be_begun_leaves_nothing_and_its_chunks_wait(void 
     }
 }
 
-static void where_the_next_file_cannot_be_begun_the_open_one_goes_on(void **state)
+static void failed_rotation_keeps_using_open_file(void **state)
 {
     static const struct memfs_faults faults[] = {
         { .fail_sync_at = 1 }, { .fail_sync_at = 2 }, { .fail_write_at = 2 }, { .fail_write_at = 1 }
@@ -381,7 +383,7 @@ static void dropped_files_are_read_until_they_are_freed_and_their_numbers_are_no
     assert_chunk(at(4, 8), 3);
 }
 
-static void files_are_removed_from_the_last_on_and_never_by_who_only_reads(void **state)
+static void files_are_removed_newest_first_unless_read_only(void **state)
 {
     (void)state;
     for (int i = 1; i <= 4; i++)
@@ -400,7 +402,7 @@ static void files_are_removed_from_the_last_on_and_never_by_who_only_reads(void 
     assert_files("000001:8 000002:8");
 }
 
-static void a_file_that_was_removed_or_cut_is_marked_once_as_damaged(void **state)
+static void removed_or_truncated_file_is_marked_corrupt_once(void **state)
 {
     (void)state;
     for (int i = 1; i <= 3; i++)
@@ -426,31 +428,28 @@ static void a_file_that_was_removed_or_cut_is_marked_once_as_damaged(void **stat
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_file_is_its_header_and_chunks_with_their_checksums, setup,
+        cmocka_unit_test_setup_teardown(file_has_header_and_checksummed_chunks, setup, teardown),
+        cmocka_unit_test_setup_teardown(walk_stops_at_zeros_and_reports_corruption, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(a_walk_ends_at_zeros_and_names_what_is_damaged, setup,
+        cmocka_unit_test_setup_teardown(open_removes_temporary_files_and_rejects_torn_ones, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(
-            a_start_removes_what_was_only_begun_and_refuses_what_is_torn, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            a_chunk_is_read_from_the_buffer_from_the_open_file_and_from_a_mapping, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_chunk_that_claims_more_than_its_file_has_is_refused,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_is_synced_before_the_next_is_begun, setup, teardown),
+        cmocka_unit_test_setup_teardown(chunk_is_read_from_buffer_open_file_and_mapping, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(chunk_longer_than_its_file_is_rejected, setup, teardown),
+        cmocka_unit_test_setup_teardown(file_is_synced_before_next_is_created, setup, teardown),
         cmocka_unit_test_setup_teardown(
             the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk_while_that_fails,
             setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            a_file_that_cannot_be_begun_leaves_nothing_and_its_chunks_wait, setup, teardown),
-        cmocka_unit_test_setup_teardown(where_the_next_file_cannot_be_begun_the_open_one_goes_on,
-                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(failed_file_creation_cleans_up_and_buffers_chunks, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(failed_rotation_keeps_using_open_file, setup, teardown),
         cmocka_unit_test_setup_teardown(
             dropped_files_are_read_until_they_are_freed_and_their_numbers_are_not_used_meanwhile,
             setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            files_are_removed_from_the_last_on_and_never_by_who_only_reads, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_was_removed_or_cut_is_marked_once_as_damaged,
-                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(files_are_removed_newest_first_unless_read_only, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(removed_or_truncated_file_is_marked_corrupt_once, setup,
+                                        teardown),
     };
     log_set_fd(-1);
     return cmocka_run_group_tests(tests, NULL, NULL);

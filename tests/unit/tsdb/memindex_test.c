@@ -1,4 +1,5 @@
-/* tsdb/head/memindex: series come and go by the thousand; all is found that is there, and memory follows. */
+/* Tests the in-memory index with thousands of added and removed series. Lookups must find all
+ * remaining series, and unused memory must be freed. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -76,7 +77,7 @@ static void check_table(void)
     assert_int_equal(ix.all.n, live);
 }
 
-static void a_hash_leads_to_its_series_whatever_collided_with_them(void **state)
+static void hash_lookup_finds_series_despite_collisions(void **state)
 {
     struct rng r;
     (void)state;
@@ -107,7 +108,7 @@ static void the_table_doubles_when_three_quarters_are_used(void **state)
     check_table();
 }
 
-static void a_page_of_ids_goes_with_its_last_series_unless_it_is_being_filled(void **state)
+static void id_page_is_freed_when_empty_unless_current(void **state)
 {
     (void)state;
     ix.next_id = 4094;
@@ -124,7 +125,7 @@ static void a_page_of_ids_goes_with_its_last_series_unless_it_is_being_filled(vo
     assert_null(ix.pages[1]);
 }
 
-static void a_list_doubles_then_grows_by_a_quarter_and_shrinks_when_three_are_empty(void **state)
+static void postings_list_grows_and_shrinks_at_thresholds(void **state)
 {
     static const uint32_t grown[] = { 4, 8, 16, 20, 25, 31, 38, 47, 58, 72, 90, 112 };
     static const uint32_t shrunk[][2] = { { 28, 112 }, { 27, 33 }, { 3, 33 }, { 2, 0 }, { 1, 0 } };
@@ -158,7 +159,7 @@ static void assert_values(const char *name, const char *wanted)
     buf_deinit(&b);
 }
 
-static void values_and_names_go_with_their_last_series_sorted_or_not(void **state)
+static void values_and_names_are_freed_with_last_series(void **state)
 {
     static const char *const pairs[][2] = {
         { "n", "d" }, { "n", "b" }, { "n", "f" }, { "x", "d" },
@@ -187,7 +188,7 @@ static void values_and_names_go_with_their_last_series_sorted_or_not(void **stat
     assert_int_equal(symtab_count(ix.symbols), symbols - 4);
 }
 
-static void the_pairs_of_the_series_before_are_a_short_cut_only_while_they_are_there(void **state)
+static void recent_pair_cache_is_used_only_while_valid(void **state)
 {
     struct label v[LABELS];
     (void)state;
@@ -211,7 +212,7 @@ static void the_pairs_of_the_series_before_are_a_short_cut_only_while_they_are_t
     assert_int_equal(symtab_count(ix.symbols), 0);
     add_pair(0, 0, "a", "value");
 
-    /* Interned in one order and added in another. */
+    /* The pairs are interned in one order and added in the other. */
     struct sym_pair first, second;
     memindex_intern(&ix, (struct labels){ &(struct label){ STR("b"), STR("value") }, 1 }, &first);
     memindex_intern(&ix, (struct labels){ &(struct label){ STR("a"), STR("other") }, 1 }, &second);
@@ -257,7 +258,7 @@ static void a_prefix_selects_a_range_of_the_values(void **state)
     arena_deinit(&a);
 }
 
-static void each_name_and_value_counts_for_the_hash(void **state)
+static void label_hash_depends_on_every_name_and_value(void **state)
 {
     const struct label v[] = { { STR("a"), STR("b") },
                                { STR("a"), STR("c") },
@@ -278,22 +279,21 @@ static void each_name_and_value_counts_for_the_hash(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_hash_leads_to_its_series_whatever_collided_with_them,
-                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(hash_lookup_finds_series_despite_collisions, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(the_table_doubles_when_three_quarters_are_used, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(
-            a_page_of_ids_goes_with_its_last_series_unless_it_is_being_filled, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            a_list_doubles_then_grows_by_a_quarter_and_shrinks_when_three_are_empty, setup,
-            teardown),
-        cmocka_unit_test_setup_teardown(values_and_names_go_with_their_last_series_sorted_or_not,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            the_pairs_of_the_series_before_are_a_short_cut_only_while_they_are_there, setup,
-            teardown),
+        cmocka_unit_test_setup_teardown(id_page_is_freed_when_empty_unless_current, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(postings_list_grows_and_shrinks_at_thresholds, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(values_and_names_are_freed_with_last_series, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(recent_pair_cache_is_used_only_while_valid, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(a_prefix_selects_a_range_of_the_values, setup, teardown),
-        cmocka_unit_test_setup_teardown(each_name_and_value_counts_for_the_hash, setup, teardown),
+        cmocka_unit_test_setup_teardown(label_hash_depends_on_every_name_and_value, setup,
+                                        teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* The library is the judge: of what a block stands for, and of how short it could be. */
+/* Tests the direct Snappy encoder for sample records. The Snappy library is the reference, both for
+ * the decoded contents and for the achievable size. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,7 +12,7 @@
 
 static struct record_sample samples[PACKED_SAMPLES_MAX];
 
-/* Returns its length, in hundredths of the library's. */
+/* Checks the encoding of n samples, and returns its size as a percentage of the library's. */
 static size_t check(size_t n)
 {
     struct buf plain = { 0 }, packed = { 0 }, back = { 0 };
@@ -44,7 +45,7 @@ static uint64_t some_bits(struct rng *r)
     return v << rng_u64(r) % 64;
 }
 
-static void any_samples_come_back(void **state)
+static void arbitrary_samples_round_trip(void **state)
 {
     struct rng r;
     (void)state;
@@ -63,7 +64,7 @@ static void any_samples_come_back(void **state)
     }
 }
 
-static void a_scrape_is_about_as_short_as_the_library_makes_it(void **state)
+static void scrape_compresses_about_as_well_as_library(void **state)
 {
     struct rng r;
     (void)state;
@@ -82,11 +83,13 @@ static void a_scrape_is_about_as_short_as_the_library_makes_it(void **state)
     assert_in_range(check(5000), 50, 110);
 }
 
-static void a_repeat_is_a_copy_from_four_bytes_on(void **state)
+static void repeats_of_four_bytes_or_more_become_copies(void **state)
 {
     static const struct {
         size_t n;
-        uint64_t step, values[4]; /* of references; they come by turns */
+
+        /* The step between references, and values that are used in rotation. */
+        uint64_t step, values[4];
         size_t bytes;
     } cases[] = {
         { 1, 1, { 0x1111111111111111 }, 29 },
@@ -121,9 +124,9 @@ static void a_repeat_is_a_copy_from_four_bytes_on(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(any_samples_come_back),
-        cmocka_unit_test(a_scrape_is_about_as_short_as_the_library_makes_it),
-        cmocka_unit_test(a_repeat_is_a_copy_from_four_bytes_on),
+        cmocka_unit_test(arbitrary_samples_round_trip),
+        cmocka_unit_test(scrape_compresses_about_as_well_as_library),
+        cmocka_unit_test(repeats_of_four_bytes_or_more_become_copies),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
-/* Which blocks are merged and which go. Blocks are written "mint-maxt" and marks: f failed, s of stale series, d deletable, t all of it
- * has tombstones. */
+/* Tests which blocks are chosen for compaction and deletion. A block is written as "mint-maxt"
+ * followed by flags: f (compaction failed), s (stale series), d (deletable), t (all series have
+ * tombstones). */
 #include "tsdb/plan_int.h"
 
 #include "base/mem.h"
@@ -29,20 +30,19 @@ static void read_blocks(struct blocks *b, const char *text)
         m->from_stale_series = *at == 's';
         m->from_selected_series = *at == 'x';
         m->deletable = *at == 'd';
-        m->stats.series = *at == 'u' ? 19
-                          : *at == 'v'
-                              ? 18
-                              : 5; /* of these two a twentieth has a tombstone, and a little more */
+
+        /* With the flag u, a twentieth of the series have tombstones; with v, slightly more. */
+        m->stats.series = *at == 'u' ? 19 : *at == 'v' ? 18 : 5;
         m->stats.tombstones = *at == 't' ? 5 : *at == 'u' || *at == 'v';
         b->v[b->n] = m;
     }
 }
 
-static void overlaps_go_first_then_full_windows_then_tombstones(void **state)
+static void plan_prefers_overlaps_then_full_ranges_then_tombstones(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
-        { "0-10 10-20 20-30", "" }, /* the newest may get neighbours */
+        { "0-10 10-20 20-30", "" }, /* The newest block may still get neighbors. */
         { "0-10 10-20 20-30 30-40", "012" },
         { "0-10 20-30 30-40", "01" },
         { "0-10 10-20 30-40 40-50", "01" },
@@ -95,7 +95,7 @@ static void overlaps_go_first_then_full_windows_then_tombstones(void **state)
     }
 }
 
-static void the_oldest_go_past_either_limit_and_the_head_counts(void **state)
+static void retention_deletes_oldest_and_counts_head_size(void **state)
 {
     (void)state;
     static const uint64_t sizes[] = { 1, 100, 100, 100 };
@@ -131,8 +131,8 @@ static void the_oldest_go_past_either_limit_and_the_head_counts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(overlaps_go_first_then_full_windows_then_tombstones),
-        cmocka_unit_test(the_oldest_go_past_either_limit_and_the_head_counts),
+        cmocka_unit_test(plan_prefers_overlaps_then_full_ranges_then_tombstones),
+        cmocka_unit_test(retention_deletes_oldest_and_counts_head_size),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

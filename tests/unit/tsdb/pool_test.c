@@ -1,4 +1,5 @@
-/* tsdb/head/pool and the pieces that are made of it: what is lent does not overlap, and what comes back is lent again. */
+/* Tests the pool allocator and the chunk buffer that uses it. Allocated blocks must not overlap,
+ * and freed blocks must be reused. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,7 +12,7 @@
 
 #define SLAB_BYTES (64u << 10)
 
-static void a_block_is_of_the_smallest_class_that_holds_it(void **state)
+static void block_comes_from_smallest_fitting_class(void **state)
 {
     static const size_t classes[] = { 16,  32,  48,  64,  80,  96,  112, 128,  160,  192,  224, 256,
                                       320, 384, 448, 512, 640, 768, 896, 1024, 1152, 1536, 1537 };
@@ -20,26 +21,26 @@ static void a_block_is_of_the_smallest_class_that_holds_it(void **state)
     (void)state;
     memset(&p, 0xa5, sizeof p);
     pool_init(&p);
-    pool_give(&p, NULL, 16);
+    pool_free(&p, NULL, 16);
     for (size_t size = 0, k = 0; size <= POOL_BLOCK_MAX + 1; size++) {
         k += size > classes[k];
-        void *first = pool_take(&p, size, &got), *second = pool_take(&p, size, &got);
+        void *first = pool_alloc(&p, size, &got), *second = pool_alloc(&p, size, &got);
         assert_int_equal(got, classes[k]);
         memset(second, 1, got);
-        pool_give(&p, first, got);
-        pool_give(&p, second, got);
+        pool_free(&p, first, got);
+        pool_free(&p, second, got);
         if (size <= POOL_BLOCK_MAX) {
-            assert_ptr_equal(pool_take(&p, size, &got), second);
-            assert_ptr_equal(pool_take(&p, size, &got), first);
-            pool_give(&p, first, got);
-            pool_give(&p, second, got);
+            assert_ptr_equal(pool_alloc(&p, size, &got), second);
+            assert_ptr_equal(pool_alloc(&p, size, &got), first);
+            pool_free(&p, first, got);
+            pool_free(&p, second, got);
         }
     }
     assert_int_equal(p.slabs_count, POOL_CLASSES);
     pool_deinit(&p);
 }
 
-static void slabs_are_used_to_their_end_and_come_from_huge_pages_after_4_mib(void **state)
+static void slabs_are_used_fully_and_become_huge_after_4_mib(void **state)
 {
     enum {
         PER_SLAB = SLAB_BYTES / 1024,
@@ -53,7 +54,7 @@ static void slabs_are_used_to_their_end_and_come_from_huge_pages_after_4_mib(voi
     (void)state;
     pool_init(&p);
     for (size_t i = 0; i < ALL; i++) {
-        blocks[i] = pool_take(&p, 1024, &got);
+        blocks[i] = pool_alloc(&p, 1024, &got);
         blocks[i][0] = blocks[i][1024 / sizeof(size_t) - 1] = i;
         assert_int_equal((uintptr_t)blocks[i] % POOL_LINE, 0);
         assert_int_equal(p.slabs_count, i < SMALL ? i / PER_SLAB + 1 : 65 + (i - SMALL) / PER_HUGE);
@@ -64,7 +65,7 @@ static void slabs_are_used_to_their_end_and_come_from_huge_pages_after_4_mib(voi
     pool_deinit(&p);
 }
 
-static void pieces_grow_by_any_step_and_all_come_back(void **state)
+static void chunk_buffer_grows_by_any_step_and_frees_all_pieces(void **state)
 {
     uint8_t bytes[700], copy[sizeof bytes];
     struct pool p;
@@ -76,15 +77,15 @@ static void pieces_grow_by_any_step_and_all_come_back(void **state)
              had = at + step, at = had - step % 2) {
             for (size_t i = 0; i < step; i++)
                 bytes[at + i] = (uint8_t)(at + i * 7 + step);
-            pieces_write(&p, &newest, had, at, bytes + at, step);
+            chunk_buffer_write(&p, &newest, had, at, bytes + at, step);
             memset(copy, 0xa5, sizeof copy);
-            pieces_copy(newest, at + step, copy);
+            chunk_buffer_copy(newest, at + step, copy);
             assert_true(memcmp(copy, bytes, at + step) == 0 &&
                         (at + step == sizeof copy || copy[at + step] == 0xa5));
         }
-        pieces_free(&p, &newest);
+        chunk_buffer_free(&p, &newest);
         assert_null(newest);
-        pieces_free(&p, &newest);
+        chunk_buffer_free(&p, &newest);
     }
     assert_int_equal(p.classes[3].slab_left, SLAB_BYTES - POOL_LINE);
     assert_int_equal(p.classes[7].slab_left, SLAB_BYTES - 6 * 2 * POOL_LINE);
@@ -94,9 +95,9 @@ static void pieces_grow_by_any_step_and_all_come_back(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_block_is_of_the_smallest_class_that_holds_it),
-        cmocka_unit_test(slabs_are_used_to_their_end_and_come_from_huge_pages_after_4_mib),
-        cmocka_unit_test(pieces_grow_by_any_step_and_all_come_back),
+        cmocka_unit_test(block_comes_from_smallest_fitting_class),
+        cmocka_unit_test(slabs_are_used_fully_and_become_huge_after_4_mib),
+        cmocka_unit_test(chunk_buffer_grows_by_any_step_and_frees_all_pieces),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* tsdb/index: postings combined, and matchers against a table that is searched line by line. */
+/* Tests postings operations against their set definitions, and label matching against a linear scan
+ * of all series. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,7 +15,7 @@
 
 #define NUMBERS 4000
 
-/* ---- sets of numbers ---- */
+/* ---- set operations ---- */
 
 struct set {
     bool has[NUMBERS];
@@ -96,7 +97,7 @@ static void combinations_equal_their_definitions(void **state)
     }
 }
 
-static void seeking_finds_the_next_and_never_goes_back(void **state)
+static void seek_finds_next_id_and_never_moves_back(void **state)
 {
     (void)state;
     static struct set s, t;
@@ -175,12 +176,12 @@ static void random_matchers(struct rng *r, struct matcher *v, size_t n)
         if (op != MATCH_RE && op != MATCH_NRE)
             continue;
         v[i].re = regex_compile(text, REGEX_ANCHORED | REGEX_DOTALL,
-                                &err); /* as the query language compiles them */
+                                &err); /* Matchers are compiled as in PromQL. */
         assert_non_null(v[i].re);
     }
 }
 
-static void matching_by_postings_is_matching_line_by_line(void **state)
+static void postings_matching_equals_linear_scan(void **state)
 {
     (void)state;
     static struct table t;
@@ -285,8 +286,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(combinations_equal_their_definitions),
-        cmocka_unit_test(seeking_finds_the_next_and_never_goes_back),
-        cmocka_unit_test(matching_by_postings_is_matching_line_by_line),
+        cmocka_unit_test(seek_finds_next_id_and_never_moves_back),
+        cmocka_unit_test(postings_matching_equals_linear_scan),
         cmocka_unit_test(removed_series_leave_no_trace),
         cmocka_unit_test(values_stay_sorted_while_they_grow),
     };

@@ -1,5 +1,5 @@
-/* The last minutes of series that are read again and again, and newest samples, are answered from what the head remembers: that must
- * be what any other read gives, whatever happens to the series in between. */
+/* Tests the cache of recent samples and the newest-sample shortcut. Both must return the same
+ * samples as an ordinary read, however the series changes between reads. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -19,11 +19,12 @@
 enum {
     SERIES = 12,
     STEPS = 1500,
+    /* The following constants are the series that get special treatment, named after it. */
     LATE = 1,
     HISTOGRAMS = 2,
     GAPS = 3,
     DELETED = 4
-}; /* the latter: what happens to that series */
+};
 
 static void must(bool ok, const struct err *err)
 {
@@ -153,7 +154,7 @@ static void check_and_close(struct reading *r)
     arena_deinit(&r->arena);
 }
 
-static void hinted_reads_give_what_others_give(void **state)
+static void hinted_reads_match_ordinary_reads(void **state)
 {
     (void)state;
     static const int64_t windows[] = { 30000, 60000, 5 * 60000, 20 * 60000 };
@@ -171,7 +172,9 @@ static void hinted_reads_give_what_others_give(void **state)
     rng_seed(&r, 3);
     for (int64_t n = 0, t = NOW; n < STEPS; n++, t += STEP) {
         int64_t window = windows[rng_u64(&r) % 4];
-        bool hidden = rng_u64(&r) % 8 == 0; /* who looked before a batch does not see it */
+
+        /* A querier that was opened before a batch does not see it. */
+        bool hidden = rng_u64(&r) % 8 == 0;
         if (hidden)
             open_reading(db, &early, t - window, t);
         write_batch(db, &r, t, n);
@@ -193,7 +196,7 @@ static void hinted_reads_give_what_others_give(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(hinted_reads_give_what_others_give),
+        cmocka_unit_test(hinted_reads_match_ordinary_reads),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

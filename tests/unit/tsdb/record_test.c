@@ -1,4 +1,4 @@
-/* tsdb/wal/record: the bytes of each kind of record, and what they say. */
+/* Tests the encoding and decoding of each WAL record type against hand-written bytes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +18,9 @@
 #define THREE " 4008000000000000 "
 #define EIGHT " 4020000000000000 "
 #define FIRST " 0000000000000005 0000000000000064 " /* reference 5, time 100 */
-/* Behind the hint and the schema: with both sides, and with one bucket. */
+
+/* Histogram bodies after the hint and schema: with positive and negative buckets, and with one
+ * bucket. */
 #define INTS   HALF "01 08" THREE "02 0101 0401  01 0202  02 0401  02 0202"
 #define FLOATS HALF ONE EIGHT THREE "02 0101 0401  01 0202  02" TWO ONE "02" ONE THREE
 #define INT    ZERO "00 02" THREE "01 0801 00  01 04 00"
@@ -83,7 +85,7 @@ static void write_item(struct buf *out, struct record *r, size_t i)
     }
 }
 
-/* From memory that ends with it. */
+/* Decodes from an allocation that ends with the record, so that reads past the end are detected. */
 static void describe(struct record *r, struct str bytes, struct buf *out)
 {
     struct err err = { 0 };
@@ -138,7 +140,7 @@ static void encode(struct buf *b, const struct record *r, uint8_t type)
 
 struct known {
     const char *hex, *says;
-    size_t whole; /* how many of its shorter beginnings, the empty one apart, are records as well */
+    size_t whole; /* The number of nonempty proper prefixes that are valid records too. */
 };
 
 static const struct known written[] = {
@@ -169,7 +171,7 @@ static const struct known written[] = {
 };
 
 static const struct known only_read[] = {
-    /* With start times: none, that of the one before, or its own. */
+    /* Start timestamps: none, the same as the previous one, or explicit. */
     { "0b 0a c801 8001" ONE "02 04 00" TWO "02 03 01" THREE "05 06 02 8001" HALF,
       "2: 5@100=1 6@102=2 7@98=3 4@103=0.5 in [98,103]", 4 },
     { "0c 0a c801 8001 00 00" INT "02 04 01 00 00" INT "02 03 02 8001 00 00" INT,
@@ -177,7 +179,8 @@ static const struct known only_read[] = {
       "7@98=h0/0 zero 0:0 of 2, sum 3 +(4,1)2 - in [98,102]",
       3 },
     { "0d 0a c801 00 00 00" FLOAT, "8: 5@100=f0/0 zero 0:0 of 2, sum 3 +(4,1)2 - in [100,100]", 1 },
-    /* Schemas: 9 and 52 are reduced to 8; 53, -5 and what is no 32 bits are unknown. So is a hint of 4. */
+    /* Schemas 9 and 52 are reduced to 8. Schemas 53, -5 and those beyond 32 bits are unknown, as is
+     * a hint of 4. */
     { "07" FIRST "00 00 04 12" INT, "7: 5@100=h0/8 zero 0:0 of 2, sum 3 +(2,1)2 - in [100,100]",
       2 },
     { "08" FIRST "00 00 00 12" FLOAT, "8: 5@100=f0/8 zero 0:0 of 2, sum 3 +(2,1)2 - in [100,100]",
@@ -187,19 +190,19 @@ static const struct known only_read[] = {
     { "07" FIRST "00 00 00 6a" INT "00 00 00 09" INT "00 00 00 8080808020" INT
       "00 00 00 ffffffff1f" INT,
       "7:", 5 },
-    /* Fields in any order, unknown ones too; a type that is unknown. */
+    /* Metadata with fields in any order, an unknown field and an unknown type. */
     { "06 01 08 03 0448454c50 0168 0178 0179 04554e4954 0175  02 02 00", "6: 1@0/u/h 2@2//", 2 },
-    /* Spans as large as they may be; buckets up to the last byte. */
+    /* The largest possible spans, and buckets that reach the last byte. */
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "02 ffffffff0f 00 feffffff0f 00  00 00 00",
       "7: 5@100=h0/0 zero 0:0 of 0, sum 0 +(-2147483648,0)(2147483647,0) - in [100,100]", 2 },
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "01 00 ffffffff0f  00 00 00",
-      "7:", 2 }, /* left out: it lacks its buckets */
+      "7:", 2 }, /* It is omitted because its buckets are missing. */
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "00 04 0000 0000 0000 0000 00 00",
       "7: 5@100=h0/0 zero 0:0 of 0, sum 0 + -(0,0)(0,0)(0,0)(0,0) in [100,100]", 2 },
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "01 8180808010 00  00 00 00", "corrupt", 2 },
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "01 8080808010 00  00 00 00", "corrupt", 2 },
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "01 00 8080808010  00 00 00", "corrupt", 2 },
-    /* Counts that no memory would hold. */
+    /* Counts that are too large to allocate. */
     { "01 0000000000000007 ffffffffffffff7f", "corrupt", 1 },
     { "06 01 01 ffffffffffffff7f", "corrupt", 1 },
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "ffffffffffffff7f 00 00 00", "corrupt", 2 },
@@ -233,7 +236,7 @@ static void check(struct record *r, const struct known *k, bool is_written)
     buf_deinit(&again);
 }
 
-static void each_kind_is_read_and_written_byte_for_byte_and_ends_only_behind_an_item(void **state)
+static void records_round_trip_and_end_only_after_an_item(void **state)
 {
     struct record r = { 0 };
     (void)state;
@@ -243,7 +246,7 @@ static void each_kind_is_read_and_written_byte_for_byte_and_ends_only_behind_an_
     record_deinit(&r);
 }
 
-static void what_only_others_write_is_read_or_refused(void **state)
+static void foreign_records_are_decoded_or_rejected(void **state)
 {
     struct record r = { 0 };
     (void)state;
@@ -252,7 +255,7 @@ static void what_only_others_write_is_read_or_refused(void **state)
     record_deinit(&r);
 }
 
-static void a_record_has_any_number_of_the_shortest_items(void **state)
+static void record_holds_any_number_of_minimal_items(void **state)
 {
     static const char *const kinds[][2] = {
         { "01", ZERO "00" },    { "02" FIRST, "00 00" ONE },       { "02" FIRST, "8001 00" ONE },
@@ -290,9 +293,9 @@ static void samples_histograms_and_exemplars_have_times(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_kind_is_read_and_written_byte_for_byte_and_ends_only_behind_an_item),
-        cmocka_unit_test(what_only_others_write_is_read_or_refused),
-        cmocka_unit_test(a_record_has_any_number_of_the_shortest_items),
+        cmocka_unit_test(records_round_trip_and_end_only_after_an_item),
+        cmocka_unit_test(foreign_records_are_decoded_or_rejected),
+        cmocka_unit_test(record_holds_any_number_of_minimal_items),
         cmocka_unit_test(samples_histograms_and_exemplars_have_times),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,5 @@
-/* tsdb/head: what a start makes of the files, and what is done when they are damaged while the store runs. */
+/* Runs the scenarios for replay at startup, and for files that are corrupted while the TSDB is
+ * open. */
 #include "lib/tsdb_fixture.h"
 
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tsdb/tail: the log as a stream begins where it is told to, also in another process, and says what it skipped. */
+/* Tests that a WAL tail resumes at a given position, even after a restart, and reports skipped
+ * data. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -38,7 +39,7 @@ struct seen {
     size_t samples, series;
     double first;
     bool skipped;
-    struct tail_place next;
+    struct tail_position next;
 };
 
 static struct seen read_all(struct tail *t)
@@ -58,7 +59,7 @@ static struct seen read_all(struct tail *t)
     return s;
 }
 
-static void a_tail_goes_on_where_another_process_ended(void **state)
+static void tail_resumes_at_position_after_restart(void **state)
 {
     struct memfs *m = memfs_new();
     struct tsdb *db = open_db(m);
@@ -69,12 +70,14 @@ static void a_tail_goes_on_where_another_process_ended(void **state)
     put(db, NOW, 1);
     assert_true(tsdb_tail_open(db, NULL, &t, &err));
     s = read_all(t);
-    assert_int_equal(s.series, 1); /* told, so that references resolve */
+
+    /* The series is repeated so that its references can be resolved. */
+    assert_int_equal(s.series, 1);
     assert_int_equal(s.samples, 0);
     put(db, NOW + 1, 2);
     s = read_all(t);
     assert_int_equal(s.samples, 1);
-    const struct tail_place place = s.next;
+    const struct tail_position place = s.next;
     put(db, NOW + 2, 3);
     put(db, NOW + 3, 4);
     tail_close(t);
@@ -86,13 +89,13 @@ static void a_tail_goes_on_where_another_process_ended(void **state)
     s = read_all(t);
     assert_int_equal(s.samples, 3);
     assert_true(s.first == 3 && !s.skipped);
-    assert_int_equal(tail_place_cmp(s.next, tsdb_tail_end(db)), 0);
+    assert_int_equal(tail_position_cmp(s.next, tsdb_tail_end(db)), 0);
     tail_close(t);
     tsdb_close(db);
     memfs_free(m);
 }
 
-static void what_was_cut_is_told_as_skipped(void **state)
+static void truncated_data_is_reported_as_skipped(void **state)
 {
     struct memfs *m = memfs_new();
     struct tsdb *db = open_db(m);
@@ -100,7 +103,7 @@ static void what_was_cut_is_told_as_skipped(void **state)
     struct err err = { 0 };
     const _Atomic bool go_on = false;
     (void)state;
-    const struct tail_place begin = tsdb_tail_end(db);
+    const struct tail_position begin = tsdb_tail_end(db);
     for (int i = 0; i < 6000; i++)
         put(db, NOW + i * 100, i);
     tsdb_maintain(db, NOW + 600000, &go_on);
@@ -116,8 +119,8 @@ static void what_was_cut_is_told_as_skipped(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_tail_goes_on_where_another_process_ended),
-        cmocka_unit_test(what_was_cut_is_told_as_skipped),
+        cmocka_unit_test(tail_resumes_at_position_after_restart),
+        cmocka_unit_test(truncated_data_is_reported_as_skipped),
     };
     static const char *const paths[] = { "tests/unit/tsdb/tail.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);

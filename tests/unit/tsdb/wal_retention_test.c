@@ -1,4 +1,5 @@
-/* tsdb/unsent, tsdb/outline: a tail gives every sample once and in order, wherever it stood when the log was cut or the process ended. */
+/* Tests WAL retention and segment summaries together. A tail must return every sample once and in
+ * order, wherever it was when the WAL was truncated or the process exited. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,18 +15,18 @@
 #define NOW     INT64_C(1700006400000)
 #define STEP_MS 5000
 #define ROUNDS  2400
-#define LIFE    100 /* rounds, of the series that come and go */
+#define LIFE    100 /* The lifetime of a churning series, in rounds. */
 
-/* In each round there is a sample of each kind, whose value is the round. */
+/* Each round writes one sample of each kind, with the round number as its value. */
 enum { STEADY, CHURNING, MIXED, KINDS };
 
 struct world {
     struct memfs *fs;
     struct tsdb_options o;
     struct tsdb *db;
-    struct tail_place place;
+    struct tail_position place;
     int written, read[KINDS];
-    int64_t late_ms; /* MIXED is so far behind the others */
+    int64_t late_ms; /* How far MIXED lags behind the other kinds. */
     bool skipped;
 };
 
@@ -44,7 +45,7 @@ static struct world begin(uint64_t log_max_bytes)
                                  .dir = STR("d"),
                                  .block_ms = 20 * 60000,
                                  .seed = 7,
-                                 .log_max_bytes = log_max_bytes };
+                                 .wal_max_bytes = log_max_bytes };
     start(&w);
     return w;
 }
@@ -57,7 +58,7 @@ static void end(struct world *w)
 
 static void maintain(struct world *w)
 {
-    tsdb_need_log(w->db, &w->place, 1);
+    tsdb_set_tail_positions(w->db, &w->place, 1);
     tsdb_maintain(w->db, NOW + w->written * STEP_MS, NULL);
 }
 
@@ -76,8 +77,10 @@ static void write_rounds(struct world *w, int count)
             const struct labels ls = { v, 2 };
             const struct int_histogram h = { .sum = round };
             int64_t t =
-                NOW + round * STEP_MS -
-                kind * 7000; /* no time divides what is before a place from what is behind it */
+
+                /* With this offset, no timestamp separates the samples before a WAL position from
+                 * those after it. */
+                NOW + round * STEP_MS - kind * 7000;
             series_ref ref = 0;
             t -= kind == MIXED ? w->late_ms : 0;
             assert_int_equal(kind == MIXED && round / 30 % 2
@@ -104,7 +107,7 @@ static void take(struct world *w, struct told series, double value)
     w->read[series.kind] = (int)value + 1;
 }
 
-/* A new tail reads about so many samples. */
+/* Opens a new tail and reads approximately `most` samples. */
 static void read_samples(struct world *w, size_t most)
 {
     struct told refs[256] = { 0 };
@@ -144,7 +147,7 @@ static bool has(struct world *w, const char *path)
     return fs_exists(w->o.fs, str_c(path));
 }
 
-static void the_bound_of_the_log_counts_bytes_and_not_segments(void **state)
+static void wal_limit_counts_bytes_not_segments(void **state)
 {
     struct world w = begin(1u << 20);
     (void)state;
@@ -154,7 +157,7 @@ static void the_bound_of_the_log_counts_bytes_and_not_segments(void **state)
     end(&w);
 }
 
-static void beyond_the_bound_the_blocks_are_read(void **state)
+static void samples_beyond_wal_limit_are_read_from_blocks(void **state)
 {
     struct world w = begin(1);
     (void)state;
@@ -169,7 +172,7 @@ static void beyond_the_bound_the_blocks_are_read(void **state)
     end(&w);
 }
 
-static void a_slow_tail_loses_nothing_through_cuts_and_restarts(void **state)
+static void slow_tail_survives_truncations_and_restarts(void **state)
 {
     (void)state;
     for (uint64_t bound = 1; bound < UINT32_MAX; bound <<= 24) {
@@ -184,12 +187,12 @@ static void a_slow_tail_loses_nothing_through_cuts_and_restarts(void **state)
     }
 }
 
-static void what_retention_or_an_agent_drops_is_told_as_skipped(void **state)
+static void samples_dropped_by_retention_or_agent_report_skip(void **state)
 {
     (void)state;
     for (int agent = 0; agent < 2; agent++) {
         struct world w = begin(1);
-        w.o.log_only = agent;
+        w.o.agent_mode = agent;
         w.o.retention_ms = 3600000;
         start(&w);
         write_rounds(&w, ROUNDS);
@@ -199,11 +202,11 @@ static void what_retention_or_an_agent_drops_is_told_as_skipped(void **state)
     }
 }
 
-static void an_agent_passes_on_a_series_that_is_hours_behind(void **state)
+static void agent_forwards_series_that_lags_by_hours(void **state)
 {
     struct world w = begin(UINT64_MAX);
     (void)state;
-    w.o.log_only = true;
+    w.o.agent_mode = true;
     w.late_ms = 5 * 3600000;
     while (w.written < ROUNDS) {
         start(&w);
@@ -211,12 +214,11 @@ static void an_agent_passes_on_a_series_that_is_hours_behind(void **state)
         read_samples(&w, 1000);
     }
     read_the_rest(&w, false);
-    assert_false(
-        has(&w, "d/wal/00000040")); /* the late ones do not have the log cut again and again */
+    assert_false(has(&w, "d/wal/00000040")); /* Old samples must not cause repeated truncations. */
     end(&w);
 }
 
-static void an_agent_makes_no_blocks_of_what_came_out_of_order(void **state)
+static void agent_writes_no_out_of_order_blocks(void **state)
 {
     struct world w = begin(0);
     struct label name = { STR("__name__"), STR("z") };
@@ -225,7 +227,7 @@ static void an_agent_makes_no_blocks_of_what_came_out_of_order(void **state)
     struct arena memory;
     series_ref ref = 0;
     (void)state;
-    w.o.log_only = true;
+    w.o.agent_mode = true;
     w.o.out_of_order_ms = 60000;
     start(&w);
     assert_true(storage_appender(tsdb_storage(w.db), NULL, &a, &err));
@@ -240,7 +242,7 @@ static void an_agent_makes_no_blocks_of_what_came_out_of_order(void **state)
     end(&w);
 }
 
-static void a_damaged_outline_costs_its_segment(void **state)
+static void corrupt_summary_loses_only_its_segment(void **state)
 {
     struct world w = begin(1);
     (void)state;
@@ -250,13 +252,14 @@ static void a_damaged_outline_costs_its_segment(void **state)
     end(&w);
 }
 
-/* The file that is damaged is one that a start left empty; older and newer ones wait for a far end. */
-static void a_log_that_is_written_again_keeps_what_is_unsent(void **state)
+/* The corrupt segment is one that a startup left empty. Older and newer segments are still unsent.
+ */
+static void wal_rewrite_keeps_unsent_samples(void **state)
 {
     (void)state;
     for (int agent = 0; agent < 2; agent++) {
         struct world w = begin(1u << 20);
-        w.o.log_only = agent;
+        w.o.agent_mode = agent;
         start(&w);
         write_rounds(&w, 50);
         read_samples(&w, 100);
@@ -270,8 +273,9 @@ static void a_log_that_is_written_again_keeps_what_is_unsent(void **state)
         memfs_put(w.fs, str_c(path), STR("of another log"));
         maintain(&w);
         assert_int_equal(has(&w, path), agent);
-        read_samples(&w,
-                     KINDS * (size_t)(1050 - w.read[STEADY])); /* up to the damage, without a gap */
+
+        /* All samples up to the corruption arrive without a gap. */
+        read_samples(&w, KINDS * (size_t)(1050 - w.read[STEADY]));
         assert_false(w.skipped);
         read_the_rest(&w, true);
         maintain(&w);
@@ -283,14 +287,14 @@ static void a_log_that_is_written_again_keeps_what_is_unsent(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_bound_of_the_log_counts_bytes_and_not_segments),
-        cmocka_unit_test(beyond_the_bound_the_blocks_are_read),
-        cmocka_unit_test(a_slow_tail_loses_nothing_through_cuts_and_restarts),
-        cmocka_unit_test(what_retention_or_an_agent_drops_is_told_as_skipped),
-        cmocka_unit_test(an_agent_passes_on_a_series_that_is_hours_behind),
-        cmocka_unit_test(an_agent_makes_no_blocks_of_what_came_out_of_order),
-        cmocka_unit_test(a_damaged_outline_costs_its_segment),
-        cmocka_unit_test(a_log_that_is_written_again_keeps_what_is_unsent),
+        cmocka_unit_test(wal_limit_counts_bytes_not_segments),
+        cmocka_unit_test(samples_beyond_wal_limit_are_read_from_blocks),
+        cmocka_unit_test(slow_tail_survives_truncations_and_restarts),
+        cmocka_unit_test(samples_dropped_by_retention_or_agent_report_skip),
+        cmocka_unit_test(agent_forwards_series_that_lags_by_hours),
+        cmocka_unit_test(agent_writes_no_out_of_order_blocks),
+        cmocka_unit_test(corrupt_summary_loses_only_its_segment),
+        cmocka_unit_test(wal_rewrite_keeps_unsent_samples),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

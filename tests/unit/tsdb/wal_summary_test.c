@@ -1,4 +1,5 @@
-/* tsdb/outline: its bytes, and the batches that stand in for a segment. */
+/* Tests the file format of WAL segment summaries, and the batches that replace a removed segment.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -16,45 +17,45 @@
 #define WINDOW_MS  INT64_C(600000)
 #define IN_OUTLINE (UINT64_C(1) << 63)
 
-static void it_is_the_newest_time_and_differences_under_a_checksum(void **state)
+static void summary_has_newest_time_deltas_and_checksum(void **state)
 {
-    static const struct outline_series series[] = { { 0xaa, 5, 10, 30 },
-                                                    { 0xbb, 3, 8, 31 },
-                                                    { 0xcc, 4, 9, 9 } };
-    struct outline o = { 0 };
+    static const struct wal_summary_series series[] = { { 0xaa, 5, 10, 30 },
+                                                        { 0xbb, 3, 8, 31 },
+                                                        { 0xcc, 4, 9, 9 } };
+    struct wal_summary o = { 0 };
     struct buf got = { 0 }, wanted = { 0 };
     struct err err = { 0 };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(series); i++)
-        outline_add(&o, series[i]);
+        wal_summary_add(&o, series[i]);
     buf_c(&got, "before");
-    outline_encode(&o, &got);
+    wal_summary_encode(&o, &got);
     buf_erase_front(&got, strlen("before"));
-    outline_deinit(&o);
+    wal_summary_deinit(&o);
     buf_c(&wanted, "tocsinO1");
     buf_unhex(&wanted, "000000000000001f  00000000000000aa 0a 14 3c  00000000000000bb 03 03 02  "
                        "00000000000000cc 02 02 2b");
     buf_be32(&wanted, crc32c(0, wanted.p, wanted.n));
     assert_true(str_eq(buf_view(&got), buf_view(&wanted)));
-    assert_int_equal(outline_newest((const uint8_t *)got.p), 31);
-    assert_true(outline_decode(buf_view(&got), &o, &err) && o.n == ARRAY_LEN(series));
+    assert_int_equal(wal_summary_newest((const uint8_t *)got.p), 31);
+    assert_true(wal_summary_decode(buf_view(&got), &o, &err) && o.n == ARRAY_LEN(series));
     assert_memory_equal(o.v, series, sizeof series);
-    outline_deinit(&o);
+    wal_summary_deinit(&o);
     for (size_t i = 0; i < got.n; i++) {
         o.n = 1;
-        assert_false(outline_decode(str_of(got.p, i), &o, &err));
-        assert_string_equal(err.text, i < 20 ? "not the outline of a segment"
-                                             : "the outline of a segment is damaged");
+        assert_false(wal_summary_decode(str_of(got.p, i), &o, &err));
+        assert_string_equal(err.text, i < 20 ? "not a WAL segment summary"
+                                             : "WAL segment summary is corrupt");
         got.p[i] ^= 1;
-        assert_false(outline_decode(buf_view(&got), &o, &err));
-        assert_string_equal(err.text, i < 8 ? "not the outline of a segment"
-                                            : "the outline of a segment is damaged");
+        assert_false(wal_summary_decode(buf_view(&got), &o, &err));
+        assert_string_equal(err.text,
+                            i < 8 ? "not a WAL segment summary" : "WAL segment summary is corrupt");
         assert_true(err.code == ERR_CORRUPT && o.n == 0);
         got.p[i] ^= 1;
     }
     buf_truncate(&wanted, wanted.n - 5);
     buf_be32(&wanted, crc32c(0, wanted.p, wanted.n));
-    assert_false(outline_decode(buf_view(&wanted), &o, &err));
+    assert_false(wal_summary_decode(buf_view(&wanted), &o, &err));
     buf_deinit(&got);
     buf_deinit(&wanted);
 }
@@ -79,23 +80,24 @@ static void give(struct storage *st, unsigned series, int64_t t, int64_t n, int6
     assert_true(append_commit(a, &err));
 }
 
-static void note(struct outline *o, unsigned series, uint64_t ref, int64_t first, int64_t last)
+static void note(struct wal_summary *o, unsigned series, uint64_t ref, int64_t first, int64_t last)
 {
-    outline_add(o,
-                (struct outline_series){ labels_fingerprint(series_of(series)), ref, first, last });
+    wal_summary_add(
+        o, (struct wal_summary_series){ labels_fingerprint(series_of(series)), ref, first, last });
 }
 
-/* Of each batch that has something: window.number, reference, first time + samples. */
-static void assert_batches(struct storage *st, struct outline *o, const struct tail_place *from,
-                           size_t limit, const char *wanted)
+/* Checks each nonempty batch, described as window.index, reference, and first timestamp + sample
+ * count. */
+static void assert_batches(struct storage *st, struct wal_summary *o,
+                           const struct tail_position *from, size_t limit, const char *wanted)
 {
-    struct outline_reader *r = outline_reader_new(st, o, 7, from);
+    struct wal_summary_reader *r = wal_summary_reader_new(st, o, 7, from);
     struct buf text = { 0 };
     struct tail_batch b;
     struct err err = { 0 };
     assert_true(o->n == 0 && !o->v);
     for (bool got = true; got && limit > 0; limit -= b.series_count) {
-        assert_true(outline_reader_next(r, &b, &got, &err));
+        assert_true(wal_summary_reader_next(r, &b, &got, &err));
         assert_true(b.segment == 7 && b.at.segment == 7 &&
                     b.next.offset - b.at.offset == (from && b.series_count));
         if (b.series_count)
@@ -105,14 +107,14 @@ static void assert_batches(struct storage *st, struct outline *o, const struct t
                        b.samples_count);
     }
     assert_string_equal(buf_view(&text).p, wanted);
-    outline_reader_free(r);
+    wal_summary_reader_free(r);
     buf_deinit(&text);
 }
 
-static void a_series_is_read_between_its_times_under_each_of_its_references(void **state)
+static void series_is_read_in_its_range_under_each_reference(void **state)
 {
     static const struct {
-        struct tail_place from;
+        struct tail_position from;
         const char *batches;
     } cases[] = {
         { { 7, 100 },
@@ -123,7 +125,7 @@ static void a_series_is_read_between_its_times_under_each_of_its_references(void
         { { 0, 0 }, "0.0 11@0+0, 0.0 12@0+0, 0.0 13@0+0" },
     };
     struct storage *st = memory_storage_new();
-    struct outline o = { 0 };
+    struct wal_summary o = { 0 };
     (void)state;
     for (unsigned i = 0; i < 4; i++)
         give(st, i, 0, 8, WINDOW_MS / 2);
@@ -139,47 +141,48 @@ static void a_series_is_read_between_its_times_under_each_of_its_references(void
     memory_storage_free(st);
 }
 
-static void windows_become_longer_where_there_would_be_more_than_65536(void **state)
+static void windows_grow_to_stay_within_65536(void **state)
 {
     struct storage *st = memory_storage_new();
-    struct outline o = { 0 };
+    struct wal_summary o = { 0 };
     (void)state;
     give(st, 0, 0, 5, WINDOW_MS);
     note(&o, 0, 1, 0, 65536 * 2 * WINDOW_MS);
-    assert_batches(st, &o, &(struct tail_place){ 7, 0 }, 2, "0.0 1@0+2, 1.0 1@1200000+2");
+    assert_batches(st, &o, &(struct tail_position){ 7, 0 }, 2, "0.0 1@0+2, 1.0 1@1200000+2");
     memory_storage_free(st);
 }
 
-static void a_metric_goes_on_behind_the_series_that_filled_a_piece(void **state)
+static void metric_resumes_after_series_that_filled_group(void **state)
 {
     struct storage *st = memory_storage_new();
-    struct outline o = { 0 };
+    struct wal_summary o = { 0 };
     (void)state;
     give(st, 0, 0, 110000, 1);
     give(st, 1, 5, 2, 1);
     for (int i = 0; i < 10; i++)
         note(&o, 0, 1, 0, 109999);
     note(&o, 1, 2, 0, 5);
-    struct outline_reader *r = outline_reader_new(st, &o, 7, &(struct tail_place){ 7, 0 });
+    struct wal_summary_reader *r =
+        wal_summary_reader_new(st, &o, 7, &(struct tail_position){ 7, 0 });
     struct tail_batch b;
     struct err err = { 0 };
     size_t samples[3] = { 0 };
     for (bool got = true; got;) {
-        assert_true(outline_reader_next(r, &b, &got, &err));
+        assert_true(wal_summary_reader_next(r, &b, &got, &err));
         samples[b.series_count ? b.series->ref : 0] += b.samples_count;
     }
     assert_true(samples[1] == 10 * 110000 && samples[2] == 1);
-    outline_reader_free(r);
+    wal_summary_reader_free(r);
     memory_storage_free(st);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(it_is_the_newest_time_and_differences_under_a_checksum),
-        cmocka_unit_test(a_series_is_read_between_its_times_under_each_of_its_references),
-        cmocka_unit_test(windows_become_longer_where_there_would_be_more_than_65536),
-        cmocka_unit_test(a_metric_goes_on_behind_the_series_that_filled_a_piece),
+        cmocka_unit_test(summary_has_newest_time_deltas_and_checksum),
+        cmocka_unit_test(series_is_read_in_its_range_under_each_reference),
+        cmocka_unit_test(windows_grow_to_stay_within_65536),
+        cmocka_unit_test(metric_resumes_after_series_that_filled_group),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
-/* tsdb/wal: what is logged is read back; what is damaged is cut off behind the last whole record; a full disk costs
- * nothing but time. */
+/* Tests the WAL end to end. Records must be read back as written, corruption must be truncated
+ * after the last complete record, and a full disk must only delay writes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -28,7 +28,7 @@ static void put(struct wal *w, struct str record, enum wal_compression how)
     buf_deinit(&packed);
 }
 
-/* A record that tells its number, of a length that varies between nothing much and several pages. */
+/* Builds a record that contains its number. The length varies from a few bytes to several pages. */
 static struct str numbered(struct buf *b, uint32_t i)
 {
     buf_reset(b);
@@ -40,7 +40,8 @@ static struct str numbered(struct buf *b, uint32_t i)
     return buf_view(b);
 }
 
-/* How many numbered records can be read, in order from 0; *damaged if something stopped it. */
+/* Returns how many numbered records can be read in order from 0, and reports whether corruption
+ * stopped the read. */
 static uint32_t count(struct fs *fs, bool *damaged, uint32_t *segment, uint64_t *record_end)
 {
     struct wal_segments s;
@@ -87,7 +88,7 @@ static void write_numbered(struct memfs *m, uint32_t n, enum wal_compression how
     buf_deinit(&b);
 }
 
-static void records_come_back_over_pages_and_segments(void **state)
+static void records_round_trip_across_pages_and_segments(void **state)
 {
     (void)state;
     static const enum wal_compression ways[] = { WAL_PLAIN, WAL_SNAPPY, WAL_ZSTD };
@@ -134,7 +135,7 @@ static void every_flipped_byte_is_found_and_repaired(void **state)
     memfs_free(m);
 }
 
-static void every_cut_keeps_what_is_before_it_and_is_repaired_on_a_full_disk(void **state)
+static void truncation_keeps_prefix_and_is_repaired_on_full_disk(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -162,7 +163,7 @@ static void every_cut_keeps_what_is_before_it_and_is_repaired_on_a_full_disk(voi
     memfs_free(m);
 }
 
-static void a_small_backlog_is_written_with_the_first_batch_that_finds_room(void **state)
+static void small_backlog_is_flushed_with_next_successful_batch(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -216,7 +217,7 @@ static void full_disk_keeps_batches_in_memory_up_to_the_bound(void **state)
     memfs_free(m);
 }
 
-static void failed_write_that_left_bytes_behind_is_written_again(void **state)
+static void partial_write_is_retried(void **state)
 {
     (void)state;
     for (uint64_t at = 1; at < 12; at++) {
@@ -240,8 +241,7 @@ static void failed_write_that_left_bytes_behind_is_written_again(void **state)
     }
 }
 
-/* Number of the only segment, or UINT32_MAX. */
-static void of_a_long_segment_a_look_reads_what_is_new_and_now_and_then_all(void **state)
+static void check_reads_new_bytes_and_periodically_whole_segment(void **state)
 {
     (void)state;
     for (int way = 0; way < 3; way++) {
@@ -253,18 +253,19 @@ static void of_a_long_segment_a_look_reads_what_is_new_and_now_and_then_all(void
         struct buf b = { 0 };
         struct fs_file *f;
         uint32_t segment;
-        buf_fill(&b, 1, 17u << 20); /* all of it at every third look */
+        buf_fill(&b, 1, 17u << 20); /* At this size, every third check reads the whole segment. */
         assert_true(wal_open(&w, fs, DIR, NULL, &err));
         put(&w, buf_view(&b), WAL_PLAIN);
-        assert_false(wal_find_damage(&w, WAL_LOOK_RUNNING, &segment));
+        assert_false(wal_find_corruption(&w, WAL_CHECK_PERIODIC, &segment));
         put(&w, STR("new"), WAL_PLAIN);
         assert_true(fs->open(fs, WAL_SEGMENT_PATH(DIR, 0), FS_WRITE, &f, &err));
         assert_true(fs->write(fs, f, in_the_new ? w.at - 1 : 100, "?", 1, &err));
         fs->close(fs, f);
-        assert_int_equal(wal_find_damage(&w, last ? WAL_LOOK_LAST : WAL_LOOK_RUNNING, &segment),
-                         in_the_new || last);
+        assert_int_equal(
+            wal_find_corruption(&w, last ? WAL_CHECK_FINAL : WAL_CHECK_PERIODIC, &segment),
+            in_the_new || last);
         for (int i = 0; i < 2; i++)
-            assert_true(wal_find_damage(&w, WAL_LOOK_RUNNING, &segment));
+            assert_true(wal_find_corruption(&w, WAL_CHECK_PERIODIC, &segment));
         wal_close(&w);
         buf_deinit(&b);
         memfs_free(m);
@@ -281,8 +282,8 @@ static uint32_t only_segment(struct fs *fs)
     return number;
 }
 
-/* Who wrote the segment was killed, the next one maintained the log, then the power went. */
-static void what_a_killed_process_wrote_is_durable_after_maintenance(void **state)
+/* The writing process is killed, the next process runs maintenance, and then the power fails. */
+static void inherited_segments_are_durable_after_maintenance(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -322,7 +323,7 @@ static void first_segment_comes_after_the_checkpoint(void **state)
     memfs_free(m);
 }
 
-static void segments_that_end_before_the_checkpoint_make_room(void **state)
+static void segments_covered_by_checkpoint_are_removed(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -400,7 +401,7 @@ static void records_decode_to_what_was_encoded(void **state)
     buf_deinit(&b);
 }
 
-static void cut_records_are_corrupt_and_unknown_ones_are_skipped(void **state)
+static void truncated_records_are_corrupt_and_unknown_are_skipped(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -432,7 +433,7 @@ static bool keep_even(void *arg, uint64_t ref)
     return ref % 2 == 0;
 }
 
-static void checkpoint_keeps_live_series_and_late_samples(void **state)
+static void checkpoint_keeps_live_series_and_newer_samples(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -467,11 +468,13 @@ static void checkpoint_keeps_live_series_and_late_samples(void **state)
                                     .upto = 2,
                                     .mint = 6,
                                     .keep = keep_even,
-                                    .log_times = &unknown,
+                                    .wal_times = &unknown,
                                     .checkpoint_times = &new_times };
     memfs_set_faults(m, &(struct memfs_faults){ .fail_sync_at = 1 });
-    assert_false(checkpoint_write(
-        &plan, &err)); /* or the segments would go for one that a power cut may take */
+
+    /* Otherwise the segments would be removed in favor of a checkpoint that a power failure can
+     * lose. */
+    assert_false(checkpoint_write(&plan, &err));
     assert_true(checkpoint_write(&plan, &err));
     wal_times_deinit(&new_times);
     struct wal_reader r;
@@ -504,8 +507,8 @@ static void checkpoint_keeps_live_series_and_late_samples(void **state)
     memfs_free(m);
 }
 
-/* A log of megabytes whose times wander: records of samples, histograms and exemplars, some of many times, some logged
- * without bounds. */
+/* Writes a WAL of several megabytes with drifting timestamps. It has records of samples, histograms
+ * and exemplars; some span a long time range, and some are written without one. */
 static void write_wandering(struct memfs *m, struct wal_times *times)
 {
     struct wal w;
@@ -549,7 +552,7 @@ struct kept {
     uint64_t n, sum, records;
 };
 
-/* What a replay takes from the segments of dir. */
+/* Returns what a replay from mint onward would load from the segments in dir. */
 static struct kept kept_in(struct memfs *m, struct str dir, int64_t mint)
 {
     struct wal_segments s;
@@ -583,7 +586,7 @@ static struct kept kept_in(struct memfs *m, struct str dir, int64_t mint)
     return k;
 }
 
-static void a_checkpoint_by_noted_times_keeps_what_one_that_reads_all_keeps(void **state)
+static void checkpoint_with_time_index_matches_full_decode(void **state)
 {
     (void)state;
     static const int64_t mints[] = { 0, 700, 1500, 2600, 9000 };
@@ -604,15 +607,14 @@ static void a_checkpoint_by_noted_times_keeps_what_one_that_reads_all_keeps(void
                                             .upto = upto,
                                             .mint = mints[i],
                                             .keep = keep_even,
-                                            .log_times = by_times ? &noted : &unknown,
+                                            .wal_times = by_times ? &noted : &unknown,
                                             .checkpoint_times = &last };
             plan.first = i ? upto : 0;
             assert_true(checkpoint_write(&plan, &err));
             if (!by_times)
                 wal_times_deinit(&last);
             struct kept want = { 0 };
-            for (uint32_t k = 0; k <= upto;
-                 k++) { /* the log itself, cut to one segment at a time */
+            for (uint32_t k = 0; k <= upto; k++) { /* Read the WAL itself, one segment at a time. */
                 struct memfs *one = memfs_new();
                 struct buf bytes = { 0 };
                 assert_true(memfs_get(m, WAL_SEGMENT_PATH(DIR, k), &bytes));
@@ -637,21 +639,21 @@ static void a_checkpoint_by_noted_times_keeps_what_one_that_reads_all_keeps(void
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(records_come_back_over_pages_and_segments),
+        cmocka_unit_test(records_round_trip_across_pages_and_segments),
         cmocka_unit_test(every_flipped_byte_is_found_and_repaired),
-        cmocka_unit_test(every_cut_keeps_what_is_before_it_and_is_repaired_on_a_full_disk),
-        cmocka_unit_test(a_small_backlog_is_written_with_the_first_batch_that_finds_room),
+        cmocka_unit_test(truncation_keeps_prefix_and_is_repaired_on_full_disk),
+        cmocka_unit_test(small_backlog_is_flushed_with_next_successful_batch),
         cmocka_unit_test(full_disk_keeps_batches_in_memory_up_to_the_bound),
-        cmocka_unit_test(failed_write_that_left_bytes_behind_is_written_again),
-        cmocka_unit_test(of_a_long_segment_a_look_reads_what_is_new_and_now_and_then_all),
-        cmocka_unit_test(what_a_killed_process_wrote_is_durable_after_maintenance),
+        cmocka_unit_test(partial_write_is_retried),
+        cmocka_unit_test(check_reads_new_bytes_and_periodically_whole_segment),
+        cmocka_unit_test(inherited_segments_are_durable_after_maintenance),
         cmocka_unit_test(first_segment_comes_after_the_checkpoint),
-        cmocka_unit_test(segments_that_end_before_the_checkpoint_make_room),
+        cmocka_unit_test(segments_covered_by_checkpoint_are_removed),
         cmocka_unit_test(segments_that_reach_past_the_checkpoint_stay),
         cmocka_unit_test(records_decode_to_what_was_encoded),
-        cmocka_unit_test(cut_records_are_corrupt_and_unknown_ones_are_skipped),
-        cmocka_unit_test(checkpoint_keeps_live_series_and_late_samples),
-        cmocka_unit_test(a_checkpoint_by_noted_times_keeps_what_one_that_reads_all_keeps),
+        cmocka_unit_test(truncated_records_are_corrupt_and_unknown_are_skipped),
+        cmocka_unit_test(checkpoint_keeps_live_series_and_newer_samples),
+        cmocka_unit_test(checkpoint_with_time_index_matches_full_decode),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* #/alert/<fingerprint>: all about one alert, also when it is over. */
+/* The detail page of one alert, at #/alert/<fingerprint>. It also shows resolved alerts. */
 import { useOwn } from "../api";
 import { fromLabels } from "../matchers";
 import { DayBars, Empty, LabelList, Loaded, Severity, Text, Time, useDay } from "../parts";
@@ -74,7 +74,7 @@ export function AlertPage({ place, session }: { place: Place; session: Session }
   );
 }
 
-/* The history has the labels of what is over. */
+/* Shows a resolved alert, whose labels are looked up in the event history. */
 function PastAlert({ which }: { which: string }) {
   return (
     <Loaded live={useOwn<{ events: Event[] }>("events?limit=1&" + which)}>
@@ -83,7 +83,7 @@ function PastAlert({ which }: { which: string }) {
           <Accounts which={which} matchers={fromLabels(e.labels)} />
         ) : (
           <Empty>
-            No alert has this fingerprint, and none had it as far back as the history goes.
+            No current or past alert has this fingerprint.
           </Empty>
         )
       }

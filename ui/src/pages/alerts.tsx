@@ -43,7 +43,7 @@ const SOON_MS = 15 * 60_000;
 const rank = (g: Group) =>
   (g.states.active ? 0 : 100) + severityRank(highestSeverity(g.severities));
 
-/* Matchers to complete the filter with, those of most alerts first. */
+/* Returns the matchers to suggest in the filter, ordered by their number of alerts. */
 function hintsOf(groups: Group[]): string[] {
   const counts = new Map<string, number>();
   for (const g of groups)
@@ -52,7 +52,8 @@ function hintsOf(groups: Group[]): string[] {
   return [...counts].sort((a, b) => b[1] - a[1]).map(([m]) => m);
 }
 
-/* The number in the tab's title and as its icon, which is all that a narrow tab shows. Returns what undoes the icon. */
+/* Shows the firing count in the tab's title and icon, because a narrow tab shows only the icon.
+ * Returns a function that restores the icon. */
 function showInTab(firing: number): () => void {
   const icon = document.querySelector<HTMLLinkElement>("link[rel=icon]")!,
     bell = icon.href;
@@ -71,14 +72,15 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   const custom = place.params.has("customGrouping") || place.params.has("group");
   const by = custom ? (place.params.get("group") ?? "").split(",").filter(Boolean) : null;
   const [sheet, silence] = useState<Matcher[] | null>(null);
-  /* What was opened by hand does not count at the link of another notification. */
+  /* The group that the user expanded. The choice is ignored when a link selects another
+   * receiver. */
   const [chosen, choose] = useState<{ receiver: string; id: string }>();
   const open = chosen?.receiver === receiver ? chosen.id : null;
 
   const ask = filterParams(filter.matchers);
   if (receiver) ask.set("receiver", receiver);
-  const words = place.params.get("words") ?? "";
-  if (words) ask.set("words", words);
+  const words = place.params.get("search") ?? "";
+  if (words) ask.set("search", words);
   for (const [s] of STATES) ask.set(s, String(on(place, s)));
   if (by) ask.set("by", by.join(","));
   const live = useOwn<Groups>("groups?" + ask);
@@ -101,7 +103,8 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
       (a, b) => rank(a) - rank(b) || b.since.localeCompare(a.since) || a.id.localeCompare(b.id),
     );
   const day = useDay(by ? [] : groups.map((g) => g.id));
-  /* A notification's link names only the receiver: what it was told last is opened, and stays so. */
+  /* A notification's link names only the receiver. Expand the group of that receiver's last
+   * notification, and keep it expanded across refreshes. */
   const paged = useMemo(
     () => (receiver ? told?.find((e) => groups.some((g) => belongsTo(e, g)))?.groupId : undefined),
     [receiver, !told, !live.data],
@@ -115,13 +118,15 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   if (live.data && !words) unsearched.current = live.data.groups;
   const hints = useMemo(() => hintsOf(unsearched.current), [unsearched.current]);
   const receiverName = live.data?.receivers.find((r) => quoteRegex(r) === receiver);
-  /* The default template writes the receiver's name where a regex is read: "Team (prod)" would match nothing. */
+  /* The default template puts the unescaped receiver name into a regex parameter. Escape it, or
+   * "Team (prod)" would match nothing. */
   const unquoted = !receiverName && live.data?.receivers.includes(receiver);
   useEffect(
     () => void (unquoted && go(withParams(place, { receiver: quoteRegex(receiver) }), true)),
     [unquoted],
   );
-  /* What it was told last may be over, or muted by now: then the rows are not what the link was about. */
+  /* The group of the last notification may have resolved or been muted. In that case, point out
+   * that it is not among the rows. */
   const toldLast = receiverName
     ? told?.find((e) => e.receiver?.replace(/\/[^/]*$/, "") === receiverName)
     : undefined;
@@ -139,7 +144,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   useEffect(() => showInTab(total), [total]);
 
   const setFilter = (ms: Matcher[], kept = words) =>
-    go(withParams(place, { words: kept, filter: ms.length ? showFilter(ms) : null }));
+    go(withParams(place, { search: kept, filter: ms.length ? showFilter(ms) : null }));
   const pick = (name: string, value: string, not: boolean) => {
     const m = { ...equals(name, value), isEqual: !not };
     if (!filter.matchers.some((x) => same(x, m))) setFilter([...filter.matchers, m]);
@@ -152,7 +157,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
         set={(ms) => setFilter(ms, ms.length > filter.matchers.length ? "" : words)}
         hints={hints}
         words={words}
-        find={(w) => go(withParams(place, { words: w }), true)}
+        find={(w) => go(withParams(place, { search: w }), true)}
       />
       <div class="tools">
         <div class="states" role="group" aria-label="Shown states" aria-live="polite">
@@ -282,7 +287,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   );
 }
 
-/* Silences whose end will wake somebody. */
+/* Warns about silences that expire soon and still mute alerts. */
 function EndingSoon() {
   const active =
     useLive(
@@ -309,7 +314,7 @@ function EndingSoon() {
   );
 }
 
-/* Who comes late to a notification's link still learns what it was about. */
+/* Lists recent notifications, so that a link remains useful after its alerts have resolved. */
 function ToldLast({ query }: { query: URLSearchParams }) {
   const events = useLastNotifications("limit=5&" + query);
   return events?.length ? (
@@ -329,7 +334,8 @@ const Told = ({ e }: { e: Event }) => (
   </p>
 );
 
-/* Matchers are taken with Enter; where `find` is given, plain words filter while they are typed. */
+/* The filter field. Enter adds the typed matchers. If `find` is given, plain text is searched as
+ * it is typed. */
 export function FilterBox({
   matchers,
   rest,

@@ -1,11 +1,13 @@
-/* The configuration as the server understands it, with an address for each line and each route; and the flags. */
+/* The Configuration and Flags pages. The loaded configuration is shown with a link target for
+ * each line and each route. */
 import { useEffect, useRef } from "preact/hooks";
 import { get, get1, useLive, useOwn } from "../api";
 import { Empty, Loaded, Search } from "../parts";
 import type { Place } from "../router";
 import type { AlertmanagerStatus, Session } from "../types";
 
-/* For each line, which route it is of, counted in preorder as the API does; -1: of none. */
+/* Returns, for each line, the index of its route in preorder (as in the API), or -1 if the line
+ * is not part of a route. */
 function routesOf(lines: string[]): number[] {
   const open: { indent: number; key: string; route: number }[] = [];
   let routes = 0;
@@ -76,7 +78,7 @@ export function ConfigPage({ place, session }: { place: Place; session: Session 
     <>
       <div class="tools">
         <Search place={place} hint="key or value" />
-        <span class="dim">As it is in force: with defaults, without comments and secrets.</span>
+        <span class="dim">Loaded configuration with defaults. Secrets are hidden.</span>
       </div>
       <Loaded live={live}>
         {(c) =>
@@ -103,7 +105,7 @@ export function FlagsPage({ place }: { place: Place }) {
     <Loaded live={useOwn<Flag[]>("flags", 0)}>
       {(flags) =>
         !flags.length ? (
-          <Empty>This role does not tell its flags.</Empty>
+          <Empty>Flags are not available for this role.</Empty>
         ) : (
           <>
             <div class="tools">

@@ -1,5 +1,5 @@
-/* An expression as the server understands it: a tree, in which each part says how many series it has. Where a query finds nothing, that
- * shows where they get lost. */
+/* Shows the syntax tree of an expression with the number of series at each node. If a query
+ * returns nothing, the tree shows where the series are dropped. */
 import { post1, useLive } from "../api";
 import { showMatcher } from "../matchers";
 import { Loaded } from "../parts";
@@ -55,7 +55,8 @@ const partsOf = (n: Node) =>
   [n.param, n.expr, n.lhs, n.rhs, ...(n.args ?? [])].filter((x): x is Node => !!x);
 const hasSeries = (n: Node): boolean =>
   n.func ? n.func.returnType === "vector" : !!n.matchers || partsOf(n).some(hasSeries);
-/* textOf() does not spell the experimental syntax: rather no count than a wrong one. */
+/* Reports whether textOf() can format the node. It does not support experimental syntax, so such
+ * nodes get no count instead of a wrong one. */
 const isSpelled = (n: Node): boolean =>
   !(n.rangeExpr || n.stepExpr || n.offsetExpr || n.anchored || n.smoothed) &&
   (n.matching?.fillValues?.lhs ?? n.matching?.fillValues?.rhs) == null &&
@@ -71,7 +72,7 @@ const moment = (n: Node) =>
   (n.startOrEnd ? ` @ ${n.startOrEnd}()` : n.timestamp != null ? ` @ ${n.timestamp / 1000}` : "") +
   (n.offset ? ` offset ${n.offset < 0 ? "-" : ""}${exactSpan(Math.abs(n.offset))}` : "");
 
-/* A node without its parts. */
+/* Formats a node without its children. */
 function headOf(n: Node): string {
   if (n.matchers) {
     const matchers = n.matchers
@@ -126,7 +127,8 @@ function useCount(expr: string | false, at: number | null): number | undefined {
   return answer && Number(answer.data.result[0]?.value?.[1] ?? 0);
 }
 
-/* `partner`: what follows `unless` to find the series that an operator cannot pair. */
+/* Renders a node and its children. `partner` is the text to append after `unless` to find the
+ * series that have no match in the other operand. */
 function Branch({ n, at, partner }: { n: Node; at: number | null; partner?: string | false }) {
   while (n.type === "parenExpr") n = n.expr!;
   const text =
@@ -148,7 +150,7 @@ function Branch({ n, at, partner }: { n: Node; at: number | null; partner?: stri
         {KINDS[n.type] && count !== undefined && ", "}
       </span>
       {count !== undefined && <span class={count ? "dim" : "trouble"}>{count} series</span>}
-      {!!alone && <span class="warn">, {alone} without a partner on the other side</span>}
+      {!!alone && <span class="warn">, {alone} without a match on the other side</span>}
       {parts.length > 0 && (
         <ul>
           {parts.map((part, i) => (

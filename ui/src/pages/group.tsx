@@ -427,7 +427,7 @@ function RelatedAlerts({ labels, count }: { labels: Labels; count: number }) {
   ].find((n) => labels[n]);
   const filter = name ? showMatcher(equals(name, labels[name])) : "";
   const live = useOwn<Match>(filter && "match?" + new URLSearchParams({ filter }));
-  const more = (live.data?.count ?? 0) + (live.data?.already ?? 0) - count;
+  const more = (live.data?.count ?? 0) + (live.data?.alreadySilenced ?? 0) - count;
   if (more <= 0) return null;
   return (
     <p>

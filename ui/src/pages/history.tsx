@@ -1,4 +1,5 @@
-/* What happened: a lane for each name of alert on top, when it fired and who was told; the same in words below. */
+/* The History page. A timeline shows when each alert name fired and when notifications were
+ * sent, and a table below it lists the events. */
 import { useRef, useState } from "preact/hooks";
 import { get, useLive } from "../api";
 import { filterOf, filterParams, showFilter } from "../matchers";
@@ -21,7 +22,7 @@ const WIDTH = 1000,
   HEIGHT = 18,
   ROWS = 300;
 
-/* Long words lose their middle, where they differ least. */
+/* Shortens very long words by removing the middle, which is the least distinctive part. */
 const shortened = (text: string) =>
   text.replace(/\S{120,}/g, (word) => `${word.slice(0, 40)}…${word.slice(-20)}`);
 
@@ -31,7 +32,8 @@ interface Lane {
   told: { at: number; ok: boolean; text: string }[];
 }
 
-/* Events come newest first. Of alerts that share a name the lane says when any of them fired. */
+/* Builds one timeline lane per alert name from events ordered newest first. A lane shows the
+ * periods in which any alert with that name was firing. */
 function lanesOf(events: Event[], from: number, to: number): Lane[] {
   const lanes = new Map<string, Lane & { firing: Set<string>; since: number }>();
   const laneOf = (name: string) => {
@@ -50,7 +52,7 @@ function lanesOf(events: Event[], from: number, to: number): Lane[] {
     if (!e.labels.alertname) continue;
     const lane = laneOf(e.labels.alertname),
       who = JSON.stringify(e.labels);
-    if (e.text.startsWith("fires")) {
+    if (e.text.startsWith("firing")) {
       if (!lane.firing.size) lane.since = at;
       lane.firing.add(who);
     } else if (e.text.startsWith("resolved")) {
@@ -64,7 +66,8 @@ function lanesOf(events: Event[], from: number, to: number): Lane[] {
   );
 }
 
-/* What is said again and again of one thing is one row, whatever happens to others in between. */
+/* Collapses repeated identical events for one alert or notification target into one row, even if
+ * unrelated events occur between them. */
 function runsOf(events: Event[]): { e: Event; times: number; since: string }[] {
   const runs: { e: Event; times: number; since: string }[] = [];
   const lastOf = new Map<string, number>();
@@ -172,7 +175,7 @@ export default function HistoryPage({ place }: { place: Place }) {
   const kind = place.params.get("kind") ?? "";
   const span = place.params.get("span") ?? "1d";
   const given = place.params.get("to");
-  const chosen = place.params.has("span") || place.params.has("from"); // else the lanes begin with the first event
+  const chosen = place.params.has("span") || place.params.has("from"); // otherwise start at the first event
   const ask = new URLSearchParams(place.params);
   ask.set("alertNames", "true");
   ask.delete("span");
@@ -202,7 +205,7 @@ export default function HistoryPage({ place }: { place: Place }) {
             {name}
           </button>
         ))}
-        <span class="group" role="group" aria-label="How far back">
+        <span class="group" role="group" aria-label="Time range">
           {SPANS.map((s) => (
             <button
               aria-pressed={s === span && chosen && !given}
@@ -255,11 +258,11 @@ export default function HistoryPage({ place }: { place: Place }) {
                 </tbody>
               </table>
               {(runsOf(d.events).length > ROWS || d.events.length >= Number(ask.get("limit"))) && (
-                <p class="dim">There is more: filter, or look at less time.</p>
+                <p class="dim">More events exist. Narrow the filter or time range.</p>
               )}
             </>
           ) : (
-            <Empty>Nothing happened that matches.</Empty>
+            <Empty>No events match.</Empty>
           )
         }
       </Loaded>

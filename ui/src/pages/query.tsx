@@ -1,4 +1,5 @@
-/* Ask and see. Panels are in the address as Prometheus's are (g0.expr, g0.tab, ...), so that every link that was ever shared opens. */
+/* The Query page. Panels are stored in the same URL parameters as in Prometheus (g0.expr,
+ * g0.tab, ...), so existing links keep working. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Answer, post1 } from "../api";
 import { areBuckets } from "../heat";
@@ -15,7 +16,7 @@ interface Panel {
   range: number;
   end: number | null;
   step: number | null;
-  density: string; // seconds; without, the density decides
+  density: string; // determines the step if step (in seconds) is null
   mode: string;
   least: number | null;
   exemplars: boolean;
@@ -77,7 +78,8 @@ function addressOf(panels: Panel[]): string {
   return "query?" + params.toString().replace(/\+/g, "%20");
 }
 
-/* What was run, newest first: where Prometheus's own page kept it on the same origin. */
+/* The query history, newest first. The localStorage key is the one that the Prometheus UI uses,
+ * so an existing history is preserved. */
 const RECENT = "queryPage.queryHistory",
   RECENT_MAX = 50;
 function recent(): string[] {
@@ -112,7 +114,7 @@ export default function QueryPage({ place }: { place: Place }) {
         <button
           onClick={() => go(addressOf([...panels, { ...panels[panels.length - 1], expr: "" }]))}
         >
-          Add a panel
+          Add panel
         </button>
         <Copy
           text={
@@ -120,7 +122,7 @@ export default function QueryPage({ place }: { place: Place }) {
               .href
           }
         >
-          Copy a link to this moment
+          Copy permalink
         </Copy>
       </div>
     </>
@@ -258,7 +260,7 @@ function QueryPanel({
           <>
             <span class="group">
               <button
-                aria-label="Shorter"
+                aria-label="Decrease range"
                 onClick={() => set({ range: Math.max(MINUTE, p.range / 2) })}
               >
                 −
@@ -270,7 +272,7 @@ function QueryPanel({
                 defaultValue={exactSpan(p.range)}
                 onChange={(e) => set({ range: parseSpan(e.currentTarget.value) || p.range })}
               />
-              <button aria-label="Longer" onClick={() => set({ range: p.range * 2 })}>
+              <button aria-label="Increase range" onClick={() => set({ range: p.range * 2 })}>
                 +
               </button>
             </span>
@@ -300,7 +302,7 @@ function QueryPanel({
                 checked={p.least !== null}
                 onChange={() => set({ least: p.least === null ? 0 : null })}
               />{" "}
-              from {p.least ?? 0}
+              y-axis from {p.least ?? 0}
             </label>
             <label>
               <input
@@ -350,7 +352,7 @@ function QueryPanel({
       {p.tab === "explain" ? (
         <Explain expr={p.expr} at={p.end} />
       ) : !p.expr ? (
-        <Empty>Type an expression, press Enter.</Empty>
+        <Empty>Type an expression and press Enter.</Empty>
       ) : (
         result &&
         (p.tab === "graph" ? (
@@ -374,7 +376,7 @@ function QueryPanel({
   );
 }
 
-/* A plain field at once; the editor with completion takes its place when it has come. */
+/* The expression field. A plain textarea is shown until the editor has been downloaded. */
 function Expression({ value, run }: { value: string; run: (expr: string) => void }) {
   const host = useRef<HTMLDivElement>(null);
   const [text, type] = useState(value);
@@ -436,7 +438,7 @@ function Table({ result }: { result: QueryResult }) {
   const all = result.result as Series[];
   if (!all.length)
     return (
-      <Empty>No series: nothing has these labels, or no sample in the last five minutes.</Empty>
+      <Empty>No series match, or none has a sample in the last five minutes.</Empty>
     );
   return (
     <div class="scroll">
@@ -520,7 +522,7 @@ function Graph(props: {
       chart?.destroy();
     };
   }, [props.series, props.mode, props.least, props.exemplars, all]);
-  if (!props.series.length) return <Empty>No series in this time.</Empty>;
+  if (!props.series.length) return <Empty>No series in this time range.</Empty>;
   return (
     <>
       {props.series.length > shown.length && (

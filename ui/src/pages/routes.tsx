@@ -1,4 +1,5 @@
-/* The routing tree: how many alerts each route has now, and the way that typed labels would take. */
+/* The Routes page. It shows the routing tree with each route's current alert count, and
+ * highlights the routes that match the entered labels. */
 import { useState } from "preact/hooks";
 import { useOwn } from "../api";
 import { filterOf, filterParams, quoteRegex, showFilter } from "../matchers";
@@ -11,9 +12,9 @@ interface Route {
   matchers: string;
   receiver: string;
   continue: boolean;
-  own: number;
-  all: number;
-  taken: boolean;
+  alerts: number;
+  subtreeAlerts: number;
+  matched: boolean;
 }
 interface Branch extends Route {
   index: number;
@@ -21,9 +22,9 @@ interface Branch extends Route {
   onTheWay: boolean;
 }
 
-/* Routes come in preorder. */
+/* Builds the tree from the API's list of routes, which is in preorder. */
 function treeOf(routes: Route[]): Branch {
-  const all = routes.map((r, index): Branch => ({ ...r, index, below: [], onTheWay: r.taken }));
+  const all = routes.map((r, index): Branch => ({ ...r, index, below: [], onTheWay: r.matched }));
   for (const b of all.slice(1)) all[b.parent!].below.push(b);
   for (const b of all.slice(1).reverse()) all[b.parent!].onTheWay ||= b.onTheWay;
   return all[0];
@@ -32,7 +33,7 @@ function treeOf(routes: Route[]): Branch {
 export function RoutesPage({ place }: { place: Place }) {
   const filter = filterOf(place.query);
   const live = useOwn<{ routes: Route[] }>("routes?" + filterParams(filter.matchers));
-  const takers = live.data?.routes.filter((r) => r.taken).map((r) => r.receiver) ?? [];
+  const takers = live.data?.routes.filter((r) => r.matched).map((r) => r.receiver) ?? [];
   return (
     <>
       <h1>Routes</h1>
@@ -48,7 +49,7 @@ export function RoutesPage({ place }: { place: Place }) {
             <a href={"#/why?" + place.query}>Would they be muted?</a>
           </>
         ) : (
-          "Type labels to see where they go."
+          "Enter labels to test routing."
         )}
       </p>
       <Loaded live={live}>
@@ -64,12 +65,12 @@ export function RoutesPage({ place }: { place: Place }) {
 
 function RouteRow({ b, above }: { b: Branch; above: string }) {
   const [chosen, choose] = useState<boolean | null>(null);
-  const open = chosen ?? (b.parent === undefined || b.onTheWay || b.all > b.own);
+  const open = chosen ?? (b.parent === undefined || b.onTheWay || b.subtreeAlerts > b.alerts);
   const filters = `${above}&filter=${encodeURIComponent(b.matchers)}`;
-  const name = <code>{b.matchers.slice(1, -1) || "everything"}</code>;
+  const name = <code>{b.matchers.slice(1, -1) || "all alerts"}</code>;
   return (
     <div>
-      <div class={b.taken ? "head taken" : "head"}>
+      <div class={b.matched ? "head taken" : "head"}>
         {b.below.length ? (
           <button class="name" aria-expanded={open} onClick={() => choose(!open)}>
             <span aria-hidden="true">{open ? "▾" : "▸"}</span>
@@ -80,22 +81,22 @@ function RouteRow({ b, above }: { b: Branch; above: string }) {
         )}
         <span>
           →{" "}
-          <a href={"config?route=" + b.index} title="In the configuration">
+          <a href={"config?route=" + b.index} title="Show configuration">
             <b>{b.receiver}</b>
           </a>
         </span>
-        {b.own ? (
+        {b.alerts ? (
           <a
             href={`#/alerts?receiver=${encodeURIComponent(quoteRegex(b.receiver))}${filters}${ALL_STATES}`}
           >
-            {alertsCount(b.own)}
+            {alertsCount(b.alerts)}
           </a>
         ) : (
           <span class="dim">no alerts</span>
         )}
-        {b.all > b.own && <span class="dim">{b.all - b.own} below</span>}
-        {b.continue && <span class="dim">and goes on</span>}
-        {b.taken && <b class="held">✓ taken</b>}
+        {b.subtreeAlerts > b.alerts && <span class="dim">{b.subtreeAlerts - b.alerts} in child routes</span>}
+        {b.continue && <span class="dim">continue</span>}
+        {b.matched && <b class="held">✓ matched</b>}
       </div>
       {open && b.below.length > 0 && (
         <div class="inside">

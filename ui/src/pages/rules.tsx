@@ -1,4 +1,5 @@
-/* Rules: firing, pending and failing first; the alerts of one are loaded when it is opened. */
+/* The Rules page. Failing, firing and pending rules are listed first. A rule's alerts are loaded
+ * when it is expanded. */
 import { useState } from "preact/hooks";
 import { get1, useLive } from "../api";
 import { Empty, Graph, LabelList, Loaded, Paged, Search, Text, Time } from "../parts";
@@ -31,7 +32,8 @@ export default function RulesPage({ place, session }: { place: Place; session: S
     (signal) => get1<{ result: Series[] }>("query?query=count by (alertname) (ALERTS)", signal),
     "counts",
   ).data?.data.result;
-  /* Rules of one name cannot be told apart there: they have a count when they are opened. */
+  /* The ALERTS series cannot distinguish active rules with the same name, so those show a count
+   * only when expanded. */
   const countOf = (r: Rule) =>
     isActive(r) && !rules.some((x) => x.rule !== r && x.rule.name === r.name && isActive(x.rule))
       ? Number(counts?.find((s) => s.metric.alertname === r.name)?.value?.[1] ?? 0)
@@ -59,7 +61,7 @@ export default function RulesPage({ place, session }: { place: Place; session: S
           >
             <span aria-hidden="true">{SHAPE[s]}</span>{" "}
             {rules.filter((r) => stateOf(r.rule) === s).length}{" "}
-            {s === "err" ? "failing" : s === "inactive" ? "quiet" : s}
+            {s === "err" ? "failing" : s}
           </button>
         ))}
         <Search place={place} hint="name, expression, file" />
@@ -87,7 +89,7 @@ export default function RulesPage({ place, session }: { place: Place; session: S
             <Empty>
               {rules.length
                 ? "No rule matches."
-                : "There are no rules: the file has no rule_files that match."}
+                : "No rules are loaded. Check rule_files."}
             </Empty>
           );
         }}

@@ -1,4 +1,5 @@
-/* Silences: a sheet over any page that shows what it would mute before it does, and the list. */
+/* The silence form, dialog, detail page and list. The form previews the alerts that the silence
+ * would mute. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { get, send, useChange, useLive, useOwn } from "../api";
 import { remember, remembered } from "../author";
@@ -18,7 +19,7 @@ import type { Match, Matcher, Mutes, Session, Silence } from "../types";
 import { AckDetails, isAck } from "./ack";
 
 const DURATIONS = ["30m", "1h", "2h", "8h", "1d", "3d", "1w"];
-const NO_COMMENT = "silenced from the pages";
+const NO_COMMENT = "silenced from the web UI";
 
 const inShell = (text: string) => `'${text.replace(/'/g, "'\\''")}'`;
 const commandOf = (ms: Matcher[], duration: string, comment: string, later: number) =>
@@ -46,15 +47,15 @@ export function SilenceForm({
   const [error, fail] = useState("");
   const [muted, preview] = useState<Match | Error | null>(null);
   const ticked = matchers.filter((m) => m.used).map(({ used: _, ...m }) => m);
-  const used = matchers.length > start.matchers.length ? eitherValue(ticked) : ticked; // those of a link stay exactly as they are
+  const used = matchers.length > start.matchers.length ? eitherValue(ticked) : ticked; // matchers from a link are not merged
   const key = JSON.stringify(used);
-  const all = useOwn<{ routes: { all: number }[] }>("routes", 0).data?.routes[0].all ?? Infinity;
+  const all = useOwn<{ routes: { subtreeAlerts: number }[] }>("routes", 0).data?.routes[0].subtreeAlerts ?? Infinity;
   const ms = parseSpan(duration);
   const [later, postpone] = useState(
     old?.status.state === "pending" ? Date.parse(old.startsAt) : 0,
   );
   const [act, refusal] = useChange();
-  /* An edit that leaves the times alone keeps them. */
+  /* An edit preserves the end time unless the user changes the duration or start. */
   const sameEnd =
     old &&
     old.status.state !== "expired" &&
@@ -86,8 +87,8 @@ export function SilenceForm({
     fail("");
   };
   const save = async () => {
-    if (text.trim()) return fail(`“${text.trim()}” is not taken yet: add it or clear it`);
-    if (ms === null || ms <= 0) return fail("how long? 30m, 2h, 1d");
+    if (text.trim()) return fail(`“${text.trim()}” was not added yet: add or clear it`);
+    if (ms === null || ms <= 0) return fail("enter a duration such as 30m, 2h or 1d");
     fail("");
     const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
       id: old?.id,
@@ -118,14 +119,14 @@ export function SilenceForm({
               <b class={muted.count ? "" : "trouble"}>
                 {muted.count ? `Mutes now: ${alertsCount(muted.count)}` : "Mutes nothing now"}
               </b>
-              {muted.already > 0 && (
-                <span class="dim"> + {muted.already} that are silenced already</span>
+              {muted.alreadySilenced > 0 && (
+                <span class="dim"> + {muted.alreadySilenced} already silenced</span>
               )}
               {!used.some((m) => m.isEqual && !m.isRegex) && (
                 <b class="trouble"> · Broad: no label is matched exactly</b>
               )}
               {muted.groups.length > 1 && muted.count > all / 2 && (
-                <b class="trouble"> · Broad: more than half of all that fires</b>
+                <b class="trouble"> · Broad: more than half of all alerts</b>
               )}
               {muted.groups.slice(0, 5).map((g) => (
                 <span class="dim">
@@ -138,7 +139,7 @@ export function SilenceForm({
         )}
       </div>
       <fieldset>
-        <legend>Labels</legend>
+        <legend>Matchers</legend>
         {matchers.map((m, i) => (
           <label class="matcher">
             <input
@@ -156,7 +157,7 @@ export function SilenceForm({
           .filter((m) => !ticked.includes(m))
           .map((m) => (
             <span class="dim">
-              together: <code>{showMatcher(m)}</code>
+              combined: <code>{showMatcher(m)}</code>
             </span>
           ))}
         <span class="add">
@@ -178,7 +179,7 @@ export function SilenceForm({
         </span>
       </fieldset>
       <fieldset>
-        <legend>For</legend>
+        <legend>Duration</legend>
         {DURATIONS.map((d) => (
           <button type="button" aria-pressed={d === duration} onClick={() => last(d)}>
             {d}
@@ -210,7 +211,7 @@ export function SilenceForm({
           ))}
       </fieldset>
       <label class="field">
-        By{" "}
+        Creator{" "}
         <input
           required
           value={author}
@@ -224,7 +225,7 @@ export function SilenceForm({
         <input
           value={comment}
           onInput={(e) => say(e.currentTarget.value)}
-          placeholder="what is being done, ticket"
+          placeholder="reason or ticket"
         />
       </label>
       <Trouble text={error || refusal} />
@@ -346,7 +347,7 @@ export function SilencePage({
             </p>
             <Actions s={s} again={live.again} />
             <p>
-              <a href={alertsLink(showFilter(s.matchers), ALL_STATES)}>What it mutes</a>
+              <a href={alertsLink(showFilter(s.matchers), ALL_STATES)}>Affected alerts</a>
             </p>
           </article>
         )
@@ -366,11 +367,12 @@ async function expire(silences: Silence[]): Promise<void> {
   if (muted && !confirm(`${alertsCount(muted)} may notify again.`)) return;
   for (const s of silences) await send("DELETE", `api/v2/silence/${s.id}`);
 }
-/* What is shown may be old, and posting a silence that is over makes a new one. */
+/* Extends a silence by `ms`. The silence is fetched again first, because the displayed state may
+ * be stale and posting an expired silence would create a new one. */
 async function extend({ id }: Silence, ms: number): Promise<void> {
   const s = await get<Silence>(`api/v2/silence/${id}`);
   if (s.status.state === "expired")
-    throw new Error("not extended: the silence has ended meanwhile");
+    throw new Error("not extended: the silence has already expired");
   const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
     ...s,
     status: undefined,
@@ -395,9 +397,9 @@ function Actions({ s, again }: { s: Silence; again: () => void }) {
             : `#/silences/${s.id}/edit`
         }
       >
-        {over ? "Again" : "Edit"}
+        {over ? "Recreate" : "Edit"}
       </a>
-      {!over && <button onClick={() => act(() => expire([s]))}>End</button>}
+      {!over && <button onClick={() => act(() => expire([s]))}>Expire</button>}
       <Trouble text={error} />
     </span>
   );
@@ -407,7 +409,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
   const me = session.user ?? remembered(),
     author = place.params.get("author");
   const filter = filterOf(place.query);
-  const words = (place.params.get("words") ?? "").toLowerCase();
+  const words = (place.params.get("search") ?? "").toLowerCase();
   const state = place.params.get("state") ?? "active";
   const params = filterParams(filter.matchers);
   const live = useLive(
@@ -436,7 +438,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
             {st} {live.data?.filter((s) => s.status.state === st).length ?? "–"}
           </button>
         ))}
-        <Search place={place} hint="author, comment, label" name="words" />
+        <Search place={place} hint="creator, comment, label" name="search" />
         {(author || me) && (
           <button
             aria-pressed={!!author}
@@ -447,7 +449,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
         )}
         {state !== "expired" && some.length > 0 && (
           <button onClick={() => mark(marked.length ? [] : some.map((s) => s.id))}>
-            {marked.length ? `Unmark ${marked.length}` : `Mark all ${some.length}`}
+            {marked.length ? `Deselect ${marked.length}` : `Select all ${some.length}`}
           </button>
         )}
         <a class="button primary" href="#/silences/new">
@@ -457,7 +459,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
       {state !== "expired" && marked.length > 0 && (
         <div class="tools">
           <button onClick={extendMarked}>Extend by 1h</button>
-          <button onClick={() => act(() => expire(marked))}>End {marked.length}</button>
+          <button onClick={() => act(() => expire(marked))}>Expire {marked.length}</button>
           <Copy
             text={marked
               .map((s) => commandOf(s.matchers, leftOf(s), s.comment, Date.parse(s.startsAt)))
@@ -481,7 +483,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                           type="checkbox"
                           class="name"
                           data-key="x"
-                          aria-label={`Mark ${showFilter(s.matchers)}`}
+                          aria-label={`Select ${showFilter(s.matchers)}`}
                           checked={marks.includes(s.id)}
                           onChange={() =>
                             mark(
@@ -499,7 +501,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                           </>
                         ) : (
                           <>
-                            {state === "expired" ? "ended" : "ends"} <Time at={s.endsAt} ago />
+                            {state === "expired" ? "expired" : "expires"} <Time at={s.endsAt} ago />
                           </>
                         )}
                       </span>

@@ -1,4 +1,5 @@
-/* What runs, with what, and whether all replicas agree. */
+/* The Status and TSDB pages: cluster consistency, receiver health, runtime information and
+ * cardinality. */
 import { get, get1, useLive } from "../api";
 import { equals, showFilter } from "../matchers";
 import { Loaded, Time, Words } from "../parts";
@@ -11,7 +12,7 @@ export function StatusTabs({ session, current }: { session: Session; current: st
     Configuration: "config",
     Flags: "flags",
     ...(session.metrics && { TSDB: "tsdb-status", Alertmanagers: "alertmanager-discovery" }),
-    "Own metrics": "metrics",
+    "Server metrics": "metrics",
   };
   return (
     <div class="tabs">
@@ -45,13 +46,13 @@ function Replicas() {
           <>
             <p>
               {c.status === "disabled" ? (
-                "This one stands alone: --cluster.listen-address is empty."
-              ) : c.agree ? (
+                "Clustering is disabled: --cluster.listen-address is empty."
+              ) : c.consistent ? (
                 `${c.replicas.length === 1 ? "One replica" : `${c.replicas.length} replicas in sync`}, ${c.status}.`
               ) : (
                 <span class="trouble">
-                  {c.replicas.filter((r) => r.troubles.length).length} of {c.replicas.length}{" "}
-                  replicas differ or do not answer.
+                  {c.replicas.filter((r) => r.problems.length).length} of {c.replicas.length}{" "}
+                  replicas are inconsistent or unreachable.
                 </span>
               )}
             </p>
@@ -60,13 +61,13 @@ function Replicas() {
                 <thead>
                   <tr>
                     <th>replica</th>
-                    <th>known as</th>
+                    <th>name or address</th>
                     <th>version</th>
                     <th>configuration</th>
                     <th>silences</th>
                     <th>alerts</th>
-                    <th>clock</th>
-                    <th>heard</th>
+                    <th>clock offset</th>
+                    <th>last seen</th>
                   </tr>
                 </thead>
                 <tbody>
@@ -82,21 +83,22 @@ function Replicas() {
     </section>
   );
 }
-/* Without --cluster.peer-name a name is 26 random letters, new at every start: the address says more. */
+/* Returns a replica's display name. Without --cluster.peer-name, the name is 26 random
+ * characters that change at every start, so the address is shown instead. */
 export const replicaName = (r: Replica) =>
   /^[\dA-Z]{26}$/.test(r.name) ? r.address : r.name || "this replica";
 
 function ReplicaRow({ r }: { r: Replica }) {
-  const clock = r.clockMilliseconds ?? 0;
+  const clock = (r.clockOffsetSeconds ?? 0) * 1000;
   return (
     <tr>
       <td>
-        <span class={`health ${r.troubles.length ? "down" : "up"}`} aria-hidden="true">
-          {r.troubles.length ? "✖" : "●"}
+        <span class={`health ${r.problems.length ? "down" : "up"}`} aria-hidden="true">
+          {r.problems.length ? "✖" : "●"}
         </span>{" "}
         <b>{replicaName(r)}</b>
-        {r.self && r.name && " (this one)"}
-        {r.troubles.length > 0 && <div class="trouble">{r.troubles.join(", ")}</div>}
+        {r.self && r.name && " (this replica)"}
+        {r.problems.length > 0 && <div class="trouble">{r.problems.join(", ")}</div>}
       </td>
       <td>{replicaName(r) === r.address ? r.name : r.address}</td>
       {r.version ? (
@@ -110,18 +112,18 @@ function ReplicaRow({ r }: { r: Replica }) {
           <td>
             {Math.abs(clock) < 100 ? "±0" : `${clock > 0 ? "+" : "−"}${span(Math.abs(clock))}`}
           </td>
-          <td>{r.self ? "now" : `${span(r.heardMilliseconds ?? 0)} ago`}</td>
+          <td>{r.self ? "now" : `${span((r.lastSeenAgeSeconds ?? 0) * 1000)} ago`}</td>
         </>
       ) : (
         <td colSpan={6} class="dim">
-          an Alertmanager, which tells nothing of itself
+          Alertmanager peer (no details available)
         </td>
       )}
     </tr>
   );
 }
 
-/* How the last attempt of each integration went, whichever replica made it. */
+/* Shows the result of each integration's last notification attempt on any replica. */
 function Receivers() {
   const live = useLive(
     (signal) =>
@@ -141,7 +143,7 @@ function Receivers() {
       <Loaded live={live}>
         {() =>
           last.size === 0 ? (
-            <p class="dim">Nobody was told anything yet.</p>
+            <p class="dim">No notifications have been sent yet.</p>
           ) : (
             <ul class="plain">
               {[...last]
@@ -168,7 +170,7 @@ function Alerting() {
       <Loaded live={live}>
         {(s) => (
           <p>
-            Up since <Time at={s.uptime} />, speaks Alertmanager {s.versionInfo.version}.
+            Up since <Time at={s.uptime} />, compatible with Alertmanager {s.versionInfo.version}.
           </p>
         )}
       </Loaded>
@@ -191,17 +193,17 @@ function Server() {
     </section>
   );
 }
-/* The API also has what only Go could fill. */
+/* The fields to display and their labels. The API's Go-specific fields are omitted. */
 const FACTS = {
-  version: "speaks Prometheus",
+  version: "compatible with Prometheus",
   revision: "revision",
   hostname: "host",
   CWD: "working directory",
   startTime: "up since",
   lastConfigTime: "configuration loaded",
-  reloadConfigSuccess: "last reload went well",
+  reloadConfigSuccess: "last reload successful",
   storageRetention: "retention",
-  corruptionCount: "damage found in the log",
+  corruptionCount: "WAL corruptions",
 };
 const Facts = ({ of }: { of: Record<string, unknown> }) => (
   <table class="pairs">

@@ -1,4 +1,5 @@
-/* Targets: the unhealthy first, their error in the row. */
+/* The Targets, Service discovery and Alertmanagers pages. Unhealthy targets are listed first,
+ * each with its scrape error. */
 import { useState } from "preact/hooks";
 import { get1, useLive } from "../api";
 import { Empty, LabelList, Loaded, Outside, Paged, Search, Time } from "../parts";
@@ -7,7 +8,8 @@ import type { Labels, RelabelStep, Target, Targets } from "../types";
 
 const SHAPE = { down: "✖", up: "●", unknown: "?" };
 
-/* An error ends with its cause; what stands before that names the target. */
+/* Summarizes the errors that several targets share. Errors are grouped by their last part, which
+ * is the cause; the earlier parts identify the target. */
 function SharedErrors({ targets, place }: { targets: Target[]; place: Place }) {
   const shared = new Map<string, { pool: string; search: string; n: number }>();
   for (const t of targets.filter((x) => x.lastError)) {
@@ -124,7 +126,7 @@ export function TargetsPage({ place }: { place: Place }) {
             <Empty>
               {data.activeTargets.length
                 ? "No target matches."
-                : "Nothing is scraped: the file has no scrape_configs with targets."}
+                : "No targets. Check scrape_configs."}
             </Empty>
           );
         }}
@@ -133,7 +135,7 @@ export function TargetsPage({ place }: { place: Place }) {
   );
 }
 
-/* What each rule of relabeling did, up to the one that dropped the target. */
+/* Shows the effect of each relabeling rule, up to the one that dropped the target. */
 function Steps({ pool, labels }: { pool: string; labels: Labels }) {
   const ask = new URLSearchParams({ scrapePool: pool, labels: JSON.stringify(labels) });
   const live = useLive(
@@ -254,7 +256,7 @@ export function AlertmanagersPage() {
       {({ data }) => (
         <section class="card">
           <h1>Alertmanagers</h1>
-          {data.activeAlertmanagers.length === 0 && <p>Alerts are sent to no other program.</p>}
+          {data.activeAlertmanagers.length === 0 && <p>No external Alertmanagers.</p>}
           {data.activeAlertmanagers.map((a) => (
             <p>● {a.url}</p>
           ))}

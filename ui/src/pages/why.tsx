@@ -1,4 +1,5 @@
-/* Why was I told, or not: the way of an alert through the configuration, step by step, in the server's words. */
+/* The Why page. It shows the server's step-by-step explanation of why an alert did or did not
+ * cause a notification. */
 import { useOwn } from "../api";
 import { filterOf, filterParams, showFilter } from "../matchers";
 import { Empty, LabelList, Loaded, Words } from "../parts";
@@ -13,12 +14,13 @@ interface Step {
   route?: number;
 }
 interface Why {
-  answer: string;
+  summary: string;
   labels: Labels;
   steps: Step[];
 }
 
-/* The key of every route begins with the root's, which has no matchers. */
+/* Makes a route key readable by removing the root route's empty matcher list, with which every
+ * key begins. */
 const plainRoute = (text: string) =>
   text.replace(/^{}\//, "").replace(/^{} /, "the default ").replace(" -> ", " → ");
 
@@ -35,7 +37,7 @@ export function WhyPage({ place }: { place: Place }) {
       {filter.matchers.length ? (
         <Accounts matchers={filter.matchers} />
       ) : (
-        <Empty>Type the labels of an alert, also of one that never came.</Empty>
+        <Empty>Enter an alert's labels. The alert does not have to exist.</Empty>
       )}
     </>
   );
@@ -48,7 +50,7 @@ export function Accounts({ matchers, which }: { matchers: Matcher[]; which?: str
         all.map((w) => (
           <article class="card">
             <h2>
-              <Words text={w.answer} />
+              <Words text={w.summary} />
             </h2>
             <LabelList labels={w.labels} />
             <ol class="steps">
@@ -69,7 +71,7 @@ export function Accounts({ matchers, which }: { matchers: Matcher[]; which?: str
                         {" "}
                         ·{" "}
                         <a href={"rules?search=" + encodeURIComponent(w.labels.alertname)}>
-                          among the rules
+                          show rule
                         </a>
                       </>
                     )}
@@ -78,8 +80,8 @@ export function Accounts({ matchers, which }: { matchers: Matcher[]; which?: str
               ))}
             </ol>
             <p>
-              <a href={labelsLink("history", w.labels)}>What happened to it</a> ·{" "}
-              <a href={labelsLink("routes", w.labels)}>In the routing tree</a>
+              <a href={labelsLink("history", w.labels)}>Alert history</a> ·{" "}
+              <a href={labelsLink("routes", w.labels)}>Routing tree</a>
             </p>
           </article>
         ))

@@ -3,7 +3,7 @@
 {{- $name := include "tocsin.name" . }}
 {{- $bucket := "--objstore.config-file=/run/bucket/objstore.yml" }}
 {{- $keep := .Values.bucket.retention }}
-{{- /* One compactor for each bucket, never more. */}}
+{{- /* A bucket must have only one compactor. */}}
 {{- $roles := list
     (dict "component" "store" "size" .Values.bucket.cacheSize "args" (list "store" $bucket "--data-dir=/data" "--http-address=0.0.0.0:10902" "--grpc-address=0.0.0.0:10901"))
     (dict "component" "compact" "size" .Values.bucket.compactSize "args" (list "compact" "--wait" $bucket "--data-dir=/data" "--http-address=0.0.0.0:10902"

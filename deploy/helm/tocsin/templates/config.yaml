@@ -14,7 +14,7 @@ data:
 {{- end }}
 {{- if not .Values.keysSecret }}
 ---
-{{- /* Made once: another one would part the replicas that have it from those that do not. */}}
+{{- /* The key is generated only once, because replicas with different keys cannot communicate. */}}
 {{- $old := lookup "v1" "Secret" .Release.Namespace (include "tocsin.keys" .) }}
 apiVersion: v1
 kind: Secret

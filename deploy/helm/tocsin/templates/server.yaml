@@ -20,7 +20,7 @@ spec:
     metadata:
       labels: {{- $labels | nindent 8 }}
       annotations:
-        checksum/config: {{ toJson (list .Values.config .Values.files .Values.bucket.config) | sha256sum }} # a changed file rolls the pods
+        checksum/config: {{ toJson (list .Values.config .Values.files .Values.bucket.config) | sha256sum }} # A change restarts the pods.
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -49,7 +49,7 @@ spec:
         - --web.listen-address=:9093
         {{- with .Values.externalURL }}
         - {{ printf "--web.external-url=%s" . | quote }}
-        - --web.route-prefix=/ # probes and senders know of no path
+        - --web.route-prefix=/ # Probes and clients use no path prefix.
         {{- end }}
         {{- if $mesh }}
         - --cluster.listen-address=[$(POD_IP)]:9094
@@ -73,7 +73,7 @@ spec:
         - --grpc-address=0.0.0.0:10901
         {{- end }}
         {{- if and $server $mesh }}
-        - --query.replica-label=replica # what one missed while it was away, the others have
+        - --query.replica-label=replica # Peers fill the gaps of a replica that was down.
         {{- end }}
         {{- range .Values.extraArgs }}
         - {{ . | quote }}
@@ -81,7 +81,7 @@ spec:
         env:
         - name: POD_IP
           valueFrom: { fieldRef: { fieldPath: status.podIP } }
-        - name: POD_NAME # external_labels may say replica: ${POD_NAME}
+        - name: POD_NAME # For external_labels, such as replica: ${POD_NAME}
           valueFrom: { fieldRef: { fieldPath: metadata.name } }
         ports:
         - { name: web, containerPort: 9093 }
@@ -134,7 +134,8 @@ spec:
   ports:
   - { name: web, port: 9093, targetPort: web }
 ---
-# Gives each replica its DNS name; also lists replicas that are not ready yet, so that they find each other.
+# Gives each replica a DNS name. Replicas that are not ready are included, so that peers can
+# discover each other.
 apiVersion: v1
 kind: Service
 metadata:
@@ -171,7 +172,7 @@ spec:
     matchLabels: {{- $selector | nindent 6 }}
 {{- end }}
 ---
-# The mesh only among the replicas; the other ports from anywhere in the cluster.
+# Only replicas may reach the gossip port. The other ports are open to the whole cluster.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,4 +1,4 @@
-# What kubernetes_sd_configs may see.
+# The permissions that kubernetes_sd_configs needs.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

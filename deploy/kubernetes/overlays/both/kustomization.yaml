@@ -1,4 +1,5 @@
-# Both halves in one: each replica scrapes, stores and evaluates, and together they notify once.
+# Runs both components. Each replica scrapes, stores samples and evaluates rules, and the cluster
+# deduplicates notifications.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: monitoring

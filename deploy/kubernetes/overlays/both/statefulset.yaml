@@ -1,5 +1,5 @@
 - { op: add, path: /spec/template/spec/containers/0/args/-, value: --storage.tsdb.path=/data/samples }
-# What one replica missed while it was away, it asks of the others.
+# A replica queries its peers for the samples that it missed while it was down.
 - { op: add, path: /spec/template/spec/containers/0/args/-, value: "--grpc-address=0.0.0.0:10901" }
 - { op: add, path: /spec/template/spec/containers/0/args/-, value: --query.replica-label=replica }
 - { op: add, path: /spec/template/spec/containers/0/ports/-, value: { name: grpc, containerPort: 10901 } }

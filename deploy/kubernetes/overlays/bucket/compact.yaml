@@ -1,4 +1,5 @@
-# The compactor: one for each bucket, never more. It deletes nothing for its age until --retention.resolution-* say so.
+# The compactor. A bucket must have only one. It keeps data indefinitely unless
+# --retention.resolution-* is set.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

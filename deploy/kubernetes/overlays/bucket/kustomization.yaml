@@ -1,4 +1,5 @@
-# As ../both, and what is older than the disks hold is in the bucket of objstore.yml, behind one querier: the service tocsin-query.
+# Extends ../both with the bucket of objstore.yml, for data beyond the local retention. The service
+# tocsin-query queries all data.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: monitoring

@@ -1,4 +1,4 @@
-# The querier: the replicas and the bucket as one.
+# The querier merges data from the replicas and the bucket.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,4 +1,4 @@
-# The store gateway: answers from the bucket.
+# The store gateway serves the blocks in the bucket.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,4 +1,4 @@
-# One replica without a mesh: for a test environment.
+# One replica without clustering, for test environments.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 bases:

@@ -1,16 +1,16 @@
-/* Discord: one embed per notification. */
+/* Discord integration: posts each notification to a webhook as a message with one embed. */
 #include "base/log.h"
 #include "base/url/url.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct discord_config {
     struct receiver_common common;
-    struct str webhook_url, webhook_url_file; /* secret */
-    struct str content, title, message;       /* (t) */
-    struct str username, avatar_url;          /* not templates */
+    struct str webhook_url, webhook_url_file; /* Secret. */
+    struct str content, title, message;       /* Templates. */
+    struct str username, avatar_url;          /* Not templates. */
 };
 
 static const struct bind fields[] = {
@@ -19,7 +19,7 @@ static const struct bind fields[] = {
     BIND_SCALAR(struct discord_config, webhook_url, "webhook_url", "Webhook.",
                 &http_secret_url_scalar),
     BIND_STR(struct discord_config, webhook_url_file, "webhook_url_file",
-             "File of the webhook's URL."),
+             "File that contains the webhook URL."),
     BIND_STR(struct discord_config, content, "content", "Text above the embed.", .templated = true),
     BIND_STR(struct discord_config, title, "title", "Title.", .templated = true,
              .fallback = "{{ template \"discord.default.title\" . }}"),
@@ -64,6 +64,7 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     struct str description =
         send_cut_runes(at, send_text(r, c->message), DESCRIPTION_RUNES_MAX, "message");
     struct str content = send_cut_runes(at, send_text(r, c->content), CONTENT_RUNES_MAX, "message");
+
     struct json_writer *w = send_object(at);
     jw_kv(w, STR("content"), content);
     jw_key_array(w, STR("embeds"));
@@ -73,13 +74,14 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     jw_kv_i64(w, STR("color"), send_is_firing(at) ? COLOR_RED : COLOR_GREEN);
     jw_object_end(w);
     jw_array_end(w);
+
     jw_optional(w, STR("username"), c->username);
     if (c->avatar_url.n > 0 && is_url(at, c->avatar_url))
         jw_kv(w, STR("avatar_url"), c->avatar_url);
     return send_object_end(at, w);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct discord_config *c = at->config;
@@ -87,7 +89,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return send_hook_step(at, res, next, why, &hook);
 }
 
-const struct receiver_row discord_row = {
+const struct receiver_type discord_type = {
     .bind = RECEIVER_TYPE("discord.plain", struct discord_config, fields,
                           .title = "discord_configs", .check = check),
     .name = "discord",

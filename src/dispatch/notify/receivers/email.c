@@ -1,8 +1,10 @@
-/* E-mail: one message to all addresses. The dialogue is io/smtp/smtp.h's; here are its job and, once it is authenticated, the
- * message. Nothing is sent of a message that does not render.
+/* Email integration: sends one message to all recipients.
  *
- * What must be unique or random in a message (its id, the boundary) is derived from the group, the integration and the
- * time by SHA-256: this is a core, it has no random source. */
+ * io/smtp/smtp.h implements the SMTP session. This file sets up its job and renders the message
+ * once the session is authenticated. Nothing is sent if an address or header fails to render.
+ *
+ * Integrations have no random source, so the message ID and the MIME boundary are derived with
+ * SHA-256 from the group, the integration and the time. */
 #include "base/base64.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
@@ -15,23 +17,25 @@
 
 #include <inttypes.h>
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct email_threading {
     bool enabled;
     struct str thread_by_date; /* "none" or "daily" */
 };
 struct email_config {
-    struct receiver_common common; /* http_config is always NULL */
-    struct str to, from;           /* (t) */
+    struct receiver_common common; /* http_config is always NULL. */
+    struct str to, from;           /* Templates. */
     struct str hello;
     struct smtp_smarthost smarthost;
     struct str auth_username, auth_password, auth_password_file, auth_secret, auth_secret_file,
         auth_identity;
-    struct str_map headers; /* canonical names -> (t); receivers in use have From, To and Subject */
-    struct str html, text;  /* (t) */
-    enum tristate require_tls;          /* finished: never absent */
-    struct http_tls_config *tls_config; /* finished: never NULL */
+
+    /* Canonical name to template. Includes From, To and Subject if a route uses the receiver. */
+    struct str_map headers;
+    struct str html, text;              /* Templates. */
+    enum tristate require_tls;          /* Always set after finish(). */
+    struct http_tls_config *tls_config; /* Never NULL after finish(). */
     enum tristate force_implicit_tls;
     struct email_threading threading;
 };
@@ -41,16 +45,16 @@ struct email_config {
 
 static const struct bind threading_fields[] = {
     BIND_BOOL(struct email_threading, enabled, "enabled",
-              "Let mail programs show the mails of a group as one thread."),
+              "Whether mail clients show the messages of a group as one thread."),
     BIND_STR(struct email_threading, thread_by_date, "thread_by_date",
-             "A thread for each day (daily), or one (none)."),
+             "Start a new thread each day (daily) or never (none)."),
 };
 static const struct bind_type threading_bind = BIND_TYPE(
     "config.ThreadingConfig", struct email_threading, threading_fields, .title = "threading");
 
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct email_config, "false"),
-    BIND_STR(struct email_config, to, "to", "Addresses of the mail.", .templated = true,
+    BIND_STR(struct email_config, to, "to", "Recipient addresses.", .templated = true,
              .required = "missing to address in email config"),
     BIND_STR(struct email_config, from, "from", "Address of the sender.", .templated = true,
              .inherit = true),
@@ -75,13 +79,15 @@ static const struct bind fields[] = {
              .fallback = HTML_DEFAULT),
     BIND_STR(struct email_config, text, "text", "Body as plain text.", .templated = true),
     BIND_TRISTATE(struct email_config, require_tls, "require_tls",
-                  "Refuse servers that do not offer STARTTLS.", .inherit = true),
+                  "Whether the SMTP server must support STARTTLS.", .inherit = true),
     BIND_POINTER(struct email_config, tls_config, "tls_config",
                  "TLS settings; relative paths are not resolved.", &http_tls_config_bind,
                  .inherit = true),
     BIND_TRISTATE(struct email_config, force_implicit_tls, "force_implicit_tls",
-                  "TLS from the first byte; if absent: on port 465.", .inherit = true),
-    BIND_OBJECT(struct email_config, threading, "threading", "Threads of mails.", &threading_bind),
+                  "Whether to use implicit TLS. By default it is used on port 465.",
+                  .inherit = true),
+    BIND_OBJECT(struct email_config, threading, "threading", "Settings for email threads.",
+                &threading_bind),
 };
 
 static bool canonical_headers(struct binding *b, struct email_config *c, struct err *err)
@@ -97,6 +103,7 @@ static bool canonical_headers(struct binding *b, struct email_config *c, struct 
                            bind_quote(key).text);
         v[done.n++] = (struct str_pair){ key, c->headers.v[i].value };
     }
+
     if (c->headers.v)
         c->headers = done;
     return true;
@@ -113,6 +120,7 @@ static bool check_threading(const struct email_config *c, struct err *err)
                 err, ERR_INVALID,
                 "conflicting configuration: threading.enabled conflicts with custom %.*s header",
                 STR_ARG(conflicts[i]));
+
     struct str by = c->threading.thread_by_date;
     if (!str_eq(by, STR("none")) && !str_eq(by, STR("daily")))
         return err_set(err, ERR_INVALID,
@@ -139,13 +147,16 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
         c->tls_config = ARENA_NEW(a, struct http_tls_config);
         *c->tls_config = global->smtp_tls_config;
     }
+
     if (c->smarthost.port.n == 0)
         c->smarthost = global->smtp_smarthost;
     if (c->smarthost.port.n == 0)
         return err_set(err, ERR_INVALID, "no global SMTP smarthost set");
+
     inherit_str(&c->from, global->smtp_from);
     if (c->from.n == 0)
         return err_set(err, ERR_INVALID, "no global SMTP from set");
+
     inherit_str(&c->hello, global->smtp_hello);
     inherit_str(&c->auth_username, global->smtp_auth_username);
     receiver_inherit_pair(&c->auth_password, &c->auth_password_file, global->smtp_auth_password,
@@ -153,6 +164,7 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     receiver_inherit_pair(&c->auth_secret, &c->auth_secret_file, global->smtp_auth_secret,
                           global->smtp_auth_secret_file);
     inherit_str(&c->auth_identity, global->smtp_auth_identity);
+
     if (c->require_tls == TRISTATE_ABSENT)
         c->require_tls = global->smtp_require_tls ? TRISTATE_TRUE : TRISTATE_FALSE;
     if (c->force_implicit_tls == TRISTATE_ABSENT)
@@ -160,7 +172,7 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     return true;
 }
 
-/* Headers that every message has: From, To and Subject, where they are not configured. */
+/* Adds the From, Subject and To headers unless they are configured. */
 static void fill_headers(void *config, struct arena *a)
 {
     struct email_config *c = config;
@@ -169,6 +181,7 @@ static void fill_headers(void *config, struct arena *a)
         { STR("Subject"), STR(SUBJECT_DEFAULT) },
         { STR("To"), c->to },
     };
+
     struct str_pair *v = arena_alloc_array(a, c->headers.n + ARRAY_LEN(wanted), sizeof *v);
     size_t n = 0;
     for (; n < c->headers.n; n++)
@@ -176,6 +189,7 @@ static void fill_headers(void *config, struct arena *a)
     for (size_t i = 0; i < ARRAY_LEN(wanted); i++)
         if (!str_map_has(&c->headers, wanted[i].key))
             v[n++] = wanted[i];
+
     c->headers = (struct str_map){ v, n };
     str_map_sort(v, n);
 }
@@ -187,7 +201,7 @@ static void fill_headers(void *config, struct arena *a)
 
 /* ---- the message ---- */
 
-static bool failed(const struct send_render *r, struct err *err, const char *what)
+static bool report_render_error(const struct send_render *r, struct err *err, const char *what)
 {
     if (r->failed)
         err_set(err, ERR_INVALID, "execute %s: %s", what, r->err.text);
@@ -204,8 +218,9 @@ static void write_headers(struct send_render *r, const struct email_config *c, s
     }
 }
 
-/* 32 bytes that no other message has. */
-static void unique(const struct send_attempt *at, const char *use, uint8_t out[SHA256_BYTES])
+/* Derives 32 bytes that are unique to this message and purpose. */
+static void derive_unique_bytes(const struct send_attempt *at, const char *use,
+                                uint8_t out[SHA256_BYTES])
 {
     struct buf seed = { 0 };
     buf_printf(&seed, "%s\n%lld.%d\n%.*s\n%.*s\n%p", use, (long long)at->now.s, (int)at->now.ns,
@@ -226,6 +241,7 @@ static void write_threading(struct send_attempt *at, const struct email_config *
     struct buf day = { 0 };
     if (str_eq(c->threading.thread_by_date, STR("daily")))
         local_time(at, STR("2006-01-02"), &day);
+
     struct str id =
         arena_printf(at->arena, "<alert-%.*s-%.*s@alertmanager>",
                      STR_ARG(str_sub(send_group_id(at), 0, 16)), STR_ARG(buf_view(&day)));
@@ -238,12 +254,14 @@ static void write_own_headers(struct send_attempt *at, const struct email_config
 {
     if (!str_map_has(&c->headers, MESSAGE_ID)) {
         uint8_t random[SHA256_BYTES];
-        unique(at, "id", random);
+        derive_unique_bytes(at, "id", random);
         buf_printf(out, "Message-Id: <%lld%09d.%" PRIu64 "@%.*s>\r\n", (long long)at->now.s,
                    (int)at->now.ns, get_be64(random), STR_ARG(at->env->hostname));
     }
+
     if (c->threading.enabled)
         write_threading(at, c, out);
+
     buf_c(out, "Date: ");
     local_time(at, STR("Mon, 02 Jan 2006 15:04:05 -0700"), out);
     buf_printf(
@@ -251,21 +269,25 @@ static void write_own_headers(struct send_attempt *at, const struct email_config
         STR_ARG(boundary));
 }
 
-/* A part that fails does not hold back the mail, whose subject may be all that somebody needs to wake up: it is left out, or, if no
- * part is left, its error is sent. at->memory keeps that for the attempt's end. */
+/* Renders the text and HTML parts and returns their number. A part that fails is omitted, because
+ * the subject alone may be enough to alert the recipient. If no part remains, the error text is
+ * sent instead. The error is saved in at->memory and fails the attempt afterwards. */
 static size_t render_parts(struct send_attempt *at, const struct email_config *c,
                            struct send_render *r, struct email_part parts[2])
 {
     static const char plain[] = "text/plain; charset=UTF-8";
     struct err *err = ARENA_NEW(at->arena, struct err);
     size_t n = 0;
+
     parts[0] = (struct email_part){ plain, send_text(r, c->text) };
-    bool text_failed = failed(r, err, "text template");
+    bool text_failed = report_render_error(r, err, "text template");
     n += c->text.n > 0 && !text_failed;
+
     r->failed = false;
     parts[n] = (struct email_part){ "text/html; charset=UTF-8", send_html(r, c->html) };
     n += c->html.n > 0 && !r->failed;
-    if (text_failed || failed(r, err, "html template"))
+
+    if (text_failed || report_render_error(r, err, "html template"))
         at->memory = err;
     if (at->memory && n == 0)
         parts[n++] = (struct email_part){ plain, err_text(err) };
@@ -279,9 +301,10 @@ static bool build_message(struct send_attempt *at, const struct email_config *c,
     struct email_part parts[2];
     uint8_t random[SHA256_BYTES];
     struct buf hex = { 0 };
-    unique(at, "boundary", random);
+    derive_unique_bytes(at, "boundary", random);
     hex_encode(str_of((const char *)random, BOUNDARY_CHARS / 2), &hex);
     struct str boundary = arena_str_take(at->arena, &hex);
+
     write_headers(r, c, &b);
     bool ok = !r->failed || err_set(err, ERR_INVALID, "%s", r->err.text);
     if (ok) {
@@ -292,7 +315,7 @@ static bool build_message(struct send_attempt *at, const struct email_config *c,
     return ok;
 }
 
-/* The dialogue's call when the message is due. */
+/* Renders the envelope and the message when the SMTP session needs them. */
 static bool render(void *arg, struct smtp_job *job, struct err *err)
 {
     struct send_attempt *at = arg;
@@ -300,18 +323,21 @@ static bool render(void *arg, struct smtp_job *job, struct err *err)
     struct send_render r;
     struct email_addresses from, to;
     send_render_init(&r, at, 0);
+
     struct str text = send_text(&r, c->from);
-    if (failed(&r, err, "'from' template"))
+    if (report_render_error(&r, err, "'from' template"))
         return false;
     if (!email_parse_addresses(at->arena, text, &from, err))
         return err_wrap(err, "parse 'from' addresses");
     if (from.n != 1)
         return err_set(err, ERR_INVALID, "must be exactly one 'from' address (got: %zu)", from.n);
+
     text = send_text(&r, c->to);
-    if (failed(&r, err, "'to' template"))
+    if (report_render_error(&r, err, "'to' template"))
         return false;
     if (!email_parse_addresses(at->arena, text, &to, err))
         return err_wrap(err, "parse 'to' addresses");
+
     job->from = from.v[0];
     job->to = to.v;
     job->to_count = to.n;
@@ -320,9 +346,10 @@ static bool render(void *arg, struct smtp_job *job, struct err *err)
 
 /* ---- the job ---- */
 
-/* The file wins; what is wrong with it is told when the mechanism that needs it comes up. */
-static struct str secret(struct send_attempt *at, struct str inline_, struct str file, bool trim,
-                         struct str *error)
+/* Returns the secret from `file` if that is set, and otherwise the inline one. A read error is
+ * stored in *error and reported only if the authentication mechanism needs this secret. */
+static struct str load_secret(struct send_attempt *at, struct str inline_, struct str file,
+                              bool trim, struct str *error)
 {
     struct err err = { 0 };
     struct str s = inline_;
@@ -333,7 +360,7 @@ static struct str secret(struct send_attempt *at, struct str inline_, struct str
     return s;
 }
 
-static enum send_verdict start(struct send_attempt *at, const struct email_config *c,
+static enum send_outcome start(struct send_attempt *at, const struct email_config *c,
                                struct send_request *next)
 {
     struct smtp_job *job = ARENA_NEW(at->arena, struct smtp_job);
@@ -351,27 +378,30 @@ static enum send_verdict start(struct send_attempt *at, const struct email_confi
         .render = render,
         .render_arg = at,
     };
+
     job->auth_password =
-        secret(at, c->auth_password, c->auth_password_file, true, &job->auth_password_error);
+        load_secret(at, c->auth_password, c->auth_password_file, true, &job->auth_password_error);
     job->auth_secret =
-        secret(at, c->auth_secret, c->auth_secret_file, false, &job->auth_secret_error);
+        load_secret(at, c->auth_secret, c->auth_secret_file, false, &job->auth_secret_error);
+
     *next = (struct send_request){ .smtp = job };
     return SEND_REQUEST;
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     if (!res)
         return start(at, at->config, next);
     if (res->arrived && !at->memory)
         return SEND_DONE;
+
     why->reason = SEND_REASON_OTHER;
     why->err = res->arrived ? *(const struct err *)at->memory : res->err;
     return !res->arrived && res->smtp_retry ? SEND_RETRY : SEND_FAIL;
 }
 
-const struct receiver_row email_row = {
+const struct receiver_type email_type = {
     .bind = RECEIVER_TYPE("config.plain", struct email_config, fields, .title = "email_configs",
                           .check = check),
     .name = "email",

@@ -1,11 +1,12 @@
-/* Encoded words, quoted-printable, multipart. */
+/* Writes the parts of an email message: RFC 2047 encoded words, folded headers, quoted-printable
+ * text and multipart bodies. */
 #include "dispatch/notify/receivers/email_message.h"
 
 #include "base/utf8.h"
 
-#define LINE_BYTES_MAX  76  /* with the "=" of a soft break */
-#define HEADER_LINE_MAX 998 /* RFC 5322; some servers refuse a mail with a longer one */
-#define WORD_BYTES_MAX  63  /* content of an encoded word of 75 */
+#define LINE_BYTES_MAX  76  /* Includes the "=" of a soft line break. */
+#define HEADER_LINE_MAX 998 /* RFC 5322; some servers reject longer lines. */
+#define WORD_BYTES_MAX  63  /* Payload of an encoded word of 75 bytes. */
 
 /* ---- encoded words ---- */
 
@@ -29,6 +30,7 @@ void email_write_word(struct buf *out, struct str value)
         buf_str(out, value);
         return;
     }
+
     size_t length = 0;
     buf_c(out, open);
     while (value.n > 0) {
@@ -37,11 +39,12 @@ void email_write_word(struct buf *out, struct str value)
             utf8_decode(value, &size);
             bytes = 3 * size;
         }
-        if (length + bytes > WORD_BYTES_MAX) { /* a character is never split between words */
+        if (length + bytes > WORD_BYTES_MAX) { /* A character must not be split between words. */
             buf_c(out, "?= ");
             buf_c(out, open);
             length = 0;
         }
+
         for (size_t i = 0; i < size; i++) {
             char x = value.p[i];
             if (x == ' ')
@@ -62,7 +65,10 @@ void email_write_header(struct buf *out, struct str name, struct str value)
     struct buf b = { 0 };
     buf_printf(&b, "%.*s: ", STR_ARG(name));
     email_write_word(&b, value);
-    size_t start = 0, blank = 0; /* of the line; its last blank that a word follows */
+
+    /* `start` is the offset of the current line, and `blank` that of the last space that precedes a
+     * word. */
+    size_t start = 0, blank = 0;
     for (size_t i = name.n + 3; i < b.n; i++) {
         if (b.p[i - 1] == ' ' && b.p[i] != ' ' && b.p[i] != '\t')
             blank = i - 1;
@@ -72,6 +78,7 @@ void email_write_header(struct buf *out, struct str name, struct str value)
             start = blank;
         }
     }
+
     buf_append(out, b.p + start, b.n - start);
     buf_c(out, "\r\n");
     buf_deinit(&b);

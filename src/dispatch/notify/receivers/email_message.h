@@ -1,6 +1,5 @@
-/* Parses email addresses (RFC 5322) and writes the headers and MIME bodies of a message.
- *
- * Thread: any; pure. */
+/* Parses email addresses (RFC 5322) and writes the headers and MIME bodies of a message. The
+ * functions may be called on any thread. */
 #ifndef TOCSIN_DISPATCH_NOTIFY_RECEIVERS_EMAIL_MESSAGE_H
 #define TOCSIN_DISPATCH_NOTIFY_RECEIVERS_EMAIL_MESSAGE_H
 
@@ -15,7 +14,7 @@
 #define EMAIL_ADDRESSES_MAX 1000
 
 struct email_addresses {
-    const struct str *v; /* bare: a@b */
+    const struct str *v; /* Addresses without display names, such as a@b. */
     size_t n;
 };
 /* Parses an RFC 5322 address list and returns its addresses in the arena, without display names
@@ -24,18 +23,22 @@ struct email_addresses {
 MUST_CHECK bool email_parse_addresses(struct arena *a, struct str text, struct email_addresses *out,
                                       struct err *err);
 
-/* A header value: as it is, or in encoded words (`=?utf-8?q?...?=`) if it is not plain ASCII. */
+/* Appends a header value, as RFC 2047 encoded words unless it is printable ASCII. */
 void email_write_word(struct buf *out, struct str value);
-/* A header with its end of line; folded at blanks only where a line would be too long for mail. */
+
+/* Appends a header and its CRLF. The header is folded at spaces only where a line would exceed 998
+ * bytes. */
 void email_write_header(struct buf *out, struct str name, struct str value);
-/* Quoted-printable, lines of 76 bytes, ends of line as CRLF. */
+
+/* Appends text as quoted-printable, with lines of at most 76 bytes that end in CRLF. */
 void email_write_quoted(struct buf *out, struct str text);
 
 struct email_part {
-    const char *type; /* "text/plain; charset=UTF-8" */
+    const char *type; /* Content type, for example "text/plain; charset=UTF-8". */
     struct str text;
 };
-/* The parts between boundaries, each quoted-printable. */
+
+/* Appends a multipart body in which every part is quoted-printable. */
 void email_write_multipart(struct buf *out, struct str boundary, const struct email_part *parts,
                            size_t n);
 

@@ -1,4 +1,5 @@
-/* incident.io: the webhook's data, within its size. */
+/* incident.io integration: posts the webhook payload, reduced to the first alert if it exceeds the
+ * API's size limit. */
 #include "base/json/reader.h"
 #include "base/log.h"
 #include "dispatch/notify/receivers_config.h"
@@ -9,10 +10,10 @@
 struct incidentio_config {
     struct receiver_common common;
     struct str url, url_file;
-    struct str alert_source_token, alert_source_token_file; /* secret */
-    struct str alert_source_token_loaded; /* what the file held when it was loaded */
-    uint64_t max_alerts;                  /* 0: all */
-    int64_t timeout_ns;                   /* 0: none */
+    struct str alert_source_token, alert_source_token_file; /* Secret. */
+    struct str alert_source_token_loaded;                   /* File contents, read by load(). */
+    uint64_t max_alerts;                                    /* 0 means no limit. */
+    int64_t timeout_ns;                                     /* 0 means no timeout. */
 };
 
 static const struct bind fields[] = {
@@ -24,9 +25,9 @@ static const struct bind fields[] = {
     BIND_SECRET(struct incidentio_config, alert_source_token, "alert_source_token",
                 "Token of the alert source."),
     BIND_STR(struct incidentio_config, alert_source_token_file, "alert_source_token_file",
-             "File of the token."),
+             "File that contains the token."),
     BIND_U64(struct incidentio_config, max_alerts, "max_alerts",
-             "Most alerts in one message; 0: all.", .always = true),
+             "Maximum number of alerts per message; 0 means no limit.", .always = true),
     BIND_GO_NS(struct incidentio_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.",
                .always = true),
 };
@@ -37,10 +38,12 @@ static bool check(struct binding *b, void *object, struct err *err)
     const struct http_client_config *http = c->common.http_config;
     bool token = c->alert_source_token.n || c->alert_source_token_file.n;
     (void)b;
+
     if (!receiver_one_of(c->url, "url", c->url_file, "url_file", err) ||
         !receiver_pair(c->alert_source_token, "alert_source_token", c->alert_source_token_file,
                        "alert_source_token_file", err))
         return false;
+
     if (http && http->authorization && token)
         return err_set(err, ERR_INVALID,
                        "cannot specify alert_source_token or alert_source_token_file when using "
@@ -54,7 +57,7 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 /* ---- Sending ---- */
 
-#define BODY_BYTES_MAX 524288 /* what its API takes */
+#define BODY_BYTES_MAX 524288 /* Limit of the incident.io API. */
 
 static void add_detail(struct buf *b, struct str s, const char *separator)
 {
@@ -73,7 +76,8 @@ static bool read_error(struct json_reader *r, void *errors)
     return ok;
 }
 
-/* message, error and errors of a JSON answer; nothing of any other. */
+/* Returns the message, error and errors members of a JSON response, joined. Returns an empty string
+ * for any other body. */
 static struct str error_detail(struct send_attempt *at, struct str body)
 {
     struct str message = STR_EMPTY, error = STR_EMPTY;
@@ -82,6 +86,7 @@ static struct str error_detail(struct send_attempt *at, struct str body)
                                            { "error", .text = &error },
                                            { "errors", .each = read_error, .into = &errors },
                                            { 0 } };
+
     if (members_parse(at->arena, body, members, MEMBERS_ANY_CASE | MEMBERS_LENIENT,
                       &(struct err){ 0 })) {
         add_detail(&all, message, ": ");
@@ -92,7 +97,7 @@ static struct str error_detail(struct send_attempt *at, struct str body)
     return arena_str_take(at->arena, &all);
 }
 
-/* Upstream puts the token into its HTTP configuration. */
+/* Reads the token file once per configuration, as Alertmanager does. */
 static bool load(void *config, const struct receiver_env *env, struct arena *a, struct err *err)
 {
     struct incidentio_config *c = config;
@@ -101,29 +106,32 @@ static bool load(void *config, const struct receiver_env *env, struct arena *a, 
                                 &c->alert_source_token_loaded, err);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct incidentio_config *c = at->config;
     struct str url = c->url, token;
     if (res && !res->arrived)
-        return send_no_answer(res, why, "incident.io", c->timeout_ns);
+        return send_transport_failed(res, why, "incident.io", c->timeout_ns);
     if (res)
         return send_check_status(
             res, 429, res->status / 100 == 2 ? STR_EMPTY : error_detail(at, res->body), why);
+
     struct send_render r;
     send_render_init(&r, at, c->max_alerts > SIZE_MAX ? SIZE_MAX : (size_t)c->max_alerts);
     size_t truncated = at->n->alerts_count - r.data.alerts_count;
     struct str body = send_data_body(&r, "1", truncated);
     if (body.n > BODY_BYTES_MAX) {
-        log_warn("Truncated alerts to the first", LOG_CSTR("integration", at->row->name),
+        log_warn("Truncated alerts to the first", LOG_CSTR("integration", at->type->name),
                  LOG_STR("group_key", at->n->group_key), LOG_INT("original_size", body.n));
         r.data.alerts_count = r.data.alerts_count > 0;
         body = send_data_body(&r, "1", truncated);
     }
+
     if (!send_secret(at, &url, c->url_file, true, "read url_file", why))
         return SEND_FAIL;
     token = c->alert_source_token.n > 0 ? c->alert_source_token : c->alert_source_token_loaded;
+
     send_post_json(at, next, url, body);
     if (token.n > 0)
         send_header(next, STR("Authorization"),
@@ -138,7 +146,7 @@ static uint64_t alerts_max(const void *config)
     return ((const struct incidentio_config *)config)->max_alerts;
 }
 
-const struct receiver_row incidentio_row = {
+const struct receiver_type incidentio_type = {
     .bind = RECEIVER_TYPE("incidentio.plain", struct incidentio_config, fields,
                           .title = "incidentio_configs", .check = check),
     .name = "incidentio",

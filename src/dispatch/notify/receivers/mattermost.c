@@ -1,39 +1,41 @@
-/* Mattermost: an incoming webhook with the flat fields as the single attachment, or a list of attachments under a text. */
+/* Mattermost integration: posts to an incoming webhook. The top-level fields form a single
+ * attachment, unless a list of attachments is configured; `text` is then the message above them. */
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct mattermost_field {
-    struct str title, value; /* (t) */
+    struct str title, value; /* Templates. */
     enum tristate is_short;
 };
 struct mattermost_attachment {
     struct str fallback, color, pretext, text, author_name, author_link, author_icon, title,
-        title_link; /* (t) */
+        title_link; /* Templates. */
     struct mattermost_field *fields;
     size_t fields_count;
-    struct str thumb_url, footer, footer_icon, image_url; /* (t) */
+    struct str thumb_url, footer, footer_icon, image_url; /* Templates. */
 };
 struct mattermost_props {
-    struct str card; /* (t) */
+    struct str card; /* Template. */
 };
 struct mattermost_priority {
-    struct str priority; /* (t) */
+    struct str priority; /* Template. */
     bool requested_ack, persistent_notifications;
 };
 struct mattermost_config {
     struct receiver_common common;
-    struct str webhook_url, webhook_url_file; /* secret */
-    struct str channel, username, text;       /* (t) */
-    struct mattermost_attachment
-        flat; /* the attachment fields on the top level; its text is unused */
-    struct str icon_url, icon_emoji; /* (t) */
+    struct str webhook_url, webhook_url_file; /* Secret. */
+    struct str channel, username, text;       /* Templates. */
+
+    /* The attachment fields that are configured at the top level. Its `text` is unused. */
+    struct mattermost_attachment flat;
+    struct str icon_url, icon_emoji; /* Templates. */
     struct mattermost_attachment *attachments;
     size_t attachments_count;
-    struct str type;                            /* (t) */
-    const struct mattermost_props *props;       /* NULL: none */
-    const struct mattermost_priority *priority; /* NULL: none */
+    struct str type;                            /* Template. */
+    const struct mattermost_props *props;       /* May be NULL. */
+    const struct mattermost_priority *priority; /* May be NULL. */
 };
 
 #define TEMPLATE(name) "{{ template \"mattermost.default." name "\" . }}"
@@ -53,7 +55,7 @@ static const struct bind_type field_bind =
 static const struct bind attachment_fields[] = {
     ATTACHMENT(BIND_STR, fallback, "Summary for plain notifications.", .templated = true),
     ATTACHMENT(BIND_STR, color, "Colour of the bar.", .templated = true),
-    ATTACHMENT(BIND_STR, pretext, "Text above.", .templated = true),
+    ATTACHMENT(BIND_STR, pretext, "Text above the attachment.", .templated = true),
     ATTACHMENT(BIND_STR, text, "Text.", .templated = true),
     ATTACHMENT(BIND_STR, author_name, "Author.", .templated = true),
     ATTACHMENT(BIND_STR, author_link, "Link of the author.", .templated = true),
@@ -63,7 +65,7 @@ static const struct bind attachment_fields[] = {
     ATTACHMENT(BIND_LIST, fields, "Table of titles and values.", &field_bind,
                .go_type = "[]*mattermost.MattermostField"),
     ATTACHMENT(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
-    ATTACHMENT(BIND_STR, footer, "Text below.", .templated = true),
+    ATTACHMENT(BIND_STR, footer, "Footer text.", .templated = true),
     ATTACHMENT(BIND_STR, footer_icon, "Picture of the footer.", .templated = true),
     ATTACHMENT(BIND_STR, image_url, "URL of an image.", .templated = true),
 };
@@ -81,7 +83,7 @@ static const struct bind priority_fields[] = {
     BIND_STR(struct mattermost_priority, priority, "priority", "standard, important or urgent.",
              .templated = true),
     BIND_BOOL(struct mattermost_priority, requested_ack, "requested_ack",
-              "Ask readers for a sign; not with standard."),
+              "Whether to request an acknowledgement. Ignored with standard priority."),
     BIND_BOOL(struct mattermost_priority, persistent_notifications, "persistent_notifications",
               "Repeat until read; urgent only."),
 };
@@ -89,23 +91,24 @@ static const struct bind_type priority_bind =
     BIND_TYPE("mattermost.MattermostPriority", struct mattermost_priority, priority_fields,
               .title = "priority");
 
-#define ROW(kind_, field_, ...)  kind_(struct mattermost_config, field_, #field_, __VA_ARGS__)
-#define FLAT(kind_, field_, ...) kind_(struct mattermost_config, flat.field_, #field_, __VA_ARGS__)
+#define FIELD(kind_, field_, ...) kind_(struct mattermost_config, field_, #field_, __VA_ARGS__)
+#define FLAT(kind_, field_, ...)  kind_(struct mattermost_config, flat.field_, #field_, __VA_ARGS__)
 
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct mattermost_config, "true"),
     RECEIVER_HTTP_CONFIG(struct mattermost_config),
-    ROW(BIND_SCALAR, webhook_url, "Webhook.", &http_secret_url_scalar, .inherit = true),
-    ROW(BIND_STR, webhook_url_file, "File of the webhook's URL.", .inherit = true),
-    ROW(BIND_STR, channel, "Channel.", .templated = true),
-    ROW(BIND_STR, username, "Name of the sender.", .templated = true,
-        .fallback = TEMPLATE("username")),
-    ROW(BIND_STR, text, "Text; of the message if there are attachments.", .templated = true,
-        .fallback = TEMPLATE("text")),
+    FIELD(BIND_SCALAR, webhook_url, "Webhook.", &http_secret_url_scalar, .inherit = true),
+    FIELD(BIND_STR, webhook_url_file, "File that contains the webhook URL.", .inherit = true),
+    FIELD(BIND_STR, channel, "Channel.", .templated = true),
+    FIELD(BIND_STR, username, "Name of the sender.", .templated = true,
+          .fallback = TEMPLATE("username")),
+    FIELD(BIND_STR, text,
+          "Message text if attachments are configured, otherwise the text of the attachment.",
+          .templated = true, .fallback = TEMPLATE("text")),
     FLAT(BIND_STR, fallback, "Summary for plain notifications.", .templated = true,
          .fallback = TEMPLATE("fallback")),
     FLAT(BIND_STR, color, "Colour of the bar.", .templated = true, .fallback = TEMPLATE("color")),
-    FLAT(BIND_STR, pretext, "Text above.", .templated = true),
+    FLAT(BIND_STR, pretext, "Text above the attachment.", .templated = true),
     FLAT(BIND_STR, author_name, "Author.", .templated = true),
     FLAT(BIND_STR, author_link, "Link of the author.", .templated = true),
     FLAT(BIND_STR, author_icon, "Picture of the author.", .templated = true),
@@ -115,16 +118,16 @@ static const struct bind fields[] = {
     FLAT(BIND_LIST, fields, "Table of titles and values.", &field_bind,
          .go_type = "[]*mattermost.MattermostField"),
     FLAT(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
-    FLAT(BIND_STR, footer, "Text below.", .templated = true),
+    FLAT(BIND_STR, footer, "Footer text.", .templated = true),
     FLAT(BIND_STR, footer_icon, "Picture of the footer.", .templated = true),
     FLAT(BIND_STR, image_url, "URL of an image.", .templated = true),
-    ROW(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true),
-    ROW(BIND_STR, icon_emoji, "Emoji as the sender's picture.", .templated = true),
-    ROW(BIND_LIST, attachments, "Attachments, instead of the one that the fields above make.",
-        &attachment_bind, .go_type = "[]*mattermost.MattermostAttachment"),
-    ROW(BIND_STR, type, "Type of the post.", .templated = true),
-    ROW(BIND_POINTER, props, "Properties of the post.", &props_bind),
-    ROW(BIND_POINTER, priority, "Priority of the post.", &priority_bind),
+    FIELD(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true),
+    FIELD(BIND_STR, icon_emoji, "Emoji as the sender's picture.", .templated = true),
+    FIELD(BIND_LIST, attachments, "Attachments, instead of the one that the fields above make.",
+          &attachment_bind, .go_type = "[]*mattermost.MattermostAttachment"),
+    FIELD(BIND_STR, type, "Type of the post.", .templated = true),
+    FIELD(BIND_POINTER, props, "Properties of the post.", &props_bind),
+    FIELD(BIND_POINTER, priority, "Priority of the post.", &priority_bind),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -201,7 +204,8 @@ static void write_attachments(struct json_writer *w, const struct mattermost_con
     jw_array_end(w);
 }
 
-/* Only urgent messages may persist, standard ones need no acknowledgement. */
+/* Writes the priority. Only urgent messages can be persistent, and standard ones cannot request an
+ * acknowledgement. */
 static void write_priority(struct json_writer *w, const struct mattermost_priority *p,
                            struct send_render *r)
 {
@@ -209,6 +213,7 @@ static void write_priority(struct json_writer *w, const struct mattermost_priori
     bool urgent = str_eq(text, STR("urgent")), important = str_eq(text, STR("important"));
     if (!urgent && !important)
         text = STR("standard");
+
     jw_key_object(w, STR("priority"));
     jw_kv(w, STR("priority"), text);
     jw_flag(w, STR("requested_ack"), p->requested_ack && (urgent || important));
@@ -228,8 +233,10 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     jw_optional(w, STR("username"), send_text(r, c->username));
     jw_optional(w, STR("icon_url"), send_text(r, c->icon_url));
     jw_optional(w, STR("icon_emoji"), send_text(r, c->icon_emoji));
+
     write_attachments(w, c, r);
     jw_optional(w, STR("type"), send_text(r, c->type));
+
     if (c->props && c->props->card.n > 0) {
         jw_key_object(w, STR("props"));
         jw_optional(w, STR("card"), send_text(r, c->props->card));
@@ -240,18 +247,18 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     return send_object_end(at, w);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct mattermost_config *c = at->config;
     const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
-    enum send_verdict verdict = send_hook_step(at, res, next, why, &hook);
-    if (verdict == SEND_REQUEST && next->url.n == 0)
+    enum send_outcome outcome = send_hook_step(at, res, next, why, &hook);
+    if (outcome == SEND_REQUEST && next->url.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "webhook url missing");
-    return res && res->arrived ? send_name_channel(at, why, verdict) : verdict;
+    return res && res->arrived ? send_name_channel(at, why, outcome) : outcome;
 }
 
-const struct receiver_row mattermost_row = {
+const struct receiver_type mattermost_type = {
     .bind = RECEIVER_TYPE("mattermost.plain", struct mattermost_config, fields,
                           .title = "mattermost_configs", .check = check),
     .name = "mattermost",

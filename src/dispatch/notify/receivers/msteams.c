@@ -1,13 +1,13 @@
-/* Microsoft Teams by connectors: one message card. */
+/* Microsoft Teams integration for connectors: posts one message card. */
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct msteams_config {
     struct receiver_common common;
-    struct str webhook_url, webhook_url_file; /* secret */
-    struct str title, summary, text;          /* (t) */
+    struct str webhook_url, webhook_url_file; /* Secret. */
+    struct str title, summary, text;          /* Templates. */
 };
 
 #define TEMPLATE(name) "{{ template \"msteams.default." name "\" . }}"
@@ -18,7 +18,7 @@ static const struct bind fields[] = {
     BIND_SCALAR(struct msteams_config, webhook_url, "webhook_url", "Connector.",
                 &http_secret_url_scalar),
     BIND_STR(struct msteams_config, webhook_url_file, "webhook_url_file",
-             "File of the connector's URL."),
+             "File that contains the connector URL."),
     BIND_STR(struct msteams_config, title, "title", "Title.", .templated = true,
              .fallback = TEMPLATE("title")),
     BIND_STR(struct msteams_config, summary, "summary", "Summary.", .templated = true,
@@ -42,6 +42,7 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     const struct msteams_config *c = at->config;
     struct str title = send_text(r, c->title), text = send_text(r, c->text),
                summary = send_text(r, c->summary);
+
     struct json_writer *w = send_object(at);
     jw_kv(w, STR("@context"), STR("http://schema.org/extensions"));
     jw_kv(w, STR("type"), STR("MessageCard"));
@@ -52,7 +53,7 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     return send_object_end(at, w);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct msteams_config *c = at->config;
@@ -60,7 +61,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return send_hook_step(at, res, next, why, &hook);
 }
 
-const struct receiver_row msteams_row = {
+const struct receiver_type msteams_type = {
     .bind = RECEIVER_TYPE("msteams.plain", struct msteams_config, fields,
                           .title = "msteams_configs", .check = check),
     .name = "msteams",

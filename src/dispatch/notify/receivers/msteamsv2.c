@@ -1,13 +1,13 @@
-/* Microsoft Teams by workflows: one adaptive card. */
+/* Microsoft Teams integration for workflows: posts one adaptive card. */
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct msteamsv2_config {
     struct receiver_common common;
-    struct str webhook_url, webhook_url_file; /* secret */
-    struct str title, text;                   /* (t) */
+    struct str webhook_url, webhook_url_file; /* Secret. */
+    struct str title, text;                   /* Templates. */
 };
 
 #define TEMPLATE(name) "{{ template \"msteamsv2.default." name "\" . }}"
@@ -18,7 +18,7 @@ static const struct bind fields[] = {
     BIND_SCALAR(struct msteamsv2_config, webhook_url, "webhook_url", "Workflow.",
                 &http_secret_url_scalar),
     BIND_STR(struct msteamsv2_config, webhook_url_file, "webhook_url_file",
-             "File of the workflow's URL."),
+             "File that contains the workflow URL."),
     BIND_STR(struct msteamsv2_config, title, "title", "Title.", .templated = true,
              .fallback = TEMPLATE("title")),
     BIND_STR(struct msteamsv2_config, text, "text", "Text.", .templated = true,
@@ -33,7 +33,8 @@ static bool check(struct binding *b, void *object, struct err *err)
                            err);
 }
 
-/* Upstream's exception: HTTP settings of its own still go through the global proxy. */
+/* As in Alertmanager, this integration inherits the global proxy URL even if it has its own HTTP
+ * settings. */
 static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
                    struct err *err)
 {
@@ -49,7 +50,7 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 /* ---- Sending ---- */
 
-/* Of a title, its colour, and a text. */
+/* Format string of the card. Its arguments are the title, the title's color and the text. */
 #define CARD                                                                                       \
     "{\"type\":\"message\",\"attachments\":[{\"contentType\":\"application/"                       \
     "vnd.microsoft.card.adaptive\","                                                               \
@@ -69,7 +70,7 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
                         send_is_firing(at) ? "Attention" : "Good", send_quote(at, text));
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct msteamsv2_config *c = at->config;
@@ -77,7 +78,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return send_hook_step(at, res, next, why, &hook);
 }
 
-const struct receiver_row msteamsv2_row = {
+const struct receiver_type msteamsv2_type = {
     .bind = RECEIVER_TYPE("msteamsv2.plain", struct msteamsv2_config, fields,
                           .title = "msteamsv2_configs", .check = check),
     .name = "msteamsv2",

@@ -1,24 +1,27 @@
-/* Opsgenie: creates an alert and perhaps updates its texts, or closes it: up to three requests, one after another, built
- * before the first is sent; a failed one stops. */
+/* Opsgenie integration: creates an alert and optionally updates its message and description, or
+ * closes the alert. All requests, at most three, are built before the first is sent. They are sent
+ * in order, and a failure ends the attempt. */
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 #include "model/template/template.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct opsgenie_responder {
-    struct str id, name, username, type; /* (t) */
+    struct str id, name, username, type; /* Templates. */
 };
 struct opsgenie_config {
     struct receiver_common common;
-    struct str api_key, api_key_file; /* secret (t); both may be set: the inline one is used */
-    struct str api_url;               /* ends in '/' */
-    struct str message, description, source; /* (t) */
-    struct str_map details;                  /* (t) */
-    struct str entity;                       /* (t) */
+
+    /* Secret template. If both are set, the inline key is used. */
+    struct str api_key, api_key_file;
+    struct str api_url;                      /* Ends with '/'. */
+    struct str message, description, source; /* Templates. */
+    struct str_map details;                  /* Templates. */
+    struct str entity;                       /* Template. */
     struct opsgenie_responder *responders;
     size_t responders_count;
-    struct str actions, tags, note, priority; /* (t) */
+    struct str actions, tags, note, priority; /* Templates. */
     bool update_alerts;
 };
 
@@ -53,9 +56,10 @@ static const struct bind fields[] = {
              .fallback = TEMPLATE("source")),
     BIND_STR_MAP(struct opsgenie_config, details, "details",
                  "Key and value pairs beside the common labels.", .templated = true),
-    BIND_STR(struct opsgenie_config, entity, "entity", "What the alert is about.",
+    BIND_STR(struct opsgenie_config, entity, "entity", "Entity that the alert relates to.",
              .templated = true),
-    BIND_LIST(struct opsgenie_config, responders, "responders", "Who is called.", &responder_bind,
+    BIND_LIST(struct opsgenie_config, responders, "responders",
+              "Teams, users, escalations and schedules to notify.", &responder_bind,
               .go_type = "[]opsgenie.OpsGenieConfigResponder"),
     BIND_STR(struct opsgenie_config, actions, "actions", "Actions, separated by commas.",
              .templated = true),
@@ -78,7 +82,7 @@ static bool type_is_valid(struct str type)
     return false;
 }
 
-/* "opsGenieConfig responder {id name username type} <what>". */
+/* Sets an error that quotes the responder in Alertmanager's format. */
 static bool responder_fail(const struct opsgenie_responder *r, struct err *err, const char *what,
                            const char *more)
 {
@@ -93,6 +97,7 @@ static bool responder_check(const struct opsgenie_responder *r, struct err *err)
     if (r->id.n + r->username.n + r->name.n == 0)
         return responder_fail(r, err, "has to have at least one of id, username or name specified",
                               "");
+
     if (str_contains(r->type, STR("{{")))
         return template_check(r->type, &why) ||
                responder_fail(r, err, "type contains invalid template syntax: ", why.text);
@@ -120,6 +125,7 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     if (!receiver_inherit_url(&c->api_url, global->opsgenie_api_url, "no global OpsGenie URL set",
                               err))
         return false;
+
     c->api_url = receiver_url_with_slash(a, c->api_url);
     receiver_inherit_members(&c->api_key, &c->api_key_file, global->opsgenie_api_key,
                              global->opsgenie_api_key_file);
@@ -137,13 +143,14 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 struct request {
     struct str method, url, body;
 };
-struct memory {
-    struct str key; /* of the API */
+struct opsgenie_state {
+    struct str key; /* The API key. */
     struct request v[REQUESTS_MAX];
     size_t n, sent;
 };
 
-static void add(struct memory *m, const char *method, struct str url, struct str body)
+static void add_request(struct opsgenie_state *m, const char *method, struct str url,
+                        struct str body)
 {
     ASSERT(m->n < REQUESTS_MAX);
     m->v[m->n++] = (struct request){ str_c(method), url, body };
@@ -151,12 +158,13 @@ static void add(struct memory *m, const char *method, struct str url, struct str
 
 /* ---- the new alert ---- */
 
-/* Common labels with the configured details over them. */
+/* Writes the common labels, overridden by the configured details. */
 static void write_details(struct json_writer *w, const struct opsgenie_config *c,
                           struct send_render *r)
 {
     struct labels common = r->data.common_labels;
     size_t i = 0, k = 0;
+
     jw_key_object(w, STR("details"));
     while (i < common.n || k < c->details.n) {
         int order = i == common.n       ? 1
@@ -184,7 +192,7 @@ static void write_responder(struct json_writer *w, const struct opsgenie_respond
     jw_object_end(w);
 }
 
-/* Trimmed as a whole, split at commas, empty parts dropped. */
+/* Sets *part to the next non-empty item of a comma-separated list. Returns false at the end. */
 static bool next_part(struct str *rest, struct str *part)
 {
     while (str_split(rest, ',', part))
@@ -203,15 +211,18 @@ static void write_responders(struct json_writer *w, const struct opsgenie_config
                                           send_text(r, p->username), send_text(r, p->type) };
         if (out.id.n == 0 && out.name.n == 0 && out.username.n == 0)
             continue;
+
         if (!str_eq(out.type, STR("teams"))) {
             write_responder(items, &out);
             continue;
         }
+
         struct str rest = str_trim(out.name), name;
         while (next_part(&rest, &name))
             write_responder(items,
                             &(struct opsgenie_responder){ .name = name, .type = STR("team") });
     }
+
     jw_items(w, STR("responders"), items);
 }
 
@@ -262,53 +273,57 @@ static struct str alert_url(struct send_attempt *at, const struct opsgenie_confi
         arena_printf(at->arena, "v2/alerts/%.*s/%s?identifierType=alias", STR_ARG(alias), what));
 }
 
-static bool build(struct send_attempt *at, const struct opsgenie_config *c, struct memory *m,
-                  struct send_error *why)
+static bool build_requests(struct send_attempt *at, const struct opsgenie_config *c,
+                           struct opsgenie_state *m, struct send_error *why)
 {
     struct send_render r;
     send_render_init(&r, at, 0);
     struct str alias = send_group_id(at);
+
     if (send_is_firing(at)) {
         struct str message =
             send_cut_runes(at, send_text(&r, c->message), MESSAGE_RUNES_MAX, "message");
         struct str description = send_text(&r, c->description);
-        add(m, "POST", send_url_join(at->arena, c->api_url, STR("v2/alerts")),
-            create_body(at, c, &r, alias, message, description));
+        add_request(m, "POST", send_url_join(at->arena, c->api_url, STR("v2/alerts")),
+                    create_body(at, c, &r, alias, message, description));
         if (c->update_alerts) {
-            add(m, "PUT", alert_url(at, c, alias, "message"),
-                one_member(at, "message", message, false));
-            add(m, "PUT", alert_url(at, c, alias, "description"),
-                one_member(at, "description", description, false));
+            add_request(m, "PUT", alert_url(at, c, alias, "message"),
+                        one_member(at, "message", message, false));
+            add_request(m, "PUT", alert_url(at, c, alias, "description"),
+                        one_member(at, "description", description, false));
         }
     } else {
-        add(m, "POST", alert_url(at, c, alias, "close"),
-            one_member(at, "source", send_text(&r, c->source), true));
+        add_request(m, "POST", alert_url(at, c, alias, "close"),
+                    one_member(at, "source", send_text(&r, c->source), true));
     }
+
     struct str key = c->api_key;
     if (!send_secret(at, &key, c->api_key_file, false, "read key_file error", why))
         return false;
     m->key = send_text(&r, key);
     if (c->api_key.n == 0)
         m->key = str_trim(m->key);
+
     if (r.failed)
         send_template_failed(why, &r, "templating error: ");
     return !r.failed;
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct opsgenie_config *c = at->config;
-    struct memory *m = at->memory;
+    struct opsgenie_state *m = at->memory;
     if (res) {
-        enum send_verdict verdict = send_check_status(res, 429, res->body, why);
-        if (verdict != SEND_DONE || m->sent == m->n)
-            return verdict;
+        enum send_outcome outcome = send_check_status(res, 429, res->body, why);
+        if (outcome != SEND_DONE || m->sent == m->n)
+            return outcome;
     } else {
-        at->memory = m = ARENA_NEW(at->arena, struct memory);
-        if (!build(at, c, m, why))
+        at->memory = m = ARENA_NEW(at->arena, struct opsgenie_state);
+        if (!build_requests(at, c, m, why))
             return SEND_FAIL;
     }
+
     const struct request *q = &m->v[m->sent++];
     send_post_json(at, next, q->url, q->body);
     next->method = q->method;
@@ -317,7 +332,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
-const struct receiver_row opsgenie_row = {
+const struct receiver_type opsgenie_type = {
     .bind = RECEIVER_TYPE("opsgenie.plain", struct opsgenie_config, fields,
                           .title = "opsgenie_configs", .check = check),
     .name = "opsgenie",

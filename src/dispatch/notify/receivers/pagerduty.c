@@ -1,4 +1,5 @@
-/* PagerDuty: one event, by the Events API v2, or v1 where a service key is configured. */
+/* PagerDuty integration: sends one event through Events API v2, or through v1 if a service key is
+ * configured. */
 #include "base/json/reader.h"
 #include "base/log.h"
 #include "dispatch/notify/receivers_config.h"
@@ -6,31 +7,33 @@
 
 #include <stdlib.h>
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct pagerduty_image {
-    struct str src, alt, href; /* (t) */
+    struct str src, alt, href; /* Templates. */
 };
 struct pagerduty_link {
-    struct str href, text; /* (t) */
+    struct str href, text; /* Templates. */
 };
 struct pagerduty_config {
     struct receiver_common common;
-    struct str service_key, service_key_file, routing_key, routing_key_file; /* secrets (t) */
+
+    /* Secret templates. */
+    struct str service_key, service_key_file, routing_key, routing_key_file;
     struct str url;
-    struct str client, client_url, description; /* (t) */
-    const struct yaml_node *details;            /* (t); with the four defaults, sorted by key */
+    struct str client, client_url, description; /* Templates. */
+    const struct yaml_node *details; /* Templates, including the defaults; sorted by key. */
     struct pagerduty_image *images;
     size_t images_count;
     struct pagerduty_link *links;
     size_t links_count;
-    struct str source, severity, class_, component, group; /* (t) */
+    struct str source, severity, class_, component, group; /* Templates. */
     int64_t timeout_ns;
 };
 
 #define TEMPLATE(name) "{{ template \"pagerduty.default." name "\" . }}"
 
-/* ---- details: any mapping, with four keys that are always there ---- */
+/* ---- details ---- */
 
 static int detail_cmp(const void *a, const void *b)
 {
@@ -45,6 +48,7 @@ static const struct yaml_node *text_node(struct arena *a, struct str text)
     return n;
 }
 
+/* Returns the configured details plus each default key that is missing, sorted by key. */
 static const struct yaml_node *with_defaults(struct arena *a, const struct yaml_node *given)
 {
     static const struct str_pair defaults[] = {
@@ -57,10 +61,12 @@ static const struct yaml_node *with_defaults(struct arena *a, const struct yaml_
     struct yaml_pair *v = arena_alloc_array(a, n + ARRAY_LEN(defaults), sizeof *v);
     if (n)
         memcpy(v, given->pairs, n * sizeof *v);
+
     for (size_t i = 0; i < ARRAY_LEN(defaults); i++)
         if (!yaml_get(given, defaults[i].key))
             v[n++] = (struct yaml_pair){ .key = text_node(a, defaults[i].key),
                                          .value = text_node(a, defaults[i].value) };
+
     qsort(v, n, sizeof *v, detail_cmp);
     struct yaml_node *all = ARENA_NEW(a, struct yaml_node);
     *all = (struct yaml_node){ .kind = YAML_MAPPING, .n = n, .pairs = v };
@@ -71,7 +77,7 @@ static const struct yaml_node *with_defaults(struct arena *a, const struct yaml_
 
 static const struct bind image_fields[] = {
     BIND_STR(struct pagerduty_image, src, "src", "URL of the image.", .templated = true),
-    BIND_STR(struct pagerduty_image, alt, "alt", "Text for those who do not see it.",
+    BIND_STR(struct pagerduty_image, alt, "alt", "Alternative text of the image.",
              .templated = true),
     BIND_STR(struct pagerduty_image, href, "href", "Link of the image.", .templated = true),
 };
@@ -111,8 +117,8 @@ static const struct bind fields[] = {
               .go_type = "[]pagerduty.PagerdutyImage"),
     BIND_LIST(struct pagerduty_config, links, "links", "Links to attach.", &link_bind,
               .go_type = "[]pagerduty.PagerdutyLink"),
-    BIND_STR(struct pagerduty_config, source, "source", "Where it happened; `client` if absent.",
-             .templated = true),
+    BIND_STR(struct pagerduty_config, source, "source",
+             "Location of the affected system. Defaults to `client`.", .templated = true),
     BIND_STR(struct pagerduty_config, severity, "severity", "Severity; `error` if absent.",
              .templated = true),
     BIND_STR(struct pagerduty_config, class_, "class", "Class of the event.", .templated = true),
@@ -131,6 +137,7 @@ static bool check(struct binding *b, void *object, struct err *err)
                        err) ||
         !receiver_pair(c->service_key, "service_key", c->service_key_file, "service_key_file", err))
         return false;
+
     if (c->source.n == 0)
         c->source = c->client;
     c->details = with_defaults(b->arena, c->details);
@@ -166,7 +173,7 @@ struct event {
     struct send_render render;
     struct json_writer *w;
     struct str key, details;
-    size_t details_at; /* in the body */
+    size_t details_at; /* Offset of the details in the body. */
 };
 
 static bool render_details(struct send_attempt *at, const struct pagerduty_config *c,
@@ -191,11 +198,12 @@ static void write_details(struct event *e, struct str key)
     jw_raw(e->w, e->details);
 }
 
+/* Returns body with the details replaced by a notice, for events that exceed the size limit. */
 static struct str without_details(struct send_attempt *at, const struct event *e, struct str body)
 {
     const struct str parts[] = { str_sub(body, 0, e->details_at), STR(DETAILS_REMOVED),
                                  str_from(body, e->details_at + e->details.n) };
-    log_warn("Truncated Details", LOG_CSTR("integration", at->row->name),
+    log_warn("Truncated Details", LOG_CSTR("integration", at->type->name),
              LOG_STR("group_key", at->n->group_key), LOG_INT("original_size", body.n));
     return arena_concat(at->arena, parts, ARRAY_LEN(parts));
 }
@@ -207,6 +215,7 @@ static void write_v1(struct send_attempt *at, const struct pagerduty_config *c, 
     struct str description =
         send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "description");
     e->key = send_text(r, e->key);
+
     jw_kv(w, STR("service_key"), e->key);
     jw_kv(w, STR("incident_key"), send_group_id(at));
     jw_kv(w, STR("event_type"), send_is_firing(at) ? STR("trigger") : STR("resolve"));
@@ -214,6 +223,7 @@ static void write_v1(struct send_attempt *at, const struct pagerduty_config *c, 
     jw_kv(w, STR("event_action"), STR_EMPTY);
     jw_key(w, STR("payload"));
     jw_null(w);
+
     if (send_is_firing(at)) {
         jw_optional(w, STR("client"), send_text(r, c->client));
         jw_optional(w, STR("client_url"), send_text(r, c->client_url));
@@ -221,7 +231,7 @@ static void write_v1(struct send_attempt *at, const struct pagerduty_config *c, 
     write_details(e, STR("details"));
 }
 
-/* Those whose URL is empty are left out. */
+/* Writes the images and links, omitting those whose URL is empty. */
 static void write_images_and_links(struct json_writer *w, const struct pagerduty_config *c,
                                    struct send_render *r)
 {
@@ -237,6 +247,7 @@ static void write_images_and_links(struct json_writer *w, const struct pagerduty
         jw_kv(images, STR("href"), href);
         jw_object_end(images);
     }
+
     for (size_t i = 0; i < c->links_count; i++) {
         struct str href = send_text(r, c->links[i].href), text = send_text(r, c->links[i].text);
         if (href.n == 0)
@@ -246,6 +257,7 @@ static void write_images_and_links(struct json_writer *w, const struct pagerduty
         jw_kv(links, STR("text"), text);
         jw_object_end(links);
     }
+
     jw_items(w, STR("images"), images);
     jw_items(w, STR("links"), links);
 }
@@ -258,6 +270,7 @@ static void write_v2(struct send_attempt *at, const struct pagerduty_config *c, 
     jw_kv(w, STR("routing_key"), e->key);
     jw_kv(w, STR("dedup_key"), send_group_id(at));
     jw_kv(w, STR("event_action"), send_is_firing(at) ? STR("trigger") : STR("resolve"));
+
     jw_key_object(w, STR("payload"));
     jw_kv(w, STR("summary"),
           send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "summary"));
@@ -268,12 +281,13 @@ static void write_v2(struct send_attempt *at, const struct pagerduty_config *c, 
     jw_optional(w, STR("group"), send_text(r, c->group));
     write_details(e, STR("custom_details"));
     jw_object_end(w);
+
     jw_optional(w, STR("client"), send_text(r, c->client));
     jw_optional(w, STR("client_url"), send_text(r, c->client_url));
     write_images_and_links(w, c, r);
 }
 
-/* ---- the answer ---- */
+/* ---- the response ---- */
 
 static bool read_error(struct json_reader *r, void *into)
 {
@@ -285,7 +299,7 @@ static bool read_error(struct json_reader *r, void *into)
     return ok;
 }
 
-/* "message: error,error" of a JSON answer; only bad requests explain themselves. */
+/* Returns "message: error,error" from a JSON response. Only status 400 has such details. */
 static struct str error_detail(struct send_attempt *at, const struct send_response *res)
 {
     struct str message = STR_EMPTY, detail = STR_EMPTY;
@@ -302,23 +316,24 @@ static struct str error_detail(struct send_attempt *at, const struct send_respon
     return detail;
 }
 
-static enum send_verdict judge(struct send_attempt *at, const struct pagerduty_config *c,
-                               const struct send_response *res, struct send_error *why)
+static enum send_outcome check_response(struct send_attempt *at, const struct pagerduty_config *c,
+                                        const struct send_response *res, struct send_error *why)
 {
-    enum send_verdict verdict;
+    enum send_outcome outcome;
     if (!res->arrived) {
-        verdict = send_no_answer(res, why, "pagerduty", c->timeout_ns);
+        outcome = send_transport_failed(res, why, "pagerduty", c->timeout_ns);
         err_wrap(&why->err, is_v1(c) ? "failed to post message to PagerDuty v1"
                                      : "failed to post message to PagerDuty");
-        return verdict;
+        return outcome;
     }
-    verdict = send_check_status(res, is_v1(c) ? 403 : 429, error_detail(at, res), why);
+
+    outcome = send_check_status(res, is_v1(c) ? 403 : 429, error_detail(at, res), why);
     if (is_v1(c))
         why->reason = SEND_REASON_OTHER;
-    return verdict;
+    return outcome;
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct pagerduty_config *c = at->config;
@@ -326,15 +341,18 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     struct event e = { .key = v1 ? c->service_key : c->routing_key };
     struct err err = { 0 };
     if (res)
-        return judge(at, c, res, why);
+        return check_response(at, c, res, why);
+
     send_render_init(&e.render, at, 0);
     if (!render_details(at, c, &e, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to render details: %s", err.text);
-    const char *sort = v1 ? "service" : "routing";
+
+    const char *key_kind = v1 ? "service" : "routing";
     if (e.key.n == 0 &&
         !send_read_file(at, v1 ? c->service_key_file : c->routing_key_file, true, &e.key, &err))
-        return send_fail(why, SEND_REASON_OTHER, "failed to read %s key from file: %s", sort,
+        return send_fail(why, SEND_REASON_OTHER, "failed to read %s key from file: %s", key_kind,
                          err.text);
+
     e.w = send_object(at);
     (v1 ? write_v1 : write_v2)(at, c, &e);
     struct str body = send_object_end(at, e.w);
@@ -342,7 +360,8 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
         return send_fail(why, SEND_REASON_OTHER, "failed to template PagerDuty v%d message: %s",
                          v1 ? 1 : 2, e.render.err.text);
     if (e.key.n == 0)
-        return send_fail(why, SEND_REASON_OTHER, "%s key cannot be empty", sort);
+        return send_fail(why, SEND_REASON_OTHER, "%s key cannot be empty", key_kind);
+
     send_post_json(at, next, v1 ? STR(V1_URL) : c->url,
                    body.n > BODY_BYTES_MAX ? without_details(at, &e, body) : body);
     next->secrets[0] = e.key;
@@ -350,7 +369,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
-const struct receiver_row pagerduty_row = {
+const struct receiver_type pagerduty_type = {
     .bind = RECEIVER_TYPE("pagerduty.plain", struct pagerduty_config, fields,
                           .title = "pagerduty_configs", .check = check),
     .name = "pagerduty",

@@ -1,14 +1,14 @@
-/* Pushover: everything in the query of one POST. */
+/* Pushover integration: sends one POST request with all parameters in the query string. */
 #include "base/url/url.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct pushover_config {
     struct receiver_common common;
-    struct str user_key, user_key_file, token, token_file;              /* secrets (t) */
-    struct str title, message, url, url_title, device, sound, priority; /* (t) */
+    struct str user_key, user_key_file, token, token_file;              /* Secret templates. */
+    struct str title, message, url, url_title, device, sound, priority; /* Templates. */
     int64_t retry_ns, expire_ns, ttl_ns;
     bool html, monospace;
 };
@@ -41,8 +41,9 @@ static const struct bind fields[] = {
                 .go_type = "pushover.duration", .fallback = "1m"),
     BIND_SCALAR(struct pushover_config, expire_ns, "expire", "How long it is repeated.",
                 &go_duration_scalar, .go_type = "pushover.duration", .fallback = "1h"),
-    BIND_SCALAR(struct pushover_config, ttl_ns, "ttl", "When the message vanishes; 0: never.",
-                &go_duration_scalar, .go_type = "pushover.duration"),
+    BIND_SCALAR(struct pushover_config, ttl_ns, "ttl",
+                "Time after which the message is deleted; 0 means never.", &go_duration_scalar,
+                .go_type = "pushover.duration"),
     BIND_BOOL(struct pushover_config, html, "html", "The message is HTML."),
     BIND_BOOL(struct pushover_config, monospace, "monospace", "Monospaced text."),
 };
@@ -72,7 +73,8 @@ static void add_seconds(struct buf *query, const char *name, int64_t ns)
     buf_printf(query, "&%s=%lld", name, (long long)(ns / 1000000000));
 }
 
-/* Rendered in upstream's order; written by name, as Go's url.Values are. */
+/* Builds the URL. Fields are rendered in Alertmanager's order and written sorted by name, as Go's
+ * url.Values does. */
 static struct str build_url(struct send_render *r, const struct pushover_config *c, struct str user,
                             struct str token)
 {
@@ -81,16 +83,19 @@ static struct str build_url(struct send_render *r, const struct pushover_config 
     message = str_trim(send_cut_runes(r->at, message, MESSAGE_RUNES_MAX, "message"));
     struct str url = send_cut_runes(r->at, send_text(r, c->url), URL_RUNES_MAX, "URL");
     struct str url_title = send_text(r, c->url_title), priority = send_text(r, c->priority);
+
     struct buf b = { 0 };
     buf_c(&b, API_URL "?device=");
     http_query_escape(&b, send_text(r, c->device));
     add_seconds(&b, "expire", c->expire_ns);
     if (c->html)
         http_form_add(&b, "html", STR("1"));
-    http_form_add(&b, "message",
-                  message.n > 0 ? message : STR("(no details)")); /* Pushover rejects empty ones */
+
+    /* Pushover rejects an empty message. */
+    http_form_add(&b, "message", message.n > 0 ? message : STR("(no details)"));
     if (c->monospace)
         http_form_add(&b, "monospace", STR("1"));
+
     http_form_add(&b, "priority", priority);
     add_seconds(&b, "retry", c->retry_ns);
     http_form_add(&b, "sound", send_text(r, c->sound));
@@ -104,22 +109,25 @@ static struct str build_url(struct send_render *r, const struct pushover_config 
     return arena_str_take(r->at->arena, &b);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct pushover_config *c = at->config;
     if (res)
         return send_check_status(res, 0, res->body, why);
+
     struct send_render r;
     struct str user = c->user_key, token = c->token;
     send_render_init(&r, at, 0);
     if (!send_secret(at, &user, c->user_key_file, false, "read user_key_file", why) ||
         !send_secret(at, &token, c->token_file, false, "read token_file", why))
         return SEND_FAIL;
+
     user = send_text(&r, user);
     struct str url = build_url(&r, c, user, send_text(&r, token));
     if (r.failed)
         return send_template_failed(why, &r, "");
+
     *next = (struct send_request){
         .method = STR("POST"), .url = url, .http = c->common.http_config, .secret_url = true
     };
@@ -127,7 +135,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
-const struct receiver_row pushover_row = {
+const struct receiver_type pushover_type = {
     .bind = RECEIVER_TYPE("pushover.plain", struct pushover_config, fields,
                           .title = "pushover_configs", .check = check),
     .name = "pushover",

@@ -1,31 +1,32 @@
-/* Rocket.Chat: one attachment by chat.postMessage. */
+/* Rocket.Chat integration: sends a message with one attachment through chat.postMessage. */
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct rocketchat_field {
     enum tristate is_short;
-    struct str title, value; /* (t) */
+    struct str title, value; /* Templates. */
 };
 struct rocketchat_action {
-    struct str type, text, url, image_url; /* (t) */
+    struct str type, text, url, image_url; /* Templates. */
     bool is_webview;
-    struct str webview_height_ratio, msg; /* msg is (t) */
+    struct str webview_height_ratio, msg; /* msg is a template. */
     bool msg_in_chat_window;
     struct str msg_processing_type;
 };
 struct rocketchat_config {
     struct receiver_common common;
     struct str api_url;
-    struct str token_id, token_id_file, token,
-        token_file; /* secrets; both of a pair may be set: the file is used */
-    struct str token_id_loaded, token_loaded; /* what the files held when they were loaded */
-    struct str channel, color, title, title_link, text; /* (t) */
+
+    /* Secrets. If both the value and its file are set, the file is used. */
+    struct str token_id, token_id_file, token, token_file;
+    struct str token_id_loaded, token_loaded;           /* File contents, read by load(). */
+    struct str channel, color, title, title_link, text; /* Templates. */
     struct rocketchat_field *fields;
     size_t fields_count;
     bool short_fields;
-    struct str emoji, icon_url, image_url, thumb_url; /* (t) */
+    struct str emoji, icon_url, image_url, thumb_url; /* Templates. */
     bool link_names;
     struct rocketchat_action *actions;
     size_t actions_count;
@@ -33,10 +34,13 @@ struct rocketchat_config {
 
 #define TEMPLATE(name) "{{ template \"rocketchat.default." name "\" . }}"
 
-/* Upstream gives these two types no names for YAML: a key is the Go name in small letters, and zero values are shown. */
+/* Alertmanager has no YAML tags on these two types, so the keys are the Go field names in lower
+ * case and zero values are printed. */
 static const struct bind field_fields[] = {
-    BIND_TRISTATE(struct rocketchat_field, is_short, "short",
-                  "Side by side with others; short_fields if absent.", .always = true),
+    BIND_TRISTATE(
+        struct rocketchat_field, is_short, "short",
+        "Whether the field is shown next to other short fields. Defaults to short_fields.",
+        .always = true),
     BIND_STR(struct rocketchat_field, title, "title", "Title.", .templated = true, .always = true),
     BIND_STR(struct rocketchat_field, value, "value", "Value.", .templated = true, .always = true),
 };
@@ -50,54 +54,56 @@ static const struct bind action_fields[] = {
     BIND_STR(struct rocketchat_action, text, "text", "Label.", .templated = true, .always = true),
     BIND_STR(struct rocketchat_action, url, "url", "Link.", .templated = true, .always = true),
     BIND_STR(struct rocketchat_action, image_url, "imageurl", "URL of an image.",
-             .inactive = "it is never sent, as upstream", .always = true),
+             .inactive = "it is never sent, as in Alertmanager", .always = true),
     BIND_BOOL(struct rocketchat_action, is_webview, "iswebview", "Open in a web view.",
-              .inactive = "it is never sent, as upstream", .always = true),
+              .inactive = "it is never sent, as in Alertmanager", .always = true),
     BIND_STR(struct rocketchat_action, webview_height_ratio, "webviewheightratio",
-             "Height of the web view.", .inactive = "it is never sent, as upstream",
+             "Height of the web view.", .inactive = "it is never sent, as in Alertmanager",
              .always = true),
     BIND_STR(struct rocketchat_action, msg, "msg", "Message that the button sends.",
              .templated = true, .always = true),
     BIND_BOOL(struct rocketchat_action, msg_in_chat_window, "msginchatwindow",
-              "Show the message in the chat.", .inactive = "it is never sent, as upstream",
+              "it is never sent, as in Alertmanager", .inactive = "it is never sent, as upstream",
               .always = true),
     BIND_STR(struct rocketchat_action, msg_processing_type, "msgprocessingtype",
-             "How the message is processed.", .inactive = "it is never sent, as upstream",
+             "How the message is processed.", .inactive = "it is never sent, as in Alertmanager",
              .always = true),
 };
 static const struct bind_type action_bind =
     BIND_TYPE("rocketchat.RocketchatAttachmentAction", struct rocketchat_action, action_fields,
               .title = "actions");
 
-#define ROW(kind_, field_, ...) kind_(struct rocketchat_config, field_, #field_, __VA_ARGS__)
+#define FIELD(kind_, field_, ...) kind_(struct rocketchat_config, field_, #field_, __VA_ARGS__)
 
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct rocketchat_config, "false"),
     RECEIVER_HTTP_CONFIG(struct rocketchat_config),
-    ROW(BIND_SCALAR, api_url, "Rocket.Chat server.", &http_url_scalar, .inherit = true),
-    ROW(BIND_SECRET, token_id, "User identifier.", .inherit = true),
-    ROW(BIND_STR, token_id_file, "File of the user identifier; read at load.", .inherit = true),
-    ROW(BIND_SECRET, token, "Token.", .inherit = true),
-    ROW(BIND_STR, token_file, "File of the token; read at load.", .inherit = true),
-    ROW(BIND_STR, channel, "Channel.", .templated = true),
-    ROW(BIND_STR, color, "Colour of the bar.", .templated = true,
-        .fallback = "{{ if eq .Status \"firing\" }}red{{ else }}green{{ end }}"),
-    ROW(BIND_STR, title, "Title.", .templated = true, .fallback = TEMPLATE("title")),
-    ROW(BIND_STR, title_link, "Link of the title.", .templated = true,
-        .fallback = TEMPLATE("titlelink")),
-    ROW(BIND_STR, text, "Text.", .templated = true, .fallback = TEMPLATE("text")),
-    ROW(BIND_LIST, fields, "Table of titles and values.", &field_bind,
-        .go_type = "[]*rocketchat.RocketchatAttachmentField"),
-    ROW(BIND_BOOL, short_fields, "Fields side by side.", .always = true),
-    ROW(BIND_STR, emoji, "Emoji as the sender's picture.", .templated = true,
-        .fallback = TEMPLATE("emoji")),
-    ROW(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true,
-        .fallback = TEMPLATE("iconurl")),
-    ROW(BIND_STR, image_url, "URL of an image.", .templated = true),
-    ROW(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
-    ROW(BIND_BOOL, link_names, "Turn names into links; never sent, as upstream.", .always = true),
-    ROW(BIND_LIST, actions, "Buttons.", &action_bind,
-        .go_type = "[]*rocketchat.RocketchatAttachmentAction"),
+    FIELD(BIND_SCALAR, api_url, "Rocket.Chat server.", &http_url_scalar, .inherit = true),
+    FIELD(BIND_SECRET, token_id, "User identifier.", .inherit = true),
+    FIELD(BIND_STR, token_id_file, "File that contains the user identifier; read at load.",
+          .inherit = true),
+    FIELD(BIND_SECRET, token, "Token.", .inherit = true),
+    FIELD(BIND_STR, token_file, "File that contains the token; read at load.", .inherit = true),
+    FIELD(BIND_STR, channel, "Channel.", .templated = true),
+    FIELD(BIND_STR, color, "Colour of the bar.", .templated = true,
+          .fallback = "{{ if eq .Status \"firing\" }}red{{ else }}green{{ end }}"),
+    FIELD(BIND_STR, title, "Title.", .templated = true, .fallback = TEMPLATE("title")),
+    FIELD(BIND_STR, title_link, "Link of the title.", .templated = true,
+          .fallback = TEMPLATE("titlelink")),
+    FIELD(BIND_STR, text, "Text.", .templated = true, .fallback = TEMPLATE("text")),
+    FIELD(BIND_LIST, fields, "Table of titles and values.", &field_bind,
+          .go_type = "[]*rocketchat.RocketchatAttachmentField"),
+    FIELD(BIND_BOOL, short_fields, "Whether fields are shown side by side by default.",
+          .always = true),
+    FIELD(BIND_STR, emoji, "Emoji as the sender's picture.", .templated = true,
+          .fallback = TEMPLATE("emoji")),
+    FIELD(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true,
+          .fallback = TEMPLATE("iconurl")),
+    FIELD(BIND_STR, image_url, "URL of an image.", .templated = true),
+    FIELD(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
+    FIELD(BIND_BOOL, link_names, "Turn names into links; never sent, as upstream.", .always = true),
+    FIELD(BIND_LIST, actions, "Buttons.", &action_bind,
+          .go_type = "[]*rocketchat.RocketchatAttachmentAction"),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -117,11 +123,13 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     if (!receiver_inherit_url(&c->api_url, global->rocketchat_api_url,
                               "no global Rocketchat API URL set", err))
         return false;
+
     receiver_inherit_members(&c->token_id, &c->token_id_file, global->rocketchat_token_id,
                              global->rocketchat_token_id_file);
     if (c->token_id.n == 0 && c->token_id_file.n == 0)
         return err_set(err, ERR_INVALID,
                        "no global Rocketchat TokenID set either inline or in a file");
+
     receiver_inherit_members(&c->token, &c->token_file, global->rocketchat_token,
                              global->rocketchat_token_file);
     if (c->token.n == 0 && c->token_file.n == 0)
@@ -150,7 +158,7 @@ static void write_fields(struct json_writer *into, const struct rocketchat_confi
     jw_items(into, STR("fields"), w);
 }
 
-/* Of what a button can have, upstream sends this much. */
+/* Writes the buttons, with only the fields that Alertmanager sends. */
 static void write_actions(struct json_writer *into, const struct rocketchat_config *c,
                           struct send_render *r)
 {
@@ -176,6 +184,7 @@ static struct str build_body(struct send_attempt *at, const struct rocketchat_co
     jw_optional(w, STR("channel"), send_keep_channel(at, send_text(r, c->channel)));
     jw_optional(w, STR("emoji"), send_text(r, c->emoji));
     jw_optional(w, STR("avatar"), send_text(r, c->icon_url));
+
     jw_key_array(w, STR("attachments"));
     jw_object(w);
     jw_optional(w, STR("title"), title);
@@ -191,8 +200,8 @@ static struct str build_body(struct send_attempt *at, const struct rocketchat_co
     return send_object_end(at, w);
 }
 
-static enum send_verdict judge(struct send_attempt *at, const struct send_response *res,
-                               struct send_error *why)
+static enum send_outcome check_response(struct send_attempt *at, const struct send_response *res,
+                                        struct send_error *why)
 {
     struct str error = STR_EMPTY;
     struct err err = { 0 };
@@ -200,6 +209,7 @@ static enum send_verdict judge(struct send_attempt *at, const struct send_respon
     const struct json_member members[] = { { "success", .flag = &done },
                                            { "error", .text = &error },
                                            { 0 } };
+
     if (res->status / 100 != 2)
         return send_check_status(res, 0, res->body, why);
     if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &err))
@@ -209,7 +219,7 @@ static enum send_verdict judge(struct send_attempt *at, const struct send_respon
                             STR_ARG(error));
 }
 
-/* Upstream reads them with the configuration. */
+/* Reads the token files once per configuration, as Alertmanager does. */
 static bool load(void *config, const struct receiver_env *env, struct arena *a, struct err *err)
 {
     struct rocketchat_config *c = config;
@@ -219,19 +229,21 @@ static bool load(void *config, const struct receiver_env *env, struct arena *a, 
                                 &c->token_id_loaded, err);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct rocketchat_config *c = at->config;
     if (res && !res->arrived)
-        return send_no_answer(res, why, NULL, 0);
+        return send_transport_failed(res, why, NULL, 0);
     if (res)
-        return send_name_channel(at, why, judge(at, res, why));
+        return send_name_channel(at, why, check_response(at, res, why));
+
     struct send_render r;
     send_render_init(&r, at, 0);
     struct str body = build_body(at, c, &r);
     if (r.failed)
         return send_template_failed(why, &r, "");
+
     send_post_json(at, next, send_url_join(at->arena, c->api_url, STR("api/v1/chat.postMessage")),
                    body);
     next->secrets[0] = c->token_file.n > 0 ? c->token_loaded : c->token;
@@ -241,7 +253,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
-const struct receiver_row rocketchat_row = {
+const struct receiver_type rocketchat_type = {
     .bind = RECEIVER_TYPE("rocketchat.plain", struct rocketchat_config, fields,
                           .title = "rocketchat_configs", .check = check),
     .name = "rocketchat",

@@ -1,32 +1,38 @@
-/* Slack: one attachment by incoming webhook or chat.postMessage; later ones may update the first message.
+/* Slack integration: sends a message with one attachment through an incoming webhook or
+ * chat.postMessage. Later notifications can update the first message.
  *
- * A template error does not fail the attempt, as in Alertmanager: the failing field keeps what it had, later ones are empty, and the
- * message goes out. So fields are rendered in upstream's order (render_all), which is not the order of the JSON. */
+ * As in Alertmanager, a template error does not fail the attempt. The failing field keeps its
+ * partial output, later fields are empty, and the message is sent. render_all() therefore renders
+ * the fields in Alertmanager's order, which differs from their order in the JSON. */
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct slack_field {
-    struct str title, value; /* (t) */
+    struct str title, value; /* Templates. */
     enum tristate is_short;
 };
 struct slack_confirmation {
-    struct str text, title, ok_text, dismiss_text; /* (t) */
+    struct str text, title, ok_text, dismiss_text; /* Templates. */
 };
 struct slack_action {
-    struct str type, text, url, style, name, value; /* (t) */
-    struct slack_confirmation *confirm;             /* NULL: none */
+    struct str type, text, url, style, name, value; /* Templates. */
+    struct slack_confirmation *confirm;             /* May be NULL. */
 };
 struct slack_config {
-    struct receiver_common common;    /* with an app token: http_config->authorization is Bearer */
-    struct str api_url, api_url_file; /* secret; finished: where to post */
+    struct receiver_common common; /* With an app token, http_config has a Bearer authorization. */
+    struct str api_url, api_url_file; /* Secret. After finish(), the URL to post to. */
     struct str app_token, app_token_file, app_url;
-    struct str channel, username, color, title, title_link, pretext, text, message_text; /* (t) */
+
+    /* Templates. */
+    struct str channel, username, color, title, title_link, pretext, text, message_text;
     struct slack_field *fields;
     size_t fields_count;
     bool short_fields;
-    struct str footer, fallback, callback_id, icon_emoji, icon_url, image_url, thumb_url; /* (t) */
+
+    /* Templates. */
+    struct str footer, fallback, callback_id, icon_emoji, icon_url, image_url, thumb_url;
     bool link_names;
     struct str_list mrkdwn_in;
     struct slack_action *actions;
@@ -43,8 +49,9 @@ static const struct bind field_fields[] = {
              .required = "missing title in Slack field configuration"),
     BIND_STR(struct slack_field, value, "value", "Value.", .templated = true,
              .required = "missing value in Slack field configuration"),
-    BIND_TRISTATE(struct slack_field, is_short, "short",
-                  "Side by side with others; short_fields if absent."),
+    BIND_TRISTATE(
+        struct slack_field, is_short, "short",
+        "Whether the field is shown next to other short fields. Defaults to short_fields."),
 };
 static const struct bind_type field_bind =
     BIND_TYPE("config.plain", struct slack_field, field_fields, .title = "fields");
@@ -54,10 +61,10 @@ static const struct bind confirm_fields[] = {
              .required = "missing text in Slack confirmation configuration"),
     BIND_STR(struct slack_confirmation, title, "title", "Title of the dialogue.",
              .templated = true),
-    BIND_STR(struct slack_confirmation, ok_text, "ok_text", "Text of the button that goes on.",
+    BIND_STR(struct slack_confirmation, ok_text, "ok_text", "Text of the confirm button.",
              .templated = true),
-    BIND_STR(struct slack_confirmation, dismiss_text, "dismiss_text",
-             "Text of the button that does not.", .templated = true),
+    BIND_STR(struct slack_confirmation, dismiss_text, "dismiss_text", "Text of the cancel button.",
+             .templated = true),
 };
 static const struct bind_type confirm_bind =
     BIND_TYPE("config.plain", struct slack_confirmation, confirm_fields, .title = "confirm");
@@ -79,7 +86,7 @@ static bool action_check(struct binding *b, void *object, struct err *err)
 {
     struct slack_action *c = object;
     (void)b;
-    if (c->url.n) { /* a link button has none of these */
+    if (c->url.n) { /* A link button has no name, value or confirmation. */
         c->name = c->value = STR_EMPTY;
         c->confirm = NULL;
     } else if (c->name.n == 0) {
@@ -91,47 +98,49 @@ static bool action_check(struct binding *b, void *object, struct err *err)
 static const struct bind_type action_bind = BIND_TYPE(
     "config.plain", struct slack_action, action_fields, .title = "actions", .check = action_check);
 
-#define ROW(kind_, field_, ...) kind_(struct slack_config, field_, #field_, __VA_ARGS__)
+#define FIELD(kind_, field_, ...) kind_(struct slack_config, field_, #field_, __VA_ARGS__)
 
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct slack_config, "false"),
     RECEIVER_HTTP_CONFIG(struct slack_config),
-    ROW(BIND_SCALAR, api_url, "Incoming webhook.", &http_secret_url_scalar, .inherit = true),
-    ROW(BIND_STR, api_url_file, "File of the webhook's URL.", .inherit = true),
-    ROW(BIND_SECRET, app_token, "Token of a Slack app.", .inherit = true),
-    ROW(BIND_STR, app_token_file, "File of the app's token.", .inherit = true),
-    ROW(BIND_SCALAR, app_url, "Where messages with an app token go.", &http_url_scalar,
-        .inherit = true),
-    ROW(BIND_STR, channel, "Channel or user.", .templated = true),
-    ROW(BIND_STR, username, "Name of the sender.", .templated = true,
-        .fallback = TEMPLATE("username")),
-    ROW(BIND_STR, color, "Colour of the bar.", .templated = true, .fallback = TEMPLATE("color")),
-    ROW(BIND_STR, title, "Title.", .templated = true, .fallback = TEMPLATE("title")),
-    ROW(BIND_STR, title_link, "Link of the title.", .templated = true,
-        .fallback = TEMPLATE("titlelink")),
-    ROW(BIND_STR, pretext, "Text above the attachment.", .templated = true,
-        .fallback = TEMPLATE("pretext")),
-    ROW(BIND_STR, text, "Text of the attachment.", .templated = true, .fallback = TEMPLATE("text")),
-    ROW(BIND_STR, message_text, "Text of the message itself.", .templated = true),
-    ROW(BIND_LIST, fields, "Table of titles and values.", &field_bind,
-        .go_type = "[]*config.SlackField"),
-    ROW(BIND_BOOL, short_fields, "Fields side by side.", .always = true),
-    ROW(BIND_STR, footer, "Text below.", .templated = true, .fallback = TEMPLATE("footer")),
-    ROW(BIND_STR, fallback, "Summary for plain notifications.", .templated = true,
-        .fallback = TEMPLATE("fallback")),
-    ROW(BIND_STR, callback_id, "Identifier for interactive messages.", .templated = true,
-        .fallback = TEMPLATE("callbackid")),
-    ROW(BIND_STR, icon_emoji, "Emoji as the sender's picture.", .templated = true,
-        .fallback = TEMPLATE("iconemoji")),
-    ROW(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true,
-        .fallback = TEMPLATE("iconurl")),
-    ROW(BIND_STR, image_url, "URL of an image.", .templated = true),
-    ROW(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
-    ROW(BIND_BOOL, link_names, "Turn names into links.", .always = true),
-    ROW(BIND_STRS, mrkdwn_in, "Parts that are formatted: fallback, pretext, text."),
-    ROW(BIND_LIST, actions, "Buttons.", &action_bind, .go_type = "[]*config.SlackAction"),
-    ROW(BIND_BOOL, update_message,
-        "Change the message instead of sending another; needs a bot token.", .always = true),
+    FIELD(BIND_SCALAR, api_url, "Incoming webhook.", &http_secret_url_scalar, .inherit = true),
+    FIELD(BIND_STR, api_url_file, "File that contains the webhook URL.", .inherit = true),
+    FIELD(BIND_SECRET, app_token, "Token of a Slack app.", .inherit = true),
+    FIELD(BIND_STR, app_token_file, "File that contains the app token.", .inherit = true),
+    FIELD(BIND_SCALAR, app_url, "URL for messages that are sent with an app token.",
+          &http_url_scalar, .inherit = true),
+    FIELD(BIND_STR, channel, "Channel or user.", .templated = true),
+    FIELD(BIND_STR, username, "Name of the sender.", .templated = true,
+          .fallback = TEMPLATE("username")),
+    FIELD(BIND_STR, color, "Colour of the bar.", .templated = true, .fallback = TEMPLATE("color")),
+    FIELD(BIND_STR, title, "Title.", .templated = true, .fallback = TEMPLATE("title")),
+    FIELD(BIND_STR, title_link, "Link of the title.", .templated = true,
+          .fallback = TEMPLATE("titlelink")),
+    FIELD(BIND_STR, pretext, "Text above the attachment.", .templated = true,
+          .fallback = TEMPLATE("pretext")),
+    FIELD(BIND_STR, text, "Text of the attachment.", .templated = true,
+          .fallback = TEMPLATE("text")),
+    FIELD(BIND_STR, message_text, "Text of the message itself.", .templated = true),
+    FIELD(BIND_LIST, fields, "Table of titles and values.", &field_bind,
+          .go_type = "[]*config.SlackField"),
+    FIELD(BIND_BOOL, short_fields, "Whether fields are shown side by side by default.",
+          .always = true),
+    FIELD(BIND_STR, footer, "Footer text.", .templated = true, .fallback = TEMPLATE("footer")),
+    FIELD(BIND_STR, fallback, "Summary for plain notifications.", .templated = true,
+          .fallback = TEMPLATE("fallback")),
+    FIELD(BIND_STR, callback_id, "Identifier for interactive messages.", .templated = true,
+          .fallback = TEMPLATE("callbackid")),
+    FIELD(BIND_STR, icon_emoji, "Emoji as the sender's picture.", .templated = true,
+          .fallback = TEMPLATE("iconemoji")),
+    FIELD(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true,
+          .fallback = TEMPLATE("iconurl")),
+    FIELD(BIND_STR, image_url, "URL of an image.", .templated = true),
+    FIELD(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
+    FIELD(BIND_BOOL, link_names, "Turn names into links.", .always = true),
+    FIELD(BIND_STRS, mrkdwn_in, "Parts that are formatted: fallback, pretext, text."),
+    FIELD(BIND_LIST, actions, "Buttons.", &action_bind, .go_type = "[]*config.SlackAction"),
+    FIELD(BIND_BOOL, update_message,
+          "Change the message instead of sending another; needs a bot token.", .always = true),
     BIND_GO_NS(struct slack_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.",
                .always = true),
 };
@@ -143,10 +152,11 @@ static bool check(struct binding *b, void *object, struct err *err)
     if (!receiver_pair(c->api_url, "api_url", c->api_url_file, "api_url_file", err) ||
         !receiver_pair(c->app_token, "app_token", c->app_token_file, "app_token_file", err))
         return false;
-    if (str_eq(
-            c->api_url,
-            STR(BIND_SECRET_TEXT))) /* off a status page, where the URL that goes with a token is hidden, too */
+
+    /* A configuration copied from the status page also has a redacted URL next to its token. */
+    if (str_eq(c->api_url, STR(BIND_SECRET_TEXT)))
         return true;
+
     if ((c->api_url.n || c->api_url_file.n) && (c->app_token.n || c->app_token_file.n))
         return err_set(
             err, ERR_INVALID,
@@ -158,15 +168,18 @@ static bool check(struct binding *b, void *object, struct err *err)
     return true;
 }
 
-/* The token takes the place of the Authorization header, and messages go to the app's URL. */
+/* Sets the app token as the Bearer authorization and directs messages to the app URL. */
 static bool use_token(struct slack_config *c, struct arena *a, struct err *err)
 {
     const struct http_authorization *given = c->common.http_config->authorization;
-    /* The same token in both places is what a status page shows of this. */
+
+    /* Accept the same token in both places, which is how the status page prints this configuration.
+     */
     if (given && !(str_eq(given->credentials, c->app_token) &&
                    str_eq(given->credentials_file, c->app_token_file)))
         return err_set(err, ERR_INVALID,
                        "http authorization can't be set when using Slack App tokens");
+
     struct http_authorization *auth = ARENA_NEW(a, struct http_authorization);
     *auth =
         (struct http_authorization){ STR("Bearer"), c->app_token, c->app_token_file, STR_EMPTY };
@@ -183,16 +196,19 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     if (!receiver_inherit_url(&c->app_url, global->slack_app_url, "no global Slack App URL set",
                               err))
         return false;
-    if (c->api_url.n == 0 &&
-        !(own && own->authorization)) /* also beside an api_url_file, as upstream */
+
+    /* As in Alertmanager, the global token is inherited even if api_url_file is set. */
+    if (c->api_url.n == 0 && !(own && own->authorization))
         receiver_inherit_pair(&c->app_token, &c->app_token_file, global->slack_app_token,
                               global->slack_app_token_file);
-    if (!own) { /* a copy: the token goes into it */
+    if (!own) { /* Copy the global settings, because the token may be added to them. */
         c->common.http_config = ARENA_NEW(a, struct http_client_config);
         *c->common.http_config = *global->http_config;
     }
+
     if ((c->app_token.n || c->app_token_file.n) && !use_token(c, a, err))
         return false;
+
     receiver_inherit_pair(&c->api_url, &c->api_url_file, global->slack_api_url,
                           global->slack_api_url_file);
     if (c->api_url.n == 0 && c->api_url_file.n == 0)
@@ -206,7 +222,7 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 #define TITLE_RUNES_MAX 1024
 #define UPDATE_URL      "https://slack.com/api/chat.update"
 
-struct texts { /* rendered */
+struct texts { /* The rendered fields of a message. */
     struct str title, title_link, pretext, text, fallback, callback_id, image_url, thumb_url,
         footer, color;
     struct json_writer *fields, *actions;
@@ -326,10 +342,11 @@ static struct str build_body(struct send_attempt *at, const struct slack_config 
     return send_object_end(at, w);
 }
 
-/* ---- the answer ---- */
+/* ---- the response ---- */
 
-static enum send_verdict judge_json(struct send_attempt *at, const struct send_response *res,
-                                    struct send_error *why)
+static enum send_outcome check_json_response(struct send_attempt *at,
+                                             const struct send_response *res,
+                                             struct send_error *why)
 {
     const struct slack_config *c = at->config;
     struct str error = STR_EMPTY, ts = STR_EMPTY, channel = STR_EMPTY;
@@ -340,11 +357,13 @@ static enum send_verdict judge_json(struct send_attempt *at, const struct send_r
                                            { "ts", .text = &ts },
                                            { "channel", .text = &channel, .how = MEMBERS_LENIENT },
                                            { 0 } };
+
     if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &err))
         return send_unreadable_json(why, res->body, &err);
     if (!done)
         return send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s",
                          STR_ARG(error));
+
     if (c->update_message && ts.n > 0 && channel.n > 0) {
         send_data_set(at, STR("threadTs"), ts);
         send_data_set(at, STR("channelId"), channel);
@@ -352,35 +371,40 @@ static enum send_verdict judge_json(struct send_attempt *at, const struct send_r
     return SEND_DONE;
 }
 
-static enum send_verdict judge(struct send_attempt *at, const struct send_response *res,
-                               struct send_error *why)
+static enum send_outcome check_response(struct send_attempt *at, const struct send_response *res,
+                                        struct send_error *why)
 {
     if (res->status / 100 != 2)
         return send_check_status(res, 0, res->body, why);
     if (str_starts(http_header_get(res->headers, res->headers_count, STR("Content-Type")),
                    STR("application/json")))
-        return judge_json(at, res, why);
+        return check_json_response(at, res, why);
     if (str_eq(res->body, STR("ok")))
         return SEND_DONE;
     return send_fail(why, SEND_REASON_CLIENT, "received an error response from Slack: %.*s",
                      STR_ARG(res->body));
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct slack_config *c = at->config;
     if (res && !res->arrived)
-        return send_no_answer(res, why, "slack", c->timeout_ns);
+        return send_transport_failed(res, why, "slack", c->timeout_ns);
     if (res)
-        return send_name_channel(at, why, judge(at, res, why));
+        return send_name_channel(at, why, check_response(at, res, why));
+
     struct send_render r;
     struct texts t;
     struct str url = c->api_url, ts = STR_EMPTY;
     if (!send_secret(at, &url, c->api_url_file, true, "read api_url_file", why))
         return SEND_FAIL;
+
     send_render_init(&r, at, 0);
     render_all(&r, c, &t);
+
+    /* A first notification starts a new message. Later ones update the message whose ID is in the
+     * log entry. */
     if (c->update_message && at->n->reason == NOTIFY_REASON_FIRST)
         at->data_count = 0;
     if (c->update_message && send_data_get(at, STR("threadTs")).n > 0 &&
@@ -389,6 +413,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
         t.channel = send_data_get(at, STR("channelId"));
         url = STR(UPDATE_URL);
     }
+
     send_keep_channel(at, t.channel);
     send_post_json(at, next, url, build_body(at, c, &t, ts));
     next->timeout_ms = c->timeout_ns / 1000000;
@@ -396,7 +421,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
-const struct receiver_row slack_row = {
+const struct receiver_type slack_type = {
     .bind = RECEIVER_TYPE("config.plain", struct slack_config, fields, .title = "slack_configs",
                           .check = check),
     .name = "slack",

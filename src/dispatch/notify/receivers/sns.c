@@ -1,5 +1,6 @@
-/* AWS SNS: Publish by the query protocol, signed. Every failure but a refusal by status is retried, template errors
- * included, as upstream. */
+/* AWS SNS integration: sends a signed Publish request using the query protocol. As in Alertmanager,
+ * every failure is retried, including template errors, unless the HTTP status of the Publish
+ * response is a permanent error. */
 #include "base/url/url.h"
 #include "base/utf8.h"
 #include "dispatch/notify/receivers_config.h"
@@ -8,22 +9,22 @@
 
 #include <stdio.h>
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct sns_config {
     struct receiver_common common;
-    struct str api_url; /* (t) */
+    struct str api_url; /* Template. */
     struct sigv4_config sigv4;
-    struct str topic_arn, phone_number, target_arn, subject, message; /* (t) */
-    struct str_map attributes;                                        /* both sides (t) */
+    struct str topic_arn, phone_number, target_arn, subject, message; /* Templates. */
+    struct str_map attributes; /* Keys and values are templates. */
     bool use_aws_http_client;
 };
 
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct sns_config, "true"),
     RECEIVER_HTTP_CONFIG(struct sns_config),
-    BIND_STR(struct sns_config, api_url, "api_url", "API of SNS; else that of the region.",
-             .templated = true),
+    BIND_STR(struct sns_config, api_url, "api_url",
+             "URL of the SNS API. Defaults to the endpoint of the region.", .templated = true),
     BIND_OBJECT(struct sns_config, sigv4, "sigv4", "Credentials of AWS.", &sigv4_config_bind,
                 .always = true, .afresh = true),
     BIND_STR(struct sns_config, topic_arn, "topic_arn", "Topic to publish to.", .templated = true),
@@ -42,7 +43,8 @@ static const struct bind fields[] = {
               .inactive = "accepted, but there is one HTTP client, which http_config is for"),
 };
 
-/* A parity test, as upstream: one of the three, or all of them. */
+/* As in Alertmanager, this is a parity test: it accepts exactly one of the three targets, or all
+ * three. */
 static bool check(struct binding *b, void *object, struct err *err)
 {
     const struct sns_config *c = object;
@@ -62,14 +64,14 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 enum { STATE_CREDENTIALS, STATE_PUBLISH };
 
-struct memory {
+struct sns_state {
     struct str endpoint, body;
     struct aws_credentials credentials;
 };
 
 /* ---- the form ---- */
 
-static struct str field(struct send_render *r, const char *name, struct str text)
+static struct str render_field(struct send_render *r, const char *name, struct str text)
 {
     return send_field(r, text, "execute '%s' template", name);
 }
@@ -85,7 +87,8 @@ static void write_attributes(struct arena *a, struct buf *b, struct str_pair *v,
     }
 }
 
-/* Empty: the message is no UTF-8. What else fails is left in the render. */
+/* Returns the form body, or an empty string if the message is not valid UTF-8. Template errors are
+ * left in r. */
 static struct str build_body(struct send_attempt *at, const struct sns_config *c,
                              struct send_render *r)
 {
@@ -93,17 +96,19 @@ static struct str build_body(struct send_attempt *at, const struct sns_config *c
     struct str_pair *attributes = arena_alloc_array(at->arena, n + 1, sizeof *attributes);
     struct buf b = { 0 };
     for (size_t i = 0; i < n; i++) {
-        attributes[i].key = field(r, "attributes", c->attributes.v[i].key);
-        attributes[i].value = field(r, "attributes", c->attributes.v[i].value);
+        attributes[i].key = render_field(r, "attributes", c->attributes.v[i].key);
+        attributes[i].value = render_field(r, "attributes", c->attributes.v[i].value);
     }
-    struct str topic = field(r, "topic_arn", c->topic_arn),
-               phone = field(r, "phone_number", c->phone_number);
-    struct str target = field(r, "target_arn", c->target_arn),
-               message = field(r, "message", c->message);
+
+    struct str topic = render_field(r, "topic_arn", c->topic_arn),
+               phone = render_field(r, "phone_number", c->phone_number);
+    struct str target = render_field(r, "target_arn", c->target_arn),
+               message = render_field(r, "message", c->message);
     if (!utf8_valid(message))
         return STR_EMPTY;
     if (message.n > limit)
         attributes[n++] = (struct str_pair){ STR("truncated"), STR("true") };
+
     http_form_add(&b, "Action", STR("Publish"));
     http_form_add(&b, "Message", str_sub(message, 0, limit));
     write_attributes(at->arena, &b, attributes, n);
@@ -111,10 +116,11 @@ static struct str build_body(struct send_attempt *at, const struct sns_config *c
         http_form_add(&b, "MessageDeduplicationId", send_group_id(at));
         http_form_add(&b, "MessageGroupId", send_group_id(at));
     }
+
     if (c->phone_number.n > 0)
         http_form_add(&b, "PhoneNumber", phone);
     if (c->subject.n > 0)
-        http_form_add(&b, "Subject", field(r, "subject", c->subject));
+        http_form_add(&b, "Subject", render_field(r, "subject", c->subject));
     if (c->target_arn.n > 0)
         http_form_add(&b, "TargetArn", target);
     if (c->topic_arn.n > 0)
@@ -123,7 +129,7 @@ static struct str build_body(struct send_attempt *at, const struct sns_config *c
     return arena_str_take(at->arena, &b);
 }
 
-/* ---- what the credentials may know ---- */
+/* ---- callbacks for the credential provider ---- */
 
 static struct str environment(void *arg, const char *name)
 {
@@ -136,13 +142,13 @@ static bool read_file(void *arg, struct str path, struct str *text, struct err *
     return send_read_file(arg, path, false, text, err);
 }
 
-static struct str recall(void *arg, struct str key)
+static struct str cache_get(void *arg, struct str key)
 {
     const struct send_attempt *at = arg;
     return send_cache_get(at->cache, key, at->now, CACHE_AGE_MS);
 }
 
-static void remember(void *arg, struct str key, struct str value)
+static void cache_put(void *arg, struct str key, struct str value)
 {
     const struct send_attempt *at = arg;
     send_cache_put(at->cache, key, value, at->now);
@@ -150,24 +156,28 @@ static void remember(void *arg, struct str key, struct str value)
 
 /* ---- the attempt ---- */
 
-/* SEND_DONE: all is there but the credentials. */
-static enum send_verdict prepare(struct send_attempt *at, const struct aws_world *w,
+/* Renders the body and determines the endpoint. Returns SEND_DONE if only the credentials are still
+ * missing. */
+static enum send_outcome prepare(struct send_attempt *at, const struct aws_env *w,
                                  struct send_error *why)
 {
     const struct sns_config *c = at->config;
-    struct memory *m = at->memory = ARENA_NEW(at->arena, struct memory);
+    struct sns_state *m = at->memory = ARENA_NEW(at->arena, struct sns_state);
     struct send_render r;
     send_render_init(&r, at, 0);
-    struct str url = field(&r, "api_url", c->api_url), region = aws_region(w, c->sigv4.region);
+    struct str url = render_field(&r, "api_url", c->api_url),
+               region = aws_region(w, c->sigv4.region);
     if (!r.failed && region.n == 0)
         return send_retry(
             why, SEND_REASON_OTHER,
             "region not configured in sns.sigv4.region or in default credentials chain");
+
     m->body = build_body(at, c, &r);
     if (r.failed)
         return send_retry(why, SEND_REASON_CLIENT, "%s", r.err.text);
     if (m->body.n == 0)
         return send_retry(why, SEND_REASON_OTHER, "non utf8 encoded message string");
+
     url = url.n > 0 ? url : aws_endpoint(w, "SNS");
     m->endpoint = aws_url(at->arena, url.n > 0 ? url : aws_service_url(w, "sns", region));
     m->credentials = (struct aws_credentials){ .config = &c->sigv4,
@@ -177,41 +187,46 @@ static enum send_verdict prepare(struct send_attempt *at, const struct aws_world
     return SEND_DONE;
 }
 
-static enum send_verdict judge(const struct send_response *res, struct send_error *why)
+static enum send_outcome check_response(const struct send_response *res, struct send_error *why)
 {
     return send_check_status(res, 0, aws_element(res->body, "Message"), why);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct aws_world w = { at->arena, at->now, at, environment, read_file, recall, remember };
+    const struct aws_env w = {
+        at->arena, at->now, at, environment, read_file, cache_get, cache_put
+    };
     struct aws_request q;
     struct err err = { 0 };
     if (res && at->state == STATE_PUBLISH)
-        return judge(res, why);
+        return check_response(res, why);
     if (!res && prepare(at, &w, why) != SEND_DONE)
         return SEND_RETRY;
-    struct memory *m = at->memory;
+
+    struct sns_state *m = at->memory;
     struct aws_credentials *c = &m->credentials;
     enum aws_step step =
-        res ? aws_credentials_answer(
-                  c, &w, &(struct aws_answer){ res->arrived, res->status, res->body, res->err }, &q,
-                  &err)
+        res ? aws_credentials_resume(
+                  c, &w, &(struct aws_response){ res->arrived, res->status, res->body, res->err },
+                  &q, &err)
             : aws_credentials_start(c, &w, &q, &err);
-    if (res && step == AWS_REFUSED) {
-        (void)judge(res, why);
+    if (res && step == AWS_REJECTED) {
+        (void)check_response(res, why);
         return SEND_RETRY;
     }
+
     if (step == AWS_DONE) {
         at->state = STATE_PUBLISH;
         step = aws_signed_post(&w, &c->value, c->region, "sns", c->http, m->endpoint, m->body, &q,
                                &err)
-                   ? AWS_ASK
+                   ? AWS_SEND_REQUEST
                    : AWS_FAILED;
     }
-    if (step != AWS_ASK)
+    if (step != AWS_SEND_REQUEST)
         return send_retry(why, SEND_REASON_OTHER, "%s", err.text);
+
     *next = (struct send_request){
         .method = q.method, .url = q.url, .body = q.body, .http = q.http, .timeout_ms = q.timeout_ms
     };
@@ -220,7 +235,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
-const struct receiver_row sns_row = {
+const struct receiver_type sns_type = {
     .bind = RECEIVER_TYPE("sns.plain", struct sns_config, fields, .title = "sns_configs",
                           .check = check),
     .name = "sns",

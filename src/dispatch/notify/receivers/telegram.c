@@ -1,22 +1,22 @@
-/* Telegram: one message by the bot API. */
+/* Telegram integration: sends one message through the Bot API. */
 #include "base/json/reader.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct telegram_config {
     struct receiver_common common;
     struct str api_url;
-    struct str bot_token, bot_token_file; /* secret */
+    struct str bot_token, bot_token_file; /* Secret. */
     int64_t chat_id;
     struct str chat_id_file;
     int64_t message_thread_id;
-    struct str message; /* (t) */
+    struct str message; /* Template. */
     bool disable_notifications;
-    struct str parse_mode; /* Markdown, MarkdownV2, HTML or empty */
+    struct str parse_mode; /* Markdown, MarkdownV2, HTML or empty. */
 };
 
 static const struct bind fields[] = {
@@ -52,6 +52,7 @@ static bool check(struct binding *b, void *object, struct err *err)
     if (c->chat_id != 0 && c->chat_id_file.n)
         return err_set(err, ERR_INVALID,
                        "at most one of chat_id & chat_id_file must be configured");
+
     if (str_among(modes, ARRAY_LEN(modes), c->parse_mode))
         return true;
     return err_set(err, ERR_INVALID,
@@ -68,6 +69,7 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     if (!receiver_inherit_url(&c->api_url, global->telegram_api_url, "no global Telegram URL set",
                               err))
         return false;
+
     receiver_inherit_pair(&c->bot_token, &c->bot_token_file, global->telegram_bot_token,
                           global->telegram_bot_token_file);
     if (c->bot_token.n == 0 && c->bot_token_file.n == 0)
@@ -79,33 +81,35 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 #define MESSAGE_RUNES_MAX 4096
 
-/* Cutting HTML could leave half a tag, which Telegram refuses: a message that is too long is replaced by this one. */
+/* Replaces an HTML message that is too long. Truncation could split a tag, which Telegram rejects.
+ */
 #define TOO_LONG                                                                                   \
     "Alertmanager notification could not be sent: message length exceeds Telegram limits.\n"       \
     "\t\t\tPlease check the template used for producing the message content."
 
-static bool is_there(struct json_reader *r, void *flag)
+static bool mark_present(struct json_reader *r, void *flag)
 {
     *(bool *)flag = true;
     return jr_skip(r);
 }
 
-/* Success is what the answer says, whatever its status. */
-static enum send_verdict judge(struct send_attempt *at, const struct send_response *res,
-                               struct send_error *why)
+/* Classifies a response by its body, regardless of the HTTP status. */
+static enum send_outcome check_response(struct send_attempt *at, const struct send_response *res,
+                                        struct send_error *why)
 {
     struct str description = STR_EMPTY;
     struct err err = { 0 };
     bool done = false, retry_after = false;
     int64_t code = 0;
     const struct json_member parameters[] = {
-        { "retry_after", .read = is_there, .into = &retry_after }, { 0 }
+        { "retry_after", .read = mark_present, .into = &retry_after }, { 0 }
     };
     const struct json_member members[] = { { "ok", .flag = &done },
                                            { "error_code", .number = &code },
                                            { "description", .text = &description },
                                            { "parameters", .inner = parameters },
                                            { 0 } };
+
     if (!members_parse(at->arena, res->body, members, MEMBERS_LENIENT, &err))
         return send_retry(why, SEND_REASON_OTHER, "telegram: %s", err.text);
     enum send_reason reason = send_status_reason(retry_after               ? 429
@@ -116,7 +120,7 @@ static enum send_verdict judge(struct send_attempt *at, const struct send_respon
                              (long long)code);
 }
 
-/* A file wins over what is configured. */
+/* Replaces *text with the contents of `file`, if that is set. */
 static bool read_file(struct send_attempt *at, struct str file, struct str *text,
                       struct send_error *why)
 {
@@ -152,14 +156,15 @@ static struct str build_body(struct send_attempt *at, const struct telegram_conf
     return send_object_end(at, w);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct telegram_config *c = at->config;
     if (res && !res->arrived)
-        return send_no_answer(res, why, NULL, 0);
+        return send_transport_failed(res, why, NULL, 0);
     if (res)
-        return judge(at, res, why);
+        return check_response(at, res, why);
+
     struct send_render r;
     struct str token = c->bot_token, chat_text = STR_EMPTY;
     int64_t chat = c->chat_id;
@@ -167,6 +172,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     struct str text = message(at, c, &r);
     if (r.failed)
         return send_template_failed(why, &r, "");
+
     if (!read_file(at, c->bot_token_file, &token, why) ||
         !read_file(at, c->chat_id_file, &chat_text, why))
         return SEND_RETRY;
@@ -175,6 +181,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
             why, SEND_REASON_OTHER,
             "could not parse chat_id from %.*s: strconv.ParseInt: parsing \"%.*s\": invalid syntax",
             STR_ARG(c->chat_id_file), STR_ARG(chat_text));
+
     struct str api = c->api_url;
     while (api.n > 0 && api.p[api.n - 1] == '/')
         api.n--;
@@ -185,7 +192,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
-const struct receiver_row telegram_row = {
+const struct receiver_type telegram_type = {
     .bind = RECEIVER_TYPE("telegram.plain", struct telegram_config, fields,
                           .title = "telegram_configs", .check = check),
     .name = "telegram",

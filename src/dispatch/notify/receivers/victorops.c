@@ -1,17 +1,18 @@
-/* VictorOps (Splunk On-Call): one event to a URL made of key and routing key. */
+/* VictorOps (Splunk On-Call) integration: posts one event to a URL that contains the API key and
+ * the routing key. */
 #include "base/url/url.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct victorops_config {
     struct receiver_common common;
-    struct str api_key, api_key_file; /* secret; both may be set: the inline one is used */
-    struct str api_url;               /* ends in '/' */
+    struct str api_key, api_key_file; /* Secret. If both are set, the inline key is used. */
+    struct str api_url;               /* Ends with '/'. */
     struct str routing_key, message_type, state_message, entity_display_name,
-        monitoring_tool;          /* (t) */
-    struct str_map custom_fields; /* (t) */
+        monitoring_tool;          /* Templates. */
+    struct str_map custom_fields; /* Templates. */
 };
 
 #define TEMPLATE(name) "{{ template \"victorops.default." name "\" . }}"
@@ -48,6 +49,7 @@ static bool check(struct binding *b, void *object, struct err *err)
     };
     const struct victorops_config *c = object;
     (void)b;
+
     if (!receiver_pair(c->api_key, "api_key", c->api_key_file, "api_key_file", err))
         return false;
     for (size_t i = 0; i < ARRAY_LEN(reserved); i++)
@@ -69,6 +71,7 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
                               err))
         return false;
     c->api_url = receiver_url_with_slash(a, c->api_url);
+
     receiver_inherit_members(&c->api_key, &c->api_key_file, global->victorops_api_key,
                              global->victorops_api_key_file);
     if (c->api_key.n == 0 && c->api_key_file.n == 0)
@@ -102,6 +105,7 @@ static struct str build_body(struct send_attempt *at, const struct victorops_con
         { STR("state_message"), state },
         { STR("monitoring_tool"), send_text(r, c->monitoring_tool) },
     };
+
     size_t n = c->custom_fields.n + ARRAY_LEN(fixed);
     struct str_pair *v = arena_alloc_array(at->arena, n, sizeof *v);
     memcpy(v, fixed, sizeof fixed);
@@ -109,13 +113,14 @@ static struct str build_body(struct send_attempt *at, const struct victorops_con
         v[ARRAY_LEN(fixed) + i] = (struct str_pair){ c->custom_fields.v[i].key,
                                                      send_text(r, c->custom_fields.v[i].value) };
     str_map_sort(v, n);
+
     struct json_writer *w = send_object(at);
     for (size_t i = 0; i < n; i++)
         jw_kv(w, v[i].key, v[i].value);
     return send_object_end(at, w);
 }
 
-/* Path text, with / kept: only what a URL cannot hold is escaped. */
+/* Escapes s as a URL path, keeping slashes. */
 static struct str path_text(struct arena *a, struct str s)
 {
     struct http_url url = { .path = s };
@@ -124,23 +129,26 @@ static struct str path_text(struct arena *a, struct str s)
     return arena_str_take(a, &b);
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct victorops_config *c = at->config;
     if (res)
         return send_check_status(res, 0, res->body, why);
+
     struct send_render r;
     struct str key = c->api_key;
     send_render_init(&r, at, 0);
     if (!send_secret(at, &key, c->api_key_file, true, "failed to read API key from file", why))
         return SEND_FAIL;
+
     struct str routing_key = send_text(&r, c->routing_key);
     if (r.failed)
         return send_template_failed(why, &r, "templating error: ");
     struct str body = build_body(at, c, &r);
     if (r.failed)
         return send_retry(why, SEND_REASON_OTHER, "templating error: %s", r.err.text);
+
     struct str path = path_text(
         at->arena, arena_concat(at->arena, (struct str[]){ key, STR("/"), routing_key }, 3));
     send_post_json(at, next, send_url_join(at->arena, c->api_url, path), body);
@@ -148,7 +156,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
-const struct receiver_row victorops_row = {
+const struct receiver_type victorops_type = {
     .bind = RECEIVER_TYPE("config.plain", struct victorops_config, fields,
                           .title = "victorops_configs", .check = check),
     .name = "victorops",

@@ -1,13 +1,13 @@
-/* Webex: a message in Markdown to a room. */
+/* Webex integration: posts a Markdown message to a room. */
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct webex_config {
     struct receiver_common common;
     struct str api_url;
-    struct str message, room_id; /* (t) */
+    struct str message, room_id; /* Templates. */
 };
 
 static const struct bind fields[] = {
@@ -41,28 +41,32 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 /* ---- Sending ---- */
 
-#define MARKDOWN_BYTES_MAX 7439 /* of its API */
+#define MARKDOWN_BYTES_MAX 7439 /* Limit of the Webex API. */
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct webex_config *c = at->config;
     if (res)
         return send_check_status(res, 0, res->body, why);
+
     struct send_render r;
     send_render_init(&r, at, 0);
     struct str markdown = send_text(&r, c->message);
     if (r.failed)
         return send_template_failed(why, &r, "");
+
     struct json_writer *w = send_object(at);
     jw_kv(w, STR("markdown"), send_cut_bytes(at->arena, markdown, MARKDOWN_BYTES_MAX));
-    /* A failing room is not reported upstream: what came out is used. */
+
+    /* As in Alertmanager, a template error in room_id does not fail the attempt; the partial output
+     * is used. */
     jw_optional(w, STR("roomId"), send_text(&r, c->room_id));
     send_post_json(at, next, c->api_url, send_object_end(at, w));
     return SEND_REQUEST;
 }
 
-const struct receiver_row webex_row = {
+const struct receiver_type webex_type = {
     .bind = RECEIVER_TYPE("config.plain", struct webex_config, fields, .title = "webex_configs",
                           .check = check),
     .name = "webex",

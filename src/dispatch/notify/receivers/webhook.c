@@ -1,20 +1,21 @@
-/* webhook: the data as JSON, or a payload of the user's making, to a URL that may be a template. */
+/* Webhook integration: posts the notification data as JSON, or a custom payload, to a URL that may
+ * be a template. */
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 #include "model/template/template.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct webhook_config {
     struct receiver_common common;
-    struct str url; /* secret (t) */
+    struct str url; /* Secret template. */
     struct str url_file;
-    uint64_t max_alerts;             /* 0: all */
-    int64_t timeout_ns;              /* 0: none */
-    const struct yaml_node *payload; /* NULL: the standard body; strings are (t) */
+    uint64_t max_alerts;             /* 0 means no limit. */
+    int64_t timeout_ns;              /* 0 means no timeout. */
+    const struct yaml_node *payload; /* Its strings are templates; NULL for the standard body. */
 };
 
-/* A URL, or a template of one: which of the two is known by "{{". */
+/* Validates a URL, or its template syntax if it contains "{{". */
 static bool url_read(struct binding *b, struct str text, void *out, struct err *err)
 {
     struct str checked;
@@ -34,16 +35,16 @@ static const struct bind_scalar url_scalar = {
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct webhook_config, "true"),
     RECEIVER_HTTP_CONFIG(struct webhook_config),
-    BIND_SCALAR(struct webhook_config, url, "url", "Where to post.", &url_scalar, .secret = true,
-                .templated = true),
+    BIND_SCALAR(struct webhook_config, url, "url", "URL to post notifications to.", &url_scalar,
+                .secret = true, .templated = true),
     BIND_STR(struct webhook_config, url_file, "url_file",
-             "File of the URL; read for each notification.", .always = true),
+             "File that contains the URL; read for each notification.", .always = true),
     BIND_U64(struct webhook_config, max_alerts, "max_alerts", "Most alerts in one message; 0: all.",
              .always = true),
     BIND_GO_NS(struct webhook_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.",
                .always = true),
     BIND_TREE(struct webhook_config, payload, "payload",
-              "A body of your own instead of the standard one.", .templated = true),
+              "Custom payload that replaces the standard body.", .templated = true),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -62,6 +63,7 @@ static bool build_body(struct send_render *r, const struct webhook_config *c, st
         *body = send_data_body(r, "4", r->at->n->alerts_count - r->data.alerts_count);
         return true;
     }
+
     struct json_writer *w = send_json(r->at);
     bool ok = send_tree_json(r, c->payload, w, err);
     buf_byte(w->out, '\n');
@@ -69,20 +71,22 @@ static bool build_body(struct send_render *r, const struct webhook_config *c, st
     return ok;
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct webhook_config *c = at->config;
     if (res && !res->arrived)
-        return send_no_answer(res, why, "webhook", c->timeout_ns);
+        return send_transport_failed(res, why, "webhook", c->timeout_ns);
     if (res)
         return send_check_status(res, 0, res->body, why);
+
     struct send_render r;
     struct str url = c->url, body;
     struct err err = { 0 };
     send_render_init(&r, at, c->max_alerts > SIZE_MAX ? SIZE_MAX : (size_t)c->max_alerts);
     if (!build_body(&r, c, &body, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to render custom payload: %s", err.text);
+
     if (!send_secret(at, &url, c->url_file, true, "read url_file", why))
         return SEND_FAIL;
     url = send_text(&r, url);
@@ -90,6 +94,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
         return send_template_failed(why, &r, "failed to template webhook URL: ");
     if (url.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "webhook URL is empty after templating");
+
     send_post_json(at, next, url, body);
     next->timeout_ms = c->timeout_ns / 1000000;
     next->secret_url = true;
@@ -101,7 +106,7 @@ static uint64_t alerts_max(const void *config)
     return ((const struct webhook_config *)config)->max_alerts;
 }
 
-const struct receiver_row webhook_row = {
+const struct receiver_type webhook_type = {
     .bind = RECEIVER_TYPE("webhook.plain", struct webhook_config, fields,
                           .title = "webhook_configs", .check = check),
     .name = "webhook",

@@ -1,18 +1,19 @@
-/* WeChat: a token that lasts two hours, then the message. */
+/* WeChat integration: obtains an access token, which is cached for two hours, and then sends the
+ * message. */
 #include "base/url/url.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
-/* ---- Configuration; (t): a template ---- */
+/* ---- Configuration ---- */
 
 struct wechat_config {
     struct receiver_common common;
-    struct str api_secret, api_secret_file;         /* secret (t) */
-    struct str corp_id;                             /* (t) */
-    struct str message;                             /* (t) */
-    struct str api_url;                             /* ends in '/' */
-    struct str to_user, to_party, to_tag, agent_id; /* (t) */
-    struct str message_type;                        /* text, markdown */
+    struct str api_secret, api_secret_file;         /* Secret template. */
+    struct str corp_id;                             /* Template. */
+    struct str message;                             /* Template. */
+    struct str api_url;                             /* Ends with '/'. */
+    struct str to_user, to_party, to_tag, agent_id; /* Templates. */
+    struct str message_type;                        /* text or markdown. */
 };
 
 #define TEMPLATE(name) "{{ template \"wechat.default." name "\" . }}"
@@ -61,11 +62,13 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     receiver_inherit_http(&c->common, global);
     if (!receiver_inherit_url(&c->api_url, global->wechat_api_url, "no global Wechat URL set", err))
         return false;
+
     receiver_inherit_pair(&c->api_secret, &c->api_secret_file, global->wechat_api_secret,
                           global->wechat_api_secret_file);
     if (c->api_secret.n == 0 && c->api_secret_file.n == 0)
         return err_set(err, ERR_INVALID,
                        "no global Wechat Api Secret set either inline or in a file");
+
     if (!receiver_inherit_url(&c->corp_id, global->wechat_api_corp_id,
                               "no global Wechat CorpID set", err))
         return false;
@@ -80,19 +83,19 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 enum { STATE_START, STATE_TOKEN, STATE_MESSAGE };
 
-struct memory {
+struct wechat_state {
     struct send_render render;
     struct str corp_id, secret, cache_key;
 };
 
-/* Members of WeChat's answers; what is not there stays. */
-struct answer {
+/* The members of a WeChat response. Absent members are left unchanged. */
+struct wechat_response {
     struct str token, message;
     int64_t code;
 };
 
-static bool read_answer(struct send_attempt *at, struct str body, struct answer *out,
-                        struct err *err)
+static bool parse_response(struct send_attempt *at, struct str body, struct wechat_response *out,
+                           struct err *err)
 {
     const struct json_member members[] = { { "access_token", .text = &out->token },
                                            { "errcode", .number = &out->code },
@@ -102,10 +105,10 @@ static bool read_answer(struct send_attempt *at, struct str body, struct answer 
     return members_parse(at->arena, body, members, MEMBERS_ANY_CASE, err);
 }
 
-static enum send_verdict ask_token(struct send_attempt *at, const struct wechat_config *c,
-                                   struct send_request *next)
+static enum send_outcome request_token(struct send_attempt *at, const struct wechat_config *c,
+                                       struct send_request *next)
 {
-    const struct memory *m = at->memory;
+    const struct wechat_state *m = at->memory;
     struct buf b = { 0 };
     http_form_add(&b, "gettoken?corpid", m->corp_id);
     http_form_add(&b, "corpsecret", m->secret);
@@ -142,15 +145,16 @@ static struct str build_body(struct send_attempt *at, const struct wechat_config
     return send_object_end(at, w);
 }
 
-static enum send_verdict send_message(struct send_attempt *at, const struct wechat_config *c,
+static enum send_outcome send_message(struct send_attempt *at, const struct wechat_config *c,
                                       struct str token, struct send_request *next,
                                       struct send_error *why)
 {
-    struct memory *m = at->memory;
+    struct wechat_state *m = at->memory;
     struct buf b = { 0 };
     struct str body = build_body(at, c, &m->render);
     if (m->render.failed)
         return send_template_failed(why, &m->render, "templating error: ");
+
     http_form_add(&b, "message/send?access_token", token);
     send_post_json(at, next, send_url_join(at->arena, c->api_url, arena_str_take(at->arena, &b)),
                    body);
@@ -159,76 +163,84 @@ static enum send_verdict send_message(struct send_attempt *at, const struct wech
     return SEND_REQUEST;
 }
 
-/* The token belongs to the integration: while it lasts, nothing that it was asked with is looked at again. */
-static enum send_verdict start(struct send_attempt *at, const struct wechat_config *c,
+/* Sends the message if a token is cached, and otherwise requests one. The token is cached per
+ * integration, so the secret and corp ID are not read or rendered again until it expires. */
+static enum send_outcome start(struct send_attempt *at, const struct wechat_config *c,
                                struct send_request *next, struct send_error *why)
 {
-    struct memory *m = at->memory = ARENA_NEW(at->arena, struct memory);
+    struct wechat_state *m = at->memory = ARENA_NEW(at->arena, struct wechat_state);
     struct str secret = c->api_secret;
     send_render_init(&m->render, at, 0);
+
     m->cache_key = arena_printf(at->arena, "wechat\n%p\n%.*s\n%.*s\n%.*s\n%.*s", at->config,
                                 STR_ARG(c->api_url), STR_ARG(c->corp_id), STR_ARG(c->api_secret),
                                 STR_ARG(c->api_secret_file));
     struct str token = send_cache_get(at->cache, m->cache_key, at->now, TOKEN_AGE_MS);
     if (token.n > 0)
         return send_message(at, c, arena_str(at->arena, token), next, why);
+
     if (!send_secret(at, &secret, c->api_secret_file, true, "read api_secret_file", why))
         return SEND_FAIL;
     m->secret = send_text(&m->render, secret);
     m->corp_id = send_text(&m->render, c->corp_id);
     if (m->render.failed)
         return send_template_failed(why, &m->render, "templating error: ");
-    return ask_token(at, c, next);
+    return request_token(at, c, next);
 }
 
-/* Its status is not looked at. */
-static enum send_verdict got_token(struct send_attempt *at, const struct wechat_config *c,
-                                   const struct send_response *res, struct send_request *next,
-                                   struct send_error *why)
+/* Handles the token response, ignoring its HTTP status, and sends the message. */
+static enum send_outcome handle_token_response(struct send_attempt *at,
+                                               const struct wechat_config *c,
+                                               const struct send_response *res,
+                                               struct send_request *next, struct send_error *why)
 {
-    const struct memory *m = at->memory;
-    struct answer answer = { 0 };
+    const struct wechat_state *m = at->memory;
+    struct wechat_response response = { 0 };
     struct err err = { 0 };
-    if (!read_answer(at, res->body, &answer, &err))
+    if (!parse_response(at, res->body, &response, &err))
         return send_fail(why, SEND_REASON_OTHER, "%s", err.text);
-    if (answer.token.n == 0)
+    if (response.token.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "invalid APISecret for CorpID: %.*s",
                          STR_ARG(m->corp_id));
-    send_cache_put(at->cache, m->cache_key, answer.token, at->now);
-    return send_message(at, c, answer.token, next, why);
+
+    send_cache_put(at->cache, m->cache_key, response.token, at->now);
+    return send_message(at, c, response.token, next, why);
 }
 
-static enum send_verdict judge(struct send_attempt *at, const struct send_response *res,
-                               struct send_error *why)
+static enum send_outcome check_response(struct send_attempt *at, const struct send_response *res,
+                                        struct send_error *why)
 {
-    const struct memory *m = at->memory;
-    struct answer answer = { 0 };
+    const struct wechat_state *m = at->memory;
+    struct wechat_response response = { 0 };
     struct err err = { 0 };
+
     if (res->status != 200)
         return send_retry(why, send_status_reason(res->status), "unexpected status code %d",
                           res->status);
-    if (!read_answer(at, res->body, &answer, &err))
+    if (!parse_response(at, res->body, &response, &err))
         return send_retry(why, SEND_REASON_OTHER, "%s", err.text);
-    if (answer.code == 0)
+
+    if (response.code == 0)
         return SEND_DONE;
-    if (answer.code != CODE_TOKEN_EXPIRED)
-        return send_fail(why, SEND_REASON_OTHER, "%.*s", STR_ARG(answer.message));
+    if (response.code != CODE_TOKEN_EXPIRED)
+        return send_fail(why, SEND_REASON_OTHER, "%.*s", STR_ARG(response.message));
     send_cache_drop(at->cache, m->cache_key);
-    return send_retry(why, SEND_REASON_OTHER, "%.*s", STR_ARG(answer.message));
+    return send_retry(why, SEND_REASON_OTHER, "%.*s", STR_ARG(response.message));
 }
 
-static enum send_verdict step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     const struct wechat_config *c = at->config;
     if (!res)
         return start(at, c, next, why);
     if (!res->arrived)
-        return send_no_answer(res, why, NULL, 0);
-    return at->state == STATE_TOKEN ? got_token(at, c, res, next, why) : judge(at, res, why);
+        return send_transport_failed(res, why, NULL, 0);
+    return at->state == STATE_TOKEN ? handle_token_response(at, c, res, next, why)
+                                    : check_response(at, res, why);
 }
 
-const struct receiver_row wechat_row = {
+const struct receiver_type wechat_type = {
     .bind = RECEIVER_TYPE("config.plain", struct wechat_config, fields, .title = "wechat_configs",
                           .check = check),
     .name = "wechat",

@@ -1,4 +1,5 @@
-/* Remote read, the asking side's messages. Thread: any; pure. */
+/* Encodes the requests and decodes the responses of the remote read client. The functions do no I/O
+ * and may be called on any thread. */
 #ifndef TOCSIN_LONGTERM_REMOTE_READ_CLIENT_INT_H
 #define TOCSIN_LONGTERM_REMOTE_READ_CLIENT_INT_H
 
@@ -6,24 +7,35 @@
 #include "longterm/remote/remote_config.h"
 #include "model/storage/storage.h"
 
-/* What goes to a remote for a selection: with equality matchers for the external labels that the selection does not speak of; those are
- * then removed from the answer's series. False: it has not all required matchers, so the remote is not asked. */
-struct read_ask {
+/* A selector as it is sent to an endpoint. */
+struct read_selector {
     struct matchers matchers;
-    struct str *added; /* names */
+
+    /* The names of the external labels that were added as matchers. They are removed from the
+     * returned series. */
+    struct str *added;
     size_t added_count;
 };
-bool read_ask_prepare(struct arena *a, const struct remote_read_config *c, struct labels external,
-                      const struct matchers *ms, struct read_ask *out);
-/* A ReadRequest, appended; hints may be NULL. */
-void read_ask_write(struct buf *out, const struct read_ask *q, int64_t mint, int64_t maxt,
-                    const struct select_hints *hints);
 
-/* The series of an answer, in order of their labels, in the arena. Their samples are read from `body`, which outlives that; labels are copied. */
-MUST_CHECK bool read_answer_samples(struct arena *a, struct str body, const struct read_ask *q,
-                                    struct series_set **out, struct err *err);
-MUST_CHECK bool read_answer_frames(struct arena *a, struct str body, const struct read_ask *q,
-                                   uint64_t frame_bytes_max, struct series_set **out,
-                                   struct err *err);
+/* Builds the selector for ms in the arena. If filter_external_labels is set, adds an equality
+ * matcher for each external label that ms does not mention. Returns false if ms lacks a required
+ * matcher, in which case the endpoint must not be queried. */
+bool read_selector_prepare(struct arena *a, const struct remote_read_config *c,
+                           struct labels external, const struct matchers *ms,
+                           struct read_selector *out);
+
+/* Appends a ReadRequest to out. hints may be NULL. */
+void read_selector_write(struct buf *out, const struct read_selector *q, int64_t mint, int64_t maxt,
+                         const struct select_hints *hints);
+
+/* These decode a ReadResponse or a stream of frames into a series set in the arena, sorted by
+ * labels. Labels are copied, but samples are read from `body`, which must outlive the set. They
+ * fail on malformed input or an exceeded limit. */
+MUST_CHECK bool read_response_samples(struct arena *a, struct str body,
+                                      const struct read_selector *q, struct series_set **out,
+                                      struct err *err);
+MUST_CHECK bool read_response_frames(struct arena *a, struct str body,
+                                     const struct read_selector *q, uint64_t frame_bytes_max,
+                                     struct series_set **out, struct err *err);
 
 #endif

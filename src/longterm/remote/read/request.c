@@ -1,4 +1,5 @@
-/* The first kind of answer that is known is given; a request that names none gets samples, as in the days before there were others. */
+/* Decodes a remote read request. The first supported response type in the request is used. A
+ * request that lists none gets samples, as in the original protocol. */
 #include "longterm/remote/read.h"
 
 #include "base/regex/effort.h"
@@ -7,10 +8,10 @@
 
 enum { SAMPLES = 0, STREAMED_XOR_CHUNKS = 1 };
 
-/* Of a request. Readers ask for one selector at a time, or a few. */
+/* The limits for one request. Clients normally send one selector or a few. */
 enum { QUERIES_MAX = 100, MATCHERS_MAX = 256 };
 
-static bool damaged(struct err *err)
+static bool fail_malformed(struct err *err)
 {
     return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
 }
@@ -24,6 +25,7 @@ static bool read_query(struct arena *a, struct str message, size_t *matchers, si
     *matchers += n;
     if (*matchers > MATCHERS_MAX)
         return err_set(err, ERR_LIMIT, "more than %d matchers in one request", MATCHERS_MAX);
+
     *q = (struct read_query){ .matchers.v = arena_alloc_array(a, n, sizeof *q->matchers.v) };
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f)) {
@@ -37,11 +39,13 @@ static bool read_query(struct arena *a, struct str message, size_t *matchers, si
                 return false;
         }
     }
-    return !pb.failed || damaged(err);
+    return !pb.failed || fail_malformed(err);
 }
 
-/* *named: the request names kinds of answers; *known: one of them is ours. */
-static void take_kinds(struct read_request *q, struct pb_field *f, bool *named, bool *known)
+/* Reads accepted_response_types. Sets *named if the field lists any type, and *known if one is
+ * supported. */
+static void read_response_types(struct read_request *q, struct pb_field *f, bool *named,
+                                bool *known)
 {
     bool ignored;
     uint64_t kind = f->value;
@@ -65,16 +69,18 @@ bool read_request_parse(struct arena *a, struct str message, struct read_request
     *out = (struct read_request){ 0 };
     if (queries > QUERIES_MAX)
         return err_set(err, ERR_LIMIT, "more than %d queries in one request", QUERIES_MAX);
+
     out->queries = arena_alloc_array(a, queries, sizeof *out->queries);
     pb_reader_init(&pb, message);
     while (ok && pb_next(&pb, &f)) {
         if (f.number == 1 && f.type == PB_LEN)
             ok = read_query(a, f.bytes, &matchers, &effort, &out->queries[out->n++], err);
         else if (f.number == 2)
-            take_kinds(out, &f, &named, &known);
+            read_response_types(out, &f, &named, &known);
     }
+
     if (ok && pb.failed)
-        ok = damaged(err);
+        ok = fail_malformed(err);
     if (ok && named && !known)
         ok = err_set(err, ERR_INVALID,
                      "server does not support any of the requested response types");

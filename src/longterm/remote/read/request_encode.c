@@ -1,9 +1,10 @@
-/* A remote holds what this server sent, external labels included, beside what others did: so it is asked for ours. */
+/* Encodes a remote read request. An endpoint stores the series of several servers, so the request
+ * selects this server's series by their external labels. */
 #include "base/wire/pb.h"
 #include "longterm/remote/read/client_int.h"
 #include "model/matcher_message.h"
 
-static bool speaks_of(const struct matchers *ms, struct str name)
+static bool has_matcher_for(const struct matchers *ms, struct str name)
 {
     for (size_t i = 0; i < ms->n; i++)
         if (str_eq(ms->v[i].name, name))
@@ -11,7 +12,7 @@ static bool speaks_of(const struct matchers *ms, struct str name)
     return false;
 }
 
-static bool has(const struct matchers *ms, struct str name, struct str value)
+static bool has_equality_matcher(const struct matchers *ms, struct str name, struct str value)
 {
     for (size_t i = 0; i < ms->n; i++)
         if (ms->v[i].op == MATCH_EQ && str_eq(ms->v[i].name, name) && str_eq(ms->v[i].value, value))
@@ -19,21 +20,25 @@ static bool has(const struct matchers *ms, struct str name, struct str value)
     return false;
 }
 
-bool read_ask_prepare(struct arena *a, const struct remote_read_config *c, struct labels external,
-                      const struct matchers *ms, struct read_ask *out)
+bool read_selector_prepare(struct arena *a, const struct remote_read_config *c,
+                           struct labels external, const struct matchers *ms,
+                           struct read_selector *out)
 {
     for (size_t i = 0; i < c->required_matchers.n; i++)
-        if (!has(ms, c->required_matchers.v[i].key, c->required_matchers.v[i].value))
+        if (!has_equality_matcher(ms, c->required_matchers.v[i].key,
+                                  c->required_matchers.v[i].value))
             return false;
+
     size_t n = c->filter_external_labels ? external.n : 0;
-    *out =
-        (struct read_ask){ .matchers = { arena_alloc_array(a, ms->n + n, sizeof *out->matchers.v),
-                                         ms->n },
-                           .added = arena_alloc_array(a, n, sizeof *out->added) };
+    *out = (struct read_selector){
+        .matchers = { arena_alloc_array(a, ms->n + n, sizeof *out->matchers.v), ms->n },
+        .added = arena_alloc_array(a, n, sizeof *out->added)
+    };
     for (size_t i = 0; i < ms->n; i++)
         out->matchers.v[i] = ms->v[i];
+
     for (size_t i = 0; i < n; i++) {
-        if (speaks_of(ms, external.v[i].name))
+        if (has_matcher_for(ms, external.v[i].name))
             continue;
         out->added[out->added_count++] = external.v[i].name;
         out->matchers.v[out->matchers.n++] = (struct matcher){ .op = MATCH_EQ,
@@ -57,8 +62,8 @@ static void write_hints(struct buf *b, const struct select_hints *h)
     pb_end(b, at);
 }
 
-void read_ask_write(struct buf *out, const struct read_ask *q, int64_t mint, int64_t maxt,
-                    const struct select_hints *hints)
+void read_selector_write(struct buf *out, const struct read_selector *q, int64_t mint, int64_t maxt,
+                         const struct select_hints *hints)
 {
     size_t at = pb_begin(out, 1);
     pb_write_i64(out, 1, mint);
@@ -68,7 +73,7 @@ void read_ask_write(struct buf *out, const struct read_ask *q, int64_t mint, int
     if (hints)
         write_hints(out, hints);
     pb_end(out, at);
-    size_t kinds = pb_begin(out, 2); /* streamed chunks rather than samples */
+    size_t kinds = pb_begin(out, 2); /* Prefer streamed chunks (1) to samples (0). */
     buf_byte(out, 1);
     buf_byte(out, 0);
     pb_end(out, kinds);

@@ -1,7 +1,7 @@
-/* Answers as series of the storage contract. Of either kind a series is a list of messages that stay as they are until its samples are
- * read: Sample and Histogram, or Chunk.
+/* Presents a remote read response as a series set. In both response types, a series keeps its
+ * encoded Sample, Histogram or Chunk messages and decodes them when it is read.
  *
- * Bounds: the body's; a list costs 16 bytes an element. */
+ * Memory use is proportional to the size of the body. */
 #include "base/mem.h"
 #include "base/wire/crc.h"
 #include "base/wire/pb.h"
@@ -12,15 +12,16 @@
 #include "tsdb/block/chunkenc/chunk.h"
 #include "tsdb/block/rechunk.h"
 
-struct answer_series {
+struct response_series {
     struct series base;
-    struct str
-        message; /* a TimeSeries or a ChunkedSeries; read_labels() has found its fields whole */
+
+    /* A TimeSeries or ChunkedSeries, whose framing read_labels() has validated. */
+    struct str message;
     bool chunks;
-    struct answer_series *more; /* the next frame of the same series */
+    struct response_series *more; /* The next frame of the same series. */
 };
 
-struct answer_set {
+struct response_set {
     struct series_set base;
     struct series **v;
     size_t n, at;
@@ -28,13 +29,13 @@ struct answer_set {
 
 /* ---- samples ---- */
 
-static bool damaged(struct err *err)
+static bool fail_malformed(struct err *err)
 {
     return err_set(err, ERR_INVALID,
                    "error reading response: proto: illegal wireType or unexpected EOF");
 }
 
-static bool ascend(const int64_t *t, size_t n, struct err *err)
+static bool check_ascending(const int64_t *t, size_t n, struct err *err)
 {
     for (size_t i = 1; i < n; i++)
         if (t[i] <= t[i - 1])
@@ -42,8 +43,8 @@ static bool ascend(const int64_t *t, size_t n, struct err *err)
     return true;
 }
 
-static bool take_histogram(struct str message, int64_t mint, int64_t maxt, struct columns *out,
-                           struct err *err)
+static bool decode_histogram(struct str message, int64_t mint, int64_t maxt, struct columns *out,
+                             struct err *err)
 {
     struct histogram_message m;
     struct arena *a = columns_arena(out);
@@ -52,9 +53,11 @@ static bool take_histogram(struct str message, int64_t mint, int64_t maxt, struc
         return false;
     if (m.t < mint || m.t > maxt)
         return true;
-    histogram_message_lower(a, &m);
+
+    histogram_message_reduce(a, &m);
     if (m.is_float ? !float_histogram_check(&m.fh, err) : !int_histogram_check(&m.h, err))
         return false;
+
     if (m.is_float)
         *h = m.fh;
     else
@@ -63,7 +66,7 @@ static bool take_histogram(struct str message, int64_t mint, int64_t maxt, struc
     return true;
 }
 
-static bool read_messages(const struct answer_series *s, int64_t mint, int64_t maxt,
+static bool read_messages(const struct response_series *s, int64_t mint, int64_t maxt,
                           struct columns *out, struct err *err)
 {
     struct pb_reader pb, sample;
@@ -72,10 +75,11 @@ static bool read_messages(const struct answer_series *s, int64_t mint, int64_t m
     while (pb_next(&pb, &f)) {
         double v = 0;
         int64_t t = 0;
-        if (f.number == 4 && f.type == PB_LEN && !take_histogram(f.bytes, mint, maxt, out, err))
+        if (f.number == 4 && f.type == PB_LEN && !decode_histogram(f.bytes, mint, maxt, out, err))
             return false;
         if (f.number != 2 || f.type != PB_LEN)
             continue;
+
         pb_reader_init(&sample, f.bytes);
         while (pb_next(&sample, &f)) {
             v = f.number == 1 ? pb_f64(&f) : v;
@@ -89,7 +93,7 @@ static bool read_messages(const struct answer_series *s, int64_t mint, int64_t m
 
 /* ---- chunks ---- */
 
-static bool each_chunk(const struct answer_series *s, int64_t mint, int64_t maxt,
+static bool each_chunk(const struct response_series *s, int64_t mint, int64_t maxt,
                        chunk_visit *visit, void *arg, struct err *err)
 {
     for (; s; s = s->more) {
@@ -99,7 +103,7 @@ static bool each_chunk(const struct answer_series *s, int64_t mint, int64_t maxt
         pb_reader_init(&pb, s->message);
         while (pb_next_bytes(&pb, 2, &message)) {
             if (!pb_last_fields(message, f, ARRAY_LEN(f)))
-                return damaged(err);
+                return fail_malformed(err);
             const struct encoded_chunk c = { pb_i64(&f[1]), pb_i64(&f[2]), (uint8_t)f[3].value,
                                              f[4].bytes };
             if (c.maxt >= mint && c.mint <= maxt && !visit(arg, &c, err))
@@ -120,18 +124,21 @@ static bool decode(void *arg, const struct encoded_chunk *c, struct err *err)
     size_t n = d->out->n, hn = d->out->hn;
     if (!chunk_decode(c->encoding, c->bytes, d->mint, d->maxt, d->out, err))
         return false;
-    columns_join_runs(d->out, 0, 0, n, hn); /* others may send chunks that overlap */
+
+    /* Other implementations may send overlapping chunks. */
+    columns_join_runs(d->out, 0, 0, n, hn);
     return true;
 }
 
 static bool series_read_all(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
                             struct err *err)
 {
-    const struct answer_series *s = container_of(base, struct answer_series, base);
+    const struct response_series *s = container_of(base, struct response_series, base);
     struct columns own = { 0 };
     struct decoding d = { mint, maxt, out->n + out->hn ? &own : out };
     if (!s->chunks)
         return read_messages(s, mint, maxt, out, err);
+
     bool ok = each_chunk(s, mint, maxt, decode, &d, err);
     for (size_t i = 0; ok && i < own.n; i++)
         columns_push(out, own.t[i], own.v[i]);
@@ -140,17 +147,19 @@ static bool series_read_all(struct series *base, int64_t mint, int64_t maxt, str
         float_histogram_copy(columns_arena(out), own.h[i], h);
         columns_push_histogram(out, own.ht[i], h);
     }
+
     columns_deinit(&own);
     return ok;
 }
 
-/* Samples that came as such are put into chunks. */
-static bool chunks_of_messages(const struct answer_series *s, int64_t mint, int64_t maxt,
+/* Encodes the samples of a sample response as chunks. */
+static bool chunks_of_messages(const struct response_series *s, int64_t mint, int64_t maxt,
                                chunk_visit *visit, void *arg, struct err *err)
 {
     struct columns c = { 0 };
     struct raw_samples raw = { 0 };
     bool ok = read_messages(s, mint, maxt, &c, err);
+
     for (size_t i = 0, k = 0; ok && (i < c.n || k < c.hn);) {
         if (k == c.hn || (i < c.n && c.t[i] <= c.ht[k])) {
             raw_samples_push(&raw, &(struct raw_sample){ .t = c.t[i], .v = f64_bits(c.v[i]) });
@@ -160,6 +169,7 @@ static bool chunks_of_messages(const struct answer_series *s, int64_t mint, int6
             k++;
         }
     }
+
     ok = ok && (raw.n == 0 || raw_encode(&raw, RAW_MERGE_LIMITS, visit, arg, err));
     raw_samples_deinit(&raw);
     columns_deinit(&c);
@@ -169,7 +179,7 @@ static bool chunks_of_messages(const struct answer_series *s, int64_t mint, int6
 static bool series_chunks_all(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
                               void *arg, struct err *err)
 {
-    const struct answer_series *s = container_of(base, struct answer_series, base);
+    const struct response_series *s = container_of(base, struct response_series, base);
     return s->chunks ? each_chunk(s, mint, maxt, visit, arg, err)
                      : chunks_of_messages(s, mint, maxt, visit, arg, err);
 }
@@ -178,7 +188,7 @@ static const struct series_ops ops = { .read = series_read_all, .chunks = series
 
 /* ---- series ---- */
 
-static bool read_labels(struct arena *a, struct str message, const struct read_ask *q,
+static bool read_labels(struct arena *a, struct str message, const struct read_selector *q,
                         struct labels *out)
 {
     struct pb_reader pb;
@@ -186,19 +196,22 @@ static bool read_labels(struct arena *a, struct str message, const struct read_a
     struct str label;
     struct label *v = arena_alloc_array(a, pb_count(message, 1), sizeof *v);
     size_t n = 0;
+
     pb_reader_init(&pb, message);
     while (pb_next_bytes(&pb, 1, &label)) {
         pb_last_fields(label, f, ARRAY_LEN(f));
         if (!str_among(q->added, q->added_count, f[1].bytes))
             v[n++] = (struct label){ f[1].bytes, f[2].bytes };
     }
-    *out = labels_copy(a, labels_normalize(v, n)); /* they outlive the message */
+
+    /* The labels are copied, because they outlive the message. */
+    *out = labels_copy(a, labels_normalize(v, n));
     return !pb.failed;
 }
 
 static bool set_next(struct series_set *base, struct series **s, struct err *err)
 {
-    struct answer_set *set = container_of(base, struct answer_set, base);
+    struct response_set *set = container_of(base, struct response_set, base);
     (void)err;
     *s = set->at < set->n ? set->v[set->at++] : NULL;
     return true;
@@ -211,11 +224,11 @@ static int by_labels(const void *a, const void *b)
                                  (*(struct series *const *)b)->labels);
 }
 
-/* Series that are equal once the added labels are gone become one. */
-static struct series_set *finish(struct arena *a, struct series **v, size_t n)
+/* Sorts the series and merges those that are equal without the added external labels. */
+static struct series_set *build_set(struct arena *a, struct series **v, size_t n)
 {
-    struct answer_set *set = ARENA_NEW(a, struct answer_set);
-    *set = (struct answer_set){ .base = { .ops = &set_ops }, .v = v };
+    struct response_set *set = ARENA_NEW(a, struct response_set);
+    *set = (struct response_set){ .base = { .ops = &set_ops }, .v = v };
     mem_sort(v, n, sizeof *v, by_labels);
     for (size_t i = 0; i < n;) {
         size_t same = 1;
@@ -230,22 +243,24 @@ static struct series_set *finish(struct arena *a, struct series **v, size_t n)
 struct list {
     struct series **v;
     size_t n, capacity;
-    struct answer_series *frame; /* the last of the last series */
+    struct response_series *frame; /* The last frame of the last series. */
 };
 
-/* Those of a QueryResult or, with `chunks`, of a ChunkedReadResponse. */
+/* Adds the series of a QueryResult or, if `chunks` is set, of a ChunkedReadResponse. */
 static bool add_series(struct arena *a, struct list *l, struct str result, bool chunks,
-                       const struct read_ask *q, struct err *err)
+                       const struct read_selector *q, struct err *err)
 {
     struct pb_reader pb;
     struct str message;
     pb_reader_init(&pb, result);
     while (pb_next_bytes(&pb, 1, &message)) {
-        struct answer_series *s = ARENA_NEW(a, struct answer_series);
-        *s =
-            (struct answer_series){ .base = { .ops = &ops }, .message = message, .chunks = chunks };
+        struct response_series *s = ARENA_NEW(a, struct response_series);
+        *s = (struct response_series){ .base = { .ops = &ops },
+                                       .message = message,
+                                       .chunks = chunks };
         if (!read_labels(a, message, q, &s->base.labels))
-            return damaged(err);
+            return fail_malformed(err);
+
         ARENA_RESERVE(a, l->v, l->capacity, l->n + 1);
         if (chunks && l->frame && labels_eq(l->frame->base.labels, s->base.labels))
             l->frame->more = s;
@@ -253,51 +268,55 @@ static bool add_series(struct arena *a, struct list *l, struct str result, bool 
             l->v[l->n++] = &s->base;
         l->frame = s;
     }
-    return !pb.failed || damaged(err);
+    return !pb.failed || fail_malformed(err);
 }
 
-/* Now, while a failure is that of one entry: later it would be the query's. */
+/* Validates all samples in advance. An error here affects only this endpoint, whereas a later one
+ * would fail the whole query. */
 static bool check_samples(const struct list *l, struct err *err)
 {
     struct columns c = { 0 };
     bool ok = true;
     for (size_t i = 0; ok && i < l->n; i++) {
         columns_reset(&c);
-        ok = series_read(l->v[i], INT64_MIN, INT64_MAX, &c, err) && ascend(c.t, c.n, err) &&
-             ascend(c.ht, c.hn, err);
+        ok = series_read(l->v[i], INT64_MIN, INT64_MAX, &c, err) &&
+             check_ascending(c.t, c.n, err) && check_ascending(c.ht, c.hn, err);
     }
     columns_deinit(&c);
     return ok;
 }
 
-bool read_answer_samples(struct arena *a, struct str body, const struct read_ask *q,
-                         struct series_set **out, struct err *err)
+bool read_response_samples(struct arena *a, struct str body, const struct read_selector *q,
+                           struct series_set **out, struct err *err)
 {
     struct list l = { 0 };
     struct pb_reader pb;
     struct str result;
     if (pb_count(body, 1) == 0)
         return err_set(err, ERR_INVALID, "the response has no result");
+
     pb_reader_init(&pb, body);
     while (pb_next_bytes(&pb, 1, &result))
         if (!add_series(a, &l, result, false, q, err))
             return false;
-    if (pb.failed ? !damaged(err) : !check_samples(&l, err))
+
+    if (pb.failed ? !fail_malformed(err) : !check_samples(&l, err))
         return false;
-    *out = finish(a, l.v, l.n);
+    *out = build_set(a, l.v, l.n);
     return true;
 }
 
-/* The next frame's message off *body. */
-static bool take_frame(struct str *body, uint64_t bytes_max, struct str *message, struct err *err)
+/* Removes one frame from *body, verifies its checksum and sets *message to its contents. */
+static bool read_frame(struct str *body, uint64_t bytes_max, struct str *message, struct err *err)
 {
     uint64_t n;
     if (!uvarint_take(body, &n))
-        return damaged(err);
+        return fail_malformed(err);
     if (n > bytes_max)
         return err_set(err, ERR_LIMIT,
                        "chunkedReader: message size exceeded the limit %llu bytes; got: %llu bytes",
                        (unsigned long long)bytes_max, (unsigned long long)n);
+
     if (body->n < 4 || n > body->n - 4)
         return err_set(err, ERR_INVALID, "error reading response: unexpected EOF");
     uint32_t sum = get_be32(body->p);
@@ -307,15 +326,15 @@ static bool take_frame(struct str *body, uint64_t bytes_max, struct str *message
            err_set(err, ERR_CORRUPT, "chunkedReader: corrupted frame; checksum mismatch");
 }
 
-bool read_answer_frames(struct arena *a, struct str body, const struct read_ask *q,
-                        uint64_t frame_bytes_max, struct series_set **out, struct err *err)
+bool read_response_frames(struct arena *a, struct str body, const struct read_selector *q,
+                          uint64_t frame_bytes_max, struct series_set **out, struct err *err)
 {
     struct list l = { 0 };
     struct str message;
     while (body.n)
-        if (!take_frame(&body, frame_bytes_max, &message, err) ||
+        if (!read_frame(&body, frame_bytes_max, &message, err) ||
             !add_series(a, &l, message, true, q, err))
             return false;
-    *out = finish(a, l.v, l.n);
+    *out = build_set(a, l.v, l.n);
     return true;
 }

@@ -1,5 +1,5 @@
-/* What a query finds, as messages. Chunks go out as they are stored; only where some overlap they are made anew, because readers rely
- * on the order of samples. */
+/* Encodes query results as remote read responses. Chunks are sent as stored. Only overlapping
+ * chunks are encoded again, because clients rely on the order of samples. */
 #include "base/mem.h"
 #include "base/wire/crc.h"
 #include "base/wire/pb.h"
@@ -9,11 +9,12 @@
 #include "longterm/remote/read.h"
 #include "tsdb/block/rechunk.h"
 
-#define PIECE_BYTES (64u << 10)
+#define OUTPUT_BATCH_BYTES (64u << 10)
 
-/* ---- what both kinds have ---- */
+/* ---- common to both response types ---- */
 
-/* Series do not have the external labels: who asks for their values asks for series without them. */
+/* Stored series do not have the external labels, so a matcher for the value of one becomes a
+ * matcher for its absence. */
 static struct matchers without_external(struct arena *a, const struct matchers *ms,
                                         struct labels external)
 {
@@ -67,11 +68,12 @@ static bool write_result(const struct read_query *q, const struct read_source *f
     struct series_set *set;
     struct series *s;
     struct columns c = { 0 };
+
     arena_init(&a, ARENA_NO_LIMIT);
     bool ok = open_query(q, from, &a, &querier, &set, err);
     while (ok && (ok = series_set_next(set, &s, err)) && s) {
         columns_reset(&c);
-        ok = (!from->go_on || from->go_on(from->arg, out->n, err)) &&
+        ok = (!from->check_continue || from->check_continue(from->arg, out->n, err)) &&
              series_read(s, q->start, q->end, &c, err);
         if (ok && c.n + c.hn > *left)
             ok = err_set(err, ERR_LIMIT, "exceeded sample limit");
@@ -80,6 +82,7 @@ static bool write_result(const struct read_query *q, const struct read_source *f
         *left -= c.n + c.hn;
         write_series(out, labels_with_external(&a, s->labels, from->external), &c);
     }
+
     columns_deinit(&c);
     if (querier)
         querier_close(querier);
@@ -91,7 +94,8 @@ bool read_samples(struct read_request *q, const struct read_source *from, uint64
                   struct buf *out, struct err *err)
 {
     for (size_t i = 0; i < q->n; i++) {
-        uint64_t left = samples_max ? samples_max : UINT64_MAX; /* of each query, as upstream */
+        /* The limit applies per query, as in Prometheus. */
+        uint64_t left = samples_max ? samples_max : UINT64_MAX;
         size_t at = pb_begin(out, 1);
         if (!write_result(&q->queries[i], from, &left, out, err))
             return false;
@@ -106,12 +110,12 @@ struct read_stream {
     struct read_request request;
     struct read_source from;
     size_t frame_bytes;
-    size_t query;       /* being answered */
-    struct arena arena; /* of its querier */
+    size_t query;       /* The index of the current query. */
+    struct arena arena; /* Holds its querier. */
     struct querier *querier;
     struct series_set *set;
     struct labels labels;
-    struct arena scratch; /* of the series */
+    struct arena scratch; /* Holds the current series. */
     struct chunk_list chunks;
     size_t chunk;
     struct buf frame;
@@ -148,7 +152,7 @@ void read_stream_free(struct read_stream *s)
     mem_free(s);
 }
 
-/* The chunks of the next series, in order; if there is none, on to the next query. */
+/* Loads the chunks of the next series in time order, or advances to the next query. */
 static bool next_series(struct read_stream *s, struct err *err)
 {
     const struct read_query *q = &s->request.queries[s->query];
@@ -161,13 +165,15 @@ static bool next_series(struct read_stream *s, struct err *err)
         s->query++;
         return true;
     }
+
     arena_reset(&s->scratch);
     chunk_list_deinit(&s->chunks);
     s->chunks = (struct chunk_list){ .arena = &s->scratch };
     s->chunk = 0;
     s->labels = labels_with_external(&s->scratch, series->labels, s->from.external);
+
     bool ok = series_chunks(series, q->start, q->end, chunk_list_add, &found, err) &&
-              chunks_settle(&found, INT64_MIN, INT64_MAX, RAW_MERGE_LIMITS, &s->chunks, err);
+              chunks_normalize(&found, INT64_MIN, INT64_MAX, RAW_MERGE_LIMITS, &s->chunks, err);
     chunk_list_deinit(&found);
     return ok;
 }
@@ -179,13 +185,14 @@ static void write_frame(struct buf *out, struct str message)
     buf_str(out, message);
 }
 
-/* Labels and as many chunks as fit, one at least. */
+/* Appends one frame with the labels and at least one chunk of the current series. */
 static void write_chunks(struct read_stream *s, struct buf *out)
 {
     struct buf *b = &s->frame;
     buf_reset(b);
     size_t at = pb_begin(b, 1);
     labels_write_pb(b, 1, s->labels);
+
     do {
         const struct encoded_chunk *c = &s->chunks.v[s->chunk++];
         size_t chunk = pb_begin(b, 2);
@@ -197,13 +204,14 @@ static void write_chunks(struct read_stream *s, struct buf *out)
     } while (s->chunk < s->chunks.n && b->n < s->frame_bytes);
     pb_end(b, at);
     pb_write_u64(b, 2, s->query);
+
     write_frame(out, buf_view(b));
 }
 
 bool read_stream_next(struct read_stream *s, struct buf *out, bool *done, struct err *err)
 {
     size_t from = out->n;
-    while (out->n - from < PIECE_BYTES && s->query < s->request.n) {
+    while (out->n - from < OUTPUT_BATCH_BYTES && s->query < s->request.n) {
         if (!s->querier && !open_query(&s->request.queries[s->query], &s->from, &s->arena,
                                        &s->querier, &s->set, err))
             return false;

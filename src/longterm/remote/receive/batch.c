@@ -1,5 +1,7 @@
-/* Data that is bad stays bad: 400, or senders would repeat it for ever. 5xx is for what may pass, and then nothing is kept, but for
- * the request that finds the disk full: it waits in memory, and is written before its repetition is looked at. */
+/* Appends received data and chooses the response status. Invalid data gets 400, because a sender
+ * would otherwise retry it forever. Temporary errors get 5xx, and nothing is stored. The exception
+ * is a request that finds the disk full: it stays in memory and is written before its retry is
+ * processed. */
 #include "longterm/remote/receive/batch_int.h"
 
 #include "base/utf8.h"
@@ -7,7 +9,8 @@
 
 #include <stdarg.h>
 
-#define FUTURE_MS          (10 * 60 * 1000) /* as upstream */
+/* The same limit as in Prometheus. */
+#define FUTURE_MS          (10 * 60 * 1000)
 #define PROBLEMS_BYTES_MAX 16384
 
 static bool is_on_disk(const struct receiver_options *o, struct err *err)
@@ -16,13 +19,14 @@ static bool is_on_disk(const struct receiver_options *o, struct err *err)
 }
 
 bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_ms now,
-                    bool partial, struct arena *a, struct write_answer *out)
+                    bool partial, struct arena *a, struct write_response *out)
 {
     struct err err = { 0 };
     *in = (struct in_batch){
         .o = o, .latest = now + FUTURE_MS, .partial = partial, .room = REMOTE_EXPANDED_BYTES_MAX
     };
-    *out = (struct write_answer){ 0 };
+    *out = (struct write_response){ 0 };
+
     if (!is_on_disk(o, &err) || !storage_appender(o->storage, NULL, &in->appender, &err)) {
         out->status = err.code == ERR_UNAVAILABLE ? 503 : 500;
         out->text = arena_str(a, err_text(&err));
@@ -32,7 +36,7 @@ bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_
     return true;
 }
 
-void in_batch_end(struct in_batch *in, struct arena *a, struct write_answer *out)
+void in_batch_end(struct in_batch *in, struct arena *a, struct write_response *out)
 {
     struct err err = { 0 };
     bool keep = in->status == 0 || (in->partial && in->status < 500);
@@ -40,10 +44,12 @@ void in_batch_end(struct in_batch *in, struct arena *a, struct write_answer *out
         append_rollback(in->appender);
     else if (!append_commit(in->appender, &err) || !is_on_disk(in->o, &err))
         (void)in_batch_problem(in, 500, "%s", err.text);
+
     out->status = in->status ? in->status : 204;
     for (size_t i = 0; i < WRITE_KINDS && keep && err.code == ERR_NONE; i++)
         out->written[i] = in->written[i];
     out->text = arena_str(a, buf_view(&in->problems));
+
     buf_deinit(&in->problems);
     buf_deinit(&in->shown);
     arena_deinit(&in->scratch);
@@ -56,6 +62,7 @@ bool in_batch_problem(struct in_batch *in, int status, const char *fmt, ...)
         return false;
     if (status > in->status)
         in->status = status;
+
     if (in->problems.n < PROBLEMS_BYTES_MAX) {
         if (in->problems.n)
             buf_byte(&in->problems, '\n');
@@ -70,7 +77,7 @@ bool in_batch_problem(struct in_batch *in, int status, const char *fmt, ...)
     return in->partial && in->status < 500;
 }
 
-struct str in_batch_show(struct in_batch *in, struct labels ls)
+struct str in_batch_format_labels(struct in_batch *in, struct labels ls)
 {
     buf_reset(&in->shown);
     if (in->problems.n < PROBLEMS_BYTES_MAX)
@@ -78,15 +85,16 @@ struct str in_batch_show(struct in_batch *in, struct labels ls)
     return buf_view(&in->shown);
 }
 
-bool in_batch_refused(struct in_batch *in, enum append_status status, struct labels ls)
+bool in_batch_rejected(struct in_batch *in, enum append_status status, struct labels ls)
 {
     const struct err *detail = &in->appender->detail;
     struct str why = detail->code ? err_text(detail) : append_status_text(status),
-               series = in_batch_show(in, ls);
-    in->partial |=
-        status ==
-        APPEND_SERIES_CAPPED; /* rules need the series that are known; a retry would hold them up, too */
-    return in_batch_problem(in, status == APPEND_REFUSED ? 503 : 400, "%.*s for series %.*s",
+               series = in_batch_format_labels(in, ls);
+
+    /* If only new series are rejected, keep the existing ones: rules need them, and a retry would
+     * delay them too. */
+    in->partial |= status == APPEND_SERIES_CAPPED;
+    return in_batch_problem(in, status == APPEND_STORAGE_FULL ? 503 : 400, "%.*s for series %.*s",
                             STR_ARG(why), STR_ARG(series));
 }
 
@@ -104,9 +112,9 @@ bool in_batch_too_large(struct in_batch *in)
     return false;
 }
 
-void in_batch_met_giant(struct in_batch *in)
+void in_batch_allow_oversized_skip(struct in_batch *in)
 {
-    in->partial |= in->skips_giants && in->status == 0;
+    in->partial |= in->skips_oversized && in->status == 0;
 }
 
 bool in_batch_spend_labels(struct in_batch *in, struct labels ls)
@@ -116,7 +124,7 @@ bool in_batch_spend_labels(struct in_batch *in, struct labels ls)
         bytes += ls.v[i].name.n + ls.v[i].value.n;
     if (bytes <= REMOTE_LABEL_BYTES_MAX)
         return in_batch_spend(in, bytes + ls.n * COST_LABEL);
-    in_batch_met_giant(in);
+    in_batch_allow_oversized_skip(in);
     (void)in_batch_problem(in, 400, "labels too large: %zu bytes in one set, the limit is %zu",
                            bytes, REMOTE_LABEL_BYTES_MAX);
     return false;
@@ -154,7 +162,8 @@ enum append_status in_batch_histogram(struct in_batch *in, series_ref *ref, cons
                                  : m->h.positive.deltas_count + m->h.negative.deltas_count;
     if (!in_batch_spend(in, COST_HISTOGRAM + buckets * COST_BUCKET) || !in_time(in, m->t))
         return APPEND_OUT_OF_BOUNDS;
-    histogram_message_lower(&in->scratch, m);
+
+    histogram_message_reduce(&in->scratch, m);
     const struct int_histogram *h = m->is_float ? NULL : &m->h;
     const struct float_histogram *fh = m->is_float ? &m->fh : NULL;
     if (in->o->start_zeros)

@@ -1,6 +1,6 @@
-/* One batch of the store as receivers fill it: the checks that all of them have, what was written, what is wrong.
- *
- * Thread: one. */
+/* The storage batch of one received request, shared by remote write and OTLP. It applies the common
+ * checks and limits, counts what was written and collects errors. Only one thread may use a batch.
+ */
 #ifndef TOCSIN_LONGTERM_REMOTE_RECEIVE_BATCH_INT_H
 #define TOCSIN_LONGTERM_REMOTE_RECEIVE_BATCH_INT_H
 
@@ -11,24 +11,26 @@
 struct in_batch {
     const struct receiver_options *o;
     struct appender *appender;
-    struct arena scratch; /* of one histogram or exemplar */
-    int64_t latest;       /* what is later is refused */
-    bool partial;         /* what is refused is left out, and the rest is kept */
-    bool skips_giants;    /* it becomes partial by a series that is beyond a limit */
-    size_t room;          /* what is left of REMOTE_EXPANDED_BYTES_MAX */
+    struct arena scratch; /* Holds one histogram or exemplar at a time. */
+    int64_t latest;       /* Later timestamps are rejected. */
+    bool partial;         /* Rejected items are skipped, and the rest is committed. */
+    bool skips_oversized; /* A series that exceeds a limit makes the batch partial. */
+    size_t room;          /* The remainder of REMOTE_EXPANDED_BYTES_MAX. */
     uint64_t written[WRITE_KINDS];
-    struct buf problems; /* a line each */
+    struct buf problems; /* Error messages, one per line. */
     struct buf shown;
-    int status; /* 0: nothing is wrong */
+    int status; /* The HTTP status of the worst error, or 0. */
 };
-/* False: the answer says why. */
-MUST_CHECK bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_ms now,
-                               bool partial, struct arena *a, struct write_answer *out);
-/* Commits, or rolls back what cannot be kept. */
-void in_batch_end(struct in_batch *in, struct arena *a, struct write_answer *out);
 
-/* What things count as beside their texts: about what they take in memory until the commit. A histogram counts for more,
- * because it may have its chunk written anew. */
+/* Opens a batch. On failure, *out is the error response, and in_batch_end() must not be called. */
+MUST_CHECK bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_ms now,
+                               bool partial, struct arena *a, struct write_response *out);
+
+/* Commits or rolls back the batch, releases it and sets *out to the response. */
+void in_batch_end(struct in_batch *in, struct arena *a, struct write_response *out);
+
+/* The cost of items in addition to their strings, in bytes. It approximates their memory use until
+ * the commit. A histogram costs more, because it may cause its chunk to be rewritten. */
 enum {
     COST_ITEM = 128,
     COST_LABEL = 16,
@@ -36,8 +38,12 @@ enum {
     COST_HISTOGRAM = 4096,
     COST_PROBLEM = 512
 };
+
+/* Rejects the whole request as too large. Always returns false. */
 bool in_batch_too_large(struct in_batch *in);
-/* False: the request is too large, which is said, and nothing of it is kept. */
+
+/* Charges bytes to the request. If the limit is exceeded, rejects the whole request and returns
+ * false. */
 static inline bool in_batch_spend(struct in_batch *in, size_t bytes)
 {
     if (UNLIKELY(bytes > in->room))
@@ -45,28 +51,38 @@ static inline bool in_batch_spend(struct in_batch *in, size_t bytes)
     in->room -= bytes;
     return true;
 }
-/* A series is beyond a limit; before that is said. Senders do not know the limits, and put such a one among all others, time and again. */
-void in_batch_met_giant(struct in_batch *in);
-/* Before their texts are looked at. False: they or the request are too large, which is said. */
+
+/* Call this before reporting a series that exceeds a limit, so that the other series can be kept.
+ * Senders do not know the limits and would include that series in request after request. */
+void in_batch_allow_oversized_skip(struct in_batch *in);
+
+/* Charges a label set before its strings are examined. Reports an error and returns false if the
+ * set or the request is too large. */
 bool in_batch_spend_labels(struct in_batch *in, struct labels ls);
-/* The store finds the place of an exemplar by the labels of its series, so those count again. */
+
+/* Charges an exemplar. The labels of its series count again, because storage uses them to look it
+ * up. */
 bool in_batch_spend_exemplar(struct in_batch *in, struct labels series);
 
-/* As append_sample() and append_histogram(), after append_start() if that is wanted. A histogram's resolution is lowered if need be. */
+/* These call append_sample() and append_histogram(), preceded by append_start() if start_zeros is
+ * set. The resolution of a histogram is reduced if necessary. */
 enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const struct labels *ls,
                                    int64_t start, int64_t t, double v);
 enum append_status in_batch_histogram(struct in_batch *in, series_ref *ref, const struct labels *ls,
                                       struct histogram_message *m);
 
-/* Something is wrong with the request: the text becomes part of the answer. False, so that `return in_batch_problem(...)` reads well,
- * when the rest is not to be looked at. */
+/* Adds an error to the response. Returns whether the caller should continue with the request. */
 bool in_batch_problem(struct in_batch *in, int status, const char *fmt, ...) PRINTF_LIKE(3, 4);
-/* Labels for such a text, until the next call; nothing once the answer is full. */
-struct str in_batch_show(struct in_batch *in, struct labels ls);
-/* The store refused something of the series. */
-bool in_batch_refused(struct in_batch *in, enum append_status status, struct labels ls);
 
-/* Sorted, unique, with a name, all of it UTF-8. */
+/* Formats labels for an error message. The result is valid until the next call, and is empty once
+ * the response is full. */
+struct str in_batch_format_labels(struct in_batch *in, struct labels ls);
+
+/* Reports that storage rejected an item of the series. Returns whether to continue. */
+bool in_batch_rejected(struct in_batch *in, enum append_status status, struct labels ls);
+
+/* Returns whether the labels include a metric name, have no empty label name and are valid UTF-8.
+ */
 bool series_labels_valid(struct labels ls);
 
 #endif

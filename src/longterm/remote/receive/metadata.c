@@ -1,16 +1,18 @@
-/* Type and help come by family, mostly in requests of their own. One series of each carries them: whoever asks, asks for families.
- * Senders repeat it all every minute; what cannot be kept now is not missed. */
+/* Version 1.0 sends metadata per metric family, usually in separate requests. It is stored with one
+ * series of the family, which suffices because the API reports metadata per family. Senders repeat
+ * it every minute, so an entry that cannot be stored is dropped. */
 #include "longterm/remote/receive/metadata_int.h"
 
 #include "base/utf8.h"
 #include "base/wire/pb.h"
 
-#define MEMBER_AGE_MS (60 * 60 * 1000) /* of a family's series that may carry its metadata */
-#define FAMILIES_MAX  20000            /* of a request: ten times what Prometheus puts into one */
+/* Only a series with a sample this recent receives metadata. */
+#define MEMBER_AGE_MS (60 * 60 * 1000)
+#define FAMILIES_MAX  20000 /* The limit for one request: ten times what Prometheus sends. */
 #define FUTURE_MS     (10 * 60 * 1000)
 
-/* What a series may have behind the name of its family, in the order in which it is looked for. By type, because a gauge `x` and
- * a counter `x_total` are two families. */
+/* The name suffixes of a family's series, in lookup order. They depend on the type, because a gauge
+ * `x` and a counter `x_total` are different families. */
 static const char *const endings_of[SERIES_STATESET + 1][5] = {
     [SERIES_UNKNOWN] = { "" },
     [SERIES_COUNTER] = { "_total", "" },
@@ -22,7 +24,7 @@ static const char *const endings_of[SERIES_STATESET + 1][5] = {
     [SERIES_STATESET] = { "" },
 };
 
-/* A series of the family: its labels. */
+/* Sets *out to the labels of one series of the family. Returns false if none is found. */
 static bool find_member(struct querier *q, struct str family, enum series_type type,
                         struct labels *out)
 {
@@ -30,6 +32,7 @@ static bool find_member(struct querier *q, struct str family, enum series_type t
     const struct select_hints one = { .unsorted = true, .limit = 1 };
     struct err ignored;
     struct series *s = NULL;
+
     for (size_t i = 0; endings[i] && !s; i++) {
         struct matcher name = { .op = MATCH_EQ,
                                 .name = STR("__name__"),
@@ -40,18 +43,20 @@ static bool find_member(struct querier *q, struct str family, enum series_type t
             !series_set_next(set, &s, &ignored))
             return false;
     }
+
     if (s)
         *out = s->labels;
     return s != NULL;
 }
 
-static void keep_family(struct querier *q, struct appender *ap, struct str message)
+static void store_family(struct querier *q, struct appender *ap, struct str message)
 {
     struct series_metadata m = { .unit = STR_EMPTY, .help = STR_EMPTY };
     struct str family = STR_EMPTY;
     struct labels ls;
     struct pb_reader pb;
     struct pb_field f;
+
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f)) {
         if (f.number == 1 && f.type == PB_VARINT && f.value <= SERIES_STATESET)
@@ -63,6 +68,7 @@ static void keep_family(struct querier *q, struct appender *ap, struct str messa
         else if (f.number == 5 && f.type == PB_LEN)
             m.unit = f.bytes;
     }
+
     if (!pb.failed && family.n && utf8_valid(m.help) && utf8_valid(m.unit) &&
         find_member(q, family, m.type, &ls)) {
         series_ref ref = append_find(ap, &ls);
@@ -71,21 +77,23 @@ static void keep_family(struct querier *q, struct appender *ap, struct str messa
     }
 }
 
-void keep_families(struct arena *a, struct str message, struct storage *st, wall_ms now)
+void store_family_metadata(struct arena *a, struct str message, struct storage *st, wall_ms now)
 {
     struct err ignored;
     struct querier *q = NULL;
     struct appender *ap = NULL;
     struct pb_reader pb;
     struct str family;
+
     pb_reader_init(&pb, message);
     for (size_t n = 0; n < FAMILIES_MAX && pb_next_bytes(&pb, 3, &family); n++) {
         if (!ap && !storage_appender(st, NULL, &ap, &ignored))
             return;
         if (!q && !storage_querier(st, a, now - MEMBER_AGE_MS, now + FUTURE_MS, &q, &ignored))
             break;
-        keep_family(q, ap, family);
+        store_family(q, ap, family);
     }
+
     if (q)
         querier_close(q);
     if (ap)

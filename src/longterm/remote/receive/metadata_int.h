@@ -1,11 +1,12 @@
-/* Metadata of version 1.0. Thread: any. */
+/* Stores the metadata of remote write 1.0 requests. May be used on any thread. */
 #ifndef TOCSIN_LONGTERM_REMOTE_RECEIVE_METADATA_INT_H
 #define TOCSIN_LONGTERM_REMOTE_RECEIVE_METADATA_INT_H
 
 #include "base/clock.h"
 #include "model/storage/storage.h"
 
-/* What the request says of metrics becomes metadata of series that are there. */
-void keep_families(struct arena *a, struct str message, struct storage *st, wall_ms now);
+/* Attaches each metadata entry of a request to an existing series of its family. Errors are
+ * ignored. */
+void store_family_metadata(struct arena *a, struct str message, struct storage *st, wall_ms now);
 
 #endif

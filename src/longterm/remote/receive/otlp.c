@@ -452,7 +452,7 @@ static bool finish_append(struct ingest *in, enum append_status status)
 {
     if (status != APPEND_OK) {
         in->ref = 0;
-        return in_batch_refused(&in->batch, status, current_labels(in)) &&
+        return in_batch_rejected(&in->batch, status, current_labels(in)) &&
                status == APPEND_SERIES_CAPPED;
     }
     if (!in->described)
@@ -944,7 +944,7 @@ static bool ingest_resource(struct ingest *in, struct str encoded)
 }
 
 void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, struct arena *a,
-                         struct str message, wall_ms now, struct write_answer *out)
+                         struct str message, wall_ms now, struct write_response *out)
 {
     struct ingest in = { .settings = s, .config = s->config, .arena = a };
     if (!in_batch_begin(&in.batch, receiver_options_of(r), now, false, a, out))

@@ -46,20 +46,29 @@ static inline bool otlp_escapes(enum otlp_translation how)
 /* ---- otlp_labels.c ---- */
 
 #define LABEL_SET_MAX 1024
+
+/* A sorted label set under construction. Its strings are borrowed. */
 struct label_set {
-    struct label *v; /* the caller's, LABEL_SET_MAX */
-    size_t n; /* beyond the bound nothing is added: a full set is refused by whoever uses it */
+    struct label *v; /* The caller provides LABEL_SET_MAX elements. */
+    size_t n;        /* A full set ignores additions, so the caller must reject it. */
 };
-struct str label_set_get(const struct label_set *s, struct str name); /* empty: none */
-void label_set_put(struct label_set *s, struct str name,
-                   struct str value); /* replaces; an empty value removes */
-void label_set_insert(struct label_set *s, size_t at, struct str name,
-                      struct str value); /* whatever is there */
+
+/* Returns the value of a label, or an empty string. */
+struct str label_set_get(const struct label_set *s, struct str name);
+
+/* Adds or replaces a label. An empty value removes it. */
+void label_set_put(struct label_set *s, struct str name, struct str value);
+
+/* Inserts a label at index `at`, without checking order or uniqueness. */
+void label_set_insert(struct label_set *s, size_t at, struct str name, struct str value);
+
+/* Adds the labels of `from`. Existing labels are overwritten only if `replace` is set. */
 void label_set_merge(struct label_set *s, const struct label_set *from, bool replace);
 
 /* ---- otlp_value.c ---- */
 
-/* An AnyValue as a label has it: texts as they are, lists and maps as JSON. Appended. */
+/* Appends an encoded AnyValue to out as a label value. Strings are unchanged, and lists and maps
+ * become JSON. */
 void otlp_value_text(struct buf *out, struct str value);
 
 /* ---- otlp_buckets.c ---- */

@@ -1,5 +1,6 @@
-/* OTLP's JSON form is its protobuf messages field by field, so it becomes those bytes, by this table. Members that are not in it are
- * passed over. The reader keeps the first error and reads nothing behind it, so nobody passes one on. */
+/* Converts the JSON form of OTLP to protobuf. The two forms correspond field by field, so tables
+ * drive the conversion, and unknown members are skipped. The JSON reader keeps its first error and
+ * stops there, so the functions need not return errors. */
 #include "base/base64.h"
 #include "base/json/reader.h"
 #include "base/num.h"
@@ -11,7 +12,7 @@ struct member {
     struct str name;
     uint32_t number;
     enum form form;
-    const struct message *message; /* of MESSAGE */
+    const struct message *message; /* The nested type if the form is MESSAGE. */
 };
 struct message {
     const struct member *v;
@@ -73,7 +74,7 @@ MESSAGE_OF(resource, SUB("attributes", 1, key_value));
 MESSAGE_OF(resource_metrics, SUB("resource", 1, resource), SUB("scopeMetrics", 2, scope_metrics));
 MESSAGE_OF(request, SUB("resourceMetrics", 1, resource_metrics));
 
-/* A number as OTLP writes it: 64-bit ones are strings, enums may be names. */
+/* Reads an integer, which may also be a string, a boolean or the name of a temporality. */
 static uint64_t read_integer(struct json_reader *r)
 {
     static const struct str names[] = { STR_INIT("AGGREGATION_TEMPORALITY_UNSPECIFIED"),
@@ -82,9 +83,11 @@ static uint64_t read_integer(struct json_reader *r)
     struct str text = STR_EMPTY;
     int64_t negative;
     bool truth;
+
     enum jr_type type = jr_peek(r);
     if (type == JR_BOOL)
         return jr_bool(r, &truth) && truth;
+
     (type == JR_STRING ? jr_str : jr_number)(r, &text);
     uint64_t v = str_index(names, ARRAY_LEN(names), text);
     if (num_parse_i64(text, 10, &negative))
@@ -158,7 +161,7 @@ static void write_member(struct json_reader *r, const struct member *m, struct b
     }
 }
 
-/* "timeUnixNano" may be written as in the .proto file, too: "time_unix_nano". */
+/* Compares a key with a name in both spellings, such as "timeUnixNano" and "time_unix_nano". */
 static bool is_named(struct str name, struct str key)
 {
     size_t k = 0;

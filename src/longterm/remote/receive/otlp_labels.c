@@ -1,8 +1,8 @@
-/* Labels while they are put together: sorted at all times. A name is in a set once, unless a request has it twice: whoever uses the set
- * refuses that. */
+/* A label set that stays sorted while it is built. A name occurs twice only if the request repeats
+ * it, and the caller rejects that. */
 #include "longterm/remote/receive/otlp_int.h"
 
-static size_t find(const struct label_set *s, struct str name)
+static size_t lower_bound(const struct label_set *s, struct str name)
 {
     size_t from = 0, to = s->n;
     while (from < to) {
@@ -15,15 +15,15 @@ static size_t find(const struct label_set *s, struct str name)
     return from;
 }
 
-static bool has(const struct label_set *s, size_t at, struct str name)
+static bool has_name_at(const struct label_set *s, size_t at, struct str name)
 {
     return at < s->n && str_eq(s->v[at].name, name);
 }
 
 struct str label_set_get(const struct label_set *s, struct str name)
 {
-    size_t at = find(s, name);
-    return has(s, at, name) ? s->v[at].value : STR_EMPTY;
+    size_t at = lower_bound(s, name);
+    return has_name_at(s, at, name) ? s->v[at].value : STR_EMPTY;
 }
 
 void label_set_insert(struct label_set *s, size_t at, struct str name, struct str value)
@@ -37,8 +37,8 @@ void label_set_insert(struct label_set *s, size_t at, struct str name, struct st
 
 void label_set_put(struct label_set *s, struct str name, struct str value)
 {
-    size_t at = find(s, name);
-    if (!has(s, at, name)) {
+    size_t at = lower_bound(s, name);
+    if (!has_name_at(s, at, name)) {
         if (value.n)
             label_set_insert(s, at, name, value);
         return;

@@ -1,4 +1,5 @@
-/* Values as labels. Go prints maps with their keys in order; what is nested too deeply is left out. */
+/* Formats OTLP attribute values as label values. Map keys are sorted, as in Go's JSON output.
+ * Values nested deeper than DEPTH_MAX become null. */
 #include "base/base64.h"
 #include "base/json/writer.h"
 #include "base/mem.h"
@@ -11,8 +12,9 @@
 
 enum { VALUE_STRING = 1, VALUE_BOOL, VALUE_INT, VALUE_DOUBLE, VALUE_LIST, VALUE_MAP, VALUE_BYTES };
 
-/* The field that is set last; false: none. */
-static bool set_field(struct str value, struct pb_field *out)
+/* Finds the member of an AnyValue that is set. The last one wins. Returns false if there is none.
+ */
+static bool find_value_field(struct str value, struct pb_field *out)
 {
     struct pb_reader pb;
     struct pb_field f;
@@ -45,12 +47,14 @@ static void write_map(struct json_writer *w, struct str list, int depth)
     struct pb_reader pb;
     struct pb_field f[3];
     struct str pair;
+
     pb_reader_init(&pb, list);
     while (pb_next_bytes(&pb, 1, &pair)) {
         pb_last_fields(pair, f, ARRAY_LEN(f));
         MEM_RESERVE(v, capacity, n + 1);
         v[n++] = (struct entry){ f[1].bytes, f[2].bytes };
     }
+
     mem_sort(v, n, sizeof *v, by_key);
     jw_object(w);
     for (size_t i = 0; i < n; i++) {
@@ -77,10 +81,11 @@ static void write_json(struct json_writer *w, struct str value, int depth)
 {
     struct pb_field f;
     struct buf b = { 0 };
-    if (depth > DEPTH_MAX || !set_field(value, &f)) {
+    if (depth > DEPTH_MAX || !find_value_field(value, &f)) {
         jw_null(w);
         return;
     }
+
     switch (f.number) {
     case VALUE_STRING:
         jw_str(w, f.bytes);
@@ -124,8 +129,9 @@ void otlp_value_text(struct buf *out, struct str value)
 {
     struct json_writer w;
     struct pb_field f;
-    if (!set_field(value, &f))
+    if (!find_value_field(value, &f))
         return;
+
     switch (f.number) {
     case VALUE_STRING:
         buf_str(out, f.bytes);

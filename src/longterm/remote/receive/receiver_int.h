@@ -1,11 +1,12 @@
-/* What the ways of receiving share. Thread: any. */
+/* The parts of the receiver that remote write and OTLP share. They may be used on any thread. */
 #ifndef TOCSIN_LONGTERM_REMOTE_RECEIVE_RECEIVER_INT_H
 #define TOCSIN_LONGTERM_REMOTE_RECEIVE_RECEIVER_INT_H
 
 #include "longterm/remote/receive.h"
 
 const struct receiver_options *receiver_options_of(const struct receiver *r);
-void receiver_count(struct receiver *r,
-                    const struct write_answer *a); /* what was written, for metrics */
+
+/* Adds the written counts of a response to the metrics. */
+void receiver_count(struct receiver *r, const struct write_response *a);
 
 #endif

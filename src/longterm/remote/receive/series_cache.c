@@ -1,25 +1,26 @@
-/* Two tables take turns: what is not asked for in a turn is not carried over, and goes with the next. */
+/* The cache has two generations of open-addressing hash tables. A series that is not looked up
+ * during a whole generation is dropped at the next rotation. */
 #include "longterm/remote/receive/series_cache_int.h"
 
 #include "base/mem.h"
 
-#define TURN_MS      (30 * 60 * 1000)
-#define CAPACITY_MIN 1024
+#define GENERATION_MS (30 * 60 * 1000)
+#define CAPACITY_MIN  1024
 
-void known_series_init(struct known_series *k)
+void receive_cache_init(struct receive_cache *k)
 {
-    *k = (struct known_series){ 0 };
-    lock_init(&k->lock);
+    *k = (struct receive_cache){ 0 };
+    mutex_init(&k->lock);
 }
 
-void known_series_deinit(struct known_series *k)
+void receive_cache_deinit(struct receive_cache *k)
 {
     mem_free(k->now.v);
     mem_free(k->before.v);
-    lock_deinit(&k->lock);
+    mutex_deinit(&k->lock);
 }
 
-/* The slot of the key, or the free one where it would be. */
+/* Returns the slot of the key, or the free slot where it belongs. */
 static struct known_slot *slot_of(const struct known_table *t, struct known_key key)
 {
     size_t i = key.a & (t->capacity - 1);
@@ -39,7 +40,7 @@ static void grow(struct known_table *t)
     mem_free(was.v);
 }
 
-static void put(struct known_table *t, struct known_key key, series_ref ref)
+static void table_put(struct known_table *t, struct known_key key, series_ref ref)
 {
     if (t->count * 4 >= t->capacity * 3)
         grow(t);
@@ -48,34 +49,36 @@ static void put(struct known_table *t, struct known_key key, series_ref ref)
     *s = (struct known_slot){ key, ref };
 }
 
-void known_series_find(struct known_series *k, struct known_item *v, size_t n, wall_ms now)
+void receive_cache_find(struct receive_cache *k, struct known_item *v, size_t n, wall_ms now)
 {
-    lock_take(&k->lock);
-    if (now - k->began > TURN_MS) {
+    mutex_lock(&k->lock);
+    if (now - k->began > GENERATION_MS) {
         mem_free(k->before.v);
         k->before = k->now;
         k->now = (struct known_table){ 0 };
         k->began = now;
     }
+
     for (size_t i = 0; i < n; i++)
         if (k->now.capacity)
             __builtin_prefetch(&k->now.v[v[i].key.a & (k->now.capacity - 1)]);
+
     for (size_t i = 0; i < n; i++) {
         v[i].ref = k->now.capacity ? slot_of(&k->now, v[i].key)->ref : 0;
         if (v[i].ref == 0 && k->before.capacity) {
             v[i].ref = slot_of(&k->before, v[i].key)->ref;
             if (v[i].ref)
-                put(&k->now, v[i].key, v[i].ref);
+                table_put(&k->now, v[i].key, v[i].ref);
         }
     }
-    lock_give(&k->lock);
+    mutex_unlock(&k->lock);
 }
 
-void known_series_learn(struct known_series *k, struct known_item *v, size_t n)
+void receive_cache_insert(struct receive_cache *k, struct known_item *v, size_t n)
 {
-    lock_take(&k->lock);
+    mutex_lock(&k->lock);
     for (size_t i = 0; i < n; i++)
         if (v[i].is_new && v[i].ref)
-            put(&k->now, v[i].key, v[i].ref);
-    lock_give(&k->lock);
+            table_put(&k->now, v[i].key, v[i].ref);
+    mutex_unlock(&k->lock);
 }

@@ -1,8 +1,8 @@
-/* Series that came before: from a hash of their labels as the message has them to the store's reference, so that a series that is known
- * costs neither labels nor an index. A
- * reference that has died is found out by the store.
+/* Maps a hash of a series' encoded labels to its storage reference, so that a known series needs
+ * neither label decoding nor an index lookup. Storage detects references that have become stale.
  *
- * Bounds: the series of the last hour. Thread: any; a group of series at a time. */
+ * The cache holds the series of about the last hour. It is thread-safe and takes its lock once per
+ * group of series. */
 #ifndef TOCSIN_LONGTERM_REMOTE_RECEIVE_SERIES_CACHE_INT_H
 #define TOCSIN_LONGTERM_REMOTE_RECEIVE_SERIES_CACHE_INT_H
 
@@ -15,28 +15,31 @@ struct known_key {
 };
 struct known_slot {
     struct known_key key;
-    series_ref ref; /* 0: free */
+    series_ref ref; /* 0 marks a free slot. */
 };
 struct known_table {
     struct known_slot *v;
     size_t count, capacity;
 };
-struct known_series {
-    struct lock lock;               /* guards all. Rank: 1, nothing is taken below it */
-    struct known_table now, before; /* what is found in `before` moves to `now` */
-    wall_ms began;                  /* of `now` */
+struct receive_cache {
+    /* Protects all fields. Lock rank 1; no other lock is acquired while it is held. */
+    struct mutex lock;
+    struct known_table now, before; /* An entry found in `before` is copied to `now`. */
+    wall_ms began;                  /* The time when `now` was started. */
 };
 struct known_item {
     struct known_key key;
-    series_ref ref; /* 0: not known */
-    bool is_new;    /* to be learned */
+    series_ref ref; /* 0 if the series is unknown. */
+    bool is_new;    /* The caller sets this to have the item inserted. */
 };
 
-void known_series_init(struct known_series *k);
-void known_series_deinit(struct known_series *k);
-void known_series_find(struct known_series *k, struct known_item *v, size_t n,
-                       wall_ms now); /* fills in refs */
-void known_series_learn(struct known_series *k, struct known_item *v,
-                        size_t n); /* those that are new */
+void receive_cache_init(struct receive_cache *k);
+void receive_cache_deinit(struct receive_cache *k);
+
+/* Sets the reference of each of the n items from its key. */
+void receive_cache_find(struct receive_cache *k, struct known_item *v, size_t n, wall_ms now);
+
+/* Inserts the items that have is_new set and a reference. */
+void receive_cache_insert(struct receive_cache *k, struct known_item *v, size_t n);
 
 #endif

@@ -1,33 +1,33 @@
-/* One list for all clusters: what is too old is at its front. */
+/* The failover buffer is one list for all clusters, so expired requests are always at its front. */
 #include "longterm/remote/receive/window_int.h"
 
 #include "base/mem.h"
 #include "base/wire/snappy.h"
 
-void refused_window_init(struct refused_window *w, int64_t keep_ms)
+void failover_window_init(struct failover_window *w, int64_t keep_ms)
 {
-    *w = (struct refused_window){ .keep_ms = keep_ms };
-    lock_init(&w->lock);
+    *w = (struct failover_window){ .keep_ms = keep_ms };
+    mutex_init(&w->lock);
 }
 
-void kept_request_free(struct kept_request *k)
+void buffered_request_free(struct buffered_request *k)
 {
     mem_free((void *)(uintptr_t)k->packed.p);
     mem_free(k);
 }
 
-static void drop_first(struct refused_window *w)
+static void drop_first(struct failover_window *w)
 {
-    struct kept_request *k = w->first;
+    struct buffered_request *k = w->first;
     w->first = k->next;
     w->last = w->first ? w->last : NULL;
     w->bytes -= sizeof *k + k->packed.n;
     if (map64_get(&w->newest, k->sender) == k)
         map64_remove(&w->newest, k->sender);
-    kept_request_free(k);
+    buffered_request_free(k);
 }
 
-static void push(struct refused_window *w, struct kept_request *k)
+static void push(struct failover_window *w, struct buffered_request *k)
 {
     *(w->last ? &w->last->next : &w->first) = k;
     w->last = k;
@@ -35,45 +35,49 @@ static void push(struct refused_window *w, struct kept_request *k)
     map64_put(&w->newest, k->sender, k);
 }
 
-static void drop_old(struct refused_window *w, wall_ms now)
+static void drop_old(struct failover_window *w, wall_ms now)
 {
     while (w->first && (now - w->first->at > w->keep_ms || w->bytes > WINDOW_BYTES_MAX))
         drop_first(w);
 }
 
-void refused_window_deinit(struct refused_window *w)
+void failover_window_deinit(struct failover_window *w)
 {
     while (w->first)
         drop_first(w);
     map64_deinit(&w->newest);
-    lock_deinit(&w->lock);
+    mutex_deinit(&w->lock);
 }
 
-void refused_window_add(struct refused_window *w, struct str cluster, struct str replica,
-                        enum write_version version, struct str message, wall_ms now)
+void failover_window_add(struct failover_window *w, struct str cluster, struct str replica,
+                         enum write_version version, struct str message, wall_ms now)
 {
-    struct kept_request *k = MEM_NEW(struct kept_request);
+    struct buffered_request *k = MEM_NEW(struct buffered_request);
     struct buf packed = { 0 };
     snappy_encode(message, &packed);
-    k->packed =
-        str_of(mem_dup(packed.p, packed.n), packed.n); /* the buffer has room for the worst case */
+
+    /* Copy the result, because the buffer is sized for the worst case. */
+    k->packed = str_of(mem_dup(packed.p, packed.n), packed.n);
     buf_deinit(&packed);
+
     k->cluster = str_hash(cluster, 0);
     k->sender = str_hash(replica, k->cluster);
     k->version = version;
     k->at = now;
-    lock_take(&w->lock);
+
+    mutex_lock(&w->lock);
     push(w, k);
     drop_old(w, now);
-    lock_give(&w->lock);
+    mutex_unlock(&w->lock);
 }
 
-struct kept_request *refused_window_take(struct refused_window *w, struct str cluster,
-                                         struct str replica, wall_ms now)
+struct buffered_request *failover_window_take(struct failover_window *w, struct str cluster,
+                                              struct str replica, wall_ms now)
 {
-    struct kept_request *out = NULL, **end = &out, *all = NULL;
+    struct buffered_request *out = NULL, **end = &out, *all = NULL;
     const uint64_t of_cluster = str_hash(cluster, 0), sender = str_hash(replica, of_cluster);
-    lock_take(&w->lock);
+
+    mutex_lock(&w->lock);
     drop_old(w, now);
     if (map64_get(&w->newest, sender)) {
         all = w->first;
@@ -81,8 +85,9 @@ struct kept_request *refused_window_take(struct refused_window *w, struct str cl
         w->bytes = 0;
         map64_reset(&w->newest);
     }
+
     while (all) {
-        struct kept_request *k = all;
+        struct buffered_request *k = all;
         all = k->next;
         k->next = NULL;
         if (k->cluster != of_cluster) {
@@ -91,9 +96,9 @@ struct kept_request *refused_window_take(struct refused_window *w, struct str cl
             *end = k;
             end = &k->next;
         } else {
-            kept_request_free(k);
+            buffered_request_free(k);
         }
     }
-    lock_give(&w->lock);
+    mutex_unlock(&w->lock);
     return out;
 }

@@ -1,7 +1,8 @@
-/* What replicas sent that are not elected, for as long as the failover takes: when one of them is elected, it is there already, and the time
- * since the other one fell silent has no gap.
+/* Buffers the requests of non-elected replicas for the duration of a failover. When such a replica
+ * is elected, its requests fill the gap since the previous replica stopped sending.
  *
- * Bounds: WINDOW_BYTES_MAX, compressed, the oldest goes first. Thread: any. */
+ * Requests are stored compressed. Above WINDOW_BYTES_MAX, the oldest are evicted. The buffer is
+ * thread-safe. */
 #ifndef TOCSIN_LONGTERM_REMOTE_RECEIVE_WINDOW_INT_H
 #define TOCSIN_LONGTERM_REMOTE_RECEIVE_WINDOW_INT_H
 
@@ -12,28 +13,33 @@
 
 #define WINDOW_BYTES_MAX ((size_t)256 << 20)
 
-struct kept_request {
-    struct kept_request *next;
-    uint64_t cluster, sender; /* hashes: of the cluster, of that and the replica */
-    struct str packed;        /* owned */
+struct buffered_request {
+    struct buffered_request *next;
+    uint64_t cluster, sender; /* The hash of the cluster, and the hash of cluster and replica. */
+    struct str packed;        /* The snappy-compressed request, owned by this struct. */
     enum write_version version;
     wall_ms at;
 };
-struct refused_window {
-    struct lock lock;                  /* guards the list. Rank: 1, nothing is taken below it */
-    struct kept_request *first, *last; /* in the order of arrival */
-    struct map64 newest;               /* request of each sender that has any */
+struct failover_window {
+    /* Protects the list. Lock rank 1; no other lock is acquired while it is held. */
+    struct mutex lock;
+    struct buffered_request *first, *last; /* The list in order of arrival. */
+    struct map64 newest;                   /* The newest request of each sender. */
     size_t bytes;
     int64_t keep_ms;
 };
-void refused_window_init(struct refused_window *w, int64_t keep_ms);
-void refused_window_deinit(struct refused_window *w);
-void refused_window_add(struct refused_window *w, struct str cluster, struct str replica,
-                        enum write_version version, struct str message, wall_ms now);
-/* The requests of a replica that is elected now, the oldest first; the caller frees each. Cheap if it has none; else
- * those of the others of its cluster go. */
-struct kept_request *refused_window_take(struct refused_window *w, struct str cluster,
-                                         struct str replica, wall_ms now);
-void kept_request_free(struct kept_request *k);
+void failover_window_init(struct failover_window *w, int64_t keep_ms);
+void failover_window_deinit(struct failover_window *w);
+
+/* Stores a compressed copy of a request and evicts old ones. */
+void failover_window_add(struct failover_window *w, struct str cluster, struct str replica,
+                         enum write_version version, struct str message, wall_ms now);
+
+/* Removes and returns the requests of an elected replica, oldest first. The caller frees each. If
+ * there are any, the requests of the cluster's other replicas are discarded. Otherwise the call is
+ * cheap. */
+struct buffered_request *failover_window_take(struct failover_window *w, struct str cluster,
+                                              struct str replica, wall_ms now);
+void buffered_request_free(struct buffered_request *k);
 
 #endif

@@ -1,9 +1,13 @@
-/* A request is walked in groups of series: first what their labels hash to, then, with the references that are known by that, their
- * samples. Labels are decoded only of series that are not known, and for messages.
+/* Stores remote write requests. Series are processed in groups: their labels are hashed, the hashes
+ * are looked up in the series cache, and then the samples are appended by reference. Labels are
+ * decoded only when needed, as for new series and error messages.
  *
- * W1  In a TimeSeries labels stand before the rest. One that has them elsewhere is put in order first (gather).
- * W2  What a key is made of decides the series: labels as they stand, in 2.0 what they refer to, with the metadata. So a known series
- *     was valid when it was learned. */
+ * Invariants:
+ * - W1: The labels of a TimeSeries are contiguous and precede its other fields. gather() normalizes
+ *   a message in which they are not.
+ * - W2: The cache key determines the series. It covers the encoded labels in 1.0, and the
+ *   referenced strings and the metadata in 2.0. A cached series was therefore validated when it was
+ *   inserted. */
 #include "base/mem.h"
 #include "base/utf8.h"
 #include "base/wire/pb.h"
@@ -24,10 +28,15 @@
 
 struct receiver {
     struct receiver_options o;
-    struct known_series known;
-    struct refused_window refused;
-    struct lock filling; /* held while refused requests are written. Rank: 0, above the store's */
-    struct lock spares_lock; /* Rank: 1, nothing is taken below it */
+    struct receive_cache known;
+    struct failover_window failover;
+
+    /* Held while buffered requests are written. Lock rank 0, acquired before the locks of storage.
+     */
+    struct mutex filling;
+
+    /* Protects `spares`. Lock rank 1; no other lock is acquired while it is held. */
+    struct mutex spares_lock;
     struct buf spares[SPARES_MAX];
     size_t spares_count;
     struct receive_stats {
@@ -37,11 +46,11 @@ struct receiver {
 
 struct in_series {
     struct known_item *known;
-    struct str labels; /* 1.0: fields; 2.0: packed references */
-    struct str rest;   /* samples and what else there is; labels between them are passed over */
+    struct str labels; /* Label fields in 1.0, or packed symbol references in 2.0. */
+    struct str rest;   /* The other fields. Label fields among them are skipped. */
     struct str metadata;
     size_t values, exemplars;
-    bool is_plain; /* all that it has is this sample */
+    bool is_plain; /* The series has nothing but the one sample in t and v. */
     int64_t t;
     double v;
 };
@@ -52,13 +61,15 @@ struct request {
     struct arena *arena;
     wall_ms now;
     struct in_batch in;
-    struct label *labels; /* REMOTE_LABELS_MAX */
+    struct label *labels; /* Scratch space for REMOTE_LABELS_MAX labels. */
     struct str *symbols;
-    uint64_t *hashes; /* of symbols */
+    uint64_t *hashes; /* The hash of each symbol. */
     size_t symbols_count;
     bool has_families;
-    struct str dropped_label; /* of the replica; empty: none */
-    struct in_series *group;  /* GROUP, n of them in use, and what is known of each */
+    struct str dropped_label; /* The name of the replica label to remove, or empty. */
+
+    /* `group` and `known` have GROUP elements each, of which n are in use. */
+    struct in_series *group;
     struct known_item *known;
     size_t n;
     struct buf key;
@@ -77,7 +88,7 @@ static const struct metric_desc metrics[] = {
         "Samples that the remote write receiver rejected because their series had invalid labels."),
 };
 
-static bool damaged(struct request *q)
+static bool reject_malformed(struct request *q)
 {
     q->in.partial = false;
     return in_batch_problem(&q->in, 400, "proto: illegal wireType or unexpected EOF");
@@ -85,11 +96,11 @@ static bool damaged(struct request *q)
 
 /* ---- labels ---- */
 
-/* Appends the label; false: there are too many. */
+/* Appends a label. Reports an error and returns false if there are too many. */
 static bool add_label(struct request *q, size_t *n, struct str name, struct str value)
 {
     if (*n == REMOTE_LABELS_MAX) {
-        in_batch_met_giant(&q->in);
+        in_batch_allow_oversized_skip(&q->in);
         (void)in_batch_problem(&q->in, 400, "more than %d labels in one series", REMOTE_LABELS_MAX);
         return false;
     }
@@ -128,14 +139,15 @@ static bool read_labels_v1(struct request *q, struct str fields, size_t *n)
     pb_reader_init(&pb, fields);
     for (struct str message; pb_next_bytes(&pb, 1, &message);) {
         if (!read_label_v1(message, &l))
-            return damaged(q);
+            return reject_malformed(q);
         if (!add_label(q, n, l.name, l.value))
             return false;
     }
     return true;
 }
 
-/* Labels of a series or an exemplar that do not stand together, or references that are not packed, as if they were. */
+/* Copies the scattered labels or references of a series or exemplar into contiguous, packed form.
+ */
 static struct str gather(const struct request *q, struct arena *a, struct str message)
 {
     struct buf b = { 0 };
@@ -155,14 +167,14 @@ static struct str gather(const struct request *q, struct arena *a, struct str me
     return arena_str_take(a, &b);
 }
 
-/* A reference that is cut ends the list. */
+/* Reads the next symbol reference. A truncated reference ends the list. */
 static bool next_ref(struct str *packed, uint64_t *ref)
 {
     bool ignored;
     return pb_packed_varint(packed, ref, &ignored);
 }
 
-/* References as Go prints them: [1 2 3]. */
+/* Formats references as Go does: [1 2 3]. */
 static void write_refs(struct buf *b, struct str packed)
 {
     uint64_t ref;
@@ -172,7 +184,7 @@ static void write_refs(struct buf *b, struct str packed)
     buf_c(b, packed.n ? " ...]" : "]");
 }
 
-/* What is wrong with a list of references; false: nothing. */
+/* Returns true and appends the reason to `why` if a list of references is invalid. */
 static bool refs_are_bad(const struct request *q, struct str packed, struct buf *why)
 {
     uint64_t ref, name = 0;
@@ -184,6 +196,7 @@ static bool refs_are_bad(const struct request *q, struct str packed, struct buf 
         buf_printf(why, "invalid labelRefs length %zu", n);
         return true;
     }
+
     for (size_t i = 0; next_ref(&packed, &ref); i++) {
         if (i % 2 && (name >= q->symbols_count || ref >= q->symbols_count)) {
             buf_printf(why,
@@ -250,11 +263,11 @@ static void add_type_and_unit(struct request *q, const struct in_series *s, size
         q->labels[(*n)++] = (struct label){ STR("__unit__"), m.unit };
 }
 
-/* ---- what a series is ---- */
+/* ---- label validation ---- */
 
 static struct str repeated_name(const struct label *v, size_t n)
 {
-    for (size_t i = 1; i < n; i++) /* sorted */
+    for (size_t i = 1; i < n; i++) /* The labels are sorted. */
         if (str_eq(v[i].name, v[i - 1].name))
             return v[i].name;
     return STR_EMPTY;
@@ -268,13 +281,14 @@ static int by_name(const void *a, const void *b)
 static void sort(struct label *v, size_t n)
 {
     size_t i = 1;
-    while (i < n && by_name(&v[i - 1], &v[i]) <= 0) /* senders sort */
+    while (i < n && by_name(&v[i - 1], &v[i]) <= 0) /* Senders normally sort the labels already. */
         i++;
     if (i < n)
         qsort(v, n, sizeof *v, by_name);
 }
 
-/* Its labels in q->labels. False: it has none that are right, which is said or counted. */
+/* Decodes and validates the labels of s into q->labels. Returns false if they are invalid, after
+ * reporting or counting the error. */
 static bool read_labels(struct request *q, const struct in_series *s, struct labels *out)
 {
     size_t n = 0, kept = 0;
@@ -287,73 +301,77 @@ static bool read_labels(struct request *q, const struct in_series *s, struct lab
         n = without_label(q->labels, n, q->dropped_label);
     if (!in_batch_spend_labels(&q->in, (struct labels){ q->labels, n }))
         return false;
+
     sort(q->labels, n);
-    struct str twice = repeated_name(q->labels, n);
+    struct str duplicate = repeated_name(q->labels, n);
     *out = (struct labels){ q->labels, n };
     bool valid = series_labels_valid(*out);
-    if (valid && twice.n == 0) {
+    if (valid && duplicate.n == 0) {
         for (size_t i = 0; i < n; i++)
             if (q->labels[i].value.n)
                 q->labels[kept++] = q->labels[i];
         out->n = kept;
         return true;
     }
+
     counter_add_shared(&q->r->stats.invalid, s->values);
     if (q->version == WRITE_V2) {
-        struct str text = in_batch_show(&q->in, *out);
+        struct str text = in_batch_format_labels(&q->in, *out);
         if (!valid)
             (void)in_batch_problem(&q->in, 400, "invalid metric name or labels, got %.*s",
                                    STR_ARG(text));
         else
             (void)in_batch_problem(&q->in, 400,
                                    "invalid labels for series, labels %.*s, duplicated label %.*s",
-                                   STR_ARG(text), STR_ARG(twice));
+                                   STR_ARG(text), STR_ARG(duplicate));
     }
     return false;
 }
 
 /* ---- values ---- */
 
-struct taking {
+struct series_context {
     struct request *q;
     struct in_series *s;
-    struct labels labels; /* n 0: not decoded yet */
+    struct labels labels; /* Empty until the labels are decoded. */
 };
 
-/* False: the series has none that are right. */
-static bool need_labels(struct taking *t)
+/* Decodes the labels unless that has been done. Returns false if they are invalid. */
+static bool need_labels(struct series_context *t)
 {
     return t->labels.n > 0 || read_labels(t->q, t->s, &t->labels);
 }
 
-static bool refused(struct taking *t, enum append_status status)
+static bool report_rejection(struct series_context *t, enum append_status status)
 {
-    return need_labels(t) && in_batch_refused(&t->q->in, status, t->labels);
+    return need_labels(t) && in_batch_rejected(&t->q->in, status, t->labels);
 }
 
-static bool append_float(struct taking *t, int64_t start, int64_t at, double value)
+static bool append_float(struct series_context *t, int64_t start, int64_t at, double value)
 {
     struct in_batch *in = &t->q->in;
     struct known_item *k = t->s->known;
     enum append_status status =
         in_batch_sample(in, &k->ref, t->labels.n ? &t->labels : NULL, start, at, value);
-    if (status == APPEND_UNKNOWN_SERIES &&
-        t->labels.n == 0) { /* the store has dropped it meanwhile */
+
+    /* If storage has removed the cached series, append again with labels. */
+    if (status == APPEND_UNKNOWN_SERIES && t->labels.n == 0) {
         if (!need_labels(t))
             return false;
         k->ref = 0;
         k->is_new = true;
         status = in_batch_sample(in, &k->ref, &t->labels, start, at, value);
     }
-    return status == APPEND_OK || refused(t, status);
+    return status == APPEND_OK || report_rejection(t, status);
 }
 
-static bool take_sample(struct taking *t, struct str message)
+static bool ingest_sample(struct series_context *t, struct str message)
 {
     struct pb_reader pb;
     struct pb_field f;
     double value = 0;
     int64_t at = 0, start = 0;
+
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f)) {
         if (f.number == 1 && f.type == PB_I64)
@@ -363,35 +381,38 @@ static bool take_sample(struct taking *t, struct str message)
         else if (f.number == 3 && f.type == PB_VARINT)
             start = pb_i64(&f);
     }
+
     if (pb.failed)
-        return damaged(t->q);
+        return reject_malformed(t->q);
     return append_float(t, start, at, value);
 }
 
-static bool take_histogram(struct taking *t, struct str message)
+static bool ingest_histogram(struct series_context *t, struct str message)
 {
     struct in_batch *in = &t->q->in;
     struct histogram_message m;
     struct err err = { 0 };
     if (!need_labels(t))
         return false;
+
     arena_reset(&in->scratch);
     if (!histogram_message_read(&in->scratch, message, &m, &err)) {
         if (err.code != ERR_LIMIT)
-            return damaged(t->q);
-        in_batch_met_giant(in);
+            return reject_malformed(t->q);
+        in_batch_allow_oversized_skip(in);
         return in_batch_problem(in, 400, "%s", err.text);
     }
+
     struct known_item *k = t->s->known;
     const series_ref before = k->ref;
     enum append_status status = in_batch_histogram(in, &k->ref, &t->labels, &m);
-    k->is_new |= k->ref != before; /* the store had dropped it */
-    return status == APPEND_OK || refused(t, status);
+    k->is_new |= k->ref != before; /* The reference changes if storage had removed the series. */
+    return status == APPEND_OK || report_rejection(t, status);
 }
 
-/* Labels of an exemplar; false: they are no labels. */
-static bool exemplar_labels(struct taking *t, struct str message, struct label *v, size_t *n,
-                            struct buf *why)
+/* Decodes the labels of an exemplar into v. Returns false if they are invalid. */
+static bool exemplar_labels(struct series_context *t, struct str message, struct label *v,
+                            size_t *n, struct buf *why)
 {
     struct request *q = t->q;
     struct pb_reader pb;
@@ -404,6 +425,7 @@ static bool exemplar_labels(struct taking *t, struct str message, struct label *
             return false;
     if (pb.failed || q->version == WRITE_V1)
         return !pb.failed;
+
     arena_reset(&q->in.scratch);
     struct str refs = gather(q, &q->in.scratch, message);
     if (refs_are_bad(q, refs, why))
@@ -413,8 +435,9 @@ static bool exemplar_labels(struct taking *t, struct str message, struct label *
     return true;
 }
 
-/* What the store refuses of exemplars is no reason to repeat them: only those out of order are told, and only in 2.0. */
-static bool take_exemplar(struct taking *t, struct str message)
+/* Appends an exemplar. A rejection by storage does not justify a retry, so only out-of-order
+ * exemplars are reported, and only in 2.0. */
+static bool ingest_exemplar(struct series_context *t, struct str message)
 {
     struct request *q = t->q;
     struct label labels[REMOTE_LABELS_MAX / 8];
@@ -423,18 +446,20 @@ static bool take_exemplar(struct taking *t, struct str message)
     struct pb_reader pb;
     struct pb_field f;
     size_t n = 0;
+
     if (!need_labels(t) || !in_batch_spend_exemplar(&q->in, t->labels))
         return false;
     if (!exemplar_labels(t, message, labels, &n, &why)) {
-        bool go_on = true;
+        bool proceed = true;
         if (why.n) {
-            struct str text = in_batch_show(&q->in, t->labels);
-            go_on = in_batch_problem(&q->in, 400, "parsing exemplar for series %.*s: %.*s",
-                                     STR_ARG(text), STR_ARG(buf_view(&why)));
+            struct str text = in_batch_format_labels(&q->in, t->labels);
+            proceed = in_batch_problem(&q->in, 400, "parsing exemplar for series %.*s: %.*s",
+                                       STR_ARG(text), STR_ARG(buf_view(&why)));
         }
         buf_deinit(&why);
-        return go_on;
+        return proceed;
     }
+
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f)) {
         if (f.number == 2 && f.type == PB_I64)
@@ -442,6 +467,7 @@ static bool take_exemplar(struct taking *t, struct str message)
         else if (f.number == 3 && f.type == PB_VARINT)
             e.t = pb_i64(&f);
     }
+
     if (!in_batch_spend_labels(&q->in, (struct labels){ labels, n }))
         return false;
     e.labels = labels_normalize(labels, n);
@@ -449,25 +475,27 @@ static bool take_exemplar(struct taking *t, struct str message)
                                     ? APPEND_OUT_OF_BOUNDS
                                     : append_exemplar(q->in.appender, t->s->known->ref, &e);
     q->in.written[WRITE_EXEMPLARS] += status == APPEND_OK;
-    return q->version == WRITE_V1 || status != APPEND_EXEMPLAR_OUT_OF_ORDER || refused(t, status);
+    return q->version == WRITE_V1 || status != APPEND_EXEMPLAR_OUT_OF_ORDER ||
+           report_rejection(t, status);
 }
 
-/* A series that came without a sample: its exemplars belong to one that is there already. */
-static bool find_alone(struct taking *t)
+/* Looks up a series that was sent without samples. Its exemplars can be stored only if it exists.
+ */
+static bool find_series_without_samples(struct series_context *t)
 {
     if (!need_labels(t))
         return false;
     t->s->known->ref = append_find(t->q->in.appender, &t->labels);
     if (t->q->version == WRITE_V1 || (t->s->exemplars && t->s->known->ref))
         return t->s->known->ref != 0;
-    struct str text = in_batch_show(&t->q->in, t->labels);
+    struct str text = in_batch_format_labels(&t->q->in, t->labels);
     (void)in_batch_problem(
         &t->q->in, 400, "TimeSeries must contain at least one sample or histogram for series %.*s",
         STR_ARG(text));
     return false;
 }
 
-static void keep_metadata(struct taking *t)
+static void store_metadata(struct series_context *t)
 {
     const struct series_metadata m = metadata_of(t->q, t->s);
     if (t->s->known->ref && t->s->metadata.n && in_batch_spend(&t->q->in, m.help.n + m.unit.n) &&
@@ -475,13 +503,15 @@ static void keep_metadata(struct taking *t)
         append_metadata(t->q->in.appender, t->s->known->ref, &m);
 }
 
-static void take_series(struct request *q, struct in_series *s)
+/* Appends the samples, histograms, metadata and exemplars of one series. */
+static void ingest_series(struct request *q, struct in_series *s)
 {
     const uint32_t histograms = q->version == WRITE_V1 ? 4 : 3,
                    exemplars = q->version == WRITE_V1 ? 3 : 4;
-    struct taking t = { .q = q, .s = s };
+    struct series_context t = { .q = q, .s = s };
     struct pb_reader pb;
     struct pb_field f;
+
     s->known->is_new = s->known->ref == 0;
     if (s->known->is_new && !need_labels(&t))
         return;
@@ -489,22 +519,25 @@ static void take_series(struct request *q, struct in_series *s)
         (void)append_float(&t, 0, s->t, s->v);
         return;
     }
-    if (s->values == 0 && !find_alone(&t))
+    if (s->values == 0 && !find_series_without_samples(&t))
         return;
+
     pb_reader_init(&pb, s->rest);
     while (pb_next(&pb, &f))
-        if (f.type == PB_LEN && ((f.number == 2 && !take_sample(&t, f.bytes)) ||
-                                 (f.number == histograms && !take_histogram(&t, f.bytes))))
+        if (f.type == PB_LEN && ((f.number == 2 && !ingest_sample(&t, f.bytes)) ||
+                                 (f.number == histograms && !ingest_histogram(&t, f.bytes))))
             return;
-    if (s->known->ref == 0) /* its values were refused before the store had looked for it */
+    if (s->known->ref == 0) /* The values were rejected before storage looked up the series. */
         s->known->ref = append_find(q->in.appender, &t.labels);
+
     if (s->known->is_new && q->version == WRITE_V2)
-        keep_metadata(&t);
+        store_metadata(&t);
     if (s->exemplars == 0)
         return;
+
     pb_reader_init(&pb, s->rest);
     while (s->known->ref && pb_next(&pb, &f))
-        if (f.type == PB_LEN && f.number == exemplars && !take_exemplar(&t, f.bytes))
+        if (f.type == PB_LEN && f.number == exemplars && !ingest_exemplar(&t, f.bytes))
             return;
 }
 
@@ -512,17 +545,19 @@ static void take_series(struct request *q, struct in_series *s)
 
 static void hash_key(const struct request *q, struct in_series *s, struct str what)
 {
-    uint64_t seed = q->r->o.seed ^ (q->dropped_label.n ? str_hash(q->dropped_label, 0)
-                                                       : 0); /* the same labels, another series */
+    /* The same encoded labels denote another series if the replica label is removed. */
+    uint64_t seed = q->r->o.seed ^ (q->dropped_label.n ? str_hash(q->dropped_label, 0) : 0);
     s->known->key = (struct known_key){ str_hash(what, seed), str_hash(what, ~seed) };
 }
 
-/* References that mean nothing: said, and the series is left out. */
-static void tell_refs(struct request *q, const struct in_series *s, struct metadata_refs m)
+/* Reports invalid label or metadata references. The caller skips the series. */
+static void report_invalid_refs(struct request *q, const struct in_series *s,
+                                struct metadata_refs m)
 {
     struct buf refs = { 0 }, why = { 0 };
     bool help = m.help >= q->symbols_count;
     write_refs(&refs, s->labels);
+
     if (refs_are_bad(q, s->labels, &why)) {
         counter_add_shared(&q->r->stats.invalid, s->values);
         (void)in_batch_problem(&q->in, 400, "parsing labels for series %.*s: %.*s",
@@ -538,7 +573,8 @@ static void tell_refs(struct request *q, const struct in_series *s, struct metad
     buf_deinit(&why);
 }
 
-/* The key is made of what the references mean, which is what stays from request to request. */
+/* Computes the cache key of a 2.0 series from the referenced strings, because symbol numbers change
+ * between requests. Returns false if a reference is invalid. */
 static bool hash_refs(struct request *q, struct in_series *s)
 {
     const struct metadata_refs m = read_metadata(s->metadata);
@@ -546,17 +582,20 @@ static bool hash_refs(struct request *q, struct in_series *s)
     uint64_t ref;
     bool failed = false, known = true;
     size_t n = 0;
+
     buf_reset(&q->key);
     for (; known && pb_packed_varint(&packed, &ref, &failed); n++) {
         known = ref < q->symbols_count;
         if (known)
             buf_append(&q->key, &q->hashes[ref], sizeof *q->hashes);
     }
+
     if (!known || failed || n % 2 ||
         (s->metadata.n && (m.help >= q->symbols_count || m.unit >= q->symbols_count))) {
-        tell_refs(q, s, m);
+        report_invalid_refs(q, s, m);
         return false;
     }
+
     if (s->metadata.n) {
         buf_append(&q->key, &m.type, sizeof m.type);
         buf_append(&q->key, &q->hashes[m.help], sizeof *q->hashes);
@@ -566,7 +605,8 @@ static bool hash_refs(struct request *q, struct in_series *s)
     return true;
 }
 
-/* How many bytes at the front of a TimeSeries of 1.0 are labels of less than 128 bytes: most of what a request has. */
+/* Returns the length of the leading labels of a 1.0 TimeSeries that are shorter than 128 bytes
+ * each. Such labels make up most of a request. */
 static size_t short_labels(struct str message)
 {
     const uint8_t *p = (const uint8_t *)message.p;
@@ -577,7 +617,8 @@ static size_t short_labels(struct str message)
     return at;
 }
 
-/* Whether the rest is one Sample as senders write it: the value unless that is 0, then the time. */
+/* The fast path: returns true if s->rest is exactly one Sample in the usual encoding, which is the
+ * value (omitted if 0) and then the timestamp. */
 static bool read_plain(struct in_series *s)
 {
     const uint8_t *p = (const uint8_t *)s->rest.p;
@@ -585,6 +626,7 @@ static bool read_plain(struct in_series *s)
     uint64_t t = 0;
     if (n < 4 || n >= 0x80 || p[0] != (2 << 3 | PB_LEN) || p[1] != n - 2)
         return false;
+
     s->v = 0;
     if (p[at] == (1 << 3 | PB_I64) && n >= at + 9 + 2) {
         s->v = f64_from_bits(get_le64(p + at + 1));
@@ -598,14 +640,15 @@ static bool read_plain(struct in_series *s)
     return true;
 }
 
-/* Looks over a TimeSeries: where its parts are, how many. */
-static bool split(struct request *q, struct str message, struct in_series *s)
+/* Locates and counts the parts of a TimeSeries. */
+static bool scan_series(struct request *q, struct str message, struct in_series *s)
 {
     const uint32_t exemplars = q->version == WRITE_V1 ? 3 : 4;
     bool scattered = false;
     struct pb_reader pb;
     struct pb_field f;
     size_t passed = q->version == WRITE_V1 ? short_labels(message) : 0;
+
     s->labels = str_of(message.p, passed);
     s->rest = str_of(message.p + passed, message.n - passed);
     s->metadata = STR_EMPTY;
@@ -613,6 +656,7 @@ static bool split(struct request *q, struct str message, struct in_series *s)
     s->is_plain = read_plain(s);
     if (s->is_plain)
         return true;
+
     pb_reader_init(&pb, s->rest);
     while (pb_next(&pb, &f)) {
         if (f.number == 1) {
@@ -628,8 +672,9 @@ static bool split(struct request *q, struct str message, struct in_series *s)
             s->values += f.number != exemplars && f.number <= 4;
         }
     }
+
     if (pb.failed)
-        return damaged(q);
+        return reject_malformed(q);
     if (scattered) {
         s->labels = gather(q, q->arena, message);
         s->rest = message;
@@ -637,12 +682,12 @@ static bool split(struct request *q, struct str message, struct in_series *s)
     return true;
 }
 
-static void take_group(struct request *q)
+static void ingest_group(struct request *q)
 {
-    known_series_find(&q->r->known, q->known, q->n, q->now);
+    receive_cache_find(&q->r->known, q->known, q->n, q->now);
     for (size_t i = 0; i < q->n && (q->in.status == 0 || q->in.partial); i++)
-        take_series(q, &q->group[i]);
-    known_series_learn(&q->r->known, q->known, q->n);
+        ingest_series(q, &q->group[i]);
+    receive_cache_insert(&q->r->known, q->known, q->n);
     q->n = 0;
 }
 
@@ -650,20 +695,20 @@ static void add_series(struct request *q, struct str message)
 {
     struct in_series *s = &q->group[q->n];
     s->known = &q->known[q->n];
-    if (!in_batch_spend(&q->in, COST_ITEM) || !split(q, message, s))
+    if (!in_batch_spend(&q->in, COST_ITEM) || !scan_series(q, message, s))
         return;
     if (q->version == WRITE_V1)
         hash_key(q, s, s->labels);
     else if (!hash_refs(q, s))
         return;
     if (++q->n == GROUP)
-        take_group(q);
+        ingest_group(q);
 }
 
-/* ---- pairs ---- */
+/* ---- HA deduplication ---- */
 
-/* All that the request has, as if it had been written. */
-static void count_all(struct request *q, struct str message, struct write_answer *out)
+/* Counts all items of a request in out->written without storing them. */
+static void count_all(struct request *q, struct str message, struct write_response *out)
 {
     const uint32_t series = q->version == WRITE_V1 ? 1 : 5,
                    histograms = q->version == WRITE_V1 ? 4 : 3;
@@ -684,40 +729,45 @@ static void count_all(struct request *q, struct str message, struct write_answer
 }
 
 static void prepare(struct request *q, struct str message);
-static void write_all(struct request *q, struct str message, struct write_answer *out);
+static void write_all(struct request *q, struct str message, struct write_response *out);
 
-/* What a replica sent while it was refused, now that it is elected: where the other one has samples, those stay. Every request that is
- * taken comes by here: another node may have elected it, and its other shards must not overtake what is being filled in. */
+/* Writes the buffered requests of a replica that is now elected. Samples of the previous replica
+ * take precedence. This runs for every accepted request, because another node may have elected the
+ * replica, and because requests from its other shards must not overtake the buffered ones. */
 static void fill_gap(struct request *now, struct str cluster, struct str replica)
 {
-    lock_take(&now->r->filling);
-    struct kept_request *k = refused_window_take(&now->r->refused, cluster, replica, now->now);
+    mutex_lock(&now->r->filling);
+    struct buffered_request *k =
+        failover_window_take(&now->r->failover, cluster, replica, now->now);
     while (k) {
-        struct kept_request *next = k->next;
+        struct buffered_request *next = k->next;
         struct request q = {
             .r = now->r, .version = k->version, .now = now->now, .dropped_label = now->dropped_label
         };
-        struct write_answer out;
+        struct write_response out;
         struct arena a;
         struct buf message = { 0 };
         struct err err = { 0 };
         arena_init(&a, ARENA_NO_LIMIT);
         q.arena = &a;
+
         if (snappy_decode(k->packed, REMOTE_WRITE_BYTES_MAX, &message, &err) &&
             in_batch_begin(&q.in, &q.r->o, q.now, true, &a, &out)) {
             q.in.appender->options.discard_out_of_order = true;
             prepare(&q, buf_view(&message));
             write_all(&q, buf_view(&message), &out);
         }
+
         buf_deinit(&message);
         arena_deinit(&a);
-        kept_request_free(k);
+        buffered_request_free(k);
         k = next;
     }
-    lock_give(&now->r->filling);
+    mutex_unlock(&now->r->filling);
 }
 
-/* The value of a label of a series that is not checked: what is wrong with it is said later. Empty: it has none. */
+/* Returns the value of a label of an unvalidated series, or an empty string. Errors are reported
+ * later. */
 static struct str label_of(const struct request *q, const struct in_series *s, struct str name)
 {
     struct str packed = s->labels;
@@ -725,6 +775,7 @@ static struct str label_of(const struct request *q, const struct in_series *s, s
     struct str label;
     struct label l;
     uint64_t key, value;
+
     pb_reader_init(&pb, s->labels);
     while (q->version == WRITE_V1 && pb_next_bytes(&pb, 1, &label))
         if (read_label_v1(label, &l) && str_eq(l.name, name))
@@ -738,10 +789,12 @@ static struct str label_of(const struct request *q, const struct in_series *s, s
 static bool next_series(struct request *q, struct pb_reader *pb, struct in_series *s)
 {
     struct str message;
-    return pb_next_bytes(pb, q->version == WRITE_V1 ? 1 : 5, &message) && split(q, message, s);
+    return pb_next_bytes(pb, q->version == WRITE_V1 ? 1 : 5, &message) &&
+           scan_series(q, message, s);
 }
 
-/* A sender gives its external labels to all series. Those of targets never begin with two underscores. */
+/* Returns whether a label appears to be an external label. It does if it starts with two
+ * underscores, which target labels never do, or if all other series have it too. */
 static bool is_external(struct request *q, struct pb_reader others, struct str name)
 {
     struct in_series s;
@@ -753,16 +806,18 @@ static bool is_external(struct request *q, struct pb_reader others, struct str n
     return true;
 }
 
-/* Whether the request is to be kept: the first series speaks for all. */
-static bool is_elected(struct request *q, struct str message, struct write_answer *out)
+/* Returns whether to store the request, based on its first series. Otherwise sets *out to the
+ * response. */
+static bool is_elected(struct request *q, struct str message, struct write_response *out)
 {
     const struct receiver_options *o = &q->r->o;
-    struct write_verdict verdict = { 0 };
+    struct write_rejection rejection = { 0 };
     struct in_series first;
     struct pb_reader pb;
     pb_reader_init(&pb, message);
     if (!o->elect || !next_series(q, &pb, &first))
         return true;
+
     struct str cluster = label_of(q, &first, o->cluster_label), replica = STR_EMPTY,
                name = STR_EMPTY;
     for (size_t i = 0; replica.n == 0 && i < o->replica_labels.n; i++) {
@@ -771,22 +826,24 @@ static bool is_elected(struct request *q, struct str message, struct write_answe
     }
     if (cluster.n == 0 || replica.n == 0 || !is_external(q, pb, name))
         return true;
+
     q->dropped_label = name;
-    bool taken = o->elect(o->elect_arg, cluster, replica, q->now, &verdict);
-    if (taken && o->refused_keep_ms)
+    bool accepted = o->elect(o->elect_arg, cluster, replica, q->now, &rejection);
+    if (accepted && o->failover_buffer_ms)
         fill_gap(q, cluster, replica);
-    if (taken) {
-        q->in.partial |=
-            q->in.status ==
-            0; /* as Mimir: what overlaps with the replica before is no reason to lose the rest */
+    if (accepted) {
+        /* As in Mimir, samples that overlap with the previous replica do not cause the rest to be
+         * rejected. */
+        q->in.partial |= q->in.status == 0;
         return true;
     }
-    out->status = verdict.status;
-    out->text = arena_str(q->arena, err_text(&verdict.text));
-    if (verdict.status == 202)
+
+    out->status = rejection.status;
+    out->text = arena_str(q->arena, err_text(&rejection.text));
+    if (rejection.status == 202)
         count_all(q, message, out);
-    if (verdict.status == 202 && o->refused_keep_ms)
-        refused_window_add(&q->r->refused, cluster, replica, q->version, message, q->now);
+    if (rejection.status == 202 && o->failover_buffer_ms)
+        failover_window_add(&q->r->failover, cluster, replica, q->version, message, q->now);
     return false;
 }
 
@@ -798,6 +855,7 @@ static void read_symbols(struct request *q, struct str message)
     size_t n = pb_count(message, 4);
     if (!in_batch_spend(&q->in, n * COST_ITEM))
         return;
+
     q->symbols = arena_alloc_array(q->arena, n, sizeof *q->symbols);
     q->hashes = arena_alloc_array(q->arena, n, sizeof *q->hashes);
     pb_reader_init(&pb, message);
@@ -809,21 +867,23 @@ static void read_symbols(struct request *q, struct str message)
 
 static void prepare(struct request *q, struct str message)
 {
-    q->in.skips_giants = true;
-    q->labels = mem_realloc_array(NULL, REMOTE_LABELS_MAX,
-                                  sizeof *q->labels); /* not zeroed: mostly not used at all */
+    q->in.skips_oversized = true;
+
+    /* The array is not zeroed, because most requests never use it. */
+    q->labels = mem_realloc_array(NULL, REMOTE_LABELS_MAX, sizeof *q->labels);
     q->group = arena_alloc_array(q->arena, GROUP, sizeof *q->group);
     q->known = arena_alloc_array(q->arena, GROUP, sizeof *q->known);
     if (q->version == WRITE_V2)
         read_symbols(q, message);
 }
 
-/* The request's series into its batch, which ends. */
-static void write_all(struct request *q, struct str message, struct write_answer *out)
+/* Appends all series of the request and ends the batch. */
+static void write_all(struct request *q, struct str message, struct write_response *out)
 {
     const uint32_t series = q->version == WRITE_V1 ? 1 : 5;
     struct pb_reader pb;
     struct pb_field f;
+
     pb_reader_init(&pb, message);
     while ((q->in.status == 0 || q->in.partial) && pb_next(&pb, &f)) {
         if (f.number == series && f.type == PB_LEN)
@@ -831,8 +891,9 @@ static void write_all(struct request *q, struct str message, struct write_answer
         q->has_families |= f.number == 3;
     }
     if (pb.failed)
-        (void)damaged(q);
-    take_group(q);
+        (void)reject_malformed(q);
+
+    ingest_group(q);
     buf_deinit(&q->key);
     mem_free(q->labels);
     in_batch_end(&q->in, q->arena, out);
@@ -840,53 +901,55 @@ static void write_all(struct request *q, struct str message, struct write_answer
 }
 
 void receiver_write(struct receiver *r, enum write_version version, struct arena *a,
-                    struct str message, wall_ms now, struct write_answer *out)
+                    struct str message, wall_ms now, struct write_response *out)
 {
     struct request q = { .r = r, .version = version, .arena = a, .now = now };
-    struct write_answer nothing;
+    struct write_response nothing;
     if (!in_batch_begin(&q.in, &r->o, now, version == WRITE_V2, a, out))
         return;
+
     prepare(&q, message);
     if (is_elected(&q, message, out)) {
         write_all(&q, message, out);
         if (version == WRITE_V1 && q.has_families && out->status == 204)
-            keep_families(a, message, r->o.storage, now);
+            store_family_metadata(a, message, r->o.storage, now);
         return;
     }
+
     mem_free(q.labels);
     q.in.status = out->status;
     q.in.partial = false;
     in_batch_end(&q.in, a, &nothing);
 }
 
-struct buf receiver_lend(struct receiver *r)
+struct buf receiver_acquire_buffer(struct receiver *r)
 {
-    lock_take(&r->spares_lock);
+    mutex_lock(&r->spares_lock);
     struct buf b = r->spares_count ? r->spares[--r->spares_count] : (struct buf){ 0 };
-    lock_give(&r->spares_lock);
+    mutex_unlock(&r->spares_lock);
     return b;
 }
 
-void receiver_take_back(struct receiver *r, struct buf *b)
+void receiver_release_buffer(struct receiver *r, struct buf *b)
 {
     buf_reset(b);
-    lock_take(&r->spares_lock);
+    mutex_lock(&r->spares_lock);
     if (r->spares_count < SPARES_MAX && b->capacity <= SPARE_BYTES) {
         r->spares[r->spares_count++] = *b;
         *b = (struct buf){ 0 };
     }
-    lock_give(&r->spares_lock);
+    mutex_unlock(&r->spares_lock);
     buf_deinit(b);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 const struct receiver_options *receiver_options_of(const struct receiver *r)
 {
     return &r->o;
 }
 
-void receiver_count(struct receiver *r, const struct write_answer *a)
+void receiver_count(struct receiver *r, const struct write_response *a)
 {
     counter_add_shared(&r->stats.samples, a->written[WRITE_SAMPLES]);
     counter_add_shared(&r->stats.histograms, a->written[WRITE_HISTOGRAMS]);
@@ -897,10 +960,10 @@ struct receiver *receiver_new(const struct receiver_options *o)
 {
     struct receiver *r = MEM_NEW(struct receiver);
     r->o = *o;
-    lock_init(&r->spares_lock);
-    lock_init(&r->filling);
-    known_series_init(&r->known);
-    refused_window_init(&r->refused, o->refused_keep_ms);
+    mutex_init(&r->spares_lock);
+    mutex_init(&r->filling);
+    receive_cache_init(&r->known);
+    failover_window_init(&r->failover, o->failover_buffer_ms);
     if (o->registry)
         metric_registry_add(o->registry, metrics, ARRAY_LEN(metrics), &r->stats, NULL, NULL);
     return r;
@@ -912,9 +975,9 @@ void receiver_free(struct receiver *r)
         return;
     while (r->spares_count)
         buf_deinit(&r->spares[--r->spares_count]);
-    lock_deinit(&r->spares_lock);
-    lock_deinit(&r->filling);
-    known_series_deinit(&r->known);
-    refused_window_deinit(&r->refused);
+    mutex_deinit(&r->spares_lock);
+    mutex_deinit(&r->filling);
+    receive_cache_deinit(&r->known);
+    failover_window_deinit(&r->failover);
     mem_free(r);
 }

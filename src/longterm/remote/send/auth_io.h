@@ -1,7 +1,8 @@
-/* Who we are to a far end, where http_config does not say it: signatures for AWS, tokens of Microsoft Entra and of Google. What has
- * to be asked for first is asked once for all requests that wait, and kept until shortly before it ends.
+/* Cloud authentication for remote write: AWS SigV4 signatures, and tokens of Microsoft Entra and
+ * Google. The HTTP client handles the methods of http_config itself.
  *
- * Thread: the sender's. */
+ * Credentials are fetched once for all waiting requests and cached until shortly before they
+ * expire. All functions must be called on the sender thread. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_AUTH_IO_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_AUTH_IO_H
 
@@ -12,25 +13,37 @@
 #include "io/http_client/http_client.h"
 #include "longterm/remote/remote_config.h"
 
-struct sign_in;
-/* NULL: http_config is all there is. The configuration outlives it. */
-struct sign_in *sign_in_new(struct loop *loop, struct http_client *client, struct fs *fs,
-                            const struct remote_write_config *c);
-void sign_in_free(struct sign_in *s); /* who waits is told nothing; NULL is fine */
+struct remote_auth;
 
-struct sign_in_wait {                                /* the caller's storage */
-    void (*ready)(void *arg, const struct err *err); /* err NULL: it can be signed now */
+/* Creates the authentication state for c, which must outlive it. Returns NULL if c configures none
+ * of sigv4, azuread and google_iam. */
+struct remote_auth *remote_auth_new(struct loop *loop, struct http_client *client, struct fs *fs,
+                                    const struct remote_write_config *c);
+
+/* Cancels a fetch in flight and frees s, which may be NULL. Waiters are not called back. */
+void remote_auth_free(struct remote_auth *s);
+
+struct remote_auth_waiter { /* A request that waits for credentials. The caller owns the memory. */
+    /* err is NULL if the request can be signed now. */
+    void (*ready)(void *arg, const struct err *err);
     void *arg;
-    struct sign_in_wait *next;
+    struct remote_auth_waiter *next;
 };
-/* True: it can be signed at once. False: ready is called later. */
-bool sign_in_ready(struct sign_in *s, struct sign_in_wait *w);
-void sign_in_forget(struct sign_in *s, struct sign_in_wait *w); /* fine if it does not wait */
 
-#define SIGN_IN_HEADERS_MAX 4
-/* Headers for one request, once it is ready; how many. `headers` are signed, too. */
-size_t sign_in_headers(struct sign_in *s, struct arena *a, struct str url, struct str body,
-                       const struct http_header *headers, size_t headers_count,
-                       struct http_header out[SIGN_IN_HEADERS_MAX]);
+/* Returns true if valid credentials are available. Otherwise calls w->ready when the fetch ends, or
+ * before returning if the fetch cannot be started. */
+bool remote_auth_ready(struct remote_auth *s, struct remote_auth_waiter *w);
+
+/* Removes w from the waiters. Does nothing if w is not waiting. */
+void remote_auth_cancel_wait(struct remote_auth *s, struct remote_auth_waiter *w);
+
+#define REMOTE_AUTH_HEADERS_MAX 4
+
+/* Writes the authentication headers of one request to out and returns their number. Credentials
+ * must be available. A SigV4 signature also covers `headers`. The values are allocated in the
+ * arena. */
+size_t remote_auth_headers(struct remote_auth *s, struct arena *a, struct str url, struct str body,
+                           const struct http_header *headers, size_t headers_count,
+                           struct http_header out[REMOTE_AUTH_HEADERS_MAX]);
 
 #endif

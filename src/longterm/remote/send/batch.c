@@ -1,12 +1,16 @@
-/* Histograms and exemplars are encoded when they come: what the log gives is valid until its next record. */
+/* Collects the items of one remote write request. Histograms and exemplars are encoded when they
+ * are added, because data from the WAL reader is valid only until the next record. */
 #include "longterm/remote/send/batch_int.h"
 
 #include "base/mem.h"
 #include "base/wire/pb.h"
 #include "longterm/remote/histogram.h"
 
-#define KEEP_BYTES  (1u << 20) /* what a batch may keep for the next time */
-#define AHEAD_BYTES 1024       /* series that were made together lie together */
+/* A reset batch keeps its buffer up to this size. */
+#define KEEP_BYTES (1u << 20)
+
+/* The prefetch distance. Series that were created together are adjacent in memory. */
+#define AHEAD_BYTES 1024
 
 struct out_batch *out_batch_new(void)
 {
@@ -34,9 +38,11 @@ size_t out_batch_floats(struct out_batch *b, struct series_table *series,
     const uint32_t number = b->number;
     bool dropped, repeats = b->repeats;
     size_t i = 0;
+
     ASSERT(b->n <= b->capacity);
     if (b->capacity - b->n < n)
         out_batch_grow(b, n);
+
     for (struct out_item *items = b->v + b->n; i < n; i++) {
         struct out_series *s = series_table_get(series, v[i].ref, &dropped);
         if (!s || s->is_late || v[i].t != t)
@@ -46,6 +52,7 @@ size_t out_batch_floats(struct out_batch *b, struct series_table *series,
         s->batch = number;
         items[i] = (struct out_item){ .series = s, .t = t, .u.v = v[i].v, .kind = OUT_FLOAT };
     }
+
     b->repeats = repeats;
     b->samples += i;
     b->n += i;
@@ -74,7 +81,7 @@ void out_exemplar_write(struct buf *b, const struct exemplar *e)
 
 void out_batch_exemplar(struct out_batch *b, struct out_series *s, struct str encoded)
 {
-    ASSERT(s->batch == b->number); /* it stands beside a sample of its series */
+    ASSERT(s->batch == b->number); /* An exemplar must accompany a sample of its series. */
     struct out_item *i = out_batch_add(b, s, 0, OUT_EXEMPLAR);
     i->u.bytes.at = u32_from_size(b->bytes.n);
     i->u.bytes.n = u32_from_size(encoded.n);

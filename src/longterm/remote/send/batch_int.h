@@ -1,6 +1,8 @@
-/* What is sent in one request: items in the order in which the log had them, and the message that they become.
+/* Batches of remote write and their encoding. A batch holds the items (floats, histograms and
+ * exemplars) of one request in WAL order.
  *
- * Items of one series become one TimeSeries, an exemplar stands beside a sample of its series. Thread: the sender's; pure. */
+ * In the message, the items of one series form one TimeSeries, and an exemplar always accompanies a
+ * sample of its series. The functions do no I/O and must be called on the sender thread. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_BATCH_INT_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_BATCH_INT_H
 
@@ -15,22 +17,28 @@ struct out_item {
     union {
         double v;
         struct {
-            uint32_t at, n; /* in the batch's bytes: a Histogram or Exemplar of version 1.0 */
+            /* The range in out_batch.bytes that holds a Histogram or Exemplar message of version
+             * 1.0. */
+            uint32_t at, n;
         } bytes;
     } u;
-    uint32_t next; /* of the same series, + 1; while a message is written */
+
+    /* Index + 1 of the next item of the same series, or 0. Valid during encoding. */
+    uint32_t next;
     uint8_t kind;
-    bool follows; /* not the first of its series in the message, or left out of it */
+
+    /* The item does not start a TimeSeries: it is chained to an earlier item, or omitted. */
+    bool follows;
 };
 
-/* An item among all that a far end is fed with: the record of the log and its number in it. */
-struct item_place {
-    struct tail_place record;
+/* The position of an item in the WAL: its record, and its index in that record. */
+struct item_position {
+    struct tail_position record;
     uint32_t index;
 };
-static inline int item_place_cmp(struct item_place a, struct item_place b)
+static inline int item_position_cmp(struct item_position a, struct item_position b)
 {
-    int order = tail_place_cmp(a.record, b.record);
+    int order = tail_position_cmp(a.record, b.record);
     return order ? order : a.index < b.index ? -1 : a.index > b.index;
 }
 
@@ -38,18 +46,25 @@ struct out_batch {
     struct out_batch *next;
     struct out_item *v;
     size_t n, capacity;
-    size_t samples, histograms; /* samples: floats and histograms */
-    uint32_t number;            /* among those of its far end */
-    bool repeats; /* a series has more than one item, or they were chained all the same */
-    int64_t highest, lowest; /* of the items' times */
+    size_t samples, histograms; /* `samples` counts both floats and histograms. */
+    uint32_t number;            /* The sequence number within the queue manager. */
+
+    /* A series has more than one item, or an earlier encoding has chained the items. */
+    bool repeats;
+    int64_t highest, lowest; /* The range of the items' timestamps, in milliseconds. */
     struct buf bytes;
-    struct item_place first, end; /* of what is in it, and behind it */
+
+    /* The position of the first item, and the position after the last one. */
+    struct item_position first, end;
     mono_ms opened;
 };
 struct out_batch *out_batch_new(void);
 void out_batch_free(struct out_batch *b);
 
+/* Makes room for `extra` more items. */
 void out_batch_grow(struct out_batch *b, size_t extra);
+
+/* Appends an item and returns it, so that the caller can set its value. */
 static inline struct out_item *out_batch_add(struct out_batch *b, struct out_series *s, int64_t t,
                                              enum out_kind kind)
 {
@@ -68,15 +83,25 @@ static inline void out_batch_float(struct out_batch *b, struct out_series *s, in
 {
     out_batch_add(b, s, t, OUT_FLOAT)->u.v = v;
 }
-/* As many of the n samples as are at t, the time of the last item, and of series that the table has, with no exemplar waiting; returns how many. */
+
+/* Appends a run of up to n floats and returns its length. t is the timestamp of the batch's last
+ * item. The run ends at the first sample that has another timestamp, an unknown or dropped series,
+ * or a deferred exemplar. */
 size_t out_batch_floats(struct out_batch *b, struct series_table *series,
                         const struct tail_sample *v, size_t n, int64_t t);
+
+/* Encodes and appends a histogram. Exactly one of h and fh is not NULL. */
 void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t,
                          const struct int_histogram *h, const struct float_histogram *fh);
+
+/* Appends a copy of an encoded exemplar. The batch must already have a sample of s. */
 void out_batch_exemplar(struct out_batch *b, struct out_series *s, struct str encoded);
-/* An Exemplar of version 1.0. */
+
+/* Appends the fields of an Exemplar message of version 1.0 to b. */
 void out_exemplar_write(struct buf *b, const struct exemplar *e);
-/* Its series count as told in this segment, so that series_table_collect() leaves them. */
+
+/* Marks the series of the batch as seen in this WAL segment, so that series_table_collect() keeps
+ * them. */
 void out_batch_hold(const struct out_batch *b, uint32_t segment);
 void out_batch_reset(struct out_batch *b);
 
@@ -90,34 +115,40 @@ static inline uint64_t out_counts_all(const struct out_counts *c)
     return c->of[OUT_FLOAT] + c->of[OUT_HISTOGRAM] + c->of[OUT_EXEMPLAR];
 }
 
-struct message_writer { /* zero-initialised, but for texts; used again and again */
+/* Scratch state for encoding, reused between messages. Initialize it to zero and set `texts`. */
+struct message_writer {
     struct symtab *texts;
-    struct buf plain;           /* the message */
-    struct message_part *parts; /* of version 1.0 */
+    struct buf plain;           /* The uncompressed message. */
+    struct message_part *parts; /* Used for version 1.0. */
     size_t parts_capacity;
-    /* Of version 2.0: its table of symbols. */
+
+    /* Version 2.0 encodes the series separately, because they follow the symbol table. */
     struct buf series;
-    struct map symbols;    /* text -> number + 1 */
-    uint32_t stamp;        /* counts messages */
-    struct written_label { /* what the message with this stamp has of a label */
+    struct map symbols;    /* Maps a string to its symbol number + 1. */
+    uint32_t stamp;        /* The sequence number of the current message. */
+    struct written_label { /* Where a label occurs in the message with this stamp. */
         uint32_t stamp;
-        uint32_t part;        /* 1.0: the last one that it is */
-        uint32_t name, value; /* 2.0: its symbols */
-    } *of_label;              /* by sym */
+        uint32_t part;        /* Version 1.0: the latest part with this label. */
+        uint32_t name, value; /* Version 2.0: the symbol numbers. */
+    } *of_label;              /* Indexed by sym. */
     size_t of_label_count;
 };
 void message_writer_deinit(struct message_writer *w);
 
 struct message_request {
     struct out_batch *batch;
-    int64_t oldest;                /* what is older is left out; INT64_MIN: nothing is */
-    struct family_table *families; /* of version 2.0: for series of which the log told nothing */
+    int64_t oldest; /* Older samples are omitted. INT64_MIN keeps all. */
+
+    /* Version 2.0: metadata for series that have none in the WAL. May be NULL. */
+    struct family_table *families;
 };
 struct message_result {
     struct out_counts sent, too_old;
-    int64_t highest, lowest; /* times of what was sent */
+    int64_t highest, lowest; /* The range of the encoded samples' timestamps, in milliseconds. */
 };
-/* Snappy, into `out`, which is emptied before. */
+
+/* These replace the contents of out with the snappy-compressed request for q->batch, in remote
+ * write 1.0 or 2.0. A batch can be encoded repeatedly. */
 void message_write_v1(struct message_writer *w, const struct message_request *q, struct buf *out,
                       struct message_result *r);
 void message_write_v2(struct message_writer *w, const struct message_request *q, struct buf *out,

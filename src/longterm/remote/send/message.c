@@ -1,10 +1,14 @@
-/* Writing goes over the items twice: the first pass chains those of each series behind its first one, the second writes a
- * TimeSeries for each chain.
+/* Encodes a batch as a remote write request. The first pass links the items of each series into a
+ * chain. The second pass writes one TimeSeries per chain.
  *
- * ME1  out_series.item is a scratch of the first pass: the chain's last item, + 1. The second makes it 0 again.
- * ME2  A chain has samples or histograms, never both: receivers take all of one kind before the other, which would be out of order.
- * ME3  Most of a message of 1.0 is labels that it has already, and which those are is known. So its text is never made: it is written
- *      as snappy's copies and literals at once: in about half the time, and up to a fifth larger. */
+ * Invariants:
+ * - ME1: During the first pass, out_series.item is the index + 1 of the chain's last item. The
+ *   second pass resets it to 0.
+ * - ME2: A chain has floats or histograms, never both. Receivers append all of one kind before the
+ *   other, which would break the time order.
+ * - ME3: Most of a 1.0 message consists of repeated labels, and the encoder knows which they are.
+ *   It therefore writes snappy copies and literals directly, without building the uncompressed
+ *   message. This takes about half the time, and the result is up to a fifth larger. */
 #include "longterm/remote/send/batch_int.h"
 
 #include "base/mem.h"
@@ -13,11 +17,14 @@
 #include "base/wire/varint.h"
 #include "longterm/remote/send/packer_int.h"
 
-#define KEEP_BYTES  (4u << 20)
-#define AHEAD       8 /* items whose series are being fetched */
-#define PACKED_PART 4 /* of its text: a message that is larger has much that only a search finds */
+#define KEEP_BYTES (4u << 20)
+#define AHEAD      8 /* The prefetch distance, in items. */
 
-enum { /* tags of one byte */
+/* A message that exceeds 1/PACKED_PART of its uncompressed size is compressed again with the
+ * general snappy encoder, which searches for matches. */
+#define PACKED_PART 4
+
+enum { /* Protobuf tags that fit in one byte. */
        TAG_SAMPLE = 2 << 3 | PB_LEN,
        TAG_VALUE = 1 << 3 | PB_I64,
        TAG_TIME = 2 << 3 | PB_VARINT,
@@ -34,27 +41,32 @@ void message_writer_deinit(struct message_writer *w)
 
 /* ---- the chains ---- */
 
-static void chain(const struct message_request *q, struct message_result *r)
+/* Links the items of each series, omits those that are too old, and counts both groups in *r. */
+static void chain_items(const struct message_request *q, struct message_result *r)
 {
     struct out_item *v = q->batch->v;
     q->batch->repeats = true;
     *r = (struct message_result){ .highest = INT64_MIN, .lowest = INT64_MAX };
+
     for (size_t i = 0; i < q->batch->n; i++) {
         struct out_item *one = &v[i];
         struct out_series *s = one->series;
         ASSERT_SLOW(s->item == 0 || (s->item <= i && v[s->item - 1].series == s)); /* ME1 */
         one->next = 0;
         one->follows = true;
-        if (one->kind == OUT_EXEMPLAR ? s->item == 0
-                                      : one->t < q->oldest) { /* an exemplar goes with its sample */
+
+        /* An exemplar is omitted if no sample of its series precedes it in the message. */
+        if (one->kind == OUT_EXEMPLAR ? s->item == 0 : one->t < q->oldest) {
             r->too_old.of[one->kind]++;
             continue;
         }
+
         if (one->kind != OUT_EXEMPLAR) {
             r->highest = one->t > r->highest ? one->t : r->highest;
             r->lowest = one->t < r->lowest ? one->t : r->lowest;
         }
         r->sent.of[one->kind]++;
+
         if (s->item && (one->kind == OUT_EXEMPLAR || (one->kind == OUT_FLOAT) == s->item_is_float))
             v[s->item - 1].next = (uint32_t)i + 1;
         else
@@ -84,10 +96,11 @@ static char *put_varint(char *p, uint64_t v)
     return p;
 }
 
-/* A time as its field of a Sample. The samples of a scrape all have the same. */
+/* The encoded timestamp field of a Sample. It is cached, because all samples of a scrape share it.
+ */
 struct time_field {
     int64_t t;
-    size_t n; /* 0: none yet */
+    size_t n; /* 0 before the first use. */
     char bytes[16];
 };
 
@@ -101,7 +114,8 @@ static inline const struct time_field *time_field_of(struct time_field *last, in
     return last;
 }
 
-/* A Sample: the same in both versions. Writes up to SAMPLE_BYTES_MAX. */
+/* The Sample message is the same in both versions. Encoding one may write up to SAMPLE_BYTES_MAX
+ * bytes. */
 #define SAMPLE_HEAD_BYTES 3
 #define SAMPLE_BYTES_MAX  (SAMPLE_HEAD_BYTES + 8 + 16)
 static inline size_t sample_bytes(const struct time_field *time)
@@ -132,34 +146,35 @@ static void grow_labels(struct message_writer *w, sym label)
     w->of_label_count = n;
 }
 
-static inline struct written_label *written(struct message_writer *w, sym label)
+static inline struct written_label *written_label_of(struct message_writer *w, sym label)
 {
     if (UNLIKELY(label >= w->of_label_count))
         grow_labels(w, label);
     return &w->of_label[label];
 }
 
-static void begin(struct message_writer *w, const struct message_request *q,
-                  struct message_result *r)
+static void begin_message(struct message_writer *w, const struct message_request *q,
+                          struct message_result *r)
 {
     const struct out_batch *b = q->batch;
     if (b->repeats || b->lowest < q->oldest)
-        chain(q, r);
-    else /* as most are: each item is a chain */
+        chain_items(q, r);
+    else /* In the common case every item is its own chain. */
         *r = (struct message_result){
             .sent.of = { [OUT_FLOAT] = b->n - b->histograms, [OUT_HISTOGRAM] = b->histograms },
             .highest = b->highest,
             .lowest = b->lowest
         };
     ASSERT(out_counts_all(&r->sent) + out_counts_all(&r->too_old) == b->n);
+
     buf_reset(&w->plain);
-    if (++w->stamp == 0) { /* old stamps would be taken for new ones */
+    if (++w->stamp == 0) { /* After a wraparound, old stamps would look current. */
         w->of_label_count = 0;
         w->stamp = 1;
     }
 }
 
-static void finish(struct message_writer *w, struct buf *out)
+static void compress_message(struct message_writer *w, struct buf *out)
 {
     buf_reset(out);
     snappy_encode(buf_view(&w->plain), out);
@@ -169,28 +184,44 @@ static void finish(struct message_writer *w, struct buf *out)
 
 /* ---- version 1.0 ---- */
 
-/* A message is a row of parts. Two with the same key have the same bytes. */
+/* A message is a sequence of parts. Parts with the same key have the same bytes. */
 struct message_part {
-    uint32_t key; /* a label's sym, or one of these with a length */
+    uint32_t key; /* The sym of a label, or one of the KEY_ constants combined with a length. */
     uint32_t n;
-    uint64_t at; /* of the part behind KEY_SAMPLE: the value */
+
+    /* The uncompressed offset. The part after a KEY_SAMPLE part stores the bits of the value here
+     * instead. */
+    uint64_t at;
 };
-#define KEY_SERIES UINT32_C(0x80000000) /* tag and length of a TimeSeries */
-#define KEY_SAMPLE UINT32_C(0xc0000000) /* a Sample up to its value */
+
+/* The tag and length of a TimeSeries. */
+#define KEY_SERIES UINT32_C(0x80000000)
+
+/* The bytes of a Sample before its value. */
+#define KEY_SAMPLE UINT32_C(0xc0000000)
 #define HEADS      256
-#define KEY_NONE   0 /* repeats nothing, and ends every copy that comes to it */
+#define KEY_NONE   0 /* Matches no other part, and so ends any copy that reaches it. */
 
 struct packing {
     struct packer k;
     struct message_part *parts;
     size_t count;
-    size_t
-        source; /* the part that the open copy would go on with; 0, which is KEY_NONE: there is none */
-    size_t
-        stride; /* so many parts back the last series found most of its labels: pages repeat their label sets metric by metric */
-    uint32_t *heads; /* HEADS: by length, the part with which such a TimeSeries began */
-    /* the last float */
-    size_t after_float; /* the part behind it; 0: there was none */
+
+    /* The part that would extend the open copy. Part 0 has KEY_NONE and means that there is none.
+     */
+    size_t source;
+
+    /* The distance, in parts, at which the previous series found most of its labels. Scrape
+     * responses repeat their label sets for each metric. */
+    size_t stride;
+
+    /* A hash table with HEADS slots, keyed by length: the first part of the last TimeSeries of that
+     * length. */
+    uint32_t *heads;
+
+    /* The remaining fields describe the previous float. This is the part after it, or 0 if there
+     * was none. */
+    size_t after_float;
     size_t float_end;
     uint64_t bits;
     int64_t t;
@@ -201,7 +232,9 @@ static inline void add_part(struct packing *m, uint32_t key, size_t n)
     m->parts[m->count++] = (struct message_part){ key, (uint32_t)n, m->k.at };
 }
 
-static inline bool copy_goes_on(struct packing *m, uint32_t key)
+/* Extends the open copy by one part if the next source part has this key. Returns whether it did.
+ */
+static inline bool extend_copy(struct packing *m, uint32_t key)
 {
     if (m->parts[m->source].key != key)
         return false;
@@ -215,7 +248,7 @@ static inline void copy_from(struct packing *m, size_t part)
 {
     m->source = part;
     packer_copy(&m->k, m->parts[part].at);
-    (void)copy_goes_on(m, m->parts[part].key);
+    (void)extend_copy(m, m->parts[part].key);
 }
 
 static inline char *pack_new(struct packing *m, uint32_t key, size_t n)
@@ -225,13 +258,14 @@ static inline char *pack_new(struct packing *m, uint32_t key, size_t n)
     return packer_literal(&m->k, n);
 }
 
-/* Opens a copy at a label that the open one does not go on with. False: the message has none such, and it is written. */
+/* Opens a copy at an earlier occurrence of a label. If there is none, writes the label as a literal
+ * and returns false. */
 static inline bool find_label(struct message_writer *w, struct packing *m, sym label)
 {
     if (m->parts[m->count - m->stride].key == label) {
         m->source = m->count - m->stride;
     } else {
-        struct written_label *l = written(w, label);
+        struct written_label *l = written_label_of(w, label);
         m->source = l->stamp == w->stamp ? l->part : 0;
         *l = (struct written_label){ .stamp = w->stamp, .part = (uint32_t)m->count };
         if (UNLIKELY(m->source == 0)) {
@@ -252,14 +286,18 @@ static inline void pack_labels(struct message_writer *w, struct packing *m, cons
         const struct message_part *from = m->parts + m->source;
         struct message_part *to = m->parts + m->count;
         size_t n = 0, at = m->k.at;
-        for (; label + n < end && from[n].key == label[n]; n++) { /* copy_goes_on(), in registers */
+
+        /* This is copy_goes_on() with its state in registers. */
+        for (; label + n < end && from[n].key == label[n]; n++) {
             to[n] = (struct message_part){ from[n].key, from[n].n, at };
             at += from[n].n;
         }
+
         if (n > longest) {
             longest = n;
             stride = m->count - m->source;
         }
+
         m->k.at = at;
         m->source += n;
         m->count += n;
@@ -271,13 +309,15 @@ static inline void pack_labels(struct message_writer *w, struct packing *m, cons
     m->stride = stride;
 }
 
-/* The time, and the high bytes of the value, which stand before it, are mostly those of the float before; the low bytes are mostly 0. */
+/* Writes a Sample. The high bytes of the value and the timestamp after them usually equal those of
+ * the previous float, and the low bytes are usually zero, so both ends are written as copies. */
 static inline void pack_float(struct packing *m, double v, const struct time_field *time)
 {
     const uint32_t key = KEY_SAMPLE | (uint32_t)time->n;
     const uint64_t bits = f64_bits(v), differ = bits ^ m->bits;
     const size_t after_float = m->count + 2;
-    if (!copy_goes_on(m, key))
+
+    if (!extend_copy(m, key))
         put_sample_head(pack_new(m, key, SAMPLE_HEAD_BYTES), time);
     if (LIKELY(m->after_float && m->t == time->t)) {
         size_t same = differ ? (size_t)__builtin_clzll(differ) / 8 : sizeof bits;
@@ -290,12 +330,14 @@ static inline void pack_float(struct packing *m, double v, const struct time_fie
                    sizeof bits);
         else
             same = sizeof bits - low;
+
         packer_copy(&m->k, m->float_end - time->n - same);
         m->k.at += same + time->n;
         m->source = m->after_float;
     } else {
         put_sample_rest(pack_new(m, KEY_NONE, sizeof bits + time->n), v, time);
     }
+
     m->parts[after_float - 1].at = bits;
     m->after_float = after_float;
     m->float_end = m->k.at;
@@ -314,14 +356,14 @@ static char *put_field_head(char *p, unsigned number, size_t n)
     return put_varint(p + 1, n);
 }
 
-static inline void pack_head(struct packing *m, size_t n)
+static inline void pack_series_header(struct packing *m, size_t n)
 {
     const uint32_t key = n < KEY_SAMPLE - KEY_SERIES ? KEY_SERIES | (uint32_t)n : KEY_NONE,
                    last = m->heads[n % HEADS];
     m->heads[n % HEADS] = (uint32_t)m->count;
     if (key == KEY_NONE || m->parts[last].key != key)
         put_field_head(pack_new(m, key, field_bytes(n) - n), 1, n);
-    else if (!copy_goes_on(m, key))
+    else if (!extend_copy(m, key))
         copy_from(m, last);
 }
 
@@ -347,12 +389,15 @@ static inline void pack_series(struct message_writer *w, struct packing *m,
     struct out_series *s = first->series;
     size_t n = s->labels_bytes, parts = 1 + (size_t)s->labels_count;
     s->item = 0;
+
     for (const struct out_item *i = first; i; i = next_of(b, i), parts += 2)
         n += i->kind == OUT_FLOAT ? sample_bytes(time_field_of(time, i->t))
                                   : field_bytes(i->u.bytes.n);
     make_room(w, m, out, parts, n);
-    pack_head(m, n);
+
+    pack_series_header(m, n);
     pack_labels(w, m, s->labels, s->labels + s->labels_count);
+
     for (const struct out_item *i = first; i; i = next_of(b, i)) {
         ASSERT_SLOW(i->kind == OUT_EXEMPLAR ? i != first : i->kind == first->kind); /* ME2 */
         if (i->kind == OUT_FLOAT) {
@@ -366,12 +411,13 @@ static inline void pack_series(struct message_writer *w, struct packing *m,
     }
 }
 
-/* The block begins with the length of its text, for which the usual number of bytes was left. */
+/* A snappy block starts with its uncompressed length. This many bytes are reserved for it, and the
+ * block is moved if the length needs another number. */
 #define LENGTH_BYTES 3
 static void put_length(struct buf *out, const char *end, size_t length)
 {
     const size_t bytes = uvarint_size(length), n = (size_t)(end - out->p) - LENGTH_BYTES;
-    ASSERT(LENGTH_BYTES + n <= out->capacity); /* PACKER_ROOM() was enough */
+    ASSERT(LENGTH_BYTES + n <= out->capacity); /* PACKER_ROOM() must have been sufficient. */
     out->n = LENGTH_BYTES + n;
     buf_reserve(out, bytes);
     if (bytes != LENGTH_BYTES)
@@ -381,34 +427,40 @@ static void put_length(struct buf *out, const char *end, size_t length)
     out->p[out->n] = 0;
 }
 
-__attribute__((flatten)) /* so that the packer stays in registers */
-void message_write_v1(struct message_writer *w, const struct message_request *q, struct buf *out, struct message_result *r)
+/* Inlining everything keeps the packer in registers. */
+__attribute__((flatten)) void message_write_v1(struct message_writer *w,
+                                               const struct message_request *q, struct buf *out,
+                                               struct message_result *r)
 {
     const struct out_batch *b = q->batch;
     struct time_field time = { 0 };
     struct err ignored;
-    begin(w, q, r);
+
+    begin_message(w, q, r);
     buf_reset(out);
     buf_fill(out, 0, LENGTH_BYTES);
     uint32_t heads[HEADS] = { 0 };
     struct packing m = { .k.p = out->p + out->n, .parts = w->parts, .heads = heads, .stride = 1 };
     make_room(w, &m, out, 1, 0);
     add_part(&m, KEY_NONE, 0);
+
     for (size_t i = 0; i < b->n; i++) {
         if (i + AHEAD < b->n)
             __builtin_prefetch(b->v[i + AHEAD].series->labels);
         if (!b->v[i].follows)
             pack_series(w, &m, b, &b->v[i], &time, out);
     }
+
     ASSERT(m.count <= w->parts_capacity);
     packer_close(&m.k);
     put_length(out, m.k.p, m.k.at);
     if (out->n > m.k.at / PACKED_PART && snappy_decode(buf_view(out), m.k.at, &w->plain, &ignored))
-        finish(w, out);
+        compress_message(w, out);
 }
 
 /* ---- version 2.0 ---- */
 
+/* Returns the symbol number of text, and adds it to the symbol table if necessary. */
 static uint32_t symbol(struct message_writer *w, struct str text)
 {
     void *known = map_get(&w->symbols, text);
@@ -421,7 +473,7 @@ static uint32_t symbol(struct message_writer *w, struct str text)
 
 static const struct written_label *symbols_of(struct message_writer *w, sym label)
 {
-    if (written(w, label)->stamp != w->stamp) {
+    if (written_label_of(w, label)->stamp != w->stamp) {
         struct str name, value;
         out_label_split(symtab_str(w->texts, label), &name, &value);
         uint32_t n = symbol(w, name), v = symbol(w, value);
@@ -437,14 +489,16 @@ static void write_exemplar_v2(struct message_writer *w, struct str exemplar)
     struct pb_field f;
     size_t at = pb_begin(b, 4), refs = pb_begin(b, 1);
     const char *rest = exemplar.p;
+
     pb_reader_init(&r, exemplar);
-    while (pb_next(&r, &f) && f.number == 1) { /* labels stand in front */
+    while (pb_next(&r, &f) && f.number == 1) { /* The labels precede the other fields. */
         struct str name, value;
         out_label_split(str_of(rest, (size_t)(r.rest.p - rest)), &name, &value);
         uvarint_write(b, symbol(w, name));
         uvarint_write(b, symbol(w, value));
         rest = r.rest.p;
     }
+
     pb_end(b, refs);
     buf_append(b, rest, (size_t)(exemplar.p + exemplar.n - rest));
     pb_end(b, at);
@@ -467,12 +521,14 @@ static void write_series_v2(struct message_writer *w, const struct message_reque
     struct out_series *s = first->series;
     size_t at = pb_begin(b, 5), refs = pb_begin(b, 1);
     s->item = 0;
+
     for (size_t i = 0; i < s->labels_count; i++) {
         const struct written_label *l = symbols_of(w, s->labels[i]);
         buf_reserve(b, 2 * VARINT_BYTES_MAX);
         b->n = (size_t)(put_varint(put_varint(b->p + b->n, l->name), l->value) - b->p);
     }
     pb_end(b, refs);
+
     for (const struct out_item *i = first; i; i = next_of(q->batch, i)) {
         ASSERT_SLOW(i->kind == OUT_EXEMPLAR ? i != first : i->kind == first->kind); /* ME2 */
         if (i->kind == OUT_FLOAT) {
@@ -486,6 +542,7 @@ static void write_series_v2(struct message_writer *w, const struct message_reque
             write_exemplar_v2(w, bytes_of(q->batch, i));
         }
     }
+
     if (q->families)
         family_table_describe(q->families, s);
     if (s->metadata)
@@ -497,15 +554,17 @@ void message_write_v2(struct message_writer *w, const struct message_request *q,
                       struct message_result *r)
 {
     struct time_field time = { 0 };
-    begin(w, q, r);
+    begin_message(w, q, r);
     buf_reset(&w->series);
     map_reset(&w->symbols);
-    (void)symbol(w, STR_EMPTY); /* number 0, as the format has it */
+    (void)symbol(w, STR_EMPTY); /* The protocol requires symbol 0 to be empty. */
+
     for (size_t i = 0; i < q->batch->n; i++)
         if (!q->batch->v[i].follows)
             write_series_v2(w, q, &q->batch->v[i], &time);
+
     buf_str(&w->plain, buf_view(&w->series));
-    finish(w, out);
+    compress_message(w, out);
     if (w->series.capacity > KEEP_BYTES)
         buf_deinit(&w->series);
 }

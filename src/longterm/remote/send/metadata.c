@@ -1,10 +1,11 @@
-/* What the targets say is gathered beside what is known, and takes its place whole, so that a family never lacks in between. */
+/* The table of metric families. A refresh builds a second map and then replaces the first, so that
+ * no family is missing in between. */
 #include "longterm/remote/send/metadata_int.h"
 
 #include "base/mem.h"
 #include "longterm/remote/send/series_int.h"
 
-static void drop_all(struct family_table *t, struct map *m)
+static void free_families(struct family_table *t, struct map *m)
 {
     struct family *f;
     for (size_t i = 0; (f = map_next(m, &i)) != NULL;) {
@@ -21,8 +22,8 @@ void family_table_init(struct family_table *t, struct symtab *texts)
 
 void family_table_deinit(struct family_table *t)
 {
-    drop_all(t, &t->now);
-    drop_all(t, &t->next);
+    free_families(t, &t->now);
+    free_families(t, &t->next);
 }
 
 void family_table_add(struct family_table *t, struct str name, enum series_type type,
@@ -53,22 +54,24 @@ static bool is_same(const struct family_table *t)
 void family_table_end(struct family_table *t)
 {
     if (!is_same(t) || t->generation == 0)
-        t->generation = t->generation + 1 == OUT_TOLD ? 1 : t->generation + 1;
-    ASSERT(t->generation > 0 &&
-           t->generation < OUT_TOLD); /* what out_series.looked_up can tell apart */
-    drop_all(t, &t->now);
+        t->generation = t->generation + 1 == OUT_METADATA_FROM_WAL ? 1 : t->generation + 1;
+
+    /* The generation must fit out_series.looked_up and differ from its two special values. */
+    ASSERT(t->generation > 0 && t->generation < OUT_METADATA_FROM_WAL);
+    free_families(t, &t->now);
     t->now = t->next;
     t->next = (struct map){ 0 };
     t->missed = false;
 }
 
-/* The family of a metric: its name, or without what types add to it. */
-static const struct family *find(const struct family_table *t, struct str metric)
+/* Returns the family of a metric, by its full name or without a type suffix, or NULL. */
+static const struct family *find_family(const struct family_table *t, struct str metric)
 {
     static const struct str endings[] = { STR_INIT("_total"),  STR_INIT("_bucket"),
                                           STR_INIT("_count"),  STR_INIT("_sum"),
                                           STR_INIT("_info"),   STR_INIT("_created"),
                                           STR_INIT("_gcount"), STR_INIT("_gsum") };
+
     const struct family *f = map_get(&t->now, metric);
     for (size_t i = 0; !f && i < ARRAY_LEN(endings); i++)
         if (str_ends(metric, endings[i]))
@@ -78,10 +81,11 @@ static const struct family *find(const struct family_table *t, struct str metric
 
 void family_table_describe(struct family_table *t, struct out_series *s)
 {
-    if (s->looked_up == OUT_TOLD || (s->looked_up == t->generation && t->generation))
+    if (s->looked_up == OUT_METADATA_FROM_WAL || (s->looked_up == t->generation && t->generation))
         return;
-    const struct family *f = find(t, out_series_name(t->texts, s));
-    s->looked_up = t->generation & OUT_TOLD;
+
+    const struct family *f = find_family(t, out_series_name(t->texts, s));
+    s->looked_up = t->generation & OUT_METADATA_FROM_WAL;
     t->missed |= !f;
     if (!f)
         return;

@@ -1,7 +1,7 @@
-/* Type, help and unit of metrics by family, as the targets told them last. Messages of version 1.0 carry the list now and then,
- * those of 2.0 say it with each series.
+/* The type, help and unit of each metric family, as last reported by the scrape targets. Remote
+ * write 1.0 sends the whole table periodically, and 2.0 attaches metadata to each series.
  *
- * Thread: the sender's. */
+ * All functions must be called on the sender thread. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_METADATA_INT_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_METADATA_INT_H
 
@@ -12,24 +12,31 @@
 struct out_series;
 
 struct family {
-    struct str name; /* owned, behind the struct */
-    sym metadata;    /* out_metadata_intern() */
+    struct str name; /* Stored directly after the struct, in the same allocation. */
+    sym metadata;    /* A reference from out_metadata_intern(). */
 };
 struct family_table {
     struct symtab *texts;
-    struct map now, next; /* struct family by name; next: while it is told anew */
-    uint32_t generation;  /* grows when something changed; 0: nothing was told yet */
-    bool missed;          /* a series was asked for that no family is known of */
+
+    /* These map names to struct family. `next` is filled during a refresh. */
+    struct map now, next;
+
+    /* Changes whenever the contents change. It is 0 before the first refresh. */
+    uint32_t generation;
+    bool missed; /* A lookup has failed since the last refresh. */
 };
 void family_table_init(struct family_table *t, struct symtab *texts);
 void family_table_deinit(struct family_table *t);
 
-/* Told anew: all that is there, then end. The first of a name counts. */
+/* Adds a family to the refresh in progress. The strings are copied. If a name is added twice, the
+ * first entry is kept. */
 void family_table_add(struct family_table *t, struct str name, enum series_type type,
                       struct str help, struct str unit);
+
+/* Replaces the contents of the table with the families added since the previous call. */
 void family_table_end(struct family_table *t);
 
-/* Fills in the series' metadata, unless the log told them. */
+/* Sets the metadata of s from its family, unless the WAL has provided metadata for s. */
 void family_table_describe(struct family_table *t, struct out_series *s);
 
 #endif

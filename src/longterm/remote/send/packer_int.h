@@ -1,5 +1,9 @@
-/* A snappy block from a writer who knows what repeats: it is told literals and copies, and never sees the text that they stand for.
- * A copy stays open, so that the writer can make it longer. The caller has reserved PACKER_ROOM(n) for n bytes of text. Pure. */
+/* Writes a snappy block from explicit literals and copies, for a caller that already knows which
+ * bytes repeat. The uncompressed data never exists in memory. The latest copy stays open, so that
+ * the caller can extend it.
+ *
+ * The caller must reserve PACKER_ROOM(n) output bytes for n uncompressed bytes. That bound holds if
+ * every copy covers at least two bytes and n includes the open copy. The functions do no I/O. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_PACKER_INT_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_PACKER_INT_H
 
@@ -9,18 +13,19 @@
 #include <stdint.h>
 #include <string.h>
 
-#define PACKER_ROOM(n)                                                                             \
-    (3 * (n) + 64)         /* if copies have two bytes or more, and the open one is counted in n */
-#define PACKER_COPY_MAX 64 /* of one element */
+#define PACKER_ROOM(n)  (3 * (n) + 64)
+#define PACKER_COPY_MAX 64 /* The greatest length of one copy element. */
 
 struct packer {
-    char *p;         /* where the next element goes */
-    size_t at;       /* length of the text so far */
-    size_t copy_at;  /* where the open copy begins; as `at`: there is none */
-    size_t distance; /* from there back to what it repeats */
+    char *p;   /* The output position of the next element. */
+    size_t at; /* The uncompressed length so far. */
+
+    /* The uncompressed offset of the open copy. It equals `at` if there is none. */
+    size_t copy_at;
+    size_t distance; /* The distance from the open copy back to its source. */
 };
 
-/* An element's tag and the number behind it, in `bytes` bytes, the lowest first. */
+/* Writes the tag of an element, followed by `number` in `bytes` little-endian bytes. */
 static inline void packer_tag(struct packer *k, size_t tag, uint64_t number, size_t bytes)
 {
     const uint32_t low = (uint32_t)number;
@@ -29,6 +34,7 @@ static inline void packer_tag(struct packer *k, size_t tag, uint64_t number, siz
     k->p += 1 + bytes;
 }
 
+/* Writes the open copy, if any, as one or more elements. */
 static inline void packer_close(struct packer *k)
 {
     const size_t far = k->distance > UINT16_MAX;
@@ -42,7 +48,8 @@ static inline void packer_close(struct packer *k)
     k->copy_at = k->at;
 }
 
-/* Opens a copy of the text from `from` on. It grows as k->at does. */
+/* Opens a copy whose source starts at uncompressed offset `from`. The caller extends the copy by
+ * increasing k->at. */
 static inline void packer_copy(struct packer *k, size_t from)
 {
     ASSERT_SLOW(from < k->at);
@@ -52,7 +59,7 @@ static inline void packer_copy(struct packer *k, size_t from)
     k->distance = k->at - from;
 }
 
-/* Where the n bytes of a literal are to be written. n is not 0. */
+/* Starts a literal of n > 0 bytes and returns the address where the caller must write them. */
 static inline char *packer_literal(struct packer *k, size_t n)
 {
     ASSERT_SLOW(n > 0);

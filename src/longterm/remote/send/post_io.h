@@ -1,7 +1,9 @@
-/* One request to a far end, repeated until it is taken or refused for good: 5xx, no answer, and 429 if the configuration says so,
- * are tried again after a pause that doubles, or after what Retry-After says.
+/* Sends one remote write request, and retries it until the endpoint accepts or permanently rejects
+ * it. Transport errors, 5xx responses and, if configured, 429 responses are retried with
+ * exponential backoff or after the delay in Retry-After.
  *
- * Thread: the sender's. Upstream: storage/remote/client.go, queue_manager.go (sendWriteRequestWithBackoff). */
+ * All functions must be called on the sender thread. The corresponding upstream code is
+ * storage/remote/client.go and sendWriteRequestWithBackoff in queue_manager.go. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_POST_IO_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_POST_IO_H
 
@@ -12,60 +14,81 @@
 #include "longterm/remote/send/auth_io.h"
 
 enum post_end {
-    POST_TAKEN,
-    POST_REFUSED,
-    POST_UNSUPPORTED, /* the far end does not know this version: 415, or an answer as if nothing had been sent */
-    POST_EMPTY, /* nothing of it is left to be sent */
+    POST_ACCEPTED,
+    POST_REJECTED,
+    /* The endpoint does not support version 2.0: it returned 415, or 2xx without the headers that
+     * count written samples. */
+    POST_UNSUPPORTED,
+    POST_EMPTY, /* No samples were left to send on a retry. */
 };
 struct post_result {
     enum post_end end;
     int status;
-    bool counted;        /* it said what was written */
-    uint64_t written[3]; /* samples, histograms, exemplars */
-    struct err err;      /* unless it was taken */
+    bool counted;        /* The response reported how much was written. */
+    uint64_t written[3]; /* Samples, histograms and exemplars, in this order. */
+    struct err err;      /* Set if the request was rejected or unsupported. */
 };
 struct post {
-    /* The caller's. */
+    /* The caller sets the fields from here to `arg`. */
     struct loop *loop;
     struct http_client *client;
-    struct str user_agent; /* the client's */
-    struct sign_in *sign_in;
+    struct str user_agent; /* The same value that `client` sends. */
+    struct remote_auth *auth;
     const struct remote_write_config *config;
     struct buf body;
     bool v2;
-    void (*again)(void *arg, const struct err *why,
-                  int64_t pause_ms); /* it failed; before the pause */
-    bool (*renew)(
-        void *arg); /* before a repetition: may write the body anew; false: nothing is left */
-    void (*answered)(void *arg, double seconds); /* after each attempt */
+
+    /* Called after a failed attempt, before the backoff. */
+    void (*on_failure)(void *arg, const struct err *why, int64_t pause_ms);
+
+    /* Called before a retry, and may encode the body again. Returns false if nothing is left to
+     * send. */
+    bool (*before_retry)(void *arg);
+
+    /* Called after every attempt with its duration. */
+    void (*on_attempt)(void *arg, double seconds);
     void (*done)(void *arg, const struct post_result *r);
     void *arg;
 
-    struct arena arena; /* headers */
+    struct arena arena; /* Holds the headers of the current attempt. */
     struct http_call call;
-    struct addr reached;    /* by the client, with the last attempt; no port: not so */
-    struct http_line *line; /* to there; NULL: none */
-    struct buf line_url,
-        line_bytes; /* what that was asked for, if a line would do; the request, and then the answer's body */
+
+    /* The address that the HTTP client reached in the last attempt. The port is 0 if there is none.
+     */
+    struct addr reached;
+    struct keepalive_client *keepalive; /* The keep-alive connection to that address, or NULL. */
+
+    /* The URL that is eligible for the keep-alive connection, and a buffer that holds first the
+     * request and then the response body. */
+    struct buf keepalive_url, keepalive_buf;
     struct loop_timer timer;
-    struct sign_in_wait wait;
+    struct remote_auth_waiter wait;
     struct stopwatch watch;
     unsigned attempt;
     int64_t pause_ms;
-    bool under_way;
-    bool connected; /* the last attempt was answered */
-    bool led_away;  /* the client's last answer came by a redirect */
-    bool failing;   /* the last attempt failed and another one follows */
-    bool waiting;   /* for sign_in */
+    bool in_flight;
+    bool connected;  /* The last attempt got a response. */
+    bool redirected; /* The last response through the HTTP client involved a redirect. */
+    bool failing;    /* The last attempt failed, and a retry follows. */
+    bool waiting;    /* The request is waiting for credentials. */
 };
-void post_init(struct post *p);  /* p zeroed; once */
-void post_start(struct post *p); /* done is never called from within */
-/* Before the old one is freed. */
-void post_sign_in(struct post *p, struct sign_in *s);
-void post_cancel(struct post *p); /* done is not called; fine if nothing is under way */
+
+/* Initializes the private fields, which must be zero. Call it once. */
+void post_init(struct post *p);
+
+/* Starts sending p->body. No request may be in flight. `done` is never called before this function
+ * returns. */
+void post_start(struct post *p);
+
+/* Replaces the authentication state. Call it before the previous state is freed. */
+void post_set_auth(struct post *p, struct remote_auth *s);
+
+/* Cancels the request in flight, if any, without calling `done`. */
+void post_cancel(struct post *p);
 void post_deinit(struct post *p);
 
-/* What Retry-After asks for in ms: seconds or a date; 0: nothing sensible. */
+/* Converts a Retry-After value, in seconds or as an HTTP date, to a delay in milliseconds. Returns
+ * 0 if it is invalid or not in the future. */
 int64_t post_retry_after(struct str value, wall_ms now);
 
 #endif

@@ -1,11 +1,16 @@
-/* How far a far end has come, in a file: what was taken, for each shard, and what was on its way when the process ended. A new
- * process goes on there, and sends first what is in doubt, as the same request: a far end that has it already sees the newest
- * samples of each series once more, which is no fault.
+/* The progress file of a remote write endpoint. For each shard it records the WAL position up to
+ * which samples are acknowledged, and the end of the request in flight.
  *
- *     header     32 bytes   "tocsinRW", version, shards, 12 bytes 0, CRC-32C of these
- *     a shard    56 bytes   done, doubt: segment, index, offset; newest time sent; CRC-32C; 0          little endian
+ * After a restart, sending resumes there, and the request that was in flight is repeated with the
+ * same samples. An endpoint that has already stored it sees the newest samples of each series
+ * again, which is not an error.
  *
- * One write a change, not synced: it survives the death of the process. Thread: the sender's. */
+ * All integers are little-endian. A position consists of segment, index and offset.
+ *   header   32 bytes   "tocsinRW", version, shard count, 12 zero bytes, CRC-32C of these
+ *   shard    56 bytes   acknowledged position, in-flight end, newest timestamp, CRC-32C, zeros
+ *
+ * Each update is one write without fsync, so it survives a crash of the process but not necessarily
+ * of the machine. All functions must be called on the sender thread. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_PROGRESS_INT_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_PROGRESS_INT_H
 
@@ -15,26 +20,36 @@
 #define PROGRESS_SHARDS_MAX 10000
 
 struct shard_progress {
-    struct item_place done, doubt; /* doubt: behind what was on its way; as done: nothing was */
-    int64_t newest_t;              /* of what was taken; INT64_MIN: nothing was */
+    /* The first unacknowledged item, and the position after the request in flight. They are equal
+     * if no request is in flight. */
+    struct item_position done, in_flight_end;
+    int64_t newest_t; /* The newest timestamp sent, in milliseconds, or INT64_MIN. */
 };
 struct progress {
-    size_t shards; /* 0: nothing is known */
+    size_t shards; /* 0 if no progress is known. */
     struct shard_progress *v;
 };
 void progress_deinit(struct progress *p);
 
 struct progress_file {
     struct fs *fs;
-    struct str path; /* owned */
+    struct str path; /* Owned by this struct. */
     struct fs_file *file;
 };
-void progress_read(struct fs *fs, struct str path, struct progress *p); /* a damaged file as none */
+
+/* Reads a progress file into *p, which the caller releases with progress_deinit(). A missing file
+ * gives 0 shards. So does a corrupt or unreadable one, with a warning in the log. */
+void progress_read(struct fs *fs, struct str path, struct progress *p);
+
+/* Initializes f with a copy of path. The file is not touched before progress_save(). */
 void progress_open(struct progress_file *f, struct fs *fs, struct str path);
 void progress_close(struct progress_file *f);
-/* The whole, when the number of shards changes. */
+
+/* Replaces the whole file. This is required whenever the number of shards changes. */
 MUST_CHECK bool progress_save(struct progress_file *f, const struct progress *p, struct err *err);
-MUST_CHECK bool progress_note(struct progress_file *f, size_t shard, const struct shard_progress *s,
-                              struct err *err);
+
+/* Overwrites the entry of one shard. Does nothing if the last progress_save() failed. */
+MUST_CHECK bool progress_update(struct progress_file *f, size_t shard,
+                                const struct shard_progress *s, struct err *err);
 
 #endif

@@ -1,12 +1,19 @@
-/* One entry of remote_write.
+/* The queue manager reads the WAL for one remote_write entry and distributes the items to shards,
+ * which send them. All functions must be called on the sender thread.
  *
- * FE1  Samples of a series are always on the same shard, and a shard has one request under way: so they arrive in order.
- * FE2  The number of shards changes only when nothing is on its way, and reading is past what an earlier process had sent.
- * FE3  A shard's place is that of its oldest item that was not taken yet; without one it is where reading goes on.
- * FE4  A request is sent by the configuration of its shard, which takes a new one between two attempts.
- * FE5  Shards wait for each other at the horizon: a far end refuses what is an hour older than the newest that it has.
+ * Invariants:
+ * - FE1: A series always maps to the same shard, and a shard has at most one request in flight. The
+ *   samples of a series therefore arrive in order.
+ * - FE2: The number of shards changes only when all shards are idle and reading has passed
+ *   everything that an earlier process sent.
+ * - FE3: The progress of a shard is the position of its oldest unacknowledged item, or the read
+ *   position if it has none.
+ * - FE4: A request uses the configuration that its shard references. A shard adopts a new
+ *   configuration only between attempts.
+ * - FE5: Shards wait for each other at a timestamp called the horizon, because an endpoint rejects
+ *   samples that are an hour older than its newest one.
  *
- * Bounds: queue_config.capacity items a shard, and the request that is under way. */
+ * Each shard buffers about queue_config.capacity items in addition to the request in flight. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_QUEUE_MANAGER_INT_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_QUEUE_MANAGER_INT_H
 
@@ -24,60 +31,71 @@ struct remote_sender {
     struct family_table families;
     mono_ms families_at;
     struct sender_stats stats;
-    struct far_end **far;
-    size_t far_count;
-    bool applied; /* a configuration was: files of entries are this process's own */
+    struct queue_manager **queues;
+    size_t queues_count;
+
+    /* A configuration has been applied, so the progress files were written by this process. */
+    bool applied;
     struct moving_rate in;
-    struct loop_timer look, gather;
+    struct loop_timer tick, gather;
     struct loop_call wake;
-    /* Of the committing threads. */
+
+    /* The remaining fields are shared with the threads that commit samples. */
     atomic_bool woken, active;
-    _Atomic uint64_t came; /* items since the last look */
+    _Atomic uint64_t committed_items; /* Items committed since the last rate update. */
     _Atomic int64_t newest_t;
 };
-/* What targets say is asked for again if it is old. */
+
+/* Fetches metadata from the scrape targets again if the table is at least age_ms old. */
 void sender_refresh_families(struct remote_sender *s, int64_t age_ms);
 
 struct shard {
-    struct far_end *to;
+    struct queue_manager *manager;
     size_t number;
     struct out_batch *first, *last, *sending;
-    size_t batches;                /* first .. last */
-    struct message_result message; /* of what is being sent */
+    size_t batches;                /* The length of the queue from `first` to `last`. */
+    struct message_result message; /* Describes the request in flight. */
     struct post post;
-    void *owner; /* of post.config */
+    void *owner; /* A reference that keeps post.config alive. */
     struct stopwatch watch;
-    struct item_place resume, doubt; /* what an earlier process had sent, and what it was sending */
+
+    /* The progress saved by an earlier process: the acknowledged position, and the end of its
+     * request in flight. */
+    struct item_position resume, in_flight_end;
     int64_t newest_t;
 };
 
-struct far_end {
+struct queue_manager {
     struct remote_sender *sender;
     const struct remote_write_config *config;
     void *owner;
-    struct str name, url; /* in metrics and logs; owned */
-    struct str hash;      /* of the configuration; owned */
-    struct sign_in *sign_in;
+    struct str name, url; /* Owned copies for metrics and log messages. The URL is redacted. */
+    struct str hash;      /* The hash of the configuration, also owned. */
+    struct remote_auth *auth;
     bool v2;
     struct series_table series;
     struct progress_file file;
-    struct far_stats stats;
+    struct queue_stats stats;
     uint64_t pending[OUT_KINDS];
     int64_t highest_t, highest_sent_t;
 
-    /* reading */
+    /* State for reading the WAL. */
     struct tail *tail;
     struct tail_batch record;
     bool has_record, blocked, resuming;
-    size_t item;             /* next of the record */
-    struct tail_place place; /* behind the last record */
-    int64_t horizon;         /* a later sample is read when all before it were taken (FE5) */
+    size_t item;                   /* The index of the next item in `record`. */
+    struct tail_position position; /* The position after the last record read. */
+
+    /* A later sample is read only after all earlier items have been sent (FE5). */
+    int64_t horizon;
     bool at_horizon;
     struct loop_timer more;
 
-    /* sending */
+    /* State for sending. */
     struct shard **shards;
-    size_t shards_count, shards_next; /* shards_next: as soon as nothing is on its way */
+
+    /* shards_next takes effect as soon as all shards are idle. */
+    size_t shards_count, shards_next;
     struct out_batch *spare;
     uint32_t batches_opened;
     struct loop_timer deadline;
@@ -85,60 +103,97 @@ struct far_end {
     struct moving_rate dropped, sent, busy;
     mono_ms sent_at, no_resharding_until, warned_at;
 
-    /* metadata of version 1.0 */
+    /* State for the metadata requests of version 1.0. */
     struct post metadata;
     void *metadata_owner;
     size_t metadata_cursor, metadata_count;
     struct loop_timer metadata_timer;
 };
 
-/* It goes on from `before`; without shards there, from the end of the log. `path` is that of its file. The caller has checked the
- * configuration. */
-struct far_end *far_end_new(struct remote_sender *s, const struct remote_write_config *c,
-                            struct labels external, void *owner, struct str name, struct str hash,
-                            struct str path, struct progress *before);
-/* The same configuration in new memory: secrets may differ. */
-void far_end_configure(struct far_end *f, const struct remote_write_config *c,
-                       struct labels external, void *owner);
-void far_end_free(struct far_end *f);
-void far_end_pump(struct far_end *f); /* there may be something to read */
-void far_end_look(struct far_end *f); /* every SHARDING_LOOK_MS */
-void far_end_flush(struct far_end *f);
-bool far_end_is_through(const struct far_end *f);
-struct str far_end_shown_url(struct str url); /* without its password; the caller's */
+/* Creates a queue manager for a configuration that the caller has checked, and retains `owner`. It
+ * resumes from `before`, or starts at the end of the WAL if `before` has no shards. `path` names
+ * its progress file. name, hash and path are copied. */
+struct queue_manager *queue_manager_new(struct remote_sender *s,
+                                        const struct remote_write_config *c, struct labels external,
+                                        void *owner, struct str name, struct str hash,
+                                        struct str path, struct progress *before);
+
+/* Switches to a reloaded copy of the same configuration, in which only secrets may differ. */
+void queue_manager_configure(struct queue_manager *f, const struct remote_write_config *c,
+                             struct labels external, void *owner);
+void queue_manager_free(struct queue_manager *f);
+
+/* Reads new WAL records and sends the batches that are due. */
+void queue_manager_pump(struct queue_manager *f);
+
+/* Updates the rates, decides on resharding and saves progress. Call it every SHARDING_LOOK_MS. */
+void queue_manager_tick(struct queue_manager *f);
+
+/* Sends batches from now on without waiting for them to fill. */
+void queue_manager_flush(struct queue_manager *f);
+
+/* Returns whether everything has been sent, except for items held up by failing requests or an
+ * unreadable WAL. */
+bool queue_manager_is_drained(const struct queue_manager *f);
+
+/* Returns url with its password hidden. The caller frees the result. */
+struct str queue_manager_redact_url(struct str url);
 
 /* ---- shard_io.c ---- */
 
-void shards_make(struct far_end *f, size_t n,
-                 const struct progress *before); /* before: what the file said; may be NULL */
-void shards_free(struct far_end *f);
-bool shards_idle(const struct far_end *f); /* nothing waits, nothing is on its way */
-/* Sends what is due, arms the timer for what will be, and shows how much waits. */
-void shards_go(struct far_end *f);
-void shards_configure(struct far_end *f); /* after far_end_configure() */
-static inline struct shard *shard_of(const struct far_end *f, const struct out_series *s)
+/* Replaces the shards, which must be idle, with n new ones. `before` is their saved progress, or
+ * NULL. */
+void shards_make(struct queue_manager *f, size_t n, const struct progress *before);
+void shards_free(struct queue_manager *f);
+
+/* Returns whether no batch is queued or in flight. */
+bool shards_idle(const struct queue_manager *f);
+
+/* Sends the batches that are due, arms the timer for the next deadline and updates the gauges. */
+void shards_send_due(struct queue_manager *f);
+
+/* Passes the new authentication state to the shards after a reload. */
+void shards_configure(struct queue_manager *f);
+
+/* Returns the shard of a series. The common case of one shard avoids the division. */
+static inline struct shard *shard_of(const struct queue_manager *f, const struct out_series *s)
 {
-    return f->shards[f->shards_count > 1 ? s->hash % f->shards_count
-                                         : 0]; /* spares most far ends the division */
+    return f->shards[f->shards_count > 1 ? s->hash % f->shards_count : 0];
 }
-struct out_batch *shard_waiting_with(
-    const struct far_end *f,
-    const struct out_series *s); /* its newest sample; NULL: that has left */
-void shards_hold(const struct far_end *f, uint32_t segment); /* out_batch_hold() */
-/* The batch that the item at `place` goes to; NULL: the shard is full. */
-struct out_batch *shard_room(struct shard *s, struct item_place place);
-struct item_place far_end_place(const struct far_end *f); /* where reading goes on */
+
+/* Returns the queued batch that has the newest sample of s, or NULL if that batch has left the
+ * queue. */
+struct out_batch *shard_queued_batch_of(const struct queue_manager *f, const struct out_series *s);
+
+/* Calls out_batch_hold() for all batches that are queued or in flight. */
+void shards_hold(const struct queue_manager *f, uint32_t segment);
+
+/* Returns the batch for the item at the given position, and opens one if necessary. Returns NULL if
+ * the shard is full. */
+struct out_batch *shard_batch_for(struct shard *s, struct item_position place);
+
+/* Returns the position of the next item to be read. */
+struct item_position queue_manager_position(const struct queue_manager *f);
 struct shard_progress shard_progress_of(const struct shard *s);
-struct progress far_end_progress(const struct far_end *f); /* the caller's */
-void far_end_save(struct far_end *f);                      /* the whole file */
-/* The post goes by the configuration that is in force from now on; *owner holds a reference of it. */
-void far_end_adopt(const struct far_end *f, struct post *p, void **owner);
-void far_end_note(const struct far_end *f); /* all places, into the file that is there */
+
+/* Returns the progress of all shards. The caller releases it with progress_deinit(). */
+struct progress queue_manager_progress(const struct queue_manager *f);
+
+/* Rewrites the progress file. A failure is logged. */
+void queue_manager_save(struct queue_manager *f);
+
+/* Switches p to the current configuration. *owner holds the reference that keeps it alive. */
+void queue_manager_adopt_config(const struct queue_manager *f, struct post *p, void **owner);
+
+/* Updates the entries of all shards in the existing progress file. */
+void queue_manager_update_progress(const struct queue_manager *f);
 
 /* ---- metadata_io.c ---- */
 
-void metadata_start(struct far_end *f);
-void metadata_configure(struct far_end *f);
-void metadata_stop(struct far_end *f);
+/* These start the periodic metadata requests, update their authentication after a reload, and stop
+ * them. */
+void metadata_start(struct queue_manager *f);
+void metadata_configure(struct queue_manager *f);
+void metadata_stop(struct queue_manager *f);
 
 #endif

@@ -1,6 +1,12 @@
-/* SE1  A reference that relabeling dropped stands in the table as its segment and a low bit: it costs a slot and no memory.
- * SE2  A series is freed only when no item names it; one that the log dropped meanwhile goes with a later cut.
- * SE3  A series whose reference is given to another one stays on a page that no log has, until it is collected. */
+/* The table from WAL series references to the series that are sent.
+ *
+ * Invariants:
+ * - SE1: A series dropped by relabeling is stored as its segment number with the low bit set. It
+ *   needs a slot but no allocation.
+ * - SE2: A series is freed only when no item refers to it. If the WAL drops it earlier, a later
+ *   truncation removes it.
+ * - SE3: If a reference is reassigned, the previous series moves to a page beyond the range of WAL
+ *   references until it is collected. */
 #include "longterm/remote/send/series_int.h"
 
 #include "base/mem.h"
@@ -14,8 +20,8 @@ void out_label_write(struct buf *b, struct str name, struct str value)
     labels_write_pb(b, 1, (struct labels){ &(struct label){ name, value }, 1 });
 }
 
-/* One text with its tag off the front. */
-static struct str take_text(struct str *rest)
+/* Removes one length-delimited field with a one-byte tag from *rest and returns its contents. */
+static struct str read_field(struct str *rest)
 {
     struct str text;
     *rest = str_from(*rest, 1);
@@ -26,9 +32,9 @@ static struct str take_text(struct str *rest)
 
 void out_label_split(struct str label, struct str *name, struct str *value)
 {
-    struct str inner = take_text(&label);
-    *name = take_text(&inner);
-    *value = take_text(&inner);
+    struct str inner = read_field(&label);
+    *name = read_field(&inner);
+    *value = read_field(&inner);
     ASSERT(label.n == 0 && inner.n == 0);
 }
 
@@ -68,32 +74,35 @@ struct series_metadata out_metadata_of(const struct symtab *texts, sym metadata)
 
 /* ---- one series ---- */
 
-/* NULL: relabeling drops it. */
+/* Applies external labels and relabeling. Returns NULL if the series is dropped. */
 static struct out_series *out_series_new(struct series_table *t, struct labels ls)
 {
-    struct labels told;
+    struct labels relabeled;
     struct buf label = { 0 };
+
     arena_reset(&t->scratch);
     if (!relabel_apply(t->rules, t->rules_count, labels_with_external(&t->scratch, ls, t->external),
-                       &t->scratch, &told) ||
-        told.n == 0 || told.n > UINT16_MAX)
+                       &t->scratch, &relabeled) ||
+        relabeled.n == 0 || relabeled.n > UINT16_MAX)
         return NULL;
-    struct out_series *s = mem_alloc(sizeof *s + told.n * sizeof *s->labels);
+
+    struct out_series *s = mem_alloc(sizeof *s + relabeled.n * sizeof *s->labels);
     s->hash = labels_fingerprint(ls);
-    s->labels_count = (uint16_t)told.n;
-    for (size_t i = 0; i < told.n; i++) {
+    s->labels_count = (uint16_t)relabeled.n;
+    for (size_t i = 0; i < relabeled.n; i++) {
         buf_reset(&label);
-        out_label_write(&label, told.v[i].name, told.v[i].value);
+        out_label_write(&label, relabeled.v[i].name, relabeled.v[i].value);
         s->labels[i] = symtab_intern(t->texts, buf_view(&label));
         s->labels_bytes += u32_from_size(label.n);
     }
+
     buf_deinit(&label);
     return s;
 }
 
 static void out_series_free(struct symtab *texts, struct out_series *s)
 {
-    ASSERT(!s->is_late); /* the table would know its address */
+    ASSERT(!s->is_late); /* The map of deferred exemplars would keep a dangling address. */
     for (size_t i = 0; i < s->labels_count; i++)
         symtab_release(texts, s->labels[i]);
     symtab_release(texts, s->metadata);
@@ -118,14 +127,14 @@ void series_table_init(struct series_table *t, struct symtab *texts)
     arena_init(&t->scratch, ARENA_NO_LIMIT);
 }
 
-bool series_table_turn_to(struct series_table *t, uint64_t page_key)
+bool series_table_select_page(struct series_table *t, uint64_t page_key)
 {
     t->page = map64_get(&t->pages, page_key);
     t->page_key = t->page ? page_key : UINT64_MAX;
     return t->page != NULL;
 }
 
-static void **make_place(struct series_table *t, uint64_t page_key, size_t i)
+static void **get_slot(struct series_table *t, uint64_t page_key, size_t i)
 {
     struct series_page *page = map64_get(&t->pages, page_key);
     if (!page) {
@@ -135,26 +144,28 @@ static void **make_place(struct series_table *t, uint64_t page_key, size_t i)
     return &page->v[i];
 }
 
-void series_table_put(struct series_table *t, const struct tail_series *told, uint32_t segment)
+void series_table_put(struct series_table *t, const struct tail_series *record, uint32_t segment)
 {
-    void **place = make_place(t, told->ref / SERIES_PAGE, told->ref % SERIES_PAGE);
-    struct out_series *s = is_mark(*place) ? NULL : *place;
-    if (s && s->hash == labels_fingerprint(told->labels)) {
+    void **slot = get_slot(t, record->ref / SERIES_PAGE, record->ref % SERIES_PAGE);
+    struct out_series *s = is_mark(*slot) ? NULL : *slot;
+    if (s && s->hash == labels_fingerprint(record->labels)) {
         s->segment = segment;
         return;
     }
+
     if (s) { /* SE3 */
-        void **aside = make_place(t, UINT64_MAX / SERIES_PAGE + 1 + t->displaced / SERIES_PAGE,
-                                  t->displaced % SERIES_PAGE);
-        ASSERT(!*aside);
-        *aside = s;
+        void **spare_slot = get_slot(t, UINT64_MAX / SERIES_PAGE + 1 + t->displaced / SERIES_PAGE,
+                                     t->displaced % SERIES_PAGE);
+        ASSERT(!*spare_slot);
+        *spare_slot = s;
         t->displaced++;
     }
-    s = out_series_new(t, told->labels);
+
+    s = out_series_new(t, record->labels);
     ASSERT(!is_mark(s)); /* SE1 */
     if (s)
         s->segment = segment;
-    *place = s ? s : drop_mark(segment);
+    *slot = s ? s : drop_mark(segment);
 }
 
 void series_table_set_late(struct series_table *t, struct out_series *s, struct buf *encoded)
@@ -181,13 +192,13 @@ void series_table_describe(struct series_table *t, const struct tail_metadata *m
     struct out_series *s = series_table_get(t, m->ref, &dropped);
     if (!s)
         return;
-    const sym news = out_metadata_intern(t->texts, &m->m);
+    const sym interned = out_metadata_intern(t->texts, &m->m);
     symtab_release(t->texts, s->metadata);
-    s->metadata = news;
-    s->looked_up = OUT_TOLD;
+    s->metadata = interned;
+    s->looked_up = OUT_METADATA_FROM_WAL;
 }
 
-/* Returns how many stay. */
+/* Frees the old series of a page and returns the number of slots still in use. */
 static size_t collect_page(struct series_table *t, struct series_page *page, uint64_t before)
 {
     size_t kept = 0;
@@ -211,9 +222,11 @@ void series_table_collect(struct series_table *t, uint64_t before)
     uint64_t *empty = mem_alloc_array(t->pages.count, sizeof *empty);
     size_t n = 0;
     struct series_page *page;
+
     for (size_t i = 0; (page = map64_next(&t->pages, &i)) != NULL;)
         if (collect_page(t, page, before) == 0)
             empty[n++] = map64_key_at(&t->pages, i);
+
     while (n > 0)
         mem_free(map64_remove(&t->pages, empty[--n]));
     mem_free(empty);

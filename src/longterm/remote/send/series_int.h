@@ -1,8 +1,10 @@
-/* The series of the log as one far end is told them: with the external labels, relabelled. Each label is kept once for all series
- * that have it, in the bytes that messages of version 1.0 hold; those of 2.0 are made of the same bytes.
+/* The series of the WAL as they are sent to one endpoint: with external labels added and write
+ * relabeling applied. Each label is interned once for all series, encoded as in remote write 1.0.
+ * Messages of version 2.0 are built from the same bytes.
  *
- * Bounds: what the store's own index has. Series that the log has dropped go when it is cut, or later, when nothing that waits
- * names them. Thread: the sender's. */
+ * The table is about as large as the index of the head. A series that the WAL has dropped is
+ * removed at a truncation, provided that no batch refers to it. All functions must be called on the
+ * sender thread. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_SERIES_INT_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_SERIES_INT_H
 
@@ -12,77 +14,104 @@
 #include "model/storage/tail.h"
 
 struct out_series {
-    uint64_t hash; /* of the log's labels, stable over restarts: chooses the shard */
-    sym metadata; /* out_metadata_intern(), with a reference: told by the log, or looked up by name under `looked_up` */
-    uint32_t segment; /* where the log told it last */
-    uint32_t batch;   /* number of the one that has its newest sample */
-    uint32_t item;    /* of the message that is being written */
+    /* The hash of the labels in the WAL. It selects the shard and is stable across restarts. */
+    uint64_t hash;
+
+    /* A reference from out_metadata_intern(). It comes from the WAL or from the family table; see
+     * `looked_up`. */
+    sym metadata;
+    uint32_t segment; /* The last WAL segment with a record of this series. */
+    uint32_t batch;   /* The number of the batch with its newest sample. */
+    uint32_t item;    /* Scratch space for the message encoder. */
     uint32_t labels_bytes;
     uint16_t labels_count;
-    uint16_t looked_up : 14; /* generation of the families; 0: never; OUT_TOLD: the log told it */
+
+    /* The generation of the family table at the last lookup, 0 if there was none, or OUT_TOLD if
+     * the WAL provided the metadata. */
+    uint16_t looked_up : 14;
     bool item_is_float : 1;
-    bool is_late : 1; /* the table has an exemplar of it */
-    sym labels[];     /* sorted by name; each a Label of a TimeSeries with its tag */
+    bool is_late : 1; /* The table holds a deferred exemplar of this series. */
+
+    /* Sorted by name. Each is an encoded Label field of a TimeSeries, including its tag. */
+    sym labels[];
 };
 _Static_assert(sizeof(struct out_series) == 32, "a million of them");
-#define OUT_TOLD 0x3fff
+#define OUT_METADATA_FROM_WAL 0x3fff
 
-/* The log numbers its series one after the other, and scrapes repeat that order. */
+/* Series are stored in pages, because the WAL numbers them consecutively and scrapes repeat that
+ * order. */
 #define SERIES_PAGE 32
 struct series_page {
-    void *v
-        [SERIES_PAGE]; /* struct out_series, or with the low bit a mark that relabeling dropped it; NULL: nothing */
+    /* Each slot is NULL, a struct out_series, or a value with the low bit set, which marks a series
+     * dropped by relabeling. */
+    void *v[SERIES_PAGE];
 };
 
 struct series_table {
-    struct symtab *texts; /* shared by the far ends */
+    struct symtab *texts; /* Shared by all queue managers. */
     struct labels external;
     const struct relabel_rule *rules;
     size_t rules_count;
-    struct map64 pages;       /* by reference / SERIES_PAGE */
-    struct series_page *page; /* the last one that was asked for, */
-    uint64_t page_key;        /* and its key; UINT64_MAX: none */
-    uint64_t displaced;       /* series so far that lost their reference to another */
-    struct map64
-        late; /* struct buf by the series' address: an exemplar whose sample had left, and that goes with the next */
+    struct map64 pages;       /* Keyed by reference / SERIES_PAGE. */
+    struct series_page *page; /* The most recently used page. */
+    uint64_t page_key;        /* The key of that page, or UINT64_MAX. */
+
+    /* The number of series whose reference was reassigned to another series. */
+    uint64_t displaced;
+
+    /* Maps the address of a series to a struct buf with a deferred exemplar. Its sample has already
+     * been sent, so it goes with the next one. */
+    struct map64 late;
     struct arena scratch;
 };
 void series_table_init(struct series_table *t, struct symtab *texts);
 void series_table_deinit(struct series_table *t);
 
-/* A series as it is told, which may be known already. */
+/* Adds a series from the WAL, or records that a known series was seen in this segment. */
 void series_table_put(struct series_table *t, const struct tail_series *s, uint32_t segment);
-bool series_table_turn_to(struct series_table *t,
-                          uint64_t page_key); /* false: there is no such page */
-/* *dropped: relabeling dropped it. NULL otherwise: the log never told it. */
+
+/* Makes a page the most recently used one. Returns false if it does not exist. */
+bool series_table_select_page(struct series_table *t, uint64_t page_key);
+
+/* Returns the series for ref, or NULL. *dropped distinguishes a series dropped by relabeling from
+ * an unknown one. */
 static inline struct out_series *series_table_get(struct series_table *t, uint64_t ref,
                                                   bool *dropped)
 {
     void *value =
-        LIKELY(ref / SERIES_PAGE == t->page_key) || series_table_turn_to(t, ref / SERIES_PAGE)
+        LIKELY(ref / SERIES_PAGE == t->page_key) || series_table_select_page(t, ref / SERIES_PAGE)
             ? t->page->v[ref % SERIES_PAGE]
             : NULL;
     *dropped = (uintptr_t)value & 1;
     return *dropped ? NULL : value;
 }
-/* The late exemplar of a series; the table takes `encoded` over. NULL: it has none any more. */
+
+/* Replaces the deferred exemplar of s. The table takes ownership of the contents of `encoded`. NULL
+ * removes the exemplar. */
 void series_table_set_late(struct series_table *t, struct out_series *s, struct buf *encoded);
-struct str series_table_late(const struct series_table *t,
-                             const struct out_series *s); /* of one that is_late */
+
+/* Returns the deferred exemplar of s, which must have one. */
+struct str series_table_late(const struct series_table *t, const struct out_series *s);
+
+/* Sets the metadata of a series from a WAL record. Unknown series are ignored. */
 void series_table_describe(struct series_table *t, const struct tail_metadata *m);
-/* The log was cut: what was not told again since segment `before` goes. See out_batch_hold(). */
+
+/* Removes the series that were last seen before segment `before`. Call it after a WAL truncation,
+ * and call out_batch_hold() for all batches first. */
 void series_table_collect(struct series_table *t, uint64_t before);
 
-/* The name of its metric; empty: it has none. */
+/* Returns the metric name, or an empty string if the series has none. */
 struct str out_series_name(const struct symtab *texts, const struct out_series *s);
 
-/* Type, help and unit as one text, with a reference; 0 stands for none of them. */
+/* Interns type, help and unit as one symbol and returns a new reference. Returns 0 if all three are
+ * unset. */
 sym out_metadata_intern(struct symtab *texts, const struct series_metadata *m);
 struct series_metadata out_metadata_of(const struct symtab *texts, sym metadata);
 
-/* Name and value of an encoded label. */
+/* Splits an encoded label into name and value, which point into it. */
 void out_label_split(struct str label, struct str *name, struct str *value);
-/* A label as series have it, appended. */
+
+/* Appends a label in the encoding of out_series.labels. */
 void out_label_write(struct buf *b, struct str name, struct str value);
 
 #endif

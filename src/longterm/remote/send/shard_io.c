@@ -1,15 +1,16 @@
-/* Sending: each shard has a line of batches and one request under way. */
+/* The sending side of a queue manager. Each shard has a queue of batches and at most one request in
+ * flight. */
 #include "longterm/remote/send/queue_manager_int.h"
 
 #include "base/log.h"
 #include "base/mem.h"
 #include "io/os/clock_io.h"
 
-#define WARN_AGAIN_MS 60000
+#define WARN_INTERVAL_MS 60000
 
-/* ---- lines ---- */
+/* ---- batch queues ---- */
 
-struct out_batch *shard_waiting_with(const struct far_end *f, const struct out_series *s)
+struct out_batch *shard_queued_batch_of(const struct queue_manager *f, const struct out_series *s)
 {
     struct out_batch *b = shard_of(f, s)->first;
     while (b && b->number != s->batch)
@@ -17,7 +18,7 @@ struct out_batch *shard_waiting_with(const struct far_end *f, const struct out_s
     return b;
 }
 
-void shards_hold(const struct far_end *f, uint32_t segment)
+void shards_hold(const struct queue_manager *f, uint32_t segment)
 {
     for (size_t i = 0; i < f->shards_count; i++) {
         if (f->shards[i]->sending)
@@ -27,84 +28,93 @@ void shards_hold(const struct far_end *f, uint32_t segment)
     }
 }
 
-static size_t most_per_send(const struct far_end *f)
+static size_t max_samples_per_send(const struct queue_manager *f)
 {
     return (size_t)f->config->queue.max_samples_per_send;
 }
 
-/* What was on its way when an earlier process ended is sent again as the same request. */
-static bool is_boundary(const struct shard *s, const struct out_batch *b, struct item_place place)
+/* Returns whether a batch must end here, so that the request that was in flight in an earlier
+ * process is repeated with the same samples. */
+static bool is_boundary(const struct shard *s, const struct out_batch *b,
+                        struct item_position position)
 {
-    return item_place_cmp(b->first, s->doubt) < 0 && item_place_cmp(place, s->doubt) >= 0;
+    return item_position_cmp(b->first, s->in_flight_end) < 0 &&
+           item_position_cmp(position, s->in_flight_end) >= 0;
 }
 
-struct out_batch *shard_room(struct shard *s, struct item_place place)
+struct out_batch *shard_batch_for(struct shard *s, struct item_position position)
 {
-    struct far_end *f = s->to;
+    struct queue_manager *f = s->manager;
     struct out_batch *b = s->last;
-    if (!b || b->samples >= most_per_send(f) || is_boundary(s, b, place)) {
-        size_t lines = (size_t)f->config->queue.capacity / most_per_send(f);
-        if (s->batches > (lines ? lines : 1))
+    if (!b || b->samples >= max_samples_per_send(f) || is_boundary(s, b, position)) {
+        size_t batches_max = (size_t)f->config->queue.capacity / max_samples_per_send(f);
+        if (s->batches > (batches_max ? batches_max : 1))
             return NULL;
+
         b = f->spare ? f->spare : out_batch_new();
         f->spare = b->next;
         ASSERT(b->n == 0);
         b->next = NULL;
         b->number = ++f->batches_opened;
-        b->first = place;
+        b->first = position;
         b->opened = loop_now(f->sender->o.loop);
+
         *(s->last ? &s->last->next : &s->first) = b;
         s->last = b;
         s->batches++;
     }
-    b->end = (struct item_place){ place.record, place.index + 1 };
+
+    b->end = (struct item_position){ position.record, position.index + 1 };
     return b;
 }
 
 static mono_ms due(const struct shard *s)
 {
-    return mono_add(s->first->opened, s->to->config->queue.batch_send_deadline_ms);
+    return mono_add(s->first->opened, s->manager->config->queue.batch_send_deadline_ms);
 }
 
 static bool is_due(const struct shard *s)
 {
-    const struct far_end *f = s->to;
+    const struct queue_manager *f = s->manager;
     const struct out_batch *b = s->first;
-    return b && (b != s->last || b->samples >= most_per_send(f) || f->flushing ||
+    return b && (b != s->last || b->samples >= max_samples_per_send(f) || f->flushing ||
                  f->shards_next != f->shards_count || f->at_horizon ||
                  !mono_before(loop_now(f->sender->o.loop), due(s)));
 }
 
-/* ---- places ---- */
+/* ---- progress ---- */
 
-/* What an earlier process left in doubt stays so until it is answered. */
+/* Items that an earlier process had in flight count as in flight until their request ends. */
 struct shard_progress shard_progress_of(const struct shard *s)
 {
-    struct item_place done = s->sending ? s->sending->first
-                             : s->first ? s->first->first
-                                        : far_end_place(s->to);
-    done = item_place_cmp(done, s->resume) < 0 ? s->resume : done;
-    struct item_place doubt = s->sending ? s->sending->end : done;
-    return (struct shard_progress){ done, item_place_cmp(doubt, s->doubt) < 0 ? s->doubt : doubt,
+    struct item_position on_done = s->sending ? s->sending->first
+                                   : s->first ? s->first->first
+                                              : queue_manager_position(s->manager);
+    on_done = item_position_cmp(on_done, s->resume) < 0 ? s->resume : on_done;
+    struct item_position in_flight_end = s->sending ? s->sending->end : on_done;
+    return (struct shard_progress){ on_done,
+                                    item_position_cmp(in_flight_end, s->in_flight_end) < 0
+                                        ? s->in_flight_end
+                                        : in_flight_end,
                                     s->newest_t };
 }
 
-static void note(const struct shard *s)
+static void update_shard_progress(const struct shard *s)
 {
     struct err err = { 0 };
     const struct shard_progress p = shard_progress_of(s);
-    if (!progress_note(&s->to->file, s->number, &p, &err))
-        log_error("How far remote write has come cannot be kept",
-                  LOG_STR("remote_name", s->to->name), LOG_ERR(&err));
+    if (!progress_update(&s->manager->file, s->number, &p, &err))
+        log_error("Failed to save remote write progress", LOG_STR("remote_name", s->manager->name),
+                  LOG_ERR(&err));
 }
 
-void far_end_note(const struct far_end *f)
+void queue_manager_update_progress(const struct queue_manager *f)
 {
     for (size_t i = 0; i < f->shards_count; i++)
-        note(f->shards[i]);
+        update_shard_progress(f->shards[i]);
 }
 
-struct progress far_end_progress(const struct far_end *f)
+struct progress queue_manager_progress(const struct queue_manager *f)
 {
     struct progress p = { f->shards_count, mem_alloc_array(f->shards_count, sizeof *p.v) };
     for (size_t i = 0; i < f->shards_count; i++)
@@ -112,19 +122,19 @@ struct progress far_end_progress(const struct far_end *f)
     return p;
 }
 
-void far_end_save(struct far_end *f)
+void queue_manager_save(struct queue_manager *f)
 {
     struct err err = { 0 };
-    struct progress p = far_end_progress(f);
+    struct progress p = queue_manager_progress(f);
     if (!progress_save(&f->file, &p, &err))
-        log_error("How far remote write has come cannot be kept", LOG_STR("remote_name", f->name),
+        log_error("Failed to save remote write progress", LOG_STR("remote_name", f->name),
                   LOG_ERR(&err));
     progress_deinit(&p);
 }
 
 /* ---- requests ---- */
 
-void far_end_adopt(const struct far_end *f, struct post *p, void **owner)
+void queue_manager_adopt_config(const struct queue_manager *f, struct post *p, void **owner)
 {
     void *before = *owner;
     if (before == f->owner)
@@ -136,15 +146,17 @@ void far_end_adopt(const struct far_end *f, struct post *p, void **owner)
         f->sender->o.release(before);
 }
 
-/* The message of what is being sent, less what is too old by now. False: nothing is left. */
+/* Encodes the batch in flight, without the samples that are too old by now. Returns false if
+ * nothing is left. */
 static bool write_message(struct shard *s)
 {
-    struct far_end *f = s->to;
+    struct queue_manager *f = s->manager;
     int64_t limit = f->config->queue.sample_age_limit_ms;
     struct out_counts before = s->message.too_old;
     const struct message_request q = { .batch = s->sending,
                                        .families = f->v2 ? &f->sender->families : NULL,
                                        .oldest = limit ? clock_wall_ms() - limit : INT64_MIN };
+
     s->post.v2 = f->v2;
     (f->v2 ? message_write_v2 : message_write_v1)(&f->sender->writer, &q, &s->post.body,
                                                   &s->message);
@@ -155,51 +167,57 @@ static bool write_message(struct shard *s)
 
 static void end_batch(struct shard *s)
 {
-    struct far_end *f = s->to;
+    struct queue_manager *f = s->manager;
     struct out_batch *b = s->sending;
-    ASSERT(!s->post.under_way); /* FE1 */
+    ASSERT(!s->post.in_flight); /* FE1 */
     ASSERT(b->histograms <= b->samples && b->samples <= b->n);
     ASSERT(f->pending[OUT_FLOAT] + f->pending[OUT_HISTOGRAM] >= b->samples);
+
     f->pending[OUT_FLOAT] -= b->samples - b->histograms;
     f->pending[OUT_HISTOGRAM] -= b->histograms;
     f->pending[OUT_EXEMPLAR] -= b->n - b->samples;
+
     out_batch_reset(b);
     b->next = f->spare;
     f->spare = b;
     s->sending = NULL;
 }
 
-static void next(struct shard *s)
+/* Starts a request for the first batch if the shard has none in flight and the batch is due. */
+static void send_next_batch(struct shard *s)
 {
-    struct far_end *f = s->to;
+    struct queue_manager *f = s->manager;
     while (!s->sending && is_due(s)) {
         struct out_batch *b = s->first;
         s->first = b->next;
         s->last = s->first ? s->last : NULL;
         s->batches--;
         ASSERT((s->batches == 0) == !s->first);
-        ASSERT(b->samples > 0); /* only a sample opens one */
+        ASSERT(b->samples > 0); /* Only a sample opens a batch. */
+
         s->sending = b;
         s->message = (struct message_result){ 0 };
-        far_end_adopt(f, &s->post, &s->owner);
+        queue_manager_adopt_config(f, &s->post, &s->owner);
         if (f->v2)
             sender_refresh_families(f->sender, f->sender->families.missed ? 5000 : 60000);
         if (!write_message(s)) {
             end_batch(s);
             continue;
         }
-        note(s);
+
+        update_shard_progress(s);
         s->watch = stopwatch_start();
         post_start(&s->post);
     }
 }
 
-/* A far end that does not know version 2.0 has taken nothing: it gets the same again as 1.0, and all that follows. */
+/* An endpoint that does not support version 2.0 has stored nothing. This batch and all later ones
+ * are sent to it as 1.0. */
 static void fall_back(struct shard *s, const struct post_result *r)
 {
-    struct far_end *f = s->to;
+    struct queue_manager *f = s->manager;
     if (f->v2)
-        log_warn("The far end does not take remote write 2.0: going on with 1.0",
+        log_warn("Remote write endpoint does not support version 2.0, falling back to 1.0",
                  LOG_STR("remote_name", f->name), LOG_STR("url", f->url), LOG_ERR(&r->err));
     f->v2 = false;
     (void)write_message(s);
@@ -210,103 +228,113 @@ static void count_failures(struct shard *s, const struct post_result *r)
 {
     _Static_assert(OUT_FLOAT == 0 && OUT_HISTOGRAM == 1 && OUT_EXEMPLAR == 2,
                    "the order of post_result.written");
-    struct far_end *f = s->to;
+    struct queue_manager *f = s->manager;
     uint64_t failed = 0;
+
     for (size_t i = 0; i < OUT_KINDS; i++) {
-        uint64_t sent = s->message.sent.of[i], taken = r->counted             ? r->written[i]
-                                                       : r->end == POST_TAKEN ? sent
-                                                                              : 0;
-        if (taken < sent) {
-            counter_add(f->stats.counters[FAR_FAILED + i], sent - taken);
-            failed += sent - taken;
+        uint64_t sent = s->message.sent.of[i], accepted = r->counted                ? r->written[i]
+                                                          : r->end == POST_ACCEPTED ? sent
+                                                                                    : 0;
+        if (accepted < sent) {
+            counter_add(f->stats.counters[QUEUE_STAT_FAILED + i], sent - accepted);
+            failed += sent - accepted;
         }
     }
-    if (r->end == POST_REFUSED)
-        log_error("Remote write was refused, and is not repeated", LOG_STR("remote_name", f->name),
-                  LOG_STR("url", f->url), LOG_INT("count", failed), LOG_ERR(&r->err));
+
+    if (r->end == POST_REJECTED)
+        log_error("Remote write endpoint rejected request, not retrying",
+                  LOG_STR("remote_name", f->name), LOG_STR("url", f->url), LOG_INT("count", failed),
+                  LOG_ERR(&r->err));
 }
 
-static void done(void *arg, const struct post_result *r)
+static void on_done(void *arg, const struct post_result *r)
 {
     struct shard *s = arg;
-    struct far_end *f = s->to;
+    struct queue_manager *f = s->manager;
     ASSERT(s->sending); /* FE1 */
     if (r->end == POST_UNSUPPORTED) {
         fall_back(s, r);
         return;
     }
+
     if (r->end != POST_EMPTY)
         count_failures(s, r);
     f->sent.events += (double)out_counts_all(&s->message.sent);
     f->busy.events += stopwatch_seconds(s->watch);
     f->sent_at = loop_now(f->sender->o.loop);
-    counter_add(f->stats.counters[FAR_BYTES], s->post.body.n);
+    counter_add(f->stats.counters[QUEUE_STAT_BYTES], s->post.body.n);
     if (s->message.highest > f->highest_sent_t) {
         f->highest_sent_t = s->message.highest;
-        gauge_set(f->stats.gauges[FAR_HIGHEST_SENT], (double)(f->highest_sent_t / 1000));
+        gauge_set(f->stats.gauges[QUEUE_STAT_HIGHEST_SENT], (double)(f->highest_sent_t / 1000));
     }
     s->newest_t = s->message.highest > s->newest_t ? s->message.highest : s->newest_t;
+
     end_batch(s);
-    next(s);
+    send_next_batch(s);
     if (!s->sending)
-        note(s);
+        update_shard_progress(s);
     if (f->blocked || f->shards_next != f->shards_count)
-        far_end_pump(f);
+        queue_manager_pump(f);
     else
-        shards_go(f);
+        shards_send_due(f);
 }
 
-static void again(void *arg, const struct err *why, int64_t pause_ms)
+/* Counts a retry, postpones resharding and logs a rate-limited warning. */
+static void on_retryable_error(void *arg, const struct err *why, int64_t pause_ms)
 {
     struct shard *s = arg;
-    struct far_end *f = s->to;
+    struct queue_manager *f = s->manager;
     mono_ms now = loop_now(f->sender->o.loop), until = mono_add(now, 2 * pause_ms);
+
     for (size_t i = 0; i < OUT_KINDS; i++)
-        counter_add(f->stats.counters[FAR_RETRIED + i], s->message.sent.of[i]);
+        counter_add(f->stats.counters[QUEUE_STAT_RETRIED + i], s->message.sent.of[i]);
     if (mono_before(f->no_resharding_until, until))
         f->no_resharding_until = until;
-    if (f->warned_at.ms == 0 || !mono_before(now, mono_add(f->warned_at, WARN_AGAIN_MS))) {
+
+    if (f->warned_at.ms == 0 || !mono_before(now, mono_add(f->warned_at, WARN_INTERVAL_MS))) {
         log_warn("Failed to send batch, retrying", LOG_STR("remote_name", f->name),
                  LOG_STR("url", f->url), LOG_ERR(why));
         f->warned_at = now;
     }
 }
 
-static bool renew(void *arg)
+static bool prepare_retry(void *arg)
 {
     struct shard *s = arg;
-    int64_t limit = s->to->config->queue.sample_age_limit_ms;
-    far_end_adopt(s->to, &s->post, &s->owner);
+    int64_t limit = s->manager->config->queue.sample_age_limit_ms;
+    queue_manager_adopt_config(s->manager, &s->post, &s->owner);
     return !limit || s->message.lowest >= clock_wall_ms() - limit || write_message(s);
 }
 
-static void answered(void *arg, double seconds)
+static void on_attempt_done(void *arg, double seconds)
 {
     struct shard *s = arg;
-    struct far_end *f = s->to;
+    struct queue_manager *f = s->manager;
     histogram_observe(f->stats.duration, seconds);
     for (size_t i = 0; i < OUT_KINDS; i++)
-        counter_add(f->stats.counters[FAR_SENT + i], s->message.sent.of[i]);
+        counter_add(f->stats.counters[QUEUE_STAT_SENT + i], s->message.sent.of[i]);
 }
 
-/* ---- all of them ---- */
+/* ---- all shards ---- */
 
 static void deadline(void *arg)
 {
-    shards_go(arg);
+    shards_send_due(arg);
 }
 
-void shards_go(struct far_end *f)
+void shards_send_due(struct queue_manager *f)
 {
     mono_ms first = MONO_NEVER;
     for (size_t i = 0; i < f->shards_count; i++) {
-        next(f->shards[i]);
+        send_next_batch(f->shards[i]);
         if (f->shards[i]->first && !f->shards[i]->sending)
             first = mono_min(first, due(f->shards[i]));
     }
+
     for (size_t i = 0; i < OUT_KINDS; i++)
-        gauge_set(f->stats.gauges[FAR_PENDING + i], (double)f->pending[i]);
-    gauge_set(f->stats.gauges[FAR_HIGHEST], (double)(f->highest_t / 1000));
+        gauge_set(f->stats.gauges[QUEUE_STAT_PENDING + i], (double)f->pending[i]);
+    gauge_set(f->stats.gauges[QUEUE_STAT_HIGHEST], (double)(f->highest_t / 1000));
+
     f->deadline.fire = deadline;
     f->deadline.arg = f;
     if (first.ms == INT64_MAX)
@@ -315,7 +343,7 @@ void shards_go(struct far_end *f)
         loop_timer_at(f->sender->o.loop, &f->deadline, first);
 }
 
-bool shards_idle(const struct far_end *f)
+bool shards_idle(const struct queue_manager *f)
 {
     for (size_t i = 0; i < f->shards_count; i++)
         if (f->shards[i]->sending || f->shards[i]->first)
@@ -323,41 +351,44 @@ bool shards_idle(const struct far_end *f)
     return true;
 }
 
-void shards_make(struct far_end *f, size_t n, const struct progress *before)
+void shards_make(struct queue_manager *f, size_t n, const struct progress *before)
 {
     int64_t newest = INT64_MIN;
     ASSERT(n > 0);
     ASSERT(shards_idle(f));                              /* FE2 */
     ASSERT(before ? before->shards == n : !f->resuming); /* FE2 */
+
     for (size_t i = 0; i < f->shards_count; i++)
         newest = f->shards[i]->newest_t > newest ? f->shards[i]->newest_t : newest;
     shards_free(f);
+
     f->shards = mem_alloc_array(n, sizeof(struct shard *));
     f->shards_count = f->shards_next = n;
     for (size_t i = 0; i < n; i++) {
         struct shard *s = f->shards[i] = MEM_NEW(struct shard);
-        s->to = f;
+        s->manager = f;
         s->number = i;
         s->newest_t = before ? before->v[i].newest_t : newest;
         if (before) {
             s->resume = before->v[i].done;
-            s->doubt = before->v[i].doubt;
+            s->in_flight_end = before->v[i].in_flight_end;
         }
+
         s->post = (struct post){ .loop = f->sender->o.loop,
                                  .client = f->sender->client,
                                  .user_agent = f->sender->o.user_agent,
-                                 .sign_in = f->sign_in,
-                                 .again = again,
-                                 .renew = renew,
-                                 .answered = answered,
-                                 .done = done,
+                                 .auth = f->auth,
+                                 .on_failure = on_retryable_error,
+                                 .before_retry = prepare_retry,
+                                 .on_attempt = on_attempt_done,
+                                 .done = on_done,
                                  .arg = s };
         post_init(&s->post);
     }
-    gauge_set(f->stats.gauges[FAR_SHARDS], (double)n);
+    gauge_set(f->stats.gauges[QUEUE_STAT_SHARDS], (double)n);
 }
 
-static void free_line(struct out_batch **first)
+static void free_batches(struct out_batch **first)
 {
     while (*first) {
         struct out_batch *b = *first;
@@ -366,7 +397,7 @@ static void free_line(struct out_batch **first)
     }
 }
 
-void shards_free(struct far_end *f)
+void shards_free(struct queue_manager *f)
 {
     loop_timer_stop(f->sender->o.loop, &f->deadline);
     for (size_t i = 0; i < f->shards_count; i++) {
@@ -374,19 +405,20 @@ void shards_free(struct far_end *f)
         post_deinit(&s->post);
         if (s->sending)
             out_batch_free(s->sending);
-        free_line(&s->first);
+        free_batches(&s->first);
         if (s->owner)
             f->sender->o.release(s->owner);
         mem_free(s);
     }
-    free_line(&f->spare);
+
+    free_batches(&f->spare);
     mem_free(f->shards);
     f->shards = NULL;
     f->shards_count = 0;
 }
 
-void shards_configure(struct far_end *f)
+void shards_configure(struct queue_manager *f)
 {
     for (size_t i = 0; i < f->shards_count; i++)
-        post_sign_in(&f->shards[i]->post, f->sign_in);
+        post_set_auth(&f->shards[i]->post, f->auth);
 }

@@ -1,18 +1,20 @@
-/* Constants are upstream's. */
+/* Estimates the number of shards. The constants have the same values as in Prometheus. */
 #include "longterm/remote/send/sharding_int.h"
 
 #include "base/compiler.h"
 
 #include <math.h>
 
-#define WEIGHT         0.2
-#define CATCH_UP       0.05 /* of what is behind, a second */
-#define TOLERANCE      0.3
-#define FEWER_BEHIND_S 10 /* who is further behind keeps what he has */
+#define WEIGHT    0.2
+#define CATCH_UP  0.05 /* The fraction of the backlog to send per second. */
+#define TOLERANCE 0.3
 
-void moving_rate_look(struct moving_rate *r)
+/* The shard count is not reduced while the lag exceeds this many seconds. */
+#define FEWER_BEHIND_S 10
+
+void moving_rate_update(struct moving_rate *r)
 {
-    double now = r->events * 1000 / SHARDING_LOOK_MS;
+    double now = r->events * 1000 / SHARDING_INTERVAL_MS;
     if (r->begun)
         r->rate += WEIGHT * (now - r->rate);
     else if (r->events > 0)

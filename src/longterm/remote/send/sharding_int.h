@@ -1,6 +1,8 @@
-/* How many requests at a time a far end needs: upstream's rule (storage/remote/queue_manager.go, calculateDesiredShards).
+/* Chooses the number of shards for a remote write endpoint, with the same results as
+ * calculateDesiredShards in upstream's storage/remote/queue_manager.go.
  *
- * Rates are moving averages over looks that are SHARDING_LOOK_MS apart. Pure. */
+ * Rates are exponential moving averages, updated every SHARDING_LOOK_MS. The functions do no I/O.
+ */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_SHARDING_INT_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_SHARDING_INT_H
 
@@ -8,22 +10,26 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define SHARDING_LOOK_MS 10000
+#define SHARDING_INTERVAL_MS 10000
 
-struct moving_rate {     /* events a second */
-    double rate, events; /* events: since the last look */
+struct moving_rate {
+    double rate, events; /* Events per second, and the events since the last update. */
     bool begun;
 };
-void moving_rate_look(struct moving_rate *r);
+
+/* Folds the events of the last interval into the rate and resets their count. */
+void moving_rate_update(struct moving_rate *r);
 
 struct sharding_view {
     size_t shards, min, max;
-    double in;            /* items a second that come into the store */
-    double dropped, sent; /* items a second */
-    double busy;          /* seconds a second that requests take, all together */
-    double behind_s;      /* newest time in the store less newest time sent */
+    double in;            /* Items per second that enter local storage. */
+    double dropped, sent; /* Items per second. */
+    double busy;          /* The total duration of requests per second, in seconds. */
+    double behind_s;      /* The newest stored timestamp minus the newest sent one, in seconds. */
 };
-/* *wanted is what the calculation gives before limits and tolerance, for the metric; unchanged if there is none. */
+
+/* Returns the number of shards to use. Sets *wanted to the estimate before limits and tolerance are
+ * applied, or leaves it unchanged if the send rate is zero. */
 size_t sharding_choose(const struct sharding_view *v, double *wanted);
 
 #endif

@@ -1,51 +1,66 @@
-/* What is counted of sending, by upstream's names. A far end looks its children up once. */
+/* The metrics of remote write, under upstream's names. Each queue manager looks up its labeled
+ * metrics once and keeps pointers to them. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_STATS_INT_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_STATS_INT_H
 
 #include "base/metric.h"
 #include "longterm/remote/send/batch_int.h"
 
-enum far_counter { /* those in threes are by enum out_kind */
-                   FAR_SENT,
-                   FAR_FAILED = FAR_SENT + OUT_KINDS,
-                   FAR_RETRIED = FAR_FAILED + OUT_KINDS,
-                   FAR_METADATA = FAR_RETRIED + OUT_KINDS,
-                   FAR_METADATA_FAILED,
-                   FAR_METADATA_RETRIED,
-                   FAR_FULL,
-                   FAR_BYTES,
-                   FAR_METADATA_BYTES,
-                   FAR_COUNTERS
+/* The first three counters are each followed by further slots, indexed by enum out_kind. */
+enum queue_counter {
+    QUEUE_STAT_SENT,
+    QUEUE_STAT_FAILED = QUEUE_STAT_SENT + OUT_KINDS,
+    QUEUE_STAT_RETRIED = QUEUE_STAT_FAILED + OUT_KINDS,
+    QUEUE_STAT_METADATA = QUEUE_STAT_RETRIED + OUT_KINDS,
+    QUEUE_STAT_METADATA_FAILED,
+    QUEUE_STAT_METADATA_RETRIED,
+    QUEUE_STAT_ENQUEUE_RETRIES,
+    QUEUE_STAT_BYTES,
+    QUEUE_STAT_METADATA_BYTES,
+    QUEUE_STAT_COUNTERS
 };
-enum far_gauge {
-    FAR_PENDING, /* by enum out_kind */
-    FAR_HIGHEST = FAR_PENDING + OUT_KINDS,
-    FAR_HIGHEST_SENT,
-    FAR_CAPACITY,
-    FAR_SHARDS,
-    FAR_SHARDS_MAX,
-    FAR_SHARDS_MIN,
-    FAR_SHARDS_WANTED,
-    FAR_MOST_PER_SEND,
-    FAR_BEHIND_BYTES,
-    FAR_GAUGES
+enum queue_gauge {
+    QUEUE_STAT_PENDING, /* Three slots, indexed by enum out_kind. */
+    QUEUE_STAT_HIGHEST = QUEUE_STAT_PENDING + OUT_KINDS,
+    QUEUE_STAT_HIGHEST_SENT,
+    QUEUE_STAT_CAPACITY,
+    QUEUE_STAT_SHARDS,
+    QUEUE_STAT_SHARDS_MAX,
+    QUEUE_STAT_SHARDS_MIN,
+    QUEUE_STAT_SHARDS_WANTED,
+    QUEUE_STAT_MOST_PER_SEND,
+    QUEUE_STAT_BEHIND_BYTES,
+    QUEUE_STAT_GAUGES
 };
-enum far_drop { DROP_TOO_OLD, DROP_RELABELLED, DROP_UNKNOWN, DROP_CUSTOM_BUCKETS, FAR_DROPS };
+enum queue_drop_reason {
+    DROP_TOO_OLD,
+    DROP_RELABELLED,
+    DROP_UNKNOWN,
+    DROP_CUSTOM_BUCKETS,
+    QUEUE_STAT_DROPS
+};
 
 struct sender_stats {
-    struct counter in[OUT_KINDS]; /* of the store; any thread */
+    /* Items committed to local storage. Any thread may update these. */
+    struct counter in[OUT_KINDS];
     struct gauge highest;
-    struct metric_vec *counters[FAR_COUNTERS], *gauges[FAR_GAUGES], *dropped[OUT_KINDS], *duration;
+    struct metric_vec *counters[QUEUE_STAT_COUNTERS], *gauges[QUEUE_STAT_GAUGES],
+        *dropped[OUT_KINDS], *duration;
 };
 extern const struct metric_desc sender_metrics[];
 extern const size_t sender_metrics_count;
 
-struct far_stats {
-    struct counter *counters[FAR_COUNTERS], *dropped[OUT_KINDS][FAR_DROPS];
-    struct gauge *gauges[FAR_GAUGES];
+struct queue_stats {
+    struct counter *counters[QUEUE_STAT_COUNTERS], *dropped[OUT_KINDS][QUEUE_STAT_DROPS];
+    struct gauge *gauges[QUEUE_STAT_GAUGES];
     struct histogram *duration;
 };
-void far_stats_find(struct far_stats *f, struct sender_stats *s, struct str name, struct str url);
-void far_stats_remove(struct sender_stats *s, struct str name, struct str url);
+
+/* Creates or finds the metrics of one endpoint and stores pointers to them in f. */
+void queue_stats_find(struct queue_stats *f, struct sender_stats *s, struct str name,
+                      struct str url);
+
+/* Removes the metrics of one endpoint, which invalidates those pointers. */
+void queue_stats_remove(struct sender_stats *s, struct str name, struct str url);
 
 #endif

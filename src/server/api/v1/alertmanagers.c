@@ -1,3 +1,4 @@
+/* The /alertmanagers endpoint lists the active and dropped Alertmanagers of the notifier. */
 #include "server/api/v1/v1_int.h"
 
 static void write_urls(struct json_writer *w, struct str key, const struct str *urls, size_t n)
@@ -13,14 +14,15 @@ static void write_urls(struct json_writer *w, struct str key, const struct str *
 
 void v1_alertmanagers(struct api_call *c)
 {
-    struct forward_places places = { 0 };
+    struct notifier_targets targets = { 0 };
     struct json_writer w;
     if (c->v1->alertmanagers)
-        c->v1->alertmanagers(c->v1->alertmanagers_arg, c->req->arena, &places);
+        c->v1->alertmanagers(c->v1->alertmanagers_arg, c->req->arena, &targets);
+
     v1_begin(c, &w);
     jw_object(&w);
-    write_urls(&w, STR("activeAlertmanagers"), places.urls, places.urls_count);
-    write_urls(&w, STR("droppedAlertmanagers"), places.dropped, places.dropped_count);
+    write_urls(&w, STR("activeAlertmanagers"), targets.urls, targets.urls_count);
+    write_urls(&w, STR("droppedAlertmanagers"), targets.dropped, targets.dropped_count);
     jw_object_end(&w);
     v1_end(c, &w);
 }

@@ -1,4 +1,4 @@
-/* Exemplars of the series that an expression selects. */
+/* The /query_exemplars endpoint returns the exemplars of the series that an expression selects. */
 #include "server/api/time_param.h"
 #include "server/api/v1/v1_int.h"
 
@@ -7,7 +7,8 @@ struct selectors {
     struct matchers *v;
     size_t n, capacity;
 };
-static bool take_selector(void *arg, const struct promql_node *n)
+
+static bool collect_selector(void *arg, const struct promql_node *n)
 {
     struct selectors *s = arg;
     if (n->kind != NODE_SELECTOR)
@@ -35,8 +36,8 @@ static void write_series(struct json_writer *w, const struct exemplar_series *s)
     jw_object_end(w);
 }
 
-static bool answer(struct api_call *c, struct querier *q, const struct selectors *s,
-                   struct err *err)
+static bool respond_exemplars(struct api_call *c, struct querier *q, const struct selectors *s,
+                              struct err *err)
 {
     struct exemplar_series *v;
     struct buf json = { 0 };
@@ -44,13 +45,15 @@ static bool answer(struct api_call *c, struct querier *q, const struct selectors
     size_t n;
     if (!querier_exemplars(q, s->v, s->n, &v, &n, err))
         return false;
+
     json_writer_init(&w, &json);
     jw_array(&w);
     for (size_t i = 0; i < n; i++)
         write_series(&w, &v[i]);
     jw_array_end(&w);
+
     const struct strs warnings = querier_warnings(q);
-    v1_answer(c, buf_view(&json), &(struct str_list){ warnings.v, warnings.n });
+    v1_respond(c, buf_view(&json), &(struct str_list){ warnings.v, warnings.n });
     buf_deinit(&json);
     return true;
 }
@@ -61,15 +64,16 @@ static void work_exemplars(struct api_call *c)
     struct querier *q;
     struct err err = { 0 };
     struct selectors s = { .arena = c->req->arena };
-    promql_walk(promql_root(c->job->expr), take_selector, &s);
-    if (s.n == 0) { /* upstream has nothing to say then */
-        api_answer_empty(c, 204);
+    promql_walk(promql_root(c->job->expr), collect_selector, &s);
+    if (s.n == 0) { /* Prometheus returns no content if the expression has no selector. */
+        api_respond_empty(c, 204);
         return;
     }
+
     arena_init(&scratch, ARENA_NO_LIMIT);
     bool ok = storage_querier(c->job->storage, &scratch, c->job->mint, c->job->maxt, &q, &err);
     if (ok) {
-        ok = answer(c, q, &s, &err);
+        ok = respond_exemplars(c, q, &s, &err);
         querier_close(q);
     }
     arena_deinit(&scratch);

@@ -4,7 +4,7 @@
 #include "server/api/time_param.h"
 #include "server/api/v1/v1_int.h"
 
-/* What the list is without, kept for the answer. */
+/* Copies the querier's warnings into the job for the response. */
 static void keep_warnings(struct api_call *c, const struct querier *q)
 {
     struct strs w = querier_warnings(q);
@@ -14,7 +14,9 @@ static void keep_warnings(struct api_call *c, const struct querier *q)
     c->job->warnings = (struct str_list){ v, w.n };
 }
 
-/* Lists of several selectors as one: sorted, unique, copied out of the querier; one more than the limit at most. */
+/* Merges the label names or values of all selectors into a sorted list without duplicates, in the
+ * request's arena. It returns at most one entry more than the limit, so that the caller can detect
+ * truncation. */
 static bool list_of_labels(struct api_call *c, struct querier *q, struct strs *out, struct err *err)
 {
     const struct api_v1_job *j = c->job;
@@ -24,12 +26,13 @@ static bool list_of_labels(struct api_call *c, struct querier *q, struct strs *o
         const struct matchers *ms = j->sets_count ? &j->sets[i] : NULL;
         if (!(j->label.p ? querier_label_values(q, j->label, ms, limit, &part, err)
                          : querier_label_names(q, ms, limit, &part, err)) ||
-            !v1_hold(c, q->arena->used_bytes, err))
+            !v1_account_memory(c, q->arena->used_bytes, err))
             return false;
         ARENA_RESERVE(q->arena, all.v, capacity, all.n + part.n);
         for (size_t k = 0; k < part.n; k++)
             all.v[all.n++] = part.v[k];
     }
+
     if (j->sets_count > 1)
         str_sort(all.v, all.n);
     *out = (struct strs){
@@ -53,12 +56,13 @@ static void work_labels(struct api_call *c)
         ok = list_of_labels(c, q, &all, &err);
         keep_warnings(c, q);
         querier_close(q);
-        ok = ok && v1_hold(c, c->req->arena->used_bytes, &err);
+        ok = ok && v1_account_memory(c, c->req->arena->used_bytes, &err);
     }
     arena_deinit(&scratch);
+
     bool truncated = c->job->limit && all.n > c->job->limit;
     if (ok)
-        v1_answer_strs(c, (struct strs){ all.v, all.n - truncated }, truncated);
+        v1_respond_strs(c, (struct strs){ all.v, all.n - truncated }, truncated);
     else
         v1_storage_error(c, &err);
 }
@@ -76,11 +80,13 @@ void v1_labels(struct api_call *c)
         v1_run(c, work_labels);
 }
 
-/* U__ names hide characters as _hex_ and underscores as __. */
+/* Decodes a name with the U__ prefix, in which _hex_ stands for a character and __ for an
+ * underscore. Returns s unchanged if it is malformed. */
 static struct str unescape_name(struct arena *a, struct str s)
 {
     if (!str_starts(s, STR("U__")))
         return s;
+
     struct buf b = { 0 };
     bool ok = true;
     for (size_t i = 3; i < s.n && ok; i++) {
@@ -102,6 +108,7 @@ static struct str unescape_name(struct arena *a, struct str s)
             utf8_append(&b, r);
         i = end;
     }
+
     struct str out = ok ? arena_str(a, buf_view(&b)) : s;
     buf_deinit(&b);
     return out;
@@ -127,6 +134,8 @@ struct series_list {
     struct labels *v;
     size_t n, capacity;
 };
+
+/* Collects the sorted, distinct label sets of all selectors. The labels are copied to keep. */
 static bool list_of_series(struct api_call *c, struct querier *q, struct arena *keep,
                            struct series_list *all, struct err *err)
 {
@@ -135,7 +144,7 @@ static bool list_of_series(struct api_call *c, struct querier *q, struct arena *
                                             .function = STR("series") };
         struct series_set *set;
         struct series *s;
-        bool ok = v1_hold(c, keep->used_bytes, err) &&
+        bool ok = v1_account_memory(c, keep->used_bytes, err) &&
                   querier_select(q, &c->job->sets[i], &hints, &set, err);
         while (ok && (ok = series_set_next(set, &s, err)) && s) {
             if (keep->used_bytes > v1_memory_max(c))
@@ -144,11 +153,12 @@ static bool list_of_series(struct api_call *c, struct querier *q, struct arena *
                                v1_memory_max(c));
             MEM_RESERVE(all->v, all->capacity, all->n + 1);
             all->v[all->n++] = labels_copy(keep, s->labels);
-            ok = v1_hold(c, keep->used_bytes + all->n * sizeof *all->v, err);
+            ok = v1_account_memory(c, keep->used_bytes + all->n * sizeof *all->v, err);
         }
         if (!ok)
             return false;
     }
+
     mem_sort(all->v, all->n, sizeof *all->v, labels_order);
     size_t k = 0;
     for (size_t i = 0; i < all->n; i++)
@@ -165,18 +175,20 @@ static void work_series(struct api_call *c)
     struct err err = { 0 };
     struct series_list all = { 0 };
     arena_init(arena, ARENA_NO_LIMIT);
+
     bool ok = storage_querier(c->job->storage, arena, c->job->mint, c->job->maxt, &q, &err);
     if (ok) {
         ok = list_of_series(c, q, arena, &all, &err);
         keep_warnings(c, q);
         querier_close(q);
     }
+
     if (ok) {
         bool truncated = c->job->limit && all.n > c->job->limit;
         struct labels *v = arena_alloc_array(arena, all.n + 1, sizeof *v);
         if (all.n)
             memcpy(v, all.v, all.n * sizeof *v);
-        v1_answer_series(c, v, truncated ? c->job->limit : all.n, truncated, arena);
+        v1_respond_series(c, v, truncated ? c->job->limit : all.n, truncated, arena);
     } else {
         arena_deinit(arena);
         mem_free(arena);

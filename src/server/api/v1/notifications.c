@@ -1,4 +1,5 @@
-/* What the server has to tell whoever looks at it: how far its start has come, what is wrong now, what it can do. */
+/* Endpoints that report the server's state to the web UI: WAL replay progress, notifications and
+ * supported features. */
 #include "server/api/v1/v1_int.h"
 
 void v1_status_replay(struct api_call *c)
@@ -15,7 +16,7 @@ void v1_status_replay(struct api_call *c)
 
 void v1_features(struct api_call *c)
 {
-    v1_answer(c, c->v1->features_json, NULL);
+    v1_respond(c, c->v1->features_json, NULL);
 }
 
 static void write_notification(struct json_writer *w, struct str text, struct wire_time since)
@@ -31,6 +32,7 @@ void v1_notifications(struct api_call *c)
 {
     wall_ms failed = atomic_load(&c->v1->reload_failed_at);
     struct json_writer w;
+
     v1_begin(c, &w);
     jw_array(&w);
     if (c->v1->is_starting)
@@ -43,14 +45,15 @@ void v1_notifications(struct api_call *c)
     v1_end(c, &w);
 }
 
-/* As upstream without --enable-feature=search-api. */
+/* Responds like Prometheus without --enable-feature=search-api. */
 void v1_search(struct api_call *c)
 {
     v1_error(c, 500, "unavailable", "search API disabled");
 }
 
-/* Upstream's answer when its subscribers are as many as may be: who asked goes on with /notifications. */
+/* Prometheus returns 204 when it has reached its subscriber limit. Clients then poll
+ * /notifications. */
 void v1_notifications_live(struct api_call *c)
 {
-    api_answer_empty(c, 204);
+    api_respond_empty(c, 204);
 }

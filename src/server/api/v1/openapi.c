@@ -1,26 +1,31 @@
-/* GET /api/v1/openapi.yaml: the table of routes as an OpenAPI 3.1 document, for tools that make clients of it. */
+/* GET /api/v1/openapi.yaml generates an OpenAPI 3.1 document from the route table, for client
+ * generators. */
 #include "server/api/v1/v1_int.h"
 
-#define NOTE(methods, path, handler, flags, summary, params)                                       \
+#define ROUTE_DOC(methods, path, handler, flags, summary, params)                                  \
     { { (methods), (path) }, (flags), (summary), (params) },
-static const struct note {
+static const struct route_doc {
     struct http_route at;
     unsigned flags;
     const char *summary, *params;
-} notes[] = { V1_ROUTES(NOTE) };
+} route_docs[] = { V1_ROUTES(ROUTE_DOC) };
 
-#define COUNT "{type: integer, minimum: 0}"
-#define TIME  "{type: [string, number], description: RFC 3339 or Unix seconds}"
-#define SPAN  "{type: [string, number], description: \"5m or seconds\"}"
+#define COUNT    "{type: integer, minimum: 0}"
+#define TIME     "{type: [string, number], description: RFC 3339 or Unix seconds}"
+#define DURATION "{type: [string, number], description: \"5m or seconds\"}"
 static const struct {
     struct str param;
     const char *schema;
 } schemas[] = {
-    { STR("limit"), COUNT },         { STR("limit_per_metric"), COUNT },
-    { STR("group_limit"), COUNT },   { STR("time"), TIME },
-    { STR("start"), TIME },          { STR("end"), TIME },
-    { STR("step"), SPAN },           { STR("timeout"), SPAN },
-    { STR("lookback_delta"), SPAN },
+    { STR("limit"), COUNT },
+    { STR("limit_per_metric"), COUNT },
+    { STR("group_limit"), COUNT },
+    { STR("time"), TIME },
+    { STR("start"), TIME },
+    { STR("end"), TIME },
+    { STR("step"), DURATION },
+    { STR("timeout"), DURATION },
+    { STR("lookback_delta"), DURATION },
 };
 
 static const char *schema_of(struct str param)
@@ -38,7 +43,8 @@ static void write_param(struct buf *out, struct str name, const char *in, bool r
                in, required ? "true" : "false", schema);
 }
 
-/* Of "/label/:name/values", {name} in the path, or as a parameter. */
+/* Converts a pattern such as "/label/:name/values". Writes the OpenAPI path, or with as_params the
+ * definitions of its path parameters. */
 static void write_path(struct buf *out, struct str pattern, bool as_params)
 {
     struct str rest = str_from(pattern, 1), segment;
@@ -60,6 +66,7 @@ static void write_method(struct buf *out, struct str method, struct str pattern,
     for (size_t i = 0; i < method.n; i++)
         buf_byte(out, ascii_lower(method.p[i]));
     buf_printf(out, ":\n      summary: %s\n", summary);
+
     if (params.n || str_find_byte(pattern, ':') != STR_NPOS)
         buf_c(out, "      parameters:\n");
     write_path(out, pattern, true);
@@ -68,10 +75,11 @@ static void write_method(struct buf *out, struct str method, struct str pattern,
         name.n -= required;
         write_param(out, name, "query", required, schema_of(name));
     }
-    buf_c(out, "      responses: {default: {$ref: '#/components/responses/answer'}}\n");
+
+    buf_c(out, "      responses: {default: {$ref: '#/components/responses/result'}}\n");
 }
 
-static void write_route(struct buf *out, const struct note *n)
+static void write_route(struct buf *out, const struct route_doc *n)
 {
     struct str methods = str_c(n->at.methods), pattern = str_c(n->at.pattern), method;
     buf_c(out, "  ");
@@ -88,10 +96,12 @@ void v1_openapi(struct api_call *c)
                "openapi: 3.1.0\ninfo: {title: Prometheus API, version: '%s'}\nservers: [{url: "
                "'%.*s'}]\npaths:\n",
                TOCSIN_VERSION, STR_ARG(c->base));
-    for (size_t i = 0; i < ARRAY_LEN(notes); i++)
-        if (v1_is_served(c->v1, notes[i].flags))
-            write_route(&out, &notes[i]);
-    buf_c(&out, "components:\n  responses:\n    answer:\n      description: The answer or an "
+
+    for (size_t i = 0; i < ARRAY_LEN(route_docs); i++)
+        if (v1_is_served(c->v1, route_docs[i].flags))
+            write_route(&out, &route_docs[i]);
+
+    buf_c(&out, "components:\n  responses:\n    result:\n      description: The result or an "
                 "error\n      content:\n"
                 "        application/json:\n          schema:\n            type: object\n          "
                 "  required: [status]\n"
@@ -100,6 +110,7 @@ void v1_openapi(struct api_call *c)
                 "              errorType: {type: string}\n              error: {type: string}\n"
                 "              warnings: {type: array, items: {type: string}}\n              "
                 "infos: {type: array, items: {type: string}}\n");
+
     http_response_text(c->res, 200, STR("application/yaml; charset=utf-8"), buf_view(&out));
     http_response_header(c->res, STR("Cache-Control"), STR("no-cache, no-store, must-revalidate"));
     buf_deinit(&out);

@@ -1,4 +1,5 @@
-/* OTLP metrics, on the threads of remote write and for the same reasons. */
+/* The OTLP metrics receiver. It uses the remote write thread pool, because decompression and disk
+ * writes can be slow. */
 #include "base/wire/gzip.h"
 #include "server/api/v1/v1_int.h"
 #include "server/config/config.h"
@@ -8,9 +9,10 @@ static bool is_json(const struct api_call *c)
     return str_eq(http_request_header(c->req, STR("Content-Type")), STR("application/json"));
 }
 
-/* The message in `out`, or where it is already. */
-static bool unpack(struct api_call *c, struct buf *plain, struct buf *message, struct str *out,
-                   struct err *err)
+/* Decompresses the body and converts JSON to protobuf as needed. *out points into the request body,
+ * plain or message. */
+static bool decode_body(struct api_call *c, struct buf *plain, struct buf *message, struct str *out,
+                        struct err *err)
 {
     *out = c->req->body;
     if (http_request_header(c->req, STR("Content-Encoding")).n) {
@@ -18,6 +20,7 @@ static bool unpack(struct api_call *c, struct buf *plain, struct buf *message, s
             return false;
         *out = buf_view(plain);
     }
+
     if (!is_json(c))
         return true;
     if (!otlp_from_json(c->req->arena, *out, message, err))
@@ -26,27 +29,29 @@ static bool unpack(struct api_call *c, struct buf *plain, struct buf *message, s
     return true;
 }
 
-static void work(struct api_call *c)
+static void handle_otlp(struct api_call *c)
 {
     struct buf plain = { 0 }, message = { 0 };
     struct err err = { 0 };
     struct str bytes;
-    struct write_answer answer = { .status = 400 };
+    struct write_response result = { .status = 400 };
     const struct otlp_settings s = { .config = &c->config->prometheus.otlp,
                                      .lookback_ms = c->v1->lookback_ms,
                                      .type_and_unit = c->v1->features & PROMQL_TYPE_AND_UNIT,
                                      .delta = c->v1->otlp_delta };
-    if (unpack(c, &plain, &message, &bytes, &err))
+
+    if (decode_body(c, &plain, &message, &bytes, &err))
         receiver_write_otlp(c->v1->receiver, &s, c->req->arena, bytes, wire_time_to_ms(c->now),
-                            &answer);
+                            &result);
     else
-        answer.text = err_text(&err);
+        result.text = err_text(&err);
     buf_deinit(&plain);
     buf_deinit(&message);
-    if (answer.status < 300)
-        api_answer_empty(c, 200);
+
+    if (result.status < 300)
+        api_respond_empty(c, 200);
     else
-        api_answer_error(c, answer.status, answer.text);
+        api_respond_error(c, result.status, result.text);
 }
 
 void v1_otlp(struct api_call *c)
@@ -55,22 +60,22 @@ void v1_otlp(struct api_call *c)
     struct str type = http_request_header(c->req, STR("Content-Type")),
                encoding = http_request_header(c->req, STR("Content-Encoding"));
     if (!c->v1->otlp_enabled)
-        api_answer_error(
+        api_respond_error(
             c, 404, STR("otlp write receiver needs to be enabled with --web.enable-otlp-receiver"));
     else if (!is_json(c) && !str_eq(type, STR("application/x-protobuf")))
-        api_answer_error(c, 400,
-                         arena_printf(a,
-                                      "unsupported content type: %.*s, supported: "
-                                      "[application/json, application/x-protobuf]",
-                                      STR_ARG(type)));
+        api_respond_error(c, 400,
+                          arena_printf(a,
+                                       "unsupported content type: %.*s, supported: "
+                                       "[application/json, application/x-protobuf]",
+                                       STR_ARG(type)));
     else if (encoding.n && !str_eq(encoding, STR("gzip")))
-        api_answer_error(
+        api_respond_error(
             c, 400,
             arena_printf(a,
                          "unsupported compression: %.*s. Only \"gzip\" or no compression supported",
                          STR_ARG(encoding)));
     else if (!(c->config = c->api->backend.config(c->api->backend.arg)))
-        api_answer_error(c, 503, STR("Service Unavailable"));
+        api_respond_error(c, 503, STR("Service Unavailable"));
     else
-        v1_run_on(c, API_V1_WRITES, work);
+        v1_run_on(c, API_V1_WRITES, handle_otlp);
 }

@@ -1,4 +1,5 @@
-/* Parameters as upstream reads and refuses them. */
+/* Parses request parameters with the same rules and error texts as Prometheus, and submits jobs to
+ * the query threads. */
 #include "base/num.h"
 #include "base/regex/effort.h"
 #include "base/utf8.h"
@@ -14,8 +15,8 @@ struct str v1_param(const struct api_call *c, const char *name)
 
 bool v1_form_valid(struct api_call *c)
 {
-    return c->params.fault.n == 0 ||
-           v1_bad(c, "error parsing form values: %.*s", STR_ARG(c->params.fault));
+    return c->params.error.n == 0 ||
+           v1_bad(c, "error parsing form values: %.*s", STR_ARG(c->params.error));
 }
 
 bool v1_time_param(struct api_call *c, const char *name, int64_t fallback, int64_t *ms)
@@ -51,6 +52,7 @@ bool v1_limit_param(struct api_call *c, size_t *limit)
     *limit = 0;
     if (s.n == 0)
         return true;
+
     if (!num_parse_i64(s, 10, &v))
         return v1_bad(c, "invalid parameter \"limit\": strconv.Atoi: parsing %s: invalid syntax",
                       api_quoted(c->req->arena, s));
@@ -80,6 +82,7 @@ bool v1_match_params(struct api_call *c, enum v1_match how)
     const char *before_errors = how == V1_MATCH_PLAIN ? "" : "invalid parameter \"match[]\": ";
     struct err err = { 0 };
     size_t effort = 0;
+
     j->sets = arena_alloc_array(c->req->arena, texts.n, sizeof *j->sets);
     for (size_t i = 0; i < texts.n; i++) {
         if (!v1_add_selector(c, texts.v[i], &effort, &err))
@@ -107,9 +110,9 @@ struct api_v1_job *v1_job(struct api_call *c)
     return c->job;
 }
 
-void v1_run_upkeep(struct api_call *c, void (*work)(struct api_call *c))
+void v1_run_admin(struct api_call *c, void (*work)(struct api_call *c))
 {
-    v1_job(c)->is_upkeep = true;
+    v1_job(c)->is_admin = true;
     v1_run(c, work);
 }
 

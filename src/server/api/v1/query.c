@@ -1,10 +1,12 @@
-/* Evaluation and what else is done with an expression. The order of checks is upstream's, because clients see which one
- * complains. */
+/* The endpoints that evaluate, format and parse PromQL expressions. Parameters are checked in the
+ * same order as in Prometheus, because clients see only the first error. */
 #include "server/api/time_param.h"
 #include "server/api/v1/v1_int.h"
 
 #define BAD_QUERY "invalid parameter \"query\": "
 
+/* Reads the parameters that instant and range queries share, and copies the server's limits into
+ * the job. */
 static bool query_options(struct api_call *c)
 {
     int64_t ms;
@@ -12,19 +14,21 @@ static bool query_options(struct api_call *c)
     if (v1_param(c, "timeout").n) {
         if (!v1_duration_param(c, "timeout", &ms))
             return false;
-        if (ms <= 0) /* over before it begins */
+        if (ms <= 0) /* The timeout has already expired. */
             atomic_store_explicit(&j->stop, PROMQL_TIMED_OUT, memory_order_relaxed);
         else if (ms < j->timeout_ms)
             j->timeout_ms = ms;
     }
+
     j->run.lookback_ms = c->v1->lookback_ms;
     if (v1_param(c, "lookback_delta").n) {
         struct err err = { 0 };
         if (!api_duration_parse(v1_param(c, "lookback_delta"), &ms, &err))
             return v1_bad(c, "error parsing lookback delta duration: %s", err.text);
-        if (ms > 0) /* else the server's, as upstream */
+        if (ms > 0) /* Otherwise the server's default applies, as in Prometheus. */
             j->run.lookback_ms = ms;
     }
+
     j->stats = v1_param(c, "stats");
     j->run.features = c->v1->features;
     j->run.samples_max = c->v1->samples_max;
@@ -53,10 +57,12 @@ static void work_query(struct api_call *c)
         v1_error(c, 503, "timeout", "query timed out in query execution");
         return;
     }
+
     if (promql_run(c->job->expr, &c->job->run, &r, &err)) {
-        v1_answer_result(c, r);
+        v1_respond_result(c, r);
         return;
     }
+
     c->job->failed = err;
     if (err.code == ERR_CANCELLED)
         v1_error(c, 499, "canceled", "%s", err.text);
@@ -84,6 +90,7 @@ static bool range_params(struct api_call *c)
         return false;
     if (r->end_ms < r->start_ms)
         return v1_bad(c, "invalid parameter \"end\": end timestamp must not be before start time");
+
     if (!v1_duration_param(c, "step", &r->step_ms))
         return false;
     if (r->step_ms <= 0)
@@ -94,6 +101,7 @@ static bool range_params(struct api_call *c)
         return v1_bad(c, "exceeded maximum resolution of 11,000 points per timeseries. Try "
                          "decreasing the query resolution "
                          "(?step=XX)");
+
     r->is_range = true;
     return true;
 }
@@ -116,13 +124,13 @@ void v1_format_query(struct api_call *c)
 {
     if (!v1_query_param(c, BAD_QUERY))
         return;
-    struct buf text = {
-        .limit_bytes = 8 * PROMQL_TEXT_MAX
-    }; /* indentation can make hundreds of times the query */
+
+    /* Indentation can make the output hundreds of times larger than the query. */
+    struct buf text = { .limit_bytes = 8 * PROMQL_TEXT_MAX };
     struct json_writer w;
     promql_print_pretty(&text, promql_root(c->job->expr));
     if (text.overflow) {
-        v1_bad(c, BAD_QUERY "formatted, it has more than %zu bytes", text.limit_bytes);
+        v1_bad(c, BAD_QUERY "the formatted query exceeds %zu bytes", text.limit_bytes);
     } else {
         v1_begin(c, &w);
         jw_str(&w, buf_view(&text));

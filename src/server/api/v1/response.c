@@ -1,17 +1,18 @@
-/* Answers of the query API: the envelope, and bodies that are written piece by piece while the connection takes them. */
+/* Encodes the responses of the query API: the JSON envelope, and large bodies that are produced one
+ * chunk at a time as the connection accepts them. */
 #include "server/api/v1/v1_int.h"
 
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/num.h"
 
-#define PIECE_BYTES 32768
-#define ROW_POINTS  128
-#define NOTES_SHOWN 10
+#define CHUNK_BYTES       32768
+#define ROW_POINTS        128
+#define ANNOTATIONS_SHOWN 10
 
-/* ---- errors and small answers ---- */
+/* ---- Errors and small responses ---- */
 
-static bool error_text(struct api_call *c, int status, const char *type, struct str text)
+static bool respond_error(struct api_call *c, int status, const char *type, struct str text)
 {
     struct buf body = { 0 };
     struct json_writer w;
@@ -21,7 +22,7 @@ static bool error_text(struct api_call *c, int status, const char *type, struct 
     jw_kv(&w, STR("errorType"), str_c(type));
     jw_kv(&w, STR("error"), text);
     jw_object_end(&w);
-    api_answer_json(c, status, buf_view(&body));
+    api_respond_json(c, status, buf_view(&body));
     buf_deinit(&body);
     return false;
 }
@@ -32,7 +33,7 @@ bool v1_error(struct api_call *c, int status, const char *type, const char *fmt,
     va_start(ap, fmt);
     struct str text = arena_vprintf(c->req->arena, fmt, ap);
     va_end(ap);
-    return error_text(c, status, type, text);
+    return respond_error(c, status, type, text);
 }
 
 bool v1_bad(struct api_call *c, const char *fmt, ...)
@@ -41,7 +42,7 @@ bool v1_bad(struct api_call *c, const char *fmt, ...)
     va_start(ap, fmt);
     struct str text = arena_vprintf(c->req->arena, fmt, ap);
     va_end(ap);
-    return error_text(c, 400, "bad_data", text);
+    return respond_error(c, 400, "bad_data", text);
 }
 
 bool v1_storage_error(struct api_call *c, const struct err *err)
@@ -50,28 +51,31 @@ bool v1_storage_error(struct api_call *c, const struct err *err)
         return v1_error(c, 503, "timeout", "%s", err->text);
     if (err->code == ERR_UNAVAILABLE)
         return v1_error(c, 500, "unavailable", "%s", err->text);
-    return v1_error(c, 422, "execution", "%s",
-                    err->text); /* a damaged block, too: upstream's returnAPIError() */
+
+    /* Prometheus also reports a corrupt block as an execution error. */
+    return v1_error(c, 422, "execution", "%s", err->text);
 }
 
-/* "warnings":[...] or "infos":[...], at most ten and one line for the rest. */
-static void write_notes(struct buf *out, const char *key, const char *word,
-                        const struct str_list *l, struct str extra)
+/* Writes the "warnings" or "infos" member: extra, at most ten annotations, and a count of the rest.
+ */
+static void write_annotations(struct buf *out, const char *key, const char *word,
+                              const struct str_list *l, struct str extra)
 {
     struct json_writer w;
     size_t n = l ? l->n : 0;
     if (n == 0 && extra.n == 0)
         return;
     buf_printf(out, ",\"%s\":", key);
+
     json_writer_init(&w, out);
     jw_array(&w);
     if (extra.n)
         jw_str(&w, extra);
-    for (size_t i = 0; i < n && i < NOTES_SHOWN; i++)
+    for (size_t i = 0; i < n && i < ANNOTATIONS_SHOWN; i++)
         jw_str(&w, l->v[i]);
-    if (n > NOTES_SHOWN) {
+    if (n > ANNOTATIONS_SHOWN) {
         struct buf more = { 0 };
-        buf_printf(&more, "%zu more %s annotations omitted", n - NOTES_SHOWN, word);
+        buf_printf(&more, "%zu more %s annotations omitted", n - ANNOTATIONS_SHOWN, word);
         jw_str(&w, buf_view(&more));
         buf_deinit(&more);
     }
@@ -94,14 +98,14 @@ void v1_end(struct api_call *c, struct json_writer *w)
     api_finish(c);
 }
 
-void v1_answer(struct api_call *c, struct str data_json, const struct str_list *warnings)
+void v1_respond(struct api_call *c, struct str data_json, const struct str_list *warnings)
 {
     struct buf body = { 0 };
     buf_c(&body, "{\"status\":\"success\",\"data\":");
     buf_str(&body, data_json);
-    write_notes(&body, "warnings", "warning", warnings, STR_EMPTY);
+    write_annotations(&body, "warnings", "warning", warnings, STR_EMPTY);
     buf_byte(&body, '}');
-    api_answer_json(c, 200, buf_view(&body));
+    api_respond_json(c, 200, buf_view(&body));
     buf_deinit(&body);
 }
 
@@ -136,11 +140,14 @@ struct result_body {
     struct arena *arena; /* of the request */
     struct promql_result *r;
     bool is_matrix, truncated, begun;
-    size_t n, series, point; /* next to write */
-    bool histograms;         /* of the series at hand */
-    const int64_t *times; /* most series of a range have all its steps: their texts are made once */
-    struct num_lead *leads; /* of times */
-    struct str stats;       /* text of the stats member, in the request's arena; empty: none */
+    size_t n, series, point; /* The number of series, and the next series and point to write. */
+    bool histograms;         /* True once the floats of the current series are written. */
+
+    /* Most series of a range query have a point at every step, so their timestamps are formatted
+     * once. */
+    const int64_t *times;
+    struct num_prefix *leads; /* The formatted text for each of `times`. */
+    struct str stats;         /* The JSON of the stats member in the request's arena, or empty. */
 };
 
 static void write_labels(struct buf *out, struct labels ls)
@@ -150,7 +157,7 @@ static void write_labels(struct buf *out, struct labels ls)
     labels_write_json(&w, ls);
 }
 
-/* A point up to the end of its value. */
+/* Writes a float point without its closing quote and bracket. */
 static void open_float(struct buf *out, int64_t t, double v)
 {
     buf_byte(out, '[');
@@ -183,8 +190,8 @@ static void write_element(struct buf *out, const struct promql_series *s)
     buf_byte(out, '}');
 }
 
-/* `"],[1700000000,"`: from one value to the next. */
-static void make_leads(struct num_lead *leads, const int64_t *t, size_t n)
+/* Formats the text between two values, such as `"],[1700000000,"`, for each timestamp. */
+static void make_leads(struct num_prefix *leads, const int64_t *t, size_t n)
 {
     _Static_assert(sizeof "\"],[,\"" + TIME_TEXT_MAX <= sizeof leads->p, "a lead holds any time");
     for (size_t i = 0; i < n; i++) {
@@ -193,8 +200,9 @@ static void make_leads(struct num_lead *leads, const int64_t *t, size_t n)
     }
 }
 
-/* Series that share their array of times (those without gaps) share its leads. NULL: s is none of them. */
-static const struct num_lead *shared_leads(struct result_body *b, const struct promql_series *s)
+/* Returns the formatted timestamps that series without gaps share, or NULL if s has its own
+ * timestamps. */
+static const struct num_prefix *shared_leads(struct result_body *b, const struct promql_series *s)
 {
     if (!b->leads && b->n >= 2 && b->r->series[0].t == b->r->series[1].t) {
         b->times = s->t;
@@ -204,26 +212,27 @@ static const struct num_lead *shared_leads(struct result_body *b, const struct p
     return b->times == s->t ? b->leads : NULL;
 }
 
-/* Floats from b->point on until the piece is full; the last one is left open. */
+/* Writes floats from b->point until the chunk is full. The last point is left open. */
 static void write_floats(struct result_body *b, const struct promql_series *s, struct buf *out)
 {
-    const struct num_lead *shared = shared_leads(b, s);
-    struct num_lead own[ROW_POINTS];
-    while (b->point < s->n && out->n < PIECE_BYTES) {
+    const struct num_prefix *shared = shared_leads(b, s);
+    struct num_prefix own[ROW_POINTS];
+    while (b->point < s->n && out->n < CHUNK_BYTES) {
         const size_t n = s->n - b->point < ROW_POINTS ? s->n - b->point : ROW_POINTS;
         if (!shared)
             make_leads(own, s->t + b->point, n);
-        buf_reserve(out, n * NUM_LED_MAX);
+        buf_reserve(out, n * NUM_PREFIXED_MAX);
         char *end =
-            num_put_row(out->p + out->n, shared ? shared + b->point : own, s->v + b->point, n);
+            num_put_prefixed(out->p + out->n, shared ? shared + b->point : own, s->v + b->point, n);
         *end = 0;
         out->n = (size_t)(end - out->p);
         b->point += n;
     }
 }
 
-/* As much of a series as fits into a piece; true when it is complete. What was begun is known by point or histograms, so a
- * piece ends behind a point, never before the first. */
+/* Writes as much of a series as fits into the chunk and returns true when it is complete. b->point
+ * and b->histograms also record that the series has been started, so a chunk never ends before the
+ * first point. */
 static bool write_series(struct result_body *b, const struct promql_series *s, struct buf *out)
 {
     if (b->point == 0 && !b->histograms) {
@@ -235,6 +244,7 @@ static bool write_series(struct result_body *b, const struct promql_series *s, s
             b->point = 1;
         }
     }
+
     if (!b->histograms) {
         write_floats(b, s, out);
         if (b->point < s->n)
@@ -244,12 +254,14 @@ static bool write_series(struct result_body *b, const struct promql_series *s, s
         b->histograms = true;
         b->point = 0;
     }
+
     for (; b->point < s->hn; b->point++) {
-        if (out->n >= PIECE_BYTES)
+        if (out->n >= CHUNK_BYTES)
             return false;
         buf_c(out, b->point ? "," : ",\"histograms\":[");
         write_histogram(out, s->ht[b->point], s->h[b->point]);
     }
+
     buf_c(out, s->hn ? "]}" : "}");
     b->histograms = false;
     b->point = 0;
@@ -263,9 +275,9 @@ static void write_end(struct result_body *b, struct buf *out)
         buf_str(out, b->stats);
     }
     buf_byte(out, '}');
-    write_notes(out, "warnings", "warning", &b->r->warnings,
-                b->truncated ? truncated_text : STR_EMPTY);
-    write_notes(out, "infos", "info", &b->r->infos, STR_EMPTY);
+    write_annotations(out, "warnings", "warning", &b->r->warnings,
+                      b->truncated ? truncated_text : STR_EMPTY);
+    write_annotations(out, "infos", "info", &b->r->infos, STR_EMPTY);
     buf_byte(out, '}');
 }
 
@@ -279,7 +291,8 @@ static bool pull_result(void *arg, struct buf *out, bool *done)
         buf_str(out, promql_type_text(r->type));
         buf_c(out, "\",\"result\":[");
         if (r->type == PROMQL_SCALAR || r->type == PROMQL_STRING) {
-            num_write_f64(out, (double)r->t / 1000, 'f', -1); /* 1.5, where a sample has 1.500 */
+            /* Prometheus writes 1.5 here, but 1.500 for a sample's timestamp. */
+            num_write_f64(out, (double)r->t / 1000, 'f', -1);
             buf_byte(out, ',');
             struct json_writer w;
             struct buf value = { 0 };
@@ -292,8 +305,9 @@ static bool pull_result(void *arg, struct buf *out, bool *done)
             buf_deinit(&value);
         }
     }
+
     while (b->series < b->n) {
-        if (out->n >= PIECE_BYTES)
+        if (out->n >= CHUNK_BYTES)
             return true;
         const struct promql_series *s = &r->series[b->series];
         if (b->series && b->point == 0 && !b->histograms)
@@ -304,11 +318,13 @@ static bool pull_result(void *arg, struct buf *out, bool *done)
             return true;
         b->series++;
     }
+
     buf_byte(out, ']');
     write_end(b, out);
     *done = true;
     return true;
 }
+
 static void end_result(void *arg)
 {
     struct result_body *b = arg;
@@ -316,7 +332,7 @@ static void end_result(void *arg)
     b->r = NULL;
 }
 
-/* [[seconds, samples], ...] */
+/* Writes the per-step sample counts as [[seconds, samples], ...]. */
 static void write_per_step(struct json_writer *w, const struct promql_stats *st)
 {
     jw_key(w, STR("totalQueryableSamplesPerStep"));
@@ -352,6 +368,7 @@ void api_v1_write_stats(struct json_writer *w, const struct api_v1_job *j)
         { STR("peakSamples"), st->samples_peak },
         { STR("samplesRead"), st->samples_read },
     };
+
     jw_object(w);
     jw_key(w, STR("timings"));
     jw_object(w);
@@ -360,6 +377,7 @@ void api_v1_write_stats(struct json_writer *w, const struct api_v1_job *j)
         jw_f64(w, timings[i].v);
     }
     jw_object_end(w);
+
     jw_key(w, STR("samples"));
     jw_object(w);
     if (st->per_step && str_eq(j->stats, STR("all")))
@@ -393,7 +411,7 @@ static struct str_list with_stats_warning(const struct api_call *c, struct str_l
     return (struct str_list){ v, others.n + 1 };
 }
 
-void v1_answer_result(struct api_call *c, struct promql_result *r)
+void v1_respond_result(struct api_call *c, struct promql_result *r)
 {
     struct result_body *b = ARENA_NEW(c->req->arena, struct result_body);
     c->job->ran = r->stats;
@@ -406,13 +424,14 @@ void v1_answer_result(struct api_call *c, struct promql_result *r)
         b->n = c->job->limit;
         b->truncated = true;
     }
+
     if (c->job->stats.n) {
         b->stats = stats_text(c);
         if (!str_eq(c->job->stats, STR("true")) && !str_eq(c->job->stats, STR("all")))
             r->warnings = with_stats_warning(c, r->warnings);
     }
-    c->job->ran.per_step = NULL; /* it dies with the result */
-    api_answer_pull(c, pull_result, b, end_result);
+    c->job->ran.per_step = NULL; /* per_step is freed with the result. */
+    api_respond_stream(c, pull_result, b, end_result);
 }
 
 /* ---- lists ---- */
@@ -423,8 +442,9 @@ struct list_body {
     size_t n, at;
     bool truncated, begun;
     struct str_list warnings;
-    struct arena *arena; /* of the series; freed at the end */
+    struct arena *arena; /* Holds the series and is freed with the body. */
 };
+
 static bool pull_list(void *arg, struct buf *out, bool *done)
 {
     struct list_body *b = arg;
@@ -432,8 +452,9 @@ static bool pull_list(void *arg, struct buf *out, bool *done)
     if (!b->begun)
         buf_c(out, "{\"status\":\"success\",\"data\":[");
     b->begun = true;
+
     for (; b->at < b->n; b->at++) {
-        if (out->n >= PIECE_BYTES)
+        if (out->n >= CHUNK_BYTES)
             return true;
         if (b->at)
             buf_byte(out, ',');
@@ -444,13 +465,15 @@ static bool pull_list(void *arg, struct buf *out, bool *done)
             jw_str(&w, b->texts.v[b->at]);
         }
     }
+
     buf_byte(out, ']');
-    write_notes(out, "warnings", "warning", &b->warnings,
-                b->truncated ? truncated_text : STR_EMPTY);
+    write_annotations(out, "warnings", "warning", &b->warnings,
+                      b->truncated ? truncated_text : STR_EMPTY);
     buf_byte(out, '}');
     *done = true;
     return true;
 }
+
 static void end_list(void *arg)
 {
     struct list_body *b = arg;
@@ -466,21 +489,21 @@ static struct str_list warnings_of(const struct api_call *c)
     return c->job ? c->job->warnings : (struct str_list){ 0 };
 }
 
-void v1_answer_strs(struct api_call *c, struct strs list, bool truncated)
+void v1_respond_strs(struct api_call *c, struct strs list, bool truncated)
 {
     struct list_body *b = ARENA_NEW(c->req->arena, struct list_body);
     *b = (struct list_body){
         .texts = list, .n = list.n, .truncated = truncated, .warnings = warnings_of(c)
     };
-    api_answer_pull(c, pull_list, b, end_list);
+    api_respond_stream(c, pull_list, b, end_list);
 }
 
-void v1_answer_series(struct api_call *c, struct labels *v, size_t n, bool truncated,
-                      struct arena *take)
+void v1_respond_series(struct api_call *c, struct labels *v, size_t n, bool truncated,
+                       struct arena *owned)
 {
     struct list_body *b = ARENA_NEW(c->req->arena, struct list_body);
     *b = (struct list_body){
-        .series = v, .n = n, .truncated = truncated, .warnings = warnings_of(c), .arena = take
+        .series = v, .n = n, .truncated = truncated, .warnings = warnings_of(c), .arena = owned
     };
-    api_answer_pull(c, pull_list, b, end_list);
+    api_respond_stream(c, pull_list, b, end_list);
 }

@@ -1,19 +1,21 @@
-/* The table of /api/v1. A row declares its handler, too. */
+/* The route table of /api/v1. The handler declarations and the OpenAPI document are generated from
+ * it. */
 #ifndef TOCSIN_SERVER_API_V1_ROUTES_INT_H
 #define TOCSIN_SERVER_API_V1_ROUTES_INT_H
 
 enum {
-    V1_EARLY = 1,  /* answered while the store is being opened, too */
-    V1_SERVER = 2, /* not by an agent */
-    V1_OWN = 4,    /* of what a querier over other stores has not */
-    V1_VIEW = 8,   /* only by such a one */
-    V1_RULER = 16, /* only where clients may keep rules */
-    V1_FULL =
-        32, /* only by a Prometheus, and not by Thanos's roles, which scrape nothing and have no start to tell of */
-    V1_NO_CORS = 64, /* not for pages of other sites */
+    V1_EARLY = 1,  /* Also served while the storage is opening. */
+    V1_SERVER = 2, /* Not available in agent mode. */
+    V1_OWN = 4,    /* Needs local state, so a querier does not serve it. */
+    V1_VIEW = 8,   /* Served only by a querier. */
+    V1_RULER = 16, /* Served only if the ruler configuration API is enabled. */
+    /* Not served by the Thanos roles, which neither scrape nor report WAL replay. */
+    V1_FULL = 32,
+    V1_NO_CORS = 64, /* Sends no CORS headers. */
 };
 
-/* ROUTE(methods, path, handler, flags, summary, parameters): the last two are for openapi.c; "query! time" requires the first. */
+/* Each entry is ROUTE(methods, path, handler, flags, summary, parameters). openapi.c uses the last
+ * two. A "!" marks a required parameter. */
 #define V1_ROUTES(ROUTE)                                                                           \
     ROUTE("GET,POST", "/query", v1_query, V1_SERVER, "The value of an expression at one time",     \
           "query! time timeout lookback_delta limit stats")                                        \
@@ -22,10 +24,9 @@ enum {
           "query! start! end! step! timeout lookback_delta limit stats")                           \
     ROUTE("GET,POST", "/query_exemplars", v1_query_exemplars, V1_SERVER,                           \
           "Exemplars of the series that an expression selects", "query! start end")                \
-    ROUTE("GET,POST", "/format_query", v1_format_query, V1_SERVER, "An expression, laid out",      \
+    ROUTE("GET,POST", "/format_query", v1_format_query, V1_SERVER, "Formats an expression",        \
           "query!")                                                                                \
-    ROUTE("GET,POST", "/parse_query", v1_parse_query, V1_SERVER, "An expression as a tree",        \
-          "query!")                                                                                \
+    ROUTE("GET,POST", "/parse_query", v1_parse_query, V1_SERVER, "Parses an expression", "query!") \
     ROUTE("GET,POST", "/labels", v1_labels, V1_SERVER, "Names of labels",                          \
           "match[] start end limit")                                                               \
     ROUTE("GET", "/label/:name/values", v1_label_values, V1_SERVER, "Values of a label",           \
@@ -34,58 +35,57 @@ enum {
           "match[]! start end limit")                                                              \
     ROUTE("GET", "/metadata", v1_metadata, 0, "Type, unit and help of metrics",                    \
           "metric limit limit_per_metric")                                                         \
-    ROUTE("GET,POST", "/search/metric_names", v1_search, 0, "Names of metrics by parts of them",   \
+    ROUTE("GET,POST", "/search/metric_names", v1_search, 0, "Searches metric names",               \
           "search[] match[] start end limit")                                                      \
-    ROUTE("GET,POST", "/search/label_names", v1_search, 0, "Names of labels by parts of them",     \
+    ROUTE("GET,POST", "/search/label_names", v1_search, 0, "Searches label names",                 \
           "search[] match[] start end limit")                                                      \
-    ROUTE("GET,POST", "/search/label_values", v1_search, 0, "Values of a label by parts of them",  \
+    ROUTE("GET,POST", "/search/label_values", v1_search, 0, "Searches label values",               \
           "label! search[] match[] start end limit")                                               \
     ROUTE("GET", "/rules", v1_rules, V1_SERVER, "Rules with their state",                          \
           "type rule_name[] rule_group[] file[] match[] exclude_alerts group_limit "               \
           "group_next_token")                                                                      \
     ROUTE("GET,POST,DELETE", "/rules/:namespace", v1_ruler, V1_SERVER | V1_OWN | V1_RULER,         \
-          "Groups of rules that clients keep here", "")                                            \
+          "Rule groups of a namespace", "")                                                        \
     ROUTE("GET,DELETE", "/rules/:namespace/:group", v1_ruler, V1_SERVER | V1_OWN | V1_RULER,       \
-          "One such group", "")                                                                    \
+          "One rule group", "")                                                                    \
     ROUTE("GET", "/alerts", v1_alerts, V1_SERVER, "Alerts of the rules", "")                       \
     ROUTE("GET", "/alertmanagers", v1_alertmanagers, V1_SERVER | V1_OWN,                           \
-          "Alertmanagers that are sent to", "")                                                    \
+          "Discovered Alertmanagers", "")                                                          \
     ROUTE("GET", "/targets", v1_targets, V1_FULL, "Targets that are scraped, and dropped ones",    \
           "scrapePool state")                                                                      \
-    ROUTE("GET", "/targets/metadata", v1_target_metadata, V1_FULL, "Metadata as targets give it",  \
+    ROUTE("GET", "/targets/metadata", v1_target_metadata, V1_FULL, "Metric metadata by target",    \
           "match_target metric limit")                                                             \
     ROUTE("GET", "/targets/relabel_steps", v1_relabel_steps, V1_FULL,                              \
-          "What each rule of relabelling makes of labels", "scrapePool! labels!")                  \
-    ROUTE("GET", "/stores", v1_stores, V1_VIEW, "Stores that are asked", "")                       \
+          "Labels after each relabeling rule", "scrapePool! labels!")                              \
+    ROUTE("GET", "/stores", v1_stores, V1_VIEW, "Connected stores", "")                            \
     ROUTE("GET", "/scrape_pools", v1_scrape_pools, V1_FULL, "Names of the scrape pools", "")       \
     ROUTE("GET", "/status/buildinfo", v1_status_buildinfo, 0, "Version of the server", "")         \
     ROUTE("GET", "/status/config", v1_status_config, 0, "The loaded configuration", "")            \
     ROUTE("GET", "/status/flags", v1_status_flags, 0, "Flags and their values", "")                \
     ROUTE("GET", "/status/runtimeinfo", v1_status_runtimeinfo, 0, "State of the process", "")      \
     ROUTE("GET", "/status/tsdb", v1_status_tsdb, V1_SERVER | V1_OWN,                               \
-          "What the head block holds, and what costs most", "limit")                               \
+          "Head block and cardinality statistics", "limit")                                        \
     ROUTE("GET", "/status/tsdb/blocks", v1_status_blocks, V1_SERVER | V1_OWN,                      \
           "Blocks on the disk", "")                                                                \
     ROUTE("GET", "/status/walreplay", v1_status_replay, V1_EARLY | V1_FULL,                        \
-          "How far the reading of the log is at the start", "")                                    \
+          "Progress of the WAL replay", "")                                                        \
     ROUTE("GET", "/status/self_metrics", v1_self_metrics, 0, "The server's own metrics",           \
           "metric_name_pattern")                                                                   \
-    ROUTE("GET", "/features", v1_features, V1_FULL, "What this server can do", "")                 \
-    ROUTE("GET", "/openapi.yaml", v1_openapi, V1_NO_CORS, "This description", "")                  \
-    ROUTE("GET", "/notifications", v1_notifications, V1_EARLY,                                     \
-          "What is wrong with the server now", "")                                                 \
+    ROUTE("GET", "/features", v1_features, V1_FULL, "Supported features", "")                      \
+    ROUTE("GET", "/openapi.yaml", v1_openapi, V1_NO_CORS, "This OpenAPI document", "")             \
+    ROUTE("GET", "/notifications", v1_notifications, V1_EARLY, "Active server notifications", "")  \
     ROUTE("GET", "/notifications/live", v1_notifications_live, V1_EARLY,                           \
-          "The same as a stream of events", "")                                                    \
+          "Server notifications as an event stream", "")                                           \
     ROUTE("POST,PUT", "/admin/tsdb/delete_series", v1_delete_series, V1_SERVER | V1_OWN,           \
           "Deletes samples", "match[]! start end")                                                 \
     ROUTE("POST,PUT", "/admin/tsdb/clean_tombstones", v1_clean_tombstones, V1_SERVER | V1_OWN,     \
-          "Frees the room of deleted samples", "")                                                 \
+          "Removes deleted samples from disk", "")                                                 \
     ROUTE("POST,PUT", "/admin/tsdb/snapshot", v1_snapshot, V1_SERVER | V1_OWN,                     \
-          "Copies the store on its disk", "skip_head")                                             \
+          "Creates a TSDB snapshot", "skip_head")                                                  \
     ROUTE("POST", "/write", v1_write, V1_OWN | V1_NO_CORS, "Remote write", "")                     \
     ROUTE("POST", "/push", v1_write, V1_OWN | V1_NO_CORS,                                          \
           "Remote write, at the path of Cortex and Mimir", "")                                     \
     ROUTE("POST", "/read", v1_read, V1_FULL | V1_NO_CORS, "Remote read", "")                       \
-    ROUTE("POST", "/otlp/v1/metrics", v1_otlp, V1_OWN | V1_NO_CORS, "Metrics of OpenTelemetry", "")
+    ROUTE("POST", "/otlp/v1/metrics", v1_otlp, V1_OWN | V1_NO_CORS, "OTLP metrics receiver", "")
 
 #endif

@@ -1,15 +1,17 @@
-/* Rules over the API, as clients of Cortex's and Mimir's ruler ask for them: below /config/v1 (Mimir), and below /api/v1 as far as
- * Prometheus's own /rules leaves room (Cortex). Only with --ruler.path.
- * Upstream: grafana/mimir pkg/ruler/api.go. */
+/* The ruler configuration API of Mimir and Cortex, enabled by --ruler.path. It is served below
+ * /config/v1 (Mimir) and below /api/v1 (Cortex) wherever that does not conflict with Prometheus's
+ * /rules. The corresponding upstream code is pkg/ruler/api.go in grafana/mimir. */
 #include "server/api/v1/v1_int.h"
 
-/* Go's filepath.IsLocal: below where it starts, whatever it names. */
+/* Returns true if the path is relative and cannot escape its starting directory, like Go's
+ * filepath.IsLocal. */
 static bool is_local(struct str path)
 {
     int depth = 0;
     struct str rest = path, part;
     if (path.n == 0 || path.p[0] == '/')
         return false;
+
     while (depth >= 0 && str_split(&rest, '/', &part)) {
         if (str_eq(part, STR("..")))
             depth--;
@@ -19,35 +21,38 @@ static bool is_local(struct str path)
     return depth >= 0;
 }
 
-static void work(struct api_call *c)
+static void handle_ruler_request(struct api_call *c)
 {
-    struct api_v1_ruler_ask q = { .space = http_route_param(&c->route, STR("namespace")),
-                                  .group = http_route_param(&c->route, STR("group")),
-                                  .body = c->req->body };
+    struct api_v1_ruler_request q = { .space = http_route_param(&c->route, STR("namespace")),
+                                      .group = http_route_param(&c->route, STR("group")),
+                                      .body = c->req->body };
     struct buf yaml = { 0 };
     struct err err = { 0 };
     q.what = str_eq(c->req->method, STR("POST"))     ? RULER_SET
              : str_eq(c->req->method, STR("DELETE")) ? RULER_DELETE
                                                      : RULER_READ;
+
     if (!c->v1->client_rules(c->v1->client_rules_arg, &q, &yaml, &err)) {
-        api_answer_error(c,
-                         err.code == ERR_NOT_FOUND                          ? 404
-                         : err.code == ERR_INVALID || err.code == ERR_LIMIT ? 400
-                                                                            : 500,
-                         err_text(&err));
+        api_respond_error(c,
+                          err.code == ERR_NOT_FOUND                          ? 404
+                          : err.code == ERR_INVALID || err.code == ERR_LIMIT ? 400
+                                                                             : 500,
+                          err_text(&err));
     } else if (q.what == RULER_READ) {
         http_response_text(c->res, 200, STR("application/yaml"), buf_view(&yaml));
         api_finish(c);
     } else {
-        api_answer_json(
+        api_respond_json(
             c, 202,
             STR("{\"status\":\"success\",\"data\":null,\"errorType\":\"\",\"error\":\"\"}"));
     }
     buf_deinit(&yaml);
 }
 
-/* Rules come as any media type, so a browser posts them without asking first. It says for whom: over TLS in so many words, else by Origin. */
-static bool is_for_another_site(const struct http_request *req)
+/* Detects cross-site requests. Rules are accepted with any media type, so a browser posts them
+ * without a preflight request. Browsers send Sec-Fetch-Site over TLS; otherwise Origin is compared
+ * with Host. */
+static bool is_cross_site(const struct http_request *req)
 {
     struct str site = http_request_header(req, STR("Sec-Fetch-Site")),
                origin = http_request_header(req, STR("Origin"));
@@ -60,10 +65,11 @@ static bool is_for_another_site(const struct http_request *req)
 
 void v1_ruler(struct api_call *c)
 {
-    if (str_eq(c->req->method, STR("POST")) && is_for_another_site(c->req)) {
-        v1_error(c, 403, "forbidden", "a page of another site may not set rules");
+    if (str_eq(c->req->method, STR("POST")) && is_cross_site(c->req)) {
+        v1_error(c, 403, "forbidden", "cross-site requests may not set rules");
         return;
     }
+
     for (size_t i = 0; i < c->route.params_count; i++) {
         if (!is_local(c->route.params[i].value)) {
             v1_error(c, 500, "server_error", "invalid %s: path traversal not allowed",
@@ -71,5 +77,5 @@ void v1_ruler(struct api_call *c)
             return;
         }
     }
-    v1_run_on(c, API_V1_WRITES, work);
+    v1_run_on(c, API_V1_WRITES, handle_ruler_request);
 }

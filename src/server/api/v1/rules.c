@@ -1,12 +1,12 @@
-/* /rules and /alerts: what the rules are, and what they found. A group is written at a time, while the connection takes it; what is
- * filtered out and pages are decided on the way, so that the answer is never in memory as a whole. */
+/* The /rules and /alerts endpoints. The response is streamed one group at a time, and filtering and
+ * pagination are applied along the way, so the whole response is never in memory. */
 #include "server/api/v1/v1_int.h"
 
 #include "base/crypto/hash.h"
 #include "base/mem.h"
 #include "base/num.h"
 
-#define PIECE_BYTES 32768
+#define CHUNK_BYTES 32768
 
 enum { SHOW_ALERTING = 1, SHOW_RECORDING = 2 };
 
@@ -14,32 +14,34 @@ struct rules_filter {
     unsigned types;
     bool no_alerts;
     const struct http_params *params; /* rule_name[], rule_group[], file[] */
-    struct matchers *sets;            /* any may match the labels */
+    struct matchers *sets;            /* A rule passes if any set matches its labels. */
     size_t sets_count;
 };
-/* A ruler's rule as it is written already, to be sorted. */
-struct rules_piece {
-    const struct rule_view *rule; /* its names and labels, which live as long as the group */
+
+/* An encoded rule. A ruler buffers the rules of a group to sort them. */
+struct encoded_rule {
+    const struct rule_view *rule; /* Its name and labels live as long as the group. */
     struct labels labels;
     struct str text;
 };
 struct rules_body {
-    struct rule_list *groups; /* NULL: none */
+    struct rule_list *groups; /* NULL if there are no rules. */
     struct rules_filter filter;
-    size_t at, written, limit; /* limit 0: no pages */
+    size_t at, written, limit; /* A limit of 0 disables pagination. */
     bool begun, alerts_only;
-    size_t rules; /* of the group at hand */
+    size_t rules; /* The number of rules written for the current group. */
     struct json_writer w;
 
-    const struct labels *ruler; /* of api_v1 */
-    bool keeps_empty;           /* groups of which nothing is left */
-    /* of the group at hand */
+    const struct labels *ruler; /* A copy of api_v1.ruler. */
+    bool keeps_empty;           /* Whether groups without matching rules are listed. */
+
+    /* State of the current group. */
     bool partial;
     struct arena arena;
-    struct rules_piece *pieces; /* room for its rules */
+    struct encoded_rule *encoded; /* Has one slot for each rule of the group. */
 };
 
-/* ---- parts ---- */
+/* ---- Encoding ---- */
 
 static void write_time(struct json_writer *w, struct str key, rule_time t)
 {
@@ -85,6 +87,7 @@ static void write_rule(struct json_writer *w, const struct rules_body *b, const 
         jw_kv(w, STR("state"), rule_state_text(r->state));
     jw_kv(w, STR("name"), r->name);
     jw_kv(w, STR("query"), r->query);
+
     if (r->is_alert) {
         jw_kv_f64(w, STR("duration"), (double)r->for_ms / 1000);
         jw_kv_f64(w, STR("keepFiringFor"), (double)r->keep_firing_ms / 1000);
@@ -101,6 +104,7 @@ static void write_rule(struct json_writer *w, const struct rules_body *b, const 
             jw_array_end(w);
         }
     }
+
     jw_kv(w, STR("health"), r->health);
     if (r->last_error.n)
         jw_kv(w, STR("lastError"), r->last_error);
@@ -112,8 +116,8 @@ static void write_rule(struct json_writer *w, const struct rules_body *b, const 
 
 /* ---- filters ---- */
 
-/* Is v among the values of this parameter? Without any, everything is. */
-static bool is_asked(const struct http_params *ps, struct str name, struct str v)
+/* Returns true if v is among the values of the parameter, or if the parameter is absent. */
+static bool param_selects(const struct http_params *ps, struct str name, struct str v)
 {
     bool any = false;
     for (size_t i = 0; i < ps->n; i++) {
@@ -132,14 +136,14 @@ static bool rule_passes(const struct rules_filter *f, const struct rule_view *r)
     for (size_t i = 0; !matches && i < f->sets_count; i++)
         matches = matchers_match(&f->sets[i], r->labels);
     return matches && (f->types & (r->is_alert ? SHOW_ALERTING : SHOW_RECORDING)) &&
-           is_asked(f->params, STR("rule_name[]"), r->name);
+           param_selects(f->params, STR("rule_name[]"), r->name);
 }
 
-/* ---- a ruler's order: alerting rules first, then by name, labels, query, duration ---- */
+/* ---- A ruler lists alerting rules first, then sorts by name, labels, query and duration ---- */
 
 static int compare_rules(const void *x, const void *y)
 {
-    const struct rules_piece *a = x, *b = y;
+    const struct encoded_rule *a = x, *b = y;
     int d = b->rule->is_alert - a->rule->is_alert;
     d = d ? d : str_cmp(a->rule->name, b->rule->name);
     d = d ? d : labels_cmp_prometheus(a->labels, b->labels);
@@ -156,11 +160,11 @@ static struct rule_view with_external(struct rules_body *b, const struct rule_vi
         v[n++] = r->labels.v[i];
     for (size_t i = 0; i < b->ruler->n; i++)
         v[n++] = b->ruler->v[i];
-    out.labels = labels_normalize(v, n); /* of equal names the external one stays */
+    out.labels = labels_normalize(v, n); /* The external label wins if names are equal. */
     return out;
 }
 
-static void keep_piece(struct rules_body *b, const struct rule_view *r)
+static void buffer_rule(struct rules_body *b, const struct rule_view *r)
 {
     struct rule_view *kept = ARENA_NEW(&b->arena, struct rule_view);
     struct buf text = { 0 };
@@ -168,17 +172,18 @@ static void keep_piece(struct rules_body *b, const struct rule_view *r)
     *kept = *r;
     json_writer_init(&w, &text);
     write_rule(&w, b, r);
-    b->pieces[b->rules] = (struct rules_piece){ kept, r->labels, arena_str_take(&b->arena, &text) };
+    b->encoded[b->rules] =
+        (struct encoded_rule){ kept, r->labels, arena_str_take(&b->arena, &text) };
 }
 
-static void write_pieces(struct rules_body *b)
+static void write_sorted_rules(struct rules_body *b)
 {
-    mem_sort(b->pieces, b->rules, sizeof *b->pieces, compare_rules);
+    mem_sort(b->encoded, b->rules, sizeof *b->encoded, compare_rules);
     for (size_t i = 0; i < b->rules; i++)
-        jw_raw(&b->w, b->pieces[i].text);
+        jw_raw(&b->w, b->encoded[i].text);
 }
 
-/* ---- bodies ---- */
+/* ---- Streaming ---- */
 
 static void on_group(void *arg, const struct rule_group_view *g)
 {
@@ -186,9 +191,10 @@ static void on_group(void *arg, const struct rule_group_view *g)
     struct json_writer *w = &b->w;
     b->partial = g->partial;
     if (b->ruler)
-        b->pieces = arena_alloc_array(&b->arena, g->rules_count, sizeof *b->pieces);
+        b->encoded = arena_alloc_array(&b->arena, g->rules_count, sizeof *b->encoded);
     if (b->alerts_only)
         return;
+
     jw_object(w);
     jw_kv(w, STR("name"), g->name);
     jw_kv(w, STR("file"), g->file);
@@ -207,7 +213,7 @@ static void on_rule(void *arg, const struct rule_view *r)
     if (!rule_passes(&b->filter, &shown))
         return;
     if (b->ruler)
-        keep_piece(b, &shown);
+        buffer_rule(b, &shown);
     else
         write_rule(&b->w, b, &shown);
     b->rules++;
@@ -220,6 +226,7 @@ static void on_alerts(void *arg, const struct rule_view *r)
         write_alerts(&b->w, b, r);
 }
 
+/* Returns the pagination token of a group, stored in b. */
 static struct str token_of(const struct rule_group *g, struct buf *b)
 {
     struct buf key = { 0 };
@@ -232,7 +239,8 @@ static struct str token_of(const struct rule_group *g, struct buf *b)
     return buf_view(b);
 }
 
-/* The next group, if anything of it is left. False: the page is full, and this one is the first of the next. */
+/* Writes a group unless the filters exclude it. Returns false if the page is full and the group
+ * belongs on the next page. */
 static bool write_group(struct rules_body *b, struct rule_group *g)
 {
     const struct rule_reader reader = { .arg = b,
@@ -240,36 +248,40 @@ static bool write_group(struct rules_body *b, struct rule_group *g)
                                         .rule = b->alerts_only ? on_alerts : on_rule };
     struct json_writer before = b->w;
     size_t length = before.out->n;
-    if (!b->alerts_only && (!is_asked(b->filter.params, STR("rule_group[]"), rule_group_name(g)) ||
-                            !is_asked(b->filter.params, STR("file[]"), rule_group_file(g))))
+    if (!b->alerts_only &&
+        (!param_selects(b->filter.params, STR("rule_group[]"), rule_group_name(g)) ||
+         !param_selects(b->filter.params, STR("file[]"), rule_group_file(g))))
         return true;
+
     b->rules = 0;
     if (b->ruler)
         arena_init_recycled(&b->arena, ARENA_NO_LIMIT);
     rule_group_read(g, &reader);
     if (b->ruler) {
-        write_pieces(b);
+        write_sorted_rules(b);
         arena_deinit(&b->arena);
     }
     if (b->alerts_only)
         return true;
+
     bool full = b->rules && b->limit && b->written == b->limit;
     if ((b->rules == 0 && !b->keeps_empty) || full) {
         buf_truncate(before.out, length);
         b->w = before;
         return !full;
     }
+
     jw_array_end(&b->w);
     jw_object_end(&b->w);
     b->written++;
     return true;
 }
 
-static bool pull(void *arg, struct buf *out, bool *done)
+static bool pull_rules(void *arg, struct buf *out, bool *done)
 {
     struct rules_body *b = arg;
     size_t n = b->groups ? b->groups->n : 0;
-    bool goes_on = true;
+    bool has_room = true;
     if (!b->begun) {
         buf_printf(out, "{\"status\":\"success\",\"data\":{\"%s\":[",
                    !b->alerts_only ? "groups"
@@ -278,19 +290,23 @@ static bool pull(void *arg, struct buf *out, bool *done)
         json_writer_init(&b->w, out);
         b->begun = true;
     }
+
     b->w.out = out;
-    while (b->at < n && out->n < PIECE_BYTES && (goes_on = write_group(b, b->groups->v[b->at])))
+    while (b->at < n && out->n < CHUNK_BYTES && (has_room = write_group(b, b->groups->v[b->at])))
         b->at++;
-    *done = b->at == n || !goes_on;
+    *done = b->at == n || !has_room;
     if (!*done)
         return true;
-    if (b->ruler && b->alerts_only && !b->w.need_comma) { /* none: null, as Go writes such a list */
+
+    /* Thanos encodes an empty list as null. */
+    if (b->ruler && b->alerts_only && !b->w.need_comma) {
         buf_truncate(out, out->n - 1);
         buf_c(out, "null}}");
         return true;
     }
+
     buf_byte(out, ']');
-    if (!goes_on) {
+    if (!has_room) {
         struct buf token = { 0 };
         buf_printf(out, ",\"groupNextToken\":\"%.*s\"",
                    STR_ARG(token_of(b->groups->v[b->at], &token)));
@@ -300,7 +316,7 @@ static bool pull(void *arg, struct buf *out, bool *done)
     return true;
 }
 
-static void end(void *arg)
+static void end_rules(void *arg)
 {
     struct rules_body *b = arg;
     rule_list_release(b->groups);
@@ -325,7 +341,7 @@ void v1_alerts(struct api_call *c)
     struct rules_body *b = body_new(c);
     b->groups = groups_now(c);
     b->alerts_only = true;
-    api_answer_pull(c, pull, b, end);
+    api_respond_stream(c, pull_rules, b, end_rules);
 }
 
 /* ---- parameters of /rules ---- */
@@ -354,7 +370,8 @@ static bool exclude_alerts_param(struct api_call *c, bool *out)
                   STR_ARG(s));
 }
 
-/* Where the page begins and how long it is. The groups are b's only if all is well. */
+/* Reads the pagination parameters and finds the first group of the page. b holds a reference to the
+ * groups only on success. */
 static bool page_params(struct api_call *c, struct rules_body *b)
 {
     struct str limit = v1_param(c, "group_limit"), token = v1_param(c, "group_next_token");
@@ -373,6 +390,7 @@ static bool page_params(struct api_call *c, struct rules_body *b)
     if (limit.n && v <= 0)
         return v1_bad(c,
                       "invalid parameter \"group_limit\": group_limit needs to be greater than 0");
+
     b->limit = (size_t)v;
     b->groups = groups_now(c);
     size_t n = b->groups ? b->groups->n : 0;
@@ -396,6 +414,7 @@ void v1_rules(struct api_call *c)
         !type_param(c, &b->filter.types) || !exclude_alerts_param(c, &b->filter.no_alerts) ||
         !page_params(c, b))
         return;
+
     const struct matchers *sets = c->job->sets;
     const size_t n = c->job->sets_count;
     b->keeps_empty = b->ruler && n == 0 && !v1_param(c, "rule_name[]").n &&
@@ -403,5 +422,5 @@ void v1_rules(struct api_call *c)
     b->filter.sets = arena_alloc_array(c->req->arena, n, sizeof *sets);
     for (; b->filter.sets_count < n; b->filter.sets_count++)
         b->filter.sets[b->filter.sets_count] = matchers_dup(&sets[b->filter.sets_count]);
-    api_answer_pull(c, pull, b, end);
+    api_respond_stream(c, pull_rules, b, end_rules);
 }

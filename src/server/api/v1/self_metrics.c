@@ -1,12 +1,16 @@
-/* The server's own metrics as JSON: io.prometheus.client.MetricFamily in protobuf's JSON form, where counts are texts. */
+/* GET /api/v1/status/self_metrics returns the server's own metrics as
+ * io.prometheus.client.MetricFamily messages in the protobuf JSON mapping, which encodes 64-bit
+ * counts as strings. */
 #include "server/api/v1/v1_int.h"
 
 #include <math.h>
 
 struct families {
     struct json_writer w;
-    struct regex *name;               /* NULL: all */
-    const struct metric_desc *family; /* being written; NULL: none yet */
+    struct regex *name; /* NULL matches all names. */
+
+    /* The family that is being written, or NULL before the first. */
+    const struct metric_desc *family;
 };
 
 static const struct {
@@ -103,6 +107,7 @@ static void begin_family(struct families *f, const struct metric_desc *d)
     jw_key_array(&f->w, STR("metric"));
 }
 
+/* Writes one sample, and starts a new family when the metric name changes. */
 static void visit(void *arg, const struct metric_sample *s)
 {
     struct families *f = arg;
@@ -111,6 +116,7 @@ static void visit(void *arg, const struct metric_sample *s)
         return;
     if (!f->family || !str_eq(str_c(f->family->name), name))
         begin_family(f, s->desc);
+
     jw_object(&f->w);
     if (s->labels_count) {
         jw_key_array(&f->w, STR("label"));
@@ -135,6 +141,7 @@ void v1_self_metrics(struct api_call *c)
         v1_bad(c, "invalid metric_name_pattern: %.*s", STR_ARG(err_text(&err)));
         return;
     }
+
     v1_begin(c, &f.w);
     jw_array(&f.w);
     metric_registry_walk(c->v1->registry, visit, &f);

@@ -1,4 +1,5 @@
-/* What the server says of itself. */
+/* The /status endpoints: build information, configuration, flags, runtime information and TSDB
+ * statistics. */
 #include "server/api/v1/v1_int.h"
 
 #include "base/num.h"
@@ -18,7 +19,7 @@ void api_v1_write_build(struct json_writer *w, const struct api_v1 *v)
     jw_kv(w, STR("buildUser"), STR_EMPTY);
     jw_kv(w, STR("buildDate"), STR_EMPTY);
     jw_kv(w, STR("goVersion"), STR_EMPTY);
-    if (v->client_rules) { /* by this Grafana knows that it may edit rules */
+    if (v->client_rules) { /* Grafana enables rule editing if this feature is present. */
         jw_key_object(w, STR("features"));
         jw_kv(w, STR("ruler_config_api"), STR("true"));
         jw_object_end(w);
@@ -43,9 +44,11 @@ void v1_status_config(struct api_call *c)
                                                          &c->v1->retention_percentage) };
     struct json_writer w;
     struct buf text = { 0 };
+
     c->config = c->api->backend.config(c->api->backend.arg);
     if (c->config)
         config_prometheus_dump(c->config, &retention, &text);
+
     v1_begin(c, &w);
     jw_object(&w);
     jw_kv(&w, STR("yaml"), buf_view(&text));
@@ -65,12 +68,13 @@ void v1_status_flags(struct api_call *c)
     v1_end(c, &w);
 }
 
-/* "10d or 1GiB or 80%" */
+/* Writes the retention limits, such as "10d or 1GiB or 80%". */
 static void write_retention(struct json_writer *w, const struct api_v1 *v)
 {
     int64_t ms = atomic_load(&v->retention_ms), bytes = atomic_load(&v->retention_bytes);
     const double percentage = atomic_load(&v->retention_percentage);
     struct buf text = { 0 };
+
     if (ms)
         duration_write(&text, ms);
     if (ms && bytes)
@@ -82,6 +86,7 @@ static void write_retention(struct json_writer *w, const struct api_v1 *v)
         num_write_f64(&text, percentage, 'g', -1);
         buf_c(&text, "%");
     }
+
     jw_kv(w, STR("storageRetention"), buf_view(&text));
     buf_deinit(&text);
 }
@@ -122,44 +127,47 @@ static void write_counts(struct json_writer *w, const char *key, const struct st
     jw_array_end(w);
 }
 
-struct left_out {
+struct dropped_series {
     struct arena *arena;
     struct storage_count *v;
     size_t n, capacity;
 };
 
-static void left_out_by_pool(void *arg, const struct scrape_pool_view *v)
+static void count_dropped_series(void *arg, const struct scrape_pool_view *v)
 {
-    struct left_out *l = arg;
+    struct dropped_series *l = arg;
     uint64_t n = 0;
     for (size_t i = 0; i < v->active_count; i++) {
         struct target *t = v->active[i].target;
-        lock_take(&t->lock);
-        n += t->left_out;
-        lock_give(&t->lock);
+        mutex_lock(&t->lock);
+        n += t->series_limit_dropped;
+        mutex_unlock(&t->lock);
     }
+
     if (n == 0)
         return;
     ARENA_RESERVE(l->arena, l->v, l->capacity, l->n + 1);
     l->v[l->n++] = (struct storage_count){ arena_str(l->arena, v->name), n };
 }
 
-/* Ours: jobs whose targets have more series than they may. Not there for who has none. */
-static void write_left_out(struct api_call *c, struct json_writer *w)
+/* Writes a tocsin extension: the number of series that each scrape pool dropped because of the
+ * series limit. The member is omitted if there are none. */
+static void write_dropped_series(struct api_call *c, struct json_writer *w)
 {
-    struct left_out l = { .arena = c->req->arena };
+    struct dropped_series l = { .arena = c->req->arena };
     if (c->v1->pools)
-        scrape_pools_read(c->v1->pools, left_out_by_pool, &l);
+        scrape_pools_read(c->v1->pools, count_dropped_series, &l);
     if (l.n)
         write_counts(w, "seriesLeftOutByScrapePool", l.v, l.n);
 }
 
-/* Walks over all series. */
+/* Runs as a job because it visits every series. */
 static void work_status_tsdb(struct api_call *c)
 {
     struct storage_status st = { 0 };
     struct json_writer w;
     storage_status(c->v1->local, c->job->limit, c->req->arena, &st);
+
     v1_begin(c, &w);
     jw_object(&w);
     jw_key_object(&w, STR("headStats"));
@@ -169,11 +177,12 @@ static void work_status_tsdb(struct api_call *c)
     jw_kv_i64(&w, STR("minTime"), st.mint);
     jw_kv_i64(&w, STR("maxTime"), st.maxt);
     jw_object_end(&w);
+
     write_counts(&w, "seriesCountByMetricName", st.series_by_metric, st.series_by_metric_count);
     write_counts(&w, "labelValueCountByLabelName", st.values_by_label, st.values_by_label_count);
     write_counts(&w, "memoryInBytesByLabelName", st.bytes_by_label, st.bytes_by_label_count);
     write_counts(&w, "seriesCountByLabelValuePair", st.series_by_pair, st.series_by_pair_count);
-    write_left_out(c, &w);
+    write_dropped_series(c, &w);
     jw_object_end(&w);
     v1_end(c, &w);
 }
@@ -188,7 +197,7 @@ void v1_status_tsdb(struct api_call *c)
         v1_bad(c, "limit must not exceed %d", STATUS_LIMIT_MAX);
     } else {
         v1_job(c)->limit = (size_t)limit;
-        v1_run_upkeep(c, work_status_tsdb);
+        v1_run_admin(c, work_status_tsdb);
     }
 }
 

@@ -1,5 +1,6 @@
-/* Targets and what is known of them. Answers are written while the pools are held, target after target; what waits for that is
- * service discovery, not scraping. Upstream: prometheus web/api/v1. */
+/* The endpoints for scrape targets, their metadata and their relabeling. Responses are written
+ * while the scrape pools are locked, which delays service discovery updates but not scrapes. The
+ * corresponding upstream code is in Prometheus's web/api/v1. */
 #include "base/num.h"
 #include "base/url/url.h"
 #include "base/utf8.h"
@@ -7,16 +8,16 @@
 
 #include <jansson.h>
 
-/* An answer under way. */
-struct writing {
+/* The state of a response that is being written. */
+struct targets_response {
     struct api_call *call;
     struct json_writer w;
-    struct str pool; /* asked for; empty: all */
+    struct str pool; /* The requested scrape pool, or empty for all. */
 };
 
 /* ---- targets ---- */
 
-/* Where a port begins: "[::1]:9090" -> the last colon. STR_NPOS: there is none. */
+/* Returns the index of the colon before the port in a host such as "[::1]:9090", or STR_NPOS. */
 static size_t port_at(struct str host)
 {
     size_t colon = str_rfind_byte(host, ':'), bracket = str_rfind_byte(host, ']');
@@ -25,14 +26,14 @@ static size_t port_at(struct str host)
     return is_port ? colon : STR_NPOS;
 }
 
-static struct str host_alone(struct str host)
+static struct str host_without_port(struct str host)
 {
     struct str s = str_sub(host, 0, port_at(host));
     return s.n > 1 && s.p[0] == '[' && s.p[s.n - 1] == ']' ? str_sub(s, 1, s.n - 2) : s;
 }
 
-/* A target on this machine is called by the name that the outside has for it. */
-static void write_global_url(struct writing *c, struct str url)
+/* Writes globalUrl, in which a loopback host is replaced by the server's external address. */
+static void write_global_url(struct targets_response *c, struct str url)
 {
     static const struct str local[] = { STR_INIT("127.0.0.1"), STR_INIT("localhost"),
                                         STR_INIT("::1") };
@@ -42,11 +43,13 @@ static void write_global_url(struct writing *c, struct str url)
     struct err ignored;
     struct buf out = { 0 };
     bool is_local = false;
+
     if (!http_url_parse(a, url, &u, &ignored)) {
         jw_str(&c->w, url);
         return;
     }
-    struct str host = host_alone(u.host),
+
+    struct str host = host_without_port(u.host),
                port =
                    str_from(u.host, port_at(u.host) == STR_NPOS ? u.host.n : port_at(u.host) + 1);
     for (size_t i = 0; i < ARRAY_LEN(local); i++)
@@ -55,67 +58,71 @@ static void write_global_url(struct writing *c, struct str url)
         u.scheme = t->external_scheme;
         u.host = t->external_host;
     } else if (is_local) {
-        struct str outside = host_alone(t->external_host);
-        bool v6 = str_find_byte(outside, ':') != STR_NPOS;
-        u.host = port.n == 0 ? outside
-                 : v6        ? arena_printf(a, "[%.*s]:%.*s", STR_ARG(outside), STR_ARG(port))
-                             : arena_printf(a, "%.*s:%.*s", STR_ARG(outside), STR_ARG(port));
+        struct str external = host_without_port(t->external_host);
+        bool v6 = str_find_byte(external, ':') != STR_NPOS;
+        u.host = port.n == 0 ? external
+                 : v6        ? arena_printf(a, "[%.*s]:%.*s", STR_ARG(external), STR_ARG(port))
+                             : arena_printf(a, "%.*s:%.*s", STR_ARG(external), STR_ARG(port));
     }
+
     http_url_write(&out, &u);
     jw_str(&c->w, buf_view(&out));
     buf_deinit(&out);
 }
 
-static struct labels discovered(const struct scrape_pool_view *v, struct target_place place,
+static struct labels discovered(const struct scrape_pool_view *v, struct target_position position,
                                 struct arena *a)
 {
-    return target_discovered(v->config, v->set->groups[place.group], place.at, a);
+    return target_discovered(v->config, v->set->groups[position.group], position.at, a);
 }
 
-static void write_active(struct writing *c, const struct scrape_pool_view *v,
+static void write_active(struct targets_response *c, const struct scrape_pool_view *v,
                          const struct pool_target *p)
 {
     struct json_writer *w = &c->w;
     struct target *t = p->target;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
+
     jw_object(w);
-    api_write_labels(w, STR("discoveredLabels"), discovered(v, p->place, &a));
+    api_write_labels(w, STR("discoveredLabels"), discovered(v, p->position, &a));
     api_write_labels(w, STR("labels"), t->visible);
     jw_kv(w, STR("scrapePool"), v->name);
     jw_kv(w, STR("scrapeUrl"), t->url);
     jw_key(w, STR("globalUrl"));
     write_global_url(c, t->url);
-    lock_take(&t->lock);
+
+    mutex_lock(&t->lock);
     jw_kv(w, STR("lastError"), t->last_error);
     jw_time(w, STR("lastScrape"), t->last_scrape);
     jw_kv_f64(w, STR("lastScrapeDuration"), t->last_duration_s);
     jw_kv(w, STR("health"), target_health_text(t->health));
-    lock_give(&t->lock);
+    mutex_unlock(&t->lock);
+
     jw_kv(w, STR("scrapeInterval"), labels_get(t->labels, STR("__scrape_interval__")));
     jw_kv(w, STR("scrapeTimeout"), labels_get(t->labels, STR("__scrape_timeout__")));
     jw_object_end(w);
     arena_deinit(&a);
 }
 
-static bool is_asked_for(const struct writing *c, const struct scrape_pool_view *v)
+static bool is_selected_pool(const struct targets_response *c, const struct scrape_pool_view *v)
 {
     return c->pool.n == 0 || str_eq(c->pool, v->name);
 }
 
 static void active_of_pool(void *arg, const struct scrape_pool_view *v)
 {
-    struct writing *c = arg;
-    for (size_t i = 0; is_asked_for(c, v) && i < v->active_count; i++)
+    struct targets_response *c = arg;
+    for (size_t i = 0; is_selected_pool(c, v) && i < v->active_count; i++)
         write_active(c, v, &v->active[i]);
 }
 
 static void dropped_of_pool(void *arg, const struct scrape_pool_view *v)
 {
-    struct writing *c = arg;
+    struct targets_response *c = arg;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    for (size_t i = 0; is_asked_for(c, v) && i < v->dropped_count; i++) {
+    for (size_t i = 0; is_selected_pool(c, v) && i < v->dropped_count; i++) {
         arena_reset(&a);
         jw_object(&c->w);
         api_write_labels(&c->w, STR("discoveredLabels"), discovered(v, v->dropped[i], &a));
@@ -127,7 +134,7 @@ static void dropped_of_pool(void *arg, const struct scrape_pool_view *v)
 
 static void count_of_pool(void *arg, const struct scrape_pool_view *v)
 {
-    struct writing *c = arg;
+    struct targets_response *c = arg;
     jw_kv_u64(&c->w, v->name, v->dropped_total);
 }
 
@@ -138,20 +145,23 @@ static bool shows(struct str state, struct str what)
 
 void v1_targets(struct api_call *call)
 {
-    struct writing c = { .call = call, .pool = v1_param(call, "scrapePool") };
+    struct targets_response c = { .call = call, .pool = v1_param(call, "scrapePool") };
     struct str state = v1_param(call, "state");
     struct scrape_pools *pools = call->v1->pools;
     bool dropped = shows(state, STR("dropped"));
+
     v1_begin(call, &c.w);
     jw_object(&c.w);
     jw_key_array(&c.w, STR("activeTargets"));
     if (shows(state, STR("active")))
         scrape_pools_read(pools, active_of_pool, &c);
     jw_array_end(&c.w);
+
     jw_key_array(&c.w, STR("droppedTargets"));
     if (dropped)
         scrape_pools_read(pools, dropped_of_pool, &c);
     jw_array_end(&c.w);
+
     jw_key(&c.w, STR("droppedTargetCounts"));
     if (dropped) {
         jw_object(&c.w);
@@ -166,13 +176,13 @@ void v1_targets(struct api_call *call)
 
 static void name_of_pool(void *arg, const struct scrape_pool_view *v)
 {
-    struct writing *c = arg;
+    struct targets_response *c = arg;
     jw_str(&c->w, v->name);
 }
 
 void v1_scrape_pools(struct api_call *call)
 {
-    struct writing c = { .call = call };
+    struct targets_response c = { .call = call };
     v1_begin(call, &c.w);
     jw_object(&c.w);
     jw_key_array(&c.w, STR("scrapePools"));
@@ -231,6 +241,7 @@ void v1_target_metadata(struct api_call *call)
         v1_bad(call, "invalid parameter \"match_target\": %s", err.text);
         return;
     }
+
     v1_begin(call, &tm.w);
     jw_array(&tm.w);
     scrape_pools_read(call->v1->pools, metadata_of_pool, &tm);
@@ -278,6 +289,7 @@ static void steps_of_pool(void *arg, const struct scrape_pool_view *v)
     bool keep = true;
     if (!str_eq(v->name, s->pool))
         return;
+
     s->found = true;
     for (size_t i = 0; i < v->config->relabel_count; i++) {
         keep = keep && relabel_apply(&v->config->relabel[i], 1, ls, s->arena, &ls);
@@ -290,6 +302,7 @@ static void steps_of_pool(void *arg, const struct scrape_pool_view *v)
     }
 }
 
+/* Parses a JSON object of strings into labels. On failure, responds with 400 and returns false. */
 static bool read_labels(struct api_call *call, struct str text, struct labels *out)
 {
     struct arena *a = call->req->arena;
@@ -299,6 +312,7 @@ static bool read_labels(struct api_call *call, struct str text, struct labels *o
     size_t n = 0;
     bool ok = json_is_object(root);
     struct label *v = arena_alloc_array(a, json_object_size(root) + 1, sizeof *v);
+
     json_object_foreach (root, name, value) {
         ok = ok && json_is_string(value);
         if (ok)
@@ -306,10 +320,10 @@ static bool read_labels(struct api_call *call, struct str text, struct labels *o
                                      arena_str(a, str_of(json_string_value(value),
                                                          json_string_length(value))) };
     }
+
     *out = labels_normalize(v, n);
     if (!ok)
-        v1_bad(call, "error parsing labels: %s",
-               root ? "an object of strings is needed" : why.text);
+        v1_bad(call, "error parsing labels: %s", root ? "expected an object of strings" : why.text);
     json_decref(root);
     return ok;
 }
@@ -325,14 +339,16 @@ void v1_relabel_steps(struct api_call *call)
     }
     if (!read_labels(call, labels, &s.labels))
         return;
+
     json_writer_init(&s.w, &steps);
     jw_object(&s.w);
     jw_key_array(&s.w, STR("steps"));
     scrape_pools_read(call->v1->pools, steps_of_pool, &s);
     jw_array_end(&s.w);
     jw_object_end(&s.w);
+
     if (s.found)
-        v1_answer(call, buf_view(&steps), NULL);
+        v1_respond(call, buf_view(&steps), NULL);
     else
         v1_bad(call, "error retrieving scrape config: scrape pool %s not found",
                api_quoted(s.arena, s.pool));

@@ -1,5 +1,5 @@
-/* Remote write, as it is received. A request of a few MB can unpack to many times as much, and a disk can hang: both happen to
- * threads that serve nobody else. */
+/* The remote write receiver. A request of a few megabytes can decompress to many times that size,
+ * and a disk write can block, so requests run in a dedicated thread pool. */
 #include "base/wire/snappy.h"
 #include "io/http/header.h"
 #include "server/api/v1/v1_int.h"
@@ -14,6 +14,8 @@ static bool message_accepted(const struct api_v1 *v, struct str message)
     return v->receive_messages.n == 0 || str_list_has(&v->receive_messages, message);
 }
 
+/* Determines the protocol version from the Content-Type. On failure, responds with 415 and returns
+ * false. */
 static bool choose_version(struct api_call *c, struct str type, enum write_version *version)
 {
     struct arena *a = c->req->arena;
@@ -21,26 +23,28 @@ static bool choose_version(struct api_call *c, struct str type, enum write_versi
     struct err err = { 0 };
     if (!http_media_type_parse(a, type, &media, &err) ||
         !str_eq(media.type, STR("application/x-protobuf")))
-        return api_answer_error(
+        return api_respond_error(
             c, 415,
             arena_printf(
                 a,
                 "expected application/x-protobuf as the first (media) part, got %.*s content-type",
                 STR_ARG(type)));
+
     struct str proto = http_media_param(&media, STR("proto"));
     *version = str_eq(proto, messages[WRITE_V2]) ? WRITE_V2 : WRITE_V1;
     if (proto.n && !str_eq(proto, messages[*version]))
-        return api_answer_error(
+        return api_respond_error(
             c, 415,
             arena_printf(a,
                          "got %.*s content type; unknown type for remote write protobuf message "
                          "%.*s, supported: "
                          "prometheus.WriteRequest, io.prometheus.write.v2.Request",
                          STR_ARG(type), STR_ARG(proto)));
+
     return message_accepted(c->v1, messages[*version]) ||
-           api_answer_error(c, 415,
-                            arena_printf(a, "%.*s protobuf message is not accepted by this server",
-                                         STR_ARG(messages[*version])));
+           api_respond_error(c, 415,
+                             arena_printf(a, "%.*s protobuf message is not accepted by this server",
+                                          STR_ARG(messages[*version])));
 }
 
 static bool content_accepted(struct api_call *c, enum write_version *version)
@@ -50,14 +54,15 @@ static bool content_accepted(struct api_call *c, enum write_version *version)
     if (!choose_version(c, type.n ? type : STR("application/x-protobuf"), version))
         return false;
     return encoding.n == 0 || str_eq(encoding, STR("snappy")) ||
-           api_answer_error(c, 415,
-                            arena_printf(c->req->arena,
-                                         "%.*s encoding (compression) is not accepted by this "
-                                         "server; only snappy is acceptable",
-                                         STR_ARG(encoding)));
+           api_respond_error(c, 415,
+                             arena_printf(c->req->arena,
+                                          "%.*s encoding (compression) is not accepted by this "
+                                          "server; only snappy is acceptable",
+                                          STR_ARG(encoding)));
 }
 
-static void tell_written(struct api_call *c, const struct write_answer *answer)
+/* Sets the response headers that Remote Write 2.0 requires. */
+static void set_written_headers(struct api_call *c, const struct write_response *result)
 {
     static const struct str names[WRITE_KINDS] = {
         [WRITE_SAMPLES] = STR_INIT("X-Prometheus-Remote-Write-Samples-Written"),
@@ -67,46 +72,48 @@ static void tell_written(struct api_call *c, const struct write_answer *answer)
     for (size_t i = 0; i < WRITE_KINDS; i++)
         http_response_header(
             c->res, names[i],
-            arena_printf(c->req->arena, "%llu", (unsigned long long)answer->written[i]));
+            arena_printf(c->req->arena, "%llu", (unsigned long long)result->written[i]));
 }
 
-static void work(struct api_call *c, enum write_version version)
+static void handle_write(struct api_call *c, enum write_version version)
 {
-    struct buf message = receiver_lend(c->v1->receiver);
+    struct buf message = receiver_acquire_buffer(c->v1->receiver);
     struct err err = { 0 };
-    struct write_answer answer = { .status = 400 };
-    bool unpacked = snappy_decode(c->req->body, REMOTE_WRITE_BYTES_MAX, &message, &err);
-    if (unpacked)
+    struct write_response result = { .status = 400 };
+
+    bool decoded = snappy_decode(c->req->body, REMOTE_WRITE_BYTES_MAX, &message, &err);
+    if (decoded)
         receiver_write(c->v1->receiver, version, c->req->arena, buf_view(&message),
-                       wire_time_to_ms(c->now), &answer);
+                       wire_time_to_ms(c->now), &result);
     else
-        answer.text = err_text(&err);
-    receiver_take_back(c->v1->receiver, &message);
-    if (unpacked && version == WRITE_V2)
-        tell_written(c, &answer);
-    if (answer.status == 204)
-        api_answer_empty(c, 204);
+        result.text = err_text(&err);
+    receiver_release_buffer(c->v1->receiver, &message);
+
+    if (decoded && version == WRITE_V2)
+        set_written_headers(c, &result);
+    if (result.status == 204)
+        api_respond_empty(c, 204);
     else
-        api_answer_error(c, answer.status, answer.text);
+        api_respond_error(c, result.status, result.text);
 }
 
 static void work_v1(struct api_call *c)
 {
-    work(c, WRITE_V1);
+    handle_write(c, WRITE_V1);
 }
 
 static void work_v2(struct api_call *c)
 {
-    work(c, WRITE_V2);
+    handle_write(c, WRITE_V2);
 }
 
 void v1_write(struct api_call *c)
 {
     enum write_version version;
     if (!c->v1->receive_enabled)
-        api_answer_error(c, 404,
-                         STR("remote write receiver needs to be enabled with "
-                             "--web.enable-remote-write-receiver"));
+        api_respond_error(c, 404,
+                          STR("remote write receiver needs to be enabled with "
+                              "--web.enable-remote-write-receiver"));
     else if (content_accepted(c, &version))
         v1_run_on(c, API_V1_WRITES, version == WRITE_V1 ? work_v1 : work_v2);
 }

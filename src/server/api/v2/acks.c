@@ -75,20 +75,20 @@ bool ack_request_parse(struct arena *arena, struct str body, struct ack_request 
     return true;
 }
 
-static void on_stored(struct api_ask *ask)
+static void on_stored(struct api_op *op)
 {
-    struct api_call *call = ask->user;
-    const struct ack_call *state = ask->state;
-    if (!ask->ok) {
-        int status = ask->err.code == ERR_UNAVAILABLE ? 503 : ask->err.code == ERR_IO ? 500 : 400;
-        api_answer_failure(call, status, "Failed to create acknowledgement", err_text(&ask->err));
+    struct api_call *call = op->user;
+    const struct ack_call *state = op->state;
+    if (!op->ok) {
+        int status = op->err.code == ERR_UNAVAILABLE ? 503 : op->err.code == ERR_IO ? 500 : 400;
+        api_respond_failure(call, status, "Failed to create acknowledgement", err_text(&op->err));
         return;
     }
 
     struct json_writer writer;
     api_body_begin(call, &writer);
     jw_object(&writer);
-    jw_kv(&writer, STR("id"), str_of(ask->id_out, SILENCE_ID_TEXT));
+    jw_kv(&writer, STR("id"), str_of(op->id_out, SILENCE_ID_TEXT));
     jw_kv_u64(&writer, STR("alerts"), state->spec.alerts_count);
     api_write_time(&writer, STR("expiresAt"), state->spec.expires_at);
     jw_object_end(&writer);
@@ -99,46 +99,46 @@ static void on_stored(struct api_ask *ask)
  * created now could cover it. */
 static bool is_firing(const struct dispatch_alert_row *row, struct wire_time now)
 {
-    return (row->held || wire_time_cmp(row->ends_at, now) > 0) &&
+    return (row->unconfirmed || wire_time_cmp(row->ends_at, now) > 0) &&
            wire_time_cmp(row->alert->starts_at, now) <= 0;
 }
 
-static void on_alerts(struct api_ask *ask)
+static void on_alerts(struct api_op *op)
 {
-    struct api_call *call = ask->user;
-    struct ack_call *state = ask->state;
+    struct api_call *call = op->user;
+    struct ack_call *state = op->state;
     const struct ack_request *request = &state->request;
-    if (!api_ask_ok(ask, 500, NULL))
+    if (!api_op_ok(op, 500, NULL))
         return;
 
     fingerprint *firing =
         arena_alloc_array(call->req->arena, request->alerts_count, sizeof *firing);
     size_t count = 0;
-    for (size_t i = 0; ask->view && i < ask->view->alerts_count; i++) {
-        const struct dispatch_alert_row *row = &ask->view->alerts[i];
-        if (is_firing(row, ask->now) &&
+    for (size_t i = 0; op->view && i < op->view->alerts_count; i++) {
+        const struct dispatch_alert_row *row = &op->view->alerts[i];
+        if (is_firing(row, op->now) &&
             bsearch(&row->alert->fp, request->alerts, request->alerts_count, sizeof(fingerprint),
                     compare_fingerprints))
             firing[count++] = row->alert->fp;
     }
-    dispatch_view_release(ask->view);
+    dispatch_view_release(op->view);
     if (count == 0) {
-        api_answer_string(call, 409,
-                          STR("fingerprints: none of these alerts is firing; they are unknown, "
-                              "resolved, or have a start time in the future"));
+        api_respond_string(call, 409,
+                           STR("fingerprints: none of these alerts is firing; they are unknown, "
+                               "resolved, or have a start time in the future"));
         return;
     }
 
     state->spec = (struct ack_spec){
         .alerts = firing,
         .alerts_count = count,
-        .created_at = ask->now,
-        .expires_at = wire_time_add_ms(ask->now, call->api->ack_max_age_ms),
+        .created_at = op->now,
+        .expires_at = wire_time_add_ms(op->now, call->api->ack_max_age_ms),
         .created_by = request->created_by,
         .comment = request->comment,
     };
-    ask->silence_spec = ack_encode(call->req->arena, &state->spec);
-    api_ask(call, API_SILENCE_SET, on_stored);
+    op->silence_spec = ack_encode(call->req->arena, &state->spec);
+    api_submit(call, API_SILENCE_SET, on_stored);
 }
 
 void api_post_acks(struct api_call *call)
@@ -146,18 +146,18 @@ void api_post_acks(struct api_call *call)
     struct ack_call *state = ARENA_NEW(call->req->arena, struct ack_call);
     struct err err = { 0 };
     if (!ack_request_parse(call->req->arena, call->req->body, &state->request, &err)) {
-        api_answer_bad(call, err_text(&err));
+        api_respond_bad(call, err_text(&err));
         return;
     }
 
     if (call->user.n)
         state->request.created_by = call->user;
     if (state->request.created_by.n == 0) {
-        api_answer_bad(call, STR("createdBy: a name is required"));
+        api_respond_bad(call, STR("createdBy: a name is required"));
         return;
     }
 
-    call->ask.state = state;
-    call->ask.takes_long = true;
-    api_ask(call, API_GROUPS, on_alerts);
+    call->op.state = state;
+    call->op.takes_long = true;
+    api_submit(call, API_GROUPS, on_alerts);
 }

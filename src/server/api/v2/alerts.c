@@ -1,8 +1,11 @@
-/* GET /api/v2/alerts and /api/v2/alerts/groups: reading a view. The view is made once per change of the store by the alert
- * thread; filtering, sorting and encoding happen here, on the thread that writes to the connection, piece by piece: a client
- * that does not read holds one view and one piece.
+/* GET /api/v2/alerts and GET /api/v2/alerts/groups.
  *
- * Order: alerts by fingerprint; groups by label set, then receiver; alerts of a group by job, instance, label set. */
+ * The alert thread builds a view once per change of the store. This file filters, sorts and encodes
+ * it on the thread that writes to the connection, one chunk at a time. A client that stops reading
+ * therefore holds only one view and one chunk.
+ *
+ * Alerts are sorted by fingerprint. Groups are sorted by label set and then receiver, and the
+ * alerts of a group by job, instance and label set. */
 #include "server/api/listing_int.h"
 
 #include "base/json/writer.h"
@@ -13,10 +16,11 @@
 
 #include <stdlib.h>
 
-#define PIECE_BYTES (48 * 1024)
+#define CHUNK_BYTES (48 * 1024)
 #define SLICE_STEPS (2 * REGEX_STEPS_MAX)
 
-static const size_t PREFETCH_AHEAD = 8, PREFETCH_BYTES = 320; /* most of an alert */
+/* PREFETCH_BYTES covers most of a typical alert. */
+static const size_t PREFETCH_AHEAD = 8, PREFETCH_BYTES = 320;
 
 void listing_end(void *arg)
 {
@@ -32,16 +36,16 @@ void listing_end(void *arg)
     dispatch_view_release(l->view);
 }
 
-/* ---- which ones ---- */
+/* ---- Filtering and sorting ---- */
 
 static bool suppressed(const struct dispatch_alert_row *row)
 {
     return row->inhibited || row->silenced_by_count > 0;
 }
 
-bool listing_concerns(struct listing *l, const struct dispatch_alert_row *row)
+bool listing_matches(struct listing *l, const struct dispatch_alert_row *row)
 {
-    if (!row->held && wire_time_cmp(row->ends_at, l->now) < 0)
+    if (!row->unconfirmed && wire_time_cmp(row->ends_at, l->now) < 0)
         return false;
     if (l->filters.n == 0)
         return true;
@@ -51,7 +55,8 @@ bool listing_concerns(struct listing *l, const struct dispatch_alert_row *row)
     return matchers_match_bounded(&l->filters, alert_labels(row->alert, &l->labels), 1);
 }
 
-/* Filters with expressions are matched first, a slice of the rows at a time. True: that is done. */
+/* Evaluates regular expression filters on the next alerts, for a bounded number of steps. Returns
+ * true when no alerts remain. */
 static bool match_slice(struct listing *l)
 {
     bool any = false;
@@ -59,6 +64,7 @@ static bool match_slice(struct listing *l)
         any = any || l->filters.v[i].re;
     if (!any || !l->view)
         return true;
+
     if (!l->matches)
         l->matches = arena_alloc_array(l->arena, l->view->alerts_count, sizeof *l->matches);
     for (uint64_t steps = 0; l->matched < l->view->alerts_count && steps < SLICE_STEPS;
@@ -80,7 +86,7 @@ static bool row_passes(struct listing *l, const struct dispatch_alert_row *row)
         return false;
     if (!l->inhibited && row->inhibited)
         return false;
-    return listing_concerns(l, row);
+    return listing_matches(l, row);
 }
 
 static bool routes_pass(const struct listing *l, const struct dispatch_alert_row *row)
@@ -91,7 +97,7 @@ static bool routes_pass(const struct listing *l, const struct dispatch_alert_row
     return false;
 }
 
-/* qsort has no argument; the view is all that the order needs. */
+/* The alerts that are being sorted. qsort() cannot pass an argument to its comparator. */
 static _Thread_local const struct dispatch_alert_row *sorted_rows;
 
 static int by_job(const void *a, const void *b)
@@ -107,13 +113,15 @@ static int by_group(const void *a, const void *b)
     return order ? order : str_cmp(x->row->route->receiver, y->row->route->receiver);
 }
 
-/* What /alerts is sorted by, beside the row: values lie scattered over memory. */
+/* Holds a copy of the fingerprint, so that sorting does not access alerts scattered over memory. */
 struct sort_key {
     fingerprint fp;
     uint32_t row;
 };
 
-/* Fingerprints are hashes: a pass per byte beats comparing, from a few hundred alerts on, and is never worse than this. */
+/* Sorts keys with a byte-wise radix sort and returns the array that holds the result. Fingerprints
+ * are hashes, so this is faster than a comparison sort above a few hundred alerts, and its time is
+ * always linear. */
 static struct sort_key *sorted_by_fingerprint(struct sort_key *keys, struct sort_key *spare,
                                               size_t n)
 {
@@ -121,11 +129,13 @@ static struct sort_key *sorted_by_fingerprint(struct sort_key *keys, struct sort
         uint32_t begins[256] = { 0 };
         for (size_t i = 0; i < n; i++)
             begins[keys[i].fp >> shift & 255]++;
+
         for (uint32_t b = 0, at = 0; b < 256; b++) {
             uint32_t count = begins[b];
             begins[b] = at;
             at += count;
         }
+
         for (size_t i = 0; i < n; i++)
             spare[begins[keys[i].fp >> shift & 255]++] = keys[i];
         struct sort_key *sorted = spare;
@@ -135,7 +145,7 @@ static struct sort_key *sorted_by_fingerprint(struct sort_key *keys, struct sort
     return keys;
 }
 
-static void pick_alerts(struct listing *l)
+static void select_alerts(struct listing *l)
 {
     const struct dispatch_view *v = l->view;
     struct sort_key *keys = mem_alloc_array(2 * v->alerts_count, sizeof *keys);
@@ -146,6 +156,7 @@ static void pick_alerts(struct listing *l)
         if (row_passes(l, &v->alerts[i]) && routes_pass(l, &v->alerts[i]))
             keys[n++] = (struct sort_key){ v->alerts[i].alert->fp, (uint32_t)i };
     }
+
     const struct sort_key *sorted = n > 1 ? sorted_by_fingerprint(keys, keys + n, n) : keys;
     l->rows = arena_alloc_array(l->arena, n, sizeof *l->rows);
     for (size_t i = 0; i < n; i++)
@@ -154,8 +165,8 @@ static void pick_alerts(struct listing *l)
     mem_free(keys);
 }
 
-/* For each alert of the groups that are listed: the receivers of those groups, sorted. */
-static void pick_receivers(struct listing *l)
+/* Builds, for each alert, the sorted list of receivers of the selected groups that contain it. */
+static void collect_receivers(struct listing *l)
 {
     size_t rows = l->view->alerts_count, total = 0;
     l->receivers_count = arena_alloc_array(l->arena, rows, sizeof *l->receivers_count);
@@ -163,10 +174,12 @@ static void pick_receivers(struct listing *l)
     for (size_t g = 0; g < l->groups_count; g++)
         for (size_t i = 0; i < l->groups[g].alerts_count; i++, total++)
             l->receivers_count[l->groups[g].alerts[i]]++;
+
     struct str *names = arena_alloc_array(l->arena, total, sizeof *names);
     struct str **fill = arena_alloc_array(l->arena, rows, sizeof *fill);
     for (size_t r = 0, at = 0; r < rows; at += l->receivers_count[r], r++)
         l->receivers_of[r] = fill[r] = names + at;
+
     for (size_t g = 0; g < l->groups_count; g++)
         for (size_t i = 0; i < l->groups[g].alerts_count; i++)
             *fill[l->groups[g].alerts[i]]++ = l->groups[g].row->route->receiver;
@@ -174,11 +187,12 @@ static void pick_receivers(struct listing *l)
         str_sort(fill[r] - l->receivers_count[r], l->receivers_count[r]);
 }
 
-static void pick_groups(struct listing *l)
+static void select_groups(struct listing *l)
 {
     const struct dispatch_view *v = l->view;
     l->groups = arena_alloc_array(l->arena, v->groups_count, sizeof *l->groups);
     sorted_rows = v->alerts;
+
     for (size_t g = 0; g < v->groups_count; g++) {
         const struct dispatch_group_row *row = &v->groups[g];
         if (!l->route_passes[row->route->index])
@@ -195,8 +209,10 @@ static void pick_groups(struct listing *l)
         qsort(out->alerts, out->alerts_count, sizeof *out->alerts, by_job);
         l->groups_count++;
     }
+
     qsort(l->groups, l->groups_count, sizeof *l->groups, by_group);
-    pick_receivers(l); /* muted groups count there, whether they are shown or not */
+    collect_receivers(l); /* Muted groups contribute their receivers even if they are not shown. */
+
     size_t shown = 0;
     for (size_t g = 0; g < l->groups_count; g++)
         if (l->muted || l->groups[g].row->muted_by_count == 0)
@@ -222,15 +238,16 @@ void listing_prepare(struct listing *l)
         passes[i] = receiver_passes(l, route_tree_at(l->view->routes, i)->receiver);
     l->route_passes = passes;
     if (l->view && l->groups_wanted)
-        pick_groups(l);
+        select_groups(l);
     else if (l->view)
-        pick_alerts(l);
+        select_alerts(l);
     l->prepared = true;
 }
 
-/* ---- how they read ---- */
+/* ---- Encoding ---- */
 
-/* What stands between the values: the shape of an alert is fixed, so names, brackets and commas are whole texts. */
+/* Appends literal JSON. An alert has a fixed shape, so the keys and punctuation between its values
+ * are constants. */
 static void write_text(struct json_writer *w, struct str text)
 {
     buf_str(w->out, text);
@@ -303,6 +320,7 @@ void listing_write_alert(struct listing *l, uint32_t index, const struct dispatc
     struct json_writer *w = &l->json;
     const struct dispatch_alert_row *row = &l->view->alerts[index];
     const struct alert *a = row->alert;
+
     jw_object(w);
     write_text(w, STR("\"annotations\":{"));
     write_pairs(w, alert_walk_annotations(a));
@@ -319,9 +337,10 @@ void listing_write_alert(struct listing *l, uint32_t index, const struct dispatc
     write_text(w, STR(",\"updatedAt\":\""));
     write_time(w, &l->updated_at, row->updated_at, 0);
     write_text(w, STR("\","));
-    if (a->family->generator_url.n) {
+
+    if (a->schema->generator_url.n) {
         write_text(w, STR("\"generatorURL\":"));
-        jw_str(w, a->family->generator_url);
+        jw_str(w, a->schema->generator_url);
         write_text(w, STR(","));
     }
     write_text(w, STR("\"labels\":{"));
@@ -330,7 +349,8 @@ void listing_write_alert(struct listing *l, uint32_t index, const struct dispatc
     w->need_comma = true;
 }
 
-/* As much of a group as is asked for: there may be 100,000 alerts in one. True: it is whole. */
+/* Continues writing a group until the output reaches `until` bytes, because a group may have
+ * 100,000 alerts. Returns true when the group is complete. */
 static bool write_group(struct listing *l, const struct listed_group *g, size_t until)
 {
     struct json_writer *w = &l->json;
@@ -340,10 +360,12 @@ static bool write_group(struct listing *l, const struct listed_group *g, size_t 
         l->inside_group = true;
         l->alert_at = 0;
     }
+
     while (l->alert_at < g->alerts_count && w->out->n < until)
         listing_write_alert(l, g->alerts[l->alert_at++], g->row);
     if (l->alert_at < g->alerts_count)
         return false;
+
     l->inside_group = false;
     jw_array_end(w);
     api_write_labels(w, STR("labels"), g->row->labels);
@@ -357,7 +379,8 @@ static bool write_group(struct listing *l, const struct listed_group *g, size_t 
     return true;
 }
 
-/* Rows come in the order of hashes: each is a walk to the other end of memory, and its alert is another. */
+/* Writes the next alert. Fingerprint order causes random memory access, so later entries and their
+ * alerts are prefetched. */
 static void write_row(struct listing *l, size_t total)
 {
     const struct dispatch_alert_row *rows = l->view->alerts;
@@ -376,24 +399,28 @@ static bool listing_pull(void *arg, struct buf *out, bool *done)
     struct listing *l = arg;
     l->json.out = out;
     if (!l->prepared && !match_slice(l)) {
-        if (out->n ==
-            0) /* a piece of white space: others have their turn, and a client that is gone is noticed */
+        /* Send whitespace while filtering continues. This lets other connections run and detects a
+         * disconnected client. */
+        if (out->n == 0)
             buf_byte(out, ' ');
         return true;
     }
+
     if (!l->prepared) {
         listing_prepare(l);
         json_writer_init(&l->json, out);
         jw_array(&l->json);
     }
+
     size_t from = out->n, total = l->groups_wanted ? l->groups_count : l->rows_count;
-    while (l->at < total && out->n - from < PIECE_BYTES) {
+    while (l->at < total && out->n - from < CHUNK_BYTES) {
         if (!l->groups_wanted)
             write_row(l, total);
-        else if (!write_group(l, &l->groups[l->at], from + PIECE_BYTES))
+        else if (!write_group(l, &l->groups[l->at], from + CHUNK_BYTES))
             break;
         l->at++;
     }
+
     *done = l->at == total;
     if (*done) {
         jw_array_end(&l->json);
@@ -402,23 +429,23 @@ static bool listing_pull(void *arg, struct buf *out, bool *done)
     return true;
 }
 
-/* ---- the requests ---- */
+/* ---- Handlers ---- */
 
-static void view_done(struct api_ask *q)
+static void on_view(struct api_op *q)
 {
     struct listing *l = q->state;
-    if (!api_ask_ok(q, 500, listing_end))
+    if (!api_op_ok(q, 500, listing_end))
         return;
     l->view = q->view;
     l->now = q->now;
-    api_answer_pull(q->user, listing_pull, l, listing_end);
+    api_respond_stream(q->user, listing_pull, l, listing_end);
 }
 
-bool listing_take_groups(struct listing *l, struct api_ask *q, void (*end)(void *state))
+bool listing_take_groups(struct listing *l, struct api_op *q, void (*end)(void *state))
 {
     if (q->ok && !q->view)
         q->ok = err_set(&q->err, ERR_UNAVAILABLE, "the dispatcher has not loaded yet");
-    if (!api_ask_ok(q, 503, end))
+    if (!api_op_ok(q, 503, end))
         return false;
     l->view = q->view;
     l->now = q->now;
@@ -445,27 +472,28 @@ bool listing_begin(struct api_call *c, struct listing *l)
     l->inhibited = api_param_bool(c, STR("inhibited"), true);
     l->muted = api_param_bool(c, STR("muted"), true);
     l->config = c->config ? config_retain(c->config) : NULL;
+
     if (api_param_matchers(c, STR("filter"), &l->filters, &err) && read_receivers(c, l, &err))
         return true;
     listing_end(l);
-    return api_answer_bad(c, err_text(&err));
+    return api_respond_bad(c, err_text(&err));
 }
 
-static void list(struct api_call *c, bool groups)
+static void start_listing(struct api_call *c, bool groups)
 {
     struct listing *l = ARENA_NEW(c->req->arena, struct listing);
     l->groups_wanted = groups;
-    c->ask.state = l;
+    c->op.state = l;
     if (listing_begin(c, l))
-        api_ask(c, groups ? API_GROUPS : API_ALERTS, view_done);
+        api_submit(c, groups ? API_GROUPS : API_ALERTS, on_view);
 }
 
 void api_get_alerts(struct api_call *c)
 {
-    list(c, false);
+    start_listing(c, false);
 }
 
 void api_get_groups(struct api_call *c)
 {
-    list(c, true);
+    start_listing(c, true);
 }

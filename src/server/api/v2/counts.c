@@ -1,8 +1,10 @@
-/* Alerts counted for the pages, below /api/v2/tocsin/:
+/* Alert counts for the web UI, below /api/v2/tocsin/:
  *
- *     GET routes?filter=    the routing tree in preorder: how many alerts each route has, and which ones the filter's labels would take
- *     GET mutes             how many alerts each silence mutes, and each alert inhibits
- *     GET day?ids=          for groups and alerts: how many alerts fired in each of the last 24 hours */
+ * - GET routes?filter= returns the routing tree in preorder, with the number of alerts on each
+ *   route and the routes that the filter's labels match.
+ * - GET mutes returns how many alerts each silence mutes and each alert inhibits.
+ * - GET activity?ids= returns, for groups and alerts, how many alerts fired in each of the last 24
+ *   hours. */
 #include "server/api/listing_int.h"
 
 #include "base/map.h"
@@ -18,17 +20,17 @@ struct counts {
     struct str ids;
 };
 
-static bool fires(const struct counts *s, const struct dispatch_alert_row *row)
+static bool is_firing(const struct counts *s, const struct dispatch_alert_row *row)
 {
-    return row->held || wire_time_cmp(row->ends_at, s->l.now) >= 0;
+    return row->unconfirmed || wire_time_cmp(row->ends_at, s->l.now) >= 0;
 }
 
 /* ---- routes ---- */
 
 struct route_count {
-    size_t own, all; /* alerts that end here; here or below, each once */
+    size_t direct, subtree; /* The alerts on this route, and the distinct alerts in its subtree. */
     const struct dispatch_alert_row *last;
-    bool taken;
+    bool matched;
 };
 
 static void count_routes(struct counts *s, struct route_count *counts)
@@ -36,11 +38,11 @@ static void count_routes(struct counts *s, struct route_count *counts)
     const struct dispatch_view *v = s->l.view;
     for (size_t i = 0; i < v->alerts_count; i++) {
         const struct dispatch_alert_row *row = &v->alerts[i];
-        for (size_t k = 0; row->routes && fires(s, row) && k < row->routes->n; k++) {
+        for (size_t k = 0; row->routes && is_firing(s, row) && k < row->routes->n; k++) {
             const struct route *r = route_tree_at(v->routes, row->routes->v[k]);
-            counts[r->index].own++;
+            counts[r->index].direct++;
             for (; r && counts[r->index].last != row; r = r->parent) {
-                counts[r->index].all++;
+                counts[r->index].subtree++;
                 counts[r->index].last = row;
             }
         }
@@ -54,12 +56,14 @@ static void write_routes(struct counts *s)
     struct buf text = { 0 };
     size_t n = route_tree_count(tree);
     struct route_count *counts = arena_alloc_array(s->l.arena, n, sizeof *counts);
-    uint32_t *taken = arena_alloc_array(s->l.arena, n, sizeof *taken);
+    uint32_t *matched = arena_alloc_array(s->l.arena, n, sizeof *matched);
+
     count_routes(s, counts);
-    for (size_t i = s->l.filters.n ? route_tree_match(tree, listing_filter_labels(&s->l), taken, n)
-                                   : 0;
+    for (size_t i =
+             s->l.filters.n ? route_tree_match(tree, listing_filter_labels(&s->l), matched, n) : 0;
          i-- > 0;)
-        counts[taken[i]].taken = true;
+        counts[matched[i]].matched = true;
+
     jw_key_array(w, STR("routes"));
     for (size_t i = 0; i < n; i++, buf_reset(&text)) {
         const struct route *r = route_tree_at(tree, i);
@@ -70,9 +74,9 @@ static void write_routes(struct counts *s)
         jw_kv(w, STR("matchers"), buf_view(&text));
         jw_kv(w, STR("receiver"), r->receiver);
         jw_kv_bool(w, STR("continue"), r->continues);
-        jw_kv_u64(w, STR("own"), counts[i].own);
-        jw_kv_u64(w, STR("all"), counts[i].all);
-        jw_kv_bool(w, STR("taken"), counts[i].taken);
+        jw_kv_u64(w, STR("alerts"), counts[i].direct);
+        jw_kv_u64(w, STR("subtreeAlerts"), counts[i].subtree);
+        jw_kv_bool(w, STR("matched"), counts[i].matched);
         jw_object_end(w);
     }
     jw_array_end(w);
@@ -104,7 +108,7 @@ static void write_mutes(struct counts *s)
     const struct muter *m;
     for (size_t i = 0; i < s->l.view->alerts_count; i++) {
         const struct dispatch_alert_row *row = &s->l.view->alerts[i];
-        if (!fires(s, row))
+        if (!is_firing(s, row))
             continue;
         for (size_t k = 0; k < row->silenced_by_count; k++)
             count_muted(&muters, s->l.arena, row->silenced_by[k]);
@@ -114,62 +118,68 @@ static void write_mutes(struct counts *s)
             count_muted(&muters, s->l.arena, buf_view(&source));
         }
     }
+
     for (size_t cursor = 0; (m = map_next(&muters, &cursor)) != NULL;)
         jw_kv_u64(&s->l.json, m->id, m->count);
     buf_deinit(&source);
     map_deinit(&muters);
 }
 
-/* ---- the last day ---- */
+/* ---- Activity in the last 24 hours ---- */
 
 struct bars {
     struct str id;
     uint32_t hours[HOURS];
 };
-struct day {
+struct activity {
     wall_ms from;
     const struct route_tree *tree;
     uint32_t *routes;
-    struct map64 wanted;  /* id -> bars */
-    struct map64 counted; /* fingerprint -> a bit for each hour: an alert that flaps is one alert */
+    struct map64 wanted; /* Maps a requested ID to its struct bars. */
+
+    /* Maps a fingerprint to a bit mask of hours, so that a flapping alert counts once per hour. */
+    struct map64 counted;
     struct arena scratch;
     struct buf key;
 };
 
-/* A bit for each hour that has ended by then. */
-static uintptr_t hours_before(const struct day *d, wall_ms t)
+/* Returns a mask with one bit for each hour that has ended by time t. */
+static uintptr_t hours_before(const struct activity *d, wall_ms t)
 {
     int64_t n = t < d->from ? 0 : (t - d->from) / HOUR_MS;
     return ((uintptr_t)1 << (n < HOURS ? n : HOURS)) - 1;
 }
 
-static void raise_bars(struct day *d, uint64_t id, uintptr_t hours)
+static void add_hours(struct activity *d, uint64_t id, uintptr_t hours)
 {
     struct bars *b = map64_get(&d->wanted, id);
     for (size_t i = 0; b && i < HOURS; i++)
         b->hours[i] += (uint32_t)(hours >> i & 1);
 }
 
-static void count_hours(struct day *d, fingerprint fp, struct labels ls, uintptr_t hours)
+/* Adds the hours in which an alert fired to its own counts and to those of its groups. */
+static void count_hours(struct activity *d, fingerprint fp, struct labels ls, uintptr_t hours)
 {
     uintptr_t counted = (uintptr_t)map64_get(&d->counted, fp);
     hours &= ~counted;
     if (!hours)
         return;
+
     map64_put(&d->counted, fp, (void *)(counted | hours));
-    raise_bars(d, fp, hours);
+    add_hours(d, fp, hours);
     for (size_t i = route_tree_match(d->tree, ls, d->routes, route_tree_count(d->tree)); i-- > 0;) {
         const struct route *r = route_tree_at(d->tree, d->routes[i]);
         buf_reset(&d->key);
         route_group_key_write(&d->key, r, route_group_labels(&d->scratch, r, ls));
-        raise_bars(d, listing_group_id(buf_view(&d->key), r->receiver), hours);
+        add_hours(d, listing_group_id(buf_view(&d->key), r->receiver), hours);
     }
 }
 
-/* The history is read backwards: an end comes first, and waits for its beginning. */
-static void count_the_past(struct day *d, struct history_view *history)
+/* Counts resolved alerts. The history is read backwards, so a resolution is remembered until the
+ * matching firing event appears. */
+static void count_history(struct activity *d, struct history_view *history)
 {
-    struct map64 ended = { 0 }; /* fingerprint -> the hours up to its end */
+    struct map64 ended = { 0 }; /* Maps a fingerprint to the mask of hours up to its resolution. */
     struct history_event e;
     for (; history_view_next(history, &d->scratch, &e) && (e.at >= d->from || ended.count);
          arena_reset(&d->scratch)) {
@@ -186,13 +196,15 @@ static void count_the_past(struct day *d, struct history_view *history)
     map64_deinit(&ended);
 }
 
-static void write_day(struct counts *s)
+static void write_activity(struct counts *s)
 {
     const struct dispatch_view *v = s->l.view;
-    struct day d = { .from = wire_time_to_ms(s->l.now) + 1 - HOURS * HOUR_MS, .tree = v->routes };
+    struct activity d = { .from = wire_time_to_ms(s->l.now) + 1 - HOURS * HOUR_MS,
+                          .tree = v->routes };
     struct bars *b;
     struct str text;
     uint64_t id;
+
     arena_init(&d.scratch, ARENA_NO_LIMIT);
     d.routes = arena_alloc_array(s->l.arena, route_tree_count(d.tree), sizeof *d.routes);
     for (size_t i = 0; i < IDS_MAX && str_split(&s->ids, ',', &text) && listing_parse_id(text, &id);
@@ -201,20 +213,24 @@ static void write_day(struct counts *s)
         b->id = text;
         map64_put(&d.wanted, id, b);
     }
+
     for (size_t i = 0; i < v->alerts_count; i++, arena_reset(&d.scratch)) {
         const struct alert *a = v->alerts[i].alert;
-        wall_ms end = wire_time_to_ms(fires(s, &v->alerts[i]) ? s->l.now : v->alerts[i].ends_at);
+        wall_ms end =
+            wire_time_to_ms(is_firing(s, &v->alerts[i]) ? s->l.now : v->alerts[i].ends_at);
         count_hours(&d, a->fp, alert_labels(a, &d.scratch),
                     hours_before(&d, end + HOUR_MS) &
                         ~hours_before(&d, wire_time_to_ms(a->starts_at)));
     }
-    count_the_past(&d, s->history);
+    count_history(&d, s->history);
+
     for (size_t cursor = 0; (b = map64_next(&d.wanted, &cursor)) != NULL;) {
         jw_key_array(&s->l.json, b->id);
         for (size_t i = 0; i < HOURS; i++)
             jw_i64(&s->l.json, b->hours[i]);
         jw_array_end(&s->l.json);
     }
+
     map64_deinit(&d.wanted);
     map64_deinit(&d.counted);
     arena_deinit(&d.scratch);
@@ -230,7 +246,7 @@ static void counts_end(void *counts)
     listing_end(&s->l);
 }
 
-static void view_came(struct api_ask *q)
+static void on_view(struct api_op *q)
 {
     struct counts *s = q->state;
     if (!listing_take_groups(&s->l, q, counts_end))
@@ -243,37 +259,38 @@ static void view_came(struct api_ask *q)
     api_body_end_tagged(q->user);
 }
 
-static void history_came(struct api_ask *q)
+static void on_history(struct api_op *q)
 {
     struct counts *s = q->state;
-    if (!api_ask_ok(q, 503, counts_end))
+    if (!api_op_ok(q, 503, counts_end))
         return;
     s->history = q->history;
-    api_ask(q->user, API_GROUPS, view_came);
+    api_submit(q->user, API_GROUPS, on_view);
 }
 
-static void ask(struct api_call *c, enum api_question first, void (*write)(struct counts *s))
+static void start_request(struct api_call *c, enum api_op_type first,
+                          void (*write)(struct counts *s))
 {
     struct counts *s = ARENA_NEW(c->req->arena, struct counts);
     s->write = write;
     s->ids = http_param_get(&c->params, STR("ids"));
-    c->ask.state = s;
-    c->ask.takes_long = true;
+    c->op.state = s;
+    c->op.takes_long = true;
     if (listing_begin(c, &s->l))
-        api_ask(c, first, first == API_HISTORY ? history_came : view_came);
+        api_submit(c, first, first == API_HISTORY ? on_history : on_view);
 }
 
 void api_get_routes(struct api_call *c)
 {
-    ask(c, API_GROUPS, write_routes);
+    start_request(c, API_GROUPS, write_routes);
 }
 
 void api_get_mutes(struct api_call *c)
 {
-    ask(c, API_GROUPS, write_mutes);
+    start_request(c, API_GROUPS, write_mutes);
 }
 
-void api_get_day(struct api_call *c)
+void api_get_activity(struct api_call *c)
 {
-    ask(c, API_HISTORY, write_day);
+    start_request(c, API_HISTORY, write_activity);
 }

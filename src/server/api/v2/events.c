@@ -1,10 +1,15 @@
-/* GET /api/v2/tocsin/events: what happened, newest first. `filter` matches the labels of an alert, and the notifications that had it;
- * `fingerprint` names one alert, `kind` is alert, group, notification, silence or cluster; `from` and `to` are times, `limit` says how many.
- * `receiver` is a name, `group` the id of one.
- * latest=true: of what a group's integration was told, only the last; failed=true: only what did not reach it.
- * alertNames=true adds to each notification the names of the alerts that it contained.
+/* GET /api/v2/tocsin/events returns history events, newest first. It takes these parameters:
  *
- * A view of the log is walked away from the alert thread; what was asked for is found or the end is reached. */
+ * - filter matches the labels of an alert, and the notifications that included the alert.
+ * - fingerprint selects one alert, receiver a receiver by name, and group a group by ID.
+ * - kind is alert, group, notification, silence or cluster.
+ * - from and to bound the time, and limit bounds the number of events.
+ * - latest=true returns only the last event for each integration of a group.
+ * - failed=true returns only failed notifications.
+ * - alertNames=true adds the names of its alerts to each notification.
+ *
+ * The handler scans a view of the history outside the alert thread, until it has enough events or
+ * reaches the end. */
 #include "base/json/writer.h"
 #include "base/map.h"
 #include "base/num.h"
@@ -13,26 +18,29 @@
 #include "server/api/time_param.h"
 
 #define LIMIT_DEFAULT 100
-#define SKEW_MS                                                                                    \
-    60000 /* events of other replicas stand where they were heard, with the time of their clocks */
+
+/* Events from peers are stored in order of arrival but carry the peer's timestamp, so the scan
+ * continues this far past `from`. */
+#define SKEW_MS 60000
 
 static const struct {
     const char *kind, *text;
 } names[HISTORY_KINDS] = {
-    [HISTORY_FIRING] = { "alert", "fires" },
+    [HISTORY_FIRING] = { "alert", "firing" },
     [HISTORY_RESOLVED] = { "alert", "resolved" },
-    [HISTORY_SENT] = { "notification", "told" },
-    [HISTORY_REFUSED] = { "notification", "not told" },
+    [HISTORY_SENT] = { "notification", "sent to" },
+    [HISTORY_FAILED] = { "notification", "failed" },
     [HISTORY_SILENCED] = { "silence", "silence" },
-    [HISTORY_SILENCE_OVER] = { "silence", "silence over" },
+    [HISTORY_SILENCE_EXPIRED] = { "silence", "silence expired" },
     [HISTORY_JOINED] = { "cluster", "joined" },
     [HISTORY_LEFT] = { "cluster", "left" },
     [HISTORY_MUTED] = { "alert", "muted" },
     [HISTORY_CHANGED] = { "alert", "changed" },
-    [HISTORY_DUE] = { "group", "due to tell" },
+    [HISTORY_DUE] = { "group", "flush due" },
 };
 
-/* Of "<route>:{a="x"}" the part in the last braces. Values are quoted and may hold anything. */
+/* Returns the labels part of a group key such as <route>:{a="x"}. Quoted values may contain any
+ * character. */
 static struct str labels_of_key(struct str key)
 {
     size_t last = key.n;
@@ -55,6 +63,7 @@ struct labels listing_event_labels(struct arena *a, const struct history_event *
     if (!e->receiver.n ||
         !matchers_parse(a, MATCHER_UTF8, labels_of_key(e->group), &ms, NULL, &err))
         return e->labels;
+
     struct label *v = arena_alloc_array(a, ms.n, sizeof *v);
     for (size_t i = 0; i < ms.n; i++)
         v[i] = (struct label){ ms.v[i].name, ms.v[i].value };
@@ -65,12 +74,12 @@ struct labels listing_event_labels(struct arena *a, const struct history_event *
 
 void listing_event_counts(struct buf *out, const struct history_event *e)
 {
-    unsigned long long sent = e->count - e->cut;
-    buf_printf(out, " of %llu alert%s", sent, sent == 1 ? "" : "s");
+    unsigned long long sent = e->count - e->truncated;
+    buf_printf(out, " for %llu alert%s", sent, sent == 1 ? "" : "s");
     if (e->resolved)
         buf_printf(out, " (%llu resolved)", (unsigned long long)e->resolved);
-    if (e->cut)
-        buf_printf(out, " (%llu more cut by max_alerts)", (unsigned long long)e->cut);
+    if (e->truncated)
+        buf_printf(out, " (%llu more truncated by max_alerts)", (unsigned long long)e->truncated);
 }
 
 /* A silence event that lists alerts is the creation or removal of an acknowledgement. */
@@ -78,7 +87,7 @@ static const char *event_name(const struct history_event *e)
 {
     if (e->kind == HISTORY_SILENCED && e->count)
         return "acknowledgement";
-    if (e->kind == HISTORY_SILENCE_OVER && e->count)
+    if (e->kind == HISTORY_SILENCE_EXPIRED && e->count)
         return "removed acknowledgement";
     return names[e->kind].text;
 }
@@ -97,22 +106,26 @@ static void event_text(struct buf *out, const struct history_event *e, struct la
     if (e->kind == HISTORY_SENT)
         buf_printf(out, " in %.3f s", e->seconds);
     if (e->text.n)
-        buf_printf(out, "%s%.*s", e->kind == HISTORY_REFUSED ? ": " : " ", STR_ARG(e->text));
+        buf_printf(out, "%s%.*s", e->kind == HISTORY_FAILED ? ": " : " ", STR_ARG(e->text));
 }
 
 struct events {
     struct matchers filters;
     struct str kind, receiver;
-    uint64_t alert, group; /* ids; 0: any */
+    uint64_t alert, group; /* A value of 0 matches any ID. */
     int64_t from, to, limit;
     bool latest, failed, with_names;
-    struct map64
-        alert_names; /* with `with_names`: from fingerprint to struct str, in the request's arena */
-    struct map64 told;             /* with `latest`: groups and integrations that had their turn */
-    struct map64 wanted, unwanted; /* by the filter: the alerts whose labels the history has */
+
+    /* With with_names: maps a fingerprint to a struct str in the request's arena. */
+    struct map64 alert_names;
+    struct map64 seen; /* With latest: the pairs of group and integration that have been seen. */
+
+    /* Fingerprints of the history's alerts that match or do not match the filter. */
+    struct map64 wanted, unwanted;
 };
 
-/* A notification names the integration: "<receiver>/webhook[0]". */
+/* Returns the receiver name. Notification events store the integration, as in
+ * "<receiver>/webhook[0]". */
 static struct str receiver_of(const struct history_event *e)
 {
     if (e->kind == HISTORY_DUE)
@@ -123,12 +136,15 @@ static struct str receiver_of(const struct history_event *e)
     return str_sub(e->receiver, 0, n);
 }
 
-static bool is_last_word(struct events *ev, const struct history_event *e)
+/* Implements latest=true. Returns false if a newer event for the same group and integration has
+ * been seen. */
+static bool is_latest(struct events *ev, const struct history_event *e)
 {
     return !ev->latest || !e->receiver.n ||
-           !map64_put(&ev->told, str_hash(e->receiver, str_hash(e->group, 0)) | 1, ev);
+           !map64_put(&ev->seen, str_hash(e->receiver, str_hash(e->group, 0)) | 1, ev);
 }
 
+/* Applies all parameters except filter. */
 static bool passes(struct events *ev, const struct history_event *e)
 {
     if (e->at < ev->from || e->at > ev->to ||
@@ -139,28 +155,31 @@ static bool passes(struct events *ev, const struct history_event *e)
         return false;
     if (ev->group && ev->group != listing_group_id(e->group, receiver_of(e)))
         return false;
-    return is_last_word(ev, e) && (!ev->failed || e->kind == HISTORY_REFUSED);
+    return is_latest(ev, e) && (!ev->failed || e->kind == HISTORY_FAILED);
 }
 
-/* A group has only some of its alerts' labels: it is judged by the matchers that name one of them. */
+/* Applies the filter to an event's labels. A group has only some labels of its alerts, so matchers
+ * on other labels are skipped; at least one matcher must apply. */
 static bool labels_pass(const struct matchers *ms, const struct history_event *e, struct labels ls)
 {
-    size_t judged = 0;
+    size_t applied = 0;
     for (size_t i = 0; ls.n && i < ms->n; i++) {
         if (e->receiver.n && !labels_has(ls, ms->v[i].name))
             continue;
         if (!matchers_match_bounded(&(struct matchers){ .v = &ms->v[i], .n = 1 }, ls, ms->n))
             return false;
-        judged++;
+        applied++;
     }
-    return ms->n == 0 || judged > 0;
+    return ms->n == 0 || applied > 0;
 }
 
-/* A notification is judged by its alerts, and by its group only if some of them are not known. */
+/* A notification matches if one of its alerts does. The group's labels are used only if some of its
+ * alerts are unknown. */
 static bool matches(const struct events *ev, const struct history_event *e, struct labels ls)
 {
     bool all_known = ev->filters.n && e->receiver.n && history_list_is_complete(e);
-    for (size_t i = 0; ev->filters.n && i < history_list_count(e) && i < e->count - e->cut; i++) {
+    for (size_t i = 0; ev->filters.n && i < history_list_count(e) && i < e->count - e->truncated;
+         i++) {
         fingerprint fp;
         history_list_at(e, i, &fp);
         if (map64_get(&ev->wanted, fp))
@@ -176,7 +195,7 @@ static void write_alert_names(struct json_writer *w, const struct events *ev,
 {
     struct map written = { 0 };
     jw_key_array(w, STR("alertNames"));
-    for (size_t i = 0; i < history_list_count(e) && i < e->count - e->cut; i++) {
+    for (size_t i = 0; i < history_list_count(e) && i < e->count - e->truncated; i++) {
         fingerprint fp;
         history_list_at(e, i, &fp);
         struct str *name = map64_get(&ev->alert_names, fp);
@@ -196,8 +215,9 @@ static void write_event(struct json_writer *w, const struct events *ev,
     jw_kv(w, STR("kind"), str_c(names[e->kind].kind));
     event_text(&text, e, ls);
     jw_kv(w, STR("text"), buf_view(&text));
-    jw_kv_bool(w, STR("ok"), e->kind != HISTORY_REFUSED);
-    if (e->kind == HISTORY_REFUSED)
+    jw_kv_bool(w, STR("ok"), e->kind != HISTORY_FAILED);
+
+    if (e->kind == HISTORY_FAILED)
         jw_kv(w, STR("error"), e->text);
     if (e->receiver.n) {
         jw_kv(w, STR("receiver"), e->receiver);
@@ -205,7 +225,8 @@ static void write_event(struct json_writer *w, const struct events *ev,
         fingerprint_write(&text, listing_group_id(e->group, receiver_of(e)));
         jw_kv(w, STR("groupId"), buf_view(&text));
     }
-    if (ev->with_names && (e->kind == HISTORY_SENT || e->kind == HISTORY_REFUSED))
+
+    if (ev->with_names && (e->kind == HISTORY_SENT || e->kind == HISTORY_FAILED))
         write_alert_names(w, ev, e);
     if (e->group.n)
         jw_kv(w, STR("group"), e->group);
@@ -219,22 +240,23 @@ static void write_event(struct json_writer *w, const struct events *ev,
 static void events_end(void *events)
 {
     struct events *ev = events;
-    map64_deinit(&ev->told);
+    map64_deinit(&ev->seen);
     map64_deinit(&ev->alert_names);
     map64_deinit(&ev->wanted);
     map64_deinit(&ev->unwanted);
     matchers_deinit(&ev->filters);
 }
 
-static void history_done(struct api_ask *q)
+static void write_events(struct api_op *q)
 {
     struct api_call *c = q->user;
     struct events *ev = q->state;
     struct json_writer w;
     struct arena a;
     struct history_event e;
-    if (!api_ask_ok(q, 503, events_end))
+    if (!api_op_ok(q, 503, events_end))
         return;
+
     arena_init(&a, ARENA_NO_LIMIT);
     api_body_begin(c, &w);
     jw_object(&w);
@@ -252,20 +274,22 @@ static void history_done(struct api_ask *q)
     }
     jw_array_end(&w);
     jw_object_end(&w);
+
     history_view_free(q->history);
     events_end(ev);
     arena_deinit(&a);
     api_body_end_tagged(c);
 }
 
-/* A walk of its own, since an alert's labels are older than its notifications. */
-static void sort_alerts(struct api_ask *q)
+/* Collects the filter result and the name of each alert. This needs a separate pass because the
+ * events with an alert's labels are older than its notifications. */
+static void index_alerts(struct api_op *q)
 {
     const struct api_call *c = q->user;
     struct events *ev = q->state;
     struct arena a;
     struct history_event e;
-    if (!api_ask_ok(q, 503, events_end))
+    if (!api_op_ok(q, 503, events_end))
         return;
     for (arena_init(&a, ARENA_NO_LIMIT); history_view_next(q->history, &a, &e); arena_reset(&a)) {
         if (e.labels.n == 0)
@@ -281,9 +305,10 @@ static void sort_alerts(struct api_ask *q)
             map64_put(&ev->alert_names, fp, name);
         }
     }
+
     arena_deinit(&a);
     history_view_free(q->history);
-    api_ask(q->user, API_HISTORY, history_done);
+    api_submit(q->user, API_HISTORY, write_events);
 }
 
 static bool read_time(struct api_call *c, struct str name, int64_t *ms)
@@ -293,9 +318,9 @@ static bool read_time(struct api_call *c, struct str name, int64_t *ms)
     if (text.n == 0)
         return true;
     if (!rfc3339_parse(text, &t, NULL))
-        return api_answer_bad(c, arena_printf(c->req->arena,
-                                              "%.*s: a time such as 2026-01-31T12:00:00Z",
-                                              STR_ARG(name)));
+        return api_respond_bad(c, arena_printf(c->req->arena,
+                                               "%.*s: a time such as 2026-01-31T12:00:00Z",
+                                               STR_ARG(name)));
     *ms = wire_time_to_ms(t);
     return true;
 }
@@ -310,11 +335,13 @@ void api_get_events(struct api_call *c)
     ev->with_names = api_param_bool(c, STR("alertNames"), false);
     ev->limit = LIMIT_DEFAULT;
     ev->to = INT64_MAX;
+
     if (!listing_param_limit(c, &ev->limit) || !read_time(c, STR("from"), &ev->from) ||
         !read_time(c, STR("to"), &ev->to) || !listing_param_id(c, STR("fingerprint"), &ev->alert) ||
         !listing_param_id(c, STR("group"), &ev->group) || !api_param_filter(c, &ev->filters))
         return;
-    c->ask.state = ev;
-    c->ask.takes_long = true;
-    api_ask(c, API_HISTORY, ev->filters.n || ev->with_names ? sort_alerts : history_done);
+
+    c->op.state = ev;
+    c->op.takes_long = true;
+    api_submit(c, API_HISTORY, ev->filters.n || ev->with_names ? index_alerts : write_events);
 }

@@ -1,12 +1,13 @@
-/* Silences over HTTP: /api/v2/silences and /api/v2/silence/{id}. Lists are read from a view, sorted and encoded on the thread
- * that writes to the connection; a new silence is answered when the journal has it on disk (the backend's promise). */
+/* The endpoints /api/v2/silences and /api/v2/silence/{id}. A list is read from a view, then sorted
+ * and encoded on the thread that writes to the connection. The backend completes a write only after
+ * the journal has synced it, so a successful response means that the silence is durable. */
 #include "server/api/api.h"
 
 #include "base/json/writer.h"
 #include "model/matcher_json.h"
 #include "server/api/silence_decode.h"
 
-#define PIECE_BYTES (48 * 1024)
+#define CHUNK_BYTES (48 * 1024)
 
 static void write_silence(struct json_writer *w, const struct silence *s, struct wire_time now)
 {
@@ -27,9 +28,9 @@ static void write_silence(struct json_writer *w, const struct silence *s, struct
     jw_object_end(w);
 }
 
-static void answer_many_sets(struct api_call *c, const struct silence *s)
+static void reject_multiple_sets(struct api_call *c, const struct silence *s)
 {
-    api_answer_string(
+    api_respond_string(
         c, 500,
         arena_printf(
             c->req->arena,
@@ -37,13 +38,13 @@ static void answer_many_sets(struct api_call *c, const struct silence *s)
             STR_ARG(s->id)));
 }
 
-/* ---- the list ---- */
+/* ---- Listing silences ---- */
 
 struct listing {
     struct arena *arena;
     struct silence_view *view;
     struct matchers filters;
-    bool wanted[3]; /* by enum silence_state */
+    bool wanted[3]; /* Indexed by enum silence_state. */
     struct wire_time now;
     const struct silence **v;
     size_t n, at;
@@ -57,19 +58,20 @@ static void listing_end(void *arg)
     silence_view_release(l->view);
 }
 
-/* One with several sets fails the list, as upstream; but not once it has been ended. */
-static bool listed(const struct listing *l, const struct silence *s)
+/* Returns true if the silence belongs in the list. A silence with several matcher sets makes the
+ * request fail, as in Alertmanager, but here it is skipped once it has expired. */
+static bool is_listed(const struct listing *l, const struct silence *s)
 {
     const enum silence_state state = silence_state_at(s, l->now);
     return !s->uncompiled && l->wanted[state] && (s->sets_count <= 1 || state != SILENCE_EXPIRED) &&
            silence_has_matchers(s, &l->filters);
 }
 
-static void pick(struct listing *l)
+static void select_silences(struct listing *l)
 {
     l->v = arena_alloc_array(l->arena, l->view->n, sizeof *l->v);
     for (size_t i = 0; i < l->view->n; i++)
-        if (listed(l, l->view->v[i]))
+        if (is_listed(l, l->view->v[i]))
             l->v[l->n++] = l->view->v[i];
     silence_list_sort(l->v, l->n, l->now);
 }
@@ -79,12 +81,14 @@ static bool listing_pull(void *arg, struct buf *out, bool *done)
     struct listing *l = arg;
     l->json.out = out;
     if (!l->v) {
-        pick(l);
+        select_silences(l);
         json_writer_init(&l->json, out);
         jw_array(&l->json);
     }
-    for (size_t from = out->n; l->at < l->n && out->n - from < PIECE_BYTES; l->at++)
+
+    for (size_t from = out->n; l->at < l->n && out->n - from < CHUNK_BYTES; l->at++)
         write_silence(&l->json, l->v[l->at], l->now);
+
     *done = l->at == l->n;
     if (*done) {
         jw_array_end(&l->json);
@@ -93,23 +97,25 @@ static bool listing_pull(void *arg, struct buf *out, bool *done)
     return true;
 }
 
-static void list_done(struct api_ask *q)
+static void list_done(struct api_op *q)
 {
     struct api_call *c = q->user;
     struct listing *l = q->state;
     l->view = q->silences;
     l->now = q->now;
-    if (!api_ask_ok(q, 500, listing_end))
+    if (!api_op_ok(q, 500, listing_end))
         return;
+
     for (size_t i = 0; i < l->view->n; i++)
-        if (l->view->v[i]->sets_count > 1 && listed(l, l->view->v[i])) {
+        if (l->view->v[i]->sets_count > 1 && is_listed(l, l->view->v[i])) {
             const struct silence *s = silence_retain(l->view->v[i]);
-            listing_end(l); /* the listing is gone once the call is answered */
-            answer_many_sets(c, s);
+            listing_end(l); /* Responding frees the listing's memory, so release it first. */
+            reject_multiple_sets(c, s);
             silence_release(s);
             return;
         }
-    api_answer_pull(c, listing_pull, l, listing_end);
+
+    api_respond_stream(c, listing_pull, l, listing_end);
 }
 
 void api_get_silences(struct api_call *c)
@@ -119,25 +125,27 @@ void api_get_silences(struct api_call *c)
     l->wanted[SILENCE_ACTIVE] = api_param_bool(c, STR("active"), true);
     l->wanted[SILENCE_PENDING] = api_param_bool(c, STR("pending"), true);
     l->wanted[SILENCE_EXPIRED] = api_param_bool(c, STR("expired"), true);
-    c->ask.state = l;
+    c->op.state = l;
     if (api_param_filter(c, &l->filters))
-        api_ask(c, API_SILENCES, list_done);
+        api_submit(c, API_SILENCES, list_done);
 }
 
-/* ---- one ---- */
+/* ---- Single silences ---- */
 
-static void get_done(struct api_ask *q)
+static void get_done(struct api_op *q)
 {
     struct api_call *c = q->user;
     if (!q->ok && q->err.code == ERR_NOT_FOUND) {
-        api_answer_no_silence(c);
+        api_respond_no_silence(c);
         return;
     }
-    if (!api_ask_ok(q, 500, NULL))
+    if (!api_op_ok(q, 500, NULL))
         return;
-    const struct silence *s = q->silence; /* the question is gone once the call is answered */
+
+    /* Responding frees q, so keep the pointer for the release below. */
+    const struct silence *s = q->silence;
     if (s->sets_count > 1) {
-        answer_many_sets(c, s);
+        reject_multiple_sets(c, s);
     } else {
         struct json_writer w;
         api_body_begin(c, &w);
@@ -149,11 +157,11 @@ static void get_done(struct api_ask *q)
 
 void api_get_silence(struct api_call *c)
 {
-    c->ask.id = http_route_param(&c->route, STR("silenceID"));
-    api_ask(c, API_SILENCE_GET, get_done);
+    c->op.id = http_route_param(&c->route, STR("silenceID"));
+    api_submit(c, API_SILENCE_GET, get_done);
 }
 
-static void set_done(struct api_ask *q)
+static void set_done(struct api_op *q)
 {
     struct api_call *c = q->user;
     if (!q->ok) {
@@ -161,45 +169,47 @@ static void set_done(struct api_ask *q)
                      : q->err.code == ERR_UNAVAILABLE ? 503
                      : q->err.code == ERR_IO          ? 500
                                                       : 400;
-        api_answer_failure(c, status, "Failed to create silence", err_text(&q->err));
+        api_respond_failure(c, status, "Failed to create silence", err_text(&q->err));
         return;
     }
+
     struct str body =
         arena_printf(c->req->arena, "{\"silenceID\":\"%.*s\"}\n", SILENCE_ID_TEXT, q->id_out);
-    api_answer_json(c, 200, body);
+    api_respond_json(c, 200, body);
 }
 
 void api_post_silences(struct api_call *c)
 {
-    struct api_refusal refusal = { 0 };
+    struct api_rejection rejection = { 0 };
     struct err err = { 0 };
-    if (!silence_in_parse(c->req->arena, c->req->body, &c->ask.silence_spec, &refusal)) {
-        api_answer_refusal(c, &refusal);
+    if (!silence_decode(c->req->arena, c->req->body, &c->op.silence_spec, &rejection)) {
+        api_respond_rejection(c, &rejection);
         return;
     }
-    if (!silence_in_check(&c->ask.silence_spec, c->agreed, &err)) {
-        api_answer_string(c, 400, err_text(&err));
+    if (!silence_check_times(&c->op.silence_spec, c->cluster_now, &err)) {
+        api_respond_string(c, 400, err_text(&err));
         return;
     }
+
     if (c->user.n)
-        c->ask.silence_spec.created_by = c->user;
-    api_ask(c, API_SILENCE_SET, set_done);
+        c->op.silence_spec.created_by = c->user;
+    api_submit(c, API_SILENCE_SET, set_done);
 }
 
-static void expire_done(struct api_ask *q)
+static void expire_done(struct api_op *q)
 {
     struct api_call *c = q->user;
     if (q->ok)
-        api_answer_empty(c, 200);
+        api_respond_empty(c, 200);
     else if (q->err.code == ERR_NOT_FOUND)
-        api_answer_no_silence(c);
+        api_respond_no_silence(c);
     else
-        api_answer_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500,
-                           "Failed to expire silence", err_text(&q->err));
+        api_respond_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500,
+                            "Failed to expire silence", err_text(&q->err));
 }
 
 void api_delete_silence(struct api_call *c)
 {
-    c->ask.id = http_route_param(&c->route, STR("silenceID"));
-    api_ask(c, API_SILENCE_EXPIRE, expire_done);
+    c->op.id = http_route_param(&c->route, STR("silenceID"));
+    api_submit(c, API_SILENCE_EXPIRE, expire_done);
 }

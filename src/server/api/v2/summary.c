@@ -1,14 +1,16 @@
-/* /api/v2/tocsin/: what the pages ask for. Twenty thousand alerts are sixteen megabytes; the few hundred groups that they make
- * are some kilobytes, so groups are summed up here, and a group's alerts are asked for when somebody opens it.
+/* Summaries for the web UI, below /api/v2/tocsin/. A list of 20,000 alerts takes 16 MB, while their
+ * few hundred groups take a few kilobytes. The UI therefore loads group summaries first and
+ * requests a group's alerts when the user opens it.
  *
- *     GET session                          which halves run, who asks
- *     GET flags                            their values and defaults
- *     GET groups?filter=&words=&by=        a row a group: counts by state, labels that all share, how many values the others have
- *     GET alerts?group=ID&limit=           the alerts of one, as GET /alerts has them
- *     GET match?filter=                    what a silence of these matchers would mute now
+ * - GET session returns the running components and the authenticated user.
+ * - GET flags returns flag values and defaults.
+ * - GET groups?filter=&search=&by= returns, for each group, the counts by state, the common labels
+ *   and the number of values of the other labels.
+ * - GET alerts?group=ID&limit= returns the alerts of one group in the format of GET /alerts.
+ * - GET match?filter= counts the alerts that a silence with these matchers would mute now.
  *
- * A group is the route's, or, with `by`, all alerts that have the same values of those labels. Its id is a hash of what makes it
- * one, so that a link to it goes on working. */
+ * A group is an aggregation group of a route or, with `by`, the set of alerts with equal values for
+ * those labels. Its ID is a hash of its identity, so links to it stay valid. */
 #include "server/api/listing_int.h"
 
 #include "base/crypto/hash.h"
@@ -39,31 +41,35 @@ struct sum_group {
     uint64_t id;
     struct labels labels;
     struct str receiver;
-    const struct dispatch_group_row *row; /* NULL: made by `by` */
+    const struct dispatch_group_row *row; /* NULL for a group that `by` defines. */
     uint32_t *alerts;
     size_t alerts_count, capacity;
     size_t states[STATES];
 };
 struct summary {
     struct listing l;
-    void (*write)(struct summary *s, struct json_writer *w); /* the members of the answer */
+
+    /* Writes the members of the response object. */
+    void (*write)(struct summary *s, struct json_writer *w);
     struct ack_index *acks;
-    bool acknowledged;           /* they are shown */
-    struct str words[WORDS_MAX]; /* each is in a label or an annotation */
+    bool acknowledged; /* Whether acknowledged alerts are shown. */
+
+    /* Search terms. Each must occur in a label or annotation value. */
+    struct str words[WORDS_MAX];
     size_t words_count;
     struct str by[BY_MAX];
     size_t by_count;
     bool custom;
-    uint64_t wanted_group, wanted_alert; /* 0: all */
+    uint64_t wanted_group, wanted_alert; /* A value of 0 selects all. */
     int64_t limit;
     struct sum_group *groups;
     size_t groups_count, groups_capacity;
-    size_t totals[STATES]; /* of alerts that pass, whatever states are shown */
+    size_t totals[STATES]; /* Counts of matching alerts, including those in hidden states. */
 };
 
 static const struct ack *ack_of(const struct summary *s, const struct dispatch_alert_row *row)
 {
-    bool firing = row->held || wire_time_cmp(row->ends_at, s->l.now) >= 0;
+    bool firing = row->unconfirmed || wire_time_cmp(row->ends_at, s->l.now) >= 0;
     return firing ? ack_index_find(s->acks, row->alert, s->l.now) : NULL;
 }
 
@@ -104,9 +110,9 @@ static bool has_word(const struct alert *a, struct str word)
     return false;
 }
 
-static bool concerns(struct summary *s, const struct dispatch_alert_row *row)
+static bool alert_matches(struct summary *s, const struct dispatch_alert_row *row)
 {
-    if ((s->wanted_alert && s->wanted_alert != row->alert->fp) || !listing_concerns(&s->l, row))
+    if ((s->wanted_alert && s->wanted_alert != row->alert->fp) || !listing_matches(&s->l, row))
         return false;
     for (size_t i = 0; i < s->words_count; i++)
         if (!has_word(row->alert, s->words[i]))
@@ -128,7 +134,8 @@ static struct sum_group *new_group(struct summary *s, struct sum_group g)
     return &s->groups[s->groups_count++];
 }
 
-/* Counts each alert once, in whatever groups it is: as muted only if all of them are. seen[]: its state + 1. */
+/* Counts an alert once even if it is in several groups. It counts as muted only if all its groups
+ * are muted. seen holds each alert's state plus 1. */
 static void count_total(struct summary *s, uint8_t *seen, uint32_t row, enum state state)
 {
     if (seen[row] == MUTED + 1)
@@ -150,7 +157,8 @@ static struct sum_group *group_of_route(struct summary *s, const struct dispatch
                                             .row = row });
 }
 
-/* known: id -> index + 1 */
+/* Returns the group for an alert's `by` labels and creates it if necessary. known maps a group ID
+ * to its index plus 1. */
 static struct sum_group *group_by_labels(struct summary *s, struct map64 *known,
                                          const struct alert *a, struct str receiver)
 {
@@ -159,6 +167,7 @@ static struct sum_group *group_by_labels(struct summary *s, struct map64 *known,
         v[i] = (struct label){ s->by[i], alert_label_value(a, s->by[i]) };
     struct labels ls = labels_normalize(v, s->by_count);
     uint64_t id = labels_fingerprint(ls) | 1;
+
     size_t index = (size_t)(uintptr_t)map64_get(known, id);
     if (index)
         return &s->groups[index - 1];
@@ -166,20 +175,23 @@ static struct sum_group *group_by_labels(struct summary *s, struct map64 *known,
     return new_group(s, (struct sum_group){ .id = id, .labels = ls, .receiver = receiver });
 }
 
-static void sum_up(struct summary *s)
+/* Assigns the matching alerts to groups and computes the totals. */
+static void build_groups(struct summary *s)
 {
     const struct dispatch_view *v = s->l.view;
     uint8_t *seen = arena_alloc_array(s->l.arena, v->alerts_count, sizeof *seen);
     struct map64 known = { 0 };
     listing_prepare(&s->l);
-    for (size_t i = 0; i < 2 * v->groups_count;
-         i++) { /* by labels an alert is taken once, so muted groups come last */
+
+    /* With `by`, each alert is taken from only one dispatcher group, so muted groups are visited in
+     * a second pass. */
+    for (size_t i = 0; i < 2 * v->groups_count; i++) {
         const struct dispatch_group_row *row = &v->groups[i % v->groups_count];
         if ((s->custom && row->muted_by_count > 0) != (i >= v->groups_count))
             continue;
         for (size_t k = 0; s->l.route_passes[row->route->index] && k < row->alerts_count; k++) {
             uint32_t at = row->alerts[k];
-            if ((s->custom && seen[at]) || !concerns(s, &v->alerts[at]))
+            if ((s->custom && seen[at]) || !alert_matches(s, &v->alerts[at]))
                 continue;
             enum state state = state_of(s, &v->alerts[at], row);
             count_total(s, seen, at, state);
@@ -203,9 +215,9 @@ static void summary_end(void *summary)
     listing_end(&s->l);
 }
 
-/* ---- what the alerts of a group have in common ---- */
+/* ---- Common labels and annotations of a group ---- */
 
-struct tally { /* of one name */
+struct tally { /* Statistics for one label or annotation name. */
     struct str name, value;
     size_t present, distinct;
 };
@@ -229,7 +241,8 @@ static int by_name(const void *a, const void *b)
     return str_cmp((*(struct tally *const *)a)->name, (*(struct tally *const *)b)->name);
 }
 
-/* Writes those pairs that all have, and, if `varying` is named, how many values the others have. */
+/* Writes the pairs that all alerts of the group share under key. If varying is not NULL, also
+ * writes the number of values of each other name under that key. */
 static void write_shared(struct summary *s, const struct sum_group *g, bool annotations,
                          const char *key, const char *varying)
 {
@@ -239,6 +252,7 @@ static void write_shared(struct summary *s, const struct sum_group *g, bool anno
     struct arena a;
     size_t cursor = 0, n = 0;
     arena_init(&a, ARENA_NO_LIMIT);
+
     for (size_t i = 0; i < g->alerts_count; i++) {
         const struct alert *alert = s->l.view->alerts[g->alerts[i]].alert;
         struct alert_walk walk =
@@ -247,16 +261,19 @@ static void write_shared(struct summary *s, const struct sum_group *g, bool anno
         while (alert_walk_next(&walk, &l))
             tally_pair(&names, &pairs, &a, &l);
     }
+
     struct tally **v = arena_alloc_array(&a, names.count + 1, sizeof *v);
     while ((v[n] = map_next(&names, &cursor)) != NULL)
         n++;
     qsort(v, n, sizeof *v, by_name);
+
     jw_key_object(w, str_c(key));
     for (size_t i = 0; i < n; i++)
         if (v[i]->distinct == 1 && v[i]->present == g->alerts_count &&
             (annotations || !labels_has(g->labels, v[i]->name)))
             jw_kv(w, v[i]->name, v[i]->value);
     jw_object_end(w);
+
     if (varying) {
         jw_key_object(w, str_c(varying));
         for (size_t i = 0; i < n; i++)
@@ -264,6 +281,7 @@ static void write_shared(struct summary *s, const struct sum_group *g, bool anno
                 jw_kv_u64(w, v[i]->name, v[i]->distinct + (v[i]->present != g->alerts_count));
         jw_object_end(w);
     }
+
     map_deinit(&names);
     map64_deinit(&pairs);
     arena_deinit(&a);
@@ -286,7 +304,8 @@ static void write_alerts(struct summary *s, const struct sum_group *g, const cha
     jw_array_end(&s->l.json);
 }
 
-/* The values of `severity`: a group is as bad as its worst alert, which need not be among the examples. */
+/* Writes the distinct values of the severity label. The UI needs the highest severity, and that
+ * alert may not be among the examples. */
 static void write_severities(struct summary *s, const struct sum_group *g)
 {
     struct map seen = { 0 };
@@ -355,8 +374,9 @@ struct ack_tally {
 };
 struct ack_tallies {
     struct map by_id;
-    struct ack_tally *
-        *v; /* in order of first appearance, so that equal responses have equal ETags */
+
+    /* In order of first appearance, so that equal responses have equal ETags. */
+    struct ack_tally **v;
     size_t n, capacity;
 };
 
@@ -417,6 +437,7 @@ static void write_group(struct summary *s, const struct sum_group *g)
         struct wire_time t = s->l.view->alerts[g->alerts[i]].alert->starts_at;
         since = wire_time_cmp(t, since) < 0 ? t : since;
     }
+
     jw_object(w);
     jw_kv(w, STR("id"), arena_printf(s->l.arena, "%016llx", (unsigned long long)g->id));
     jw_kv(w, STR("receiver"), g->receiver);
@@ -467,7 +488,7 @@ static void write_acks(struct summary *s)
 
 /* ---- requests ---- */
 
-static void answer_groups(struct summary *s, struct json_writer *w)
+static void write_groups_response(struct summary *s, struct json_writer *w)
 {
     jw_key_array(w, STR("groups"));
     for (size_t i = 0; i < s->groups_count; i++)
@@ -478,7 +499,7 @@ static void answer_groups(struct summary *s, struct json_writer *w)
     write_acks(s);
 }
 
-static void answer_alerts(struct summary *s, struct json_writer *w)
+static void write_alerts_response(struct summary *s, struct json_writer *w)
 {
     struct sum_group none = { 0 }, *g = &none;
     for (size_t i = 0; i < s->groups_count; i++)
@@ -490,13 +511,13 @@ static void answer_alerts(struct summary *s, struct json_writer *w)
     write_acks(s);
 }
 
-static void answer_match(struct summary *s, struct json_writer *w)
+static void write_match_response(struct summary *s, struct json_writer *w)
 {
     jw_kv_u64(w, STR("count"),
               s->totals[ACTIVE] + s->totals[ACKNOWLEDGED] + s->totals[INHIBITED] +
                   s->totals[MUTED]);
     write_states(w, "states", s->totals);
-    jw_kv_u64(w, STR("already"), s->totals[SILENCED]);
+    jw_kv_u64(w, STR("alreadySilenced"), s->totals[SILENCED]);
     jw_key_array(w, STR("groups"));
     for (size_t i = 0; i < s->groups_count; i++) {
         jw_object(w);
@@ -507,15 +528,16 @@ static void answer_match(struct summary *s, struct json_writer *w)
     jw_array_end(w);
 }
 
-static void silences_came(struct api_ask *q)
+static void on_silences(struct api_op *q)
 {
     struct summary *s = q->state;
-    if (!api_ask_ok(q, 500, summary_end))
+    if (!api_op_ok(q, 500, summary_end))
         return;
     s->acks = ack_index_new(q->silences, s->l.now);
     silence_view_release(q->silences);
     if (s->l.view)
-        sum_up(s);
+        build_groups(s);
+
     api_body_begin(q->user, &s->l.json);
     jw_object(&s->l.json);
     s->write(s, &s->l.json);
@@ -524,29 +546,30 @@ static void silences_came(struct api_ask *q)
     api_body_end_tagged(q->user);
 }
 
-static void view_came(struct api_ask *q)
+static void on_view(struct api_op *q)
 {
     struct summary *s = q->state;
-    if (!api_ask_ok(q, 500, summary_end))
+    if (!api_op_ok(q, 500, summary_end))
         return;
     s->l.view = q->view;
     s->l.now = q->now;
-    api_ask(q->user, API_SILENCES, silences_came);
+    api_submit(q->user, API_SILENCES, on_silences);
 }
 
-static void ask(struct api_call *c, struct summary *s,
-                void (*write)(struct summary *s, struct json_writer *w))
+static void start_request(struct api_call *c, struct summary *s,
+                          void (*write)(struct summary *s, struct json_writer *w))
 {
     s->write = write;
     s->acknowledged = api_param_bool(c, STR("acknowledged"), true);
-    struct str rest = http_param_get(&c->params, STR("words")), one;
+    struct str rest = http_param_get(&c->params, STR("search")), one;
     while (str_split(&rest, ' ', &one) && s->words_count < WORDS_MAX)
         if (one.n)
             s->words[s->words_count++] = one;
-    c->ask.state = s;
-    c->ask.takes_long = true;
+
+    c->op.state = s;
+    c->op.takes_long = true;
     if (listing_param_id(c, STR("fingerprint"), &s->wanted_alert) && listing_begin(c, &s->l))
-        api_ask(c, API_GROUPS, view_came);
+        api_submit(c, API_GROUPS, on_view);
 }
 
 static void read_by(struct api_call *c, struct summary *s)
@@ -562,7 +585,7 @@ void api_get_summary(struct api_call *c)
 {
     struct summary *s = ARENA_NEW(c->req->arena, struct summary);
     read_by(c, s);
-    ask(c, s, answer_groups);
+    start_request(c, s, write_groups_response);
 }
 
 uint64_t listing_group_id(struct str key, struct str receiver)
@@ -590,7 +613,7 @@ bool listing_param_id(struct api_call *c, struct str name, uint64_t *id)
 {
     struct str text = http_param_get(&c->params, name);
     return listing_parse_id(text, id) || text.n == 0 ||
-           api_answer_bad(
+           api_respond_bad(
                c, arena_printf(c->req->arena, "%.*s: 16 hexadecimal digits", STR_ARG(name)));
 }
 
@@ -598,7 +621,7 @@ bool listing_param_limit(struct api_call *c, int64_t *limit)
 {
     struct str text = http_param_get(&c->params, STR("limit"));
     return text.n == 0 || (num_parse_i64(text, 10, limit) && *limit >= 1 && *limit <= LIMIT_MAX) ||
-           api_answer_bad(c, STR("limit: a number from 1 to 5000"));
+           api_respond_bad(c, STR("limit: a number from 1 to 5000"));
 }
 
 void api_get_group_alerts(struct api_call *c)
@@ -607,9 +630,9 @@ void api_get_group_alerts(struct api_call *c)
     s->limit = ALERTS_DEFAULT;
     read_by(c, s);
     if (!listing_parse_id(http_param_get(&c->params, STR("group")), &s->wanted_group))
-        api_answer_bad(c, STR("group: the id of a group, as /api/v2/tocsin/groups has it"));
+        api_respond_bad(c, STR("group: expected a group ID from /api/v2/tocsin/groups"));
     else if (listing_param_limit(c, &s->limit))
-        ask(c, s, answer_alerts);
+        start_request(c, s, write_alerts_response);
 }
 
 void api_get_match(struct api_call *c)
@@ -618,9 +641,9 @@ void api_get_match(struct api_call *c)
     s->custom = true;
     s->by[s->by_count++] = STR("alertname");
     if (http_param_has(&c->params, STR("filter")))
-        ask(c, s, answer_match);
+        start_request(c, s, write_match_response);
     else
-        api_answer_bad(c, STR("filter: at least one matcher"));
+        api_respond_bad(c, STR("filter: at least one matcher"));
 }
 
 void api_get_session(struct api_call *c)
@@ -631,6 +654,7 @@ void api_get_session(struct api_call *c)
         !http_basic_parse(c->req->arena, http_request_header(c->req, STR("Authorization")), &user,
                           &password))
         user = STR_EMPTY;
+
     api_body_begin(c, &w);
     jw_object(&w);
     jw_kv_bool(&w, STR("alerts"), c->api != NULL);

@@ -1,4 +1,5 @@
-/* Aggregate chunks: five chunks behind each other, and counters that go on over their borders. */
+/* Encodes and decodes the five parts of an aggregate chunk, and replays counters across chunk
+ * boundaries. */
 #include "tsdb/block/chunkenc/aggr.h"
 
 #include "tsdb/block/bytes.h"
@@ -13,6 +14,7 @@ void aggr_chunk_encode(const struct aggr_chunk *c, struct buf *out)
             buf_byte(out, 0);
             continue;
         }
+
         ASSERT(p->bytes.n > 0);
         buf_uvarint(out, p->bytes.n);
         buf_byte(out, (char)p->encoding);
@@ -28,6 +30,7 @@ bool aggr_chunk_decode(struct str bytes, struct aggr_chunk *c, struct err *err)
         uint64_t n = take_uvarint(&in);
         if (n == 0)
             continue;
+
         c->parts[i].encoding = get_u8(&in);
         c->parts[i].bytes = take_bytes(&in, n);
         if (!in.bad && !chunk_encoding_known(c->parts[i].encoding))
@@ -42,9 +45,12 @@ bool aggr_part_read(const struct aggr_part *p, struct columns *out, struct err *
     bool ascends;
     if (p->encoding == CHUNK_NONE)
         return true;
-    if (p->encoding !=
-        CHUNK_XOR) /* only counters have a time twice, and those are written as XOR */
+
+    /* Only counters repeat a timestamp, which chunk_decode() would reject, and they always use XOR.
+     */
+    if (p->encoding != CHUNK_XOR)
         return chunk_decode(p->encoding, p->bytes, INT64_MIN, INT64_MAX, out, err);
+
     size_t n = chunk_samples(p->encoding, p->bytes);
     if (n == 0)
         return true;
@@ -58,20 +64,22 @@ bool aggr_part_read(const struct aggr_part *p, struct columns *out, struct err *
 
 void counter_replay_columns(struct counter_replay *r, struct columns *c, size_t from)
 {
-    struct counter_replay own = *r; /* stays in registers */
+    struct counter_replay state = *r; /* A local copy stays in registers. */
     int64_t *t = c->t;
     double *v = c->v;
     size_t n = from;
+
     for (size_t i = from, end = c->n; i < end; i++) {
-        if (LIKELY(own.began && t[i] > own.t && v[i] >= own.last)) {
-            own.total += v[i] - own.last;
-            own.last = v[i];
-            t[n] = own.t = t[i];
-            v[n++] = own.total;
-        } else if (counter_replay_step(&own, t[i], v[i], &v[n])) {
-            t[n++] = own.t;
+        if (LIKELY(state.began && t[i] > state.t && v[i] >= state.last)) {
+            state.total += v[i] - state.last;
+            state.last = v[i];
+            t[n] = state.t = t[i];
+            v[n++] = state.total;
+        } else if (counter_replay_step(&state, t[i], v[i], &v[n])) {
+            t[n++] = state.t;
         }
     }
+
     c->n = n;
-    *r = own;
+    *r = state;
 }

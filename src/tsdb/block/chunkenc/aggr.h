@@ -1,15 +1,21 @@
-/* Chunks of downsampled blocks (encoding 0xff): one chunk holds up to five, one an aggregate, each with a point a window of 5 minutes
- * or 1 hour. A point's time is its window's end, or the last sample's where that comes first.
+/* Aggregate chunks (encoding 0xff), which Thanos uses in downsampled blocks. See
+ * docs/formats/bucket.md.
  *
- *     for each of count, sum, min, max, counter:   uvarint length | encoding byte | <length> bytes      absent: one 0 byte
+ * An aggregate chunk contains up to five ordinary chunks, one each for count, sum, min, max and
+ * counter. Each has one point per window of 5 minutes or 1 hour. The timestamp of a point is the
+ * end of its window, or that of the last sample if it is earlier. The parts are stored in that
+ * order:
  *
- * The counter is special. Its chunk begins with the first raw sample, has a running total for each window, and ends with the last raw
- * value at the last window's time: twice the same time. Whoever reads counters over the border of two chunks passes all points through
- * a struct counter_replay, which joins them to one total without resets.
+ *     present:   uvarint length | encoding byte | <length> bytes
+ *     absent:    one zero byte
  *
- * Histograms have count (floats), sum and counter (both float histograms).
+ * The counter part starts with the first raw sample, continues with a running total per window, and
+ * ends with the last raw value. That value repeats the timestamp of the last window. To read a
+ * counter across chunks, pass all points through a struct counter_replay, which combines them into
+ * one total without resets.
  *
- * Pure. Format: docs/formats/bucket.md. Upstream: thanos pkg/compact/downsample/aggr.go, ApplyCounterResetsSeriesIterator. */
+ * For histograms, count holds floats, and sum and counter hold float histograms. The functions keep
+ * all state in their arguments. */
 #ifndef TOCSIN_TSDB_BLOCK_CHUNKENC_AGGR_H
 #define TOCSIN_TSDB_BLOCK_CHUNKENC_AGGR_H
 
@@ -22,30 +28,37 @@
 enum aggregate { AGGR_COUNT, AGGR_SUM, AGGR_MIN, AGGR_MAX, AGGR_COUNTER, AGGREGATES };
 
 struct aggr_part {
-    uint8_t encoding; /* CHUNK_NONE: absent */
-    struct str bytes; /* from the sample count on */
+    uint8_t encoding; /* CHUNK_NONE if the part is absent. */
+    struct str bytes; /* The chunk data, starting with the sample count. */
 };
 struct aggr_chunk {
     struct aggr_part parts[AGGREGATES];
 };
 void aggr_chunk_encode(const struct aggr_chunk *c, struct buf *out);
-/* The parts are slices of `bytes`. ERR_CORRUPT. */
+
+/* Splits a chunk into its parts, which are slices of `bytes`. Fails with ERR_CORRUPT. */
 MUST_CHECK bool aggr_chunk_decode(struct str bytes, struct aggr_chunk *c, struct err *err);
 
-/* Appends all points of a part, a counter's doubled last time included; an absent part has none. ERR_CORRUPT. */
+/* Appends all points of a part, including the repeated last timestamp of a counter. An absent part
+ * has no points. Fails with ERR_CORRUPT. */
 MUST_CHECK bool aggr_part_read(const struct aggr_part *p, struct columns *out, struct err *err);
 
-/* Makes one growing total of counter points, chunk after chunk. Zeroed at the start of a series. */
+/* Accumulates the counter points of consecutive chunks into a monotonic total. Zero it at the start
+ * of each series. */
 struct counter_replay {
     bool began;
     int64_t t;
     double last, total;
 };
-/* True: *total is the value at t. False: the point says nothing new (NaN, an older time, the last raw value). */
+
+/* Processes one point. Returns true and sets *total to the value at t. Returns false if the point
+ * produces no output because it is NaN, is older than the previous one, or is the last raw value of
+ * a chunk. */
 static inline bool counter_replay_step(struct counter_replay *r, int64_t t, double v, double *total)
 {
     if (isnan(v) || (r->began && t < r->t))
         return false;
+
     bool is_new = !r->began || t > r->t;
     if (is_new) {
         r->total = !r->began ? v : v >= r->last ? r->total + (v - r->last) : r->total + v;
@@ -53,10 +66,12 @@ static inline bool counter_replay_step(struct counter_replay *r, int64_t t, doub
         r->began = true;
         *total = r->total;
     }
+
     r->last = v;
     return is_new;
 }
-/* The same in place, for the floats from the index `from` on. */
+
+/* Applies counter_replay_step() in place to the floats from index `from` on. */
 void counter_replay_columns(struct counter_replay *r, struct columns *c, size_t from);
 
 #endif

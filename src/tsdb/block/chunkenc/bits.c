@@ -1,12 +1,15 @@
-/* Variable-width fields of chunks.
+/* Variable-width integers and XOR-encoded floats in bit streams.
  *
- * V1  The smallest class that holds a value is used: equal content gives equal bytes on every server.
- * V2  A writer's column starts without a window; a reader's with the whole 64 bits (as upstream's do). */
+ * - V1: The writer uses the smallest width that holds a value, so equal data has equal bytes on
+ *   every server.
+ * - V2: As in Prometheus, a writer starts without a window, and a reader starts with a window of
+ *   all 64 bits. */
 #include "tsdb/block/chunkenc/bits_int.h"
 
 const uint8_t varbit_widths[9] = { 0, 3, 6, 9, 12, 18, 25, 56, 64 };
 
-/* k ones and a zero (8 ones for the last class), then the payload. */
+/* Writes the prefix for width class k and then the payload. The prefix is k ones and a zero, or
+ * eight ones for the last class. */
 static void put_class(struct bit_writer *w, unsigned k, uint64_t payload)
 {
     unsigned prefix_bits = k < 8 ? k + 1 : 8;
@@ -44,14 +47,18 @@ void xor_column_write(struct xor_column *c, struct bit_writer *w, uint64_t v)
         bit_writer_put(w, 0, 1);
         return;
     }
+
     unsigned lead = (unsigned)__builtin_clzll(x), trail = (unsigned)__builtin_ctzll(x);
     if (lead > 31)
         lead = 31;
+
+    /* Reuse the current window if the changed bits fit into it. */
     if (c->lead != XOR_NO_WINDOW && lead >= c->lead && trail >= c->trail) {
         bit_writer_put(w, 2, 2);
         bit_writer_put(w, x >> c->trail, 64u - c->lead - c->trail);
         return;
     }
+
     unsigned meaningful = 64 - lead - trail;
     c->lead = (uint8_t)lead;
     c->trail = (uint8_t)trail;
@@ -63,6 +70,7 @@ void xor_column_read(struct xor_column *c, struct bit_reader *r)
 {
     if (!bit_reader_take(r, 1))
         return;
+
     if (bit_reader_take(r, 1)) {
         unsigned lead = (unsigned)bit_reader_take(r, 5),
                  meaningful = (unsigned)bit_reader_take(r, 6);
@@ -75,6 +83,7 @@ void xor_column_read(struct xor_column *c, struct bit_reader *r)
         c->lead = (uint8_t)lead;
         c->trail = (uint8_t)(64 - lead - meaningful);
     }
+
     unsigned n = 64u - c->lead - c->trail;
     c->v ^= bit_reader_take(r, n) << c->trail;
 }

@@ -1,5 +1,6 @@
-/* Bit streams as chunks use them: bytes filled from the most significant bit, fields high bit first, zero padding at the
- * end (docs/formats/tsdb.md; upstream tsdb/chunkenc/bstream.go, varbit.go). */
+/* The bit streams of the Prometheus chunk encodings (see docs/formats/tsdb.md). Bytes are filled
+ * from the most significant bit, fields are written high bit first, and the last byte is padded
+ * with zeros. */
 #ifndef TOCSIN_TSDB_BLOCK_CHUNKENC_BITS_INT_H
 #define TOCSIN_TSDB_BLOCK_CHUNKENC_BITS_INT_H
 
@@ -10,10 +11,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* ---- writing ---- */
+/* ---- Writing ---- */
 
-/* Puts the low n bits (n <= 56) of v at bit `pos`. Bits of the byte at pos that are before it stay; the eight bytes from
- * there on are written, so the buffer has that much room. */
+/* Writes the low n bits of v, at most 56, at bit position `pos`. Earlier bits are preserved. The
+ * buffer must have room for eight bytes from that position, because all of them are overwritten. */
 static inline void bits_put56(uint8_t *p, size_t pos, uint64_t v, unsigned n)
 {
     size_t at = pos >> 3;
@@ -21,6 +22,8 @@ static inline void bits_put56(uint8_t *p, size_t pos, uint64_t v, unsigned n)
     uint64_t keep = off ? (uint64_t)(p[at] & (0xff00u >> off)) << 56 : 0;
     put_be64(p + at, keep | (n ? (v << (64 - n)) >> off : 0));
 }
+
+/* Like bits_put56(), for up to 64 bits. */
 static inline void bits_put(uint8_t *p, size_t pos, uint64_t v, unsigned n)
 {
     if (n > 56) {
@@ -32,7 +35,7 @@ static inline void bits_put(uint8_t *p, size_t pos, uint64_t v, unsigned n)
     bits_put56(p, pos, v, n);
 }
 
-struct bit_writer { /* a growing stream; owns its bytes (mem_free) */
+struct bit_writer { /* A growing bit stream. The owner frees p with mem_free(). */
     uint8_t *p;
     size_t bits, capacity;
 };
@@ -49,12 +52,12 @@ static inline void bit_writer_put(struct bit_writer *w, uint64_t v, unsigned n)
     w->bits += n;
 }
 
-/* ---- reading ---- */
+/* ---- Reading ---- */
 
-/* Checked reading: past the end gives zeros and sets bad. */
+/* A bounds-checked reader. Reading past the end returns zeros and sets `bad`. */
 struct bit_reader {
     const uint8_t *p;
-    size_t bytes, pos; /* pos in bits */
+    size_t bytes, pos; /* `pos` is in bits. */
     bool bad;
 };
 
@@ -62,6 +65,8 @@ static inline size_t bit_reader_left(const struct bit_reader *r)
 {
     return r->bytes * 8 - r->pos;
 }
+
+/* Reads an n-bit field, where n is at most 64. */
 static inline uint64_t bit_reader_take(struct bit_reader *r, unsigned n)
 {
     if (n == 0)
@@ -70,6 +75,7 @@ static inline uint64_t bit_reader_take(struct bit_reader *r, unsigned n)
         r->bad = true;
         return 0;
     }
+
     size_t at = r->pos >> 3;
     unsigned off = (unsigned)(r->pos & 7);
     r->pos += n;
@@ -79,6 +85,8 @@ static inline uint64_t bit_reader_take(struct bit_reader *r, unsigned n)
             w |= (uint64_t)(r->p[at + 8] >> (8 - off));
         return w >> (64 - n);
     }
+
+    /* Near the end of the input, read from a padded copy. */
     uint8_t tail[16] = { 0 };
     memcpy(tail, r->p + at, r->bytes - at < 16 ? r->bytes - at : 16);
     uint64_t w = get_be64(tail) << off;
@@ -86,6 +94,7 @@ static inline uint64_t bit_reader_take(struct bit_reader *r, unsigned n)
         w |= (uint64_t)(tail[8] >> (8 - off));
     return w >> (64 - n);
 }
+
 static inline uint64_t bit_reader_uvarint(struct bit_reader *r)
 {
     uint64_t v = 0;
@@ -99,26 +108,31 @@ static inline uint64_t bit_reader_uvarint(struct bit_reader *r)
     r->bad = true;
     return 0;
 }
+
 static inline int64_t bit_reader_varint(struct bit_reader *r)
 {
     uint64_t u = bit_reader_uvarint(r);
     return (int64_t)(u >> 1) ^ -(int64_t)(u & 1);
 }
 
-/* An n-bit field of a range -(2^(n-1)-1) .. 2^(n-1): off-centre by one. */
+/* Decodes a signed n-bit field. Its range is -(2^(n-1) - 1) to 2^(n-1), which differs from two's
+ * complement by one. */
 static inline int64_t bits_signed(uint64_t x, unsigned n)
 {
     if (n < 64 && x > UINT64_C(1) << (n - 1))
         return (int64_t)(x - (UINT64_C(1) << n));
     return (int64_t)x;
 }
+
+/* Returns true if x is in the range of bits_signed(). */
 static inline bool bits_fit(int64_t x, unsigned n)
 {
     int64_t top = INT64_C(1) << (n - 1);
     return x > -top && x <= top;
 }
 
-/* varbit: the number of leading ones picks the width. */
+/* A varbit integer starts with up to eight one bits. Their number selects the field width in this
+ * table. */
 extern const uint8_t varbit_widths[9];
 static inline unsigned bit_reader_varbit_width(struct bit_reader *r)
 {
@@ -127,10 +141,12 @@ static inline unsigned bit_reader_varbit_width(struct bit_reader *r)
         k++;
     return varbit_widths[k];
 }
+
 static inline uint64_t bit_reader_varbit_uint(struct bit_reader *r)
 {
     return bit_reader_take(r, bit_reader_varbit_width(r));
 }
+
 static inline int64_t bit_reader_varbit_int(struct bit_reader *r)
 {
     unsigned n = bit_reader_varbit_width(r);
@@ -139,13 +155,18 @@ static inline int64_t bit_reader_varbit_int(struct bit_reader *r)
 void bit_writer_varbit_int(struct bit_writer *w, int64_t v);
 void bit_writer_varbit_uint(struct bit_writer *w, uint64_t v);
 
-/* ---- a value that is XORed against the one before it ---- */
+/* ---- Float values that are XORed with their predecessor ---- */
 
 #define XOR_NO_WINDOW 0xff
 struct xor_column {
     uint64_t v;
-    uint8_t lead, trail; /* window in force; lead XOR_NO_WINDOW: none (writers only) */
+
+    /* The current window, as numbers of leading and trailing zeros. In a writer, `lead` is
+     * XOR_NO_WINDOW until there is one. */
+    uint8_t lead, trail;
 };
+
+/* Encode v, or decode the next value into c->v. An invalid window sets r->bad. */
 void xor_column_write(struct xor_column *c, struct bit_writer *w, uint64_t v);
 void xor_column_read(struct xor_column *c, struct bit_reader *r);
 

@@ -1,8 +1,8 @@
-/* From any chunk to columns.
+/* Decodes chunks of any encoding into columns.
  *
- * D1  Floats are decoded straight into the caller's arrays, past the samples that are there; what is outside the asked
- *     range is then cut off at both ends, so the decoder's loop has no test for it.
- * D2  A chunk is bounded by its 16-bit count. */
+ * - D1: Floats are decoded directly into the caller's arrays, after the existing samples. Samples
+ *   outside the requested range are trimmed afterwards, so the decoding loop needs no range check.
+ * - D2: The 16-bit sample count bounds the size of a decoded chunk. */
 #include "tsdb/block/chunkenc/chunk.h"
 
 #include "base/bytes.h"
@@ -24,10 +24,11 @@ size_t chunk_samples(uint8_t encoding, struct str bytes)
 {
     struct aggr_chunk aggr;
     struct err ignored;
-    if (encoding == CHUNK_AGGR) /* as upstream counts: windows */
+    if (encoding == CHUNK_AGGR) /* Like Thanos, count the windows. */
         return aggr_chunk_decode(bytes, &aggr, &ignored)
                    ? chunk_samples(CHUNK_XOR, aggr.parts[AGGR_COUNT].bytes)
                    : 0;
+
     if (bytes.n < 2)
         return 0;
     size_t n = get_be16(bytes.p);
@@ -40,6 +41,7 @@ static bool decode_floats(uint8_t encoding, struct str bytes, int64_t mint, int6
     size_t n = chunk_samples(encoding, bytes);
     if (n == 0)
         return true;
+
     columns_reserve(out, n);
     int64_t *t = out->t + out->n;
     double *v = out->v + out->n;
@@ -48,18 +50,21 @@ static bool decode_floats(uint8_t encoding, struct str bytes, int64_t mint, int6
     if (encoding == CHUNK_XOR ? !xor_decode(p, bytes.n, t, v, &ascends, err)
                               : !xor2_decode(p, bytes.n, t, v, err))
         return false;
+
     for (size_t i = 1; !ascends && i < n; i++) {
         if (UNLIKELY(t[i] <= t[i - 1]))
-            return err_set(err, ERR_CORRUPT, "chunk's times do not ascend");
+            return err_set(err, ERR_CORRUPT, "chunk timestamps are not increasing");
     }
+
     size_t from = 0, to = n;
-    if (t[0] < mint) { /* by halves, and no branch on what is found */
+    if (t[0] < mint) { /* Find the first sample in the range with a branchless binary search. */
         for (size_t left = n; left > 1; left -= left / 2)
             from += t[from + left / 2] < mint ? left / 2 : 0;
         from++;
     }
     while (to > from && t[to - 1] > maxt)
         to--;
+
     if (from > 0) {
         memmove(t, t + from, (to - from) * sizeof *t);
         memmove(v, v + from, (to - from) * sizeof *v);
@@ -72,12 +77,13 @@ static bool decode_histograms(uint8_t encoding, struct str bytes, int64_t mint, 
                               struct columns *out, struct err *err)
 {
     struct histogram_reader r;
-    struct err own = { 0 };
+    struct err read_err = { 0 };
     size_t hn0 = out->hn;
     if (!histogram_reader_init(&r, encoding, (const uint8_t *)bytes.p, bytes.n, columns_arena(out),
                                err))
         return false;
-    while (histogram_reader_next(&r, &own)) {
+
+    while (histogram_reader_next(&r, &read_err)) {
         if (r.t < mint)
             continue;
         if (r.t > maxt)
@@ -86,9 +92,10 @@ static bool decode_histograms(uint8_t encoding, struct str bytes, int64_t mint, 
         histogram_reader_float(&r, h);
         columns_push_histogram(out, r.t, h);
     }
-    if (own.code != ERR_NONE) {
+
+    if (read_err.code != ERR_NONE) {
         out->hn = hn0;
-        return err_copy(err, &own);
+        return err_copy(err, &read_err);
     }
     return true;
 }

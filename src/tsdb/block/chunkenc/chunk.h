@@ -1,10 +1,10 @@
-/* Chunks of any encoding: how many samples, which times, decoded into columns. */
+/* Inspects and decodes chunks of any encoding. The functions may be called on any thread. */
 #ifndef TOCSIN_TSDB_BLOCK_CHUNKENC_CHUNK_H
 #define TOCSIN_TSDB_BLOCK_CHUNKENC_CHUNK_H
 
 #include "model/storage/storage.h"
 
-/* Numbers beyond CHUNK_FLOAT_HISTOGRAM are read, never written (docs/formats/tsdb.md). */
+/* Encodings above CHUNK_FLOAT_HISTOGRAM are read but never written (see docs/formats/tsdb.md). */
 enum {
     CHUNK_XOR2 = 4,
     CHUNK_HISTOGRAM_ST = 5,
@@ -13,10 +13,13 @@ enum {
 
 bool chunk_encoding_known(uint8_t encoding);
 bool chunk_encoding_is_float(uint8_t encoding);
-/* Samples that the header says; 0 if it is too short. */
+
+/* Returns the sample count from the chunk header, or 0 if the header is incomplete. */
 size_t chunk_samples(uint8_t encoding, struct str bytes);
-/* Appends the samples with mint <= t <= maxt. ERR_CORRUPT (then nothing was appended), ERR_INVALID for an unknown
- * encoding. Times must ascend: a chunk whose do not is corrupt. */
+
+/* Appends the samples with mint <= t <= maxt to `out`. Fails with ERR_INVALID for an unknown
+ * encoding, or with ERR_CORRUPT, in which case nothing is appended. Timestamps that do not increase
+ * count as corruption. */
 MUST_CHECK bool chunk_decode(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt,
                              struct columns *out, struct err *err);
 

@@ -1,7 +1,8 @@
-/* Chunks of native histograms, integer (encoding 2) and float (3), as upstream writes them (tsdb/chunkenc/histogram.go,
- * float_histogram.go, histogram_meta.go). One schema, one zero threshold and one bucket layout a chunk.
+/* Native histogram chunks in the Prometheus format, with integer (encoding 2) or float (encoding 3)
+ * counts. All samples of a chunk share one schema, zero threshold and bucket layout.
  *
- * Pure; a writer or reader has one owner. A writer owns its memory; what a reader gives is in the caller's arena. */
+ * A writer or reader belongs to one thread. A writer owns its memory. A reader allocates its state
+ * and results in the caller's arena. */
 #ifndef TOCSIN_TSDB_BLOCK_CHUNKENC_HISTOGRAM_H
 #define TOCSIN_TSDB_BLOCK_CHUNKENC_HISTOGRAM_H
 
@@ -18,7 +19,7 @@ enum reset_flag {
     FLAG_GAUGE = 0xc0,
 };
 
-/* One sample: exactly one of h and fh is set. */
+/* One sample. Exactly one of h and fh is set. */
 struct histogram_sample {
     int64_t t;
     const struct int_histogram *h;
@@ -34,33 +35,40 @@ struct histogram_chunk {
     int64_t t, t_delta;
     int32_t schema;
     double zero_threshold;
-    struct histogram_span *spans; /* positive, then negative; owned */
+    struct histogram_span *spans; /* The positive spans followed by the negative ones. */
     size_t positive_spans, negative_spans;
     size_t positive_buckets, negative_buckets;
-    double *custom; /* owned */
+    double *custom; /* The custom bucket bounds. */
     size_t custom_count;
-    uint64_t count, zero_count; /* integer chunks */
+    uint64_t count, zero_count; /* Used only in integer chunks. */
     int64_t count_delta, zero_delta;
-    int64_t *buckets, *bucket_deltas; /* integer chunks: value and last change of each; owned */
+
+    /* In integer chunks, the last value of each bucket and its last change. */
+    int64_t *buckets, *bucket_deltas;
     struct xor_column fcount, fzero, sum;
-    struct xor_column *columns; /* float chunks: absolute counts; owned */
+    struct xor_column *columns; /* In float chunks, the absolute count of each bucket. */
     struct bit_writer out;
 };
 
 void histogram_chunk_deinit(struct histogram_chunk *c);
 
-/* Begins a chunk with its first sample; what *c held is dropped. */
+/* Discards the contents of *c, which may be zeroed, and starts a chunk with the sample s. */
 void histogram_chunk_start(struct histogram_chunk *c, const struct histogram_sample *s,
                            enum reset_flag flag);
-/* Appends s to the open chunk, rewriting it with more buckets if s brings some. False: s cannot join; *flag is that of
- * the chunk to begin with it. */
+
+/* Appends s, which must be newer than the last sample and of the same type. If s has new buckets,
+ * the chunk is encoded again with a wider layout. Returns false if s needs a new chunk, and sets
+ * *flag to the reset flag for that chunk. */
 MUST_CHECK bool histogram_chunk_append(struct histogram_chunk *c, const struct histogram_sample *s,
                                        enum reset_flag *flag);
-/* The flag of a chunk that s begins: after none or another encoding (prev NULL), or because prev is full. */
+
+/* Returns the reset flag for a new chunk that starts with s. `prev` is the preceding full chunk, or
+ * NULL if there is none or it has another encoding. */
 enum reset_flag histogram_chunk_first_flag(const struct histogram_chunk *prev,
                                            const struct histogram_sample *s);
 
-/* The newest sample; spans and bounds are the chunk's. */
+/* Return the newest sample. The buckets are copied to the arena, but the spans and bounds are
+ * borrowed from the chunk. */
 void histogram_chunk_last_int(const struct histogram_chunk *c, struct arena *a,
                               struct int_histogram *out);
 void histogram_chunk_last_float(const struct histogram_chunk *c, struct arena *a,
@@ -71,7 +79,7 @@ static inline size_t histogram_chunk_bytes(const struct histogram_chunk *c)
     return (c->out.bits + 7) >> 3;
 }
 
-/* ---- reading ---- */
+/* ---- Reading ---- */
 
 struct histogram_reader {
     struct arena *arena;
@@ -79,7 +87,7 @@ struct histogram_reader {
     bool is_float, has_st;
     unsigned first_st;
     enum reset_flag flag;
-    size_t n, i; /* samples, and how many were read */
+    size_t n, i; /* The number of samples, and the number read so far. */
     double zero_threshold;
     int32_t schema;
     struct histogram_span *positive_spans, *negative_spans;
@@ -95,16 +103,21 @@ struct histogram_reader {
     int64_t *ints, *int_deltas;
     struct xor_column *columns;
 };
-/* encoding: 2, 3, or 5, 6 (with start timestamps, which are dropped). */
+
+/* Prepares to read the n bytes at p, which are borrowed. `encoding` is 2, 3, 5 or 6. The start
+ * timestamps of encodings 5 and 6 are skipped. Fails with ERR_CORRUPT, or with ERR_LIMIT if the
+ * arena is full. */
 MUST_CHECK bool histogram_reader_init(struct histogram_reader *r, uint8_t encoding,
                                       const uint8_t *p, size_t n, struct arena *arena,
                                       struct err *err);
-/* False: the end, or (err->code set) damage. */
+
+/* Advances to the next sample. Returns false at the end, leaving `err` unchanged, or on corruption,
+ * with `err` set. */
 MUST_CHECK bool histogram_reader_next(struct histogram_reader *r, struct err *err);
-/* The current sample as a value; spans and bounds are shared by all values of the reader. */
-void histogram_reader_int(const struct histogram_reader *r,
-                          struct int_histogram *out); /* encodings 2, 5 */
-void histogram_reader_float(const struct histogram_reader *r,
-                            struct float_histogram *out); /* any */
+
+/* Return the current sample. All results of a reader share their spans and bounds. The integer form
+ * is available only for encodings 2 and 5. */
+void histogram_reader_int(const struct histogram_reader *r, struct int_histogram *out);
+void histogram_reader_float(const struct histogram_reader *r, struct float_histogram *out);
 
 #endif

@@ -1,28 +1,32 @@
-/* Writing chunks of histograms.
+/* Encodes native histogram chunks.
  *
- * W1  All samples of a chunk have one schema, zero threshold, set of custom bounds and bucket layout. What differs begins
- *     a new chunk; new buckets of a counter that may join rewrite the open chunk with the wider layout, and buckets that
- *     the sample lacks (empty ones only, for a counter) are put into the sample.
- * W2  Whether a counter sample joins is decided by one ordered list of tests (join_test), first hit wins; its outcome is
- *     the flag of the chunk that begins.
- * W3  A stale sample carries no layout and no counts; after it only stale ones join.
- * W4  Layouts are compared by bucket index: how they are cut into spans does not matter, and the chunk keeps its own. */
+ * - W1: All samples of a chunk have the same schema, zero threshold, custom bounds and bucket
+ *   layout. A sample that differs in any of the first three starts a new chunk. If an appendable
+ *   sample has new buckets, the chunk is encoded again with the wider layout. Buckets that the
+ *   sample lacks are added to it as empty ones. For a counter, only empty buckets may be missing.
+ * - W2: check_counter_append() decides whether a counter sample is appendable, with an ordered list
+ *   of tests. The first test that applies determines the reset flag of the new chunk.
+ * - W3: A staleness marker has no layout and no counts. Only further staleness markers may follow
+ *   it in a chunk.
+ * - W4: Layouts are compared by bucket index. Their division into spans is irrelevant, and the
+ *   chunk keeps its own. */
 #include "tsdb/block/chunkenc/histogram.h"
 
 #include "model/sample.h"
 
 #include <math.h>
 
-/* One side of a sample, whichever kind it is. Without buckets it may have no list, and then does not tell its kind. */
+/* The positive or negative buckets of an integer or float histogram. If there are no buckets, all
+ * three arrays may be NULL, so they do not indicate the type. */
 struct side {
     const struct histogram_span *spans;
     size_t spans_count;
-    const int64_t *deltas;            /* integer */
-    const double *absolute;           /* float */
-    const struct xor_column *columns; /* float side of a chunk */
+    const int64_t *deltas;            /* Set for integer histograms. */
+    const double *absolute;           /* Set for float samples. */
+    const struct xor_column *columns; /* Set for float chunks. */
     size_t buckets;
 };
-struct view { /* a sample or a chunk's newest sample */
+struct view { /* The layout and buckets of a sample, independent of its type. */
     bool stale;
     int32_t schema;
     double zero_threshold;
@@ -78,14 +82,14 @@ static struct side chunk_side(const struct histogram_chunk *c, bool negative)
     };
 }
 
-/* ---- walking buckets ---- */
+/* ---- Bucket iteration ---- */
 
 struct bucket_walk {
     const struct side *side;
     size_t span, in_span, bucket;
-    int64_t index; /* of the current bucket */
+    int64_t index; /* The index of the current bucket. */
     int64_t next_index;
-    int64_t sum; /* of the deltas so far: the current count */
+    int64_t sum; /* The sum of the deltas so far, which is the current count. */
 };
 
 static void walk_start(struct bucket_walk *w, const struct side *s)
@@ -127,25 +131,28 @@ static bool value_less(const struct bucket_walk *a, const struct bucket_walk *b)
     return a->side->deltas && b->side->deltas ? a->sum < b->sum : walk_value(a) < walk_value(b);
 }
 
-/* What a side of the sample does to the same side of the chunk. */
+/* The differences between the buckets of a sample and those of the chunk. */
 struct layout_diff {
-    bool forward;  /* the sample has buckets that the chunk lacks */
-    bool backward; /* the chunk has buckets that the sample lacks */
-    bool shrinks;  /* a count went down, or a bucket that was not empty is gone */
-    bool
-        apart; /* buckets of the two together are further apart than the offset of a span can say */
+    bool forward;  /* The sample has buckets that the chunk lacks. */
+    bool backward; /* The chunk has buckets that the sample lacks. */
+    bool shrinks;  /* A count decreased, or a non-empty bucket is missing. */
+    bool apart;    /* The combined layout has a gap that is too large for a span offset. */
 };
 
+/* Compares one side of the chunk and the sample in bucket order, and accumulates the result in *d.
+ */
 static void diff_side(const struct side *chunk, const struct side *sample, struct layout_diff *d)
 {
     struct bucket_walk a, b;
     walk_start(&a, chunk);
     walk_start(&b, sample);
     bool more_a = walk_next(&a), more_b = walk_next(&b);
+
     for (int64_t next = 0; more_a || more_b;) {
         const int64_t index = more_a && (!more_b || a.index < b.index) ? a.index : b.index;
         d->apart |= index - next > INT32_MAX;
         next = index + 1;
+
         if (!more_b || b.index != index) {
             d->backward = true;
             d->shrinks |= walk_value(&a) != 0;
@@ -161,9 +168,9 @@ static void diff_side(const struct side *chunk, const struct side *sample, struc
     }
 }
 
-/* ---- whether a sample joins ---- */
+/* ---- Deciding whether a sample is appendable ---- */
 
-enum join { JOINS, BREAKS_UNKNOWN, BREAKS_NOT_RESET, BREAKS_RESET };
+enum append_check { APPENDABLE, NEW_CHUNK_UNKNOWN, NEW_CHUNK_NOT_RESET, NEW_CHUNK_RESET };
 
 static bool same_bounds(const struct histogram_chunk *c, const struct view *v)
 {
@@ -196,50 +203,58 @@ static void diff_layout(const struct histogram_chunk *c, const struct view *v,
     diff_side(&n, &v->negative, d);
 }
 
-/* The tests for a counter, in order (W2). */
-static enum join join_test(const struct histogram_chunk *c, const struct histogram_sample *s,
-                           const struct view *v, struct layout_diff *d)
+/* Returns whether a counter sample can be appended and, if not, why (W2). */
+static enum append_check check_counter_append(const struct histogram_chunk *c,
+                                              const struct histogram_sample *s,
+                                              const struct view *v, struct layout_diff *d)
 {
     *d = (struct layout_diff){ 0 };
     if (c->flag == FLAG_GAUGE)
-        return c->is_float ? BREAKS_UNKNOWN : BREAKS_NOT_RESET;
+        return c->is_float ? NEW_CHUNK_UNKNOWN : NEW_CHUNK_NOT_RESET;
     if (hint_of(s) == RESET_YES)
-        return BREAKS_RESET;
+        return NEW_CHUNK_RESET;
+
     if (v->stale)
-        return JOINS;
+        return APPENDABLE;
     if (c->last_stale)
-        return BREAKS_UNKNOWN;
+        return NEW_CHUNK_UNKNOWN;
     if (count_shrinks(c, s))
-        return BREAKS_RESET;
+        return NEW_CHUNK_RESET;
+
     if (v->schema != c->schema || f64_bits(v->zero_threshold) != f64_bits(c->zero_threshold))
-        return BREAKS_UNKNOWN;
+        return NEW_CHUNK_UNKNOWN;
     if (v->schema == HISTOGRAM_SCHEMA_CUSTOM && !same_bounds(c, v))
-        return BREAKS_RESET;
+        return NEW_CHUNK_RESET;
     if (zero_count_shrinks(c, s))
-        return BREAKS_RESET;
+        return NEW_CHUNK_RESET;
+
     diff_layout(c, v, d);
-    return d->shrinks ? BREAKS_RESET : JOINS;
+    return d->shrinks ? NEW_CHUNK_RESET : APPENDABLE;
 }
 
-static bool gauge_joins(const struct histogram_chunk *c, const struct view *v,
-                        struct layout_diff *d)
+static bool gauge_is_appendable(const struct histogram_chunk *c, const struct view *v,
+                                struct layout_diff *d)
 {
     *d = (struct layout_diff){ 0 };
     if (c->flag != FLAG_GAUGE)
         return false;
+
     if (v->stale)
         return true;
     if (c->last_stale || v->schema != c->schema ||
         f64_bits(v->zero_threshold) != f64_bits(c->zero_threshold) ||
         (v->schema == HISTOGRAM_SCHEMA_CUSTOM && !same_bounds(c, v)))
         return false;
+
     diff_layout(c, v, d);
     return true;
 }
 
-static enum reset_flag flag_of(enum join j)
+static enum reset_flag flag_of(enum append_check j)
 {
-    return j == BREAKS_RESET ? FLAG_RESET : j == BREAKS_NOT_RESET ? FLAG_NOT_RESET : FLAG_UNKNOWN;
+    return j == NEW_CHUNK_RESET       ? FLAG_RESET
+           : j == NEW_CHUNK_NOT_RESET ? FLAG_NOT_RESET
+                                      : FLAG_UNKNOWN;
 }
 
 enum reset_flag histogram_chunk_first_flag(const struct histogram_chunk *prev,
@@ -251,17 +266,19 @@ enum reset_flag histogram_chunk_first_flag(const struct histogram_chunk *prev,
         return FLAG_RESET;
     if (!prev)
         return FLAG_UNKNOWN;
+
     struct view v = view_of(s);
     struct layout_diff d;
-    enum join j = join_test(prev, s, &v, &d);
-    if (j == JOINS)
+    enum append_check j = check_counter_append(prev, s, &v, &d);
+
+    if (j == APPENDABLE)
         return FLAG_NOT_RESET;
     if (prev->is_float)
-        return j == BREAKS_RESET ? FLAG_RESET : FLAG_NOT_RESET;
+        return j == NEW_CHUNK_RESET ? FLAG_RESET : FLAG_NOT_RESET;
     return flag_of(j);
 }
 
-/* ---- bytes ---- */
+/* ---- Encoding ---- */
 
 static void put_threshold(struct bit_writer *w, double z)
 {
@@ -302,10 +319,12 @@ static void put_header(struct histogram_chunk *c)
     w->bits = 0;
     bit_writer_put(w, 0, 16);
     bit_writer_put(w, c->flag, 8);
+
     put_threshold(w, c->zero_threshold);
     bit_writer_varbit_int(w, c->schema);
     put_spans(w, c->spans, c->positive_spans);
     put_spans(w, c->spans + c->positive_spans, c->negative_spans);
+
     if (c->schema == HISTOGRAM_SCHEMA_CUSTOM) {
         bit_writer_varbit_uint(w, c->custom_count);
         for (size_t i = 0; i < c->custom_count; i++)
@@ -313,7 +332,7 @@ static void put_header(struct histogram_chunk *c)
     }
 }
 
-static void layout_drop(struct histogram_chunk *c)
+static void layout_free(struct histogram_chunk *c)
 {
     mem_free(c->spans);
     mem_free(c->custom);
@@ -328,32 +347,37 @@ static void layout_drop(struct histogram_chunk *c)
 
 void histogram_chunk_deinit(struct histogram_chunk *c)
 {
-    layout_drop(c);
+    layout_free(c);
     mem_free(c->out.p);
     *c = (struct histogram_chunk){ 0 };
 }
 
+/* Replaces the layout of the chunk with a copy of that of v, and allocates the per-bucket state. */
 static void layout_set(struct histogram_chunk *c, const struct view *v)
 {
     size_t spans = v->positive.spans_count + v->negative.spans_count;
     size_t buckets = v->positive.buckets + v->negative.buckets;
-    layout_drop(c);
+    layout_free(c);
+
     c->schema = v->schema;
     c->zero_threshold = v->zero_threshold;
     c->positive_spans = v->positive.spans_count;
     c->negative_spans = v->negative.spans_count;
     c->positive_buckets = v->positive.buckets;
     c->negative_buckets = v->negative.buckets;
+
     c->spans = mem_alloc_array(spans, sizeof *c->spans);
     if (c->positive_spans)
         memcpy(c->spans, v->positive.spans, c->positive_spans * sizeof *c->spans);
     if (c->negative_spans)
         memcpy(c->spans + c->positive_spans, v->negative.spans,
                c->negative_spans * sizeof *c->spans);
+
     c->custom_count = v->schema == HISTOGRAM_SCHEMA_CUSTOM ? v->custom_count : 0;
     c->custom = mem_alloc_array(c->custom_count, sizeof *c->custom);
     if (c->custom_count)
         memcpy(c->custom, v->custom, c->custom_count * sizeof *c->custom);
+
     if (c->is_float) {
         c->columns = mem_alloc_array(buckets, sizeof *c->columns);
     } else {
@@ -369,6 +393,7 @@ static void put_first(struct histogram_chunk *c, const struct histogram_sample *
     bit_writer_varbit_int(w, s->t);
     size_t n = c->positive_buckets + c->negative_buckets;
     c->sum.v = f64_bits(c->is_float ? s->fh->sum : s->h->sum);
+
     if (c->is_float) {
         c->fcount.v = v->stale ? 0 : f64_bits(s->fh->count);
         c->fzero.v = v->stale ? 0 : f64_bits(s->fh->zero_count);
@@ -401,15 +426,18 @@ static void put_later_int(struct histogram_chunk *c, const struct histogram_samp
     struct bit_writer *w = &c->out;
     uint64_t count = v->stale ? 0 : s->h->count, zero = v->stale ? 0 : s->h->zero_count;
     int64_t count_delta = (int64_t)(count - c->count), zero_delta = (int64_t)(zero - c->zero_count);
+
     bit_writer_varbit_int(
         w, v->stale ? 0 : (int64_t)((uint64_t)count_delta - (uint64_t)c->count_delta));
     bit_writer_varbit_int(w,
                           v->stale ? 0 : (int64_t)((uint64_t)zero_delta - (uint64_t)c->zero_delta));
     xor_column_write(&c->sum, w, f64_bits(s->h->sum));
+
     c->count = count;
     c->zero_count = zero;
     c->count_delta = count_delta;
     c->zero_delta = zero_delta;
+
     size_t n = v->stale ? 0 : c->positive_buckets + c->negative_buckets;
     for (size_t i = 0; i < n; i++) {
         int64_t b = i < c->positive_buckets ? v->positive.deltas[i]
@@ -428,6 +456,7 @@ static void put_later_float(struct histogram_chunk *c, const struct histogram_sa
     xor_column_write(&c->fcount, w, v->stale ? 0 : f64_bits(s->fh->count));
     xor_column_write(&c->fzero, w, v->stale ? 0 : f64_bits(s->fh->zero_count));
     xor_column_write(&c->sum, w, f64_bits(s->fh->sum));
+
     size_t n = v->stale ? 0 : c->positive_buckets + c->negative_buckets;
     for (size_t i = 0; i < n; i++) {
         double b = i < c->positive_buckets ? v->positive.absolute[i]
@@ -436,7 +465,7 @@ static void put_later_float(struct histogram_chunk *c, const struct histogram_sa
     }
 }
 
-/* The sample's layout is the chunk's. */
+/* Encodes a sample that has exactly the layout of the chunk. */
 static void put_sample(struct histogram_chunk *c, const struct histogram_sample *s,
                        const struct view *v)
 {
@@ -453,17 +482,19 @@ static void put_sample(struct histogram_chunk *c, const struct histogram_sample 
         else
             put_later_int(c, s, v);
     }
+
     c->t = s->t;
     c->last_stale = v->stale;
     put_be16(c->out.p, ++c->n);
 }
 
+/* Resets the chunk, keeping its output buffer, and writes a header with the layout of v. */
 static void chunk_begin(struct histogram_chunk *c, const struct view *v, bool is_float,
                         enum reset_flag flag)
 {
     struct view empty = { .stale = true };
     struct histogram_chunk fresh = { .is_float = is_float, .flag = flag, .out = c->out };
-    layout_drop(c);
+    layout_free(c);
     *c = fresh;
     c->fcount.lead = c->fzero.lead = c->sum.lead = XOR_NO_WINDOW;
     layout_set(c, v->stale ? &empty : v);
@@ -481,21 +512,24 @@ void histogram_chunk_start(struct histogram_chunk *c, const struct histogram_sam
     put_sample(c, s, &v);
 }
 
-/* ---- layouts that grow ---- */
+/* ---- Widening the layout ---- */
 
-/* The buckets of `side` in the layout `spans`, which has all of side's; what side lacks is empty. */
-static struct side spread(struct arena *a, const struct side *side,
-                          const struct histogram_span *spans, size_t spans_count, size_t buckets,
-                          bool is_float)
+/* Returns the buckets of `side` in the layout `spans`, which must include all of them. The
+ * additional buckets are empty. */
+static struct side expand_side(struct arena *a, const struct side *side,
+                               const struct histogram_span *spans, size_t spans_count,
+                               size_t buckets, bool is_float)
 {
     struct side target = { .spans = spans, .spans_count = spans_count, .buckets = buckets };
     int64_t *deltas = is_float ? NULL : arena_alloc_array(a, buckets, sizeof *deltas);
     double *absolute = is_float ? arena_alloc_array(a, buckets, sizeof *absolute) : NULL;
     struct bucket_walk from, to;
     int64_t before = 0;
+
     walk_start(&from, side);
     walk_start(&to, &target);
     bool more = walk_next(&from);
+
     for (size_t i = 0; walk_next(&to); i++) {
         bool hit = more && from.index == to.index;
         if (deltas) {
@@ -508,6 +542,7 @@ static struct side spread(struct arena *a, const struct side *side,
         if (hit)
             more = walk_next(&from);
     }
+
     ASSERT(!more);
     target.deltas = deltas;
     target.absolute = absolute;
@@ -526,16 +561,18 @@ static void spans_push(struct side *s, struct histogram_span *spans, int64_t ind
     s->buckets++;
 }
 
-/* All buckets of both, touching spans joined, none empty. */
-static struct side unite(struct arena *a, const struct side *x, const struct side *y)
+/* Returns a layout with the buckets of both inputs. It has no adjacent or empty spans. */
+static struct side union_layout(struct arena *a, const struct side *x, const struct side *y)
 {
     struct side out = { 0 };
     struct histogram_span *spans = arena_alloc_array(a, x->buckets + y->buckets, sizeof *spans);
     struct bucket_walk i, j;
     int64_t last = 0;
+
     walk_start(&i, x);
     walk_start(&j, y);
     bool more_i = walk_next(&i), more_j = walk_next(&j);
+
     while (more_i || more_j) {
         bool take_i = more_i && (!more_j || i.index <= j.index),
              take_j = more_j && (!more_i || j.index <= i.index);
@@ -543,41 +580,46 @@ static struct side unite(struct arena *a, const struct side *x, const struct sid
         more_i = take_i ? walk_next(&i) : more_i;
         more_j = take_j ? walk_next(&j) : more_j;
     }
+
     out.spans = spans;
     return out;
 }
 
-/* The layout that a side of the rewritten chunk gets: the sample's as it came, unless the chunk has buckets it lacks. */
+/* Returns the layout for one side of a rewritten chunk. It is the sample's own layout unless the
+ * chunk has additional buckets. */
 static struct side wider_side(struct arena *a, const struct side *chunk, const struct side *sample)
 {
     struct layout_diff d = { 0 };
     diff_side(chunk, sample, &d);
-    return d.backward ? unite(a, chunk, sample) : *sample;
+    return d.backward ? union_layout(a, chunk, sample) : *sample;
 }
 
-static void put_spread(struct histogram_chunk *c, struct arena *a, const struct histogram_sample *s,
-                       const struct view *v)
+/* Expands a sample to the layout of the chunk and encodes it. */
+static void put_expanded(struct histogram_chunk *c, struct arena *a,
+                         const struct histogram_sample *s, const struct view *v)
 {
     struct view wide = *v;
     if (!v->stale) {
-        wide.positive =
-            spread(a, &v->positive, c->spans, c->positive_spans, c->positive_buckets, c->is_float);
-        wide.negative = spread(a, &v->negative, c->spans + c->positive_spans, c->negative_spans,
-                               c->negative_buckets, c->is_float);
+        wide.positive = expand_side(a, &v->positive, c->spans, c->positive_spans,
+                                    c->positive_buckets, c->is_float);
+        wide.negative = expand_side(a, &v->negative, c->spans + c->positive_spans,
+                                    c->negative_spans, c->negative_buckets, c->is_float);
     }
     put_sample(c, s, &wide);
 }
 
 /* Decodes the chunk and encodes it again with the layout of `wide`. */
-static void rewrite(struct histogram_chunk *c, struct arena *a, const struct view *wide)
+static void reencode_chunk(struct histogram_chunk *c, struct arena *a, const struct view *wide)
 {
     struct histogram_reader r;
     struct err err = { 0 };
     size_t bytes = histogram_chunk_bytes(c);
     uint8_t *old = arena_alloc(a, bytes);
     memcpy(old, c->out.p, bytes);
+
     bool ok = histogram_reader_init(&r, c->is_float ? 3 : 2, old, bytes, a, &err);
-    ASSERT(ok); /* our own bytes */
+    ASSERT(ok); /* This writer produced the bytes. */
+
     chunk_begin(c, wide, c->is_float, c->flag);
     while (histogram_reader_next(&r, &err)) {
         struct int_histogram h;
@@ -591,7 +633,7 @@ static void rewrite(struct histogram_chunk *c, struct arena *a, const struct vie
             s.h = &h;
         }
         struct view v = view_of(&s);
-        put_spread(c, a, &s, &v);
+        put_expanded(c, a, &s, &v);
     }
     ASSERT(err.code == ERR_NONE);
 }
@@ -602,22 +644,25 @@ bool histogram_chunk_append(struct histogram_chunk *c, const struct histogram_sa
     ASSERT(c->n > 0 && (s->fh != NULL) == c->is_float);
     struct view v = view_of(s);
     struct layout_diff d;
+
     if (hint_of(s) == RESET_GAUGE) {
         *flag = FLAG_GAUGE;
-        if (!gauge_joins(c, &v, &d))
+        if (!gauge_is_appendable(c, &v, &d))
             return false;
     } else {
-        enum join j = join_test(c, s, &v, &d);
+        enum append_check j = check_counter_append(c, s, &v, &d);
         *flag = flag_of(j);
-        if (j != JOINS)
+        if (j != APPENDABLE)
             return false;
     }
+
     if (c->n == 65535 || (d.forward && d.apart))
         return false;
     if (!d.forward && !d.backward) {
         put_sample(c, s, &v);
         return true;
     }
+
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     if (d.forward) {
@@ -625,9 +670,9 @@ bool histogram_chunk_append(struct histogram_chunk *c, const struct histogram_sa
         struct view wide = v;
         wide.positive = wider_side(&a, &p, &v.positive);
         wide.negative = wider_side(&a, &n, &v.negative);
-        rewrite(c, &a, &wide);
+        reencode_chunk(c, &a, &wide);
     }
-    put_spread(c, &a, s, &v);
+    put_expanded(c, &a, s, &v);
     arena_deinit(&a);
     return true;
 }
@@ -650,6 +695,7 @@ void histogram_chunk_last_int(const struct histogram_chunk *c, struct arena *a,
                                    .sum = f64_from_bits(c->sum.v) };
     if (c->last_stale)
         return;
+
     out->schema = c->schema;
     out->zero_threshold = c->zero_threshold;
     out->zero_count = c->zero_count;
@@ -681,6 +727,7 @@ void histogram_chunk_last_float(const struct histogram_chunk *c, struct arena *a
                                      .sum = f64_from_bits(c->sum.v) };
     if (c->last_stale)
         return;
+
     out->schema = c->schema;
     out->zero_threshold = c->zero_threshold;
     out->zero_count = f64_from_bits(c->fzero.v);

@@ -1,17 +1,21 @@
-/* XOR chunks, in the format that Prometheus reads and writes. The encoding is that of Pelkonen et al., "Gorilla: A Fast,
- * Scalable, In-Memory Time Series Database" (VLDB 2015), with Prometheus's bit widths for millisecond timestamps.
+/* XOR chunks, in the format that Prometheus reads and writes. The encoding is that of Pelkonen et
+ * al., "Gorilla: A Fast, Scalable, In-Memory Time Series Database" (VLDB 2015), with Prometheus's
+ * bit widths for millisecond timestamps.
  *
- * X1  Timestamps: t0 as varint, then t1-t0 as uvarint, then deltas of deltas in classes of 0, 14, 17, 20, 64 bits.
- * X2  A value equal to the one before is one bit; else the XOR's meaningful bits, in the window in force if they fit it.
- * X3  A fresh writer has no window; a reader starts with the window of 64 bits, so both read each other's chunks, also
- *     those that were reopened.
- * X4  Times ascend as long as every delta is in [1, DELTA_CALM] and the first is within TIME_CALM: then nothing wraps. Deltas
- *     change seldom, so the decoder looks at them where they do.
- * X5  The reader never loads past the bytes it was given: it works on a copy with so many zeros behind it that no sample has
- *     to ask where the end is. What ran into them is an error afterwards.
+ * - X1: The first timestamp is a varint, and the first delta is a uvarint. Later timestamps are
+ *   deltas of deltas with 0, 14, 17, 20 or 64 bits.
+ * - X2: An unchanged value takes one bit. Otherwise the meaningful bits of the XOR are stored, in
+ *   the current window if they fit.
+ * - X3: A new writer has no window, and a reader starts with a 64-bit window. This keeps the chunks
+ *   compatible with Prometheus, including chunks that were reopened for appending.
+ * - X4: Timestamps increase without overflow if every delta is between 1 and DELTA_SAFE_MAX and the
+ *   first timestamp is within TIME_SAFE_MAX of zero. Deltas rarely change, so the decoder checks
+ *   them only when they do.
+ * - X5: The decoder never reads past its input. It works on a copy with enough zero padding that no
+ *   sample needs a bounds check, and reports an error afterwards if it consumed any padding.
  *
- * The decoder's position is a plain bit index: loads do not wait for the shifts of the sample before, so the processor
- * overlaps samples. */
+ * The decoder's position is a plain bit index. A load therefore does not depend on the shifts of
+ * the previous sample, and the CPU can overlap samples. */
 #include "tsdb/block/chunkenc/xor.h"
 
 #include "base/bytes.h"
@@ -21,23 +25,25 @@
 
 _Static_assert(sizeof(struct xor_state) == 32, "lives in every series record");
 
-/* ---- writing ---- */
+/* ---- Encoding ---- */
 
-/* The byte that is being filled stays in a register: no field waits for the store of the one before. */
+/* The output position. The partial byte stays in a register, so a field does not wait for the store
+ * of the previous one. */
 struct sink {
-    uint8_t *p;       /* that byte; the eight from there on are written */
-    uint64_t pending; /* its bits, at the top */
-    unsigned used;    /* how many */
+    uint8_t *p;       /* The partial byte. Each write stores eight bytes from here. */
+    uint64_t pending; /* Its bits, left-aligned. */
+    unsigned used;    /* The number of those bits. */
 };
 
-/* Behind the last bit of s, which is in `partial` unless that is full. */
+/* Returns the position after the last bit of s. `partial` is the last byte unless that byte is
+ * full. */
 static inline struct sink sink_at(uint8_t *p, const struct xor_state *s, uint8_t partial)
 {
     const unsigned used = s->bits & 7;
     return (struct sink){ p, (uint64_t)(partial & (0xff00u >> used)) << 56, used };
 }
 
-/* n is 1 to 56, and v has no more bits. */
+/* Writes n bits, from 1 to 56. v must have no higher bits set. */
 static inline void put56(struct sink *k, uint64_t v, unsigned n)
 {
     const unsigned used = k->used + n;
@@ -48,7 +54,7 @@ static inline void put56(struct sink *k, uint64_t v, unsigned n)
     k->used = used & 7;
 }
 
-/* A prefix of at most 24 bits, and a field of 1 to 64. */
+/* Writes a prefix of at most 24 bits and a field of 1 to 64 bits. */
 static inline void put_field(struct sink *k, uint64_t prefix, unsigned prefix_bits, uint64_t v,
                              unsigned n)
 {
@@ -81,11 +87,13 @@ static inline void put_value(struct xor_state *s, struct sink *k, uint64_t v)
         put56(k, 0, 1);
         return;
     }
+
     unsigned lead = (unsigned)__builtin_clzll(x), trail = (unsigned)__builtin_ctzll(x);
-    if (lead >= s->lead && trail >= s->trail) { /* never without a window */
+    if (lead >= s->lead && trail >= s->trail) { /* XOR_NO_WINDOW never passes this test. */
         put_field(k, 2, 2, x >> s->trail, 64u - s->lead - s->trail);
         return;
     }
+
     if (lead > 31)
         lead = 31;
     unsigned n = 64 - lead - trail;
@@ -94,7 +102,8 @@ static inline void put_value(struct xor_state *s, struct sink *k, uint64_t v)
     put_field(k, 3u << 11 | lead << 6 | (n & 63), 13, x >> trail, n);
 }
 
-/* Leaves s->bits to the caller. The first two samples begin at whole bytes. Inlined, so that state and sink are registers. */
+/* Encodes one sample, but leaves s->bits for the caller to update. The first two samples start on
+ * byte boundaries. The function is inlined so that the state and the sink stay in registers. */
 static inline __attribute__((always_inline, flatten)) void put_sample(struct xor_state *s,
                                                                       struct sink *k, int64_t t,
                                                                       uint64_t v)
@@ -112,42 +121,47 @@ static inline __attribute__((always_inline, flatten)) void put_sample(struct xor
         put_value(s, k, v);
         s->delta = delta;
     }
+
     s->t = t;
     s->v = v;
     s->n++;
 }
 
-static const struct xor_state fresh = { .bits = 16, .lead = XOR_NO_WINDOW };
+static const struct xor_state initial_state = { .bits = 16, .lead = XOR_NO_WINDOW };
 
 void xor_append(struct xor_state *s, uint8_t partial, int64_t t, uint64_t v, struct xor_step *step)
 {
     ASSERT(s->n < XOR_SAMPLES_MAX);
     if (s->n == 0)
-        *s = fresh;
+        *s = initial_state;
+
     struct sink k = sink_at(step->bytes, s, partial);
     step->at = s->bits >> 3;
     put_sample(s, &k, t, v);
+
     const uint32_t bits = (uint32_t)(k.p - step->bytes) * 8 + k.used;
     s->bits = step->at * 8 + bits;
     step->n = (bits + 7) >> 3;
 }
 
-/* `values` are 8 bytes each, and moved as bits. */
+/* Appends n samples. Each value is 8 bytes, which are copied as bits. */
 static void put_samples(struct xor_chunk *c, const int64_t *t, const void *values, size_t n)
 {
-    struct xor_state s = c->state.n ? c->state : fresh;
+    struct xor_state s = c->state.n ? c->state : initial_state;
     ASSERT(n <= (size_t)XOR_SAMPLES_MAX - s.n);
     const size_t at = s.bits >> 3, room = at + n * XOR_SAMPLE_BYTES_MAX + XOR_STEP_BYTES;
     if (room > c->capacity) {
         c->capacity = mem_grow(c->capacity, room);
         c->bytes = mem_realloc(c->bytes, c->capacity);
     }
+
     struct sink k = sink_at(c->bytes + at, &s, s.bits & 7 ? c->bytes[at] : 0);
     for (size_t i = 0; i < n; i++) {
         uint64_t v;
         memcpy(&v, (const char *)values + i * sizeof v, sizeof v);
         put_sample(&s, &k, t[i], v);
     }
+
     s.bits = (uint32_t)(k.p - c->bytes) * 8 + k.used;
     c->state = s;
     put_be16(c->bytes, s.n);
@@ -163,29 +177,35 @@ void xor_chunk_put_all(struct xor_chunk *c, const int64_t *t, const double *v, s
     put_samples(c, t, v, n);
 }
 
-/* ---- reading ---- */
+/* ---- Decoding ---- */
 
 #define RUN_SAMPLES 256
 #define RUN_BYTES   (1 + RUN_SAMPLES * XOR_SAMPLE_BYTES_MAX)
-#define RUN_PADDING                                                                                \
-    (XOR_SAMPLE_BYTES_MAX + RUN_SAMPLES / 4 +                                                      \
-     9) /* a sample that was begun, those of two zeros, a load */
 
-#define DELTA_CALM UINT64_C(0x3fffffffffff)                              /* ms: some 2,000 years */
-#define TIME_CALM  (INT64_MAX - (int64_t)(XOR_SAMPLES_MAX * DELTA_CALM)) /* either side of zero */
-_Static_assert(XOR_SAMPLES_MAX *DELTA_CALM < INT64_MAX / 2, "a chunk of such deltas does not wrap");
+/* Room for one started sample, a run of two-bit samples, and one load. */
+#define RUN_PADDING (XOR_SAMPLE_BYTES_MAX + RUN_SAMPLES / 4 + 9)
+
+/* About 2,000 years in milliseconds. */
+#define DELTA_SAFE_MAX UINT64_C(0x3fffffffffff)
+
+/* Applies to either sign. */
+#define TIME_SAFE_MAX (INT64_MAX - (int64_t)(XOR_SAMPLES_MAX * DELTA_SAFE_MAX))
+_Static_assert(XOR_SAMPLES_MAX *DELTA_SAFE_MAX < INT64_MAX / 2,
+               "a chunk of such deltas does not wrap");
 
 struct decoder {
     int64_t t;
     uint64_t delta, v;
-    uint64_t
-        delta_bits; /* all deltas - 1, or-ed: above DELTA_CALM if one is not positive, or is vast */
-    unsigned lead, shift; /* window: leading zeros, trailing zeros */
+
+    /* The bitwise OR of each delta minus 1. It exceeds DELTA_SAFE_MAX if any delta is zero,
+     * negative or too large. */
+    uint64_t delta_bits;
+    unsigned lead, shift; /* The window, as numbers of leading and trailing zeros. */
 };
 
 static inline uint64_t load(const uint8_t *p, size_t pos)
 {
-    return get_be64(p + (pos >> 3)) << (pos & 7); /* 57 good bits at the top */
+    return get_be64(p + (pos >> 3)) << (pos & 7); /* At least the top 57 bits are valid. */
 }
 static inline uint64_t load64(const uint8_t *p, size_t pos)
 {
@@ -194,7 +214,7 @@ static inline uint64_t load64(const uint8_t *p, size_t pos)
     return off ? get_be64(q) << off | (uint64_t)(q[8] >> (8 - off)) : get_be64(q);
 }
 
-/* The dod field at the top of w; *used counts its bits. */
+/* Decodes the nonzero delta of deltas at the top of w, and sets *used to its length in bits. */
 static inline uint64_t read_dod(const uint8_t *p, size_t pos, uint64_t w, unsigned *used)
 {
     if (!(w >> 62 & 1)) {
@@ -213,14 +233,15 @@ static inline uint64_t read_dod(const uint8_t *p, size_t pos, uint64_t w, unsign
     return load64(p, pos + 4);
 }
 
-/* The value field that is `used` bits into w, which was loaded from bit pos. Returns the bits from pos to the field's end; 0:
- * a window that makes no sense. */
+/* Decodes the value that starts `used` bits into w, which was loaded from bit `pos`. Returns the
+ * number of bits from `pos` to the end of the value, or 0 for an invalid window. */
 static inline unsigned read_value(struct decoder *s, const uint8_t *p, size_t pos, uint64_t w,
                                   unsigned used)
 {
     uint64_t c = w << used;
     if (!(c >> 63))
         return used + 1;
+
     if (c >> 62 & 1) {
         unsigned lead = (unsigned)(c >> 57 & 31), n = (unsigned)(c >> 51 & 63);
         n = n ? n : 64;
@@ -232,23 +253,31 @@ static inline unsigned read_value(struct decoder *s, const uint8_t *p, size_t po
     } else {
         used += 2;
     }
+
     unsigned n = 64 - s->lead - s->shift;
     uint64_t x = used + n <= 57 ? (w << used) >> (64 - n) : load64(p, pos + used) >> (64 - n);
     s->v ^= x << s->shift;
     return used + n;
 }
 
-/* As decode_run(), while samples come in step and their windows are narrow. Whether a slow counter has moved is what no processor can
- * guess: so there is no branch on it. What kind the next sample is, is taken from this one's load, so that it need not wait for its own. */
-#define NARROW_BITS                                                                                \
-    29 /* with the 14 before them and those 14 of the next sample they fit a load, and any window has room for them */
-static inline size_t decode_in_step(struct decoder *s, const uint8_t *p, size_t *pos, size_t i,
-                                    size_t n, int64_t *t, double *v)
+/* The widest window on the fast path. With 14 header bits and the 14 of the next sample it fits one
+ * load, and it is valid for any count of leading zeros. */
+#define NARROW_BITS 29
+
+/* The fast path of decode_run(), for samples with a constant interval and narrow windows. Returns
+ * the index of the first sample that it did not decode.
+ *
+ * The CPU cannot predict whether a slow counter has changed, so there is no branch on that. The
+ * header of the next sample comes from the load of the current one, so it does not wait for its own
+ * load. */
+static inline size_t decode_fast(struct decoder *s, const uint8_t *p, size_t *pos, size_t i,
+                                 size_t n, int64_t *t, double *v)
 {
     uint64_t width = 64 - s->lead - s->shift, field = ~(UINT64_MAX << width), head = load(p, *pos);
     for (; i < n; i++) {
         const uint64_t w = load(p, *pos);
-        uint64_t moves = (uint64_t)((int64_t)(head << 1) >> 63), used = 2 + ((1 + width) & moves);
+        uint64_t changed_mask = (uint64_t)((int64_t)(head << 1) >> 63),
+                 used = 2 + ((1 + width) & changed_mask);
         if (UNLIKELY(head >= UINT64_C(3) << 61)) {
             const uint64_t lead = head >> 56 & 31;
             width = head >> 50 & 63;
@@ -259,27 +288,31 @@ static inline size_t decode_in_step(struct decoder *s, const uint8_t *p, size_t 
             field = ~(UINT64_MAX << width);
             used = 14 + width;
         }
+
         *pos += used;
-        head = w << used | w >> (-used & 63); /* the sample's field ends up at the bottom */
-        s->v ^= (head & field & moves) << s->shift;
+
+        /* The rotation moves this sample's field to the bottom. */
+        head = w << used | w >> (-used & 63);
+        s->v ^= (head & field & changed_mask) << s->shift;
         memcpy(&v[i], &s->v, sizeof *v);
         t[i] = s->t = (int64_t)((uint64_t)s->t + s->delta);
     }
     return i;
 }
 
-/* Samples i to n - 1, from bit pos on. Returns the bit behind them; 0: a window that makes no sense. */
+/* Decodes the samples i to n - 1, starting at bit `pos`. Returns the bit position after them, or 0
+ * for an invalid window. */
 static __attribute__((noinline)) size_t decode_run(struct decoder *d, const uint8_t *p, size_t pos,
                                                    size_t i, size_t n, int64_t *t, double *v)
 {
     struct decoder s = *d;
     for (; i < n; i++) {
-        if (64 - s.lead - s.shift <= NARROW_BITS &&
-            (i = decode_in_step(&s, p, &pos, i, n, t, v)) == n)
+        if (64 - s.lead - s.shift <= NARROW_BITS && (i = decode_fast(&s, p, &pos, i, n, t, v)) == n)
             break;
+
         uint64_t w = load(p, pos);
         unsigned used = 1;
-        if (UNLIKELY(i == 1)) { /* its time has been read */
+        if (UNLIKELY(i == 1)) { /* The caller has already read the second timestamp. */
             used = 0;
         } else if (w >> 63) {
             s.delta += read_dod(p, pos, w, &used);
@@ -290,6 +323,7 @@ static __attribute__((noinline)) size_t decode_run(struct decoder *d, const uint
                 w = load(p, pos);
             }
         }
+
         used = read_value(&s, p, pos, w, used);
         if (UNLIKELY(used == 0))
             return 0;
@@ -301,7 +335,7 @@ static __attribute__((noinline)) size_t decode_run(struct decoder *d, const uint
     return pos;
 }
 
-static bool short_chunk(struct err *err)
+static bool truncated_error(struct err *err)
 {
     return err_set(err, ERR_CORRUPT, "chunk ends inside a sample");
 }
@@ -311,32 +345,38 @@ bool xor_decode(const uint8_t *p, size_t size, int64_t *t, double *v, bool *asce
 {
     *ascends = false;
     if (size < 2)
-        return short_chunk(err);
+        return truncated_error(err);
     const size_t n = get_be16(p);
     if (n == 0)
         return true;
+
     struct cursor c = cursor_of(p + 2, size - 2);
     struct decoder d = { .t = take_varint(&c) };
     d.v = take_be64(&c);
     d.delta = n > 1 ? take_uvarint(&c) : 1;
     if (c.bad)
-        return short_chunk(err);
+        return truncated_error(err);
+
     d.delta_bits = d.delta - 1;
     t[0] = d.t;
     memcpy(&v[0], &d.v, sizeof v[0]);
+
+    /* Decode the remaining samples in runs, each from a padded copy (X5). */
     for (size_t i = 1, pos = (size_t)(c.p - p) * 8; i < n; i += RUN_SAMPLES) {
         uint8_t run[RUN_BYTES + RUN_PADDING];
         const size_t at = pos >> 3, bytes = size - at < RUN_BYTES ? size - at : RUN_BYTES;
         memcpy(run, p + at, bytes);
         memset(run + bytes, 0, RUN_PADDING);
+
         const size_t end =
             decode_run(&d, run, pos & 7, i, n - i < RUN_SAMPLES ? n : i + RUN_SAMPLES, t, v);
         if (end > bytes * 8)
-            return short_chunk(err);
+            return truncated_error(err);
         if (end == 0)
-            return err_set(err, ERR_CORRUPT, "chunk has a value of no width");
+            return err_set(err, ERR_CORRUPT, "chunk has a value with an invalid bit window");
         pos = at * 8 + end;
     }
-    *ascends = d.delta_bits <= DELTA_CALM && t[0] <= TIME_CALM && t[0] >= -TIME_CALM;
+
+    *ascends = d.delta_bits <= DELTA_SAFE_MAX && t[0] <= TIME_SAFE_MAX && t[0] >= -TIME_SAFE_MAX;
     return true;
 }

@@ -1,7 +1,8 @@
-/* XOR chunks: floats after Gorilla (upstream tsdb/chunkenc/xor.go). A chunk is a be16 count and a bit stream.
+/* XOR chunks, the Gorilla-style float encoding of Prometheus. A chunk is a 16-bit big-endian sample
+ * count followed by a bit stream.
  *
- * The writer keeps its state outside of the bytes, in 32 bytes that live in the series record; the bytes are the caller's,
- * in whatever storage it likes. Pure; one owner. */
+ * The encoder state is a 32-byte struct that is separate from the chunk data, so it can be embedded
+ * in a series. The caller stores the bytes wherever it likes. An encoder belongs to one thread. */
 #ifndef TOCSIN_TSDB_BLOCK_CHUNKENC_XOR_H
 #define TOCSIN_TSDB_BLOCK_CHUNKENC_XOR_H
 
@@ -14,13 +15,13 @@
 #include <stdint.h>
 
 #define XOR_SAMPLES_MAX      65535
-#define XOR_SAMPLE_BYTES_MAX 19 /* what one more sample may add */
+#define XOR_SAMPLE_BYTES_MAX 19 /* The most bytes that one sample can add. */
 
 struct xor_state {
-    int64_t t;      /* of the newest sample */
-    uint64_t v;     /* its bits */
-    uint64_t delta; /* between the newest two */
-    uint32_t bits;  /* length, the count's 16 included; 0: no chunk */
+    int64_t t;      /* The timestamp of the newest sample. */
+    uint64_t v;     /* The bits of its value. */
+    uint64_t delta; /* The time between the two newest samples. */
+    uint32_t bits;  /* The length including the 16-bit count, or 0 without a chunk. */
     uint16_t n;
     uint8_t lead, trail;
 };
@@ -31,41 +32,52 @@ static inline size_t xor_bytes(const struct xor_state *s)
 }
 
 #define XOR_STEP_BYTES 40
-/* What changes in the bytes when (t, v) is appended: `bytes` of them from index `at` on (the first may be rewritten),
- * beside the count in the first two. Lets the caller make room before it copies. */
+
+/* The bytes that change when a sample is appended: n bytes from offset `at`, the first of which may
+ * replace the partial last byte. The caller can make room before copying them. It must also update
+ * the count in the first two bytes. */
 struct xor_step {
     uint32_t at, n;
     uint8_t bytes[XOR_STEP_BYTES];
 };
-/* Advances *s by one sample; `partial` is the chunk's last byte (ignored if it is full or there is none). t must be
- * greater than s->t (or equal, in the counters of aggr.h alone) and s->n below XOR_SAMPLES_MAX. */
+
+/* Encodes one sample into *step and advances *s. `partial` is the last byte of the chunk, and is
+ * ignored if that byte is full or the chunk is empty. t must be greater than s->t, except that the
+ * counters of aggr.h may repeat it. s->n must be below XOR_SAMPLES_MAX. */
 void xor_append(struct xor_state *s, uint8_t partial, int64_t t, uint64_t v, struct xor_step *step);
 
-#define XOR_STEADY_ROOM 8
-/* The short way of xor_append(), for a sample that comes in step, or nearly, and whose value is the last one or fits the window in force.
- * `last` is the chunk's last byte, with XOR_STEADY_ROOM bytes to write to from there on. Advances *s but for s->t and s->v, which are left
- * to the caller, who may share them with other threads. False, and nothing changed: it is no such sample. */
-static inline bool xor_append_steady(struct xor_state *s, uint8_t *last, int64_t t, uint64_t v)
+#define XOR_FAST_PATH_ROOM 8
+
+/* The fast path of xor_append(). It handles a sample whose delta of deltas fits 14 bits and whose
+ * value is unchanged or fits the current window. `last` points to the last byte of the chunk, and
+ * XOR_FAST_PATH_ROOM bytes must be writable from there.
+ *
+ * It advances *s except for s->t and s->v, which the caller sets because other threads may read
+ * them. For any other sample, it returns false and changes nothing. */
+static inline bool xor_append_fast(struct xor_state *s, uint8_t *last, int64_t t, uint64_t v)
 {
     const uint64_t x = v ^ s->v, delta = (uint64_t)t - (uint64_t)s->t, dod = delta - s->delta;
-    uint64_t code = 0; /* of the time, and the bit that says whether the value is another */
+    uint64_t code = 0; /* The timestamp field and the bit for a changed value. */
     unsigned length = 2, used = ((s->bits - 1) & 7) + 1;
     if (s->n < 2)
         return false;
+
     if (dod != 0) {
         if (dod + 0x1fff > 0x3fff)
             return false;
         code = (0x8000 | (dod & 0x3fff)) << 1;
         length = 17;
     }
+
     if (x != 0) {
-        unsigned width =
-            64u - s->lead - s->trail; /* without a window `lead` is above any count of zeros */
+        /* Without a window, `lead` exceeds any count of leading zeros, so the test below fails. */
+        unsigned width = 64u - s->lead - s->trail;
         if (__builtin_clzll(x) < s->lead || __builtin_ctzll(x) < s->trail || length + width > 55)
             return false;
         code = (code | 1) << (1 + width) | x >> s->trail;
         length += 1 + width;
     }
+
     s->delta = delta;
     put_be64(last, (uint64_t)*last << 56 | code << (64 - used - length));
     s->bits += length;
@@ -73,24 +85,32 @@ static inline bool xor_append_steady(struct xor_state *s, uint8_t *last, int64_t
     return true;
 }
 
-/* A chunk with memory of its own, where nobody counts bytes. Zeroed is empty; n = 0 in `state` empties it, capacity kept. */
+/* A chunk with its own growing buffer. A zeroed struct is empty. Setting state.n to 0 empties the
+ * chunk and keeps the buffer. */
 struct xor_chunk {
     struct xor_state state;
-    uint8_t *bytes; /* mem_free() */
+    uint8_t *bytes; /* The owner frees it with mem_free(). */
     size_t capacity;
 };
+
+/* Append one sample, given as the bits of its value, or n samples. The requirements of xor_append()
+ * apply. */
 void xor_chunk_put(struct xor_chunk *c, int64_t t, uint64_t v);
 void xor_chunk_put_all(struct xor_chunk *c, const int64_t *t, const double *v, size_t n);
+
 static inline struct str xor_chunk_view(const struct xor_chunk *c)
 {
     return str_of((const char *)c->bytes, xor_bytes(&c->state));
 }
 
-/* All samples of a chunk: t and v have room for the count in the first two bytes. Trailing bytes are ignored. *ascends: the
- * times surely do, so that nobody has to look; false says nothing. */
+/* Decodes all samples of the n bytes at p. t and v must have room for the count in the first two
+ * bytes. Trailing bytes are ignored. If *ascends is set to true, the timestamps are known to
+ * increase. Otherwise the caller has to check them. Fails with ERR_CORRUPT. */
 MUST_CHECK bool xor_decode(const uint8_t *p, size_t n, int64_t *t, double *v, bool *ascends,
                            struct err *err);
-/* The same for encoding 4, written by newer servers: start timestamps are read and dropped. */
+
+/* Like xor_decode(), for the XOR2 encoding (4) of newer Prometheus versions. Start timestamps are
+ * skipped. */
 MUST_CHECK bool xor2_decode(const uint8_t *p, size_t n, int64_t *t, double *v, struct err *err);
 
 #endif

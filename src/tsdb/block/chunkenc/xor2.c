@@ -1,8 +1,9 @@
-/* XOR2 chunks (encoding 4) of newer servers: read only, because the released ones refuse it. Joint prefixes for time and
- * value, stale markers in five bits, and start timestamps, which are read past and dropped.
+/* Decodes the XOR2 chunks (encoding 4) of newer Prometheus versions. They are never written,
+ * because released versions reject them. XOR2 has a joint prefix for the timestamp and the value,
+ * five-bit staleness markers, and start timestamps, which this decoder skips.
  *
- * Y1  A stale marker is no base of later XORs: the value before it stays the base (0 bits if there was none), and
- *     "unchanged" means unchanged from the base. */
+ * Y1: A staleness marker does not become the base of later XORs. The previous value remains the
+ * base, or zero bits if there is none, and "unchanged" refers to that base. */
 #include "tsdb/block/chunkenc/xor.h"
 
 #include "model/sample.h"
@@ -33,7 +34,8 @@ static void read_payload(struct xor2 *x)
     x->v = x->base.v;
 }
 
-/* 0 unchanged, 10 in the window, 110 new window, 111 stale. */
+/* Reads a value. The prefix is 0 for unchanged, 10 for the current window, 110 for a new window,
+ * and 111 for a staleness marker. */
 static void read_value(struct xor2 *x)
 {
     if (!bit_reader_take(&x->r, 1)) {
@@ -48,11 +50,15 @@ static void read_value(struct xor2 *x)
     }
 }
 
+/* Reads a sample after the second. The number of leading ones selects the case. 0 and 1 keep the
+ * interval, with an unchanged or changed value. 2, 3 and 4 have a delta of deltas of 13, 20 or 64
+ * bits. 5 is a staleness marker. */
 static void read_joint(struct xor2 *x)
 {
     unsigned ones = 0;
     while (ones < 5 && bit_reader_take(&x->r, 1))
         ones++;
+
     switch (ones) {
     case 0:
         x->v = x->base.v;
@@ -88,6 +94,7 @@ bool xor2_decode(const uint8_t *p, size_t size, int64_t *t, double *v, struct er
 {
     if (size < 3)
         return err_set(err, ERR_CORRUPT, "chunk ends inside a sample");
+
     size_t n = get_be16(p);
     unsigned first_st = p[2] & 0x7f;
     struct xor2 x = { .r = { .p = p, .bytes = size, .pos = 24 } };
@@ -105,8 +112,11 @@ bool xor2_decode(const uint8_t *p, size_t size, int64_t *t, double *v, struct er
         } else {
             read_joint(&x);
         }
+
+        /* Skip the start timestamp. */
         if (i > 0 && first_st && i >= first_st)
             bit_reader_varbit_int(&x.r);
+
         t[i] = x.t;
         v[i] = f64_from_bits(x.v);
     }

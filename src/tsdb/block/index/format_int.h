@@ -1,4 +1,4 @@
-/* Numbers of the index format that reader and writer share. */
+/* Constants of the Prometheus index format that the reader and the writer share. */
 #ifndef TOCSIN_TSDB_BLOCK_INDEX_FORMAT_INT_H
 #define TOCSIN_TSDB_BLOCK_INDEX_FORMAT_INT_H
 

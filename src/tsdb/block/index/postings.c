@@ -1,10 +1,10 @@
-/* Combining postings.
+/* Iterators over postings, and their intersection, difference and union.
  *
- * P1  Every iterator gives strictly ascending numbers.
- * P2  An intersection asks its shortest list and lets the others seek; seeking gallops, so that a short list against a
- *     long one costs the short one's length times a logarithm.
- * P3  A union is worked out at once: few numbers into a sorted array, many into a bitmap over the range between the least
- *     and the greatest, unless that range is so wide that the array is smaller. */
+ * - P1: Every iterator returns strictly ascending references.
+ * - P2: An intersection advances its shortest list and seeks in the others. A seek uses galloping
+ *   search, so the cost is the length of the short list times a logarithm.
+ * - P3: A union is computed eagerly. A small one becomes a sorted array. A large one becomes a
+ *   bitmap over its range of references, unless it is so sparse that the array is smaller. */
 #include "tsdb/block/index/postings.h"
 
 #include "base/bytes.h"
@@ -12,10 +12,10 @@
 
 #include <stdlib.h>
 
-#define UNION_ARRAY_MAX   4096 /* numbers: below it sorting beats touching a bitmap */
-#define UNION_SPARSE_BITS 256  /* bits of range a number, above it the array is smaller */
+#define UNION_ARRAY_MAX   4096 /* Up to this many references, sorting is faster than a bitmap. */
+#define UNION_SPARSE_BITS 256  /* With more bitmap bits per reference, an array is used. */
 
-static struct postings *make(struct arena *a, enum postings_kind kind, size_t estimate)
+static struct postings *postings_alloc(struct arena *a, enum postings_kind kind, size_t estimate)
 {
     struct postings *p = ARENA_NEW(a, struct postings);
     p->kind = kind;
@@ -25,12 +25,12 @@ static struct postings *make(struct arena *a, enum postings_kind kind, size_t es
 
 struct postings *postings_empty(struct arena *a)
 {
-    return make(a, POSTINGS_EMPTY, 0);
+    return postings_alloc(a, POSTINGS_EMPTY, 0);
 }
 
 struct postings *postings_be(struct arena *a, const uint8_t *list, size_t n)
 {
-    struct postings *p = make(a, n ? POSTINGS_BE : POSTINGS_EMPTY, n);
+    struct postings *p = postings_alloc(a, n ? POSTINGS_BE : POSTINGS_EMPTY, n);
     p->u.be.p = list;
     p->u.be.n = n;
     return p;
@@ -38,7 +38,7 @@ struct postings *postings_be(struct arena *a, const uint8_t *list, size_t n)
 
 struct postings *postings_list(struct arena *a, const uint32_t *v, size_t n)
 {
-    struct postings *p = make(a, n ? POSTINGS_LIST : POSTINGS_EMPTY, n);
+    struct postings *p = postings_alloc(a, n ? POSTINGS_LIST : POSTINGS_EMPTY, n);
     p->u.list.v = v;
     p->u.list.n = n;
     return p;
@@ -55,10 +55,12 @@ struct postings *postings_and(struct arena *a, struct postings **v, size_t n)
     ASSERT(n > 0);
     if (n == 1)
         return v[0];
+
     qsort(v, n, sizeof(struct postings *), by_estimate);
     if (v[0]->kind == POSTINGS_EMPTY)
         return v[0];
-    struct postings *p = make(a, POSTINGS_AND, v[0]->estimate);
+
+    struct postings *p = postings_alloc(a, POSTINGS_AND, v[0]->estimate);
     p->u.many.v = v;
     p->u.many.n = n;
     return p;
@@ -68,15 +70,16 @@ struct postings *postings_without(struct arena *a, struct postings *from, struct
 {
     if (from->kind == POSTINGS_EMPTY || drop->kind == POSTINGS_EMPTY)
         return from;
-    struct postings *p = make(a, POSTINGS_WITHOUT, from->estimate);
+    struct postings *p = postings_alloc(a, POSTINGS_WITHOUT, from->estimate);
     p->u.many.v = arena_alloc_array(a, 2, sizeof(struct postings *));
     p->u.many.v[0] = from;
     p->u.many.v[1] = drop;
     return p;
 }
 
-/* ---- walking ---- */
+/* ---- Iteration ---- */
 
+/* Seeks by doubling the step until it passes v, and then by binary search. */
 static bool be_seek(struct postings *p, uint32_t v)
 {
     const uint8_t *list = p->u.be.p;
@@ -86,6 +89,7 @@ static bool be_seek(struct postings *p, uint32_t v)
         high += step;
         step *= 2;
     }
+
     if (high > n)
         high = n;
     while (low < high) {
@@ -95,6 +99,7 @@ static bool be_seek(struct postings *p, uint32_t v)
         else
             high = mid;
     }
+
     p->u.be.i = low;
     if (low == n)
         return false;
@@ -111,6 +116,7 @@ static bool list_seek(struct postings *p, uint32_t v)
         high += step;
         step *= 2;
     }
+
     if (high > n)
         high = n;
     while (low < high) {
@@ -120,6 +126,7 @@ static bool list_seek(struct postings *p, uint32_t v)
         else
             high = mid;
     }
+
     p->u.list.i = low;
     if (low == n)
         return false;
@@ -127,7 +134,8 @@ static bool list_seek(struct postings *p, uint32_t v)
     return true;
 }
 
-static bool bits_give(struct postings *p)
+/* Moves to the lowest remaining bit. Returns false if there is none. */
+static bool bits_find_next(struct postings *p)
 {
     while (p->u.bits.rest == 0) {
         if (++p->u.bits.i >= p->u.bits.n)
@@ -155,10 +163,10 @@ static bool bits_seek(struct postings *p, uint32_t v)
         if (word == p->u.bits.i)
             p->u.bits.rest &= ~UINT64_C(0) << (bit % 64);
     }
-    return bits_give(p);
+    return bits_find_next(p);
 }
 
-/* All members at the first number >= at that all have. */
+/* Moves all operands to the first common reference that is at least `at`. */
 static bool and_align(struct postings *p, uint32_t at)
 {
     struct postings **v = p->u.many.v;
@@ -176,7 +184,9 @@ static bool and_align(struct postings *p, uint32_t at)
     return true;
 }
 
-static bool without_settle(struct postings *p, bool more)
+/* Skips the references of the first operand that the second contains. `more` is whether the first
+ * operand has a current reference. */
+static bool without_skip_dropped(struct postings *p, bool more)
 {
     struct postings *from = p->u.many.v[0], *drop = p->u.many.v[1];
     for (; more; more = postings_next(from)) {
@@ -212,11 +222,11 @@ bool postings_next(struct postings *p)
             p->u.bits.rest = p->u.bits.words[0];
         else
             p->u.bits.rest &= p->u.bits.rest - 1;
-        return p->u.bits.i < p->u.bits.n && bits_give(p);
+        return p->u.bits.i < p->u.bits.n && bits_find_next(p);
     case POSTINGS_AND:
         return postings_next(p->u.many.v[0]) && and_align(p, p->u.many.v[0]->at);
     case POSTINGS_WITHOUT:
-        return without_settle(p, postings_next(p->u.many.v[0]));
+        return without_skip_dropped(p, postings_next(p->u.many.v[0]));
     }
     return false;
 }
@@ -224,7 +234,7 @@ bool postings_next(struct postings *p)
 bool postings_seek(struct postings *p, uint32_t v)
 {
     if (p->started && p->at >= v && p->kind != POSTINGS_EMPTY) {
-        /* Still there, unless it ended: lists say so by their index. */
+        /* The iterator is already there unless it is exhausted, which a list's index shows. */
         switch (p->kind) {
         case POSTINGS_BE:
             return p->u.be.i < p->u.be.n;
@@ -238,6 +248,7 @@ bool postings_seek(struct postings *p, uint32_t v)
             break;
         }
     }
+
     bool first = !p->started;
     p->started = true;
     switch (p->kind) {
@@ -254,12 +265,12 @@ bool postings_seek(struct postings *p, uint32_t v)
     case POSTINGS_AND:
         return and_align(p, v);
     case POSTINGS_WITHOUT:
-        return without_settle(p, postings_seek(p->u.many.v[0], v));
+        return without_skip_dropped(p, postings_seek(p->u.many.v[0], v));
     }
     return false;
 }
 
-/* ---- union ---- */
+/* ---- Union ---- */
 
 static int by_number(const void *x, const void *y)
 {
@@ -276,11 +287,13 @@ static struct postings *union_array(struct arena *a, struct postings **v, size_t
         err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
         return NULL;
     }
+
     for (size_t i = 0; i < n; i++) {
         while (postings_next(v[i]))
             out[count++] = v[i]->at;
     }
     ASSERT(count <= total);
+
     mem_sort(out, count, sizeof *out, by_number);
     for (size_t i = 0; i < count; i++) {
         if (unique == 0 || out[unique - 1] != out[i])
@@ -303,6 +316,8 @@ struct postings *postings_union(struct arena *a, struct postings **v, size_t n, 
 {
     size_t total = 0, live = 0;
     uint32_t least = UINT32_MAX, most = 0;
+
+    /* Drop the empty lists, and find the size and range of the others. */
     for (size_t i = 0; i < n; i++) {
         if (v[i]->kind == POSTINGS_EMPTY)
             continue;
@@ -313,27 +328,32 @@ struct postings *postings_union(struct arena *a, struct postings **v, size_t n, 
         total += v[i]->estimate;
         v[live++] = v[i];
     }
+
     if (live == 0)
         return postings_empty(a);
     if (live == 1)
         return v[0];
+
     uint32_t base = least & ~63u;
     size_t words = most < base ? 1 : ((size_t)(most - base) >> 6) + 1;
     if (total <= UNION_ARRAY_MAX || words * 64 / UNION_SPARSE_BITS > total)
         return union_array(a, v, live, total, err);
+
     uint64_t *bits = arena_try_alloc_array(a, words, sizeof *bits);
     if (!bits) {
         err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
         return NULL;
     }
+
     for (size_t i = 0; i < live; i++) {
         while (postings_next(v[i])) {
             uint32_t bit = v[i]->at - base;
-            if (bit >> 6 < words) /* a damaged list may not ascend */
+            if (bit >> 6 < words) /* A corrupt list may be unsorted. */
                 bits[bit >> 6] |= UINT64_C(1) << (bit & 63);
         }
     }
-    struct postings *p = make(a, POSTINGS_BITS, total);
+
+    struct postings *p = postings_alloc(a, POSTINGS_BITS, total);
     p->u.bits.words = bits;
     p->u.bits.base = base;
     p->u.bits.n = words;
@@ -346,6 +366,7 @@ bool value_list_add(struct value_list *l, struct postings *p, struct err *err)
         return false;
     if (p->kind == POSTINGS_EMPTY)
         return true;
+
     if (l->n == l->capacity) {
         size_t capacity = l->capacity ? l->capacity * 2 : 16;
         struct postings **v = arena_try_alloc_array(l->arena, capacity, sizeof(struct postings *));
@@ -356,6 +377,7 @@ bool value_list_add(struct value_list *l, struct postings *p, struct err *err)
         l->v = v;
         l->capacity = capacity;
     }
+
     l->v[l->n++] = p;
     return true;
 }

@@ -1,8 +1,12 @@
-/* Postings: ascending series numbers (u32), as iterators that are combined without being written out. Lists in blocks are
- * read in place (big-endian, mapped); lists of the head are arrays; unions of many lists become a bitmap or one array.
+/* Postings, which are ascending lists of 32-bit series references, and iterators that combine them.
  *
- * An iterator tree lives in an arena and borrows the lists under it. One owner; no locks here (the head's lists are read
- * under its lock). Upstream: tsdb/index/postings.go, tsdb/querier.go PostingsForMatchers. */
+ * Intersections and differences are evaluated lazily. The lists of a block are read in place from
+ * the mapped index, and those of the head are arrays. A union is materialized as an array or a
+ * bitmap.
+ *
+ * An iterator tree is allocated in an arena, borrows the underlying lists and belongs to one
+ * thread. This module takes no locks, so the caller must hold the head's lock while it reads the
+ * head's lists. */
 #ifndef TOCSIN_TSDB_BLOCK_INDEX_POSTINGS_H
 #define TOCSIN_TSDB_BLOCK_INDEX_POSTINGS_H
 
@@ -16,17 +20,19 @@
 
 enum postings_kind {
     POSTINGS_EMPTY,
-    POSTINGS_BE,   /* mapped big-endian list */
-    POSTINGS_LIST, /* array */
-    POSTINGS_BITS, /* bitmap */
+    POSTINGS_BE,   /* A mapped big-endian list. */
+    POSTINGS_LIST, /* An array. */
+    POSTINGS_BITS, /* A bitmap. */
     POSTINGS_AND,
-    POSTINGS_WITHOUT, /* first minus second */
+    POSTINGS_WITHOUT, /* The first operand minus the second. */
 };
 struct postings {
     enum postings_kind kind;
     bool started;
-    uint32_t at;     /* current number, after postings_next() or _seek() said true */
-    size_t estimate; /* never less than what is left */
+
+    /* The current reference, after postings_next() or postings_seek() returned true. */
+    uint32_t at;
+    size_t estimate; /* An upper bound for the number of remaining references. */
     union {
         struct {
             const uint8_t *p;
@@ -38,9 +44,9 @@ struct postings {
         } list;
         struct {
             const uint64_t *words;
-            uint32_t base; /* number of bit 0 */
-            size_t i, n;   /* words */
-            uint64_t rest; /* bits of word i that are not given yet */
+            uint32_t base; /* The reference that bit 0 represents. */
+            size_t i, n;   /* The index of the current word, and the number of words. */
+            uint64_t rest; /* The bits of word i that have not been consumed. */
         } bits;
         struct {
             struct postings **v;
@@ -50,42 +56,64 @@ struct postings {
 };
 
 struct postings *postings_empty(struct arena *a);
+
+/* Return an iterator over n borrowed references, which are big-endian or in host order. */
 struct postings *postings_be(struct arena *a, const uint8_t *p, size_t n);
 struct postings *postings_list(struct arena *a, const uint32_t *v, size_t n);
-/* Both keep v. A union's members are lists that were not walked yet; ERR_LIMIT if the arena is full. */
+
+/* Returns the intersection of n > 0 iterators. It reorders the array v and keeps using it. */
 struct postings *postings_and(struct arena *a, struct postings **v, size_t n);
+
+/* Returns the union of n plain lists that have not been advanced, and overwrites the array v.
+ * Returns NULL with ERR_LIMIT if the arena is full. */
 MUST_CHECK struct postings *postings_union(struct arena *a, struct postings **v, size_t n,
                                            struct err *err);
+
+/* Returns the references in `from` that are not in `drop`. */
 struct postings *postings_without(struct arena *a, struct postings *from, struct postings *drop);
 
+/* Advances to the next reference. Returns false at the end. */
 bool postings_next(struct postings *p);
-bool postings_seek(struct postings *p, uint32_t v); /* to the first >= v; never back */
 
-/* ---- where lists come from: a block's index, or the head's ---- */
+/* Advances to the first reference that is at least v, and never moves back. Returns false if there
+ * is none. */
+bool postings_seek(struct postings *p, uint32_t v);
 
-struct value_list { /* postings lists gathered for a union */
+/* ---- Sources of postings: the index of a block, or the head ---- */
+
+struct value_list { /* The postings lists that are collected for a union. */
     struct arena *arena;
     struct postings **v;
     size_t n, capacity;
 };
-/* Decides on one value of a name. */
+
+/* Returns true if the postings of this label value should be included. */
 typedef bool value_wanted(const void *arg, struct str value);
 
 struct postings_source {
     const struct postings_source_ops *ops;
 };
 struct postings_source_ops {
-    /* The list of one pair; an empty one if there is none. NULL: err. */
+    /* Returns the postings of one label pair, which are empty if it does not exist, or NULL on
+     * failure. */
     struct postings *(*equal)(struct postings_source *s, struct arena *a, struct str name,
                               struct str value, struct err *err);
+
+    /* Returns the postings of all series, or NULL on failure. */
     struct postings *(*all)(struct postings_source *s, struct arena *a, struct err *err);
-    /* Adds the lists of all values of the name that start with prefix and are wanted (NULL: all). */
+
+    /* Adds to `out` the postings of each value of the label that starts with `prefix` and that
+     * `wanted` accepts. A NULL `wanted` accepts all values. */
     bool (*values)(struct postings_source *s, struct str name, struct str prefix,
                    value_wanted *wanted, const void *arg, struct value_list *out, struct err *err);
 };
+
+/* Adds p unless it is empty. Returns false if p is NULL, leaving `err` unchanged, or with ERR_LIMIT
+ * if the arena is full. */
 MUST_CHECK bool value_list_add(struct value_list *l, struct postings *p, struct err *err);
 
-/* The series that all matchers accept. A label that is absent counts as empty. NULL: err. */
+/* Returns the series that satisfy all matchers, or NULL on failure. A missing label counts as the
+ * empty value. */
 MUST_CHECK struct postings *postings_for_matchers(struct postings_source *s, struct arena *a,
                                                   const struct matchers *ms, struct err *err);
 

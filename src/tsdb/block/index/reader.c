@@ -1,9 +1,11 @@
-/* Reading an index in place.
+/* Reads an index in place.
  *
- * I1  Nothing is trusted: every offset and length is checked against the mapping, every section against its checksum.
- * I2  Symbols are sorted, unique and at most UINT32_MAX; a symbol is found from the nearest of the kept offsets before it.
- * I3  The postings offset table is sorted by name, then value, so that a value is found by bisecting the samples of its
- *     name and scanning at most TABLE_STEP entries. */
+ * - I1: The file is untrusted. Every offset and length is checked against the mapping, and every
+ *   section against its checksum.
+ * - I2: Symbols are sorted and unique, and there are at most UINT32_MAX. A lookup scans from the
+ *   nearest preceding offset that is kept in memory.
+ * - I3: The postings offset table is sorted by name and then by value. A lookup does a binary
+ *   search over the sampled entries of the name and scans at most TABLE_STEP entries. */
 #include "tsdb/block/index/reader.h"
 
 #include "base/bytes.h"
@@ -15,44 +17,48 @@
 #define SYMBOL_STEP 4
 #define TABLE_STEP  32
 
-static bool damaged(struct err *err, const char *what)
+static bool corrupt_error(struct err *err, const char *what)
 {
     return err_set(err, ERR_CORRUPT, "index: %s", what);
 }
 
-/* be32 length | bytes | crc at `at`. */
-static bool section(const struct index_reader *r, uint64_t at, bool check, struct cursor *out,
-                    struct err *err)
+/* Sets *out to the body of the section at offset `at`. A section is a 32-bit big-endian length, the
+ * body and a CRC-32C, which is verified if `check` is true. */
+static bool open_section(const struct index_reader *r, uint64_t at, bool check, struct cursor *out,
+                         struct err *err)
 {
     if (at > r->n || r->n - at < 8)
-        return damaged(err, "a section starts past the end");
+        return corrupt_error(err, "a section starts past the end");
     size_t n = get_be32(r->p + at);
     if (r->n - at - 8 < n)
-        return damaged(err, "a section ends past the end");
+        return corrupt_error(err, "a section ends past the end");
     if (check && crc32c(0, r->p + at + 4, n) != get_be32(r->p + at + 4 + n))
-        return damaged(err, "invalid checksum");
+        return corrupt_error(err, "invalid checksum");
     *out = cursor_of(r->p + at + 4, n);
     return true;
 }
 
+/* Validates the header and reads the section offsets from the table of contents. */
 static bool open_toc(struct index_reader *r, struct err *err)
 {
     if (r->n < INDEX_HEADER_BYTES + INDEX_TOC_BYTES)
-        return damaged(err, "invalid size");
+        return corrupt_error(err, "invalid size");
     if (get_be32(r->p) != INDEX_MAGIC)
         return err_set(err, ERR_CORRUPT, "invalid magic number %x", get_be32(r->p));
     r->version = r->p[4];
     if (r->version < 1 || r->version > 3)
         return err_set(err, ERR_INVALID, "unknown index file version %u", r->version);
+
     const uint8_t *toc = r->p + r->n - INDEX_TOC_BYTES;
     if (crc32c(0, toc, INDEX_TOC_BYTES - 4) != get_be32(toc + INDEX_TOC_BYTES - 4))
-        return damaged(err, "read TOC: invalid checksum");
+        return corrupt_error(err, "read TOC: invalid checksum");
+
     r->symbols_at = get_be64(toc);
     r->series_at = get_be64(toc + 8);
     r->series_end = get_be64(toc + 16);
     r->table_at = get_be64(toc + 40);
     if (r->series_end > r->n)
-        return damaged(err, "series end past the end");
+        return corrupt_error(err, "series end past the end");
     uint64_t postings_at = get_be64(toc + 32);
     r->postings_bytes = r->table_at > postings_at ? r->table_at - postings_at : 0;
     return true;
@@ -65,7 +71,7 @@ static bool open_toc(struct index_reader *r, struct err *err)
  * these positions take one byte of memory per symbol. */
 
 /* Consumes n strings, at least one, and returns the last of them. */
-static struct str take_symbols(struct cursor *c, uint32_t n)
+static struct str read_symbols(struct cursor *c, uint32_t n)
 {
     while (--n > 0)
         (void)take_str(c);
@@ -76,7 +82,7 @@ static struct str take_symbols(struct cursor *c, uint32_t n)
 static bool open_symbols(struct index_reader *r, struct err *err)
 {
     struct cursor c;
-    if (!section(r, r->symbols_at, true, &c, err))
+    if (!open_section(r, r->symbols_at, true, &c, err))
         return err_wrap(err, "read symbols");
     const uint8_t *body = c.p;
     r->symbols_end = (size_t)(c.end - r->p);
@@ -84,7 +90,7 @@ static bool open_symbols(struct index_reader *r, struct err *err)
     /* A string takes at least one byte, which bounds the allocation by the size of the file. */
     r->symbols_count = take_be32(&c);
     if (c.bad || r->symbols_count > cursor_left(&c))
-        return damaged(err, "more symbols than bytes");
+        return corrupt_error(err, "more symbols than bytes");
     r->symbol_groups =
         mem_realloc_array(NULL, r->symbols_count / SYMBOL_STEP + 1, sizeof(uint32_t));
 
@@ -92,9 +98,9 @@ static bool open_symbols(struct index_reader *r, struct err *err)
     for (uint32_t left = r->symbols_count, n; left > 0; left -= n) {
         n = left < SYMBOL_STEP ? left : SYMBOL_STEP;
         *group++ = (uint32_t)(c.p - body);
-        (void)take_symbols(&c, n);
+        (void)read_symbols(&c, n);
     }
-    return !c.bad || damaged(err, "symbols end inside one");
+    return !c.bad || corrupt_error(err, "symbols end inside one");
 }
 
 bool index_symbol(const struct index_reader *r, uint32_t symbol, struct str *out, struct err *err)
@@ -104,36 +110,36 @@ bool index_symbol(const struct index_reader *r, uint32_t symbol, struct str *out
     uint32_t strings = 1;
     if (r->version > 1) {
         if (symbol >= r->symbols_count)
-            return damaged(err, "unknown symbol");
+            return corrupt_error(err, "unknown symbol");
         offset = r->symbols_at + 4 + r->symbol_groups[symbol / SYMBOL_STEP];
         strings += symbol % SYMBOL_STEP;
     }
     if (offset < r->symbols_at || offset >= r->symbols_end)
-        return damaged(err, "unknown symbol offset");
+        return corrupt_error(err, "unknown symbol offset");
 
     struct cursor c = { .p = r->p + offset, .end = r->p + r->symbols_end };
-    *out = take_symbols(&c, strings);
-    return !c.bad || damaged(err, "symbols end inside one");
+    *out = read_symbols(&c, strings);
+    return !c.bad || corrupt_error(err, "symbols end inside one");
 }
 
 struct str index_symbol_after(const struct index_reader *r, uint32_t i, struct str before)
 {
     struct cursor c = { .p = i ? (const uint8_t *)before.p + before.n : r->p + r->symbols_at + 8,
                         .end = r->p + r->symbols_end };
-    return i < r->symbols_count
-               ? take_str(&c)
-               : (struct str){ NULL, 0 }; /* open_symbols() has seen that they are whole */
+    return i < r->symbols_count ? take_str(&c)
+                                /* open_symbols() has verified that the strings are complete. */
+                                : (struct str){ NULL, 0 };
 }
 
-/* ---- the postings offset table ---- */
+/* ---- The postings offset table ---- */
 
 struct table_entry {
-    uint32_t at; /* from the table's start */
+    uint32_t at; /* Relative to the start of the table. */
     struct str name, value;
     uint64_t list_at;
 };
 
-static bool take_entry(const struct index_reader *r, struct cursor *c, struct table_entry *e)
+static bool read_table_entry(const struct index_reader *r, struct cursor *c, struct table_entry *e)
 {
     if (!cursor_more(c))
         return false;
@@ -160,37 +166,42 @@ static void name_finish(struct index_name *n, size_t *capacity, const struct tab
     n->end = end;
 }
 
+/* Verifies the postings offset table and builds the sampled entries of each label name. */
 static bool open_table(struct index_reader *r, struct err *err)
 {
     struct cursor c;
-    if (!section(r, r->table_at, true, &c, err))
+    if (!open_section(r, r->table_at, true, &c, err))
         return err_wrap(err, "read postings table");
     uint32_t count = take_be32(&c);
     struct table_entry e, last = { 0 };
     size_t capacity = 0, names_capacity = 0;
     struct index_name *n = NULL;
     r->table_end = (size_t)(c.end - r->p);
-    for (uint32_t i = 0; i < count && take_entry(r, &c, &e); i++) {
+
+    for (uint32_t i = 0; i < count && read_table_entry(r, &c, &e); i++) {
         if (e.name.n == 0 && e.value.n == 0) {
             r->all_at = e.list_at;
             continue;
         }
+
         if (!n || !str_eq(n->name, e.name)) {
             if (n)
                 name_finish(n, &capacity, &last, e.at);
             if (n && str_cmp(n->name, e.name) > 0)
-                return damaged(err, "postings table is not sorted");
+                return corrupt_error(err, "postings table is not sorted");
             MEM_RESERVE(r->names, names_capacity, r->names_count + 1);
             n = &r->names[r->names_count++];
             *n = (struct index_name){ .name = e.name };
             capacity = 0;
         }
+
         if (n->values_count++ % TABLE_STEP == 0)
             sample_push(n, &capacity, &e);
         last = e;
     }
+
     if (c.bad)
-        return damaged(err, "postings table ends inside an entry");
+        return corrupt_error(err, "postings table ends inside an entry");
     if (n)
         name_finish(n, &capacity, &last, (uint32_t)(c.p - (r->p + r->table_at)));
     return true;
@@ -216,7 +227,7 @@ void index_reader_close(struct index_reader *r)
     *r = (struct index_reader){ 0 };
 }
 
-/* ---- series ---- */
+/* ---- Series ---- */
 
 void index_series_deinit(struct index_series *s)
 {
@@ -234,13 +245,16 @@ static void reserve_labels(struct index_series *s, size_t n)
     }
 }
 
-static void take_chunks(struct cursor *c, struct index_series *s)
+/* Decodes the chunk metadata of a series. After the first chunk, times and references are deltas.
+ */
+static void read_chunk_metas(struct cursor *c, struct index_series *s)
 {
     uint64_t n = take_uvarint(c);
-    if (n > cursor_left(c)) { /* three bytes each at least */
+    if (n > cursor_left(c)) { /* Each chunk takes at least three bytes. */
         cursor_fail(c);
         return;
     }
+
     MEM_RESERVE(s->chunks, s->chunks_capacity, (size_t)n + 1);
     int64_t last_maxt = 0;
     uint64_t last_ref = 0;
@@ -266,31 +280,35 @@ bool index_series_read(const struct index_reader *r, uint32_t ref, struct index_
     uint64_t at = index_series_offset(r, ref);
     out->labels_count = out->chunks_count = 0;
     if (at >= r->series_end)
-        return damaged(err, "series reference past the series");
+        return corrupt_error(err, "series reference past the series");
+
     struct cursor c = cursor_of(r->p + at, r->n - at);
     uint64_t n = take_uvarint(&c);
     const uint8_t *body = c.p;
     if (c.bad || cursor_left(&c) < 4 || n > cursor_left(&c) - 4)
-        return damaged(err, "series ends past the end");
+        return corrupt_error(err, "series ends past the end");
     if (crc32c(0, body, (size_t)n) != get_be32(body + n))
-        return damaged(err, "read series: invalid checksum");
+        return corrupt_error(err, "read series: invalid checksum");
+
     c = cursor_of(body, (size_t)n);
     uint64_t labels = take_uvarint(&c);
     if (labels > n)
-        return damaged(err, "series has more labels than bytes");
+        return corrupt_error(err, "series has more labels than bytes");
     reserve_labels(out, (size_t)labels + 1);
     for (uint64_t i = 0; i < 2 * labels; i++) {
         uint64_t symbol = take_uvarint(&c);
         if (symbol > UINT32_MAX)
-            return damaged(err, "unknown symbol");
+            return corrupt_error(err, "unknown symbol");
         out->symbols[i] = (uint32_t)symbol;
     }
     out->labels_count = (size_t)labels;
-    take_chunks(&c, out);
-    return !c.bad || damaged(err, "series ends inside");
+
+    read_chunk_metas(&c, out);
+    return !c.bad || corrupt_error(err, "series ends inside");
 }
 
-static void texts_ready(struct index_texts *x, const struct index_reader *r, size_t n)
+/* Gives the string cache n slots, and empties it if it was filled from another index. */
+static void reserve_text_cache(struct index_texts *x, const struct index_reader *r, size_t n)
 {
     if (x->of != r) {
         x->of = r;
@@ -298,6 +316,7 @@ static void texts_ready(struct index_texts *x, const struct index_reader *r, siz
         x->v = NULL;
         x->capacity = 0;
     }
+
     if (n <= x->capacity)
         return;
     size_t capacity = mem_grow(x->capacity, n);
@@ -309,8 +328,9 @@ static void texts_ready(struct index_texts *x, const struct index_reader *r, siz
 bool index_series_labels(const struct index_reader *r, struct index_series *s, struct label *v,
                          struct err *err)
 {
-    texts_ready(&s->texts, r, 2 * s->labels_count);
+    reserve_text_cache(&s->texts, r, 2 * s->labels_count);
     struct index_text *x = s->texts.v;
+
     for (size_t i = 0, n = 2 * s->labels_count; i < n; i++) {
         if (x[i].symbol == s->symbols[i] && x[i].text.p)
             continue;
@@ -320,12 +340,13 @@ bool index_series_labels(const struct index_reader *r, struct index_series *s, s
             return false;
         }
     }
+
     for (size_t i = 0, n = s->labels_count; i < n; i++)
         v[i] = (struct label){ x[2 * i].text, x[2 * i + 1].text };
     return true;
 }
 
-/* ---- values and lists ---- */
+/* ---- Label values and postings lists ---- */
 
 static const struct index_name *find_name(const struct index_reader *r, struct str name)
 {
@@ -343,9 +364,10 @@ static const struct index_name *find_name(const struct index_reader *r, struct s
     return NULL;
 }
 
-/* A cursor at the last sample at or before `value`: what is asked for cannot be earlier. */
-static struct cursor from_sample(const struct index_reader *r, const struct index_name *n,
-                                 struct str value)
+/* Returns a cursor at the last sampled entry that is not after `value`, or at the first entry. No
+ * match can precede it. */
+static struct cursor seek_table(const struct index_reader *r, const struct index_name *n,
+                                struct str value)
 {
     size_t low = 0, high = n->samples_count;
     while (low < high) {
@@ -355,6 +377,7 @@ static struct cursor from_sample(const struct index_reader *r, const struct inde
         else
             high = mid;
     }
+
     const uint8_t *table = r->p + r->table_at;
     return (struct cursor){ .p = table + n->samples[low ? low - 1 : 0].at, .end = table + n->end };
 }
@@ -366,8 +389,9 @@ bool index_values(const struct index_reader *r, struct str name, struct str pref
     struct table_entry e;
     if (!n)
         return true;
-    struct cursor c = from_sample(r, n, prefix);
-    while (take_entry(r, &c, &e)) {
+
+    struct cursor c = seek_table(r, n, prefix);
+    while (read_table_entry(r, &c, &e)) {
         if (prefix.n && !str_starts(e.value, prefix)) {
             if (str_cmp(e.value, prefix) > 0)
                 break;
@@ -376,18 +400,18 @@ bool index_values(const struct index_reader *r, struct str name, struct str pref
         if (!visit(arg, e.value, e.list_at))
             break;
     }
-    return !c.bad || damaged(err, "postings table ends inside an entry");
+    return !c.bad || corrupt_error(err, "postings table ends inside an entry");
 }
 
 bool index_list(const struct index_reader *r, uint64_t at, const uint8_t **list, size_t *n,
                 struct err *err)
 {
     struct cursor c;
-    if (!section(r, at, true, &c, err))
+    if (!open_section(r, at, true, &c, err))
         return err_wrap(err, "read postings");
     *n = take_be32(&c);
     if (c.bad || *n > cursor_left(&c) / 4)
-        return damaged(err, "postings end inside");
+        return corrupt_error(err, "postings end inside");
     *list = c.p;
     return true;
 }
@@ -400,7 +424,7 @@ static struct postings *list_of(const struct index_reader *r, struct arena *a, u
     return index_list(r, at, &list, &n, err) ? postings_be(a, list, n) : NULL;
 }
 
-/* ---- as a source of postings ---- */
+/* ---- The postings_source interface ---- */
 
 static const struct index_reader *reader_of(struct postings_source *s)
 {
@@ -415,12 +439,14 @@ static struct postings *source_equal(struct postings_source *s, struct arena *a,
     struct table_entry e;
     if (!n)
         return postings_empty(a);
-    struct cursor c = from_sample(r, n, value);
+
+    struct cursor c = seek_table(r, n, value);
     int order = -1;
-    while (order < 0 && take_entry(r, &c, &e))
+    while (order < 0 && read_table_entry(r, &c, &e))
         order = str_cmp(e.value, value);
+
     if (c.bad) {
-        damaged(err, "postings table ends inside an entry");
+        corrupt_error(err, "postings table ends inside an entry");
         return NULL;
     }
     return order == 0 && e.list_at ? list_of(r, a, e.list_at, err) : postings_empty(a);

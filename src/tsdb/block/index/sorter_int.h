@@ -1,22 +1,33 @@
-/* From the labels of series to the series of each label, in memory that does not grow with their number: what does not fit waits in a
- * file, in sorted runs, which are merged at the end. One owner. */
+/* An external sort that inverts (label, series) pairs into postings lists.
+ *
+ * Pairs that do not fit into a fixed amount of memory are written to a spill file as sorted runs,
+ * which are merged at the end. A sorter belongs to one thread. */
 #ifndef TOCSIN_TSDB_BLOCK_INDEX_SORTER_INT_H
 #define TOCSIN_TSDB_BLOCK_INDEX_SORTER_INT_H
 
 #include "tsdb/block/file.h"
 
 struct postings_sorter;
-/* Runs are appended to `spill`, which outlives the sorter. Errors stick there, and end what is read. */
+
+/* Creates a sorter that appends its runs to `spill`, which must outlive it. I/O errors are kept in
+ * spill->err and end the output early. */
 struct postings_sorter *sorter_new(struct file_out *spill);
-void sorter_free(struct postings_sorter *s); /* NULL is fine */
 
-void sorter_add(struct postings_sorter *s, uint64_t key,
-                uint32_t ref);               /* references do not descend */
-void sorter_sort(struct postings_sorter *s); /* after the last one */
+/* Frees the sorter. Accepts NULL. */
+void sorter_free(struct postings_sorter *s);
 
-/* The next list, by ascending key; false: there is none. Its references have to be taken before the next is asked for. */
+/* Adds a reference to the list of `key`. References must be added in non-decreasing order. */
+void sorter_add(struct postings_sorter *s, uint64_t key, uint32_t ref);
+
+/* Ends the input and prepares the merge. */
+void sorter_sort(struct postings_sorter *s);
+
+/* Advances to the next list in ascending key order, or returns false at the end. The caller must
+ * read all references of a list before it advances again. */
 bool sorter_next(struct postings_sorter *s, uint64_t *key, uint32_t *count);
-/* The next piece of its references, 4 bytes each, big-endian; valid until the next call. Empty: that was all. */
+
+/* Returns the next batch of references of the current list, as 32-bit big-endian numbers, or an
+ * empty string at its end. The bytes are valid until the next call. */
 struct str sorter_refs(struct postings_sorter *s);
 
 #endif

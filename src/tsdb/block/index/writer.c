@@ -1,8 +1,10 @@
-/* Writing an index of version 2, without the label index sections that nobody reads any more.
+/* Writes version 2 of the index format, without the obsolete label index sections.
  *
- * W1  Series are aligned to 16 bytes and referred to by offset/16; lists are aligned to 4.
- * W2  The pair ("","") with all series is first; lists follow by name, then value, both by symbol number, which is byte
- *     order. Label names are symbols because every label uses its name. */
+ * - W1: Series are aligned to 16 bytes, and a series reference is the offset divided by 16.
+ *   Postings lists are aligned to 4 bytes.
+ * - W2: The list of all series comes first, under the empty name and value. The other lists follow
+ *   in the order of their name and value symbols, which is byte order. Label names are symbols too.
+ */
 #include "tsdb/block/index/writer.h"
 
 #include "base/bytes.h"
@@ -12,7 +14,7 @@
 #include "tsdb/block/index/format_int.h"
 #include "tsdb/block/index/sorter_int.h"
 
-#define KEY_ALL 0 /* that of a label is 1 + (name << 32 | value) */
+#define KEY_ALL 0 /* The key of a label pair is 1 + (name << 32 | value). */
 
 bool index_writer_open(struct index_writer *w, struct fs *fs, struct str path, struct err *err)
 {
@@ -23,11 +25,12 @@ bool index_writer_open(struct index_writer *w, struct fs *fs, struct str path, s
         index_writer_abandon(w);
         return false;
     }
+
     w->sorter = sorter_new(&w->spill);
-    uint8_t head[INDEX_HEADER_BYTES];
-    put_be32(head, INDEX_MAGIC);
-    head[4] = INDEX_VERSION;
-    file_out_append(&w->out, head, sizeof head);
+    uint8_t header[INDEX_HEADER_BYTES];
+    put_be32(header, INDEX_MAGIC);
+    header[4] = INDEX_VERSION;
+    file_out_append(&w->out, header, sizeof header);
     return true;
 }
 
@@ -42,24 +45,26 @@ void index_writer_abandon(struct index_writer *w)
     *w = (struct index_writer){ 0 };
 }
 
-/* A section whose content comes in pieces: the length is known before, the checksum runs along. */
+/* A section that is written incrementally. Its length is known in advance, and its checksum is
+ * accumulated. */
 struct section {
     struct index_writer *w;
     uint32_t crc;
 };
 
-/* Of `count` things, which take so many bytes. */
+/* Starts a section with `count` entries that take `bytes` in total. */
 static struct section section_begin(struct index_writer *w, uint32_t count, uint64_t bytes)
 {
     const uint64_t length = 4 + bytes;
-    uint8_t head[8];
+    uint8_t header[8];
     if (length > UINT32_MAX && w->out.err.code == ERR_NONE)
         err_set(&w->out.err, ERR_LIMIT, "index: a section of %llu bytes is past 4 GiB",
                 (unsigned long long)length);
-    put_be32(head, (uint32_t)length);
-    put_be32(head + 4, count);
-    file_out_append(&w->out, head, sizeof head);
-    return (struct section){ .w = w, .crc = crc32c(0, head + 4, 4) };
+
+    put_be32(header, (uint32_t)length);
+    put_be32(header + 4, count);
+    file_out_append(&w->out, header, sizeof header);
+    return (struct section){ .w = w, .crc = crc32c(0, header + 4, 4) };
 }
 
 static void section_put(struct section *s, const void *p, size_t n)
@@ -86,15 +91,17 @@ static void align(struct index_writer *w, unsigned to)
 
 void index_writer_symbols(struct index_writer *w, const struct str *symbols, size_t n)
 {
-    ASSERT(w->symbols_at == 0); /* once */
+    ASSERT(w->symbols_at == 0); /* The symbols are written only once. */
     uint64_t length = 0;
     uint8_t number[UVARINT_MAX];
     w->symbols_count = u32_from_size(n);
     w->symbols = symbols;
+
     for (size_t i = 0; i < n; i++) {
         ASSERT_SLOW(i == 0 || str_cmp(symbols[i - 1], symbols[i]) < 0);
         length += uvarint_len(symbols[i].n) + symbols[i].n;
     }
+
     w->symbols_at = file_out_size(&w->out);
     struct section s = section_begin(w, w->symbols_count, length);
     for (size_t i = 0; i < n; i++) {
@@ -102,20 +109,23 @@ void index_writer_symbols(struct index_writer *w, const struct str *symbols, siz
         section_put(&s, symbols[i].p, symbols[i].n);
     }
     section_end(&s);
+
     w->series_at = file_out_size(&w->out);
     w->series_end = w->series_at;
 }
 
-/* ---- series ---- */
+/* ---- Series ---- */
 
-static bool is_well(const struct index_writer *w, struct err *err)
+/* Returns false and sets `err` if the index or the spill file has had an error. */
+static bool check_io_errors(const struct index_writer *w, struct err *err)
 {
     const struct err *first = w->out.err.code != ERR_NONE ? &w->out.err : &w->spill.err;
     return first->code == ERR_NONE || err_copy(err, first);
 }
 
-static void remember(struct index_writer *w, const uint32_t *symbols, size_t labels_count,
-                     uint32_t ref)
+/* Adds a series to the postings of its labels, and saves the labels for the next order check. */
+static void add_postings(struct index_writer *w, const uint32_t *symbols, size_t labels_count,
+                         uint32_t ref)
 {
     w->last_count = 2 * labels_count;
     MEM_RESERVE(w->last, w->last_capacity, w->last_count);
@@ -127,7 +137,8 @@ static void remember(struct index_writer *w, const uint32_t *symbols, size_t lab
     }
 }
 
-/* Blocks are merged as they are found on disk: what a broken one says must not end the process. */
+/* Checks the order of series and chunks. The input can come from a corrupt block, so a violation is
+ * an error and not an assertion. */
 static bool check_series(const struct index_writer *w, const uint32_t *symbols, size_t labels_count,
                          const struct index_chunk *chunks, size_t chunks_count, struct err *err)
 {
@@ -135,6 +146,7 @@ static bool check_series(const struct index_writer *w, const uint32_t *symbols, 
         if (chunks[i].maxt < chunks[i].mint || (i > 0 && chunks[i].mint <= chunks[i - 1].maxt))
             return err_set(err, ERR_CORRUPT, "index: chunks of a series are out of order");
     }
+
     size_t same = 0;
     while (same < 2 * labels_count && same < w->last_count && symbols[same] == w->last[same])
         same++;
@@ -147,17 +159,19 @@ static bool check_series(const struct index_writer *w, const uint32_t *symbols, 
 bool index_writer_series(struct index_writer *w, const uint32_t *symbols, size_t labels_count,
                          const struct index_chunk *chunks, size_t chunks_count, struct err *err)
 {
-    ASSERT(w->symbols_at != 0); /* the symbols come first */
+    ASSERT(w->symbols_at != 0); /* The symbols must be written first. */
     struct buf *b = &w->scratch;
-    uint8_t head[UVARINT_MAX];
+    uint8_t header[UVARINT_MAX];
     if (!check_series(w, symbols, labels_count, chunks, chunks_count, err))
         return false;
+
     buf_reset(b);
     buf_uvarint(b, labels_count);
     for (size_t i = 0; i < 2 * labels_count; i++) {
         ASSERT(symbols[i] < w->symbols_count);
         buf_uvarint(b, symbols[i]);
     }
+
     buf_uvarint(b, chunks_count);
     for (size_t i = 0; i < chunks_count; i++) {
         const struct index_chunk *c = &chunks[i];
@@ -171,21 +185,25 @@ bool index_writer_series(struct index_writer *w, const uint32_t *symbols, size_t
             buf_varint(b, (int64_t)(c->ref - chunks[i - 1].ref));
         }
     }
+
     align(w, INDEX_SERIES_ALIGN);
     uint64_t ref = file_out_size(&w->out) / INDEX_SERIES_ALIGN;
     if (ref > UINT32_MAX)
         return err_set(err, ERR_LIMIT, "index: past 64 GiB");
-    file_out_append(&w->out, head, put_uvarint(head, b->n));
+
+    file_out_append(&w->out, header, put_uvarint(header, b->n));
     size_t n = b->n;
     buf_be32(b, crc32c(0, b->p, n));
     file_out_append(&w->out, b->p, b->n);
     w->series_end = file_out_size(&w->out);
-    remember(w, symbols, labels_count, (uint32_t)ref);
-    return is_well(w, err);
+
+    add_postings(w, symbols, labels_count, (uint32_t)ref);
+    return check_io_errors(w, err);
 }
 
-/* ---- postings ---- */
+/* ---- Postings ---- */
 
+/* Appends the offset table entry for the list that is written next to the spill file. */
 static void spill_table_entry(struct index_writer *w, uint64_t key)
 {
     struct buf *b = &w->scratch;
@@ -198,7 +216,7 @@ static void spill_table_entry(struct index_writer *w, uint64_t key)
     w->lists_count++;
 }
 
-static void put_postings(struct index_writer *w)
+static void write_postings(struct index_writer *w)
 {
     uint64_t key;
     uint32_t count;
@@ -212,24 +230,24 @@ static void put_postings(struct index_writer *w)
     }
 }
 
-/* Its entries are all that was spilled from `at` on. */
-static void put_table(struct index_writer *w, uint64_t at)
+/* Writes the postings offset table by copying the spill file from offset `at` on. */
+static void write_offset_table(struct index_writer *w, uint64_t at)
 {
     char memory[8192];
     struct section s = section_begin(w, w->lists_count, file_out_size(&w->spill) - at);
-    for (struct str piece; (piece = file_out_read(&w->spill, at, memory, sizeof memory)).n;
-         at += piece.n)
-        section_put(&s, piece.p, piece.n);
+    for (struct str fragment; (fragment = file_out_read(&w->spill, at, memory, sizeof memory)).n;
+         at += fragment.n)
+        section_put(&s, fragment.p, fragment.n);
     section_end(&s);
 }
 
-static void put_toc(struct index_writer *w, uint64_t table_at)
+static void write_toc(struct index_writer *w, uint64_t table_at)
 {
     uint8_t toc[INDEX_TOC_BYTES];
     put_be64(toc, w->symbols_at);
     put_be64(toc + 8, w->series_at);
-    put_be64(toc + 16, w->series_end); /* label index: none, ends where the series do */
-    put_be64(toc + 24, table_at);      /* label offset table: none */
+    put_be64(toc + 16, w->series_end); /* The label indices are empty. */
+    put_be64(toc + 24, table_at);      /* The label offset table is empty. */
     put_be64(toc + 32, w->series_end);
     put_be64(toc + 40, table_at);
     put_be32(toc + 48, crc32c(0, toc, 48));
@@ -240,11 +258,12 @@ bool index_writer_finish(struct index_writer *w, struct err *err)
 {
     sorter_sort(w->sorter);
     const uint64_t runs_end = file_out_size(&w->spill);
-    put_postings(w);
+    write_postings(w);
     const uint64_t table_at = file_out_size(&w->out);
-    put_table(w, runs_end);
-    put_toc(w, table_at);
-    bool ok = is_well(w, err);
+    write_offset_table(w, runs_end);
+    write_toc(w, table_at);
+
+    bool ok = check_io_errors(w, err);
     file_out_abandon(&w->spill);
     ok = ok && w->out.fs->remove(w->out.fs, buf_view(&w->spill_path.text), err) &&
          file_out_finish(&w->out, err);

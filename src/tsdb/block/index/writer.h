@@ -1,7 +1,9 @@
-/* Writing an index: symbols, then series in label order, then the postings. Labels come as numbers of symbols, so that
- * neither a head nor a compaction handles texts here.
+/* Writes the index of a block: first the symbols, then the series in label order, and finally the
+ * postings.
  *
- * Memory does not follow the number of series: their postings wait in a file beside the index. One owner. */
+ * Labels are passed as symbol numbers, so the caller does not have to compare or copy strings.
+ * Postings are spilled to a temporary file next to the index, which keeps the memory use nearly
+ * independent of the number of series. A writer belongs to one thread. */
 #ifndef TOCSIN_TSDB_BLOCK_INDEX_WRITER_H
 #define TOCSIN_TSDB_BLOCK_INDEX_WRITER_H
 
@@ -10,27 +12,37 @@
 
 struct index_writer {
     struct file_out out;
-    struct file_out spill; /* the sorter's runs, then the postings offset table */
+    struct file_out spill; /* Holds the sorter's runs, followed by the postings offset table. */
     struct path spill_path;
     struct postings_sorter *sorter;
     uint64_t symbols_at, series_at, series_end;
     uint32_t symbols_count, lists_count;
     const struct str *symbols;
-    uint32_t *last; /* symbols of the series before */
+    uint32_t *last; /* The symbols of the previous series. */
     size_t last_count, last_capacity;
     struct buf scratch;
 };
+
+/* Creates the index file and the spill file. A failed call needs no cleanup. */
 MUST_CHECK bool index_writer_open(struct index_writer *w, struct fs *fs, struct str path,
                                   struct err *err);
-/* Strictly ascending texts; they and their list stay where they are until index_writer_finish(). */
+
+/* Writes the symbol table, once and before any series. The strings must be sorted and unique. They
+ * and the array are borrowed until index_writer_finish(). */
 void index_writer_symbols(struct index_writer *w, const struct str *symbols, size_t n);
-/* The next series: labels as pairs of symbols, chunks in order, with references that never descend over the whole file.
- * ERR_LIMIT if the index would pass 64 GiB, ERR_CORRUPT if series or chunks do not ascend. */
+
+/* Writes the next series. `symbols` holds labels_count pairs of symbol numbers. The chunks must be
+ * in time order, and their references must not decrease throughout the file. Fails with ERR_LIMIT
+ * if the index would exceed 64 GiB, or with ERR_CORRUPT if series or chunks are out of order. */
 MUST_CHECK bool index_writer_series(struct index_writer *w, const uint32_t *symbols,
                                     size_t labels_count, const struct index_chunk *chunks,
                                     size_t chunks_count, struct err *err);
-/* Postings, tables, sync. */
+
+/* Writes the postings and the tables, syncs the index and removes the spill file. Frees the writer
+ * even on failure. */
 MUST_CHECK bool index_writer_finish(struct index_writer *w, struct err *err);
+
+/* Frees the writer without removing its files. */
 void index_writer_abandon(struct index_writer *w);
 
 #endif

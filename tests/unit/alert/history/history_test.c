@@ -1,3 +1,5 @@
+/* Tests the alert history: encoding, limits, ordering and the exchange of events between replicas.
+ */
 #include "alert/history/history.h"
 
 #include "base/mem.h"
@@ -9,7 +11,7 @@
 
 #include <cmocka.h>
 
-static void say(struct history *h, enum history_kind kind, int64_t at)
+static void add_event(struct history *h, enum history_kind kind, int64_t at)
 {
     const struct label l = { STR("alertname"), STR("DiskFull") };
     history_add(h, &(struct history_event){ .kind = kind,
@@ -21,7 +23,7 @@ static void say(struct history *h, enum history_kind kind, int64_t at)
                                             .seconds = 0.25 });
 }
 
-static void events_come_newest_first_and_whole(void **state)
+static void view_returns_complete_events_newest_first(void **state)
 {
     struct history *h = history_new(0);
     struct arena a;
@@ -29,9 +31,11 @@ static void events_come_newest_first_and_whole(void **state)
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     for (int i = 0; i < 10000; i++) /* several blocks */
-        say(h, i % 2 ? HISTORY_SENT : HISTORY_FIRING, i);
+        add_event(h, i % 2 ? HISTORY_SENT : HISTORY_FIRING, i);
     struct history_view *v = history_view(h);
-    say(h, HISTORY_RESOLVED, 10000); /* after the view: not in it */
+
+    /* This event is added after the view was taken, so the view omits it. */
+    add_event(h, HISTORY_RESOLVED, 10000);
     for (int i = 9999; i >= 0; i--) {
         assert_true(history_view_next(v, &a, &e));
         assert_int_equal(e.at, i);
@@ -46,7 +50,7 @@ static void events_come_newest_first_and_whole(void **state)
     arena_deinit(&a);
 }
 
-static void memory_is_bounded_and_the_oldest_go(void **state)
+static void size_limit_drops_oldest_events(void **state)
 {
     struct history *h = history_new(256 << 10);
     struct arena a;
@@ -55,7 +59,7 @@ static void memory_is_bounded_and_the_oldest_go(void **state)
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     for (int i = 0; i < 100000; i++)
-        say(h, HISTORY_SENT, i);
+        add_event(h, HISTORY_SENT, i);
     struct history_view *v = history_view(h);
     while (history_view_next(v, &a, &e))
         left++;
@@ -66,7 +70,7 @@ static void memory_is_bounded_and_the_oldest_go(void **state)
     arena_deinit(&a);
 }
 
-static void what_is_too_old_is_forgotten(void **state)
+static void events_past_retention_are_dropped(void **state)
 {
     struct history *h = history_new(0);
     struct arena a;
@@ -74,24 +78,24 @@ static void what_is_too_old_is_forgotten(void **state)
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     for (int i = 0; i < 10000; i++)
-        say(h, HISTORY_SENT, i);
-    history_forget(h, 9000);
+        add_event(h, HISTORY_SENT, i);
+    history_drop_before(h, 9000);
     struct history_view *v = history_view(h);
     size_t left = 0;
     while (history_view_next(v, &a, &e))
         left++;
-    assert_in_range(left, 1000, 4000); /* whole blocks go */
+    assert_in_range(left, 1000, 4000); /* Only whole blocks are dropped. */
     history_view_free(v);
-    history_forget(h, 10000);
+    history_drop_before(h, 10000);
     v = history_view(h);
     assert_false(history_view_next(v, &a, &e));
     history_view_free(v);
-    say(h, HISTORY_SENT, 10001);
+    add_event(h, HISTORY_SENT, 10001);
     history_free(h);
     arena_deinit(&a);
 }
 
-static void a_restart_remembers_and_a_torn_end_costs_only_itself(void **state)
+static void restore_with_torn_tail_keeps_earlier_events(void **state)
 {
     struct history *h = history_new(0), *again = history_new(0);
     struct arena a;
@@ -99,12 +103,12 @@ static void a_restart_remembers_and_a_torn_end_costs_only_itself(void **state)
     struct buf file = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    say(h, HISTORY_FIRING, 1);
-    say(h, HISTORY_SENT, 2);
-    history_take(h, &file);
+    add_event(h, HISTORY_FIRING, 1);
+    add_event(h, HISTORY_SENT, 2);
+    history_drain(h, &file);
     size_t whole = file.n;
-    say(h, HISTORY_SENT, 3);
-    history_take(h, &file);
+    add_event(h, HISTORY_SENT, 3);
+    history_drain(h, &file);
     assert_true(file.n > whole);
     assert_int_equal(history_restore(again, str_of(file.p, file.n - 1)), whole);
     struct history_view *v = history_view(again);
@@ -119,7 +123,7 @@ static void a_restart_remembers_and_a_torn_end_costs_only_itself(void **state)
     arena_deinit(&a);
 }
 
-static void an_alert_that_goes_on_firing_is_said_once(void **state)
+static void alert_that_keeps_firing_is_recorded_once(void **state)
 {
     struct history *h = history_new(0);
     struct arena a;
@@ -140,7 +144,7 @@ static void an_alert_that_goes_on_firing_is_said_once(void **state)
     arena_deinit(&a);
 }
 
-static void changes_and_due_groups_push_nothing_out(void **state)
+static void change_and_due_events_do_not_displace_others(void **state)
 {
     struct history *h = history_new(2 << 20);
     struct arena a;
@@ -149,7 +153,7 @@ static void changes_and_due_groups_push_nothing_out(void **state)
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     for (int i = 0; i < 100000; i++)
-        say(h, i % 10 == 0 ? HISTORY_SENT : i % 50 == 9 ? HISTORY_DUE : HISTORY_CHANGED, i);
+        add_event(h, i % 10 == 0 ? HISTORY_SENT : i % 50 == 9 ? HISTORY_DUE : HISTORY_CHANGED, i);
     struct history_view *v = history_view(h);
     while (history_view_next(v, &a, &e))
         kept[e.kind]++;
@@ -161,25 +165,25 @@ static void changes_and_due_groups_push_nothing_out(void **state)
     arena_deinit(&a);
 }
 
-static void what_other_replicas_say_is_added_with_their_name(void **state)
+static void peer_events_are_added_with_peer_name(void **state)
 {
     struct history *h = history_new(0);
     struct arena a;
     struct history_event e = {
-        .kind = HISTORY_REFUSED, .at = 5, .text = STR("500"), .node = STR("node-b")
+        .kind = HISTORY_FAILED, .at = 5, .text = STR("500"), .node = STR("node-b")
     };
-    struct buf news = { 0 }, file = { 0 };
+    struct buf updates = { 0 }, file = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    history_write(&news, &e);
+    history_write(&updates, &e);
     e.at = 99; /* a clock that is ahead */
-    history_write(&news, &e);
-    e.kind = HISTORY_FIRING; /* each sees that for itself */
-    history_write(&news, &e);
-    e = (struct history_event){ .kind = HISTORY_SENT, .at = 7 }; /* by nobody */
-    history_write(&news, &e);
-    history_hear(h, 50, buf_view(&news));
-    history_hear(h, 50, STR("\5nonsense"));
+    history_write(&updates, &e);
+    e.kind = HISTORY_FIRING; /* Each replica observes this kind itself. */
+    history_write(&updates, &e);
+    e = (struct history_event){ .kind = HISTORY_SENT, .at = 7 }; /* This event has no node name. */
+    history_write(&updates, &e);
+    history_merge(h, 50, buf_view(&updates));
+    history_merge(h, 50, STR("\5nonsense"));
     struct history_view *v = history_view(h);
     assert_true(history_view_next(v, &a, &e));
     assert_int_equal(e.at, 50);
@@ -187,48 +191,50 @@ static void what_other_replicas_say_is_added_with_their_name(void **state)
     assert_int_equal(e.at, 5);
     assert_true(str_eq(e.node, STR("node-b")) && str_eq(e.text, STR("500")));
     assert_false(history_view_next(v, &a, &e));
-    history_take(h, &file);
-    assert_true(file.n > 0); /* a restart remembers them, too */
+    history_drain(h, &file);
+    assert_true(file.n > 0); /* Peer events are persisted too. */
     history_view_free(v);
     history_free(h);
-    buf_deinit(&news);
+    buf_deinit(&updates);
     buf_deinit(&file);
     arena_deinit(&a);
 }
 
-static void one_that_was_away_hears_what_it_missed_in_its_place(void **state)
+static void rejoining_peer_receives_missed_events_in_order(void **state)
 {
     struct history *here = history_new(0), *there = history_new(0);
     const struct str names[] = { STR("there"), STR("nobody") };
     struct history_event e = { .kind = HISTORY_SENT, .node = STR("there") };
     struct arena a;
-    struct buf news = { 0 }, file = { 0 };
+    struct buf updates = { 0 }, file = { 0 };
     wall_ms since[2];
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     for (int i = 1; i <= 9; i++) {
         e.at = i * 100000;
         history_add(there, &e);
-        buf_reset(&news);
-        history_write(&news, &e);
-        if (i < 4) /* then it is away */
-            history_hear(here, 10000000, buf_view(&news));
+        buf_reset(&updates);
+        history_write(&updates, &e);
+        if (i < 4) /* The replica is disconnected after these events. */
+            history_merge(here, 10000000, buf_view(&updates));
     }
     e = (struct history_event){ .kind = HISTORY_SENT, .at = 750000, .node = STR("here") };
     history_add(here, &e);
-    history_known(here, names, 2, since);
+    history_latest_by_peer(here, names, 2, since);
     assert_int_equal(since[0], 300000);
     assert_int_equal(since[1], 0);
-    buf_reset(&news);
-    history_tell(there, STR("there"), INT64_MIN, &news); /* a peer may name any time */
-    assert_true(news.n > 0);
-    buf_reset(&news);
-    history_tell(there, STR("there"), since[0], &news);
+    buf_reset(&updates);
+
+    /* A peer may request any start time. */
+    history_encode_since(there, STR("there"), INT64_MIN, &updates);
+    assert_true(updates.n > 0);
+    buf_reset(&updates);
+    history_encode_since(there, STR("there"), since[0], &updates);
     struct history_view *before = history_view(here);
-    history_hear(here, 10000000, buf_view(&news));
-    history_hear(here, 10000000, buf_view(&news)); /* it was asked twice */
-    history_take(here, &file);
-    struct history *again = history_new(0); /* the file has them as they came */
+    history_merge(here, 10000000, buf_view(&updates));
+    history_merge(here, 10000000, buf_view(&updates)); /* The response arrives twice. */
+    history_drain(here, &file);
+    struct history *again = history_new(0); /* The file has the events in arrival order. */
     history_restore(again, buf_view(&file));
     struct history_view *views[] = { history_view(here), history_view(again) };
     for (size_t k = 0; k < ARRAY_LEN(views); k++) {
@@ -241,7 +247,7 @@ static void one_that_was_away_hears_what_it_missed_in_its_place(void **state)
         assert_int_equal(n, 10);
         history_view_free(views[k]);
     }
-    assert_true(history_view_next(before, &a, &e)); /* a view stays what it was */
+    assert_true(history_view_next(before, &a, &e)); /* An existing view is unaffected. */
     assert_int_equal(e.at, 750000);
     assert_true(history_view_next(before, &a, &e));
     assert_int_equal(e.at, 300000);
@@ -249,12 +255,12 @@ static void one_that_was_away_hears_what_it_missed_in_its_place(void **state)
     history_free(here);
     history_free(there);
     history_free(again);
-    buf_deinit(&news);
+    buf_deinit(&updates);
     buf_deinit(&file);
     arena_deinit(&a);
 }
 
-static void a_notification_says_which_alerts_it_had_or_that_it_does_not_know(void **state)
+static void notification_event_lists_alerts_or_reports_unknown(void **state)
 {
     static const struct {
         uint64_t count, cut;
@@ -262,7 +268,7 @@ static void a_notification_says_which_alerts_it_had_or_that_it_does_not_know(voi
     } cases[] = {
         { 3, 0, HISTORY_PART_FIRING, HISTORY_PART_NONE },
         { 4, 0, HISTORY_PART_FIRING, HISTORY_PART_UNKNOWN },
-        { 4, 2, HISTORY_PART_CUT, HISTORY_PART_NONE },
+        { 4, 2, HISTORY_PART_TRUNCATED, HISTORY_PART_NONE },
     };
     struct history *h = history_new(0);
     struct buf list = { 0 }, file = { 0 };
@@ -275,7 +281,7 @@ static void a_notification_says_which_alerts_it_had_or_that_it_does_not_know(voi
         struct history_event e = { .kind = HISTORY_SENT,
                                    .at = 5,
                                    .count = cases[i].count,
-                                   .cut = cases[i].cut,
+                                   .truncated = cases[i].cut,
                                    .list = buf_view(&list) };
         history_write(&file, &e);
         assert_int_equal(history_restore(h, buf_view(&file)), file.n);
@@ -284,12 +290,13 @@ static void a_notification_says_which_alerts_it_had_or_that_it_does_not_know(voi
         assert_int_equal(history_part_of(&e, 2), HISTORY_PART_RESOLVED);
         assert_int_equal(history_part_of(&e, 3), cases[i].third);
         assert_int_equal(history_part_of(&e, 9), cases[i].other);
-        e.list.n--; /* a part of an item is none */
+        e.list.n--; /* A partial item is ignored. */
         assert_int_equal(history_list_count(&e), 2);
         history_view_free(v);
     }
-    history_write(&file, &(struct history_event){
-                             .kind = HISTORY_SENT, .count = 1, .cut = 2, .list = buf_view(&list) });
+    history_write(&file,
+                  &(struct history_event){
+                      .kind = HISTORY_SENT, .count = 1, .truncated = 2, .list = buf_view(&list) });
     assert_int_equal(history_restore(h, buf_view(&file)), 0);
     history_free(h);
     buf_deinit(&list);
@@ -301,20 +308,20 @@ static void a_notification_says_which_alerts_it_had_or_that_it_does_not_know(voi
 
 enum { BLOCK_BYTES = 128 << 10, LATE_MS = 30000 };
 
-struct world {
+struct fixture {
     struct history *h;
-    struct history_view *view; /* of the last look */
+    struct history_view *view; /* The most recent view. */
     struct arena arena;
     struct buf bytes;
 };
 
-static void begin(struct world *w, size_t bytes_max)
+static void begin(struct fixture *w, size_t bytes_max)
 {
-    *w = (struct world){ .h = history_new(bytes_max) };
+    *w = (struct fixture){ .h = history_new(bytes_max) };
     arena_init(&w->arena, ARENA_NO_LIMIT);
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     history_view_free(w->view);
     history_free(w->h);
@@ -322,7 +329,7 @@ static void end(struct world *w)
     buf_deinit(&w->bytes);
 }
 
-static struct history_event newest(struct world *w)
+static struct history_event newest(struct fixture *w)
 {
     struct history_event e;
     history_view_free(w->view);
@@ -332,7 +339,7 @@ static struct history_event newest(struct world *w)
 }
 
 /* The `count` of each event, oldest first. */
-static const char *order(struct world *w)
+static const char *order(struct fixture *w)
 {
     struct history_view *v = history_view(w->h);
     struct history_event e;
@@ -343,8 +350,9 @@ static const char *order(struct world *w)
     return text;
 }
 
-/* One that takes so much of a block, for times below 64 and at least 16 KiB. */
-static void add_sized(struct world *w, enum history_kind kind, int n, int bytes)
+/* Adds an event that takes the given number of bytes in a block. The time must be below 64 and the
+ * size at least 16 KiB. */
+static void add_sized(struct fixture *w, enum history_kind kind, int n, int bytes)
 {
     history_add(w->h,
                 &(struct history_event){ .kind = kind,
@@ -353,19 +361,20 @@ static void add_sized(struct world *w, enum history_kind kind, int n, int bytes)
                                          .text = arena_printf(&w->arena, "%*s", bytes - 14, "") });
 }
 
-static void write_one(struct world *w, enum history_kind kind, wall_ms at, int n, const char *node)
+static void write_one(struct fixture *w, enum history_kind kind, wall_ms at, int n,
+                      const char *node)
 {
     history_write(&w->bytes,
                   &(struct history_event){
                       .kind = kind, .at = at, .count = (uint64_t)n, .node = str_c(node) });
 }
 
-static void an_event_is_these_bytes_and_any_less_is_none(void **state)
+static void event_encoding_is_exact_and_truncation_is_rejected(void **state)
 {
     (void)state;
     static const char whole[] = "\x1f\x02\x0e\x03\xfa\x01\x01g\x01r\x01t\x01\x01k\x01v\x01n\x01\x02"
                                 "\x09\0\0\0\0\0\0\x01\x02\x01";
-    struct world w;
+    struct fixture w;
     struct buf list = { 0 };
     begin(&w, 0);
     history_list_add(&list, 0x102, true);
@@ -384,15 +393,15 @@ static void an_event_is_these_bytes_and_any_less_is_none(void **state)
     assert_int_equal(w.bytes.n, sizeof whole - 1);
     assert_memory_equal(w.bytes.p + 1, whole + 1, sizeof whole - 2);
     for (size_t n = 1; n < w.bytes.n;
-         n++) { /* older versions ended behind the labels, or the node */
+         n++) { /* Older versions ended an event after the labels or after the node. */
         w.bytes.p[0] = (char)n;
         assert_int_equal(history_restore(w.h, str_of(w.bytes.p, n + 1)),
                          n == 16 || n == 18 || n == 30 ? n + 1 : 0);
     }
     const struct history_event e = newest(&w);
     assert_true(str_eq(e.group, STR("g")) && str_eq(e.node, STR("n")) && e.resolved == 1 &&
-                e.cut == 2 && history_part_of(&e, 0x102) == HISTORY_PART_RESOLVED);
-    w.bytes.p[20] = 3; /* all are cut */
+                e.truncated == 2 && history_part_of(&e, 0x102) == HISTORY_PART_RESOLVED);
+    w.bytes.p[20] = 3; /* All alerts are truncated. */
     assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), w.bytes.n);
     const struct history_event cut = newest(&w);
     assert_int_equal(history_part_of(&cut, 0x102), HISTORY_PART_NONE);
@@ -402,13 +411,13 @@ static void an_event_is_these_bytes_and_any_less_is_none(void **state)
     end(&w);
 }
 
-static void texts_are_cut_at_64_kib_and_an_event_that_no_block_holds_is_left_out(void **state)
+static void long_strings_are_truncated_and_oversized_events_dropped(void **state)
 {
     (void)state;
     static struct label many[BLOCK_BYTES / 2];
-    struct world w;
+    struct fixture w;
     begin(&w, 0);
-    assert_false(history_has_news(w.h));
+    assert_false(history_has_unsaved(w.h));
     history_add(w.h, &(struct history_event){ .kind = HISTORY_SENT,
                                               .count = 1,
                                               .seconds = -1,
@@ -423,30 +432,30 @@ static void texts_are_cut_at_64_kib_and_an_event_that_no_block_holds_is_left_out
                                                   .labels = { many, (BLOCK_BYTES - 14) / 2 },
                                                   .text = str_of("x", n - 2) });
     assert_string_equal(order(&w), "12");
-    assert_true(history_has_news(w.h));
-    history_take(w.h, &w.bytes);
-    assert_false(history_has_news(w.h));
+    assert_true(history_has_unsaved(w.h));
+    history_drain(w.h, &w.bytes);
+    assert_false(history_has_unsaved(w.h));
     assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), w.bytes.n);
     end(&w);
 }
 
-static void blocks_are_filled_to_the_last_byte_and_go_whole(void **state)
+static void blocks_fill_completely_and_are_dropped_whole(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, BLOCK_BYTES);
     for (int n = 1; n <= 8; n++)
         add_sized(&w, HISTORY_SENT, n, BLOCK_BYTES / 4);
     assert_string_equal(order(&w), "12345678");
     add_sized(&w, HISTORY_SENT, 9, BLOCK_BYTES / 4);
-    history_forget(w.h, 8);
+    history_drop_before(w.h, 8);
     assert_string_equal(order(&w), "56789");
-    history_forget(w.h, 9);
+    history_drop_before(w.h, 9);
     assert_string_equal(order(&w), "9");
     end(&w);
 }
 
-static void changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_third(void **state)
+static void credit_limits_change_and_due_events(void **state)
 {
     (void)state;
     static const struct {
@@ -456,7 +465,7 @@ static void changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_thi
                    { HISTORY_CHANGED, 32769 }, { HISTORY_CHANGED, 32768 },
                    { HISTORY_DUE, 65536 },     { HISTORY_SENT, 60000 },
                    { HISTORY_DUE, 20001 },     { HISTORY_DUE, 20000 } };
-    struct world w;
+    struct fixture w;
     begin(&w, 0);
     for (size_t i = 0; i < ARRAY_LEN(events); i++)
         add_sized(&w, events[i].kind, (int)i, events[i].bytes);
@@ -464,7 +473,7 @@ static void changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_thi
     end(&w);
 }
 
-static void an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations(void **state)
+static void alert_stays_muted_and_annotation_versions_are_limited(void **state)
 {
     (void)state;
     static const enum history_kind said[] = { HISTORY_RESOLVED, HISTORY_FIRING, HISTORY_MUTED,
@@ -472,7 +481,7 @@ static void an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations
                                               HISTORY_MUTED };
     const struct labels labels = { &(struct label){ STR("a"), STR("b") }, 1 };
     const fingerprint fp = labels_fingerprint(labels);
-    struct world w, again;
+    struct fixture w, again;
     begin(&w, 0);
     begin(&again, 0);
     assert_false(history_note_annotations(w.h, fp, 1) || history_note_annotations(w.h, fp, 2));
@@ -481,7 +490,7 @@ static void an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations
                           &(struct history_event){ .kind = said[i], .count = i, .labels = labels });
         history_add(
             w.h, &(struct history_event){ .kind = HISTORY_CHANGED, .count = 9, .labels = labels });
-        history_take(w.h, &w.bytes);
+        history_drain(w.h, &w.bytes);
         history_restore(again.h, buf_view(&w.bytes));
         assert_int_equal(history_last_of(again.h, fp), i == 3 ? HISTORY_MUTED : said[i]);
     }
@@ -493,11 +502,11 @@ static void an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations
     end(&again);
 }
 
-static void what_is_more_than_30_seconds_late_is_put_in_its_place(void **state)
+static void events_over_30_seconds_late_are_sorted_in(void **state)
 {
     (void)state;
     for (int i = 0; i < 4; i++) {
-        struct world w;
+        struct fixture w;
         const wall_ms late_ms = LATE_MS + i % 2;
         begin(&w, 0);
         write_one(&w, HISTORY_SENT, 100000 - late_ms, 1, "b");
@@ -508,46 +517,45 @@ static void what_is_more_than_30_seconds_late_is_put_in_its_place(void **state)
         if (i < 2)
             history_restore(w.h, buf_view(&w.bytes));
         else
-            history_hear(w.h, 200000, buf_view(&w.bytes));
+            history_merge(w.h, 200000, buf_view(&w.bytes));
         assert_string_equal(order(&w), i % 2 ? "132" : "123");
         end(&w);
     }
 }
 
-static void order_is_made_over_as_many_blocks_as_it_takes(void **state)
+static void sorting_spans_multiple_blocks(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 0);
     for (int n = 1; n <= 8; n++)
         add_sized(&w, HISTORY_SENT, n, BLOCK_BYTES / 2);
     write_one(&w, HISTORY_SENT, 7, 0, "b");
     write_one(&w, HISTORY_SENT, 3, 9, "b");
     write_one(&w, HISTORY_SENT, 3, 0, "b");
-    history_hear(w.h, 100, buf_view(&w.bytes));
+    history_merge(w.h, 100, buf_view(&w.bytes));
     assert_string_equal(order(&w), "12390456708");
     end(&w);
 }
 
-static void only_notifications_and_silences_are_taken_from_other_replicas_and_each_once(
-    void **state)
+static void only_peer_notifications_and_silences_are_merged_once(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 0);
     write_one(&w, HISTORY_SENT, 0, 0, "b");
     for (int kind = 0; kind < HISTORY_KINDS; kind++)
         write_one(&w, (enum history_kind)kind, 1, kind, "b");
-    history_hear(w.h, 5, buf_view(&w.bytes));
-    history_hear(w.h, 5, buf_view(&w.bytes));
+    history_merge(w.h, 5, buf_view(&w.bytes));
+    history_merge(w.h, 5, buf_view(&w.bytes));
     assert_string_equal(order(&w), "2345");
     end(&w);
 }
 
-static void a_replica_tells_its_own_events_after_a_time_also_behind_late_ones(void **state)
+static void response_has_own_events_since_time_despite_late_ones(void **state)
 {
     (void)state;
-    struct world w, other;
+    struct fixture w, other;
     wall_ms since[3];
     begin(&w, 0);
     begin(&other, 0);
@@ -557,37 +565,38 @@ static void a_replica_tells_its_own_events_after_a_time_also_behind_late_ones(vo
     write_one(&w, HISTORY_SENT, 100003, 4, "a");
     write_one(&w, HISTORY_SENT, 100004, 5, "");
     history_restore(w.h, buf_view(&w.bytes));
-    history_known(w.h, (struct str[]){ STR("a"), STR("b"), STR("") }, 3, since);
+    history_latest_by_peer(w.h, (struct str[]){ STR("a"), STR("b"), STR("") }, 3, since);
     assert_true(since[0] == 100003 && since[1] == 100002 && since[2] == 0);
     history_add(w.h, &(struct history_event){ .at = 100000 - LATE_MS });
-    history_tell(w.h, STR("a"), 100000, &other.bytes);
-    history_hear(other.h, 200000, buf_view(&other.bytes));
+    history_encode_since(w.h, STR("a"), 100000, &other.bytes);
+    history_merge(other.h, 200000, buf_view(&other.bytes));
     assert_string_equal(order(&other), "24");
     end(&w);
     end(&other);
 }
 
-static void questions_look_at_twenty_thousand_events_and_answers_have_256_kib(void **state)
+static void peer_requests_are_limited_in_events_and_bytes(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     wall_ms since;
     begin(&w, 0);
     for (int i = 1; i <= 20001; i++)
         history_add(w.h, &(struct history_event){ .at = i,
                                                   .node = i <= 2 ? STR("a") : STR("b"),
                                                   .text = STR("0123456789") });
-    history_known(w.h, &(struct str){ "c", 1 }, 1, &since);
+    history_latest_by_peer(w.h, &(struct str){ "c", 1 }, 1, &since);
     assert_int_equal(since, 2);
-    history_tell(w.h, STR("a"), 0, &w.bytes);
+    history_encode_since(w.h, STR("a"), 0, &w.bytes);
     assert_int_equal(w.bytes.n, 1 + (size_t)w.bytes.p[0]);
-    history_tell(w.h, STR("b"), 0, &w.bytes);
+    history_encode_since(w.h, STR("b"), 0, &w.bytes);
     assert_in_range(w.bytes.n, 256 << 10, (256 << 10) + 30);
     end(&w);
 }
 
-/* A notification of b whose encoding has so many bytes: what a text cannot fill, labels without names do. */
-static void write_sized(struct world *w, int n, size_t bytes)
+/* Writes a notification from peer b with the given encoded size, padded with text and unnamed
+ * labels. */
+static void write_sized(struct fixture *w, int n, size_t bytes)
 {
     static struct label many[BLOCK_BYTES / 2];
     const bool large = bytes > 70000;
@@ -601,10 +610,10 @@ static void write_sized(struct world *w, int n, size_t bytes)
                                                       (int)bytes - (large ? 120012 : 12), "") });
 }
 
-static void a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib(void **state)
+static void event_size_is_limited_for_files_and_peers(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 0);
     write_sized(&w, 1, BLOCK_BYTES - 4);
     const size_t first = w.bytes.n;
@@ -614,7 +623,7 @@ static void a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib(void **sta
     write_sized(&w, 3, 65536);
     write_sized(&w, 4, 65537);
     assert_int_equal(w.bytes.n, 3 + 65536 + 3 + 65537);
-    history_hear(w.h, 5, buf_view(&w.bytes));
+    history_merge(w.h, 5, buf_view(&w.bytes));
     assert_string_equal(order(&w), "13");
     assert_int_equal(
         history_restore(w.h, STR("\x10\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff\x7f")),
@@ -623,30 +632,30 @@ static void a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib(void **sta
     history_free(NULL);
 }
 
-static void the_last_4096_events_that_were_heard_are_no_news(void **state)
+static void last_4096_received_events_are_deduplicated(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, 0);
     for (int n = 0; n <= 4096; n++)
         write_one(&w, HISTORY_SENT, 1, n, "b");
     write_one(&w, HISTORY_SENT, 1, 1, "b");
     write_one(&w, HISTORY_SENT, 1, 4095, "b");
-    history_hear(w.h, 5, buf_view(&w.bytes));
+    history_merge(w.h, 5, buf_view(&w.bytes));
     assert_int_equal(newest(&w).count, 4096);
     buf_reset(&w.bytes);
     write_one(&w, HISTORY_SENT, 1, 4096, "b");
     write_one(&w, HISTORY_SENT, 1, 0, "b");
-    history_hear(w.h, 5, buf_view(&w.bytes));
+    history_merge(w.h, 5, buf_view(&w.bytes));
     assert_int_equal(newest(&w).count, 0);
     end(&w);
 }
 
-static void order_is_made_from_the_earliest_that_is_late_and_not_for_equal_times(void **state)
+static void sorting_starts_at_earliest_late_event(void **state)
 {
     (void)state;
     for (int heard = 0; heard < 2; heard++) {
-        struct world w;
+        struct fixture w;
         begin(&w, 0);
         for (int n = 1; n <= 6; n++)
             add_sized(&w, HISTORY_SENT, n, BLOCK_BYTES / 2);
@@ -654,13 +663,13 @@ static void order_is_made_from_the_earliest_that_is_late_and_not_for_equal_times
         history_add(w.h, &(struct history_event){ .at = 99999, .count = 8 });
         write_one(&w, HISTORY_SENT, 99998, 9, "b");
         write_one(&w, HISTORY_SENT, 99998, 9, "c");
-        history_hear(w.h, 200000, buf_view(&w.bytes));
+        history_merge(w.h, 200000, buf_view(&w.bytes));
         assert_string_equal(order(&w), "1234567899");
         buf_reset(&w.bytes);
         write_one(&w, HISTORY_SENT, 1, 0, "b");
         write_one(&w, HISTORY_SENT, 5, 0, "b");
         if (heard)
-            history_hear(w.h, 200000, buf_view(&w.bytes));
+            history_merge(w.h, 200000, buf_view(&w.bytes));
         else
             history_restore(w.h, buf_view(&w.bytes));
         assert_string_equal(order(&w), "102345069987");
@@ -668,7 +677,7 @@ static void order_is_made_from_the_earliest_that_is_late_and_not_for_equal_times
     }
 }
 
-static void an_event_happened_its_seconds_before_unless_that_is_before_1970(void **state)
+static void happened_at_subtracts_seconds_unless_before_1970(void **state)
 {
     (void)state;
     assert_int_equal(history_happened_at(&(struct history_event){ .at = 5000, .seconds = 1.5 }),
@@ -680,30 +689,29 @@ static void an_event_happened_its_seconds_before_unless_that_is_before_1970(void
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(events_come_newest_first_and_whole),
-        cmocka_unit_test(memory_is_bounded_and_the_oldest_go),
-        cmocka_unit_test(what_is_too_old_is_forgotten),
-        cmocka_unit_test(a_restart_remembers_and_a_torn_end_costs_only_itself),
-        cmocka_unit_test(an_alert_that_goes_on_firing_is_said_once),
-        cmocka_unit_test(changes_and_due_groups_push_nothing_out),
-        cmocka_unit_test(one_that_was_away_hears_what_it_missed_in_its_place),
-        cmocka_unit_test(what_other_replicas_say_is_added_with_their_name),
-        cmocka_unit_test(a_notification_says_which_alerts_it_had_or_that_it_does_not_know),
-        cmocka_unit_test(an_event_is_these_bytes_and_any_less_is_none),
-        cmocka_unit_test(texts_are_cut_at_64_kib_and_an_event_that_no_block_holds_is_left_out),
-        cmocka_unit_test(blocks_are_filled_to_the_last_byte_and_go_whole),
-        cmocka_unit_test(changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_third),
-        cmocka_unit_test(an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations),
-        cmocka_unit_test(what_is_more_than_30_seconds_late_is_put_in_its_place),
-        cmocka_unit_test(order_is_made_over_as_many_blocks_as_it_takes),
-        cmocka_unit_test(
-            only_notifications_and_silences_are_taken_from_other_replicas_and_each_once),
-        cmocka_unit_test(a_replica_tells_its_own_events_after_a_time_also_behind_late_ones),
-        cmocka_unit_test(questions_look_at_twenty_thousand_events_and_answers_have_256_kib),
-        cmocka_unit_test(a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib),
-        cmocka_unit_test(the_last_4096_events_that_were_heard_are_no_news),
-        cmocka_unit_test(order_is_made_from_the_earliest_that_is_late_and_not_for_equal_times),
-        cmocka_unit_test(an_event_happened_its_seconds_before_unless_that_is_before_1970),
+        cmocka_unit_test(view_returns_complete_events_newest_first),
+        cmocka_unit_test(size_limit_drops_oldest_events),
+        cmocka_unit_test(events_past_retention_are_dropped),
+        cmocka_unit_test(restore_with_torn_tail_keeps_earlier_events),
+        cmocka_unit_test(alert_that_keeps_firing_is_recorded_once),
+        cmocka_unit_test(change_and_due_events_do_not_displace_others),
+        cmocka_unit_test(rejoining_peer_receives_missed_events_in_order),
+        cmocka_unit_test(peer_events_are_added_with_peer_name),
+        cmocka_unit_test(notification_event_lists_alerts_or_reports_unknown),
+        cmocka_unit_test(event_encoding_is_exact_and_truncation_is_rejected),
+        cmocka_unit_test(long_strings_are_truncated_and_oversized_events_dropped),
+        cmocka_unit_test(blocks_fill_completely_and_are_dropped_whole),
+        cmocka_unit_test(credit_limits_change_and_due_events),
+        cmocka_unit_test(alert_stays_muted_and_annotation_versions_are_limited),
+        cmocka_unit_test(events_over_30_seconds_late_are_sorted_in),
+        cmocka_unit_test(sorting_spans_multiple_blocks),
+        cmocka_unit_test(only_peer_notifications_and_silences_are_merged_once),
+        cmocka_unit_test(response_has_own_events_since_time_despite_late_ones),
+        cmocka_unit_test(peer_requests_are_limited_in_events_and_bytes),
+        cmocka_unit_test(event_size_is_limited_for_files_and_peers),
+        cmocka_unit_test(last_4096_received_events_are_deduplicated),
+        cmocka_unit_test(sorting_starts_at_earliest_late_event),
+        cmocka_unit_test(happened_at_subtracts_seconds_unless_before_1970),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

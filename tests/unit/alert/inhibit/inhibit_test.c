@@ -1,3 +1,4 @@
+/* Tests the inhibitor's matching, source index, garbage collection and replacement on reload. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,7 +10,7 @@
 
 #include <stdio.h>
 
-struct world {
+struct fixture {
     struct alert_store *alerts;
     struct inhibitor *in;
     struct matcher source[1], target[1];
@@ -22,11 +23,11 @@ static struct wire_time at(int64_t s)
     return (struct wire_time){ 1000000 + s, 0 };
 }
 
-/* s="1" inhibits t="1", perhaps with equal cluster. */
-static void begin(struct world *w, bool equal)
+/* Sets up a rule in which s="1" inhibits t="1", optionally with `cluster` as an equal label. */
+static void begin(struct fixture *w, bool equal)
 {
     struct alert_store_options o = { 0 };
-    *w = (struct world){ .alerts = alert_store_new(&o) };
+    *w = (struct fixture){ .alerts = alert_store_new(&o) };
     w->source[0] = (struct matcher){ .op = MATCH_EQ, .name = STR("s"), .value = STR("1") };
     w->target[0] = (struct matcher){ .op = MATCH_EQ, .name = STR("t"), .value = STR("1") };
     w->equal[0] = STR("cluster");
@@ -36,14 +37,14 @@ static void begin(struct world *w, bool equal)
     w->in = inhibitor_new(&w->rule, 1, w->alerts);
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     inhibitor_free(w->in);
     alert_store_free(w->alerts);
 }
 
-/* name, s, t, cluster: empty texts are absent labels */
-static struct alert_slot *put(struct world *w, const char *name, const char *s, const char *t,
+/* Stores an alert. An empty string omits that label. */
+static struct alert_slot *put(struct fixture *w, const char *name, const char *s, const char *t,
                               const char *cluster, int64_t end_s, int64_t now)
 {
     struct label l[] = { { STR("alertname"), str_c(name) },
@@ -61,14 +62,14 @@ static struct alert_slot *put(struct world *w, const char *name, const char *s, 
     return slot;
 }
 
-static bool muted(struct world *w, struct alert_slot *s, int64_t now)
+static bool muted(struct fixture *w, struct alert_slot *s, int64_t now)
 {
     fingerprint by;
     return inhibitor_query(w->in, at(now), s, &by);
 }
 
-/* Each rule that keeps an alert as a source holds it once. */
-static size_t sources_count(const struct world *w)
+/* Counts references, because each rule holds one for each of its source alerts. */
+static size_t sources_count(const struct fixture *w)
 {
     size_t n = 0;
     const struct alert_slot *s;
@@ -80,7 +81,7 @@ static size_t sources_count(const struct world *w)
 static void source_mutes_target_until_it_ends(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, false);
     struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0);
     assert_false(muted(&w, t, 0));
@@ -98,7 +99,7 @@ static void source_mutes_target_until_it_ends(void **state)
 static void equal_labels_count_missing_as_empty(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, true);
     put(&w, "s", "1", "", "a", 900, 0);
     struct alert_slot *same = put(&w, "t", "", "1", "a", 900, 0),
@@ -113,7 +114,7 @@ static void equal_labels_count_missing_as_empty(void **state)
 static void two_sided_alerts_do_not_mute_each_other_nor_themselves(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, false);
     struct alert_slot *a = put(&w, "a", "1", "1", "", 900, 0),
                       *b = put(&w, "b", "1", "1", "", 900, 0);
@@ -128,7 +129,7 @@ static void two_sided_alerts_do_not_mute_each_other_nor_themselves(void **state)
 static void longest_source_is_indexed_and_hides_others(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, false);
     put(&w, "pure", "1", "", "", 300, 0);
     put(&w, "both", "1", "1", "", 600, 0);
@@ -145,16 +146,18 @@ static void longest_source_is_indexed_and_hides_others(void **state)
     end(&w);
 }
 
-static void collection_empties_the_slot_of_its_values_even_if_another_was_named(void **state)
+static void gc_clears_index_entry_even_if_it_has_another_source(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, false);
     put(&w, "short", "1", "", "", 100, 0);
     put(&w, "long", "1", "", "", 900, 0);
     struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0);
     assert_true(muted(&w, t, 50));
-    inhibitor_gc(w.in, at(100)); /* "short" goes, and takes the index entry that names "long" */
+
+    /* Removing "short" clears the index entry that points to "long". */
+    inhibitor_gc(w.in, at(100));
     assert_int_equal(sources_count(&w), 1);
     assert_false(muted(&w, t, 100));
     put(&w, "long", "1", "", "", 900, 101); /* received again: indexed again */
@@ -162,10 +165,10 @@ static void collection_empties_the_slot_of_its_values_even_if_another_was_named(
     end(&w);
 }
 
-static void source_collected_by_the_store_still_mutes_while_it_has_not_ended(void **state)
+static void unresolved_source_mutes_after_store_gc(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, false);
     struct alert_slot *s = put(&w, "s", "1", "", "", 100, 0),
                       *t = put(&w, "t", "", "1", "", 900, 0);
@@ -173,31 +176,33 @@ static void source_collected_by_the_store_still_mutes_while_it_has_not_ended(voi
     alert_store_gc(w.alerts, ALERT_GC_ALL, at(100), &cursor, 100);
     assert_false(s->listed);
     const fingerprint fp = s->fp;
-    assert_ptr_equal(alert_store_get(w.alerts, fp), s); /* its own copy, as upstream */
+
+    /* The inhibitor keeps its own reference, as Alertmanager does. */
+    assert_ptr_equal(alert_store_get(w.alerts, fp), s);
     assert_true(muted(&w, t, 99));
     inhibitor_gc(w.in, at(100));
     assert_null(alert_store_get(w.alerts, fp));
     end(&w);
 }
 
-static void held_source_counts_as_firing(void **state)
+static void unconfirmed_source_counts_as_firing(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, false);
     put(&w, "s", "1", "", "", 100, 0);
     struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0);
     alert_store_restored(w.alerts, at(50), at(200));
     assert_true(muted(&w, t, 200));
-    alert_store_release_held(w.alerts);
+    alert_store_resolve_unconfirmed(w.alerts);
     assert_false(muted(&w, t, 200));
     end(&w);
 }
 
-static void new_rules_forget_what_the_old_ones_remembered(void **state)
+static void new_rules_ignore_cache_of_old_rules(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, false);
     struct alert_slot *s = put(&w, "s", "1", "", "", 900, 0),
                       *t = put(&w, "t", "", "1", "", 900, 0),
@@ -216,11 +221,11 @@ static void new_rules_forget_what_the_old_ones_remembered(void **state)
     end(&w);
 }
 
-static void held_source_mutes_nothing_that_began_after_it_ran_out(void **state)
+static void unconfirmed_source_does_not_mute_later_alerts(void **state)
 {
     (void)state;
     for (int32_t later_ns = 0; later_ns <= 1; later_ns++) {
-        struct world w;
+        struct fixture w;
         struct label l = { STR("t"), STR("1") };
         const struct alert_spec spec = { .labels = { &l, 1 },
                                          .starts_at = { at(100).s, later_ns },
@@ -238,12 +243,10 @@ static void held_source_mutes_nothing_that_began_after_it_ran_out(void **state)
     }
 }
 
-static void
-of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named(
-    void **state)
+static void ties_use_last_source_and_first_matching_rule(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     fingerprint by;
     begin(&w, true);
     inhibitor_free(w.in);
@@ -271,10 +274,10 @@ of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_
     end(&w);
 }
 
-static void old_rules_are_retired_in_slices_while_new_ones_take_alerts_over(void **state)
+static void old_inhibitor_retires_in_slices_beside_new_one(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, false);
     struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0),
                       *taken = put(&w, "taken", "1", "", "", 900, 0);
@@ -294,10 +297,10 @@ static void old_rules_are_retired_in_slices_while_new_ones_take_alerts_over(void
     end(&w);
 }
 
-static void alerts_that_no_rule_concerns_cost_no_memory_under_any_rules(void **state)
+static void unmatched_alerts_allocate_no_memory(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct alert_slot *v[500];
     begin(&w, false);
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
@@ -318,10 +321,10 @@ static void alerts_that_no_rule_concerns_cost_no_memory_under_any_rules(void **s
     inhibitor_free(NULL);
 }
 
-static void a_source_of_several_rules_is_let_go_by_all_of_them(void **state)
+static void source_of_several_rules_is_released_by_all(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     begin(&w, false);
     inhibitor_free(w.in);
     const struct inhibit_rule rules[] = {
@@ -346,16 +349,15 @@ int main(void)
         cmocka_unit_test(equal_labels_count_missing_as_empty),
         cmocka_unit_test(two_sided_alerts_do_not_mute_each_other_nor_themselves),
         cmocka_unit_test(longest_source_is_indexed_and_hides_others),
-        cmocka_unit_test(collection_empties_the_slot_of_its_values_even_if_another_was_named),
-        cmocka_unit_test(source_collected_by_the_store_still_mutes_while_it_has_not_ended),
-        cmocka_unit_test(held_source_counts_as_firing),
-        cmocka_unit_test(new_rules_forget_what_the_old_ones_remembered),
-        cmocka_unit_test(held_source_mutes_nothing_that_began_after_it_ran_out),
-        cmocka_unit_test(
-            of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named),
-        cmocka_unit_test(old_rules_are_retired_in_slices_while_new_ones_take_alerts_over),
-        cmocka_unit_test(alerts_that_no_rule_concerns_cost_no_memory_under_any_rules),
-        cmocka_unit_test(a_source_of_several_rules_is_let_go_by_all_of_them),
+        cmocka_unit_test(gc_clears_index_entry_even_if_it_has_another_source),
+        cmocka_unit_test(unresolved_source_mutes_after_store_gc),
+        cmocka_unit_test(unconfirmed_source_counts_as_firing),
+        cmocka_unit_test(new_rules_ignore_cache_of_old_rules),
+        cmocka_unit_test(unconfirmed_source_does_not_mute_later_alerts),
+        cmocka_unit_test(ties_use_last_source_and_first_matching_rule),
+        cmocka_unit_test(old_inhibitor_retires_in_slices_beside_new_one),
+        cmocka_unit_test(unmatched_alerts_allocate_no_memory),
+        cmocka_unit_test(source_of_several_rules_is_released_by_all),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests parsing and validation of inhibit_rules. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -31,7 +32,7 @@ static void unload(struct loaded *l)
     arena_deinit(&l->arena);
 }
 
-static void a_side_is_all_of_its_three_forms(void **state)
+static void all_three_matcher_forms_are_combined(void **state)
 {
     (void)state;
     struct loaded l;
@@ -50,7 +51,7 @@ static void a_side_is_all_of_its_three_forms(void **state)
     unload(&l);
 }
 
-static void the_first_name_that_is_none_is_refused(void **state)
+static void first_invalid_label_name_is_reported(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -70,8 +71,8 @@ static void the_first_name_that_is_none_is_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_side_is_all_of_its_three_forms),
-        cmocka_unit_test(the_first_name_that_is_none_is_refused),
+        cmocka_unit_test(all_three_matcher_forms_are_combined),
+        cmocka_unit_test(first_invalid_label_name_is_reported),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

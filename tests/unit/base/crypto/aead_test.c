@@ -1,3 +1,4 @@
+/* Tests AES-GCM against published vectors, and the functions for secrets and random bytes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,7 +16,7 @@ static void unhex(const char *hex, struct buf *out)
 }
 
 /* McGrew and Viega, "The Galois/Counter Mode of Operation", test cases 4, 10 and 16. */
-static void published_vectors_hold_for_every_key_size(void **state)
+static void all_key_sizes_match_published_vectors(void **state)
 {
     (void)state;
     static const char plain_hex[] = "d9313225f88406e5a55909c5aff5269a86a7a9531534f7da2e4c303d8a318a"
@@ -64,7 +65,7 @@ static void published_vectors_hold_for_every_key_size(void **state)
     buf_deinit(&nonce);
 }
 
-static void any_changed_bit_is_noticed(void **state)
+static void any_flipped_bit_fails_authentication(void **state)
 {
     (void)state;
     struct err err;
@@ -90,7 +91,7 @@ static void any_changed_bit_is_noticed(void **state)
     buf_deinit(&out);
 }
 
-static void the_empty_text_can_be_sealed(void **state)
+static void empty_plaintext_round_trips(void **state)
 {
     (void)state;
     struct err err;
@@ -106,7 +107,7 @@ static void the_empty_text_can_be_sealed(void **state)
     buf_deinit(&out);
 }
 
-static void other_key_sizes_are_refused(void **state)
+static void invalid_key_sizes_are_rejected(void **state)
 {
     (void)state;
     for (size_t n = 0; n < 40; n++) {
@@ -118,7 +119,7 @@ static void other_key_sizes_are_refused(void **state)
     }
 }
 
-static void equality_is_of_content(void **state)
+static void constant_time_equality_compares_contents(void **state)
 {
     (void)state;
     assert_true(crypto_equal(STR("abc"), STR("abc")));
@@ -136,7 +137,9 @@ static void guarded_secrets_are_copies(void **state)
     crypto_wipe(secret, 6);
     assert_memory_equal(secret, "\0\0\0\0\0\0", 6);
     assert_true(str_eq(str_of((const char *)g.p, g.n), STR("secret")));
-    guarded_set(&g, str_sub(str_of((const char *)g.p, g.n), 0, 3)); /* from itself */
+
+    /* The source is the secret itself. */
+    guarded_set(&g, str_sub(str_of((const char *)g.p, g.n), 0, 3));
     assert_true(str_eq(str_of((const char *)g.p, g.n), STR("sec")));
     guarded_set(&g, STR(""));
     assert_int_equal(g.n, 0);
@@ -157,11 +160,11 @@ static int setup(void **state)
 {
     (void)state;
     crypto_init();
-    crypto_init(); /* twice does no harm */
+    crypto_init(); /* A second call is harmless. */
     return 0;
 }
 
-static void what_is_sealed_or_opened_is_appended_and_ends_with_a_nul(void **state)
+static void seal_and_open_append_nul_terminated_output(void **state)
 {
     (void)state;
     struct err err;
@@ -187,14 +190,14 @@ static void what_is_sealed_or_opened_is_appended_and_ends_with_a_nul(void **stat
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(published_vectors_hold_for_every_key_size),
-        cmocka_unit_test(any_changed_bit_is_noticed),
-        cmocka_unit_test(the_empty_text_can_be_sealed),
-        cmocka_unit_test(other_key_sizes_are_refused),
-        cmocka_unit_test(equality_is_of_content),
+        cmocka_unit_test(all_key_sizes_match_published_vectors),
+        cmocka_unit_test(any_flipped_bit_fails_authentication),
+        cmocka_unit_test(empty_plaintext_round_trips),
+        cmocka_unit_test(invalid_key_sizes_are_rejected),
+        cmocka_unit_test(constant_time_equality_compares_contents),
         cmocka_unit_test(guarded_secrets_are_copies),
         cmocka_unit_test(random_bytes_differ),
-        cmocka_unit_test(what_is_sealed_or_opened_is_appended_and_ends_with_a_nul),
+        cmocka_unit_test(seal_and_open_append_nul_terminated_output),
     };
     return cmocka_run_group_tests(tests, setup, NULL);
 }

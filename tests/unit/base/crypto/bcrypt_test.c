@@ -1,3 +1,4 @@
+/* Tests bcrypt password verification and hash validation. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -22,7 +23,7 @@ static const struct {
       "ignored" },
 };
 
-static void right_passwords_match_and_others_do_not(void **state)
+static void only_the_correct_password_matches(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(vectors); i++) {
@@ -35,7 +36,7 @@ static void right_passwords_match_and_others_do_not(void **state)
     assert_false(bcrypt_check(str_c(vectors[0].hash), STR("U*U\0")));
 }
 
-static void what_is_no_bcrypt_hash_never_matches(void **state)
+static void malformed_hash_never_matches(void **state)
 {
     (void)state;
     const struct str bad[] = {
@@ -65,7 +66,7 @@ static void *check_many(void *arg)
     return NULL;
 }
 
-static void threads_do_not_disturb_each_other(void **state)
+static void concurrent_checks_are_independent(void **state)
 {
     (void)state;
     pthread_t threads[3];
@@ -78,7 +79,7 @@ static void threads_do_not_disturb_each_other(void **state)
     }
 }
 
-static void a_hash_has_a_cost_of_4_to_31_and_no_wrong_byte(void **state)
+static void hash_needs_valid_characters_and_cost_4_to_31(void **state)
 {
     (void)state;
     char hash[61];
@@ -98,10 +99,10 @@ static void a_hash_has_a_cost_of_4_to_31_and_no_wrong_byte(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(right_passwords_match_and_others_do_not),
-        cmocka_unit_test(what_is_no_bcrypt_hash_never_matches),
-        cmocka_unit_test(threads_do_not_disturb_each_other),
-        cmocka_unit_test(a_hash_has_a_cost_of_4_to_31_and_no_wrong_byte),
+        cmocka_unit_test(only_the_correct_password_matches),
+        cmocka_unit_test(malformed_hash_never_matches),
+        cmocka_unit_test(concurrent_checks_are_independent),
+        cmocka_unit_test(hash_needs_valid_characters_and_cost_4_to_31),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests digests, HMACs, XXH64 and FNV-1a against known values. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +19,7 @@ static const char *hex_of(const uint8_t *bytes, size_t n)
     return text;
 }
 
-static void published_digests_hold(void **state)
+static void digests_match_published_vectors(void **state)
 {
     (void)state;
     uint8_t out[SHA256_BYTES];
@@ -41,7 +42,7 @@ static void published_digests_hold(void **state)
     buf_deinit(&b);
 }
 
-static void published_macs_hold(void **state)
+static void hmacs_match_published_vectors(void **state)
 {
     (void)state;
     uint8_t out[SHA256_BYTES];
@@ -56,7 +57,7 @@ static void published_macs_hold(void **state)
                         "b613679a0814d9ec772f95d778c35fc5ff1697c493715653c6c712144292c5ad");
 }
 
-static void xxh64_is_that_of_the_alert_hash(void **state)
+static void xxh64_matches_known_alert_hash(void **state)
 {
     (void)state;
     assert_true(hash_xxh64(STR("")) == 0xef46db3751d8e999ull);
@@ -74,7 +75,7 @@ static void xxh64_is_that_of_the_alert_hash(void **state)
                                "pfx\xff")) == 0x75e3615155a134e0ull);
 }
 
-static void a_stream_agrees_with_one_shot_however_it_is_cut(void **state)
+static void xxh64_stream_matches_one_shot_for_any_split(void **state)
 {
     (void)state;
     struct rng rng;
@@ -97,7 +98,7 @@ static void a_stream_agrees_with_one_shot_however_it_is_cut(void **state)
     }
 }
 
-static void fnv1a_is_that_of_the_fingerprint(void **state)
+static void fnv1a_matches_known_fingerprint(void **state)
 {
     (void)state;
     assert_true(fnv1a64_add(FNV1A64_START, STR("")) == 0xcbf29ce484222325ull);
@@ -107,7 +108,7 @@ static void fnv1a_is_that_of_the_fingerprint(void **state)
                 0x85944171f73967e8ull);
 }
 
-static void digests_in_pieces_are_those_of_the_whole(void **state)
+static void incremental_digest_matches_one_shot(void **state)
 {
     (void)state;
     for (int md5 = 0; md5 < 2; md5++) {
@@ -125,12 +126,12 @@ static void digests_in_pieces_are_those_of_the_whole(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(published_digests_hold),
-        cmocka_unit_test(published_macs_hold),
-        cmocka_unit_test(xxh64_is_that_of_the_alert_hash),
-        cmocka_unit_test(a_stream_agrees_with_one_shot_however_it_is_cut),
-        cmocka_unit_test(fnv1a_is_that_of_the_fingerprint),
-        cmocka_unit_test(digests_in_pieces_are_those_of_the_whole),
+        cmocka_unit_test(digests_match_published_vectors),
+        cmocka_unit_test(hmacs_match_published_vectors),
+        cmocka_unit_test(xxh64_matches_known_alert_hash),
+        cmocka_unit_test(xxh64_stream_matches_one_shot_for_any_split),
+        cmocka_unit_test(fnv1a_matches_known_fingerprint),
+        cmocka_unit_test(incremental_digest_matches_one_shot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

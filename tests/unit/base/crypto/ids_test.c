@@ -1,3 +1,4 @@
+/* Tests the formatting of UUIDs and ULIDs and the validation of UUIDs. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -55,7 +56,7 @@ static void random_bytes_keep_their_order(void **state)
     assert_string_equal(ulid, "000000000104HMASW9NF6YZZPW");
 }
 
-static void a_uuid_has_four_forms_and_no_wrong_byte(void **state)
+static void uuid_valid_accepts_four_forms_and_rejects_bad_bytes(void **state)
 {
     (void)state;
     static const char *const forms[] = { "0123456789abcdefABCDEF0123456789",
@@ -82,7 +83,7 @@ int main(void)
         cmocka_unit_test(uuids_carry_version_and_variant),
         cmocka_unit_test(ulids_sort_by_time_and_carry_all_bits),
         cmocka_unit_test(random_bytes_keep_their_order),
-        cmocka_unit_test(a_uuid_has_four_forms_and_no_wrong_byte),
+        cmocka_unit_test(uuid_valid_accepts_four_forms_and_rejects_bad_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

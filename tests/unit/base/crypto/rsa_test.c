@@ -1,3 +1,4 @@
+/* Tests RSA signatures by verifying them with the public key. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -102,7 +103,7 @@ static void signatures_verify_with_the_public_key(void **state)
     }
 }
 
-static void other_keys_are_refused(void **state)
+static void unsupported_keys_are_rejected(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -120,7 +121,7 @@ static void other_keys_are_refused(void **state)
     assert_int_equal(out.n, 0);
 }
 
-static void a_key_has_64_kib_at_most(void **state)
+static void key_size_is_limited_to_64_kib(void **state)
 {
     (void)state;
     struct buf key = { 0 }, out = { 0 };
@@ -139,8 +140,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(signatures_verify_with_the_public_key),
-        cmocka_unit_test(other_keys_are_refused),
-        cmocka_unit_test(a_key_has_64_kib_at_most),
+        cmocka_unit_test(unsupported_keys_are_rejected),
+        cmocka_unit_test(key_size_is_limited_to_64_kib),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -1,3 +1,4 @@
+/* Tests the JSON pull parser. Syntax errors must use the wording of Go's encoding/json. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,7 +14,7 @@
 #include <jansson.h>
 #include <math.h>
 
-/* Walks any value through the reader and writes it back. */
+/* Reads any value and writes it to w. */
 static void copy_value(struct json_reader *r, struct json_writer *w)
 {
     struct str s;
@@ -52,7 +53,7 @@ static void copy_value(struct json_reader *r, struct json_writer *w)
             jw_null(w);
         break;
     case JR_NONE:
-        jr_skip(r); /* says what is wrong */
+        jr_skip(r); /* This records the error. */
         break;
     }
 }
@@ -84,7 +85,7 @@ static bool skip_text(struct str text, struct err *err)
     return ok;
 }
 
-static void a_walk_sees_what_is_there(void **state)
+static void reader_returns_all_values_in_order(void **state)
 {
     (void)state;
     const struct str text =
@@ -152,7 +153,7 @@ static void plain_strings_are_slices_of_the_text(void **state)
     arena_deinit(&arena);
 }
 
-static void the_arena_limit_is_an_error(void **state)
+static void exceeding_arena_limit_is_an_error(void **state)
 {
     (void)state;
     struct arena arena;
@@ -167,7 +168,7 @@ static void the_arena_limit_is_an_error(void **state)
     arena_deinit(&arena);
 }
 
-static void broken_texts_are_worded_as_in_go(void **state)
+static void syntax_errors_use_go_wording(void **state)
 {
     (void)state;
     static const struct {
@@ -223,7 +224,7 @@ static void broken_texts_are_worded_as_in_go(void **state)
     }
 }
 
-static void a_wrong_type_names_its_path(void **state)
+static void type_error_includes_the_path(void **state)
 {
     (void)state;
     struct arena arena;
@@ -250,7 +251,7 @@ static void a_wrong_type_names_its_path(void **state)
     assert_true(jr_object(&r));
     assert_true(jr_member(&r, &key));
     assert_false(jr_str(&r, &s));
-    assert_false(jr_member(&r, &key)); /* it sticks */
+    assert_false(jr_member(&r, &key)); /* The error persists. */
     assert_false(jr_finish(&r, &err));
     assert_string_equal(err.text, "alerts[1].labels.a: expected a string, got a number");
     assert_int_equal(err.line, 2);
@@ -258,7 +259,7 @@ static void a_wrong_type_names_its_path(void **state)
     arena_deinit(&arena);
 }
 
-static void no_json_wins_over_a_wrong_type(void **state)
+static void syntax_error_takes_precedence_over_type_error(void **state)
 {
     (void)state;
     struct arena arena;
@@ -279,7 +280,7 @@ static void no_json_wins_over_a_wrong_type(void **state)
     arena_deinit(&arena);
 }
 
-static void numbers_convert_or_say_why(void **state)
+static void numbers_convert_or_report_an_error(void **state)
 {
     (void)state;
     struct arena arena;
@@ -319,7 +320,7 @@ static void depth_is_bounded(void **state)
     buf_deinit(&text);
 }
 
-static void raw_values_are_their_bytes(void **state)
+static void raw_value_returns_its_source_bytes(void **state)
 {
     (void)state;
     struct arena arena;
@@ -337,15 +338,16 @@ static void raw_values_are_their_bytes(void **state)
     arena_deinit(&arena);
 }
 
-/* Where jansson is stricter than Go: lone surrogates, numbers too large, bytes that are no UTF-8. */
+/* Returns true for input that jansson rejects but Go accepts: unpaired surrogates, very large
+ * numbers and invalid UTF-8. */
 static bool only_jansson_objects(const char *text)
 {
     return strstr(text, "\\u") || strstr(text, "surrogate") || strstr(text, "overflow") ||
            strstr(text, "too big") || strstr(text, "UTF-8");
 }
 
-/* jansson as judge: texts made by cutting and changing good ones. */
-static void agrees_with_jansson(void **state)
+/* Compares the reader with jansson on truncated and mutated documents. */
+static void mutated_documents_validate_as_in_jansson(void **state)
 {
     (void)state;
     static const char *const seeds[] = {
@@ -386,7 +388,7 @@ static void agrees_with_jansson(void **state)
     assert_true(good > 5000);
 }
 
-static void a_walk_that_is_given_up_is_a_failure(void **state)
+static void finishing_inside_a_container_fails(void **state)
 {
     struct json_reader r;
     struct arena a;
@@ -398,14 +400,14 @@ static void a_walk_that_is_given_up_is_a_failure(void **state)
     assert_true(jr_object(&r) && jr_member(&r, &key) && jr_array(&r) && jr_element(&r));
     assert_false(jr_finish(&r, &err));
     assert_int_equal(err.code, ERR_INVALID);
-    json_reader_init(&r, STR("{\"a\":[1,2"), &a); /* a text that is no JSON is told as that */
+    json_reader_init(&r, STR("{\"a\":[1,2"), &a); /* A syntax error is still reported as such. */
     assert_true(jr_object(&r));
     assert_false(jr_finish(&r, &err));
     assert_string_equal(err.text, "unexpected end of JSON input");
     arena_deinit(&a);
 }
 
-/* Goes down to the first null, and objects to it. */
+/* Descends to the first null and reports an error there. */
 static void find_null(struct json_reader *r)
 {
     struct str key;
@@ -436,7 +438,7 @@ static void null_is_at(struct str text, const char *want)
     arena_deinit(&a);
 }
 
-static void a_path_counts_what_is_open_and_nothing_in_strings(void **state)
+static void error_path_ignores_closed_containers_and_strings(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
@@ -476,7 +478,7 @@ static bool read_as(struct json_reader *r, int kind)
                        : jr_skip(r);
 }
 
-static void each_reader_takes_its_own_type_and_nothing_that_is_cut(void **state)
+static void accessors_reject_wrong_types_and_truncated_values(void **state)
 {
     (void)state;
     static const char *const texts[] = { "null", "false", "-1", "\"\\u00e9\"", "[]", "{}" };
@@ -506,7 +508,7 @@ static void each_reader_takes_its_own_type_and_nothing_that_is_cut(void **state)
     arena_deinit(&a);
 }
 
-static void nothing_is_read_past_the_end_of_a_text(void **state)
+static void reader_does_not_read_past_the_input(void **state)
 {
     (void)state;
     const struct str whole = STR("{ \"a long key, in words\"\t:\r\n[-10.25E-10, true, "
@@ -522,7 +524,7 @@ static void nothing_is_read_past_the_end_of_a_text(void **state)
     }
 }
 
-static void only_a_high_surrogate_and_a_low_one_are_a_pair(void **state)
+static void surrogate_pair_requires_high_then_low(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
@@ -547,7 +549,7 @@ static void only_a_high_surrogate_and_a_low_one_are_a_pair(void **state)
     }
 }
 
-static void a_byte_is_judged_alike_at_every_place_of_a_string(void **state)
+static void string_bytes_are_handled_alike_at_every_offset(void **state)
 {
     (void)state;
     struct arena a;
@@ -565,7 +567,7 @@ static void a_byte_is_judged_alike_at_every_place_of_a_string(void **state)
     arena_deinit(&a);
 }
 
-static void what_follows_the_first_value_is_not_looked_at_if_that_is_asked(void **state)
+static void finish_first_ignores_trailing_text(void **state)
 {
     (void)state;
     struct json_reader r;
@@ -586,24 +588,24 @@ static void what_follows_the_first_value_is_not_looked_at_if_that_is_asked(void 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_walk_sees_what_is_there),
+        cmocka_unit_test(reader_returns_all_values_in_order),
         cmocka_unit_test(strings_unescape_as_in_go),
         cmocka_unit_test(plain_strings_are_slices_of_the_text),
-        cmocka_unit_test(the_arena_limit_is_an_error),
-        cmocka_unit_test(broken_texts_are_worded_as_in_go),
-        cmocka_unit_test(a_wrong_type_names_its_path),
-        cmocka_unit_test(no_json_wins_over_a_wrong_type),
-        cmocka_unit_test(numbers_convert_or_say_why),
+        cmocka_unit_test(exceeding_arena_limit_is_an_error),
+        cmocka_unit_test(syntax_errors_use_go_wording),
+        cmocka_unit_test(type_error_includes_the_path),
+        cmocka_unit_test(syntax_error_takes_precedence_over_type_error),
+        cmocka_unit_test(numbers_convert_or_report_an_error),
         cmocka_unit_test(depth_is_bounded),
-        cmocka_unit_test(raw_values_are_their_bytes),
-        cmocka_unit_test(a_walk_that_is_given_up_is_a_failure),
-        cmocka_unit_test(agrees_with_jansson),
-        cmocka_unit_test(a_path_counts_what_is_open_and_nothing_in_strings),
-        cmocka_unit_test(each_reader_takes_its_own_type_and_nothing_that_is_cut),
-        cmocka_unit_test(nothing_is_read_past_the_end_of_a_text),
-        cmocka_unit_test(only_a_high_surrogate_and_a_low_one_are_a_pair),
-        cmocka_unit_test(a_byte_is_judged_alike_at_every_place_of_a_string),
-        cmocka_unit_test(what_follows_the_first_value_is_not_looked_at_if_that_is_asked),
+        cmocka_unit_test(raw_value_returns_its_source_bytes),
+        cmocka_unit_test(finishing_inside_a_container_fails),
+        cmocka_unit_test(mutated_documents_validate_as_in_jansson),
+        cmocka_unit_test(error_path_ignores_closed_containers_and_strings),
+        cmocka_unit_test(accessors_reject_wrong_types_and_truncated_values),
+        cmocka_unit_test(reader_does_not_read_past_the_input),
+        cmocka_unit_test(surrogate_pair_requires_high_then_low),
+        cmocka_unit_test(string_bytes_are_handled_alike_at_every_offset),
+        cmocka_unit_test(finish_first_ignores_trailing_text),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the JSON writer. Strings must be escaped as by Go's encoding/json. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,7 +12,7 @@
 #include <math.h>
 #include <string.h>
 
-static void commas_come_by_themselves(void **state)
+static void commas_are_inserted_automatically(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -91,8 +92,9 @@ static void jansson_reads_back_every_byte_pair(void **state)
     buf_deinit(&out);
 }
 
-/* Runs are searched a word at a time: a byte is judged alike at every place of a word, and so are those behind it. */
-static void a_byte_is_judged_alike_at_every_place(void **state)
+/* The writer scans eight bytes at a time. The result must not depend on a byte's offset in the
+ * word. */
+static void bytes_are_escaped_alike_at_every_offset(void **state)
 {
     (void)state;
     struct buf out = { 0 }, alone = { 0 };
@@ -118,7 +120,7 @@ static void a_byte_is_judged_alike_at_every_place(void **state)
     buf_deinit(&alone);
 }
 
-static void a_pair_reads_as_its_key_and_its_string(void **state)
+static void key_value_output_equals_key_then_string(void **state)
 {
     (void)state;
     static const struct str texts[] = {
@@ -145,7 +147,7 @@ static void a_pair_reads_as_its_key_and_its_string(void **state)
     buf_deinit(&parts);
 }
 
-static void a_full_buffer_takes_no_pair(void **state)
+static void key_value_respects_the_buffer_limit(void **state)
 {
     (void)state;
     struct buf out = { .limit_bytes = 8 };
@@ -158,7 +160,7 @@ static void a_full_buffer_takes_no_pair(void **state)
     buf_deinit(&out);
 }
 
-static void a_warm_writer_allocates_nothing(void **state)
+static void writer_with_reused_buffer_does_not_allocate(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -177,7 +179,7 @@ static void a_warm_writer_allocates_nothing(void **state)
     buf_deinit(&out);
 }
 
-static void a_key_comes_with_any_kind_of_value(void **state)
+static void key_value_functions_write_every_value_type(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -198,7 +200,7 @@ static void a_key_comes_with_any_kind_of_value(void **state)
     buf_deinit(&out);
 }
 
-static void times_are_in_utc_and_what_is_no_number_is_refused(void **state)
+static void times_are_utc_and_non_finite_numbers_are_rejected(void **state)
 {
     (void)state;
     static const struct {
@@ -217,7 +219,7 @@ static void times_are_in_utc_and_what_is_no_number_is_refused(void **state)
         assert_string_equal(err.text, rows[i].error);
     }
     assert_true(jw_f64_checked(&w, 1e21, &err));
-    jw_f64(&w, INFINITY); /* unchecked, it ends no process */
+    jw_f64(&w, INFINITY); /* The unchecked variant must not abort. */
     jw_kv(&w, STR("k"), STR("v"));
     assert_string_equal(out.p, "\"t\":\"1970-01-02T00:00:01.000005Z\",1e+21,null,\"k\":\"v\"");
     buf_deinit(&out);
@@ -226,15 +228,15 @@ static void times_are_in_utc_and_what_is_no_number_is_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(commas_come_by_themselves),
+        cmocka_unit_test(commas_are_inserted_automatically),
         cmocka_unit_test(strings_escape_as_in_go),
         cmocka_unit_test(jansson_reads_back_every_byte_pair),
-        cmocka_unit_test(a_byte_is_judged_alike_at_every_place),
-        cmocka_unit_test(a_pair_reads_as_its_key_and_its_string),
-        cmocka_unit_test(a_full_buffer_takes_no_pair),
-        cmocka_unit_test(a_warm_writer_allocates_nothing),
-        cmocka_unit_test(a_key_comes_with_any_kind_of_value),
-        cmocka_unit_test(times_are_in_utc_and_what_is_no_number_is_refused),
+        cmocka_unit_test(bytes_are_escaped_alike_at_every_offset),
+        cmocka_unit_test(key_value_output_equals_key_then_string),
+        cmocka_unit_test(key_value_respects_the_buffer_limit),
+        cmocka_unit_test(writer_with_reused_buffer_does_not_allocate),
+        cmocka_unit_test(key_value_functions_write_every_value_type),
+        cmocka_unit_test(times_are_utc_and_non_finite_numbers_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests XML parsing, its limits and the conversion to JSON. */
 #include "base/buf.h"
 #include "base/json/xml.h"
 
@@ -26,7 +27,7 @@ static void as_json(const char *xml, const char *want)
     arena_deinit(&a);
 }
 
-static void elements_become_texts_objects_and_arrays(void **state)
+static void elements_convert_to_json_strings_objects_and_arrays(void **state)
 {
     (void)state;
     as_json("<a>x &amp; y</a>", "\"x & y\"");
@@ -35,7 +36,7 @@ static void elements_become_texts_objects_and_arrays(void **state)
             "{\"i\":[\"1\",{\"x\":\"2\"},\"3\"],\"j\":\"4\"}");
 }
 
-static void what_grows_without_bound_is_refused(void **state)
+static void excessive_nesting_and_expansion_are_rejected(void **state)
 {
     struct arena a;
     struct err err = { 0 };
@@ -57,7 +58,7 @@ static void what_grows_without_bound_is_refused(void **state)
     arena_deinit(&a);
 }
 
-static void an_element_has_its_text_its_source_and_one_attribute(void **state)
+static void element_exposes_text_source_and_enabled_attribute(void **state)
 {
     struct arena a;
     struct err err = { 0 };
@@ -77,7 +78,7 @@ static void an_element_has_its_text_its_source_and_one_attribute(void **state)
     arena_deinit(&a);
 }
 
-static void an_empty_element_past_the_greatest_depth_is_refused_too(void **state)
+static void empty_element_beyond_max_depth_is_rejected(void **state)
 {
     struct arena a;
     struct buf text = { 0 };
@@ -98,10 +99,10 @@ static void an_empty_element_past_the_greatest_depth_is_refused_too(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(elements_become_texts_objects_and_arrays),
-        cmocka_unit_test(what_grows_without_bound_is_refused),
-        cmocka_unit_test(an_element_has_its_text_its_source_and_one_attribute),
-        cmocka_unit_test(an_empty_element_past_the_greatest_depth_is_refused_too),
+        cmocka_unit_test(elements_convert_to_json_strings_objects_and_arrays),
+        cmocka_unit_test(excessive_nesting_and_expansion_are_rejected),
+        cmocka_unit_test(element_exposes_text_source_and_enabled_attribute),
+        cmocka_unit_test(empty_element_beyond_max_depth_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* Regular expressions: Go's syntax and words, fast paths, replacement. Expectations were checked with Go's regexp. */
+/* Tests regular expressions: syntax, error messages, fast paths and replacement. The expected
+ * results were checked against Go's regexp package. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -27,7 +28,7 @@ static bool matches(const char *text, unsigned flags, const char *subject)
     return yes;
 }
 
-static void errors_are_in_gos_words(void **state)
+static void syntax_errors_use_go_wording(void **state)
 {
     (void)state;
     static const struct {
@@ -73,7 +74,7 @@ static void errors_are_in_gos_words(void **state)
     assert_int_equal(strncmp(err.text, "error parsing regexp: invalid UTF-8: `", 38), 0);
 }
 
-static void syntax_of_go_that_re2_lacks_is_taken(void **state)
+static void go_syntax_missing_from_re2_is_accepted(void **state)
 {
     (void)state;
     assert_true(matches("(?<n>a)b", REGEX_ANCHORED, "ab"));
@@ -87,7 +88,7 @@ static void syntax_of_go_that_re2_lacks_is_taken(void **state)
     assert_false(matches("^\\Qa.b", 0, "axb"));
 }
 
-static void anchored_needs_the_whole_text(void **state)
+static void anchored_pattern_must_match_whole_input(void **state)
 {
     (void)state;
     assert_false(matches("foo|bar", REGEX_ANCHORED, "xbar"));
@@ -117,7 +118,7 @@ static void literals_of_a_set_are_sorted_and_unique(void **state)
     regex_release(re);
 }
 
-static void prefix_is_what_every_match_starts_with(void **state)
+static void prefix_is_common_to_all_matches(void **state)
 {
     (void)state;
     static const struct {
@@ -137,7 +138,7 @@ static void prefix_is_what_every_match_starts_with(void **state)
     }
 }
 
-static void gaps_respect_newlines_unless_told_otherwise(void **state)
+static void gaps_match_newlines_only_with_dotall(void **state)
 {
     (void)state;
     assert_true(matches(".*", REGEX_ANCHORED, ""));
@@ -150,7 +151,7 @@ static void gaps_respect_newlines_unless_told_otherwise(void **state)
     assert_true(matches(".+-x", REGEX_ANCHORED, "a-x"));
 }
 
-static void matching_empty_is_known(void **state)
+static void matches_empty_is_reported(void **state)
 {
     (void)state;
     struct regex *yes = compile("a*", REGEX_ANCHORED), *set = compile("|a", REGEX_ANCHORED),
@@ -174,7 +175,7 @@ static void replace_is(const char *text, const char *subject, const char *replac
     regex_release(re);
 }
 
-static void replacement_follows_gos_expand(void **state)
+static void replacement_expands_as_in_go(void **state)
 {
     (void)state;
     replace_is("(a)(b)?", "xaab", "[$1$2]", "x[a][ab]");
@@ -186,7 +187,7 @@ static void replacement_follows_gos_expand(void **state)
     replace_is("(?P<n>a)|(?P<n>b)", "ab", "<$n>", "<a><b>");
 }
 
-static void groups_of_a_literal_are_found_too(void **state)
+static void literal_pattern_supports_capture_groups(void **state)
 {
     (void)state;
     struct regex *re = compile("(foo)-(bar|baz)", REGEX_ANCHORED);
@@ -214,7 +215,7 @@ static void invalid_bytes_are_one_character_each(void **state)
     regex_release(re);
 }
 
-static void text_longer_than_the_bound_is_refused(void **state)
+static void pattern_over_length_limit_is_rejected(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -225,7 +226,7 @@ static void text_longer_than_the_bound_is_refused(void **state)
     buf_deinit(&text);
 }
 
-static void a_program_too_large_is_refused(void **state)
+static void program_over_memory_limit_is_rejected(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -246,7 +247,7 @@ static void *find_many(void *arg)
     return re;
 }
 
-static void one_program_serves_many_threads(void **state)
+static void compiled_pattern_is_usable_by_many_threads(void **state)
 {
     (void)state;
     struct regex *re = compile("(a|b)", REGEX_ANCHORED);
@@ -261,7 +262,7 @@ static void one_program_serves_many_threads(void **state)
     }
 }
 
-static void what_would_take_seconds_to_compile_is_refused_before(void **state)
+static void expensive_pattern_is_rejected_before_compiling(void **state)
 {
     (void)state;
     static const struct {
@@ -279,8 +280,8 @@ static void what_would_take_seconds_to_compile_is_refused_before(void **state)
     }
 }
 
-/* With a look at the whole text for each match this takes hours. */
-static void a_long_text_is_read_once_for_all_replacements(void **state)
+/* Scanning the whole input for each match would take hours. */
+static void replace_all_takes_linear_time(void **state)
 {
     (void)state;
     static const char *const words[] = { "\xc3\xa9 ", "\xff " };
@@ -315,7 +316,9 @@ static void a_literal_between_gaps_is_searched_once(void **state)
         regex_release(re);
     }
     struct buf text = { 0 };
-    buf_printf(&text, "%8000000s\n", ""); /* a search from each place on would take many minutes */
+
+    /* Searching from every offset would take many minutes. */
+    buf_printf(&text, "%8000000s\n", "");
     assert_false(matches(".* .*", REGEX_ANCHORED, text.p));
     buf_deinit(&text);
 }
@@ -323,21 +326,21 @@ static void a_literal_between_gaps_is_searched_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(errors_are_in_gos_words),
-        cmocka_unit_test(syntax_of_go_that_re2_lacks_is_taken),
-        cmocka_unit_test(anchored_needs_the_whole_text),
+        cmocka_unit_test(syntax_errors_use_go_wording),
+        cmocka_unit_test(go_syntax_missing_from_re2_is_accepted),
+        cmocka_unit_test(anchored_pattern_must_match_whole_input),
         cmocka_unit_test(literals_of_a_set_are_sorted_and_unique),
-        cmocka_unit_test(prefix_is_what_every_match_starts_with),
-        cmocka_unit_test(gaps_respect_newlines_unless_told_otherwise),
-        cmocka_unit_test(matching_empty_is_known),
-        cmocka_unit_test(replacement_follows_gos_expand),
-        cmocka_unit_test(groups_of_a_literal_are_found_too),
+        cmocka_unit_test(prefix_is_common_to_all_matches),
+        cmocka_unit_test(gaps_match_newlines_only_with_dotall),
+        cmocka_unit_test(matches_empty_is_reported),
+        cmocka_unit_test(replacement_expands_as_in_go),
+        cmocka_unit_test(literal_pattern_supports_capture_groups),
         cmocka_unit_test(invalid_bytes_are_one_character_each),
-        cmocka_unit_test(text_longer_than_the_bound_is_refused),
-        cmocka_unit_test(a_program_too_large_is_refused),
-        cmocka_unit_test(what_would_take_seconds_to_compile_is_refused_before),
-        cmocka_unit_test(a_long_text_is_read_once_for_all_replacements),
-        cmocka_unit_test(one_program_serves_many_threads),
+        cmocka_unit_test(pattern_over_length_limit_is_rejected),
+        cmocka_unit_test(program_over_memory_limit_is_rejected),
+        cmocka_unit_test(expensive_pattern_is_rejected_before_compiling),
+        cmocka_unit_test(replace_all_takes_linear_time),
+        cmocka_unit_test(compiled_pattern_is_usable_by_many_threads),
         cmocka_unit_test(a_literal_between_gaps_is_searched_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,4 @@
-/* What is known of an expression without running it. */
+/* Tests the recognition of patterns that can be matched without RE2. */
 #include "base/regex/regex.h"
 #include "base/regex/syntax_int.h"
 
@@ -11,7 +11,8 @@
 
 #include "base/mem.h"
 
-/* "set a b, prefix ", "affix *a+, prefix ", "none, prefix a". The text is read from memory of its very size. */
+/* Describes the analysis, as in "set a b, prefix " or "none, prefix a". The pattern is copied to an
+ * allocation of exactly its size, so that the sanitizer detects overreads. */
 static void describe(struct str text, struct buf *out)
 {
     static const char *const gaps[] = { [GAP_NONE] = "", [GAP_ANY] = "*", [GAP_SOME] = "+" };
@@ -43,7 +44,7 @@ static void all_are(const char *const (*cases)[2], size_t n)
     }
 }
 
-static void sets_are_multiplied_out(void **state)
+static void sets_expand_to_all_literals(void **state)
 {
     static const char *const cases[][2] = {
         { "", "set " },
@@ -65,7 +66,7 @@ static void sets_are_multiplied_out(void **state)
     all_are(cases, ARRAY_LEN(cases));
 }
 
-static void what_is_not_plain_is_no_set(void **state)
+static void complex_pattern_is_not_a_set(void **state)
 {
     static const char *const texts[] = {
         "[^a]",   "[a-]",       "[-a]",  "[b-a]", "[A-a]", "[0-a]", "[0-:]",        "[:-;]",
@@ -90,7 +91,7 @@ static void a_literal_may_have_a_gap_on_either_side(void **state)
     all_are(cases, ARRAY_LEN(cases));
 }
 
-static void of_others_the_prefix_is_known_unless_there_may_be_an_alternative(void **state)
+static void other_patterns_yield_prefix_unless_alternated(void **state)
 {
     static const char *const cases[][2] = {
         { "ab{2}", "none, prefix a" },
@@ -113,7 +114,7 @@ static void of_others_the_prefix_is_known_unless_there_may_be_an_alternative(voi
     all_are(cases, ARRAY_LEN(cases));
 }
 
-static void a_zero_byte_is_a_letter_like_others_but_not_in_a_class(void **state)
+static void nul_is_a_literal_except_in_a_class(void **state)
 {
     const struct str texts[] = { STR("(a)\0"), STR("[\0]"), STR("\\\0") };
     (void)state;
@@ -125,7 +126,7 @@ static void a_zero_byte_is_a_letter_like_others_but_not_in_a_class(void **state)
     }
 }
 
-static void sets_are_bounded(void **state)
+static void set_size_is_limited(void **state)
 {
     static const struct {
         const char *first, *piece;
@@ -145,7 +146,7 @@ static void sets_are_bounded(void **state)
         { "((((((((((((((((a", ")", 16, "", true },
         { "(((((((((((((((((a", ")", 17, "", false },
         { "", "(a)", 17, "", true },
-        { "[a-p][a-p][a-p]", "()", 20, "", true }, /* each writes all 4096 anew */
+        { "[a-p][a-p][a-p]", "()", 20, "", true }, /* Each group copies all 4096 literals again. */
         { "[a-p][a-p][a-p]", "()", 30, "", false },
         { "", "()", 60000, "[a][b]", true },
         { "", "()", 70000, "[a][b]", false },
@@ -168,12 +169,12 @@ static void sets_are_bounded(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sets_are_multiplied_out),
-        cmocka_unit_test(what_is_not_plain_is_no_set),
+        cmocka_unit_test(sets_expand_to_all_literals),
+        cmocka_unit_test(complex_pattern_is_not_a_set),
         cmocka_unit_test(a_literal_may_have_a_gap_on_either_side),
-        cmocka_unit_test(of_others_the_prefix_is_known_unless_there_may_be_an_alternative),
-        cmocka_unit_test(a_zero_byte_is_a_letter_like_others_but_not_in_a_class),
-        cmocka_unit_test(sets_are_bounded),
+        cmocka_unit_test(other_patterns_yield_prefix_unless_alternated),
+        cmocka_unit_test(nul_is_a_literal_except_in_a_class),
+        cmocka_unit_test(set_size_is_limited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,13 @@
-/* Which patterns regex_compile() rejects, and how it translates the others for RE2. In the steps, "%ff" is a byte. */
+/* Tests which patterns regex_compile() rejects, and how it translates the others for RE2. In the
+ * scenario steps, "%ff" stands for a byte. */
 #include "lib/scenario.h"
 
 #include "base/mem.h"
 #include "base/regex/regex.h"
 #include "base/regex/syntax_int.h"
 
-/* In memory of its very size, so that a read behind its end shows. */
+/* Returns the text in an allocation of exactly its size, so that the sanitizer detects overreads.
+ */
 static struct str with_bytes(struct str text)
 {
     struct buf b = { 0 };
@@ -45,7 +47,7 @@ static void say_verdict(struct str shown, struct str text)
     mem_free((void *)(uintptr_t)pattern.p);
 }
 
-/* check PATTERN...: nothing is said of one that stays as it is and costs nothing */
+/* check PATTERN...: prints nothing for a pattern that is unchanged and has no compile effort. */
 static void check(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++)

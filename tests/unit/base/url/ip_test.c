@@ -1,3 +1,4 @@
+/* Tests IP addresses, CIDR prefixes and "host:port" strings. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,7 +11,7 @@ static void addresses_are_read_strictly_and_written_canonically(void **state)
 {
     (void)state;
     static const struct {
-        const char *in, *out; /* NULL: refused */
+        const char *in, *out; /* out is NULL if the input is rejected. */
     } cases[] = {
         { "1.2.3.4", "1.2.3.4" },
         { "0.0.0.0", "0.0.0.0" },
@@ -70,7 +71,7 @@ static struct ip ip_of(const char *text)
     return ip;
 }
 
-static void prefixes_contain_what_shares_their_bits(void **state)
+static void prefix_contains_addresses_with_same_leading_bits(void **state)
 {
     (void)state;
     static const struct {
@@ -102,7 +103,7 @@ static void prefixes_contain_what_shares_their_bits(void **state)
     }
 }
 
-static void addresses_know_their_kind(void **state)
+static void addresses_are_classified(void **state)
 {
     (void)state;
     struct ip a = ip_of("127.9.9.9"), b = ip_of("::1"), c = ip_of("::ffff:127.0.0.1"),
@@ -116,7 +117,7 @@ static void addresses_know_their_kind(void **state)
     assert_false(ip_is_unspecified(&a));
 }
 
-static void host_and_port_are_split_as_gos_split_host_port(void **state)
+static void host_port_split_matches_go(void **state)
 {
     (void)state;
     static const struct {
@@ -156,7 +157,7 @@ static void host_and_port_are_split_as_gos_split_host_port(void **state)
     buf_deinit(&b);
 }
 
-static void brackets_stand_around_the_whole_host_and_nowhere_else(void **state)
+static void brackets_are_allowed_only_around_the_whole_host(void **state)
 {
     (void)state;
     struct str host, port;
@@ -174,10 +175,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(addresses_are_read_strictly_and_written_canonically),
-        cmocka_unit_test(prefixes_contain_what_shares_their_bits),
-        cmocka_unit_test(addresses_know_their_kind),
-        cmocka_unit_test(host_and_port_are_split_as_gos_split_host_port),
-        cmocka_unit_test(brackets_stand_around_the_whole_host_and_nowhere_else),
+        cmocka_unit_test(prefix_contains_addresses_with_same_leading_bits),
+        cmocka_unit_test(addresses_are_classified),
+        cmocka_unit_test(host_port_split_matches_go),
+        cmocka_unit_test(brackets_are_allowed_only_around_the_whole_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

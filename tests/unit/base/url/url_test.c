@@ -1,3 +1,4 @@
+/* Tests URL parsing, formatting, reference resolution and escaping. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -22,12 +23,12 @@ static void assert_str(struct str got, const char *want)
         fail_msg("got \"%.*s\", want \"%s\"", STR_ARG(got), want);
 }
 
-/* What Go 1.26's net/url says to each of these. */
+/* The expected results are those of net/url in Go 1.26. */
 static void urls_are_read_and_written_as_go_does(void **state)
 {
     (void)state;
     static const struct {
-        const char *in, *text; /* NULL: refused */
+        const char *in, *text; /* text is NULL if the input is rejected. */
         const char *error, *host, *port, *path;
     } cases[] = {
         { "", "", "", "", "", "" },
@@ -134,7 +135,7 @@ static void urls_are_read_and_written_as_go_does(void **state)
     arena_deinit(&a);
 }
 
-static void references_resolve_as_rfc_3986_and_go_say(void **state)
+static void references_resolve_as_in_rfc_3986_and_go(void **state)
 {
     (void)state;
     static const struct {
@@ -265,7 +266,7 @@ static void paths_are_cleaned(void **state)
     arena_deinit(&a);
 }
 
-static void escapes_are_those_of_query_and_path(void **state)
+static void query_and_path_use_their_own_escaping(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -313,9 +314,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(urls_are_read_and_written_as_go_does),
-        cmocka_unit_test(references_resolve_as_rfc_3986_and_go_say),
+        cmocka_unit_test(references_resolve_as_in_rfc_3986_and_go),
         cmocka_unit_test(paths_are_cleaned),
-        cmocka_unit_test(escapes_are_those_of_query_and_path),
+        cmocka_unit_test(query_and_path_use_their_own_escaping),
         cmocka_unit_test(passwords_can_be_redacted_and_requests_must_be_absolute),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

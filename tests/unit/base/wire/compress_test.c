@@ -1,4 +1,5 @@
-/* What snappy, zstd, gzip and deflate promise alike: round trips, limits, refusals. */
+/* Tests the behavior that snappy, zstd, gzip and deflate have in common: round trips, size limits
+ * and the rejection of corrupt input. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -75,7 +76,7 @@ static void texts_round_trip_and_are_appended(void **state)
     buf_deinit(&text);
 }
 
-static void one_byte_over_the_limit_is_refused(void **state)
+static void one_byte_over_the_limit_is_rejected(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -96,7 +97,7 @@ static void one_byte_over_the_limit_is_refused(void **state)
     buf_deinit(&text);
 }
 
-static void cut_and_changed_texts_never_decode_to_more(void **state)
+static void corrupt_input_never_exceeds_the_limit(void **state)
 {
     (void)state;
     struct rng rng;
@@ -131,7 +132,7 @@ static void cut_and_changed_texts_never_decode_to_more(void **state)
     buf_deinit(&text);
 }
 
-static void snappy_refuses_a_huge_claim_before_allocating(void **state)
+static void snappy_rejects_huge_length_before_allocating(void **state)
 {
     (void)state;
     struct buf out = { 0 };
@@ -144,7 +145,7 @@ static void snappy_refuses_a_huge_claim_before_allocating(void **state)
     assert_int_equal(err.code, ERR_INVALID);
 }
 
-static void members_in_a_row_are_one_text(void **state)
+static void consecutive_members_are_concatenated(void **state)
 {
     (void)state;
     struct buf packed = { 0 }, out = { 0 };
@@ -163,7 +164,7 @@ static void members_in_a_row_are_one_text(void **state)
     buf_deinit(&out);
 }
 
-static void the_first_byte_of_a_snappy_block_is_that_of_its_first_literal(void **state)
+static void snappy_first_byte_comes_from_first_literal(void **state)
 {
     (void)state;
     static const struct {
@@ -185,7 +186,7 @@ static void the_first_byte_of_a_snappy_block_is_that_of_its_first_literal(void *
     }
 }
 
-static void a_refusal_says_why_and_leaves_a_text_that_ends(void **state)
+static void failure_reports_reason_and_keeps_output_terminated(void **state)
 {
     (void)state;
     static const struct {
@@ -211,7 +212,7 @@ static void a_refusal_says_why_and_leaves_a_text_that_ends(void **state)
     }
 }
 
-/* Into a buffer that had other bytes. */
+/* Returns a buffer whose memory still holds old data. */
 static struct buf used_buffer(void)
 {
     struct buf b = { 0 };
@@ -220,7 +221,7 @@ static struct buf used_buffer(void)
     return b;
 }
 
-static void each_piece_comes_out_whole_and_a_text_is_unpacked_slice_by_slice(void **state)
+static void streaming_flushes_each_write_and_decodes_in_slices(void **state)
 {
     (void)state;
     struct unpacker *u = unpacker_new();
@@ -245,16 +246,16 @@ static void each_piece_comes_out_whole_and_a_text_is_unpacked_slice_by_slice(voi
             assert_int_equal(packed.p[packed.n], 0);
             buf_reset(&out);
             unpacker_begin(u, packing, buf_view(&packed), text.n);
-            assert_int_equal(unpacker_go_on(u, 0, &out, &err), UNPACK_MORE);
+            assert_int_equal(unpacker_step(u, 0, &out, &err), UNPACK_MORE);
             assert_int_equal(out.n, 0);
-            assert_int_equal(unpacker_go_on(u, 1, &out, &err), UNPACK_MORE);
+            assert_int_equal(unpacker_step(u, 1, &out, &err), UNPACK_MORE);
             assert_int_equal(out.n, last ? 128 << 10 : 20000);
         }
-        assert_int_equal(unpacker_go_on(u, SIZE_MAX, &out, &err), UNPACK_DONE);
+        assert_int_equal(unpacker_step(u, SIZE_MAX, &out, &err), UNPACK_DONE);
         assert_true(str_eq(buf_view(&out), buf_view(&text)) && out.p[out.n] == 0);
         buf_c(&packed, "what follows the end");
         unpacker_begin(u, packing, buf_view(&packed), text.n);
-        assert_int_equal(unpacker_go_on(u, SIZE_MAX, &out, &err),
+        assert_int_equal(unpacker_step(u, SIZE_MAX, &out, &err),
                          packing == PACKING_ZLIB ? UNPACK_DONE : UNPACK_FAILED);
         zstd_packer_free(z);
         deflater_free(d);
@@ -266,7 +267,7 @@ static void each_piece_comes_out_whole_and_a_text_is_unpacked_slice_by_slice(voi
     buf_deinit(&text);
 }
 
-static void what_is_written_ends_as_a_c_string(void **state)
+static void output_is_nul_terminated(void **state)
 {
     (void)state;
     for (size_t c = 0; c < ARRAY_LEN(codecs); c++) {
@@ -281,7 +282,7 @@ static void what_is_written_ends_as_a_c_string(void **state)
     }
 }
 
-static void a_packer_works_at_its_level(void **state)
+static void streaming_compressor_uses_its_level(void **state)
 {
     (void)state;
     struct buf text = { 0 }, packed[2] = { { 0 }, { 0 } };
@@ -303,15 +304,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(texts_round_trip_and_are_appended),
-        cmocka_unit_test(one_byte_over_the_limit_is_refused),
-        cmocka_unit_test(cut_and_changed_texts_never_decode_to_more),
-        cmocka_unit_test(snappy_refuses_a_huge_claim_before_allocating),
-        cmocka_unit_test(members_in_a_row_are_one_text),
-        cmocka_unit_test(the_first_byte_of_a_snappy_block_is_that_of_its_first_literal),
-        cmocka_unit_test(a_refusal_says_why_and_leaves_a_text_that_ends),
-        cmocka_unit_test(each_piece_comes_out_whole_and_a_text_is_unpacked_slice_by_slice),
-        cmocka_unit_test(what_is_written_ends_as_a_c_string),
-        cmocka_unit_test(a_packer_works_at_its_level),
+        cmocka_unit_test(one_byte_over_the_limit_is_rejected),
+        cmocka_unit_test(corrupt_input_never_exceeds_the_limit),
+        cmocka_unit_test(snappy_rejects_huge_length_before_allocating),
+        cmocka_unit_test(consecutive_members_are_concatenated),
+        cmocka_unit_test(snappy_first_byte_comes_from_first_literal),
+        cmocka_unit_test(failure_reports_reason_and_keeps_output_terminated),
+        cmocka_unit_test(streaming_flushes_each_write_and_decodes_in_slices),
+        cmocka_unit_test(output_is_nul_terminated),
+        cmocka_unit_test(streaming_compressor_uses_its_level),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,5 @@
+/* Tests the checksums against published values, and both CRC-32C implementations against each
+ * other. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,7 +9,7 @@
 #include "base/rng.h"
 #include "base/wire/crc.h"
 
-static void published_values_hold(void **state)
+static void checksums_match_published_values(void **state)
 {
     (void)state;
     assert_int_equal(crc32_ieee(0, "123456789", 9), 0xCBF43926);
@@ -21,7 +23,7 @@ static void published_values_hold(void **state)
     assert_int_equal(crc32_ieee(0, NULL, 0), 0);
 }
 
-static void both_forms_agree_and_continue(void **state)
+static void crc32c_implementations_agree_incrementally(void **state)
 {
     (void)state;
     struct rng rng;
@@ -43,8 +45,8 @@ static void both_forms_agree_and_continue(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(published_values_hold),
-        cmocka_unit_test(both_forms_agree_and_continue),
+        cmocka_unit_test(checksums_match_published_values),
+        cmocka_unit_test(crc32c_implementations_agree_incrementally),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

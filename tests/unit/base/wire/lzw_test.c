@@ -1,3 +1,4 @@
+/* Tests LZW compression. The encoder must produce the same bytes as Go's. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +9,7 @@
 #include "base/rng.h"
 #include "base/wire/lzw.h"
 
-static void small_texts_encode_to_gos_bytes(void **state)
+static void short_input_encodes_as_in_go(void **state)
 {
     (void)state;
     static const struct {
@@ -30,8 +31,9 @@ static void small_texts_encode_to_gos_bytes(void **state)
     }
 }
 
-/* Length and FNV-1a of what Go's encoder makes of a generated text: past one or several full tables. */
-static void long_texts_encode_to_gos_bytes(void **state)
+/* The expected length and FNV-1a hash come from Go's encoder. The inputs fill the dictionary at
+ * least once. */
+static void long_input_encodes_as_in_go(void **state)
 {
     (void)state;
     static const struct {
@@ -82,8 +84,8 @@ static void put_code(struct buf *b, uint32_t *bits, unsigned *count, uint32_t co
         buf_byte(b, (char)*bits);
 }
 
-/* An encoder that never clears: the table fills up and the decoder goes on without adding. */
-static void a_full_table_is_used_until_the_end(void **state)
+/* Simulates an encoder that never clears. The decoder must continue without adding entries. */
+static void decoder_keeps_using_a_full_dictionary(void **state)
 {
     (void)state;
     struct buf packed = { 0 }, out = { 0 };
@@ -107,23 +109,25 @@ static void a_full_table_is_used_until_the_end(void **state)
     assert_int_equal(out.n, 6002);
     for (int i = 0; i < 6000; i++)
         assert_int_equal(out.p[i], 'a' + i % 7);
-    /* entry 4095 was made when the 3839th code was read, index 3838: the one before it and its first byte */
+
+    /* Entry 4095 was defined by the code at index 3838. It is the previous code's text plus the
+     * first byte of that code. */
     assert_int_equal(out.p[6000], 'a' + 3837 % 7);
     assert_int_equal(out.p[6001], 'a' + 3838 % 7);
     buf_deinit(&packed);
     buf_deinit(&out);
 }
 
-static void damaged_texts_fail(void **state)
+static void corrupt_input_is_rejected(void **state)
 {
     (void)state;
     struct buf out = { 0 };
     struct err err;
     assert_false(lzw_decode(STR(""), 100, &out, &err));
     assert_false(lzw_decode(STR("\x00"), 100, &out, &err));
-    assert_false(lzw_decode(STR("\x61\x00"), 100, &out, &err)); /* no end */
+    assert_false(lzw_decode(STR("\x61\x00"), 100, &out, &err)); /* The end code is missing. */
     assert_string_equal(err.text, "lzw: unexpected EOF");
-    assert_false(lzw_decode(STR("\xff\xff"), 100, &out, &err)); /* a code above what there can be */
+    assert_false(lzw_decode(STR("\xff\xff"), 100, &out, &err)); /* The code is not defined. */
     assert_string_equal(err.text, "lzw: invalid code");
     assert_int_equal(out.n, 0);
     assert_true(lzw_decode(STR("\x00\xc3\x04\x04trailing"), 100, &out, &err));
@@ -131,7 +135,7 @@ static void damaged_texts_fail(void **state)
     buf_deinit(&out);
 }
 
-static void random_bytes_are_survived(void **state)
+static void random_input_does_not_crash_decoder(void **state)
 {
     (void)state;
     struct rng rng;
@@ -148,7 +152,7 @@ static void random_bytes_are_survived(void **state)
     }
 }
 
-static void a_decoder_stops_behind_the_code_that_fills_its_slice(void **state)
+static void decoder_stops_after_the_code_that_fills_a_slice(void **state)
 {
     (void)state;
     struct buf packed = { 0 }, out = { 0 };
@@ -167,7 +171,7 @@ static void a_decoder_stops_behind_the_code_that_fills_its_slice(void **state)
     buf_deinit(&out);
 }
 
-static void texts_of_each_length_around_a_wider_code_come_back(void **state)
+static void lengths_near_code_width_change_round_trip(void **state)
 {
     (void)state;
     char text[300];
@@ -188,13 +192,13 @@ static void texts_of_each_length_around_a_wider_code_come_back(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(small_texts_encode_to_gos_bytes),
-        cmocka_unit_test(long_texts_encode_to_gos_bytes),
-        cmocka_unit_test(a_full_table_is_used_until_the_end),
-        cmocka_unit_test(damaged_texts_fail),
-        cmocka_unit_test(random_bytes_are_survived),
-        cmocka_unit_test(a_decoder_stops_behind_the_code_that_fills_its_slice),
-        cmocka_unit_test(texts_of_each_length_around_a_wider_code_come_back),
+        cmocka_unit_test(short_input_encodes_as_in_go),
+        cmocka_unit_test(long_input_encodes_as_in_go),
+        cmocka_unit_test(decoder_keeps_using_a_full_dictionary),
+        cmocka_unit_test(corrupt_input_is_rejected),
+        cmocka_unit_test(random_input_does_not_crash_decoder),
+        cmocka_unit_test(decoder_stops_after_the_code_that_fills_a_slice),
+        cmocka_unit_test(lengths_near_code_width_change_round_trip),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

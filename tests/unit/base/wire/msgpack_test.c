@@ -1,3 +1,4 @@
+/* Tests the MessagePack reader and writer. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -64,7 +65,7 @@ static void signed_integers_of_every_width_are_read(void **state)
     }
 }
 
-static void strings_are_raw_only(void **state)
+static void strings_are_written_in_raw_format(void **state)
 {
     (void)state;
     const size_t sizes[] = { 0, 31, 32, 255, 256, 65535, 65536 };
@@ -85,7 +86,7 @@ static void strings_are_raw_only(void **state)
     }
 }
 
-static void readers_take_every_form(void **state)
+static void reader_accepts_every_format(void **state)
 {
     (void)state;
     struct msgpack_reader r;
@@ -154,7 +155,7 @@ static void readers_take_every_form(void **state)
     }
 }
 
-static void a_negative_number_is_no_unsigned_one(void **state)
+static void negative_value_is_rejected_as_unsigned(void **state)
 {
     (void)state;
     const struct str texts[] = { STR("\xff"), STR("\xd0\x80"), STR("\xd1\xff\xff"),
@@ -172,7 +173,7 @@ static void a_negative_number_is_no_unsigned_one(void **state)
     }
 }
 
-static void a_map_is_walked_in_any_order_past_unknown_keys(void **state)
+static void map_allows_any_key_order_and_unknown_keys(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -212,7 +213,7 @@ static void a_map_is_walked_in_any_order_past_unknown_keys(void **state)
     buf_deinit(&b);
 }
 
-static void counts_of_containers_have_all_sizes(void **state)
+static void container_counts_of_every_width_are_read(void **state)
 {
     (void)state;
     const uint32_t counts[] = { 0, 15, 16, 65535, 65536 };
@@ -227,7 +228,9 @@ static void counts_of_containers_have_all_sizes(void **state)
         assert_int_equal(msgpack_map(&r), counts[i]);
         buf_reset(&b);
         msgpack_write_map(&b, counts[i]);
-        b.p[0] = (char)(b.p[0] + (counts[i] < 16 ? 0x10 : -2)); /* the same head of an array */
+
+        /* Turn the map header into an array header. */
+        b.p[0] = (char)(b.p[0] + (counts[i] < 16 ? 0x10 : -2));
         buf_fill(&b, 1, counts[i]);
         msgpack_reader_init(&r, buf_view(&b));
         assert_int_equal(msgpack_array(&r), counts[i]);
@@ -236,7 +239,7 @@ static void counts_of_containers_have_all_sizes(void **state)
     }
 }
 
-static void what_is_cut_or_claims_too_much_fails(void **state)
+static void truncated_or_overlong_values_are_rejected(void **state)
 {
     (void)state;
     const struct str bad[] = {
@@ -272,7 +275,7 @@ static void what_is_cut_or_claims_too_much_fails(void **state)
     buf_deinit(&deep);
 }
 
-/* Of a value whose first byte is `type` and whose others are 1: what it is, and its bytes. */
+/* Returns the kind and size of a value whose first byte is `type` and whose other bytes are 1. */
 static char kind_of(unsigned type, size_t *bytes)
 {
     static const char kinds[] = "n?bbsssxxxffuuuuiiiixxxxxsssaamm"; /* from 0xc0 on */
@@ -305,8 +308,8 @@ static void expect_read(bool ok, bool wanted)
     assert_int_equal(reader.failed, !wanted);
 }
 
-/* Lengths of four such bytes are more than there is. */
-static void each_type_is_skipped_whole_and_read_only_as_what_it_is(void **state)
+/* A four-byte length made of these bytes exceeds the input. */
+static void each_type_is_skipped_fully_and_read_only_as_itself(void **state)
 {
     (void)state;
     char v[600];
@@ -338,7 +341,7 @@ static void each_type_is_skipped_whole_and_read_only_as_what_it_is(void **state)
     }
 }
 
-static void limits_hold_and_a_failure_sticks(void **state)
+static void limits_are_enforced_and_failure_persists(void **state)
 {
     (void)state;
     char deep[MSGPACK_DEPTH_MAX + 1] = { 0 };
@@ -372,14 +375,14 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(integers_are_written_in_the_smallest_form),
         cmocka_unit_test(signed_integers_of_every_width_are_read),
-        cmocka_unit_test(strings_are_raw_only),
-        cmocka_unit_test(readers_take_every_form),
-        cmocka_unit_test(a_negative_number_is_no_unsigned_one),
-        cmocka_unit_test(a_map_is_walked_in_any_order_past_unknown_keys),
-        cmocka_unit_test(counts_of_containers_have_all_sizes),
-        cmocka_unit_test(what_is_cut_or_claims_too_much_fails),
-        cmocka_unit_test(each_type_is_skipped_whole_and_read_only_as_what_it_is),
-        cmocka_unit_test(limits_hold_and_a_failure_sticks),
+        cmocka_unit_test(strings_are_written_in_raw_format),
+        cmocka_unit_test(reader_accepts_every_format),
+        cmocka_unit_test(negative_value_is_rejected_as_unsigned),
+        cmocka_unit_test(map_allows_any_key_order_and_unknown_keys),
+        cmocka_unit_test(container_counts_of_every_width_are_read),
+        cmocka_unit_test(truncated_or_overlong_values_are_rejected),
+        cmocka_unit_test(each_type_is_skipped_fully_and_read_only_as_itself),
+        cmocka_unit_test(limits_are_enforced_and_failure_persists),
         cmocka_unit_test(other_values_are_written_in_their_shortest_form),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,3 +1,4 @@
+/* Tests the protobuf reader and writer. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -36,7 +37,7 @@ static void fields_round_trip(void **state)
     buf_deinit(&b);
 }
 
-static void known_bytes_are_protobufs(void **state)
+static void encoding_matches_known_protobuf_bytes(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -78,7 +79,7 @@ static void nesting_works_for_any_length(void **state)
     }
 }
 
-static void delimited_streams_come_apart_again(void **state)
+static void delimited_stream_round_trips(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -105,7 +106,7 @@ static void delimited_streams_come_apart_again(void **state)
     buf_deinit(&b);
 }
 
-static void damaged_messages_fail(void **state)
+static void malformed_messages_are_rejected(void **state)
 {
     (void)state;
     const struct str bad[] = {
@@ -138,7 +139,7 @@ static void damaged_messages_fail(void **state)
     }
 }
 
-static void groups_are_passed_over(void **state)
+static void groups_are_skipped(void **state)
 {
     (void)state;
     struct pb_reader r;
@@ -150,7 +151,7 @@ static void groups_are_passed_over(void **state)
     assert_false(pb_next(&r, &f) || r.failed);
 }
 
-static void packed_fields_walk_to_their_end(void **state)
+static void packed_fields_are_read_to_the_end(void **state)
 {
     (void)state;
     bool failed = false;
@@ -191,7 +192,8 @@ static void fields_are_found_by_their_number(void **state)
     assert_int_equal(v[1].value, 5);
 }
 
-/* "number:value+bytes " of each field, then "!" for damage; from memory that ends with the message. */
+/* Expects "number:value+bytes " for each field, then "!" if the message is malformed. The message
+ * is copied to an allocation of exactly its size. */
 static void expect_fields(struct str message, const char *wanted)
 {
     char *memory = mem_dup(message.p, message.n);
@@ -207,7 +209,7 @@ static void expect_fields(struct str message, const char *wanted)
     mem_free(memory);
 }
 
-static void a_field_may_end_with_its_message_and_has_nothing_of_the_one_before(void **state)
+static void field_may_end_message_and_has_no_stale_values(void **state)
 {
     (void)state;
     expect_fields(STR("\x0a\x01x\x11\x01\0\0\0\0\0\0\x02"), "1:0+1 2:200000000000001+0 ");
@@ -223,7 +225,7 @@ static void a_field_may_end_with_its_message_and_has_nothing_of_the_one_before(v
     assert_int_equal(pb_count(STR("\x08\x01\x10\x01\x08\x01\x08"), 1), 2);
 }
 
-static void groups_go_64_deep(void **state)
+static void group_nesting_is_limited_to_64(void **state)
 {
     (void)state;
     for (size_t depth = 64; depth <= 65; depth++) {
@@ -254,15 +256,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(fields_round_trip),
-        cmocka_unit_test(known_bytes_are_protobufs),
+        cmocka_unit_test(encoding_matches_known_protobuf_bytes),
         cmocka_unit_test(nesting_works_for_any_length),
-        cmocka_unit_test(delimited_streams_come_apart_again),
-        cmocka_unit_test(damaged_messages_fail),
-        cmocka_unit_test(groups_are_passed_over),
-        cmocka_unit_test(packed_fields_walk_to_their_end),
+        cmocka_unit_test(delimited_stream_round_trips),
+        cmocka_unit_test(malformed_messages_are_rejected),
+        cmocka_unit_test(groups_are_skipped),
+        cmocka_unit_test(packed_fields_are_read_to_the_end),
         cmocka_unit_test(fields_are_found_by_their_number),
-        cmocka_unit_test(a_field_may_end_with_its_message_and_has_nothing_of_the_one_before),
-        cmocka_unit_test(groups_go_64_deep),
+        cmocka_unit_test(field_may_end_message_and_has_no_stale_values),
+        cmocka_unit_test(group_nesting_is_limited_to_64),
         cmocka_unit_test(a_message_that_overflows_its_buffer_is_not_closed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,5 @@
-/* Timestamps: written without their zeros, read within the years 1 to 9999. */
+/* Tests protobuf timestamps. Zero fields are omitted, and decoded times are clamped to the years 1
+ * to 9999. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,7 +12,7 @@
 #define FIRST INT64_C(-62135596800)
 #define LAST  INT64_C(253402300799)
 
-static void nanoseconds_are_carried_and_seconds_cut(void **state)
+static void nanoseconds_carry_and_seconds_are_clamped(void **state)
 {
     (void)state;
     static const struct {
@@ -41,7 +42,7 @@ static void nanoseconds_are_carried_and_seconds_cut(void **state)
     }
 }
 
-static void what_is_zero_is_left_out(void **state)
+static void zero_fields_are_omitted(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -58,8 +59,8 @@ static void what_is_zero_is_left_out(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nanoseconds_are_carried_and_seconds_cut),
-        cmocka_unit_test(what_is_zero_is_left_out),
+        cmocka_unit_test(nanoseconds_carry_and_seconds_are_clamped),
+        cmocka_unit_test(zero_fields_are_omitted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests varints, zigzag encoding and length-prefixed strings. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -32,7 +33,7 @@ static void every_size_round_trips(void **state)
     }
 }
 
-static void more_than_64_bits_are_refused(void **state)
+static void more_than_64_bits_are_rejected(void **state)
 {
     (void)state;
     uint64_t v;
@@ -52,7 +53,7 @@ static void zigzag_keeps_small_numbers_small(void **state)
     assert_true(zigzag_decode(UINT64_MAX) == INT64_MIN);
 }
 
-static void a_text_is_taken_whole_or_not_at_all(void **state)
+static void truncated_length_prefixed_string_is_not_consumed(void **state)
 {
     (void)state;
     struct str rest = STR("\x01x\x00\x02y"), text;
@@ -68,9 +69,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_size_round_trips),
-        cmocka_unit_test(more_than_64_bits_are_refused),
+        cmocka_unit_test(more_than_64_bits_are_rejected),
         cmocka_unit_test(zigzag_keeps_small_numbers_small),
-        cmocka_unit_test(a_text_is_taken_whole_or_not_at_all),
+        cmocka_unit_test(truncated_length_prefixed_string_is_not_consumed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

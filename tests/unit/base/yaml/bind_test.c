@@ -1,3 +1,4 @@
+/* Tests decoding YAML into structs with descriptor tables. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -164,7 +165,7 @@ static void every_kind_is_read(void **state)
     done(&f);
 }
 
-static void defaults_stand_and_null_clears_them(void **state)
+static void defaults_apply_and_null_clears_them(void **state)
 {
     (void)state;
     struct fixture f;
@@ -203,7 +204,7 @@ static void type_errors_are_collected(void **state)
             "yaml: unmarshal errors:\n  line 2: cannot unmarshal !!int `-1` into uint64");
 }
 
-static void a_failed_check_ends_everything(void **state)
+static void failed_check_stops_decoding(void **state)
 {
     (void)state;
     refuses("flag: maybe\nobject: {name: x, n: 13}\ntext: []\n", "13 brings bad luck");
@@ -218,7 +219,7 @@ static void a_failed_check_ends_everything(void **state)
     done(&f);
 }
 
-static void merged_keys_are_no_duplicates(void **state)
+static void merged_keys_are_not_duplicates(void **state)
 {
     (void)state;
     struct fixture f;
@@ -242,7 +243,7 @@ static void misspelt_keys_get_a_hint(void **state)
     done(&f);
 }
 
-static void dump_hides_secrets_and_leaves_zeros_out(void **state)
+static void dump_redacts_secrets_and_omits_zero_values(void **state)
 {
     (void)state;
     struct fixture f;
@@ -270,7 +271,7 @@ static void count_row(void *arg, struct str path, const struct bind_type *owner,
     ++*(size_t *)arg;
 }
 
-static void walk_visits_every_row(void **state)
+static void walk_visits_every_descriptor(void **state)
 {
     (void)state;
     size_t rows = 0;
@@ -279,7 +280,7 @@ static void walk_visits_every_row(void **state)
                                3 * ARRAY_LEN(item_fields) + ARRAY_LEN(keyed_fields));
 }
 
-static void past_the_errors_that_are_kept_objects_with_errors_still_are_not_checked(void **state)
+static void objects_with_dropped_type_errors_are_not_validated(void **state)
 {
     struct buf text = { 0 };
     struct fixture f;
@@ -296,7 +297,7 @@ static void past_the_errors_that_are_kept_objects_with_errors_still_are_not_chec
     buf_deinit(&text);
 }
 
-static void hooks_are_told_of_errors_in_elements(void **state)
+static void hooks_receive_element_errors(void **state)
 {
     struct fixture f;
     (void)state;
@@ -325,7 +326,8 @@ static void entries_of_maps_are_sorted_by_their_bytes(void **state)
     done(&f);
 }
 
-/* Can one become the other by so many letters added, left out, changed, or swapped with their neighbour? */
+/* Returns true if a can be turned into b by at most `edits` insertions, deletions, substitutions or
+ * transpositions. */
 static bool is_within(struct str a, struct str b, size_t edits)
 {
     if (a.n && b.n && a.p[0] == b.p[0])
@@ -338,7 +340,7 @@ static bool is_within(struct str a, struct str b, size_t edits)
            (swapped && is_within(str_from(a, 2), str_from(b, 2), edits - 1));
 }
 
-static void every_key_within_two_edits_gets_the_hint_and_no_other(void **state)
+static void only_keys_within_two_edits_get_a_hint(void **state)
 {
     struct fixture f;
     (void)state;
@@ -364,17 +366,17 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_kind_is_read),
-        cmocka_unit_test(defaults_stand_and_null_clears_them),
+        cmocka_unit_test(defaults_apply_and_null_clears_them),
         cmocka_unit_test(type_errors_are_collected),
-        cmocka_unit_test(a_failed_check_ends_everything),
-        cmocka_unit_test(merged_keys_are_no_duplicates),
+        cmocka_unit_test(failed_check_stops_decoding),
+        cmocka_unit_test(merged_keys_are_not_duplicates),
         cmocka_unit_test(misspelt_keys_get_a_hint),
-        cmocka_unit_test(dump_hides_secrets_and_leaves_zeros_out),
-        cmocka_unit_test(walk_visits_every_row),
-        cmocka_unit_test(past_the_errors_that_are_kept_objects_with_errors_still_are_not_checked),
-        cmocka_unit_test(hooks_are_told_of_errors_in_elements),
+        cmocka_unit_test(dump_redacts_secrets_and_omits_zero_values),
+        cmocka_unit_test(walk_visits_every_descriptor),
+        cmocka_unit_test(objects_with_dropped_type_errors_are_not_validated),
+        cmocka_unit_test(hooks_receive_element_errors),
         cmocka_unit_test(entries_of_maps_are_sorted_by_their_bytes),
-        cmocka_unit_test(every_key_within_two_edits_gets_the_hint_and_no_other),
+        cmocka_unit_test(only_keys_within_two_edits_get_a_hint),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

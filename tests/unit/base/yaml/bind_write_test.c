@@ -1,4 +1,5 @@
-/* Documents as trees, and read into a table that has every kind of row and written back. In the steps "%ff" is a byte. */
+/* Implements the scenario steps that parse YAML into a tree, or decode it with a table that has
+ * every kind of field and write it back. In the steps, "%ff" stands for a byte. */
 #include "lib/scenario.h"
 
 #include "base/yaml/bind.h"
@@ -83,7 +84,7 @@ static bool check_part(struct binding *b, void *object, struct err *err)
     return p->number != 13 || err_set(err, ERR_INVALID, "13");
 }
 
-/* A text is the name, and -1 says that it was written so. */
+/* Reads the short form, a string with the name, and marks it with the value -1. */
 static enum bind_result parse_name(struct binding *b, const struct yaml_node *node, void *object,
                                    bool *taken)
 {
@@ -218,7 +219,7 @@ static void say_emitted(const struct bind_type *type, const void *object)
     buf_deinit(&out);
 }
 
-/* bind TEXT... [--always | --lenient] [--ignoring]: one after the other, with one binding */
+/* bind TEXT... [--always | --lenient] [--ignoring]: decodes each text with the same binding. */
 static void bind(void)
 {
     const struct bind_type *type = scenario_has("always")    ? &shown
@@ -285,7 +286,7 @@ static void tree(void)
         } else if (doc.root) {
             write_node(&b, doc.root);
             scenario_say("%s%s", arena_str_take(scenario_arena(), &b).p,
-                         doc.goes_on ? ", and more" : "");
+                         doc.has_more_documents ? ", and more" : "");
         }
         yaml_doc_deinit(&doc);
         assert_null(doc.root);

@@ -1,3 +1,4 @@
+/* Tests YAML parsing: scalar types, merges, error messages and limits. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -40,7 +41,7 @@ static void resolves(const char *text, enum yaml_kind kind, double number)
     yaml_doc_deinit(&doc);
 }
 
-static void plain_scalars_are_yaml_1_1(void **state)
+static void plain_scalars_resolve_as_in_yaml_1_1(void **state)
 {
     (void)state;
     static const char *const yes[] = { "y",    "Y",    "yes", "Yes", "YES", "true",
@@ -99,7 +100,7 @@ static void scalars_keep_their_text(void **state)
     yaml_doc_deinit(&doc);
 }
 
-static void merges_take_the_place_of_their_key(void **state)
+static void merged_pairs_appear_at_position_of_merge_key(void **state)
 {
     (void)state;
     struct yaml_doc doc;
@@ -117,7 +118,7 @@ static void merges_take_the_place_of_their_key(void **state)
     yaml_doc_deinit(&doc);
 }
 
-static void errors_are_go_yamls(void **state)
+static void errors_use_go_yaml_wording(void **state)
 {
     (void)state;
     refuses("a: b\nc: @x\n", "yaml: line 2: found character that cannot start any token");
@@ -132,7 +133,7 @@ static void errors_are_go_yamls(void **state)
     refuses("%YAML 1.2\n---\na: b", "yaml: found incompatible YAML document");
 }
 
-static void only_the_first_document_counts(void **state)
+static void only_the_first_document_is_read(void **state)
 {
     (void)state;
     struct yaml_doc doc;
@@ -144,7 +145,7 @@ static void only_the_first_document_counts(void **state)
     yaml_doc_deinit(&doc);
 }
 
-static void billion_laughs_end(void **state)
+static void billion_laughs_is_rejected(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -198,7 +199,7 @@ static void a_slash_may_not_be_escaped_in_double_quotes(void **state)
     refuses("a: 1\nb: \"\\/\"\n", "yaml: line 2: found unknown escape character");
 }
 
-/* The text is freed. */
+/* Parses the text, frees it and returns the error code. */
 static enum err_code verdict(struct buf *text, struct err *err)
 {
     struct yaml_doc doc;
@@ -267,7 +268,7 @@ static void alias_budget_has_a_fixed_limit(void **state)
     assert_int_equal(with_aliases("[", "x,", "]", 24999, 51), ERR_LIMIT);
 }
 
-static void only_scalars_of_mappings_are_keys(void **state)
+static void lookup_matches_only_scalar_keys_of_mappings(void **state)
 {
     struct yaml_doc doc;
     (void)state;
@@ -281,18 +282,18 @@ static void only_scalars_of_mappings_are_keys(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(plain_scalars_are_yaml_1_1),
+        cmocka_unit_test(plain_scalars_resolve_as_in_yaml_1_1),
         cmocka_unit_test(scalars_keep_their_text),
-        cmocka_unit_test(merges_take_the_place_of_their_key),
-        cmocka_unit_test(errors_are_go_yamls),
-        cmocka_unit_test(only_the_first_document_counts),
-        cmocka_unit_test(billion_laughs_end),
+        cmocka_unit_test(merged_pairs_appear_at_position_of_merge_key),
+        cmocka_unit_test(errors_use_go_yaml_wording),
+        cmocka_unit_test(only_the_first_document_is_read),
+        cmocka_unit_test(billion_laughs_is_rejected),
         cmocka_unit_test(an_apostrophe_may_be_escaped_in_double_quotes),
         cmocka_unit_test(a_slash_may_not_be_escaped_in_double_quotes),
         cmocka_unit_test(depth_and_size_are_bounded),
         cmocka_unit_test(alias_budget_grows_with_the_text),
         cmocka_unit_test(alias_budget_has_a_fixed_limit),
-        cmocka_unit_test(only_scalars_of_mappings_are_keys),
+        cmocka_unit_test(lookup_matches_only_scalar_keys_of_mappings),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests that the YAML writer produces the same output as go-yaml v2. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,7 +7,7 @@
 
 #include "base/yaml/emit.h"
 
-/* Texts and what go-yaml v2 makes of them. */
+/* Checks the output for a string against that of go-yaml v2. */
 static void prints(struct str text, const char *want)
 {
     struct buf out = { 0 };
@@ -28,7 +29,7 @@ static void prints(struct str text, const char *want)
     buf_deinit(&out);
 }
 
-static void quotes_are_go_yamls(void **state)
+static void quoting_matches_go_yaml(void **state)
 {
     (void)state;
     yaml_emitter_free(NULL);
@@ -76,7 +77,7 @@ static void keys_sort_as_in_go_yaml(void **state)
         }
 }
 
-static void trees_come_back(void **state)
+static void trees_round_trip(void **state)
 {
     (void)state;
     const char *text =
@@ -96,7 +97,7 @@ static void trees_come_back(void **state)
     yaml_doc_deinit(&doc);
 }
 
-static void digits_in_keys_count_as_numbers_and_signs_come_before_letters(void **state)
+static void keys_sort_numerically_with_symbols_before_letters(void **state)
 {
     static const char *const pairs[][2] = {
         { "a9", "a10" },
@@ -134,11 +135,11 @@ static void digits_in_keys_count_as_numbers_and_signs_come_before_letters(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(quotes_are_go_yamls),
+        cmocka_unit_test(quoting_matches_go_yaml),
         cmocka_unit_test(long_lines_are_folded),
         cmocka_unit_test(keys_sort_as_in_go_yaml),
-        cmocka_unit_test(trees_come_back),
-        cmocka_unit_test(digits_in_keys_count_as_numbers_and_signs_come_before_letters),
+        cmocka_unit_test(trees_round_trip),
+        cmocka_unit_test(keys_sort_numerically_with_symbols_before_letters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

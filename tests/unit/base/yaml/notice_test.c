@@ -1,3 +1,4 @@
+/* Tests the list of configuration notices. */
 #include "base/yaml/notice.h"
 
 #include <setjmp.h>
@@ -7,7 +8,7 @@
 
 #include <cmocka.h>
 
-static void a_notice_is_a_line_of_its_own_texts(void **state)
+static void notice_copies_its_strings_and_prints_one_line(void **state)
 {
     char value[] = "v";
     const struct notice_field fields[] = { { "a", { value, 1 } }, { "b", { NULL, 0 } } };
@@ -28,7 +29,7 @@ static void a_notice_is_a_line_of_its_own_texts(void **state)
     notices_deinit(&ns);
 }
 
-static void what_is_too_much_is_only_counted(void **state)
+static void notices_over_the_limit_are_only_counted(void **state)
 {
     static char mebibyte[1 << 20];
     const struct notice_field fields[] = { { "large", { mebibyte, sizeof mebibyte } },
@@ -49,8 +50,8 @@ static void what_is_too_much_is_only_counted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_notice_is_a_line_of_its_own_texts),
-        cmocka_unit_test(what_is_too_much_is_only_counted),
+        cmocka_unit_test(notice_copies_its_strings_and_prints_one_line),
+        cmocka_unit_test(notices_over_the_limit_are_only_counted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* What a plain scalar is taken for. */
+/* Tests how the type of a plain YAML scalar is determined. */
 #include "base/yaml/doc.h"
 
 #include <setjmp.h>
@@ -11,7 +11,7 @@
 #include "base/buf.h"
 #include "base/mem.h"
 
-/* From memory of its very size. */
+/* Resolves a copy in an allocation of exactly its size, so that the sanitizer detects overreads. */
 static struct yaml_node resolved(struct str text)
 {
     struct yaml_node n = { 0 };
@@ -38,7 +38,7 @@ static void timestamps_have_four_layouts(void **state)
         "2020-01-02T03:04:05+24:60|2020-01-02T03:04:05.123-00:00");
 }
 
-static void what_is_nearly_a_timestamp_is_a_text(void **state)
+static void malformed_timestamp_is_a_string(void **state)
 {
     (void)state;
     all_are(YAML_STRING, "202-01-02|20200-01-02|2020-|2020--02|2020-001-02|2020-01|2020-01-|2020-"
@@ -58,7 +58,7 @@ static void what_is_nearly_a_timestamp_is_a_text(void **state)
                          "4:5+25:00|2020-1-2T3:4:5+00:61");
 }
 
-static void numbers_are_integers_as_far_as_those_go(void **state)
+static void numbers_are_integers_if_they_fit(void **state)
 {
     (void)state;
     struct yaml_node n = resolved(STR("+9_223_372_036_854_775_807"));
@@ -87,8 +87,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(timestamps_have_four_layouts),
-        cmocka_unit_test(what_is_nearly_a_timestamp_is_a_text),
-        cmocka_unit_test(numbers_are_integers_as_far_as_those_go),
+        cmocka_unit_test(malformed_timestamp_is_a_string),
+        cmocka_unit_test(numbers_are_integers_if_they_fit),
         cmocka_unit_test(a_number_has_at_most_512_characters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

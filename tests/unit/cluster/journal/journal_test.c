@@ -1,3 +1,5 @@
+/* Tests the journal's replay, rotation and limits, and its recovery from disk failures and crashes.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,7 +16,7 @@
 #include <pthread.h>
 #include <stdio.h>
 
-/* What a replay saw: "type:payload," each. */
+/* Appends "type:payload," for each replayed record. */
 static bool collect(void *arg, uint8_t type, struct str payload, struct err *err)
 {
     (void)err;
@@ -44,11 +46,11 @@ static void append(struct journal *j, uint8_t type, const char *payload)
     assert_true(journal_append(j, type, str_c(payload), NULL, &err));
 }
 
-/* Writes what is buffered, until there is nothing or the disk says no. */
+/* Writes batches until the buffer is empty or a write fails. */
 static bool flush(struct journal *j, bool sync, struct err *err)
 {
     struct journal_batch batch;
-    while (journal_take(j, &batch)) {
+    while (journal_next_batch(j, &batch)) {
         bool ok = journal_write(j, &batch, sync, err);
         journal_done(j, &batch);
         if (!ok)
@@ -86,7 +88,7 @@ static void check_replay(struct memfs *m, const char *want)
     buf_deinit(&seen);
 }
 
-static void records_come_back_in_order(void **state)
+static void records_are_replayed_in_order(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -104,7 +106,7 @@ static void records_come_back_in_order(void **state)
     buf_deinit(&seen);
 }
 
-static void tickets_say_what_is_on_disk(void **state)
+static void tickets_identify_written_records(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -115,26 +117,26 @@ static void tickets_say_what_is_on_disk(void **state)
     assert_true(journal_append(j, 1, STR("b"), &b, &err));
     assert_true(b == a + 1);
     struct journal_batch batch, second;
-    assert_true(journal_take(j, &batch));
+    assert_true(journal_next_batch(j, &batch));
     assert_true(batch.last == b);
-    assert_false(journal_take(j, &second)); /* one at a time */
+    assert_false(journal_next_batch(j, &second)); /* one at a time */
     assert_true(journal_append(j, 1, STR("c"), &c, &err));
     assert_true(journal_write(j, &batch, true, &err));
     assert_true(batch.written);
     journal_done(j, &batch);
-    assert_true(journal_take(j, &second));
+    assert_true(journal_next_batch(j, &second));
     assert_true(second.last == c && journal_last_ticket(j) == c);
-    journal_done(j, &second); /* not written: comes again */
-    assert_true(journal_take(j, &second));
+    journal_done(j, &second); /* The batch was not written, so it is returned again. */
+    assert_true(journal_next_batch(j, &second));
     assert_true(journal_write(j, &second, false, &err));
     journal_done(j, &second);
-    assert_false(journal_take(j, &second));
+    assert_false(journal_next_batch(j, &second));
     journal_close(j);
     check_replay(m, "1:a,1:b,1:c,");
     buf_deinit(&seen);
 }
 
-static void a_torn_tail_is_cut_off_and_counted(void **state)
+static void torn_tail_is_truncated_and_counted(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 }, whole = { 0 };
@@ -162,7 +164,7 @@ static void a_torn_tail_is_cut_off_and_counted(void **state)
     buf_deinit(&whole);
 }
 
-static void a_changed_byte_costs_its_frame_or_the_rest_of_its_segment(void **state)
+static void corrupt_byte_loses_frame_or_rest_of_segment(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 }, whole = { 0 };
@@ -194,7 +196,7 @@ static void a_changed_byte_costs_its_frame_or_the_rest_of_its_segment(void **sta
     buf_deinit(&whole);
 }
 
-static void rotation_and_drop_fold_the_journal(void **state)
+static void rotate_and_drop_remove_old_segments(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -237,7 +239,7 @@ static void a_batch_for_a_dropped_segment_is_not_written(void **state)
     buf_deinit(&seen);
 }
 
-static void full_segments_make_room_for_new_ones(void **state)
+static void full_segment_starts_a_new_one(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -257,7 +259,7 @@ static void full_segments_make_room_for_new_ones(void **state)
     buf_deinit(&seen);
 }
 
-static void bounds_are_refused_and_lifted_by_writing(void **state)
+static void full_buffer_rejects_records_until_written(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -274,13 +276,13 @@ static void bounds_are_refused_and_lifted_by_writing(void **state)
     assert_int_equal(err.code, ERR_LIMIT);
     assert_string_equal(err.text, "journal: record of 67108865 bytes is larger than 67108864");
     assert_false(journal_append(j, 1, str_of(large, JOURNAL_RECORD_BYTES_MAX), NULL, &err));
-    assert_string_equal(err.text, "journal: 19 bytes wait for the disk, no more are taken");
+    assert_string_equal(err.text, "journal: buffer is full, 19 bytes are waiting to be written");
     mem_free(large);
     journal_close(j);
     buf_deinit(&seen);
 }
 
-static void a_full_disk_leaves_nothing_damaged_and_heals(void **state)
+static void full_disk_causes_no_corruption_and_recovers(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -325,7 +327,7 @@ static void a_failed_sync_is_written_again(void **state)
     buf_deinit(&seen);
 }
 
-static void what_was_proposed_leaves_once(void **state)
+static void proposed_record_is_attempted_once(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -349,10 +351,10 @@ static void what_was_proposed_leaves_once(void **state)
 
 static void recall(void *batch)
 {
-    assert_true(journal_recall(batch));
+    assert_true(journal_cancel(batch));
 }
 
-static void a_recalled_batch_leaves_no_trace(void **state)
+static void cancelled_batch_is_not_replayed(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -361,7 +363,7 @@ static void a_recalled_batch_leaves_no_trace(void **state)
     struct journal *j = open_journal(m, NULL, &seen, NULL);
     for (int during_sync = 0; during_sync < 2; during_sync++) {
         assert_true(journal_propose(j, 2, STR("late"), NULL, &err));
-        assert_true(journal_take(j, &batch));
+        assert_true(journal_next_batch(j, &batch));
         if (during_sync)
             memfs_on_sync(m, recall, &batch);
         else
@@ -377,7 +379,7 @@ static void a_recalled_batch_leaves_no_trace(void **state)
     buf_deinit(&seen);
 }
 
-static void what_is_written_cannot_be_recalled(void **state)
+static void written_batch_cannot_be_cancelled(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -385,17 +387,18 @@ static void what_is_written_cannot_be_recalled(void **state)
     struct journal_batch batch;
     struct journal *j = open_journal(m, NULL, &seen, NULL);
     append(j, 1, "a");
-    assert_true(journal_take(j, &batch));
+    assert_true(journal_next_batch(j, &batch));
     assert_true(journal_write(j, &batch, true, &err));
-    assert_false(journal_recall(&batch));
+    assert_false(journal_cancel(&batch));
     journal_done(j, &batch);
     journal_close(j);
     check_replay(m, "1:a,");
     buf_deinit(&seen);
 }
 
-/* The sync between two batches fails: what the first one wrote may be a hole, and the second would stand behind it. */
-static void nothing_is_written_behind_a_failed_sync(void **state)
+/* The sync between two batches fails. The first batch may have left a hole, which the second must
+ * not follow. */
+static void failed_sync_starts_a_new_segment(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 }, first = { 0 };
@@ -467,7 +470,7 @@ static bool refuse_two(void *arg, uint8_t type, struct str payload, struct err *
     return type != 2 || err_set(err, ERR_CORRUPT, "no such type");
 }
 
-static void an_objection_of_the_replay_fails_the_open(void **state)
+static void replay_error_fails_open(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -515,7 +518,7 @@ static void a_warm_journal_allocates_nothing(void **state)
         for (int i = 0; i < 50; i++)
             assert_true((i % 2 ? journal_append : journal_propose)(
                 j, 1, STR("some payload of a record"), NULL, &err));
-        assert_true(journal_take(j, &batch));
+        assert_true(journal_next_batch(j, &batch));
         owners = alloc_count() - before;
         assert_true(journal_write(j, &batch, false, &err));
         journal_done(j, &batch);
@@ -525,18 +528,18 @@ static void a_warm_journal_allocates_nothing(void **state)
     buf_deinit(&seen);
 }
 
-enum desk_state { DESK_EMPTY, DESK_TO_WRITE, DESK_DONE, DESK_CLOSED };
+enum handoff_state { HANDOFF_EMPTY, HANDOFF_TO_WRITE, HANDOFF_DONE, HANDOFF_CLOSED };
 
-/* The one slot between two threads, each way. */
-struct desk {
+/* A single-slot queue in each direction between the two threads. */
+struct handoff {
     pthread_mutex_t lock;
     pthread_cond_t moved;
     struct journal *j;
     struct journal_batch batch;
-    enum desk_state state;
+    enum handoff_state state;
 };
 
-static void desk_set(struct desk *d, enum desk_state state)
+static void handoff_set(struct handoff *d, enum handoff_state state)
 {
     pthread_mutex_lock(&d->lock);
     d->state = state;
@@ -544,24 +547,25 @@ static void desk_set(struct desk *d, enum desk_state state)
     pthread_mutex_unlock(&d->lock);
 }
 
-static enum desk_state desk_wait_while(struct desk *d, enum desk_state one, enum desk_state two)
+static enum handoff_state handoff_wait_while(struct handoff *d, enum handoff_state one,
+                                             enum handoff_state two)
 {
     pthread_mutex_lock(&d->lock);
     while (d->state == one || d->state == two)
         pthread_cond_wait(&d->moved, &d->lock);
-    enum desk_state state = d->state;
+    enum handoff_state state = d->state;
     pthread_mutex_unlock(&d->lock);
     return state;
 }
 
 static void *disk_thread(void *arg)
 {
-    struct desk *d = arg;
-    while (desk_wait_while(d, DESK_EMPTY, DESK_DONE) == DESK_TO_WRITE) {
+    struct handoff *d = arg;
+    while (handoff_wait_while(d, HANDOFF_EMPTY, HANDOFF_DONE) == HANDOFF_TO_WRITE) {
         struct err err;
         bool ok = journal_write(d->j, &d->batch, true, &err);
         ASSERT(ok == d->batch.written);
-        desk_set(d, DESK_DONE);
+        handoff_set(d, HANDOFF_DONE);
     }
     return NULL;
 }
@@ -571,7 +575,7 @@ static void owner_and_disk_thread_share_only_the_batch(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 }, want = { 0 };
-    struct desk d = { .lock = PTHREAD_MUTEX_INITIALIZER, .moved = PTHREAD_COND_INITIALIZER };
+    struct handoff d = { .lock = PTHREAD_MUTEX_INITIALIZER, .moved = PTHREAD_COND_INITIALIZER };
     struct memfs_faults faults = { .fail_write_at = 3, .fail_write_keep = 7, .fail_writes = 2 };
     pthread_t disk;
     d.j = open_journal(m, NULL, &seen, NULL);
@@ -583,21 +587,21 @@ static void owner_and_disk_thread_share_only_the_batch(void **state)
         if (i % 100 == 99)
             journal_rotate(d.j);
         pthread_mutex_lock(&d.lock);
-        enum desk_state at = d.state;
+        enum handoff_state at = d.state;
         pthread_mutex_unlock(&d.lock);
-        if (at == DESK_DONE) {
+        if (at == HANDOFF_DONE) {
             journal_done(d.j, &d.batch);
-            at = DESK_EMPTY;
+            at = HANDOFF_EMPTY;
         }
-        if (at == DESK_EMPTY && journal_take(d.j, &d.batch))
-            desk_set(&d, DESK_TO_WRITE);
+        if (at == HANDOFF_EMPTY && journal_next_batch(d.j, &d.batch))
+            handoff_set(&d, HANDOFF_TO_WRITE);
     }
     while (journal_buffered_bytes(d.j) > 0) {
-        if (desk_wait_while(&d, DESK_TO_WRITE, DESK_TO_WRITE) == DESK_DONE)
+        if (handoff_wait_while(&d, HANDOFF_TO_WRITE, HANDOFF_TO_WRITE) == HANDOFF_DONE)
             journal_done(d.j, &d.batch);
-        desk_set(&d, journal_take(d.j, &d.batch) ? DESK_TO_WRITE : DESK_EMPTY);
+        handoff_set(&d, journal_next_batch(d.j, &d.batch) ? HANDOFF_TO_WRITE : HANDOFF_EMPTY);
     }
-    desk_set(&d, DESK_CLOSED);
+    handoff_set(&d, HANDOFF_CLOSED);
     pthread_join(disk, NULL);
     memfs_crash(m, NULL);
     journal_close(d.j);
@@ -606,8 +610,8 @@ static void owner_and_disk_thread_share_only_the_batch(void **state)
     buf_deinit(&want);
 }
 
-/* A scenario of appends, flushes, rotations and drops; `acked` is the number of records whose batch was synced,
- * `dropped` how many the snapshot covers. Stops when the disk dies. */
+/* The result of a scenario of appends, flushes, rotations and drops that runs until the disk fails.
+ * `acked` counts the synced records, and `dropped` those that the snapshot covers. */
 struct outcome {
     uint64_t appended, acked, folded, folding;
 };
@@ -636,7 +640,7 @@ static void run_scenario(struct memfs *m, uint64_t seed, struct outcome *o)
             append(j, 1, payload);
         }
         struct journal_batch batch;
-        while (alive && journal_take(j, &batch)) {
+        while (alive && journal_next_batch(j, &batch)) {
             uint64_t last = batch.last;
             alive = journal_write(j, &batch, true, &err);
             journal_done(j, &batch);
@@ -656,8 +660,9 @@ static void run_scenario(struct memfs *m, uint64_t seed, struct outcome *o)
     buf_deinit(&seen);
 }
 
-/* The machine dies after every single operation, keeping nothing or a random part of what was not synced: every
- * acknowledged record that no snapshot covers comes back, in order, without a gap. */
+/* Simulates a power failure after each operation, which keeps none or a random part of the unsynced
+ * data. Every acknowledged record that no snapshot covers must be replayed in order and without
+ * gaps. */
 static void acknowledged_records_survive_a_crash_at_every_operation(void **state)
 {
     (void)state;
@@ -716,7 +721,7 @@ static void expect_failure(struct journal *j, const char *text)
     assert_string_equal(err.text, text);
 }
 
-static void bounds_hold_to_the_byte(void **state)
+static void size_limits_are_exact(void **state)
 {
     struct journal_stats stats;
     struct err err;
@@ -728,7 +733,7 @@ static void bounds_hold_to_the_byte(void **state)
     assert_int_equal(journal_rotate(j), 2);
     assert_int_equal(journal_rotate(j), 2);
     assert_false(journal_append(j, 1, STR("cd"), NULL, &err));
-    assert_string_equal(err.text, "journal: 41 bytes wait for the disk, no more are taken");
+    assert_string_equal(err.text, "journal: buffer is full, 41 bytes are waiting to be written");
     append(j, 1, "c");
     flush_ok(j, true);
     journal_close(j);
@@ -754,7 +759,7 @@ static void only_canonical_names_are_segments(void **state)
     journal_close(j);
 }
 
-static void what_a_start_has_read_outlasts_a_power_failure(void **state)
+static void replayed_records_survive_power_failure(void **state)
 {
     struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
     append(j, 1, "a");
@@ -771,7 +776,7 @@ static void what_a_start_has_read_outlasts_a_power_failure(void **state)
     check_replay(*state, "1:a,");
 }
 
-static void a_batch_costs_a_write_and_a_sync_only_if_asked(void **state)
+static void batch_is_synced_only_on_request(void **state)
 {
     struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
     struct err err;
@@ -788,7 +793,7 @@ static void a_batch_costs_a_write_and_a_sync_only_if_asked(void **state)
     journal_close(j);
 }
 
-static void a_segment_that_somebody_touched_is_left_for_a_new_one(void **state)
+static void externally_modified_segment_is_abandoned(void **state)
 {
     struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
     struct err err;
@@ -807,7 +812,7 @@ static void a_segment_that_somebody_touched_is_left_for_a_new_one(void **state)
     check_replay(*state, "1:c,");
 }
 
-static void failures_use_up_no_further_segments_and_keep_the_last_ticket(void **state)
+static void repeated_failures_keep_segment_and_last_ticket(void **state)
 {
     struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
     struct journal_batch batch;
@@ -817,24 +822,24 @@ static void failures_use_up_no_further_segments_and_keep_the_last_ticket(void **
     memfs_set_faults(*state, &(struct memfs_faults){ .fail_write_at = 1, .fail_writes = 3 });
     for (uint64_t ticket = 2; ticket <= 4; ticket++) {
         assert_true(journal_propose(j, 2, STR("x"), NULL, &err));
-        assert_true(journal_take(j, &batch));
+        assert_true(journal_next_batch(j, &batch));
         assert_false(journal_write(j, &batch, true, &err));
         journal_done(j, &batch);
         assert_int_equal(journal_buffered_bytes(j), 0);
     }
     append(j, 1, "b");
-    assert_true(journal_take(j, &batch));
+    assert_true(journal_next_batch(j, &batch));
     append(j, 1, "c");
-    assert_true(journal_recall(&batch) && journal_recall(&batch));
+    assert_true(journal_cancel(&batch) && journal_cancel(&batch));
     journal_done(j, &batch);
-    assert_true(journal_take(j, &batch) && batch.segment == 1 && batch.last == 6);
+    assert_true(journal_next_batch(j, &batch) && batch.segment == 1 && batch.last == 6);
     assert_true(journal_write(j, &batch, false, &err));
     journal_done(j, &batch);
     journal_close(j);
     check_replay(*state, "1:a,1:b,1:c,");
 }
 
-static void what_was_proposed_is_written_also_to_a_dropped_segment(void **state)
+static void proposed_record_is_written_to_dropped_segment(void **state)
 {
     struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
     struct err err;
@@ -845,7 +850,7 @@ static void what_was_proposed_is_written_also_to_a_dropped_segment(void **state)
     check_replay(*state, "2:x,");
 }
 
-static void a_dropped_segment_is_let_go_unsynced(void **state)
+static void dropped_segment_is_closed_without_sync(void **state)
 {
     struct memfs *m = *state;
     struct buf seen = { 0 };
@@ -861,7 +866,7 @@ static void a_dropped_segment_is_let_go_unsynced(void **state)
     buf_deinit(&seen);
 }
 
-/* ---- the calls of the disk, one by one ---- */
+/* ---- individual file system calls ---- */
 
 static struct {
     struct fs real;
@@ -961,7 +966,7 @@ static bool take_step(struct memfs *m, struct journal **j, char step, struct err
 
 /* Steps: o opens, w writes a record with a sync and u without, s syncs, r rotates, d drops all, g puts garbage into segment 0.
  * Calls: a digit makes that segment; Open, Write, Sync, Truncate, Map, sync the Directory, Remove, List. */
-static void each_failure_of_the_disk_is_told_and_mended_by_the_next_write(void **state)
+static void each_disk_failure_is_reported_and_next_write_recovers(void **state)
 {
     static const char *const cases[][3] = {
         { "owwusso", "", "L=0/0/0 D0WSD WS W S  LOMS=1/3/0" },
@@ -1023,7 +1028,7 @@ static bool list_too_many(struct fs *fs, struct str path, struct buf *out, struc
     return true;
 }
 
-static void a_start_refuses_more_than_100000_segments(void **state)
+static void open_rejects_more_than_100000_segments(void **state)
 {
     struct fs fs = { .list = list_too_many };
     struct journal *j;
@@ -1035,7 +1040,7 @@ static void a_start_refuses_more_than_100000_segments(void **state)
     assert_string_equal(err.text, "more than 100000 segments");
 }
 
-static void what_comes_back_from_a_failure_fills_its_segment_and_keeps_later_proposals(void **state)
+static void requeued_batch_fills_segment_and_keeps_later_proposals(void **state)
 {
     for (uint64_t room = 29; room <= 30; room++) {
         struct journal *j =
@@ -1045,12 +1050,12 @@ static void what_comes_back_from_a_failure_fills_its_segment_and_keeps_later_pro
         struct err err;
         append(j, 1, "a");
         assert_true(journal_propose(j, 2, STR(""), NULL, &err));
-        assert_true(journal_take(j, &batch) && journal_recall(&batch));
+        assert_true(journal_next_batch(j, &batch) && journal_cancel(&batch));
         assert_true(journal_propose(j, 2, STR("b"), NULL, &err));
         const uint64_t ops = memfs_ops(*state);
         assert_false(journal_write(j, &batch, true, &err));
         assert_int_equal(memfs_ops(*state),
-                         ops); /* what is recalled in time costs the disk nothing */
+                         ops); /* A batch that is cancelled in time causes no I/O. */
         journal_done(j, &batch);
         append(j, 1, "c");
         assert_int_equal(journal_rotate(j), first + (room == 30 ? 1 : 2));
@@ -1060,7 +1065,7 @@ static void what_comes_back_from_a_failure_fills_its_segment_and_keeps_later_pro
     check_replay(*state, "1:a,2:b,1:c,1:a,1:c,2:b,");
 }
 
-static void proposals_are_withdrawn_from_every_segment_that_waits(void **state)
+static void withdraw_covers_all_pending_segments(void **state)
 {
     struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
     struct err err;
@@ -1077,7 +1082,7 @@ static void proposals_are_withdrawn_from_every_segment_that_waits(void **state)
     check_replay(*state, "1:a,");
 }
 
-static void a_later_drop_of_less_brings_no_segment_back(void **state)
+static void lower_drop_does_not_revive_segments(void **state)
 {
     struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
     struct err err;
@@ -1088,7 +1093,7 @@ static void a_later_drop_of_less_brings_no_segment_back(void **state)
     check_replay(*state, "");
 }
 
-static void a_segment_that_cannot_be_synced_at_a_start_is_told_of(void **state)
+static void sync_failure_at_open_is_logged(void **state)
 {
     FILE *log = tmpfile();
     char text[512] = { 0 };
@@ -1100,7 +1105,7 @@ static void a_segment_that_cannot_be_synced_at_a_start_is_told_of(void **state)
     log_set_fd(2);
     rewind(log);
     assert_true(fread(text, 1, sizeof text - 1, log) > 0 && fclose(log) == 0);
-    assert_non_null(strstr(text, "msg=\"A segment of the journal cannot be synced\" "
+    assert_non_null(strstr(text, "msg=\"Failed to sync journal segment\" "
                                  "file=data/journal.1 err=\"sync: input/output error\"\n"));
     assert_null(strstr(text, "journal.0"));
 }
@@ -1108,55 +1113,48 @@ static void a_segment_that_cannot_be_synced_at_a_start_is_told_of(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(records_come_back_in_order, setup, teardown),
-        cmocka_unit_test_setup_teardown(tickets_say_what_is_on_disk, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_torn_tail_is_cut_off_and_counted, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_changed_byte_costs_its_frame_or_the_rest_of_its_segment,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(rotation_and_drop_fold_the_journal, setup, teardown),
+        cmocka_unit_test_setup_teardown(records_are_replayed_in_order, setup, teardown),
+        cmocka_unit_test_setup_teardown(tickets_identify_written_records, setup, teardown),
+        cmocka_unit_test_setup_teardown(torn_tail_is_truncated_and_counted, setup, teardown),
+        cmocka_unit_test_setup_teardown(corrupt_byte_loses_frame_or_rest_of_segment, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(rotate_and_drop_remove_old_segments, setup, teardown),
         cmocka_unit_test_setup_teardown(a_batch_for_a_dropped_segment_is_not_written, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(full_segments_make_room_for_new_ones, setup, teardown),
-        cmocka_unit_test_setup_teardown(bounds_are_refused_and_lifted_by_writing, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_full_disk_leaves_nothing_damaged_and_heals, setup,
+        cmocka_unit_test_setup_teardown(full_segment_starts_a_new_one, setup, teardown),
+        cmocka_unit_test_setup_teardown(full_buffer_rejects_records_until_written, setup, teardown),
+        cmocka_unit_test_setup_teardown(full_disk_causes_no_corruption_and_recovers, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_failed_sync_is_written_again, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_was_proposed_leaves_once, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_recalled_batch_leaves_no_trace, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_is_written_cannot_be_recalled, setup, teardown),
-        cmocka_unit_test_setup_teardown(nothing_is_written_behind_a_failed_sync, setup, teardown),
+        cmocka_unit_test_setup_teardown(proposed_record_is_attempted_once, setup, teardown),
+        cmocka_unit_test_setup_teardown(cancelled_batch_is_not_replayed, setup, teardown),
+        cmocka_unit_test_setup_teardown(written_batch_cannot_be_cancelled, setup, teardown),
+        cmocka_unit_test_setup_teardown(failed_sync_starts_a_new_segment, setup, teardown),
         cmocka_unit_test_setup_teardown(failures_across_a_rotation_keep_the_order, setup, teardown),
         cmocka_unit_test_setup_teardown(a_synced_segment_implies_the_earlier_ones, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_objection_of_the_replay_fails_the_open, setup, teardown),
+        cmocka_unit_test_setup_teardown(replay_error_fails_open, setup, teardown),
         cmocka_unit_test_setup_teardown(segments_replay_in_numeric_order, setup, teardown),
         cmocka_unit_test_setup_teardown(a_warm_journal_allocates_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(owner_and_disk_thread_share_only_the_batch, setup,
                                         teardown),
         cmocka_unit_test(acknowledged_records_survive_a_crash_at_every_operation),
-        cmocka_unit_test_setup_teardown(bounds_hold_to_the_byte, setup, teardown),
+        cmocka_unit_test_setup_teardown(size_limits_are_exact, setup, teardown),
         cmocka_unit_test_setup_teardown(only_canonical_names_are_segments, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_a_start_has_read_outlasts_a_power_failure, setup,
+        cmocka_unit_test_setup_teardown(replayed_records_survive_power_failure, setup, teardown),
+        cmocka_unit_test_setup_teardown(batch_is_synced_only_on_request, setup, teardown),
+        cmocka_unit_test_setup_teardown(externally_modified_segment_is_abandoned, setup, teardown),
+        cmocka_unit_test_setup_teardown(repeated_failures_keep_segment_and_last_ticket, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(a_batch_costs_a_write_and_a_sync_only_if_asked, setup,
+        cmocka_unit_test_setup_teardown(proposed_record_is_written_to_dropped_segment, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(a_segment_that_somebody_touched_is_left_for_a_new_one,
+        cmocka_unit_test_setup_teardown(dropped_segment_is_closed_without_sync, setup, teardown),
+        cmocka_unit_test(each_disk_failure_is_reported_and_next_write_recovers),
+        cmocka_unit_test(open_rejects_more_than_100000_segments),
+        cmocka_unit_test_setup_teardown(requeued_batch_fills_segment_and_keeps_later_proposals,
                                         setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            failures_use_up_no_further_segments_and_keep_the_last_ticket, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_was_proposed_is_written_also_to_a_dropped_segment,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(a_dropped_segment_is_let_go_unsynced, setup, teardown),
-        cmocka_unit_test(each_failure_of_the_disk_is_told_and_mended_by_the_next_write),
-        cmocka_unit_test(a_start_refuses_more_than_100000_segments),
-        cmocka_unit_test_setup_teardown(
-            what_comes_back_from_a_failure_fills_its_segment_and_keeps_later_proposals, setup,
-            teardown),
-        cmocka_unit_test_setup_teardown(proposals_are_withdrawn_from_every_segment_that_waits,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(a_later_drop_of_less_brings_no_segment_back, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_segment_that_cannot_be_synced_at_a_start_is_told_of,
-                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(withdraw_covers_all_pending_segments, setup, teardown),
+        cmocka_unit_test_setup_teardown(lower_drop_does_not_revive_segments, setup, teardown),
+        cmocka_unit_test_setup_teardown(sync_failure_at_open_is_logged, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

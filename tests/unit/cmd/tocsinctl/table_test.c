@@ -1,3 +1,4 @@
+/* Tests the alignment of tocsinctl's tables and how they are fitted to a terminal. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -38,7 +39,7 @@ static void check(size_t columns, const char *const *cells, size_t n, const char
     assert_string_equal(out.p, want);
 }
 
-static void columns_are_two_wider_than_their_widest_cell_the_last_too(void **state)
+static void every_column_is_padded_by_two(void **state)
 {
     (void)state;
     static const char *const cells[] = { "A", "Head", "longer", "x" };
@@ -52,14 +53,14 @@ static void width_is_counted_in_runes(void **state)
     check(2, cells, 4, "\xc5\xbelu\xc5\xa5   x  \nabcde  y  \n");
 }
 
-static void an_empty_column_is_padding_only(void **state)
+static void empty_column_has_only_padding(void **state)
 {
     (void)state;
     static const char *const cells[] = { "a", "", "b", "c", "", "d" };
     check(3, cells, 6, "a    b  \nc    d  \n");
 }
 
-static void a_line_break_in_a_cell_ends_the_columns(void **state)
+static void line_break_in_cell_ends_column_blocks(void **state)
 {
     (void)state;
     static const char *const cells[] = { "Name", "Text",   "State", "x", "one\ntwo",
@@ -71,14 +72,14 @@ static void a_line_break_in_a_cell_ends_the_columns(void **state)
           "longer  y  s  \n");
 }
 
-static void a_tab_in_a_cell_is_one_more_column(void **state)
+static void tab_in_cell_adds_column(void **state)
 {
     (void)state;
     static const char *const cells[] = { "A", "B", "x\ty\tw", "z" };
     check(2, cells, 4, "A  B  \nx  y  w  z  \n");
 }
 
-static void thousands_of_tabs_are_text_in_the_end(void **state)
+static void cells_with_many_tabs_are_written(void **state)
 {
     (void)state;
     struct buf tabs = { 0 };
@@ -110,7 +111,7 @@ static void many_rows_keep_their_order(void **state)
     }
 }
 
-static void a_table_gives_way_from_its_end(void **state)
+static void fit_truncates_columns_from_the_right(void **state)
 {
     (void)state;
     static const char *const cells[] = { "an-id-that-stays-whole",
@@ -131,7 +132,9 @@ static void a_table_gives_way_from_its_end(void **state)
         assert_true(str_split(&rest, '\n', &line));
         assert_int_equal(utf8_count(line), 60);
     }
-    ctl_table_fit(&t, 1, 10); /* too narrow for anything: what is to stay whole does */
+
+    /* Even if the table cannot fit, the first column is not truncated. */
+    ctl_table_fit(&t, 1, 10);
     assert_int_equal(t.cells[0].n, strlen(cells[0]));
     assert_int_equal(utf8_count(t.cells[1]), 12);
     assert_int_equal(utf8_count(t.cells[2]), 12);
@@ -140,15 +143,14 @@ static void a_table_gives_way_from_its_end(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(columns_are_two_wider_than_their_widest_cell_the_last_too,
-                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(every_column_is_padded_by_two, setup, teardown),
         cmocka_unit_test_setup_teardown(width_is_counted_in_runes, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_empty_column_is_padding_only, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_line_break_in_a_cell_ends_the_columns, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_tab_in_a_cell_is_one_more_column, setup, teardown),
-        cmocka_unit_test_setup_teardown(thousands_of_tabs_are_text_in_the_end, setup, teardown),
+        cmocka_unit_test_setup_teardown(empty_column_has_only_padding, setup, teardown),
+        cmocka_unit_test_setup_teardown(line_break_in_cell_ends_column_blocks, setup, teardown),
+        cmocka_unit_test_setup_teardown(tab_in_cell_adds_column, setup, teardown),
+        cmocka_unit_test_setup_teardown(cells_with_many_tabs_are_written, setup, teardown),
         cmocka_unit_test_setup_teardown(many_rows_keep_their_order, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_table_gives_way_from_its_end, setup, teardown),
+        cmocka_unit_test_setup_teardown(fit_truncates_columns_from_the_right, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

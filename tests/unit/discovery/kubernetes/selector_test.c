@@ -1,3 +1,4 @@
+/* Tests the validation of Kubernetes label and field selectors. */
 #include "discovery/kubernetes/selector.h"
 
 #include "base/buf.h"
@@ -10,7 +11,7 @@
 
 #include <cmocka.h>
 
-static void selectors_that_an_api_server_takes(void **state)
+static void valid_selectors_are_accepted(void **state)
 {
     static const char *const labels[] = { "",
                                           "a",
@@ -41,7 +42,7 @@ static void selectors_that_an_api_server_takes(void **state)
             fail_msg("%s: %s", fields[i], err.text);
 }
 
-static void selectors_that_it_refuses(void **state)
+static void invalid_selectors_are_rejected(void **state)
 {
     static const char *const labels[] = { ",",   "a,",    "a b",  "a=b c",      "a in b", "a in (b",
                                           "=a",  "-a=b",  "a=b!", "a=-b",       "A.b/c",  "a/b/c",
@@ -57,8 +58,10 @@ static void selectors_that_it_refuses(void **state)
             fail_msg("`%s` was taken", fields[i]);
 }
 
-/* From memory of its very size; `want` is how the error ends, "": there is none. */
-static void says(bool (*check)(struct str text, struct err *err), struct str text, const char *want)
+/* Checks the text from an exactly sized buffer. `want` is the end of the error, or "" for success.
+ */
+static void assert_check_result(bool (*check)(struct str text, struct err *err), struct str text,
+                                const char *want)
 {
     struct err err = { 0 };
     char *exact = mem_dup(text.p, text.n);
@@ -68,7 +71,7 @@ static void says(bool (*check)(struct str text, struct err *err), struct str tex
         fail_msg("`%s`: %s", text.p, err.text);
 }
 
-static void a_refusal_says_what_was_found(void **state)
+static void error_names_the_unexpected_token(void **state)
 {
     static const char *const labels[][2] = {
         { "a,", "found '', expected: identifier after ','" },
@@ -106,12 +109,12 @@ static void a_refusal_says_what_was_found(void **state)
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(labels); i++)
-        says(k8s_label_selector_check, str_c(labels[i][0]), labels[i][1]);
+        assert_check_result(k8s_label_selector_check, str_c(labels[i][0]), labels[i][1]);
     for (size_t i = 0; i < ARRAY_LEN(fields); i++)
-        says(k8s_field_selector_check, str_c(fields[i][0]), fields[i][1]);
+        assert_check_result(k8s_field_selector_check, str_c(fields[i][0]), fields[i][1]);
 }
 
-static void names_have_63_bytes_and_prefixes_253(void **state)
+static void names_limited_to_63_bytes_and_prefixes_to_253(void **state)
 {
     static const struct {
         const char *before, *after, *error;
@@ -125,7 +128,8 @@ static void names_have_63_bytes_and_prefixes_253(void **state)
         buf_c(&text, cases[i / 2].before);
         buf_fill(&text, 'x', cases[i / 2].most + i % 2);
         buf_c(&text, cases[i / 2].after);
-        says(k8s_label_selector_check, buf_view(&text), i % 2 ? cases[i / 2].error : "");
+        assert_check_result(k8s_label_selector_check, buf_view(&text),
+                            i % 2 ? cases[i / 2].error : "");
         buf_deinit(&text);
     }
 }
@@ -133,10 +137,10 @@ static void names_have_63_bytes_and_prefixes_253(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(selectors_that_an_api_server_takes),
-        cmocka_unit_test(selectors_that_it_refuses),
-        cmocka_unit_test(a_refusal_says_what_was_found),
-        cmocka_unit_test(names_have_63_bytes_and_prefixes_253),
+        cmocka_unit_test(valid_selectors_are_accepted),
+        cmocka_unit_test(invalid_selectors_are_rejected),
+        cmocka_unit_test(error_names_the_unexpected_token),
+        cmocka_unit_test(names_limited_to_63_bytes_and_prefixes_to_253),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,11 @@
-/* AWS's services: what is asked, in which of their three ways, and what becomes of the answers. */
+/* Tests the requests of the AWS providers in their three protocols, and the targets built from the
+ * responses. */
 #include "discovery/providers/registry.h"
 #include "unit/discovery/mechanism_fixture.h"
 
 #define KEYS "region: r, access_key: k, secret_key: s"
 
-static struct str header(const struct ask *a, const char *name)
+static struct str header(const struct sd_request *a, const char *name)
 {
     for (size_t i = 0; i < a->headers_count; i++)
         if (str_eq_nocase(a->headers[i].name, str_c(name)))
@@ -12,17 +13,17 @@ static struct str header(const struct ask *a, const char *name)
     return STR_EMPTY;
 }
 
-/* The next ask whose body has the text; all go to the same URL. */
-static void reply(struct hand *h, const char *url, const char *body, const char *answer)
+/* Responds to the next request whose body contains the text. All requests have the same URL. */
+static void reply(struct sd_fixture *h, const char *url, const char *body, const char *response)
 {
-    for (struct ask **at = &h->m->asks; *at; at = &(*at)->next) {
-        struct ask *a = *at;
+    for (struct sd_request **at = &h->m->requests; *at; at = &(*at)->next) {
+        struct sd_request *a = *at;
         if (!str_contains(a->url, str_c(url)) || !str_contains(a->body, str_c(body)))
             continue;
         *at = a->next;
         a->next = NULL;
         assert_true(str_starts(header(a, "Authorization"), STR("AWS4-HMAC-SHA256 Credential=k/")));
-        hand_answer(h, a, 200, NULL, NULL, str_c(answer));
+        sd_fixture_respond(h, a, 200, NULL, NULL, str_c(response));
         return;
     }
     fail_msg("nothing asked %s for %s", url, body);
@@ -30,10 +31,10 @@ static void reply(struct hand *h, const char *url, const char *body, const char 
 
 static void ec2_lists_instances_that_have_an_address_page_by_page(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &ec2_kind, "{" KEYS "}");
-    hand_start(&h);
+    sd_fixture_begin(&h, &ec2_kind, "{" KEYS "}");
+    sd_fixture_start(&h);
     reply(&h, "https://ec2.r.amazonaws.com/", "DescribeAvailabilityZones",
           "<r><availabilityZoneInfo><item><zoneName>ra</zoneName><zoneId>z1</zoneId></item></"
           "availabilityZoneInfo></r>");
@@ -45,43 +46,44 @@ static void ec2_lists_instances_that_have_an_address_page_by_page(void **state)
           "availabilityZone></placement>"
           "<tagSet><item><key>a-b</key><value>c</value></item></tagSet></item></instancesSet></"
           "item></reservationSet></r>");
-    assert_string_equal(hand_targets(&h),
+    assert_string_equal(sd_fixture_targets(&h),
                         "{__address__=\"10.0.0.1:80\", __meta_ec2_availability_zone=\"ra\", "
                         "__meta_ec2_availability_zone_id=\"z1\", "
                         "__meta_ec2_instance_id=\"i\", __meta_ec2_owner_id=\"o\", "
                         "__meta_ec2_private_ip=\"10.0.0.1\", "
                         "__meta_ec2_region=\"r\", __meta_ec2_tag_a_b=\"c\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
-static void lightsail_speaks_json(void **state)
+static void lightsail_uses_json_protocol(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &lightsail_kind, "{" KEYS "}");
-    hand_start(&h);
-    struct ask *a = hand_take(&h, "https://lightsail.r.amazonaws.com/");
+    sd_fixture_begin(&h, &lightsail_kind, "{" KEYS "}");
+    sd_fixture_start(&h);
+    struct sd_request *a = sd_fixture_pop_request(&h, "https://lightsail.r.amazonaws.com/");
     assert_true(str_eq(a->body, STR("{}")));
     assert_true(str_eq(header(a, "X-Amz-Target"), STR("Lightsail_20161128.GetInstances")));
-    hand_answer(&h, a, 200, NULL, NULL,
-                STR("{\"instances\":[{\"name\":\"a\",\"privateIpAddress\":\"10.0.0.1\","
-                    "\"ipv6Addresses\":[\"fd::1\"],\"tags\":[{\"key\":\"x\",\"value\":\"y\"},"
-                    "{\"key\":\"z\"}]},{\"name\":\"off\"}],\"nextPageToken\":\"t\"}"));
+    sd_fixture_respond(
+        &h, a, 200, NULL, NULL,
+        STR("{\"instances\":[{\"name\":\"a\",\"privateIpAddress\":\"10.0.0.1\","
+            "\"ipv6Addresses\":[\"fd::1\"],\"tags\":[{\"key\":\"x\",\"value\":\"y\"},"
+            "{\"key\":\"z\"}]},{\"name\":\"off\"}],\"nextPageToken\":\"t\"}"));
     reply(&h, "lightsail", "{\"pageToken\":\"t\"}", "{\"instances\":[]}");
-    assert_string_equal(hand_targets(&h),
+    assert_string_equal(sd_fixture_targets(&h),
                         "{__address__=\"10.0.0.1:80\", __meta_lightsail_instance_name=\"a\", "
                         "__meta_lightsail_ipv6_addresses=\",fd::1,\", "
                         "__meta_lightsail_private_ip=\"10.0.0.1\", __meta_lightsail_region=\"r\", "
                         "__meta_lightsail_tag_x=\"y\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
-static void kafka_is_asked_by_paths(void **state)
+static void msk_uses_rest_paths(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &msk_kind, "{" KEYS ", port: 11001}");
-    hand_start(&h);
+    sd_fixture_begin(&h, &msk_kind, "{" KEYS ", port: 11001}");
+    sd_fixture_start(&h);
     reply(&h,
           "https://kafka.r.amazonaws.com/api/v2/"
           "clusters?clusterTypeFilter=PROVISIONED&maxResults=100",
@@ -94,7 +96,7 @@ static void kafka_is_asked_by_paths(void **state)
           "{\"nodeInfoList\":[{\"brokerNodeInfo\":{\"brokerId\":1.0,\"endpoints\":[\"b-1.x\"]}},{"
           "\"controllerNodeInfo\":{\"endpoints\":[\"c-1.x\"]}},{}]}");
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"b-1.x:11001\", __meta_msk_broker_endpoint_index=\"0\", "
         "__meta_msk_broker_id=\"1\", "
         "__meta_msk_broker_node_exporter_enabled=\"true\", __meta_msk_cluster_arn=\"arn:x/c\", "
@@ -103,15 +105,15 @@ static void kafka_is_asked_by_paths(void **state)
         "{__address__=\"c-1.x:11001\", __meta_msk_cluster_arn=\"arn:x/c\", "
         "__meta_msk_cluster_name=\"c\", __meta_msk_cluster_tag_a=\"b\", "
         "__meta_msk_controller_endpoint_index=\"0\", __meta_msk_node_type=\"CONTROLLER\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
-static void databases_are_asked_for_in_forms_and_answer_in_xml(void **state)
+static void rds_sends_forms_and_parses_xml(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &rds_kind, "{" KEYS ", filters: [{name: engine, values: [mysql]}]}");
-    hand_start(&h);
+    sd_fixture_begin(&h, &rds_kind, "{" KEYS ", filters: [{name: engine, values: [mysql]}]}");
+    sd_fixture_start(&h);
     reply(&h, "https://rds.r.amazonaws.com/",
           "Action=DescribeDBClusters&Version=2014-10-31&MaxRecords=100",
           "<DescribeDBClustersResponse><DescribeDBClustersResult><DBClusters><DBCluster><"
@@ -131,7 +133,7 @@ static void databases_are_asked_for_in_forms_and_answer_in_xml(void **state)
           "<Value>d</Value></Tag></TagList></DBInstance></DBInstances></"
           "DescribeDBInstancesResult></X>");
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"db.x:80\", __meta_rds_cluster_arn=\"arn\", "
         "__meta_rds_cluster_cluster_create_time=\"2024-01-02T03:04:05Z\", "
         "__meta_rds_cluster_multi_az=\"false\", __meta_rds_instance_db_name=\"d\", "
@@ -139,16 +141,16 @@ static void databases_are_asked_for_in_forms_and_answer_in_xml(void **state)
         "__meta_rds_instance_endpoint_port=\"3306\", __meta_rds_instance_identifier=\"i\", "
         "__meta_rds_instance_is_cluster_writer=\"true\", "
         "__meta_rds_instance_tag_a=\"b\", __meta_rds_instance_tag_c=\"d\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
-static void caches_have_nodes_or_are_serverless(void **state)
+static void elasticache_finds_nodes_and_serverless_caches(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &elasticache_kind,
-               "{" KEYS ", clusters: ['arn:aws:elasticache:r:1:replicationgroup:g']}");
-    hand_start(&h);
+    sd_fixture_begin(&h, &elasticache_kind,
+                     "{" KEYS ", clusters: ['arn:aws:elasticache:r:1:replicationgroup:g']}");
+    sd_fixture_start(&h);
     reply(&h, "https://elasticache.r.amazonaws.com/",
           "Action=DescribeCacheClusters&Version=2015-02-02&MaxRecords=100&ShowCacheNodeInfo=true&"
           "CacheClusterId=g",
@@ -169,7 +171,7 @@ static void caches_have_nodes_or_are_serverless(void **state)
     reply(&h, "elasticache", "ResourceName=c",
           "<X><ListTagsForResourceResult><TagList/></ListTagsForResourceResult></X>");
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"n.x:6379\", __meta_elasticache_cache_cluster_arn=\"c\", "
         "__meta_elasticache_cache_cluster_node_endpoint_address=\"n.x\", "
         "__meta_elasticache_cache_cluster_node_endpoint_port=\"6379\", "
@@ -183,26 +185,27 @@ static void caches_have_nodes_or_are_serverless(void **state)
         "__meta_elasticache_serverless_cache_subnet_id_0=\"n1\", "
         "__meta_elasticache_serverless_cache_subnet_id_1=\"n2\", "
         "__meta_elasticache_serverless_cache_tag_a=\"b\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
-/* By way of aws_sd, too. */
-static void a_task_has_an_interface_or_is_where_its_host_is(void **state)
+/* This test also covers the delegation from aws_sd. */
+static void ecs_task_uses_own_interface_or_host_address(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &aws_kind, "{role: ecs, " KEYS "}");
-    hand_start(&h);
+    sd_fixture_begin(&h, &aws_kind, "{role: ecs, " KEYS "}");
+    sd_fixture_start(&h);
     reply(&h, "https://ecs.r.amazonaws.com/", "{\"maxResults\":100}", "{\"clusterArns\":[\"C\"]}");
     reply(&h, "ecs", "{\"clusters\":[\"C\"],\"include\":[\"TAGS\"]}",
           "{\"clusters\":[{\"clusterArn\":\"C\",\"clusterName\":\"c\",\"tags\":[{\"key\":\"a\","
           "\"value\":\"b\"}]}]}");
-    struct ask *list = hand_take(&h, "ecs"), *other = hand_take(&h, "ecs");
+    struct sd_request *list = sd_fixture_pop_request(&h, "ecs"),
+                      *other = sd_fixture_pop_request(&h, "ecs");
     bool services_first = str_ends(header(list, "X-Amz-Target"), STR("ListServices"));
-    hand_answer(&h, services_first ? list : other, 200, NULL, NULL,
-                STR("{\"serviceArns\":[\"S\"]}"));
-    hand_answer(&h, services_first ? other : list, 200, NULL, NULL,
-                STR("{\"taskArns\":[\"T1\",\"T2\"]}"));
+    sd_fixture_respond(&h, services_first ? list : other, 200, NULL, NULL,
+                       STR("{\"serviceArns\":[\"S\"]}"));
+    sd_fixture_respond(&h, services_first ? other : list, 200, NULL, NULL,
+                       STR("{\"taskArns\":[\"T1\",\"T2\"]}"));
     reply(&h, "ecs", "{\"cluster\":\"C\",\"services\":[\"S\"],\"include\":[\"TAGS\"]}",
           "{\"services\":[{\"clusterArn\":\"C\",\"serviceArn\":\"S\",\"serviceName\":\"web\","
           "\"status\":\"ACTIVE\"}]}");
@@ -225,7 +228,7 @@ static void a_task_has_an_interface_or_is_where_its_host_is(void **state)
           "instanceId><privateIpAddress>10.0.0.2</privateIpAddress></item></instancesSet>"
           "</item></reservationSet></X>");
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"10.0.0.1:80\", __meta_ecs_cluster=\"c\", __meta_ecs_cluster_arn=\"C\", "
         "__meta_ecs_ip_address=\"10.0.0.1\", "
         "__meta_ecs_network_mode=\"awsvpc\", __meta_ecs_public_ip=\"1.1.1.1\", "
@@ -240,18 +243,18 @@ static void a_task_has_an_interface_or_is_where_its_host_is(void **state)
         "__meta_ecs_network_mode=\"bridge\", __meta_ecs_region=\"r\", "
         "__meta_ecs_tag_cluster_a=\"b\", __meta_ecs_task_arn=\"T2\", "
         "__meta_ecs_task_group=\"family:job\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ec2_lists_instances_that_have_an_address_page_by_page),
-        cmocka_unit_test(lightsail_speaks_json),
-        cmocka_unit_test(kafka_is_asked_by_paths),
-        cmocka_unit_test(databases_are_asked_for_in_forms_and_answer_in_xml),
-        cmocka_unit_test(caches_have_nodes_or_are_serverless),
-        cmocka_unit_test(a_task_has_an_interface_or_is_where_its_host_is),
+        cmocka_unit_test(lightsail_uses_json_protocol),
+        cmocka_unit_test(msk_uses_rest_paths),
+        cmocka_unit_test(rds_sends_forms_and_parses_xml),
+        cmocka_unit_test(elasticache_finds_nodes_and_serverless_caches),
+        cmocka_unit_test(ecs_task_uses_own_interface_or_host_address),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* Docker and its swarm. The targets are those that Prometheus 3.14 makes of the same answers. */
+/* Tests docker_sd and dockerswarm_sd. The expected targets are those that Prometheus 3.14 produces
+ * from the same responses. */
 #include "discovery/providers/registry.h"
 #include "unit/discovery/mechanism_fixture.h"
 
@@ -91,22 +92,23 @@ static const char tasks[] = JSON([ {
     "NetworksAttachments" : [ { "Network" : { "ID" : "n" }, "Addresses" : ["10.0.0.7/24"] } ]
 } ]);
 
-static void begin(struct hand *h, const struct discovery_kind *kind, const char *config)
+static void begin(struct sd_fixture *h, const struct discovery_kind *kind, const char *config)
 {
-    hand_begin(h, kind, config);
-    hand_start(h);
-    hand_answer(h, hand_take(h, "http://d:2375/_ping"), 200, "Api-Version", "1.45", STR("OK"));
+    sd_fixture_begin(h, kind, config);
+    sd_fixture_start(h);
+    sd_fixture_respond(h, sd_fixture_pop_request(h, "http://d:2375/_ping"), 200, "Api-Version",
+                       "1.45", STR("OK"));
 }
 
 static void containers_are_targets_in_their_first_network(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
     begin(&h, &docker_kind, "{host: 'tcp://d:2375'}");
-    hand_reply(&h, "/v1.45/containers/json", containers);
-    hand_reply(&h, "/v1.45/networks", networks);
+    sd_fixture_reply(&h, "/v1.45/containers/json", containers);
+    sd_fixture_reply(&h, "/v1.45/networks", networks);
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"10.0.0.2:80\", __meta_docker_container_id=\"b\", "
         "__meta_docker_container_name=\"/beside\", "
         "__meta_docker_container_network_mode=\"container:a\", __meta_docker_network_id=\"n\", "
@@ -128,17 +130,17 @@ static void containers_are_targets_in_their_first_network(void **state)
         "{__address__=\"localhost\", __meta_docker_container_id=\"c\", "
         "__meta_docker_container_name=\"/bare\", "
         "__meta_docker_container_network_mode=\"host\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
 static void nodes_are_targets_at_the_configured_port(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
     begin(&h, &dockerswarm_kind, "{host: 'http://d:2375/', role: nodes}");
-    hand_reply(&h, "/v1.45/nodes", nodes);
+    sd_fixture_reply(&h, "/v1.45/nodes", nodes);
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"192.0.2.1:80\", __meta_dockerswarm_node_address=\"192.0.2.1\", "
         "__meta_dockerswarm_node_availability=\"active\", "
         "__meta_dockerswarm_node_engine_version=\"28\", "
@@ -148,18 +150,18 @@ static void nodes_are_targets_at_the_configured_port(void **state)
         "__meta_dockerswarm_node_manager_reachability=\"reachable\", "
         "__meta_dockerswarm_node_role=\"manager\", "
         "__meta_dockerswarm_node_status=\"ready\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
 static void services_are_targets_at_their_tcp_ports(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
     begin(&h, &dockerswarm_kind, "{host: 'http://d:2375/', role: services}");
-    hand_reply(&h, "/v1.45/services", services);
-    hand_reply(&h, "/v1.45/networks", networks);
+    sd_fixture_reply(&h, "/v1.45/services", services);
+    sd_fixture_reply(&h, "/v1.45/networks", networks);
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"10.0.0.5:90\", "
         "__meta_dockerswarm_service_endpoint_port_publish_mode=\"ingress\", "
         "__meta_dockerswarm_service_id=\"s\", __meta_dockerswarm_service_mode=\"global\", "
@@ -167,20 +169,20 @@ static void services_are_targets_at_their_tcp_ports(void **state)
         "__meta_dockerswarm_service_task_container_image=\"i\"}\n"
         "{__address__=\"10.0.0.6:80\", __meta_dockerswarm_service_id=\"t\", "
         "__meta_dockerswarm_service_mode=\"replicated\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
 static void tasks_are_targets_on_their_node_and_in_their_networks(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
     begin(&h, &dockerswarm_kind, "{host: 'http://d:2375/', role: tasks}");
-    hand_reply(&h, "/v1.45/tasks", tasks);
-    hand_reply(&h, "/v1.45/networks", networks);
-    hand_reply(&h, "/v1.45/services", services);
-    hand_reply(&h, "/v1.45/nodes", nodes);
+    sd_fixture_reply(&h, "/v1.45/tasks", tasks);
+    sd_fixture_reply(&h, "/v1.45/networks", networks);
+    sd_fixture_reply(&h, "/v1.45/services", services);
+    sd_fixture_reply(&h, "/v1.45/nodes", nodes);
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"10.0.0.7:90\", __meta_dockerswarm_network_id=\"n\", "
         "__meta_dockerswarm_network_ingress=\"false\", "
         "__meta_dockerswarm_network_internal=\"true\", __meta_dockerswarm_network_label_k=\"v\", "
@@ -204,7 +206,7 @@ static void tasks_are_targets_on_their_node_and_in_their_networks(void **state)
         "__meta_dockerswarm_task_desired_state=\"running\", "
         "__meta_dockerswarm_task_id=\"j\", __meta_dockerswarm_task_port_publish_mode=\"host\", "
         "__meta_dockerswarm_task_slot=\"2\", __meta_dockerswarm_task_state=\"starting\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
 int main(void)

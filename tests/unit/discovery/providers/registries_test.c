@@ -1,4 +1,5 @@
-/* Registries of services. The targets are those that Prometheus 3.14 makes of the same answers. */
+/* Tests the providers for service registries. The expected targets are those that Prometheus 3.14
+ * produces from the same responses. */
 #include "discovery/providers/registry.h"
 #include "unit/discovery/mechanism_fixture.h"
 
@@ -6,40 +7,41 @@
 
 static void consul_watches_the_services_that_have_the_tags(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &consul_kind, "{server: 'r:1', tags: [web], node_meta: {rack: a}}");
-    hand_start(&h);
-    hand_answer(&h, hand_take(&h, "http://r:1/v1/agent/self"), 200, "X-Consul-Index", "5",
-                str_c(JSON({ "Config" : { "Datacenter" : "dc1" } })));
-    hand_answer(&h, hand_take(&h, "http://r:1/v1/catalog/services"), 200, "X-Consul-Index", "5",
-                str_c(JSON({ "shop" : ["web"], "db" : ["sql"] })));
-    hand_answer(&h, hand_take(&h, "http://r:1/v1/health/service/shop"), 200, "X-Consul-Index", "5",
-                str_c(JSON([
-                    {
-                        "Node" : {
-                            "Node" : "n",
-                            "Address" : "10.0.0.1",
-                            "Meta" : { "rack" : "a" },
-                            "TaggedAddresses" : { "wan" : "192.0.2.1" }
-                        },
-                        "Service" : {
-                            "ID" : "s1",
-                            "Service" : "shop",
-                            "Port" : 80,
-                            "Tags" : [ "web", "x" ],
-                            "Meta" : { "v" : "1" }
-                        },
-                        "Checks" : [ { "Status" : "warning" }, { "Status" : "passing" } ]
-                    },
-                    {
-                        "Node" : { "Address" : "10.0.0.2" },
-                        "Service" : { "Address" : "fd00::2", "Port" : 81, "Tags" : ["web"] },
-                        "Checks" : [ { "CheckID" : "_node_maintenance", "Status" : "critical" } ]
-                    }
-                ])));
+    sd_fixture_begin(&h, &consul_kind, "{server: 'r:1', tags: [web], node_meta: {rack: a}}");
+    sd_fixture_start(&h);
+    sd_fixture_respond(&h, sd_fixture_pop_request(&h, "http://r:1/v1/agent/self"), 200,
+                       "X-Consul-Index", "5", str_c(JSON({ "Config" : { "Datacenter" : "dc1" } })));
+    sd_fixture_respond(&h, sd_fixture_pop_request(&h, "http://r:1/v1/catalog/services"), 200,
+                       "X-Consul-Index", "5", str_c(JSON({ "shop" : ["web"], "db" : ["sql"] })));
+    sd_fixture_respond(
+        &h, sd_fixture_pop_request(&h, "http://r:1/v1/health/service/shop"), 200, "X-Consul-Index",
+        "5", str_c(JSON([
+            {
+                "Node" : {
+                    "Node" : "n",
+                    "Address" : "10.0.0.1",
+                    "Meta" : { "rack" : "a" },
+                    "TaggedAddresses" : { "wan" : "192.0.2.1" }
+                },
+                "Service" : {
+                    "ID" : "s1",
+                    "Service" : "shop",
+                    "Port" : 80,
+                    "Tags" : [ "web", "x" ],
+                    "Meta" : { "v" : "1" }
+                },
+                "Checks" : [ { "Status" : "warning" }, { "Status" : "passing" } ]
+            },
+            {
+                "Node" : { "Address" : "10.0.0.2" },
+                "Service" : { "Address" : "fd00::2", "Port" : 81, "Tags" : ["web"] },
+                "Checks" : [ { "CheckID" : "_node_maintenance", "Status" : "critical" } ]
+            }
+        ])));
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"10.0.0.1:80\", __meta_consul_address=\"10.0.0.1\", "
         "__meta_consul_dc=\"dc1\", "
         "__meta_consul_health=\"warning\", __meta_consul_metadata_rack=\"a\", "
@@ -53,28 +55,30 @@ static void consul_watches_the_services_that_have_the_tags(void **state)
         "__meta_consul_health=\"maintenance\", __meta_consul_service=\"shop\", "
         "__meta_consul_service_address=\"fd00::2\", "
         "__meta_consul_service_port=\"81\", __meta_consul_tags=\",web,\"}\n");
-    assert_null(h.m->asks);
-    hand_wake(&h);
-    hand_answer(
+    assert_null(h.m->requests);
+    sd_fixture_wake(&h);
+    sd_fixture_respond(
         &h,
-        hand_take(&h, "/v1/health/service/shop?stale=&index=5&node-meta=rack%3Aa&tag=web&wait="),
+        sd_fixture_pop_request(
+            &h, "/v1/health/service/shop?stale=&index=5&node-meta=rack%3Aa&tag=web&wait="),
         200, "X-Consul-Index", "5", STR_EMPTY);
-    assert_string_not_equal(hand_targets(&h), "");
-    hand_answer(&h, hand_take(&h, "/v1/catalog/services?stale=&index=5&"), 200, "X-Consul-Index",
-                "6", STR("{}"));
-    assert_string_equal(hand_targets(&h), "");
-    hand_end(&h);
+    assert_string_not_equal(sd_fixture_targets(&h), "");
+    sd_fixture_respond(&h, sd_fixture_pop_request(&h, "/v1/catalog/services?stale=&index=5&"), 200,
+                       "X-Consul-Index", "6", STR("{}"));
+    assert_string_equal(sd_fixture_targets(&h), "");
+    sd_fixture_end(&h);
 }
 
-static void nomad_is_asked_for_each_service(void **state)
+static void nomad_requests_each_service(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &nomad_kind, "{server: 'http://r:1'}");
-    hand_start(&h);
-    hand_reply(&h, "http://r:1/v1/services",
-               JSON([ { "Namespace" : "default", "Services" : [ { "ServiceName" : "shop" } ] } ]));
-    hand_reply(&h, "http://r:1/v1/service/shop", JSON([ {
+    sd_fixture_begin(&h, &nomad_kind, "{server: 'http://r:1'}");
+    sd_fixture_start(&h);
+    sd_fixture_reply(
+        &h, "http://r:1/v1/services",
+        JSON([ { "Namespace" : "default", "Services" : [ { "ServiceName" : "shop" } ] } ]));
+    sd_fixture_reply(&h, "http://r:1/v1/service/shop", JSON([ {
         "ID" : "s1",
         "ServiceName" : "shop",
         "Namespace" : "default",
@@ -85,32 +89,32 @@ static void nomad_is_asked_for_each_service(void **state)
         "Tags" : [ "a", "b" ]
     } ]));
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"10.0.0.1:80\", __meta_nomad_address=\"10.0.0.1\", __meta_nomad_dc=\"dc1\", "
         "__meta_nomad_namespace=\"default\", __meta_nomad_node_id=\"n\", "
         "__meta_nomad_service=\"shop\", "
         "__meta_nomad_service_address=\"10.0.0.1\", __meta_nomad_service_id=\"s1\", "
         "__meta_nomad_service_port=\"80\", "
         "__meta_nomad_tags=\",a,b,\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
 static void eureka_has_a_target_for_each_instance(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &eureka_kind, "{server: 'http://r:1/eureka'}");
-    hand_start(&h);
-    hand_reply(&h, "http://r:1/eureka/apps",
-               "<applications><application><name>SHOP</name><instance><instanceId>s1</"
-               "instanceId><hostName>h</hostName>"
-               "<ipAddr>10.0.0.1</ipAddr><status>UP</status><port "
-               "enabled='true'>8080</port><securePort enabled='false'>443</securePort>"
-               "<dataCenterInfo><name>Own</name><metadata><zone>a</zone></metadata></"
-               "dataCenterInfo><metadata><v.x>1</v.x></metadata>"
-               "</instance></application></applications>");
+    sd_fixture_begin(&h, &eureka_kind, "{server: 'http://r:1/eureka'}");
+    sd_fixture_start(&h);
+    sd_fixture_reply(&h, "http://r:1/eureka/apps",
+                     "<applications><application><name>SHOP</name><instance><instanceId>s1</"
+                     "instanceId><hostName>h</hostName>"
+                     "<ipAddr>10.0.0.1</ipAddr><status>UP</status><port "
+                     "enabled='true'>8080</port><securePort enabled='false'>443</securePort>"
+                     "<dataCenterInfo><name>Own</name><metadata><zone>a</zone></metadata></"
+                     "dataCenterInfo><metadata><v.x>1</v.x></metadata>"
+                     "</instance></application></applications>");
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"h:8080\", __meta_eureka_app_instance_country_id=\"0\", "
         "__meta_eureka_app_instance_datacenterinfo_metadata_zone=\"a\", "
         "__meta_eureka_app_instance_datacenterinfo_name=\"Own\", "
@@ -123,16 +127,16 @@ static void eureka_has_a_target_for_each_instance(void **state)
         "__meta_eureka_app_instance_secure_port_enabled=\"false\", "
         "__meta_eureka_app_instance_status=\"UP\", __meta_eureka_app_name=\"SHOP\", "
         "instance=\"s1\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
-static void marathon_has_three_places_for_ports(void **state)
+static void marathon_reads_ports_from_three_locations(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &marathon_kind, "{servers: ['http://r:1']}");
-    hand_start(&h);
-    hand_reply(&h, "http://r:1/v2/apps", JSON({
+    sd_fixture_begin(&h, &marathon_kind, "{servers: ['http://r:1']}");
+    sd_fixture_start(&h);
+    sd_fixture_reply(&h, "http://r:1/v2/apps", JSON({
         "apps" : [
             {
                 "id" : "/mapped",
@@ -156,7 +160,7 @@ static void marathon_has_three_places_for_ports(void **state)
             { "id" : "/plain", "tasks" : [ { "id" : "t3", "host" : "h", "ports" : [82] } ] }
         ]
     }));
-    assert_string_equal(hand_targets(&h),
+    assert_string_equal(sd_fixture_targets(&h),
                         "{__address__=\"10.0.0.2:81\", __meta_marathon_app=\"/inside\", "
                         "__meta_marathon_port_index=\"0\", "
                         "__meta_marathon_task=\"t2\"}\n"
@@ -167,17 +171,17 @@ static void marathon_has_three_places_for_ports(void **state)
                         "__meta_marathon_task=\"t1\"}\n"
                         "{__address__=\"h:82\", __meta_marathon_app=\"/plain\", "
                         "__meta_marathon_port_index=\"0\", __meta_marathon_task=\"t3\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
-static void puppetdb_gives_parameters_if_asked(void **state)
+static void puppetdb_includes_parameters_when_enabled(void **state)
 {
-    struct hand h;
+    struct sd_fixture h;
     (void)state;
-    hand_begin(&h, &puppetdb_kind,
-               "{url: 'http://r:1', query: 'resources {}', include_parameters: true}");
-    hand_start(&h);
-    hand_reply(&h, "http://r:1/pdb/query/v4", JSON([ {
+    sd_fixture_begin(&h, &puppetdb_kind,
+                     "{url: 'http://r:1', query: 'resources {}', include_parameters: true}");
+    sd_fixture_start(&h);
+    sd_fixture_reply(&h, "http://r:1/pdb/query/v4", JSON([ {
         "certname" : "h",
         "resource" : "r",
         "type" : "Class",
@@ -190,7 +194,7 @@ static void puppetdb_gives_parameters_if_asked(void **state)
             { "s" : "x", "on" : true, "n" : 1.5, "list" : [ "y", "z" ], "map" : { "k" : "v" } }
     } ]));
     assert_string_equal(
-        hand_targets(&h),
+        sd_fixture_targets(&h),
         "{__address__=\"h:80\", __meta_puppetdb_certname=\"h\", __meta_puppetdb_environment=\"e\", "
         "__meta_puppetdb_exported=\"false\", __meta_puppetdb_file=\"f.pp\", "
         "__meta_puppetdb_parameter_list=\"y,z\", "
@@ -200,17 +204,17 @@ static void puppetdb_gives_parameters_if_asked(void **state)
         "__meta_puppetdb_resource=\"r\", "
         "__meta_puppetdb_tags=\",a,b,\", __meta_puppetdb_title=\"Shop\", "
         "__meta_puppetdb_type=\"Class\"}\n");
-    hand_end(&h);
+    sd_fixture_end(&h);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(consul_watches_the_services_that_have_the_tags),
-        cmocka_unit_test(nomad_is_asked_for_each_service),
+        cmocka_unit_test(nomad_requests_each_service),
         cmocka_unit_test(eureka_has_a_target_for_each_instance),
-        cmocka_unit_test(marathon_has_three_places_for_ports),
-        cmocka_unit_test(puppetdb_gives_parameters_if_asked),
+        cmocka_unit_test(marathon_reads_ports_from_three_locations),
+        cmocka_unit_test(puppetdb_includes_parameters_when_enabled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

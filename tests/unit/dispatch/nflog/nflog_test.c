@@ -1,3 +1,4 @@
+/* Tests the notification log: queries, expiry, merging and the record format. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -32,7 +33,7 @@ static bool query(struct nflog *l, struct arena *a, struct nflog_entry *e)
     return nflog_query(l, a, STR("{}:{alertname=\"A\"}:r/webhook/1"), e);
 }
 
-static void logged_entry_is_found_with_all_it_held(void **state)
+static void logged_entry_is_returned_with_all_fields(void **state)
 {
     (void)state;
     struct nflog *l = nflog_new(RETENTION_MS);
@@ -65,9 +66,9 @@ static void logged_entry_is_found_with_all_it_held(void **state)
     assert_int_equal(counter_get(&nflog_stats(l)->queries), 2);
     assert_int_equal(counter_get(&nflog_stats(l)->query_errors), 1);
 
-    struct nflog *other = nflog_new(RETENTION_MS); /* what was written is what a peer reads */
+    struct nflog *other = nflog_new(RETENTION_MS); /* A peer reads back what was written. */
     struct err err;
-    struct replica row = nflog_replica(other);
+    struct replicated_state row = nflog_replica(other);
     assert_true(row.check(buf_view(&record), &err));
     assert_int_equal(row.merge(other, at(6), buf_view(&record), 10, NULL, NULL), record.n);
     assert_true(query(other, &a, &got));
@@ -78,15 +79,16 @@ static void logged_entry_is_found_with_all_it_held(void **state)
     arena_deinit(&a);
 }
 
-/* By the hash of its key, and only to who has an older one: what a peer is answered that asks whether it may try. */
-static void newer_entry_is_found_by_its_claim(void **state)
+/* The reply to a lease request finds the entry by key hash, and only if the requester's entry is
+ * older. */
+static void newer_entry_is_found_by_lease_key(void **state)
 {
     (void)state;
     struct nflog *l = nflog_new(RETENTION_MS);
     struct buf record = { 0 }, again = { 0 }, key = { 0 };
     struct nflog_entry e = entry_of(NULL, 0);
     nflog_key_write(&key, e.group_key, &e.receiver);
-    uint64_t claim = claim_key(buf_view(&key));
+    uint64_t claim = lease_key(buf_view(&key));
     assert_false(nflog_newer(l, claim, WIRE_TIME_ZERO, &again));
     nflog_log(l, at(5), &e, 3600 * 1000, &record);
     assert_false(nflog_newer(l, claim, at(5), &again));
@@ -102,7 +104,7 @@ static void newer_entry_is_found_by_its_claim(void **state)
     buf_deinit(&key);
 }
 
-static void retention_caps_the_life_of_an_entry(void **state)
+static void retention_limits_entry_lifetime(void **state)
 {
     (void)state;
     struct nflog *l = nflog_new(1000 * 1000);
@@ -124,7 +126,7 @@ static void retention_caps_the_life_of_an_entry(void **state)
     arena_deinit(&a);
 }
 
-static void own_entry_is_newer_than_what_a_fast_clock_wrote(void **state)
+static void local_entry_supersedes_entry_from_fast_clock(void **state)
 {
     (void)state;
     struct nflog *l = nflog_new(RETENTION_MS);
@@ -149,13 +151,13 @@ static void count_changed(void *arg, struct str record)
     ++*(size_t *)arg;
 }
 
-static void merge_takes_newer_refuses_older_and_expired(void **state)
+static void merge_accepts_newer_rejects_older_and_expired(void **state)
 {
     (void)state;
     struct nflog *a = nflog_new(RETENTION_MS), *b = nflog_new(RETENTION_MS);
     struct buf old = { 0 }, fresh = { 0 };
     struct nflog_entry e = entry_of(NULL, 0);
-    struct replica row = nflog_replica(b);
+    struct replicated_state row = nflog_replica(b);
     size_t changed = 0;
     nflog_log(a, at(1), &e, 1000, &old);
     nflog_log(a, at(5), &e, 3600 * 1000, &fresh);
@@ -196,7 +198,7 @@ static void unknown_fields_survive_and_slices_lose_nothing(void **state)
         pb_end(&in, record);
     }
     struct err err;
-    struct replica row = nflog_replica(l);
+    struct replicated_state row = nflog_replica(l);
     assert_true(row.check(buf_view(&in), &err));
     size_t done = 0;
     while (done < in.n)
@@ -218,14 +220,14 @@ static void unknown_fields_survive_and_slices_lose_nothing(void **state)
     buf_deinit(&out);
 }
 
-static void one_bad_record_spoils_the_message(void **state)
+static void one_invalid_record_rejects_whole_message(void **state)
 {
     (void)state;
     struct nflog *l = nflog_new(RETENTION_MS);
     struct buf b = { 0 };
     struct nflog_entry e = entry_of(NULL, 0);
     struct err err;
-    struct replica row = nflog_replica(l);
+    struct replicated_state row = nflog_replica(l);
     nflog_log(l, at(1), &e, 3600 * 1000, &b);
     assert_false(row.check(str_of(b.p, b.n - 1), &err));
     size_t record = pb_begin_delimited(&b);
@@ -238,14 +240,14 @@ static void one_bad_record_spoils_the_message(void **state)
     buf_deinit(&b);
 }
 
-static void an_entry_too_large_for_peers_and_files_stays_here(void **state)
+static void oversized_entry_stays_in_memory_only(void **state)
 {
     (void)state;
     struct nflog *l = nflog_new(RETENTION_MS);
     struct arena a;
     struct buf group = { 0 }, key = { 0 }, out = { 0 };
     struct nflog_entry e = entry_of((const uint64_t[]){ 7 }, 1), got;
-    struct replica row = nflog_replica(l);
+    struct replicated_state row = nflog_replica(l);
     arena_init(&a, ARENA_NO_LIMIT);
     buf_fill(&group, 'x', NFLOG_RECORD_BYTES_MAX);
     e.group_key = buf_view(&group);
@@ -253,7 +255,7 @@ static void an_entry_too_large_for_peers_and_files_stays_here(void **state)
     nflog_log(l, at(1), &e, 3600 * 1000, &out);
     assert_true(nflog_query(l, &a, buf_view(&key), &got));
     assert_int_equal(got.firing[0], 7);
-    assert_false(nflog_newer(l, claim_key(buf_view(&key)), at(0), &out));
+    assert_false(nflog_newer(l, lease_key(buf_view(&key)), at(0), &out));
     replica_encode_all(&row, &out);
     assert_int_equal(out.n, 0);
     arena_deinit(&a);
@@ -262,11 +264,11 @@ static void an_entry_too_large_for_peers_and_files_stays_here(void **state)
     nflog_free(l);
 }
 
-/* ---- Bytes ---- */
+/* ---- Encoding ---- */
 
 struct world {
     struct nflog *l;
-    struct replica row;
+    struct replicated_state row;
     struct arena arena;
     struct buf bytes;
     struct err err;
@@ -293,7 +295,7 @@ static void expect_bytes(struct buf *got, struct str want)
     buf_reset(got);
 }
 
-static void an_entry_is_written_as_upstream_writes_it(void **state)
+static void entry_encoding_matches_alertmanager(void **state)
 {
     (void)state;
     const struct nflog_value data[] = { { STR("s"), NFLOG_STR, STR("x"), 0, 0 },
@@ -326,7 +328,7 @@ static void an_entry_is_written_as_upstream_writes_it(void **state)
     end(&w);
 }
 
-static void an_entry_is_read_in_every_form_that_protobuf_allows(void **state)
+static void entry_decodes_from_all_protobuf_forms(void **state)
 {
     (void)state;
     struct world w;
@@ -350,7 +352,7 @@ static void an_entry_is_read_in_every_form_that_protobuf_allows(void **state)
     end(&w);
 }
 
-static void damage_anywhere_refuses_the_entry(void **state)
+static void corruption_anywhere_rejects_entry(void **state)
 {
     (void)state;
     static const char *const damaged[] = { "2{!ff} 5{}",    "2{1'\xff'}",    "2{2'\xff'}",
@@ -363,7 +365,7 @@ static void damage_anywhere_refuses_the_entry(void **state)
     for (size_t i = 0; i < ARRAY_LEN(damaged); i++) {
         if (w.row.check(pb_literal(&w.arena, "{1{2{}}} {1{2{} %s}}", damaged[i]), &w.err))
             fail_msg("taken: %s", damaged[i]);
-        assert_string_equal(w.err.text, "notification log entry: damaged message");
+        assert_string_equal(w.err.text, "notification log entry: corrupt message");
     }
     assert_false(w.row.check(pb_literal(&w.arena, "{1{2{}} 1{1'g'}}"), &w.err));
     assert_string_equal(w.err.text, "notification log entry without receiver");
@@ -391,7 +393,7 @@ static void note_bytes(void *arg, struct str bytes)
     buf_str(arg, bytes);
 }
 
-static void a_peers_entry_is_news_until_it_runs_out_and_a_loaded_one_wakes_nobody(void **state)
+static void merge_callback_skips_expired_and_loaded_entries(void **state)
 {
     (void)state;
     static const struct {
@@ -423,7 +425,7 @@ static void a_peers_entry_is_news_until_it_runs_out_and_a_loaded_one_wakes_nobod
     }
 }
 
-static void entries_keep_their_places_and_walks_their_slices(void **state)
+static void entries_keep_slots_during_incremental_scans(void **state)
 {
     (void)state;
     struct world w;
@@ -450,8 +452,7 @@ static void entries_keep_their_places_and_walks_their_slices(void **state)
     end(&w);
 }
 
-static void an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_by_peers(
-    void **state)
+static void receiver_name_with_invalid_utf8_is_sanitized(void **state)
 {
     (void)state;
     struct nflog *l = nflog_new(RETENTION_MS), *peer = nflog_new(RETENTION_MS);
@@ -463,7 +464,7 @@ static void an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_b
     nflog_key_write(&key, e.group_key, &e.receiver);
     nflog_log(l, at(0), &e, 1000, &record);
     assert_true(nflog_query(l, &a, buf_view(&key), &found));
-    const struct replica r = nflog_replica(peer);
+    const struct replicated_state r = nflog_replica(peer);
     r.merge(r.state, at(0), buf_view(&record), 1, NULL, NULL);
     assert_true(nflog_query(peer, &a, buf_view(&key), &found));
     arena_deinit(&a);
@@ -473,7 +474,7 @@ static void an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_b
     nflog_free(peer);
 }
 
-static void every_query_is_timed_in_upstreams_buckets(void **state)
+static void query_duration_uses_alertmanager_buckets(void **state)
 {
     (void)state;
     struct world w;
@@ -491,7 +492,7 @@ static void every_query_is_timed_in_upstreams_buckets(void **state)
     nflog_free(NULL);
 }
 
-static void places_that_come_free_are_all_used_again(void **state)
+static void freed_slots_are_reused(void **state)
 {
     (void)state;
     struct world w;
@@ -509,23 +510,22 @@ static void places_that_come_free_are_all_used_again(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(logged_entry_is_found_with_all_it_held),
-        cmocka_unit_test(newer_entry_is_found_by_its_claim),
-        cmocka_unit_test(retention_caps_the_life_of_an_entry),
-        cmocka_unit_test(own_entry_is_newer_than_what_a_fast_clock_wrote),
-        cmocka_unit_test(merge_takes_newer_refuses_older_and_expired),
+        cmocka_unit_test(logged_entry_is_returned_with_all_fields),
+        cmocka_unit_test(newer_entry_is_found_by_lease_key),
+        cmocka_unit_test(retention_limits_entry_lifetime),
+        cmocka_unit_test(local_entry_supersedes_entry_from_fast_clock),
+        cmocka_unit_test(merge_accepts_newer_rejects_older_and_expired),
         cmocka_unit_test(unknown_fields_survive_and_slices_lose_nothing),
-        cmocka_unit_test(one_bad_record_spoils_the_message),
-        cmocka_unit_test(an_entry_too_large_for_peers_and_files_stays_here),
-        cmocka_unit_test(an_entry_is_written_as_upstream_writes_it),
-        cmocka_unit_test(an_entry_is_read_in_every_form_that_protobuf_allows),
-        cmocka_unit_test(damage_anywhere_refuses_the_entry),
-        cmocka_unit_test(a_peers_entry_is_news_until_it_runs_out_and_a_loaded_one_wakes_nobody),
-        cmocka_unit_test(entries_keep_their_places_and_walks_their_slices),
-        cmocka_unit_test(
-            an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_by_peers),
-        cmocka_unit_test(every_query_is_timed_in_upstreams_buckets),
-        cmocka_unit_test(places_that_come_free_are_all_used_again),
+        cmocka_unit_test(one_invalid_record_rejects_whole_message),
+        cmocka_unit_test(oversized_entry_stays_in_memory_only),
+        cmocka_unit_test(entry_encoding_matches_alertmanager),
+        cmocka_unit_test(entry_decodes_from_all_protobuf_forms),
+        cmocka_unit_test(corruption_anywhere_rejects_entry),
+        cmocka_unit_test(merge_callback_skips_expired_and_loaded_entries),
+        cmocka_unit_test(entries_keep_slots_during_incremental_scans),
+        cmocka_unit_test(receiver_name_with_invalid_utf8_is_sanitized),
+        cmocka_unit_test(query_duration_uses_alertmanager_buckets),
+        cmocka_unit_test(freed_slots_are_reused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the deduplication decision against a table of cases. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,13 +7,13 @@
 
 #include "dispatch/notify/pipeline.h"
 
-/* Sets as bits: bit i is hash i + 1. */
+/* One test case. Sets are bit masks in which bit i stands for hash i + 1. */
 struct row {
     const char *what;
     unsigned firing, resolved, held;
     int has_entry;
     unsigned entry_firing, entry_resolved;
-    int64_t age_s; /* of the entry */
+    int64_t age_s; /* Age of the log entry. */
     bool send_resolved;
     enum notify_reason want;
 };
@@ -57,13 +58,13 @@ static void decision_follows_the_table(void **state)
         const struct row *r = &rows[i];
         uint64_t f[8], re[8], h[8], ef[8], er[8];
         struct wire_time now = { 1767225600, 0 };
-        struct notify_question q = {
+        struct notify_dedup_input q = {
             .firing = f,
             .firing_count = bits(r->firing, f),
             .resolved = re,
             .resolved_count = bits(r->resolved, re),
-            .held = h,
-            .held_count = bits(r->held, h),
+            .unconfirmed = h,
+            .unconfirmed_count = bits(r->held, h),
             .has_entry = r->has_entry != 0,
             .entry_firing = ef,
             .entry_firing_count = bits(r->entry_firing, ef),
@@ -79,20 +80,20 @@ static void decision_follows_the_table(void **state)
     }
 }
 
-static void duplicates_do_not_matter(void **state)
+static void duplicate_hashes_do_not_affect_decision(void **state)
 {
     (void)state;
     const uint64_t firing[] = { 1, 1, 2 }, entry[] = { 1, 2, 2 };
-    struct notify_question q = { .firing = firing,
-                                 .firing_count = 3,
-                                 .has_entry = true,
-                                 .entry_firing = entry,
-                                 .entry_firing_count = 3,
-                                 .repeat_interval_ms = 1000 };
+    struct notify_dedup_input q = { .firing = firing,
+                                    .firing_count = 3,
+                                    .has_entry = true,
+                                    .entry_firing = entry,
+                                    .entry_firing_count = 3,
+                                    .repeat_interval_ms = 1000 };
     assert_int_equal(notify_decide(&q), NOTIFY_REASON_NONE);
 }
 
-static void reasons_have_upstreams_names(void **state)
+static void reason_texts_match_alertmanager(void **state)
 {
     (void)state;
     assert_true(str_eq(notify_reason_text(NOTIFY_REASON_FIRST), STR("first notification")));
@@ -107,8 +108,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(decision_follows_the_table),
-        cmocka_unit_test(duplicates_do_not_matter),
-        cmocka_unit_test(reasons_have_upstreams_names),
+        cmocka_unit_test(duplicate_hashes_do_not_affect_decision),
+        cmocka_unit_test(reason_texts_match_alertmanager),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

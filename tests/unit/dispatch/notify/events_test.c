@@ -1,4 +1,5 @@
-/* Events are what Alertmanager's readers know: names, shapes, what is left out. */
+/* Tests that events have the names and structure of Alertmanager's event recorder, and omit the
+ * same fields. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -28,16 +29,16 @@ static void expect(struct event_lines *ev, enum event_type type, const char *jso
 {
     struct str rest = buf_view(&ev->lines), got;
     enum event_type t;
-    assert_true(events_take(&rest, &t, &got));
+    assert_true(events_next(&rest, &t, &got));
     assert_int_equal(t, type);
     char *text = strndup(got.p, got.n);
     assert_string_equal(text, json);
     free(text);
-    assert_false(events_take(&rest, &t, &got));
+    assert_false(events_next(&rest, &t, &got));
     buf_reset(&ev->lines);
 }
 
-static void an_alert_is_told_as_its_readers_know_it(void **state)
+static void alert_event_has_alertmanager_format(void **state)
 {
     (void)state;
     struct arena a;
@@ -59,7 +60,7 @@ static void an_alert_is_told_as_its_readers_know_it(void **state)
     events_alert_resolved(&ev, now, &g, told, now);
     struct str rest = buf_view(&ev.lines), json;
     enum event_type type;
-    assert_true(events_take(&rest, &type, &json));
+    assert_true(events_next(&rest, &type, &json));
     assert_true(str_find(json, STR("\"hash\":\"12344469625721464450\"")) != STR_NPOS);
     assert_true(str_find(json, STR("\"resolved\":true")) != STR_NPOS);
     assert_true(
@@ -72,7 +73,7 @@ static void an_alert_is_told_as_its_readers_know_it(void **state)
     arena_deinit(&a);
 }
 
-static void nothing_is_written_for_nobody(void **state)
+static void null_buffer_records_nothing(void **state)
 {
     (void)state;
     events_shutdown(NULL, now);
@@ -92,7 +93,7 @@ static void nothing_is_written_for_nobody(void **state)
     buf_deinit(&ev.lines);
 }
 
-/* ---- Every kind, with ' for " ---- */
+/* ---- All event types; the expected JSON uses ' in place of " ---- */
 
 #define BARE_LABELS                                                                                \
     "'labels':{'labels':[{'key':'alertname','value':'Told'},{'key':'b','value':'c'}]}"
@@ -136,7 +137,7 @@ static void expect_data(struct event_lines *ev, enum event_type type, const char
     buf_deinit(&json);
 }
 
-static void an_alert_in_a_group_is_resolved_by_its_end_or_since_it_leaves(void **state)
+static void grouped_alert_is_resolved_if_ended_or_removed(void **state)
 {
     (void)state;
     struct event_lines ev = { 0 };
@@ -169,7 +170,7 @@ static void an_alert_in_a_group_is_resolved_by_its_end_or_since_it_leaves(void *
     buf_deinit(&ev.lines);
 }
 
-static void a_notification_has_its_alerts_their_hashes_and_its_reason(void **state)
+static void notification_event_has_alerts_hashes_and_reason(void **state)
 {
     (void)state;
     static const char *const reasons[] = { [NOTIFY_REASON_FIRST] = "FIRST_NOTIFICATION",
@@ -184,7 +185,7 @@ static void a_notification_has_its_alerts_their_hashes_and_its_reason(void **sta
     struct notification n = { .alerts = (struct notification_alert[]){ { a, now, false },
                                                                        { a, now, true } },
                               .alerts_count = 2 };
-    struct event_told told = {
+    struct event_notification told = {
         { .key = STR("abc") }, &n, hashes, hashes + 2, hashes + 3, 2, 1, 1, 61005, 44, "slack", 1
     };
     events_notification(&ev, now, &told);
@@ -196,7 +197,7 @@ static void a_notification_has_its_alerts_their_hashes_and_its_reason(void **sta
         "{'hash':'"
         "18446744073709551615'}]," BARE_GROUP
         ",'repeatInterval':'61.005s','flushId':'44','integration':{'name':'slack','index':'1'}}");
-    told = (struct event_told){
+    told = (struct event_notification){
         .group = told.group, .n = &n, .repeat_interval_ms = 3600000, .integration = "slack"
     };
     for (n.alerts_count = 1, n.reason = NOTIFY_REASON_FIRST; n.reason <= NOTIFY_REASON_REPEAT;
@@ -214,7 +215,7 @@ static void a_notification_has_its_alerts_their_hashes_and_its_reason(void **sta
     buf_deinit(&ev.lines);
 }
 
-static void silences_and_rules_are_told_with_their_matchers(void **state)
+static void silence_and_inhibit_events_include_matchers(void **state)
 {
     (void)state;
 #define TIMES                                                                                      \
@@ -269,11 +270,11 @@ static void silences_and_rules_are_told_with_their_matchers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_alert_is_told_as_its_readers_know_it),
-        cmocka_unit_test(nothing_is_written_for_nobody),
-        cmocka_unit_test(an_alert_in_a_group_is_resolved_by_its_end_or_since_it_leaves),
-        cmocka_unit_test(a_notification_has_its_alerts_their_hashes_and_its_reason),
-        cmocka_unit_test(silences_and_rules_are_told_with_their_matchers),
+        cmocka_unit_test(alert_event_has_alertmanager_format),
+        cmocka_unit_test(null_buffer_records_nothing),
+        cmocka_unit_test(grouped_alert_is_resolved_if_ended_or_removed),
+        cmocka_unit_test(notification_event_has_alerts_hashes_and_reason),
+        cmocka_unit_test(silence_and_inhibit_events_include_matchers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,5 @@
+/* Tests the notification I/O driver over real sockets, with the test acting as the HTTP or SMTP
+ * server. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,17 +9,18 @@
 #include "base/log.h"
 #include "dispatch/notify/notify_io.h"
 #include "io/os/clock_io.h"
-#define send_text say /* send.h has one, too */
+#define send_text socket_send_text /* Avoid a clash with the function in send.h. */
 #include "unit/io/net/net_fixture.h"
 #undef send_text
 #include "unit/dispatch/notify/receivers/drive.h"
 
-/* One edge on one loop, and peers that are plain sockets played by the test. */
+/* The fixture is one driver on one event loop. The servers are plain sockets that the test
+ * operates. */
 #define RESULTS_MAX 8
 
 struct outcome {
     bool done;
-    enum send_verdict verdict;
+    enum send_outcome verdict;
     enum send_reason reason;
     char error[512];
     uint32_t requests;
@@ -25,7 +28,7 @@ struct outcome {
 struct world {
     struct loop *loop;
     struct notify_io *io;
-    struct drive d; /* configuration, notification, env */
+    struct drive d; /* Configuration, notification and environment. */
     struct notify_receivers receivers;
     struct notify_integration integration;
     struct outcome outcomes[RESULTS_MAX]; /* by attempt id */
@@ -44,7 +47,7 @@ static void on_result(void *arg, struct notify_result *r)
     struct outcome *o = &w->outcomes[r->attempt];
     assert_false(o->done);
     *o = (struct outcome){
-        .done = true, .verdict = r->verdict, .reason = r->reason, .requests = r->requests
+        .done = true, .verdict = r->outcome, .reason = r->reason, .requests = r->requests
     };
     snprintf(o->error, sizeof o->error, "%.*s", STR_ARG(r->error));
 }
@@ -65,9 +68,9 @@ static void begin(struct world *w, enum receiver_kind kind, const char *before, 
     drive_begin(&w->d, kind, yaml, false);
     w->receivers.free = nothing_to_free;
     atomic_init(&w->receivers.refs, 1);
-    w->integration = (struct notify_integration){ .row = receiver_rows[kind],
+    w->integration = (struct notify_integration){ .type = receiver_types[kind],
                                                   .config = w->d.at.config,
-                                                  .name = receiver_rows[kind]->name };
+                                                  .name = receiver_types[kind]->name };
     w->loop = loop_new("send");
     const struct notify_io_options o = {
         .user_agent = STR("Alertmanager/0"), .env = env_of, .result = on_result, .arg = w
@@ -100,17 +103,17 @@ static void wait_result(struct world *w, uint64_t id)
     int64_t until = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (!w->outcomes[id].done) {
         assert_true(test_now_ms() < until);
-        loop_turn(w->loop, 50);
+        loop_run_once(w->loop, 50);
     }
 }
 
-/* Turns the loop until the fd is readable. */
+/* Runs the loop until fd is readable. */
 static void wait_readable(struct world *w, int fd)
 {
     int64_t until = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (!readable_in(fd, 0)) {
         assert_true(test_now_ms() < until);
-        loop_turn(w->loop, 10);
+        loop_run_once(w->loop, 10);
     }
 }
 
@@ -122,8 +125,8 @@ static int take_call(struct world *w, int listener)
     return fd;
 }
 
-/* What came until the text ends with `last`. */
-static void hear(struct world *w, int fd, struct buf *b, const char *last)
+/* Reads from fd into b until the data ends with `last`. */
+static void receive_until(struct world *w, int fd, struct buf *b, const char *last)
 {
     do {
         char chunk[4096];
@@ -140,10 +143,10 @@ static void reply(int fd, const char *status, const char *body)
     snprintf(text, sizeof text,
              "HTTP/1.1 %s\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
              status, strlen(body), body);
-    say(fd, text);
+    socket_send_text(fd, text);
 }
 
-static void what_is_sent_is_answered_once(void **state)
+static void sent_attempt_produces_one_result(void **state)
 {
     struct world w;
     uint16_t port;
@@ -153,7 +156,7 @@ static void what_is_sent_is_answered_once(void **state)
     begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/hook\n");
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
-    hear(&w, fd, &seen, "}\n");
+    receive_until(&w, fd, &seen, "}\n");
     assert_true(str_starts(buf_view(&seen), STR("POST /hook HTTP/1.1\r\n")));
     assert_true(str_contains(buf_view(&seen), STR("User-Agent: Alertmanager/0\r\n")));
     assert_true(str_contains(buf_view(&seen), STR("\"groupKey\":\"{}:{alertname=\\\"Down\\\"}\"")));
@@ -164,7 +167,7 @@ static void what_is_sent_is_answered_once(void **state)
     assert_string_equal(w.outcomes[1].error, "");
     attempt(&w, 2, never);
     buf_reset(&seen);
-    hear(&w, fd, &seen, "}\n"); /* the connection is used again */
+    receive_until(&w, fd, &seen, "}\n"); /* The connection is reused. */
     reply(fd, "503 Busy", "later");
     wait_result(&w, 2);
     assert_int_equal(w.outcomes[2].verdict, SEND_RETRY);
@@ -176,7 +179,7 @@ static void what_is_sent_is_answered_once(void **state)
     close(listener);
 }
 
-static void who_is_silent_delays_nobody_else(void **state)
+static void unresponsive_receiver_does_not_delay_others(void **state)
 {
     struct world w;
     uint16_t port;
@@ -188,7 +191,7 @@ static void who_is_silent_delays_nobody_else(void **state)
     int silent = take_call(&w, listener);
     attempt(&w, 2, never);
     int quick = take_call(&w, listener);
-    hear(&w, quick, &seen, "}\n");
+    receive_until(&w, quick, &seen, "}\n");
     reply(quick, "200 OK", "");
     wait_result(&w, 2);
     assert_int_equal(w.outcomes[2].verdict, SEND_DONE);
@@ -198,11 +201,11 @@ static void who_is_silent_delays_nobody_else(void **state)
     assert_int_equal(w.outcomes[1].verdict, SEND_RETRY);
     assert_int_equal(w.outcomes[1].reason, SEND_REASON_CANCELED);
     assert_string_equal(w.outcomes[1].error, "context canceled");
-    notify_io_cancel(w.io, 1); /* it is over */
+    notify_io_cancel(w.io, 1); /* The attempt has already finished. */
     attempt(&w, 3, never);
     buf_reset(&seen);
-    hear(&w, quick, &seen, "}\n");
-    end(&w); /* answers what is left */
+    receive_until(&w, quick, &seen, "}\n");
+    end(&w); /* This reports the results of the remaining attempts. */
     assert_int_equal(w.outcomes[3].reason, SEND_REASON_CANCELED);
     buf_deinit(&seen);
     close(silent);
@@ -233,8 +236,9 @@ static void attempts_end_at_their_deadline(void **state)
     close(listener);
 }
 
-/* As when a name is resolved at last: the receiver has the page, and the next flush would send it again. */
-static void request_that_leaves_at_the_deadline_still_hears_its_answer(void **state)
+/* This happens when a DNS lookup finishes late. The receiver has the notification, and without the
+ * response the next flush would send a duplicate. */
+static void request_sent_at_deadline_still_gets_response(void **state)
 {
     struct world w;
     struct buf heard = { 0 };
@@ -245,16 +249,18 @@ static void request_that_leaves_at_the_deadline_still_hears_its_answer(void **st
     const mono_ms deadline = mono_add(clock_mono(), 300);
     attempt(&w, 1, deadline);
     int fd = take_call(&w, listener);
-    hear(&w, fd, &heard, "}\n");
+    receive_until(&w, fd, &heard, "}\n");
     while (mono_before(clock_mono(), mono_add(deadline, 20)))
-        loop_turn(w.loop, 10);
+        loop_run_once(w.loop, 10);
     reply(fd, "200 OK", "");
     wait_result(&w, 1);
     assert_int_equal(w.outcomes[1].verdict, SEND_DONE);
-    loop_turn(w.loop, 0);
-    attempt(&w, 2, clock_mono()); /* in the last instant: it does not leave, or it is answered */
+    loop_run_once(w.loop, 0);
+
+    /* At the deadline, the request is either not sent or gets its response. */
+    attempt(&w, 2, clock_mono());
     for (const mono_ms late = mono_add(clock_mono(), 20); mono_before(clock_mono(), late);)
-        loop_turn(w.loop, 10);
+        loop_run_once(w.loop, 10);
     char byte;
     bool has_left = recv(fd, &byte, 1, MSG_DONTWAIT) == 1;
     assert_int_equal(w.outcomes[2].done, !has_left);
@@ -264,8 +270,8 @@ static void request_that_leaves_at_the_deadline_still_hears_its_answer(void **st
     close(listener);
 }
 
-/* Its turn among the replicas would be over before it is. */
-static void attempt_that_stood_in_line_for_too_long_is_given_back_unsent(void **state)
+/* Its send lease would expire before the attempt ends. */
+static void attempt_queued_too_long_fails_unsent(void **state)
 {
     struct world w;
     uint16_t port;
@@ -281,7 +287,7 @@ static void attempt_that_stood_in_line_for_too_long_is_given_back_unsent(void **
                                                 .begin_by = { clock_mono().ms - 1 } });
     wait_result(&w, 1);
     assert_int_equal(w.outcomes[1].verdict, SEND_RETRY);
-    assert_true(str_starts(str_c(w.outcomes[1].error), STR("stood in line")));
+    assert_true(str_starts(str_c(w.outcomes[1].error), STR("timed out in the send queue")));
     notify_io_attempt(w.io,
                       &(struct notify_attempt){ .id = 2,
                                                 .n = notification_retain(w.d.n),
@@ -291,18 +297,18 @@ static void attempt_that_stood_in_line_for_too_long_is_given_back_unsent(void **
                                                 .begin_by = { clock_mono().ms + 60000 } });
     wait_result(&w, 2);
     assert_true(str_contains(str_c(w.outcomes[2].error),
-                             STR("context deadline exceeded"))); /* it was begun */
+                             STR("context deadline exceeded"))); /* This attempt was started. */
     end(&w);
     close(listener);
 }
 
-static void secrets_of_urls_stay_secret(void **state)
+static void secret_url_is_redacted_in_errors(void **state)
 {
     struct world w;
     uint16_t port;
     int listener = listen_any(&port);
     (void)state;
-    close(listener); /* nobody is there */
+    close(listener); /* Connections are now refused. */
     begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/token-of-mine\n");
     attempt(&w, 1, never);
     wait_result(&w, 1);
@@ -316,8 +322,9 @@ static void secrets_of_urls_stay_secret(void **state)
     begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/token-of-mine\n");
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
-    hear(&w, fd, &seen, "}\n");
-    say(fd, "HTTP/1.1 307 There\r\nLocation: http://[/token-of-mine\r\nContent-Length: 0\r\n\r\n");
+    receive_until(&w, fd, &seen, "}\n");
+    socket_send_text(
+        fd, "HTTP/1.1 307 There\r\nLocation: http://[/token-of-mine\r\nContent-Length: 0\r\n\r\n");
     wait_result(&w, 1);
     assert_string_equal(w.outcomes[1].error,
                         "Post \"<redacted>\": failed to parse Location header");
@@ -327,7 +334,7 @@ static void secrets_of_urls_stay_secret(void **state)
     close(listener);
 }
 
-static void tokens_serve_many_attempts(void **state)
+static void token_is_reused_across_attempts(void **state)
 {
     struct world w;
     uint16_t port;
@@ -338,18 +345,18 @@ static void tokens_serve_many_attempts(void **state)
           "/\ncorp_id: c\napi_secret: s\nto_user: u\nmessage: m\n");
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
-    hear(&w, fd, &seen, "\r\n\r\n");
+    receive_until(&w, fd, &seen, "\r\n\r\n");
     assert_true(str_starts(buf_view(&seen), STR("GET /gettoken?")));
     reply(fd, "200 OK", "{\"access_token\":\"tok\"}");
     buf_reset(&seen);
-    hear(&w, fd, &seen, "}\n");
+    receive_until(&w, fd, &seen, "}\n");
     assert_true(str_starts(buf_view(&seen), STR("POST /message/send?access_token=tok ")));
     reply(fd, "200 OK", "{\"errcode\":0}");
     wait_result(&w, 1);
     assert_int_equal(w.outcomes[1].requests, 2);
     attempt(&w, 2, never);
     buf_reset(&seen);
-    hear(&w, fd, &seen, "}\n");
+    receive_until(&w, fd, &seen, "}\n");
     assert_true(str_starts(buf_view(&seen), STR("POST /message/send?access_token=tok ")));
     reply(fd, "200 OK", "{\"errcode\":0}");
     wait_result(&w, 2);
@@ -361,7 +368,7 @@ static void tokens_serve_many_attempts(void **state)
     close(listener);
 }
 
-static void withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_more(void **state)
+static void withdrawn_attempt_awaits_response_and_sends_no_more(void **state)
 {
     struct world w;
     uint16_t port;
@@ -372,7 +379,7 @@ static void withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_mor
           "/\ncorp_id: c\napi_secret: s\nto_user: u\nmessage: m\n");
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
-    hear(&w, fd, &seen, "\r\n\r\n");
+    receive_until(&w, fd, &seen, "\r\n\r\n");
     notify_io_withdraw(w.io, 1);
     assert_false(w.outcomes[1].done);
     reply(fd, "200 OK", "{\"access_token\":\"tok\"}");
@@ -380,13 +387,13 @@ static void withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_mor
     assert_int_equal(w.outcomes[1].reason, SEND_REASON_CANCELED);
     assert_int_equal(w.outcomes[1].requests, 1);
     attempt(&w, 2, never);
-    hear(&w, fd, &seen, "}\n");
+    receive_until(&w, fd, &seen, "}\n");
     notify_io_withdraw(w.io, 2);
     reply(fd, "200 OK", "{\"errcode\":0}");
     wait_result(&w, 2);
     assert_int_equal(w.outcomes[2].verdict, SEND_DONE);
     attempt(&w, 3, never);
-    notify_io_withdraw(w.io, 3); /* before the loop has turned */
+    notify_io_withdraw(w.io, 3); /* The loop has not run yet. */
     assert_int_equal(w.outcomes[3].reason, SEND_REASON_CANCELED);
     end(&w);
     buf_deinit(&seen);
@@ -394,7 +401,7 @@ static void withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_mor
     close(listener);
 }
 
-static void success_whose_body_breaks_off_is_one_unless_the_body_is_needed(void **state)
+static void truncated_2xx_succeeds_unless_body_is_needed(void **state)
 {
     (void)state;
     for (int slack = 0; slack < 2; slack++) {
@@ -406,8 +413,8 @@ static void success_whose_body_breaks_off_is_one_unless_the_body_is_needed(void 
               slack ? "api_url: http://" : "url: http://", port, "/\n");
         attempt(&w, 1, never);
         int fd = take_call(&w, listener);
-        hear(&w, fd, &seen, "}\n");
-        say(fd, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok");
+        receive_until(&w, fd, &seen, "}\n");
+        socket_send_text(fd, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok");
         close(fd);
         wait_result(&w, 1);
         assert_int_equal(w.outcomes[1].verdict, slack ? SEND_RETRY : SEND_DONE);
@@ -417,7 +424,7 @@ static void success_whose_body_breaks_off_is_one_unless_the_body_is_needed(void 
     }
 }
 
-static void success_with_a_header_that_is_too_long_is_one(void **state)
+static void success_with_oversized_header_is_accepted(void **state)
 {
     (void)state;
     struct world w;
@@ -427,11 +434,11 @@ static void success_with_a_header_that_is_too_long_is_one(void **state)
     begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/\n");
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
-    hear(&w, fd, &seen, "}\n");
+    receive_until(&w, fd, &seen, "}\n");
     buf_printf(&answer, "HTTP/1.1 200 OK\r\nX: %0110000d\r\nContent-Length: 0\r\n\r\n%c", 0, 0);
     assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){ 1 << 20 }, sizeof(int)),
-                     0); /* nobody reads meanwhile */
-    say(fd, answer.p);
+                     0); /* The client does not read during the write. */
+    socket_send_text(fd, answer.p);
     wait_result(&w, 1);
     assert_int_equal(w.outcomes[1].verdict, SEND_DONE);
     end(&w);
@@ -441,7 +448,7 @@ static void success_with_a_header_that_is_too_long_is_one(void **state)
     close(listener);
 }
 
-static void mail_goes_by_smtp(void **state)
+static void email_is_sent_by_smtp(void **state)
 {
     static const struct {
         const char *hear, *say;
@@ -459,10 +466,10 @@ static void mail_goes_by_smtp(void **state)
           "\nrequire_tls: false\ntext: it is down\nhtml: ''\n");
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
-    say(fd, "220 mail.test ESMTP\r\n");
+    socket_send_text(fd, "220 mail.test ESMTP\r\n");
     for (size_t i = 0; i < ARRAY_LEN(dialogue); i++) {
-        hear(&w, fd, &seen, dialogue[i].hear);
-        say(fd, dialogue[i].say);
+        receive_until(&w, fd, &seen, dialogue[i].hear);
+        socket_send_text(fd, dialogue[i].say);
     }
     assert_true(str_contains(buf_view(&seen), STR("\r\nit is down")));
     wait_result(&w, 1);
@@ -487,7 +494,7 @@ static void route_labels_are_rendered_for_the_attempt(void **state)
     w.d.n->route_labels = (struct labels){ raw, ARRAY_LEN(raw) };
     attempt(&w, 1, never);
     int fd = take_call(&w, listener);
-    hear(&w, fd, &seen, "}\n");
+    receive_until(&w, fd, &seen, "}\n");
     assert_true(str_contains(buf_view(&seen), STR("\"routeLabels\":{\"n\":\"2\"}")));
     end(&w);
     buf_deinit(&seen);
@@ -498,17 +505,17 @@ static void route_labels_are_rendered_for_the_attempt(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_is_sent_is_answered_once),
-        cmocka_unit_test(who_is_silent_delays_nobody_else),
+        cmocka_unit_test(sent_attempt_produces_one_result),
+        cmocka_unit_test(unresponsive_receiver_does_not_delay_others),
         cmocka_unit_test(attempts_end_at_their_deadline),
-        cmocka_unit_test(request_that_leaves_at_the_deadline_still_hears_its_answer),
-        cmocka_unit_test(attempt_that_stood_in_line_for_too_long_is_given_back_unsent),
-        cmocka_unit_test(secrets_of_urls_stay_secret),
-        cmocka_unit_test(tokens_serve_many_attempts),
-        cmocka_unit_test(withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_more),
-        cmocka_unit_test(success_whose_body_breaks_off_is_one_unless_the_body_is_needed),
-        cmocka_unit_test(success_with_a_header_that_is_too_long_is_one),
-        cmocka_unit_test(mail_goes_by_smtp),
+        cmocka_unit_test(request_sent_at_deadline_still_gets_response),
+        cmocka_unit_test(attempt_queued_too_long_fails_unsent),
+        cmocka_unit_test(secret_url_is_redacted_in_errors),
+        cmocka_unit_test(token_is_reused_across_attempts),
+        cmocka_unit_test(withdrawn_attempt_awaits_response_and_sends_no_more),
+        cmocka_unit_test(truncated_2xx_succeeds_unless_body_is_needed),
+        cmocka_unit_test(success_with_oversized_header_is_accepted),
+        cmocka_unit_test(email_is_sent_by_smtp),
         cmocka_unit_test(route_labels_are_rendered_for_the_attempt),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

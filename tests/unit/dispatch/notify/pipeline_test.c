@@ -1,3 +1,5 @@
+/* Tests the notification pipeline with a simulated clock: filtering, deduplication, retries, send
+ * leases, the circuit breaker, metrics and events. The test acts as the sender and as the peers. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,7 +13,7 @@
 
 #include <stdio.h>
 
-/* A notifier over real stores; receivers "r" with up to three integrations. The test plays the sender. */
+/* A notifier with real stores and one receiver, "r", that has up to three integrations. */
 struct world {
     struct alert_store *alerts;
     struct silence_store *silences;
@@ -25,20 +27,22 @@ struct world {
     struct notify_receiver receiver;
     struct notify_receivers receivers;
     mono_ms now;
-    struct str group_key; /* of the next flushes */
+    struct str group_key; /* Used by the following flushes. */
     struct notify_attempt attempts[64];
     size_t attempts_count, claims, cancels, withdrawals, records, records_again;
-    struct claim_message last_claim;
-    bool last_claim_alone; /* was for one member */
+    struct lease_message last_claim;
+    bool last_claim_alone; /* The last lease message was for a single member. */
     enum notify_notice_kind notices[16];
     size_t notices_count;
     char error[512];
-    int64_t timeout_ms; /* of the next flushes */
-    struct buf trace; /* effects: "@1500 due 1; attempt 1; @1600 fail 1 to a", in ms since mark() */
+    int64_t timeout_ms; /* Used by the following flushes. */
+
+    /* The effects, such as "@1500 due 1; attempt 1; @1600 fail 1 to a", in ms since mark(). */
+    struct buf trace;
     mono_ms marked, traced;
 };
 
-static const struct claim_member abc[] = { { STR_INIT("a"), true, false },
+static const struct lease_member abc[] = { { STR_INIT("a"), true, false },
                                            { STR_INIT("b"), true, false },
                                            { STR_INIT("c"), true, false } };
 
@@ -49,9 +53,9 @@ static struct wire_time wall(const struct world *w)
 
 static void peers(struct world *w, size_t n, size_t self, bool settled)
 {
-    struct claim_members m = { abc, n, self };
+    struct lease_members m = { abc, n, self };
     notifier_set_peers(w->nt, w->now, &m, settled);
-    w->now = mono_add(w->now, 500); /* a new order of the line has been looked at */
+    w->now = mono_add(w->now, 500); /* Skip the probe period that follows a membership change. */
 }
 
 static void begin_with(struct world *w, size_t integrations, struct notify_options no)
@@ -135,13 +139,13 @@ static void trace(struct world *w, const struct notify_effect *e)
     w->traced = w->now;
     if (e->kind == NOTIFY_ATTEMPT)
         buf_printf(&w->trace, "attempt %u", e->attempt.number);
-    else if (e->kind == NOTIFY_CLAIM)
-        buf_printf(&w->trace, "%s %u%s%.*s", claims[e->claim.kind], e->claim.serial,
+    else if (e->kind == NOTIFY_LEASE)
+        buf_printf(&w->trace, "%s %u%s%.*s", claims[e->lease.kind], e->lease.serial,
                    e->to.n ? " to " : "", STR_ARG(e->to));
     else
         buf_c(&w->trace, e->kind == NOTIFY_NOTICE ? notices[e->notice.kind] : others[e->kind]);
-    if (e->claim.wait_ms)
-        buf_printf(&w->trace, " for %u", e->claim.wait_ms);
+    if (e->lease.wait_ms)
+        buf_printf(&w->trace, " for %u", e->lease.wait_ms);
 }
 
 static void take_effects(struct world *w)
@@ -159,7 +163,7 @@ static void take_effects(struct world *w)
         case NOTIFY_WITHDRAW:
             w->withdrawals++;
             break;
-        case NOTIFY_HEAR:
+        case NOTIFY_SYNC:
             break;
         case NOTIFY_RECORD:
             w->records++;
@@ -167,10 +171,10 @@ static void take_effects(struct world *w)
         case NOTIFY_RECORD_AGAIN:
             w->records_again++;
             break;
-        case NOTIFY_CLAIM:
+        case NOTIFY_LEASE:
             w->claims++;
-            w->last_claim = e->claim;
-            w->last_claim.holder = STR_EMPTY; /* lives as long as the effects */
+            w->last_claim = e->lease;
+            w->last_claim.holder = STR_EMPTY; /* The name is valid only as long as the effects. */
             w->last_claim_alone = e->to.n > 0;
             break;
         case NOTIFY_NOTICE:
@@ -259,11 +263,11 @@ static struct notify_flush *flush(struct world *w, struct alert_slot *s)
     return flush_with(w, &s, 1, NULL, NULL);
 }
 
-static void answer_because(struct world *w, size_t attempt, enum send_verdict verdict,
+static void answer_because(struct world *w, size_t attempt, enum send_outcome verdict,
                            enum send_reason reason, const char *error)
 {
     struct notify_result r = { .attempt = w->attempts[attempt].id,
-                               .verdict = verdict,
+                               .outcome = verdict,
                                .reason = reason,
                                .error = str_c(error),
                                .seconds = 0.01 };
@@ -272,12 +276,13 @@ static void answer_because(struct world *w, size_t attempt, enum send_verdict ve
     step(w);
 }
 
-static void answer(struct world *w, size_t attempt, enum send_verdict verdict, const char *error)
+static void report_result(struct world *w, size_t attempt, enum send_outcome verdict,
+                          const char *error)
 {
     answer_because(w, attempt, verdict, SEND_REASON_SERVER, error);
 }
 
-/* 1 done well, 0 failed, -1 not over */
+/* Returns 1 if the flush succeeded, 0 if it failed and -1 if it has not finished. */
 static int outcome(struct world *w)
 {
     struct notify_flush *f = notifier_done(w->nt);
@@ -319,7 +324,7 @@ static void silence_all(struct world *w, const char *alertname)
     silence_changes_deinit(&c);
 }
 
-static void success_is_logged_and_not_said_again(void **state)
+static void success_is_logged_and_not_repeated(void **state)
 {
     (void)state;
     struct world w;
@@ -331,7 +336,7 @@ static void success_is_logged_and_not_said_again(void **state)
     assert_int_equal(w.attempts[0].n->alerts_count, 1);
     assert_false(w.attempts[0].n->alerts[0].resolved);
     assert_int_equal(outcome(&w), -1);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(w.records, 1);
     assert_int_equal(outcome(&w), 1);
     flush(&w, s);
@@ -341,28 +346,28 @@ static void success_is_logged_and_not_said_again(void **state)
     end(&w);
 }
 
-static void retries_back_off_and_count_from_the_attempts_start(void **state)
+static void retry_backoff_counts_from_attempt_start(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
     mono_ms first = w.now;
-    answer(&w, 0, SEND_RETRY, "unexpected status code 500");
+    report_result(&w, 0, SEND_RETRY, "unexpected status code 500");
     assert_int_equal(w.notices[0], NOTIFY_NOTICE_RETRY);
     advance(&w, 249);
     assert_int_equal(w.attempts_count, 1);
     advance(&w, 502);
     assert_int_equal(w.attempts_count, 2);
     assert_true(w.now.ms - first.ms <= 751);
-    w.now = mono_add(w.now, 5000); /* a slow attempt: the next follows at once */
-    answer(&w, 1, SEND_RETRY, "unexpected status code 500");
+    w.now = mono_add(w.now, 5000); /* After a slow attempt, the next follows at once. */
+    report_result(&w, 1, SEND_RETRY, "unexpected status code 500");
     assert_int_equal(w.attempts_count, 3);
-    assert_int_equal(w.notices_count, 1); /* the same text is not logged twice */
-    answer(&w, 2, SEND_DONE, "");
+    assert_int_equal(w.notices_count, 1); /* The same error is not logged twice. */
+    report_result(&w, 2, SEND_DONE, "");
     assert_int_equal(w.notices[1], NOTIFY_NOTICE_RECOVERED);
     assert_int_equal(outcome(&w), 1);
-    assert_int_equal(total(&w), 1); /* one notification, however many attempts */
+    assert_int_equal(total(&w), 1); /* Retries count as one notification. */
     end(&w);
 }
 
@@ -372,7 +377,7 @@ static void unrecoverable_error_ends_the_flush(void **state)
     struct world w;
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
-    answer(&w, 0, SEND_FAIL, "unexpected status code 400");
+    report_result(&w, 0, SEND_FAIL, "unexpected status code 400");
     assert_int_equal(outcome(&w), 0);
     assert_string_equal(
         w.error, "r/webhook[0]: notify retry canceled due to unrecoverable error after 1 attempts: "
@@ -389,12 +394,12 @@ static void deadline_ends_the_retries_with_the_last_error(void **state)
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
     w.now = mono_add(w.now, 59000);
-    answer(&w, 0, SEND_RETRY, "unexpected status code 503");
-    answer(&w, 1, SEND_RETRY, "unexpected status code 503");
+    report_result(&w, 0, SEND_RETRY, "unexpected status code 503");
+    report_result(&w, 1, SEND_RETRY, "unexpected status code 503");
     advance(&w, 2000);
     while (outcome(&w) == -1) {
         assert_true(w.attempts_count < 16);
-        answer(&w, w.attempts_count - 1, SEND_RETRY, "unexpected status code 503");
+        report_result(&w, w.attempts_count - 1, SEND_RETRY, "unexpected status code 503");
         advance(&w, 500);
     }
     assert_true(str_contains(str_c(w.error), STR("notify retry canceled after")));
@@ -403,14 +408,14 @@ static void deadline_ends_the_retries_with_the_last_error(void **state)
     end(&w);
 }
 
-static void deadline_without_an_error_is_the_contexts(void **state)
+static void deadline_without_error_reports_context_deadline(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
     w.now = mono_add(w.now, 60000);
-    answer(&w, 0, SEND_RETRY, "context deadline exceeded");
+    report_result(&w, 0, SEND_RETRY, "context deadline exceeded");
     assert_int_equal(outcome(&w), 0);
     assert_string_equal(
         w.error, "r/webhook[0]: notify retry canceled after 2 attempts: context deadline exceeded");
@@ -426,13 +431,13 @@ static void one_failing_integration_does_not_undo_the_other(void **state)
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     flush(&w, s);
     assert_int_equal(w.attempts_count, 2);
-    answer(&w, 0, SEND_DONE, "");
-    answer(&w, 1, SEND_FAIL, "no");
+    report_result(&w, 0, SEND_DONE, "");
+    report_result(&w, 1, SEND_FAIL, "no");
     assert_int_equal(outcome(&w), 0);
     assert_int_equal(w.records, 1);
     drop_attempts(&w);
     flush(&w, s);
-    assert_int_equal(w.attempts_count, 1); /* only the one that failed tries again */
+    assert_int_equal(w.attempts_count, 1); /* Only the failed integration retries. */
     assert_int_equal(w.attempts[0].integration->idx, 1);
     end(&w);
 }
@@ -446,21 +451,21 @@ static void without_send_resolved_the_log_is_written_and_nothing_sent(void **sta
     w.receiver.n = 1;
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     flush(&w, s);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(outcome(&w), 1);
     put(&w, "A", 0);
     flush(&w, s);
     assert_int_equal(w.attempts_count, 1);
     assert_int_equal(w.records, 2);
     assert_int_equal(outcome(&w), 1);
-    assert_int_equal(total(&w), 2); /* it counts as a notification all the same */
+    assert_int_equal(total(&w), 2); /* It still counts as a notification. */
     put(&w, "A", 3600 * 1000);
     flush(&w, s);
     assert_int_equal(w.attempts[1].n->reason, NOTIFY_REASON_FIRST);
     end(&w);
 }
 
-static void receiver_data_is_carried_from_entry_to_entry_and_begins_anew(void **state)
+static void receiver_data_carries_over_until_first_notification(void **state)
 {
     (void)state;
     struct world w;
@@ -469,7 +474,7 @@ static void receiver_data_is_carried_from_entry_to_entry_and_begins_anew(void **
     flush(&w, v[0]);
     struct nflog_value data = { .key = STR("ts"), .kind = NFLOG_STR, .s = STR("42") };
     struct notify_result r = {
-        .attempt = w.attempts[0].id, .verdict = SEND_DONE, .data = &data, .data_count = 1
+        .attempt = w.attempts[0].id, .outcome = SEND_DONE, .data = &data, .data_count = 1
     };
     assert_int_equal(w.attempts[0].n->data_count, 0);
     notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
@@ -498,7 +503,7 @@ static void receiver_data_is_carried_from_entry_to_entry_and_begins_anew(void **
     end(&w);
 }
 
-static void silenced_alerts_are_left_out_and_a_group_of_them_ends_well(void **state)
+static void silenced_alerts_are_omitted_and_flush_succeeds(void **state)
 {
     (void)state;
     struct world w;
@@ -509,7 +514,7 @@ static void silenced_alerts_are_left_out_and_a_group_of_them_ends_well(void **st
     assert_int_equal(w.attempts[0].n->alerts_count, 1);
     assert_int_equal(v[0]->mark, ALERT_SUPPRESSED);
     assert_int_equal(v[1]->mark, ALERT_ACTIVE);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(outcome(&w), 1);
     flush(&w, v[0]);
     assert_int_equal(w.attempts_count, 1);
@@ -546,7 +551,7 @@ static enum notify_reason flush_after(struct world *w, int64_t ms, struct alert_
 
     enum notify_reason reason = w->attempts_count ? w->attempts[0].n->reason : NOTIFY_REASON_NONE;
     if (w->attempts_count)
-        answer(w, 0, SEND_DONE, "");
+        report_result(w, 0, SEND_DONE, "");
     assert_int_equal(outcome(w), 1);
     drop_attempts(w);
     return reason;
@@ -603,7 +608,7 @@ static void ack_does_not_hold_back_other_alerts_of_the_group(void **state)
     end(&w);
 }
 
-static void time_windows_mute_and_say_which(void **state)
+static void time_intervals_mute_group_and_are_reported(void **state)
 {
     (void)state;
     struct world w;
@@ -619,7 +624,7 @@ static void time_windows_mute_and_say_which(void **state)
     struct notify_flush *f = flush_with(&w, &s, 1, &mute, NULL);
     assert_ptr_equal(notifier_done(w.nt), f);
     const struct str *names = notify_flush_muted_by(f, &n, &ran);
-    assert_int_equal(n, 2); /* once for each item that contains the instant */
+    assert_int_equal(n, 2); /* It is listed once per matching item. */
     assert_true(str_eq(names[1], STR("m")));
     assert_true(ran && notify_flush_ok(f));
     notify_flush_free(w.nt, f);
@@ -637,7 +642,7 @@ static void time_windows_mute_and_say_which(void **state)
     end(&w);
 }
 
-static void unsettled_cluster_waits_until_it_is_settled_or_too_late(void **state)
+static void flush_waits_for_settled_cluster_or_deadline(void **state)
 {
     (void)state;
     struct world w;
@@ -650,7 +655,7 @@ static void unsettled_cluster_waits_until_it_is_settled_or_too_late(void **state
     peers(&w, 1, 0, true);
     step(&w);
     assert_int_equal(w.attempts_count, 1);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(outcome(&w), 1);
     peers(&w, 1, 0, false);
     flush(&w, s);
@@ -660,7 +665,7 @@ static void unsettled_cluster_waits_until_it_is_settled_or_too_late(void **state
     end(&w);
 }
 
-static void position_delays_and_an_entry_from_a_peer_suppresses(void **state)
+static void peer_wait_delays_and_peer_entry_suppresses(void **state)
 {
     (void)state;
     struct world w, peer;
@@ -671,11 +676,11 @@ static void position_delays_and_an_entry_from_a_peer_suppresses(void **state)
     flush(&w, s);
     advance(&w, 14999);
     assert_int_equal(w.attempts_count, 0);
-    flush(&peer, put(&peer, "A", 3600 * 1000)); /* the peer at position 0 says it */
-    answer(&peer, 0, SEND_DONE, "");
+    flush(&peer, put(&peer, "A", 3600 * 1000)); /* The peer at position 0 notifies. */
+    report_result(&peer, 0, SEND_DONE, "");
     outcome(&peer);
     struct buf state_bytes = { 0 };
-    struct replica from = nflog_replica(peer.log), to = nflog_replica(w.log);
+    struct replicated_state from = nflog_replica(peer.log), to = nflog_replica(w.log);
     replica_encode_all(&from, &state_bytes);
     to.merge(w.log, wall(&w), buf_view(&state_bytes), 10, NULL, NULL);
     advance(&w, 100);
@@ -686,61 +691,61 @@ static void position_delays_and_an_entry_from_a_peer_suppresses(void **state)
     end(&peer);
 }
 
-/* Names that a stranger answers for; they say nothing. */
-static void hundreds_of_members_hold_a_notification_back_for_two_minutes_at_most(void **state)
+/* An untrusted peer announces members that never send anything. */
+static void peer_wait_with_many_members_is_two_minutes_at_most(void **state)
 {
     (void)state;
     static char names[201][8];
-    struct claim_member v[201];
+    struct lease_member v[201];
     struct world w;
     begin(&w, 1);
     for (size_t i = 0; i < 201; i++) {
         snprintf(names[i], sizeof names[i], "m%03zu", i);
-        v[i] = (struct claim_member){ str_c(names[i]), i == 200, false };
+        v[i] = (struct lease_member){ str_c(names[i]), i == 200, false };
     }
-    struct claim_members m = { v, 201, 200 };
+    struct lease_members m = { v, 201, 200 };
     notifier_set_peers(w.nt, w.now, &m, true);
     flush(&w, put(&w, "A", 3600 * 1000));
     advance(&w, 8 * 15000 - 1);
     assert_int_equal(w.attempts_count, 0);
     advance(&w, 2000);
     assert_int_equal(w.attempts_count, 1);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     end(&w);
 }
 
-static struct claim_message from(const char *who, enum claim_kind kind, uint32_t serial)
+static struct lease_message from(const char *who, enum lease_kind kind, uint32_t serial)
 {
-    return (struct claim_message){ .kind = kind,
-                                   .key = claim_key(STR("{}:{}:r/webhook/0")),
+    return (struct lease_message){ .kind = kind,
+                                   .key = lease_key(STR("{}:{}:r/webhook/0")),
                                    .holder = str_c(who),
                                    .serial = serial,
                                    .seen = WIRE_TIME_ZERO };
 }
 
-static void hear(struct world *w, struct claim_message m)
+static void receive_lease(struct world *w, struct lease_message m)
 {
-    notifier_hear_claim(w->nt, w->now, &m, &w->out);
+    notifier_receive_lease(w->nt, w->now, &m, &w->out);
     take_effects(w);
     step(w);
 }
 
-/* A peer answers the last question. */
-static void reply(struct world *w, const char *who, enum claim_kind kind, uint32_t wait_ms)
+/* Delivers a peer's reply to the last lease request. */
+static void reply(struct world *w, const char *who, enum lease_kind kind, uint32_t wait_ms)
 {
-    struct claim_message m = from(who, kind, w->last_claim.serial);
+    struct lease_message m = from(who, kind, w->last_claim.serial);
     m.wait_ms = wait_ms;
-    assert_true(w->last_claim.kind == CLAIM_ASK || w->last_claim.kind == CLAIM_DUE);
-    hear(w, m);
+    assert_true(w->last_claim.kind == LEASE_REQUEST_EARLY || w->last_claim.kind == LEASE_REQUEST);
+    receive_lease(w, m);
 }
 
-/* Attempts begin at once, as far as the sender goes. */
+/* Marks the attempts as dequeued by the sender. */
 static void sender_begins(struct world *w)
 {
     atomic_store(&w->attempts[w->attempts_count - 1].n->begun, true);
 }
 
-static void first_in_line_asks_nobody_and_says_nothing(void **state)
+static void coordinator_sends_without_lease_messages(void **state)
 {
     (void)state;
     struct world w;
@@ -748,14 +753,14 @@ static void first_in_line_asks_nobody_and_says_nothing(void **state)
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
     assert_int_equal(w.attempts_count, 1);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(outcome(&w), 1);
     assert_int_equal(w.claims, 0);
     end(&w);
 }
 
-/* Silence delays nobody: the question is asked in the time that upstream waits anyway. */
-static void who_is_silent_holds_nobody_back(void **state)
+/* The request is made during the peer wait, so a missing reply adds no delay. */
+static void unanswered_lease_request_adds_no_delay(void **state)
 {
     (void)state;
     struct world w;
@@ -765,43 +770,44 @@ static void who_is_silent_holds_nobody_back(void **state)
     advance(&w, 7499);
     assert_int_equal(w.claims, 0);
     advance(&w, 7500);
-    assert_int_equal(w.last_claim.kind, CLAIM_DUE);
+    assert_int_equal(w.last_claim.kind, LEASE_REQUEST);
     assert_in_range(w.claims, 4, 10);
     assert_int_equal(w.attempts_count, 0);
     advance(&w, 1);
     assert_int_equal(w.attempts_count, 1);
-    assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_unanswered), 1);
-    answer(&w, 0, SEND_RETRY, "down");
-    advance(&w, 750); /* the back-off, and no second wait */
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->lease_timeouts), 1);
+    report_result(&w, 0, SEND_RETRY, "down");
+    advance(&w, 750); /* Only the backoff applies, without a second wait. */
     assert_int_equal(w.attempts_count, 2);
     end(&w);
 }
 
-/* A verdict that somebody failed may be wrong, and puts the next in line in the same place: both would try at once. */
-static void lender_that_was_silent_is_asked_once_more_when_it_is_missing(void **state)
+/* The failure detector can be wrong. The next replica then has the same position as the
+ * coordinator, and both would send at once. */
+static void coordinator_marked_absent_is_waited_for_once_more(void **state)
 {
     (void)state;
     struct world w;
-    static const struct claim_member without_a[] = { { STR_INIT("a"), false, true },
+    static const struct lease_member without_a[] = { { STR_INIT("a"), false, true },
                                                      { STR_INIT("b"), true, false } };
-    const struct claim_members missing = { without_a, 2, 1 };
+    const struct lease_members missing = { without_a, 2, 1 };
     begin(&w, 1);
     peers(&w, 2, 1, true);
     flush(&w, put(&w, "A", 3600 * 1000));
     advance(&w, 15000);
     assert_int_equal(w.attempts_count, 1);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(outcome(&w), 1);
     notifier_set_peers(w.nt, w.now, &missing, true);
     flush(&w, put(&w, "B", 3600 * 1000));
-    assert_int_equal(w.last_claim.kind, CLAIM_DUE);
+    assert_int_equal(w.last_claim.kind, LEASE_REQUEST);
     assert_int_equal(w.attempts_count, 1);
     advance(&w, 500);
     assert_int_equal(w.attempts_count, 2);
     end(&w);
 }
 
-static void who_is_told_that_another_tries_waits_for_that_one(void **state)
+static void denied_replica_waits_for_lease_holder(void **state)
 {
     (void)state;
     struct world w;
@@ -809,17 +815,17 @@ static void who_is_told_that_another_tries_waits_for_that_one(void **state)
     peers(&w, 3, 1, true);
     flush(&w, put(&w, "A", 3600 * 1000));
     advance(&w, 7500);
-    reply(&w, "a", CLAIM_BUSY, 30000);
+    reply(&w, "a", LEASE_DENY, 30000);
     advance(&w, 20000);
     assert_int_equal(w.attempts_count, 0);
-    hear(&w, from("a", CLAIM_FAIL, 0));
-    assert_int_equal(w.last_claim.kind, CLAIM_DUE);
-    reply(&w, "a", CLAIM_YES, 0);
+    receive_lease(&w, from("a", LEASE_RELEASE, 0));
+    assert_int_equal(w.last_claim.kind, LEASE_REQUEST);
+    reply(&w, "a", LEASE_GRANT, 0);
     assert_int_equal(w.attempts_count, 1);
     end(&w);
 }
 
-static void failure_of_a_peer_is_an_offer(void **state)
+static void peer_failure_triggers_early_lease_request(void **state)
 {
     (void)state;
     struct world w;
@@ -827,35 +833,36 @@ static void failure_of_a_peer_is_an_offer(void **state)
     peers(&w, 3, 2, true);
     flush(&w, put(&w, "A", 3600 * 1000));
     assert_int_equal(w.claims, 0);
-    hear(&w, from("a", CLAIM_FAIL, 0));
-    assert_int_equal(w.last_claim.kind, CLAIM_ASK);
+    receive_lease(&w, from("a", LEASE_RELEASE, 0));
+    assert_int_equal(w.last_claim.kind, LEASE_REQUEST_EARLY);
     assert_true(w.last_claim_alone);
     assert_int_equal(w.attempts_count, 0);
-    reply(&w, "a", CLAIM_YES, 0);
+    reply(&w, "a", LEASE_GRANT, 0);
     assert_int_equal(w.attempts_count, 1);
-    answer(&w, 0, SEND_RETRY, "down");
-    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    report_result(&w, 0, SEND_RETRY, "down");
+    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
     end(&w);
 }
 
-/* Else the next flush, which has something to say, overtakes who stands in front: an Alertmanager, perhaps. */
-static void who_has_nothing_to_say_asks_nothing_and_leaves_nothing_behind(void **state)
+/* Leftover state would let the next flush overtake an earlier member, which may be an Alertmanager.
+ */
+static void redundant_delivery_makes_no_request_and_no_state(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 1);
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     flush(&w, s);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(outcome(&w), 1);
     peers(&w, 3, 1, true);
     flush(&w, s);
-    assert_int_equal(outcome(&w), 1); /* at once: there is nothing to wait for */
+    assert_int_equal(outcome(&w), 1); /* It finishes at once, without a peer wait. */
     assert_int_equal(w.claims, 0);
     end(&w);
 }
 
-static void lender_lends_its_turn_to_one_at_a_time(void **state)
+static void coordinator_grants_lease_to_one_peer_at_a_time(void **state)
 {
     (void)state;
     struct world w;
@@ -863,28 +870,28 @@ static void lender_lends_its_turn_to_one_at_a_time(void **state)
     peers(&w, 3, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
     sender_begins(&w);
-    hear(&w, from("b", CLAIM_DUE, 7));
-    assert_int_equal(w.last_claim.kind, CLAIM_BUSY);
+    receive_lease(&w, from("b", LEASE_REQUEST, 7));
+    assert_int_equal(w.last_claim.kind, LEASE_DENY);
     assert_in_range(w.last_claim.wait_ms, 13000, 15000);
-    answer(&w, 0, SEND_RETRY, "down");
-    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
-    hear(&w, from("b", CLAIM_ASK, 8));
-    assert_int_equal(w.last_claim.kind, CLAIM_YES);
-    hear(&w, from("c", CLAIM_ASK, 1));
-    assert_int_equal(w.last_claim.kind, CLAIM_BUSY);
+    report_result(&w, 0, SEND_RETRY, "down");
+    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
+    receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 8));
+    assert_int_equal(w.last_claim.kind, LEASE_GRANT);
+    receive_lease(&w, from("c", LEASE_REQUEST_EARLY, 1));
+    assert_int_equal(w.last_claim.kind, LEASE_DENY);
     advance(&w, 3000);
-    assert_int_equal(w.attempts_count, 1); /* its own back-off is over, and b is at it */
-    hear(&w, from("b", CLAIM_FAIL, 8));
+    assert_int_equal(w.attempts_count, 1); /* The backoff is over, but b holds the lease. */
+    receive_lease(&w, from("b", LEASE_RELEASE, 8));
     assert_int_equal(w.attempts_count, 2);
-    answer(&w, 1, SEND_RETRY, "down");
-    hear(&w, from("b", CLAIM_ASK, 9));
-    advance(&w, 4250); /* b died with it */
+    report_result(&w, 1, SEND_RETRY, "down");
+    receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 9));
+    advance(&w, 4250); /* b has died while holding the lease. */
     assert_int_equal(w.attempts_count, 3);
     end(&w);
 }
 
-/* It never reaches the receiver itself, and so does not know that that takes 5 s. */
-static void lender_asks_who_has_its_turn_before_it_takes_it_back(void **state)
+/* The coordinator cannot reach the receiver, so it does not know that the receiver takes 5 s. */
+static void coordinator_probes_holder_before_revoking_lease(void **state)
 {
     (void)state;
     for (int wants_it = 0; wants_it < 2; wants_it++) {
@@ -892,25 +899,25 @@ static void lender_asks_who_has_its_turn_before_it_takes_it_back(void **state)
         begin(&w, 1);
         peers(&w, 3, 0, true);
         flush(&w, put(&w, "A", 3600 * 1000));
-        answer(&w, 0, wants_it ? SEND_RETRY : SEND_FAIL, "down");
-        hear(&w, from("b", CLAIM_ASK, 1));
-        assert_int_equal(w.last_claim.kind, CLAIM_YES);
+        report_result(&w, 0, wants_it ? SEND_RETRY : SEND_FAIL, "down");
+        receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 1));
+        assert_int_equal(w.last_claim.kind, LEASE_GRANT);
         const size_t before = w.claims;
         advance(&w, 3750);
-        hear(&w, from("c", CLAIM_DUE, 1));
-        assert_true(w.claims == before + 2 && w.last_claim.kind == CLAIM_BUSY &&
-                    w.last_claim.wait_ms == 500); /* after a question to all */
-        struct claim_message busy = from("b", CLAIM_BUSY, 1);
+        receive_lease(&w, from("c", LEASE_REQUEST, 1));
+        assert_true(w.claims == before + 2 && w.last_claim.kind == LEASE_DENY &&
+                    w.last_claim.wait_ms == 500); /* This follows a broadcast probe. */
+        struct lease_message busy = from("b", LEASE_DENY, 1);
         busy.wait_ms = 10000;
-        hear(&w, busy);
+        receive_lease(&w, busy);
         advance(&w, 9000);
-        hear(&w, from("c", CLAIM_DUE, 2));
-        assert_true(w.last_claim.kind == CLAIM_BUSY && w.attempts_count == 1);
+        receive_lease(&w, from("c", LEASE_REQUEST, 2));
+        assert_true(w.last_claim.kind == LEASE_DENY && w.attempts_count == 1);
         end(&w);
     }
 }
 
-static void lender_that_was_paused_looks_round_before_it_lends(void **state)
+static void resumed_coordinator_probes_before_granting(void **state)
 {
     (void)state;
     struct world w;
@@ -918,23 +925,23 @@ static void lender_that_was_paused_looks_round_before_it_lends(void **state)
     peers(&w, 3, 0, true);
     notifier_hold(w.nt, w.now, true);
     notifier_hold(w.nt, w.now, false);
-    hear(&w, from("b", CLAIM_DUE, 7));
-    assert_int_equal(w.claims, 2); /* a question to all, and: busy */
-    struct claim_message busy = from("c", CLAIM_BUSY, 1);
+    receive_lease(&w, from("b", LEASE_REQUEST, 7));
+    assert_int_equal(w.claims, 2); /* A broadcast probe and a denial. */
+    struct lease_message busy = from("c", LEASE_DENY, 1);
     busy.wait_ms = 10000;
-    hear(&w, busy);
+    receive_lease(&w, busy);
     advance(&w, 1000);
-    hear(&w, from("b", CLAIM_DUE, 7));
-    assert_int_equal(w.last_claim.kind, CLAIM_BUSY);
+    receive_lease(&w, from("b", LEASE_REQUEST, 7));
+    assert_int_equal(w.last_claim.kind, LEASE_DENY);
     assert_int_equal(w.last_claim.wait_ms, 9000);
-    hear(&w, from("c", CLAIM_FAIL, 4));
-    hear(&w, from("b", CLAIM_DUE, 7));
-    assert_int_equal(w.last_claim.kind, CLAIM_YES);
+    receive_lease(&w, from("c", LEASE_RELEASE, 4));
+    receive_lease(&w, from("b", LEASE_REQUEST, 7));
+    assert_int_equal(w.last_claim.kind, LEASE_GRANT);
     assert_int_equal(w.claims, 4);
     end(&w);
 }
 
-static void attempt_that_hangs_frees_the_turn_and_the_next_is_offered_first(void **state)
+static void stalled_attempt_releases_lease_and_offers_next(void **state)
 {
     (void)state;
     struct world w;
@@ -946,27 +953,28 @@ static void attempt_that_hangs_frees_the_turn_and_the_next_is_offered_first(void
     advance(&w, 14499);
     assert_int_equal(w.claims, 0);
     advance(&w, 1);
-    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
-    assert_int_equal(w.notices[0], NOTIFY_NOTICE_HANGS);
-    hear(&w, from("b", CLAIM_ASK, 1));
-    assert_int_equal(w.last_claim.kind, CLAIM_YES);
+    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
+    assert_int_equal(w.notices[0], NOTIFY_NOTICE_STALLED);
+    receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 1));
+    assert_int_equal(w.last_claim.kind, LEASE_GRANT);
     notifier_abandon(w.nt, f, &w.out);
     take_effects(&w);
     answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
-    hear(&w, from("b", CLAIM_FAIL, 1));
+    receive_lease(&w, from("b", LEASE_RELEASE, 1));
     size_t claims = w.claims;
     flush(&w, s);
     assert_int_equal(w.claims, claims + 1);
-    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
     advance(&w, 1499);
     assert_int_equal(w.attempts_count, 1);
-    advance(&w, 5000); /* nobody wanted it */
+    advance(&w, 5000); /* No peer requested the lease. */
     assert_int_equal(w.attempts_count, 2);
     end(&w);
 }
 
-/* Where the group's interval is shorter than patience, each attempt ends before it is overdue. */
-static void attempt_that_its_flush_ends_without_an_answer_hung(void **state)
+/* If group_interval is shorter than the stall timeout, every attempt ends before the stall timer
+ * fires. */
+static void attempt_ended_by_flush_deadline_counts_as_stalled(void **state)
 {
     (void)state;
     struct world w;
@@ -976,21 +984,22 @@ static void attempt_that_its_flush_ends_without_an_answer_hung(void **state)
     flush(&w, s);
     sender_begins(&w);
     struct notify_result r = {
-        .attempt = w.attempts[0].id, .verdict = SEND_RETRY, .error = STR("timed out"), .seconds = 10
+        .attempt = w.attempts[0].id, .outcome = SEND_RETRY, .error = STR("timed out"), .seconds = 10
     };
     notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
     take_effects(&w);
-    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
-    assert_int_equal(w.notices[0], NOTIFY_NOTICE_HANGS);
+    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
+    assert_int_equal(w.notices[0], NOTIFY_NOTICE_STALLED);
     size_t claims = w.claims;
     flush(&w, s);
-    assert_int_equal(w.claims, claims + 1); /* the others first */
+    assert_int_equal(w.claims, claims + 1); /* The lease is offered to the peers first. */
     assert_int_equal(w.attempts_count, 1);
     end(&w);
 }
 
-/* Else whoever is next says again what a crowded receiver has taken, and answers late. */
-static void attempt_does_not_hang_while_the_receiver_answers_others(void **state)
+/* Otherwise the next replica would duplicate a notification that a busy receiver has accepted but
+ * not yet acknowledged. */
+static void attempt_does_not_stall_while_receiver_responds(void **state)
 {
     (void)state;
     struct world w;
@@ -1002,19 +1011,19 @@ static void attempt_does_not_hang_while_the_receiver_answers_others(void **state
         flush(&w, s);
         sender_begins(&w);
         if (i == 0)
-            answer(&w, 0, SEND_DONE, ""); /* quickly */
+            report_result(&w, 0, SEND_DONE, ""); /* quickly */
     }
     advance(&w, 5000);
-    answer(&w, 1, SEND_DONE, "");
+    report_result(&w, 1, SEND_DONE, "");
     advance(&w, 7499);
     assert_int_equal(w.claims, 0);
     advance(&w, 1);
-    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
     end(&w);
 }
 
-/* Thousands may wait for a slow receiver: they are not said to hang. */
-static void attempt_that_stands_in_line_does_not_hang(void **state)
+/* Thousands of attempts may be queued for a slow receiver. */
+static void queued_attempt_does_not_stall(void **state)
 {
     (void)state;
     struct world w;
@@ -1025,37 +1034,37 @@ static void attempt_that_stands_in_line_does_not_hang(void **state)
     assert_int_equal(w.claims, 0);
     sender_begins(&w);
     advance(&w, 14600);
-    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
+    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
     end(&w);
 }
 
-static void who_is_asked_and_knows_that_it_was_said_sends_the_entry(void **state)
+static void request_with_older_entry_gets_log_entry_as_reply(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 1);
     peers(&w, 2, 0, true);
     flush(&w, put(&w, "A", 3600 * 1000));
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(outcome(&w), 1);
-    struct claim_message m = from("b", CLAIM_DUE, 1);
-    hear(&w, m);
+    struct lease_message m = from("b", LEASE_REQUEST, 1);
+    receive_lease(&w, m);
     assert_int_equal(w.records_again, 1);
     assert_int_equal(w.claims, 0);
-    m.seen = wall(&w); /* it has that entry, and something new to say */
-    hear(&w, m);
+    m.seen = wall(&w); /* The requester has this entry and something new to send. */
+    receive_lease(&w, m);
     assert_int_equal(w.records_again, 1);
-    assert_int_equal(w.last_claim.kind, CLAIM_YES);
+    assert_int_equal(w.last_claim.kind, LEASE_GRANT);
     end(&w);
 }
 
-static void stranger_is_not_answered(void **state)
+static void request_from_unknown_member_is_ignored(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 1);
     peers(&w, 2, 0, true);
-    hear(&w, from("z", CLAIM_DUE, 1));
+    receive_lease(&w, from("z", LEASE_REQUEST, 1));
     assert_int_equal(w.claims, 0);
     end(&w);
 }
@@ -1070,7 +1079,7 @@ static void log_for_a_peer(struct world *w)
                              .firing_count = 1 };
     struct buf record = { 0 };
     nflog_log(peer, wall(w), &e, 3600 * 1000, &record);
-    struct replica row = nflog_replica(w->log);
+    struct replicated_state row = nflog_replica(w->log);
     row.merge(w->log, wall(w), buf_view(&record), 1, NULL, NULL);
     nflog_free(peer);
     buf_deinit(&record);
@@ -1085,14 +1094,14 @@ static void entry_from_a_peer_ends_the_wait(void **state)
     peers(&w, 3, 1, true);
     flush(&w, put(&w, "A", 3600 * 1000));
     advance(&w, 7500);
-    reply(&w, "a", CLAIM_BUSY, 30000);
+    reply(&w, "a", LEASE_DENY, 30000);
     log_for_a_peer(&w);
     assert_int_equal(w.attempts_count, 0);
     assert_int_equal(outcome(&w), 1);
     end(&w);
 }
 
-static void attempt_that_hangs_is_called_off_when_a_peer_has_said_it(void **state)
+static void stalled_attempt_is_withdrawn_after_peer_notifies(void **state)
 {
     (void)state;
     struct world w;
@@ -1105,16 +1114,16 @@ static void attempt_that_hangs_is_called_off_when_a_peer_has_said_it(void **stat
     log_for_a_peer(&w);
     assert_int_equal(w.withdrawals, 1);
     assert_int_equal(outcome(&w), -1);
-    answer(&w, 0, SEND_RETRY, "context canceled");
+    report_result(&w, 0, SEND_RETRY, "context canceled");
     assert_int_equal(outcome(&w), 1);
     assert_int_equal(w.attempts_count, 1);
     end(&w);
 }
 
-static void success_that_crossed_another_message_is_told_again(void **state)
+static void success_crossing_peer_notification_is_sent_again(void **state)
 {
     (void)state;
-    for (size_t n = 1; n <= 2; n++) { /* the peer tells of the first alert */
+    for (size_t n = 1; n <= 2; n++) { /* The peer notifies the first alert. */
         struct world w;
         begin(&w, 1);
         peers(&w, 3, 0, true);
@@ -1123,7 +1132,7 @@ static void success_that_crossed_another_message_is_told_again(void **state)
         advance(&w, 1000);
         log_for_a_peer(&w);
         advance(&w, 1000);
-        answer(&w, 0, SEND_DONE, "");
+        report_result(&w, 0, SEND_DONE, "");
         assert_int_equal(outcome(&w), 1);
         flush_with(&w, v, n, NULL, NULL);
         assert_int_equal(w.attempts_count, n);
@@ -1131,8 +1140,9 @@ static void success_that_crossed_another_message_is_told_again(void **state)
     }
 }
 
-/* Seed 51 of the chaos test: behind a thin line, "firing" arrived during the pause, after a peer's "resolved". */
-static void so_is_one_that_hung_and_was_answered_during_a_pause(void **state)
+/* Found by seed 51 of the chaos test: over a slow link, "firing" arrived during the suspension,
+ * after a peer's "resolved". */
+static void stalled_success_during_suspension_is_sent_again(void **state)
 {
     (void)state;
     for (size_t hung = 0; hung < 2; hung++) {
@@ -1146,9 +1156,9 @@ static void so_is_one_that_hung_and_was_answered_during_a_pause(void **state)
         w.now = mono_add(w.now, 9000);
         notifier_paused(w.nt, w.now);
         notifier_hold(w.nt, w.now, true);
-        log_for_a_peer(&w); /* of the first alert */
+        log_for_a_peer(&w); /* The entry covers the first alert. */
         advance(&w, 10);
-        answer(&w, 0, SEND_DONE, "");
+        report_result(&w, 0, SEND_DONE, "");
         notifier_hold(w.nt, w.now, false);
         advance(&w, 500);
         flush_with(&w, v, 1, NULL, NULL);
@@ -1157,8 +1167,8 @@ static void so_is_one_that_hung_and_was_answered_during_a_pause(void **state)
     }
 }
 
-/* It may be waiting for a name or a connection, and would say the same again when it has them. */
-static void attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure(void **state)
+/* The attempt may be waiting for DNS or a connection, and would then send a duplicate. */
+static void superseded_attempt_is_withdrawn_without_failure(void **state)
 {
     (void)state;
     struct world w;
@@ -1178,7 +1188,7 @@ static void attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure(void
     end(&w);
 }
 
-static void pause_does_not_make_an_attempt_hang(void **state)
+static void suspension_does_not_stall_attempt(void **state)
 {
     (void)state;
     struct world w;
@@ -1190,13 +1200,13 @@ static void pause_does_not_make_an_attempt_hang(void **state)
     notifier_paused(w.nt, w.now);
     advance(&w, 1000);
     assert_int_equal(w.claims + w.notices_count, 0);
-    advance(&w, 1000); /* but it may hang all the same */
-    assert_int_equal(w.last_claim.kind, CLAIM_FAIL);
-    assert_int_equal(w.notices[0], NOTIFY_NOTICE_HANGS);
+    advance(&w, 1000); /* It can still stall later. */
+    assert_int_equal(w.last_claim.kind, LEASE_RELEASE);
+    assert_int_equal(w.notices[0], NOTIFY_NOTICE_STALLED);
     end(&w);
 }
 
-static void who_waits_hears_of_a_silence(void **state)
+static void waiting_delivery_applies_new_silence(void **state)
 {
     (void)state;
     struct world w;
@@ -1211,7 +1221,7 @@ static void who_waits_hears_of_a_silence(void **state)
     end(&w);
 }
 
-static void while_held_nothing_begins(void **state)
+static void held_pipeline_starts_no_attempt(void **state)
 {
     (void)state;
     struct world w;
@@ -1229,15 +1239,15 @@ static void while_held_nothing_begins(void **state)
     end(&w);
 }
 
-static void dedup_is_asked_again_before_every_retry(void **state)
+static void dedup_runs_before_every_retry(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
-    answer(&w, 0, SEND_RETRY, "down");
+    report_result(&w, 0, SEND_RETRY, "down");
     const uint64_t hash =
-        w.attempts[0].n->alerts[0].alert->nflog_hash; /* meanwhile a peer got through */
+        w.attempts[0].n->alerts[0].alert->nflog_hash; /* A peer has succeeded in the meantime. */
     struct nflog_entry e = { .group_key = STR("{}:{}"),
                              .receiver = { STR("r"), STR("webhook"), 0 },
                              .firing = &hash,
@@ -1263,9 +1273,9 @@ static void abandoned_attempt_is_still_logged_and_blocks_its_key(void **state)
     flush(&w, s); /* the new configuration's group */
     advance(&w, 1000);
     assert_int_equal(w.attempts_count, 1);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(w.records, 1);
-    assert_int_equal(w.attempts_count, 1); /* the log says it has been said */
+    assert_int_equal(w.attempts_count, 1); /* The log shows that it was sent. */
     assert_int_equal(outcome(&w), 1);
     assert_int_equal(outcome(&w), -1);
     end(&w);
@@ -1287,14 +1297,14 @@ static void abandoned_flush_that_waits_ends_at_once(void **state)
     end(&w);
 }
 
-static void resolved_alert_of_a_notification_has_its_last_end(void **state)
+static void resolved_alert_in_notification_has_latest_end(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 1);
     struct alert_slot *s = put(&w, "A", 100 * 1000);
     flush(&w, s);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     outcome(&w);
     w.now = mono_add(w.now, 50 * 1000);
     struct label l[] = { { STR("alertname"), STR("A") } };
@@ -1304,7 +1314,7 @@ static void resolved_alert_of_a_notification_has_its_last_end(void **state)
                                .ends_at = wire_time_add_ms(wall(&w), 100 * 1000),
                                .updated_at = wall(&w) };
     assert_int_equal(alert_store_put(w.alerts, wall(&w), &spec, &s), ALERT_RESENT);
-    w.now = mono_add(w.now, 101 * 1000); /* runs out */
+    w.now = mono_add(w.now, 101 * 1000); /* The alert expires. */
     flush(&w, s);
     const struct notification_alert *a = &w.attempts[1].n->alerts[0];
     assert_true(a->resolved);
@@ -1317,12 +1327,12 @@ static void borrow_as_third(struct world *w)
     begin(w, 1);
     peers(w, 3, 2, true);
     flush(w, put(w, "A", 3600 * 1000));
-    hear(w, from("a", CLAIM_FAIL, 0));
-    reply(w, "a", CLAIM_YES, 0);
+    receive_lease(w, from("a", LEASE_RELEASE, 0));
+    reply(w, "a", LEASE_GRANT, 0);
     sender_begins(w);
 }
 
-static void refusal_of_a_borrowed_turn_does_not_use_up_the_own(void **state)
+static void failed_early_attempt_keeps_scheduled_attempt(void **state)
 {
     (void)state;
     struct world w;
@@ -1331,7 +1341,7 @@ static void refusal_of_a_borrowed_turn_does_not_use_up_the_own(void **state)
     advance(&w, 29900);
     assert_int_equal(outcome(&w), -1);
     assert_int_equal(w.attempts_count, 1);
-    reply(&w, "a", CLAIM_YES, 0);
+    reply(&w, "a", LEASE_GRANT, 0);
     advance(&w, 100);
     assert_int_equal(w.attempts_count, 2);
     answer_because(&w, 1, SEND_FAIL, SEND_REASON_CLIENT, "404");
@@ -1339,7 +1349,7 @@ static void refusal_of_a_borrowed_turn_does_not_use_up_the_own(void **state)
     end(&w);
 }
 
-static void borrowed_turn_that_hangs_makes_way_for_the_own(void **state)
+static void stalled_early_attempt_yields_to_scheduled_attempt(void **state)
 {
     (void)state;
     struct world w;
@@ -1349,12 +1359,12 @@ static void borrowed_turn_that_hangs_makes_way_for_the_own(void **state)
     advance(&w, 100);
     assert_int_equal(w.cancels, 1);
     answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
-    reply(&w, "a", CLAIM_YES, 0);
+    reply(&w, "a", LEASE_GRANT, 0);
     assert_int_equal(w.attempts_count, 2);
     end(&w);
 }
 
-static void held_alert_whose_end_a_peer_has_told_is_over(void **state)
+static void unconfirmed_alert_resolves_if_peer_notified_end(void **state)
 {
     (void)state;
     struct world w;
@@ -1364,14 +1374,14 @@ static void held_alert_whose_end_a_peer_has_told_is_over(void **state)
     const struct wire_time alive = wall(&w);
     advance(&w, 60000);
     assert_int_equal(alert_store_restored(w.alerts, alive, wall(&w)), 1);
-    const struct nflog_entry told = { .group_key = w.group_key,
-                                      .receiver = { STR("r"), STR("webhook"), 0 },
-                                      .resolved = &v[0]->value->nflog_hash,
-                                      .resolved_count = 1 };
-    nflog_log(w.log, wire_time_add_ms(alive, 50000), &told, 3600 * 1000, &record);
+    const struct nflog_entry delivered = { .group_key = w.group_key,
+                                           .receiver = { STR("r"), STR("webhook"), 0 },
+                                           .resolved = &v[0]->value->nflog_hash,
+                                           .resolved_count = 1 };
+    nflog_log(w.log, wire_time_add_ms(alive, 50000), &delivered, 3600 * 1000, &record);
     flush_with(&w, v, 2, NULL, NULL);
     assert_true(w.attempts[0].n->alerts[0].resolved);
-    assert_int_equal(alert_store_held_count(w.alerts), 0);
+    assert_int_equal(alert_store_unconfirmed_count(w.alerts), 0);
     buf_deinit(&record);
     end(&w);
 }
@@ -1389,8 +1399,8 @@ static struct alert_slot *put_by(struct world *w, const char *url, struct wire_t
     return s;
 }
 
-/* It is heard at 0, for four minutes, and flushed at 20 s. */
-static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_news(void **state)
+/* The alert is received at time 0, is valid for four minutes, and is flushed at 20 s. */
+static void rule_alert_not_resent_since_resolution_is_not_sent(void **state)
 {
     (void)state;
     static const char rule[] = "http://p/graph?g0.expr=up";
@@ -1401,15 +1411,16 @@ static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_n
         int64_t restored_ms;
     } cases[] = {
         { rule, -230000, 10000, false, false, 0 },
-        { rule, -229999, 10000, false, true, 0 }, /* no copy can have run out: it fires anew */
+        /* Too young to have expired, so it fires again. */
+        { rule, -229999, 10000, false, true, 0 },
         { rule, -229999, 10000, false, false,
-          1 }, /* the process before has heard it, and missed the end */
-        { rule, -600000, 0, false, true, 0 }, /* repeated since */
+          1 }, /* The previous process received it and missed the end. */
+        { rule, -600000, 0, false, true, 0 }, /* It has been resent since. */
         { rule, -600000, 1, false, false, 0 },
         { rule, -600000, 20000, false, false, 0 },
-        { rule, -600000, 20001, false, true, 0 }, /* by a clock that is ahead */
+        { rule, -600000, 20001, false, true, 0 }, /* The entry's clock is ahead. */
         { rule, -600000, 10000, true, true, 0 },
-        { "http://script", -600000, 10000, false, true, 1 }, /* may never say it again */
+        { "http://script", -600000, 10000, false, true, 1 }, /* This sender may never resend. */
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
@@ -1419,13 +1430,14 @@ static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_n
                                starts = wire_time_add_ms(heard, cases[i].starts_ms);
         struct alert_slot *s = put_by(&w, cases[i].url, starts);
         const uint64_t hash = s->value->nflog_hash + cases[i].of_another;
-        const struct nflog_entry told = { .group_key = w.group_key,
-                                          .receiver = { STR("r"), STR("webhook"), 0 },
-                                          .resolved = &hash,
-                                          .resolved_count = 1 };
+        const struct nflog_entry delivered = { .group_key = w.group_key,
+                                               .receiver = { STR("r"), STR("webhook"), 0 },
+                                               .resolved = &hash,
+                                               .resolved_count = 1 };
         (void)alert_store_restored(w.alerts, heard, wire_time_add_ms(heard, cases[i].restored_ms));
         advance(&w, 20000);
-        nflog_log(w.log, wire_time_add_ms(heard, cases[i].told_ms), &told, 3600 * 1000, &record);
+        nflog_log(w.log, wire_time_add_ms(heard, cases[i].told_ms), &delivered, 3600 * 1000,
+                  &record);
         flush(&w, s);
         assert_int_equal(w.attempts_count, cases[i].pages);
         if (!cases[i].pages) {
@@ -1439,9 +1451,10 @@ static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_n
     }
 }
 
-/* ---- Turns, to the millisecond. Of the peer timeout of 15 s, asking begins 7.5 s early, an answer has 1.5 s, a loan 3.75 s ---- */
+/* ---- Lease timing. With a peer timeout of 15 s, requests start 7.5 s early, a reply may take 1.5
+ * s, and a lease lasts 3.75 s ---- */
 
-/* A flush of one alert begins at 0, on the member `self` of a, b and c. */
+/* Starts a flush of one alert at time 0, as member `self` of a, b and c. */
 static struct notify_flush *begin_as(struct world *w, size_t self)
 {
     begin(w, 1);
@@ -1458,15 +1471,15 @@ static void result(struct world *w, struct notify_result r)
     step(w);
 }
 
-/* The receiver takes so long over another group. */
-static void answers_in(struct world *w, double seconds)
+/* Completes a delivery for another group, so that the receiver's latency is known. */
+static void set_latency(struct world *w, double seconds)
 {
     const struct str key = w->group_key;
     char name[16];
     (void)snprintf(name, sizeof name, "other%zu", w->records);
     w->group_key = STR("{}:other");
     flush(w, put(w, name, HOUR_MS));
-    result(w, (struct notify_result){ .verdict = SEND_DONE, .seconds = seconds });
+    result(w, (struct notify_result){ .outcome = SEND_DONE, .seconds = seconds });
     assert_int_equal(outcome(w), 1);
     w->group_key = key;
 }
@@ -1482,8 +1495,8 @@ static int64_t until_deadline(const struct world *w)
     return notifier_deadline(w->nt).ms - w->now.ms;
 }
 
-/* Its back-off counts from the attempt's beginning, and is over by then. */
-static void who_fails_slowly_lets_each_of_the_others_try_first(void **state)
+/* The backoff counts from the start of the attempt and has already elapsed. */
+static void slow_failure_yields_to_each_peer(void **state)
 {
     (void)state;
     static const char *const then[] = { "@1000 attempt 2", "@700 attempt 2", "@400 attempt 2" };
@@ -1491,11 +1504,11 @@ static void who_fails_slowly_lets_each_of_the_others_try_first(void **state)
         struct world w;
         begin_as(&w, 0);
         advance(&w, 3000);
-        answer(&w, 0, SEND_RETRY, "504");
+        report_result(&w, 0, SEND_RETRY, "504");
         mark(&w);
         for (uint32_t i = 0; i < others_fail; i++) {
             advance(&w, 200);
-            hear(&w, from(i ? "c" : "b", CLAIM_FAIL, 1));
+            receive_lease(&w, from(i ? "c" : "b", LEASE_RELEASE, 1));
         }
         advance(&w, 1000);
         EXPECT(&w, then[others_fail]);
@@ -1503,7 +1516,7 @@ static void who_fails_slowly_lets_each_of_the_others_try_first(void **state)
     }
 }
 
-static void who_was_cut_off_by_the_end_of_its_flush_lends_its_turn_before_the_next(void **state)
+static void attempt_cut_off_by_deadline_yields_next_lease(void **state)
 {
     (void)state;
     struct world w;
@@ -1516,20 +1529,20 @@ static void who_was_cut_off_by_the_end_of_its_flush_lends_its_turn_before_the_ne
     answer_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "context deadline exceeded");
     assert_int_equal(outcome(&w), 0);
     flush(&w, s);
-    hear(&w, from("b", CLAIM_DUE, 1));
-    assert_int_equal(w.last_claim.kind, CLAIM_YES);
+    receive_lease(&w, from("b", LEASE_REQUEST, 1));
+    assert_int_equal(w.last_claim.kind, LEASE_GRANT);
     assert_int_equal(w.attempts_count, 1);
     end(&w);
 }
 
-static void end_of_what_fires_again_when_the_turn_comes_is_not_told(void **state)
+static void alert_refiring_during_wait_is_not_sent_as_resolved(void **state)
 {
     (void)state;
     for (int again = 0; again < 2; again++) {
         struct world w;
         begin(&w, 1);
         flush(&w, put(&w, "A", HOUR_MS));
-        answer(&w, 0, SEND_DONE, "");
+        report_result(&w, 0, SEND_DONE, "");
         assert_int_equal(outcome(&w), 1);
         peers(&w, 3, 1, true);
         flush(&w, put(&w, "A", -1));
@@ -1543,8 +1556,7 @@ static void end_of_what_fires_again_when_the_turn_comes_is_not_told(void **state
 }
 
 /* The peer flushed later, as it does after a reload, and knows of another alert. */
-static void group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_peer_has_told(
-    void **state)
+static void flush_older_than_peer_entry_does_not_resolve_group(void **state)
 {
     (void)state;
     for (int end_told = 0; end_told < 2; end_told++) {
@@ -1552,19 +1564,19 @@ static void group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_p
         struct buf record = { 0 };
         begin(&w, 1);
         flush(&w, put(&w, "A", HOUR_MS));
-        answer(&w, 0, SEND_DONE, "");
+        report_result(&w, 0, SEND_DONE, "");
         assert_int_equal(outcome(&w), 1);
         peers(&w, 3, 1, true);
         struct alert_slot *a = put(&w, "A", -1);
         flush(&w, a);
         advance(&w, 2000);
-        const struct nflog_entry told = { .group_key = w.group_key,
-                                          .receiver = { STR("r"), STR("webhook"), 0 },
-                                          .firing = &put(&w, "B", HOUR_MS)->value->nflog_hash,
-                                          .firing_count = 1,
-                                          .resolved = &a->value->nflog_hash,
-                                          .resolved_count = (size_t)end_told };
-        nflog_log(w.log, wall(&w), &told, HOUR_MS, &record);
+        const struct nflog_entry delivered = { .group_key = w.group_key,
+                                               .receiver = { STR("r"), STR("webhook"), 0 },
+                                               .firing = &put(&w, "B", HOUR_MS)->value->nflog_hash,
+                                               .firing_count = 1,
+                                               .resolved = &a->value->nflog_hash,
+                                               .resolved_count = (size_t)end_told };
+        nflog_log(w.log, wall(&w), &delivered, HOUR_MS, &record);
         advance(&w, 15000);
         assert_int_equal(w.attempts_count, end_told ? 1 : 2);
         buf_deinit(&record);
@@ -1572,7 +1584,7 @@ static void group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_p
     }
 }
 
-static void a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own_time(void **state)
+static void lease_request_backs_off_and_repeats_before_deadline(void **state)
 {
     (void)state;
     struct world w;
@@ -1581,15 +1593,14 @@ static void a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own
     EXPECT(&w, "@7500 due 1; @7600 due 1; @7800 due 1; @8200 due 1; @9000 due 1; @10600 due 1; "
                "@12200 due 1; @13800 due 1; "
                "@14900 due 1; @15000 attempt 1");
-    assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_sent), 9);
-    assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_waited), 0);
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->lease_messages_sent), 9);
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->lease_waits), 0);
     assert_int_equal(w.attempts[0].deadline.ms, w.marked.ms + 60000 + 15000);
-    assert_int_equal(w.attempts[0].begin_by.ms, w.now.ms + CLAIM_BOUND_MS / 4);
+    assert_int_equal(w.attempts[0].begin_by.ms, w.now.ms + LEASE_AGE_MAX_MS / 4);
     end(&w);
 }
 
-static void before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for(
-    void **state)
+static void retry_requests_lease_and_awaits_live_coordinator(void **state)
 {
     (void)state;
     for (int speaks = 0; speaks < 2; speaks++) {
@@ -1598,9 +1609,9 @@ static void before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_wai
         advance(&w, 15000);
         sender_begins(&w);
         advance(&w, 1000);
-        hear(&w, from(speaks ? "a" : "c", CLAIM_YES, 77));
+        receive_lease(&w, from(speaks ? "a" : "c", LEASE_GRANT, 77));
         mark(&w);
-        answer(&w, 0, SEND_RETRY, "down");
+        report_result(&w, 0, SEND_RETRY, "down");
         advance(&w, 2500);
         EXPECT(&w,
                speaks ? "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1300 due 2; @1700 due 2; "
@@ -1610,103 +1621,103 @@ static void before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_wai
     }
 }
 
-static void an_answer_counts_for_its_own_question_and_busy_for_as_long_as_it_says(void **state)
+static void reply_matches_serial_and_denial_lasts_stated_time(void **state)
 {
     (void)state;
     struct world w;
     begin_as(&w, 1);
     advance(&w, 7500);
-    hear(&w, from("a", CLAIM_YES, 2));
-    hear(&w, from("b", CLAIM_YES, 1)); /* itself */
-    reply(&w, "c", CLAIM_BUSY, 9000);
-    hear(&w, from("a", CLAIM_YES, 0));
+    receive_lease(&w, from("a", LEASE_GRANT, 2));
+    receive_lease(&w, from("b", LEASE_GRANT, 1)); /* The message has this replica's own name. */
+    reply(&w, "c", LEASE_DENY, 9000);
+    receive_lease(&w, from("a", LEASE_GRANT, 0));
     advance(&w, 9000);
-    reply(&w, "a", CLAIM_YES, 0);
+    reply(&w, "a", LEASE_GRANT, 0);
     EXPECT(&w, "@7500 due 1; @16500 due 2; attempt 1");
     const struct notify_stats *stats = notifier_stats(w.nt);
-    assert_true(counter_get(&stats->claims_heard) == 4 && counter_get(&stats->claims_waited) == 2 &&
-                counter_get(&stats->claims_unanswered) == 0);
+    assert_true(counter_get(&stats->lease_messages_received) == 4 &&
+                counter_get(&stats->lease_waits) == 2 && counter_get(&stats->lease_timeouts) == 0);
     end(&w);
 }
 
-static void a_turn_that_is_lent_during_the_back_off_is_taken_when_that_ends(void **state)
+static void lease_granted_during_backoff_is_used_afterwards(void **state)
 {
     (void)state;
     struct world w;
     borrow_as_third(&w);
     const int64_t wait_ms = next_back_off(&w, 500);
-    answer(&w, 0, SEND_RETRY, "down");
+    report_result(&w, 0, SEND_RETRY, "down");
     assert_int_equal(until_deadline(&w), wait_ms);
     advance(&w, wait_ms);
     mark(&w);
     advance(&w, 100);
-    reply(&w, "a", CLAIM_YES, 0);
+    reply(&w, "a", LEASE_GRANT, 0);
     EXPECT(&w, "@100 ask 2 to a; attempt 2");
     end(&w);
 }
 
-static void a_question_for_a_failed_turn_becomes_one_to_all_when_the_own_time_is_near(void **state)
+static void early_request_becomes_broadcast_near_scheduled_time(void **state)
 {
     (void)state;
     struct world w;
     begin_as(&w, 1);
     advance(&w, 7300);
-    hear(&w, from("c", CLAIM_FAIL, 0));
+    receive_lease(&w, from("c", LEASE_RELEASE, 0));
     advance(&w, 400);
     EXPECT(&w, "@7300 ask 1 to a; @7400 ask 1 to a; @7600 due 2; @7700 due 2");
     end(&w);
 }
 
-static void in_a_mesh_of_more_than_32_only_the_lender_is_spoken_to(void **state)
+static void large_cluster_sends_only_to_coordinator(void **state)
 {
     (void)state;
     static char names[33][4];
-    struct claim_member v[33];
+    struct lease_member v[33];
     for (size_t i = 0; i < 33; i++) {
         (void)snprintf(names[i], sizeof names[i], "m%02zu", i);
-        v[i] = (struct claim_member){ str_c(names[i]), true, false };
+        v[i] = (struct lease_member){ str_c(names[i]), true, false };
     }
     for (size_t n = 32; n <= 33; n++) {
         struct world w;
         begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, n, 1 }, true);
+        notifier_set_peers(w.nt, w.now, &(struct lease_members){ v, n, 1 }, true);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
-        hear(&w, from("m00", CLAIM_FAIL, 0));
+        receive_lease(&w, from("m00", LEASE_RELEASE, 0));
         EXPECT(&w, n == 32 ? "@0 ask 1 to m00" : "");
         if (n == 32)
-            reply(&w, "m00", CLAIM_BUSY, 7500);
+            reply(&w, "m00", LEASE_DENY, 7500);
         advance(&w, 7500);
-        reply(&w, "m00", CLAIM_YES, 0);
-        answer(&w, 0, SEND_RETRY, "down");
+        reply(&w, "m00", LEASE_GRANT, 0);
+        report_result(&w, 0, SEND_RETRY, "down");
         EXPECT(&w, n == 32 ? "@7500 due 2; attempt 1; fail 2; retry"
                            : "@7500 due 1 to m00; attempt 1; fail 1 to m00; retry");
         end(&w);
 
         begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, n, 0 }, true);
+        notifier_set_peers(w.nt, w.now, &(struct lease_members){ v, n, 0 }, true);
         mark(&w);
-        hear(&w, from("m01", CLAIM_DUE, 7));
+        receive_lease(&w, from("m01", LEASE_REQUEST, 7));
         advance(&w, 500);
         flush(&w, put(&w, "A", HOUR_MS));
-        answer(&w, 0, SEND_RETRY, "down");
+        report_result(&w, 0, SEND_RETRY, "down");
         EXPECT(&w, n == 32 ? "@0 due 1; busy 7 to m01 for 500; @500 attempt 1; fail 0; retry"
                            : "@0 busy 7 to m01 for 500; @500 attempt 1; retry");
         end(&w);
     }
 }
 
-static void a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it(void **state)
+static void new_coordinator_probes_for_half_a_second(void **state)
 {
     (void)state;
     for (int busy = 0; busy < 2; busy++) {
         struct world w;
         begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, 3, 0 }, true);
+        notifier_set_peers(w.nt, w.now, &(struct lease_members){ abc, 3, 0 }, true);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
         if (busy)
-            reply(&w, "c", CLAIM_BUSY, 4000);
+            reply(&w, "c", LEASE_DENY, 4000);
         advance(&w, 5000);
         EXPECT(&w, busy ? "@0 due 1; @4000 due 2; @4500 attempt 1"
                         : "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
@@ -1714,8 +1725,8 @@ static void a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it(void **
     }
 }
 
-/* The others' attempts from before they knew of it may still be in flight. */
-static void so_does_one_that_has_just_settled(void **state)
+/* Peers may still have attempts in flight from before they knew of this replica. */
+static void newly_settled_coordinator_probes_peers(void **state)
 {
     (void)state;
     struct world w;
@@ -1724,16 +1735,16 @@ static void so_does_one_that_has_just_settled(void **state)
     flush(&w, put(&w, "A", HOUR_MS));
     advance(&w, 10000);
     mark(&w);
-    notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, 3, 0 }, true);
+    notifier_set_peers(w.nt, w.now, &(struct lease_members){ abc, 3, 0 }, true);
     advance(&w, 1000);
     EXPECT(&w, "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
     end(&w);
 }
 
-static void the_own_time_follows_the_position_down_but_not_up(void **state)
+static void peer_wait_shrinks_with_position_but_never_grows(void **state)
 {
     (void)state;
-    static const struct claim_member others[] = { { STR_INIT("a"), false, false },
+    static const struct lease_member others[] = { { STR_INIT("a"), false, false },
                                                   { STR_INIT("b"), false, false },
                                                   { STR_INIT("c"), true, false } };
     for (size_t before = 1; before <= 2; before++) {
@@ -1741,12 +1752,12 @@ static void the_own_time_follows_the_position_down_but_not_up(void **state)
         const size_t after = 3 - before;
         begin(&w, 1);
         notifier_set_peers(
-            w.nt, w.now, &(struct claim_members){ others + 2 - before, before + 1, before }, true);
+            w.nt, w.now, &(struct lease_members){ others + 2 - before, before + 1, before }, true);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
         advance(&w, 1000);
         notifier_set_peers(w.nt, w.now,
-                           &(struct claim_members){ others + 2 - after, after + 1, after }, true);
+                           &(struct lease_members){ others + 2 - after, after + 1, after }, true);
         advance(&w, 20000);
         EXPECT(&w, "@15000 attempt 1");
         assert_int_equal(w.attempts[0].begin_by.ms, 0);
@@ -1754,17 +1765,16 @@ static void the_own_time_follows_the_position_down_but_not_up(void **state)
     }
 }
 
-static void when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender(
-    void **state)
+static void membership_change_repeats_or_restarts_request(void **state)
 {
     (void)state;
-    static const struct claim_member a_is_plain[] = { { STR_INIT("a"), false, false },
+    static const struct lease_member a_is_plain[] = { { STR_INIT("a"), false, false },
                                                       { STR_INIT("b"), true, false },
                                                       { STR_INIT("c"), true, false } };
-    static const struct claim_member renamed[] = { { STR_INIT("a"), true, false },
+    static const struct lease_member renamed[] = { { STR_INIT("a"), true, false },
                                                    { STR_INIT("bb"), true, false },
                                                    { STR_INIT("c"), true, false } };
-    const struct claim_members changes[] = { { abc, 3, 2 },
+    const struct lease_members changes[] = { { abc, 3, 2 },
                                              { renamed, 3, 2 },
                                              { a_is_plain, 3, 2 } };
     static const char *const then[] = { "", "@22550 due 1", "@22550 due 2" };
@@ -1780,55 +1790,57 @@ static void when_the_members_change_a_question_is_asked_again_and_anew_of_anothe
     }
 }
 
-static void who_is_about_to_try_says_so_to_those_behind_it(void **state)
+static void replica_about_to_send_denies_later_members(void **state)
 {
     (void)state;
     struct world w;
     begin_as(&w, 1);
     advance(&w, 14749);
     mark(&w);
-    hear(&w, from("c", CLAIM_DUE, 7));
+    receive_lease(&w, from("c", LEASE_REQUEST, 7));
     advance(&w, 1);
-    hear(&w, from("a", CLAIM_DUE, 8));
-    hear(&w, from("c", CLAIM_DUE, 9));
+    receive_lease(&w, from("a", LEASE_REQUEST, 8));
+    receive_lease(&w, from("c", LEASE_REQUEST, 9));
     advance(&w, 1100);
-    hear(&w, from("a", CLAIM_DUE, 10));
+    receive_lease(&w, from("a", LEASE_REQUEST, 10));
     EXPECT(&w, "@1 busy 9 to c for 200; @151 due 1; @251 attempt 1; @1101 busy 10 to a for 13650");
     end(&w);
 }
 
-/* Gives `to` what `from` has asked or answered since its count was *told. */
-static void pass_claim(struct world *from, const char *name, size_t *told, struct world *to)
+/* Delivers to `to` the lease message that `from` has sent since its count was *delivered. */
+static void pass_lease_message(struct world *from, const char *name, size_t *delivered,
+                               struct world *to)
 {
-    struct claim_message m = from->last_claim;
-    if (*told == from->claims)
+    struct lease_message m = from->last_claim;
+    if (*delivered == from->claims)
         return;
-    assert_int_equal(++*told, from->claims);
+    assert_int_equal(++*delivered, from->claims);
     m.holder = str_c(name);
-    hear(to, m);
+    receive_lease(to, m);
 }
 
-/* Neither back-off knows of the other. A word takes a millisecond, the receiver longer than all of this. */
-static void with_the_lender_dead_only_one_of_two_retries_is_made_however_they_lie(void **state)
+/* The backoffs are independent. A message takes 1 ms, and the receiver takes longer than the whole
+ * test. */
+static void only_one_of_two_retries_runs_without_coordinator(void **state)
 {
     (void)state;
     for (int64_t apart_ms = -400; apart_ms <= 400; apart_ms += 7) {
         struct world w[2];
-        size_t told[2];
+        size_t delivered[2];
         for (size_t i = 0; i < 2; i++) {
-            struct run *r = &begin_as(&w[i], 1 + i)->runs[0];
+            struct delivery *r = &begin_as(&w[i], 1 + i)->deliveries[0];
             advance(&w[i], 15000 * (int64_t)(1 + i));
-            answer(&w[i], 0, SEND_RETRY, "down");
+            report_result(&w[i], 0, SEND_RETRY, "down");
             r->next_at = mono_add(w[i].now, i ? 1000 + apart_ms : 1000);
-            notify_wake_twins(w[i].nt, r->claim);
+            notify_wake_deliveries(w[i].nt, r->key_hash);
             advance(&w[i], 0);
-            told[i] = w[i].claims;
+            delivered[i] = w[i].claims;
         }
         for (int ms = 0; ms < 2000; ms++)
             for (size_t i = 0; i < 2; i++) {
-                pass_claim(&w[i], i ? "c" : "b", &told[i], &w[!i]);
+                pass_lease_message(&w[i], i ? "c" : "b", &delivered[i], &w[!i]);
                 advance(&w[i], 1);
-                pass_claim(&w[i], i ? "c" : "b", &told[i], &w[!i]);
+                pass_lease_message(&w[i], i ? "c" : "b", &delivered[i], &w[!i]);
             }
         if (w[0].attempts_count + w[1].attempts_count != 3)
             fail_msg("%lld ms apart: %zu and %zu attempts", (long long)apart_ms,
@@ -1838,25 +1850,25 @@ static void with_the_lender_dead_only_one_of_two_retries_is_made_however_they_li
     }
 }
 
-static void a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds(void **state)
+static void lease_lasts_four_times_latency_within_bounds(void **state)
 {
     (void)state;
     static const struct {
         double usual_s;
         uint32_t loan_ms;
-    } cases[] = { { 0.5, 3750 }, { 2, 8004 }, { 20, CLAIM_BOUND_MS } };
+    } cases[] = { { 0.5, 3750 }, { 2, 8004 }, { 20, LEASE_AGE_MAX_MS } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
         begin(&w, 1);
         peers(&w, 3, 0, true);
-        answers_in(&w, cases[i].usual_s);
+        set_latency(&w, cases[i].usual_s);
         mark(&w);
-        hear(&w, from("b", CLAIM_ASK, 1)); /* nothing has failed */
+        receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 1)); /* No attempt has failed. */
         EXPECT(&w, "");
         flush(&w, put(&w, "A", HOUR_MS));
-        result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("refused") });
-        hear(&w, from("b", CLAIM_ASK, 2));
-        hear(&w, from("c", CLAIM_DUE, 3));
+        result(&w, (struct notify_result){ .outcome = SEND_RETRY, .error = STR("refused") });
+        receive_lease(&w, from("b", LEASE_REQUEST_EARLY, 2));
+        receive_lease(&w, from("c", LEASE_REQUEST, 3));
         assert_true(str_starts(buf_view(&w.trace),
                                STR("@0 attempt 1; fail 0; retry; yes 2 to b; busy 3 to c for ")));
         assert_int_equal(w.last_claim.wait_ms, cases[i].loan_ms);
@@ -1864,11 +1876,11 @@ static void a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds(
     }
 }
 
-static void an_attempt_is_overdue_by_what_the_receiver_usually_takes(void **state)
+static void stall_deadline_depends_on_receiver_latency(void **state)
 {
     (void)state;
     static const struct {
-        double first_s, second_s; /* of answers before; 0: none */
+        double first_s, second_s; /* Latencies of earlier responses; 0 if none. */
         bool hung;
         int64_t overdue_ms;
     } cases[] = {
@@ -1876,7 +1888,7 @@ static void an_attempt_is_overdue_by_what_the_receiver_usually_takes(void **stat
         { 0.5, 0, false, 7500 },
         { 2, 0, false, 8004 },
         { 5, 0, false, 20004 },
-        { 20, 0, false, CLAIM_BOUND_MS },
+        { 20, 0, false, LEASE_AGE_MAX_MS },
         { 8, 1, false, 28004 },
         { 1, 8, false, 32004 },
         { 0, 0, true, 1500 },
@@ -1886,21 +1898,21 @@ static void an_attempt_is_overdue_by_what_the_receiver_usually_takes(void **stat
         struct world w;
         begin(&w, 1);
         if (cases[i].first_s > 0)
-            answers_in(&w, cases[i].first_s);
+            set_latency(&w, cases[i].first_s);
         if (cases[i].second_s > 0)
-            answers_in(&w, cases[i].second_s);
+            set_latency(&w, cases[i].second_s);
         flush(&w, put(&w, "A", HOUR_MS));
         sender_begins(&w);
         if (cases[i].hung) {
             advance(&w, 15000);
-            result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("timed out") });
+            result(&w, (struct notify_result){ .outcome = SEND_RETRY, .error = STR("timed out") });
         }
         assert_int_equal(until_deadline(&w), cases[i].overdue_ms);
         end(&w);
     }
 }
 
-static void without_a_peer_timeout_an_attempt_has_upstreams(void **state)
+static void zero_peer_timeout_uses_default_stall_timeout(void **state)
 {
     (void)state;
     struct world w;
@@ -1910,7 +1922,7 @@ static void without_a_peer_timeout_an_attempt_has_upstreams(void **state)
     end(&w);
 }
 
-static void an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long(void **state)
+static void slow_attempt_without_response_counts_as_stalled(void **state)
 {
     (void)state;
     static const struct {
@@ -1925,13 +1937,13 @@ static void an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long(v
         struct world w;
         begin(&w, 1);
         if (cases[i].usual_s > 0)
-            answers_in(&w, cases[i].usual_s);
+            set_latency(&w, cases[i].usual_s);
         flush(&w, put(&w, "A", HOUR_MS));
         atomic_store(&w.attempts[w.attempts_count - 1].n->begun, cases[i].begun);
         if (cases[i].paused)
             notifier_paused(w.nt, w.now);
         mark(&w);
-        result(&w, (struct notify_result){ .verdict = SEND_RETRY,
+        result(&w, (struct notify_result){ .outcome = SEND_RETRY,
                                            .error = STR("timed out"),
                                            .seconds = cases[i].took_s });
         EXPECT(&w, cases[i].hung ? "@0 hangs; retry" : "@0 retry");
@@ -1939,7 +1951,7 @@ static void an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long(v
     }
 }
 
-static void a_receiver_hangs_until_it_says_anything_and_both_is_told_once(void **state)
+static void stall_and_recovery_are_each_reported_once(void **state)
 {
     (void)state;
     for (enum send_reason reason = 0; reason < SEND_REASONS; reason++) {
@@ -1952,11 +1964,11 @@ static void a_receiver_hangs_until_it_says_anything_and_both_is_told_once(void *
         for (int i = 0; i < 2; i++) {
             sender_begins(&w);
             advance(&w, 15000);
-            result(&w, (struct notify_result){ .verdict = SEND_RETRY,
+            result(&w, (struct notify_result){ .outcome = SEND_RETRY,
                                                .reason = i ? reason : SEND_REASON_OTHER,
                                                .error = STR("no") });
         }
-        result(&w, (struct notify_result){ .verdict = SEND_DONE });
+        result(&w, (struct notify_result){ .outcome = SEND_DONE });
         EXPECT(&w, its_own ? "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 answers "
                              "again; attempt 3; "
                              "recovered; record"
@@ -1967,38 +1979,38 @@ static void a_receiver_hangs_until_it_says_anything_and_both_is_told_once(void *
     }
 }
 
-static void a_way_that_hangs_offers_its_turn_once_and_borrows_none(void **state)
+static void stalled_replica_offers_once_and_never_requests_early(void **state)
 {
     (void)state;
     struct world w;
     begin_as(&w, 0);
     sender_begins(&w);
     advance(&w, 15000);
-    result(&w, (struct notify_result){ .verdict = SEND_FAIL, .error = STR("no") });
+    result(&w, (struct notify_result){ .outcome = SEND_FAIL, .error = STR("no") });
     assert_int_equal(outcome(&w), 0);
     struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
     advance(&w, 2000);
     EXPECT(&w,
            "@0 attempt 1; @14500 hangs; fail 0; @15000 refused; failed; fail 0; @16500 attempt 1");
     notifier_abandon(w.nt, f, &w.out);
-    result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("no") });
+    result(&w, (struct notify_result){ .outcome = SEND_RETRY, .error = STR("no") });
     peers(&w, 3, 2, true);
     mark(&w);
     flush(&w, put(&w, "A", HOUR_MS));
-    hear(&w, from("a", CLAIM_FAIL, 0));
+    receive_lease(&w, from("a", LEASE_RELEASE, 0));
     EXPECT(&w, "");
     end(&w);
 }
 
-static void a_borrowed_turn_that_began_a_peer_timeout_early_or_less_is_not_given_up(void **state)
+static void early_attempt_within_peer_timeout_is_not_cancelled(void **state)
 {
     (void)state;
     for (int64_t at_ms = 14999; at_ms <= 15000; at_ms++) {
         struct world w;
         begin_as(&w, 2);
         advance(&w, at_ms);
-        hear(&w, from("a", CLAIM_FAIL, 0));
-        reply(&w, "a", CLAIM_YES, 0);
+        receive_lease(&w, from("a", LEASE_RELEASE, 0));
+        reply(&w, "a", LEASE_GRANT, 0);
         sender_begins(&w);
         advance(&w, 30000);
         assert_int_equal(w.cancels, at_ms < 15000);
@@ -2006,7 +2018,7 @@ static void a_borrowed_turn_that_began_a_peer_timeout_early_or_less_is_not_given
     }
 }
 
-static void an_attempt_that_hangs_makes_way_for_the_group_after_a_reload(void **state)
+static void stalled_attempt_is_cancelled_after_reload(void **state)
 {
     (void)state;
     struct world w;
@@ -2017,7 +2029,7 @@ static void an_attempt_that_hangs_makes_way_for_the_group_after_a_reload(void **
     sender_begins(&w);
     flush(&w, s);
     advance(&w, 15000);
-    notifier_hold(w.nt, w.now, true); /* it is woken once more, and cancels once */
+    notifier_hold(w.nt, w.now, true); /* The delivery is woken again but cancels only once. */
     notifier_hold(w.nt, w.now, false);
     step(&w);
     answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
@@ -2025,9 +2037,9 @@ static void an_attempt_that_hangs_makes_way_for_the_group_after_a_reload(void **
     end(&w);
 }
 
-/* ---- Retries and outages ---- */
+/* ---- Retries and the circuit breaker ---- */
 
-static void the_back_off_grows_by_half_up_to_a_minute(void **state)
+static void backoff_grows_by_half_up_to_a_minute(void **state)
 {
     (void)state;
     struct world w;
@@ -2038,19 +2050,19 @@ static void the_back_off_grows_by_half_up_to_a_minute(void **state)
     for (size_t i = 0; i < 15; i++) {
         const int64_t wait_ms = next_back_off(&w, interval_ms);
         advance(&w, 100);
-        answer(&w, i, SEND_RETRY, i < 14 ? "down" : "otherwise");
+        report_result(&w, i, SEND_RETRY, i < 14 ? "down" : "otherwise");
         assert_int_equal(until_deadline(&w), wait_ms - 100);
-        assert_int_equal(notifier_next_turn(w.nt).ms, notifier_deadline(w.nt).ms);
+        assert_int_equal(notifier_next_dedup_time(w.nt).ms, notifier_deadline(w.nt).ms);
         advance(&w, wait_ms - 100);
         assert_int_equal(w.attempts[i + 1].number, i + 2);
         assert_ptr_equal(w.attempts[i + 1].n, w.attempts[0].n);
         interval_ms = interval_ms * 1.5 < 60000 ? interval_ms * 1.5 : 60000;
     }
-    assert_int_equal(w.notices_count, 2); /* one for each text */
+    assert_int_equal(w.notices_count, 2); /* One notice per distinct error. */
     end(&w);
 }
 
-/* The flush of a new group; true if an attempt is made at once. */
+/* Flushes a new group and returns true if an attempt is made at once. */
 static bool new_group_tries(struct world *w, int number)
 {
     char key[16];
@@ -2062,36 +2074,35 @@ static bool new_group_tries(struct world *w, int number)
     return w->attempts_count > before;
 }
 
-static void after_sixteen_failures_one_attempt_is_made_each_50_ms_and_a_success_wakes_four(
-    void **state)
+static void open_breaker_limits_probes_and_success_wakes_four(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 1);
     for (int i = 0; i < 16; i++) {
         assert_true(new_group_tries(&w, i));
-        answer(&w, (size_t)i, SEND_RETRY, "down");
+        report_result(&w, (size_t)i, SEND_RETRY, "down");
     }
     assert_true(new_group_tries(&w, 16));
     advance(&w, 49);
     assert_false(new_group_tries(&w, 17));
     advance(&w, 1);
     assert_true(new_group_tries(&w, 18));
-    assert_true(counter_get(&notifier_stats(w.nt)->spared) == 1 && total(&w) == 19);
-    answer(&w, 16, SEND_DONE, "");
+    assert_true(counter_get(&notifier_stats(w.nt)->skipped) == 1 && total(&w) == 19);
+    report_result(&w, 16, SEND_DONE, "");
     assert_int_equal(w.attempts_count, 18 + 4);
-    for (size_t i = 0; i < 4; i++) /* who waits longest */
+    for (size_t i = 0; i < 4; i++) /* The deliveries that have waited longest. */
         assert_ptr_equal(w.attempts[18 + i].n, w.attempts[i].n);
-    for (size_t i = 0; i < 4; i++) /* they have had their early one */
-        answer(&w, 18 + i, SEND_RETRY, "down");
-    answer(&w, 17, SEND_DONE, "");
+    for (size_t i = 0; i < 4; i++) /* These have had their early attempt. */
+        report_result(&w, 18 + i, SEND_RETRY, "down");
+    report_result(&w, 17, SEND_DONE, "");
     for (size_t i = 22; i < w.attempts_count; i++)
-        answer(&w, i, SEND_DONE, "");
+        report_result(&w, i, SEND_DONE, "");
     assert_int_equal(w.attempts_count, 22 + 13);
     end(&w);
 }
 
-static void a_turn_that_is_spared_is_offered_and_fails_with_the_error_of_the_others(void **state)
+static void skipped_attempt_releases_lease_with_breaker_error(void **state)
 {
     (void)state;
     struct world w;
@@ -2114,9 +2125,9 @@ static void a_turn_that_is_spared_is_offered_and_fails_with_the_error_of_the_oth
     end(&w);
 }
 
-/* ---- What is said, and of what ---- */
+/* ---- Notification contents ---- */
 
-static void a_notification_has_the_group_and_its_notice_the_first_alerts(void **state)
+static void notification_has_group_and_notice_lists_alerts(void **state)
 {
     (void)state;
     struct world w;
@@ -2134,10 +2145,10 @@ static void a_notification_has_the_group_and_its_notice_the_first_alerts(void **
     assert_int_equal(wire_time_cmp(n->now, wall(&w)), 0);
     assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 1);
     notifier_result(w.nt, w.now, wall(&w), &(struct notify_result){ .attempt = 99 },
-                    &w.out); /* nobody's */
+                    &w.out); /* The attempt ID is unknown. */
     notifier_result(w.nt, w.now, wall(&w),
                     &(struct notify_result){
-                        .attempt = w.attempts[0].id, .verdict = SEND_DONE, .seconds = 0.5 },
+                        .attempt = w.attempts[0].id, .outcome = SEND_DONE, .seconds = 0.5 },
                     &w.out);
     assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 0);
     const struct notify_notice *sent = &w.out.v[0].notice;
@@ -2152,7 +2163,7 @@ static void a_notification_has_the_group_and_its_notice_the_first_alerts(void **
     end(&w);
 }
 
-static void receiver_data_of_every_kind_comes_back(void **state)
+static void receiver_data_of_every_kind_round_trips(void **state)
 {
     (void)state;
     struct world w;
@@ -2161,7 +2172,7 @@ static void receiver_data_of_every_kind_comes_back(void **state)
                                         { STR("i"), NFLOG_INT, STR_EMPTY, -3, 0 },
                                         { STR("d"), NFLOG_DOUBLE, STR_EMPTY, 0, 0.5 } };
     flush(&w, put(&w, "A", HOUR_MS));
-    result(&w, (struct notify_result){ .verdict = SEND_DONE, .data = data, .data_count = 3 });
+    result(&w, (struct notify_result){ .outcome = SEND_DONE, .data = data, .data_count = 3 });
     flush(&w, put(&w, "B", HOUR_MS));
     assert_int_equal(w.attempts[1].n->data_count, 3);
     for (size_t i = 0; i < 3; i++) {
@@ -2172,8 +2183,7 @@ static void receiver_data_of_every_kind_comes_back(void **state)
     end(&w);
 }
 
-static void a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_any_order(
-    void **state)
+static void large_group_is_sliced_and_deduplicated_in_any_order(void **state)
 {
     (void)state;
     static const size_t sizes[] = { 32, 100, 8193 };
@@ -2196,7 +2206,7 @@ static void a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_a
                             3 * n / 1000 + 3); /* inhibition, silences, hashes */
             assert_int_equal(w.attempts_count, 1);
             assert_int_equal(w.attempts[0].n->alerts_count, n);
-            answer(&w, 0, SEND_DONE, "");
+            report_result(&w, 0, SEND_DONE, "");
             assert_int_equal(outcome(&w), 1);
         }
         mem_free(v);
@@ -2204,7 +2214,7 @@ static void a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_a
     }
 }
 
-static void a_retry_leaves_out_what_was_silenced_a_second_after_it_looked(void **state)
+static void retry_omits_newly_silenced_alerts(void **state)
 {
     (void)state;
     for (int64_t ms = 999; ms <= 1000; ms++) {
@@ -2214,17 +2224,17 @@ static void a_retry_leaves_out_what_was_silenced_a_second_after_it_looked(void *
         flush_with(&w, v, 2, NULL, NULL);
         silence_all(&w, "A");
         advance(&w, ms);
-        answer(&w, 0, SEND_RETRY, "down");
+        report_result(&w, 0, SEND_RETRY, "down");
         assert_int_equal(w.attempts[1].n->alerts_count, ms < 1000 ? 2 : 1);
         assert_false(w.attempts[1]
                          .n->alerts[w.attempts[1].n->alerts_count - 1]
-                         .resolved); /* as the flush saw it */
+                         .resolved); /* The state is that of the flush. */
         assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_silence), ms == 1000);
         end(&w);
     }
 }
 
-static void a_peers_newer_entry_makes_a_run_look_at_its_alerts_again(void **state)
+static void newer_peer_entry_refreshes_alert_states(void **state)
 {
     (void)state;
     for (int64_t ms = 0; ms <= 1; ms++) {
@@ -2232,10 +2242,10 @@ static void a_peers_newer_entry_makes_a_run_look_at_its_alerts_again(void **stat
         begin(&w, 1);
         struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
         flush_with(&w, v, 2, NULL, NULL);
-        answer(&w, 0, SEND_RETRY, "down");
+        report_result(&w, 0, SEND_RETRY, "down");
         advance(&w, ms);
         put(&w, "B", 0);
-        log_for_a_peer(&w); /* of A */
+        log_for_a_peer(&w); /* The entry covers A. */
         advance(&w, 750);
         assert_int_equal(w.attempts[1].n->reason,
                          ms ? NOTIFY_REASON_SOME_RESOLVED : NOTIFY_REASON_NEW_ALERTS);
@@ -2244,7 +2254,7 @@ static void a_peers_newer_entry_makes_a_run_look_at_its_alerts_again(void **stat
     }
 }
 
-static void an_attempt_that_hangs_goes_on_if_a_peer_has_said_only_a_part(void **state)
+static void stalled_attempt_continues_if_peer_sent_only_part(void **state)
 {
     (void)state;
     struct world w;
@@ -2260,7 +2270,7 @@ static void an_attempt_that_hangs_goes_on_if_a_peer_has_said_only_a_part(void **
 
 /* ---- Holds ---- */
 
-static void a_success_that_is_read_after_a_pause_is_as_old_as_its_attempt(void **state)
+static void success_read_after_suspension_has_attempt_time(void **state)
 {
     (void)state;
     for (int overtaken = 0; overtaken < 2; overtaken++) {
@@ -2273,7 +2283,7 @@ static void a_success_that_is_read_after_a_pause_is_as_old_as_its_attempt(void *
         notifier_hold(w.nt, w.now, true);
         if (overtaken)
             log_for_a_peer(&w);
-        answer(&w, 0, SEND_DONE, "");
+        report_result(&w, 0, SEND_DONE, "");
         assert_true(nflog_timestamp(w.log, STR("{}:{}:r/webhook/0"), &logged));
         assert_int_equal(wire_time_sub_ns(logged, began), overtaken ? 5000000000 : 0);
         assert_int_equal(w.records, !overtaken);
@@ -2282,7 +2292,7 @@ static void a_success_that_is_read_after_a_pause_is_as_old_as_its_attempt(void *
     }
 }
 
-static void after_a_hold_alerts_are_looked_at_again_and_permission_is_asked_anew(void **state)
+static void hold_refreshes_alerts_and_requests_lease_again(void **state)
 {
     (void)state;
     struct world w;
@@ -2292,19 +2302,19 @@ static void after_a_hold_alerts_are_looked_at_again_and_permission_is_asked_anew
     struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 8000) };
     flush_with(&w, v, 2, NULL, NULL);
     advance(&w, 7500);
-    reply(&w, "a", CLAIM_BUSY, 30000);
+    reply(&w, "a", LEASE_DENY, 30000);
     notifier_hold(w.nt, w.now, false); /* it is not held */
     notifier_hold(w.nt, w.now, true);
     advance(&w, 1000);
     notifier_hold(w.nt, w.now, false);
     advance(&w, 0);
-    reply(&w, "a", CLAIM_YES, 0);
+    reply(&w, "a", LEASE_GRANT, 0);
     EXPECT(&w, "@7500 due 1; @8500 due 2; attempt 1");
     assert_true(w.attempts[0].n->alerts[1].resolved);
     end(&w);
 }
 
-static void a_flush_that_is_held_halfway_begins_again(void **state)
+static void flush_held_midway_restarts(void **state)
 {
     (void)state;
     struct world w;
@@ -2325,14 +2335,14 @@ static void a_flush_that_is_held_halfway_begins_again(void **state)
     take_effects(&w);
     assert_true(w.attempts[0].n->alerts_count == 1 &&
                 w.attempts[0].n->alerts[0].alert == v[2]->value);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     flush(&w, v[1]);
     flush(&w, v[2]);
     assert_int_equal(w.attempts_count, 1);
     end(&w);
 }
 
-static void a_run_that_is_held_until_its_deadline_fails(void **state)
+static void delivery_held_until_deadline_fails(void **state)
 {
     (void)state;
     struct world w;
@@ -2345,16 +2355,16 @@ static void a_run_that_is_held_until_its_deadline_fails(void **state)
     end(&w);
 }
 
-/* ---- Ends ---- */
+/* ---- Completion ---- */
 
-static void the_errors_of_all_integrations_are_one_line_each(void **state)
+static void flush_error_has_one_line_per_integration(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 2);
     mark(&w);
     flush(&w, put(&w, "A", HOUR_MS));
-    answer(&w, 1, SEND_FAIL, "no");
+    report_result(&w, 1, SEND_FAIL, "no");
     assert_int_equal(outcome(&w), -1);
     advance(&w, 60000);
     answer_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "late");
@@ -2366,7 +2376,7 @@ static void the_errors_of_all_integrations_are_one_line_each(void **state)
     end(&w);
 }
 
-static void flushes_are_done_in_order_but_for_those_that_are_abandoned(void **state)
+static void flushes_finish_in_order_except_abandoned_ones(void **state)
 {
     (void)state;
     for (size_t gone = 0; gone < 3; gone++) {
@@ -2389,7 +2399,7 @@ static void flushes_are_done_in_order_but_for_those_that_are_abandoned(void **st
     }
 }
 
-static void a_flush_that_is_abandoned_in_line_lets_the_others_go_on(void **state)
+static void abandoning_queued_flush_leaves_others_running(void **state)
 {
     (void)state;
     for (size_t gone = 0; gone < 3; gone++) {
@@ -2412,7 +2422,7 @@ static void a_flush_that_is_abandoned_in_line_lets_the_others_go_on(void **state
     }
 }
 
-static void an_abandoned_attempt_that_fails_is_not_made_again(void **state)
+static void failed_abandoned_attempt_is_not_retried(void **state)
 {
     (void)state;
     struct world w;
@@ -2422,8 +2432,8 @@ static void an_abandoned_attempt_that_fails_is_not_made_again(void **state)
     notifier_cancel_all(w.nt, &w.out);
     assert_int_equal(w.out.v[0].attempt.id + w.out.v[1].attempt.id,
                      w.attempts[0].id + w.attempts[1].id);
-    answer(&w, 0, SEND_RETRY, "down");
-    answer(&w, 1, SEND_RETRY, "down");
+    report_result(&w, 0, SEND_RETRY, "down");
+    report_result(&w, 1, SEND_RETRY, "down");
     advance(&w, 100000);
     EXPECT(&w, "@0 attempt 1; attempt 1; cancel; cancel; cancelled");
     assert_int_equal(failed(&w, "contextCanceled"), 2);
@@ -2458,8 +2468,7 @@ static size_t series(struct world *w, bool named, const char *text)
     return n;
 }
 
-static void every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload(
-    void **state)
+static void series_exist_from_start_and_named_reset_on_reload(void **state)
 {
     (void)state;
     for (int named = 0; named < 2; named++) {
@@ -2472,8 +2481,8 @@ static void every_series_is_there_from_the_start_and_those_with_names_begin_anew
         assert_true(gauge_get(&notifier_stats(w.nt)->receivers) == 1 &&
                     gauge_get(&notifier_stats(w.nt)->integrations) == 2);
         flush(&w, put(&w, "A", HOUR_MS));
-        answer(&w, 0, SEND_DONE, "");
-        result(&w, (struct notify_result){ .verdict = SEND_FAIL,
+        report_result(&w, 0, SEND_DONE, "");
+        result(&w, (struct notify_result){ .outcome = SEND_FAIL,
                                            .reason = SEND_REASON_AUTH,
                                            .error = STR("no"),
                                            .requests = 3,
@@ -2492,14 +2501,14 @@ static void every_series_is_there_from_the_start_and_those_with_names_begin_anew
     }
 }
 
-static void a_step_takes_no_more_runs_than_its_budget(void **state)
+static void step_runs_no_more_deliveries_than_budget(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 3);
     flush(&w, put(&w, "A", HOUR_MS));
     for (size_t i = 0; i < 3; i++)
-        answer(&w, i, SEND_RETRY, "no");
+        report_result(&w, i, SEND_RETRY, "no");
     w.now = mono_add(w.now, 10000);
     for (size_t i = 1; i <= 3; i++) {
         notifier_step(w.nt, w.now, wall(&w), 1, &w.out);
@@ -2511,20 +2520,20 @@ static void a_step_takes_no_more_runs_than_its_budget(void **state)
 
 /* ---- Events ---- */
 
-/* The types of those that were written, as letters; *last is the last of them. */
+/* Returns the types of the recorded events as letters, and sets *last to the last event. */
 static const char *event_types(const struct event_lines *ev, struct str *last)
 {
     static char letters[32];
     enum event_type type;
     size_t n = 0;
     for (struct str rest = buf_view(&ev->lines);
-         events_take(&rest, &type, last) && n < sizeof letters - 1;)
+         events_next(&rest, &type, last) && n < sizeof letters - 1;)
         letters[n++] = event_type_name(type).p[0];
     letters[n] = 0;
     return letters;
 }
 
-static void what_mutes_an_alert_is_told_and_a_notification_names_the_muted(void **state)
+static void mute_events_are_recorded_and_notification_lists_them(void **state)
 {
     (void)state;
     struct world w;
@@ -2545,7 +2554,7 @@ static void what_mutes_an_alert_is_told_and_a_notification_names_the_muted(void 
     for (size_t i = 0; i < 17; i++)
         silence_all(&w, "C");
     struct notify_flush *f = flush_with(&w, v, 3, NULL, NULL);
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_string_equal(event_types(&ev, &last),
                         "issssssssssssssssn"); /* sixteen silences at most */
     (void)snprintf(muted, sizeof muted, "\"mutedAlerts\":[{\"hash\":\"%llu\"},{\"hash\":\"%llu\"}]",
@@ -2562,14 +2571,14 @@ static void what_mutes_an_alert_is_told_and_a_notification_names_the_muted(void 
     end(&w);
 }
 
-/* ---- What the engine keeps ---- */
+/* ---- State and edge cases ---- */
 
 static void count_call(void *context)
 {
     ++*(int *)context;
 }
 
-static void receivers_go_with_their_last_reference(void **state)
+static void receivers_are_freed_with_last_reference(void **state)
 {
     (void)state;
     int freed = 0;
@@ -2582,7 +2591,7 @@ static void receivers_go_with_their_last_reference(void **state)
     notifier_free(NULL);
 }
 
-static void any_window_of_a_route_may_hold_the_tick(void **state)
+static void any_time_interval_of_route_can_match(void **state)
 {
     (void)state;
     const struct interval_range all_days = { 1, 31 };
@@ -2616,7 +2625,7 @@ static void any_window_of_a_route_may_hold_the_tick(void **state)
     }
 }
 
-static void flushes_under_one_key_end_in_any_order(void **state)
+static void flushes_with_same_key_finish_in_any_order(void **state)
 {
     (void)state;
     static const char *const orders[] = { "012", "021", "102", "120", "201", "210" };
@@ -2628,14 +2637,14 @@ static void flushes_under_one_key_end_in_any_order(void **state)
             f[k] = flush(&w, put(&w, "A", HOUR_MS));
         for (size_t k = 0; k < 2; k++)
             notifier_abandon(w.nt, f[orders[i][k] - '0'], &w.out);
-        log_for_a_peer(&w); /* which the one that is left must hear of */
+        log_for_a_peer(&w); /* The remaining flush must see this entry. */
         assert_int_equal(outcome(&w), 1);
         assert_int_equal(notifier_deadline(w.nt).ms, MONO_NEVER.ms);
         end(&w);
     }
 }
 
-static void an_alert_stays_held_if_a_peer_told_its_end_before_that_came_or_of_another(void **state)
+static void alert_stays_unconfirmed_on_early_or_unrelated_entry(void **state)
 {
     (void)state;
     static const struct {
@@ -2655,20 +2664,20 @@ static void an_alert_stays_held_if_a_peer_told_its_end_before_that_came_or_of_an
         const struct wire_time alive = wall(&w);
         advance(&w, 60000);
         alert_store_restored(w.alerts, alive, wall(&w));
-        const struct nflog_entry told = { .group_key = w.group_key,
-                                          .receiver = { STR("r"), STR("webhook"), 0 },
-                                          .resolved = ended,
-                                          .resolved_count = ARRAY_LEN(ended) };
-        nflog_log(w.log, wire_time_add_ms(alive, cases[i].told_ms), &told, HOUR_MS, &record);
+        const struct nflog_entry delivered = { .group_key = w.group_key,
+                                               .receiver = { STR("r"), STR("webhook"), 0 },
+                                               .resolved = ended,
+                                               .resolved_count = ARRAY_LEN(ended) };
+        nflog_log(w.log, wire_time_add_ms(alive, cases[i].told_ms), &delivered, HOUR_MS, &record);
         flush_with(&w, v, 2, NULL, NULL);
-        assert_int_equal(alert_store_held_count(w.alerts), !cases[i].released);
+        assert_int_equal(alert_store_unconfirmed_count(w.alerts), !cases[i].released);
         assert_int_equal(w.attempts[0].n->alerts[0].resolved, cases[i].released);
         buf_deinit(&record);
         end(&w);
     }
 }
 
-static void effects_take_their_texts_with_them_at_a_reset(void **state)
+static void reset_frees_effect_strings(void **state)
 {
     (void)state;
     struct notify_out out;
@@ -2677,12 +2686,12 @@ static void effects_take_their_texts_with_them_at_a_reset(void **state)
     notify_out_add(&out, NOTIFY_RECORD)->bytes = arena_str(&out.arena, STR("x"));
     notify_out_reset(&out);
     assert_true(out.n == 0 && out.arena.used_bytes == 0 &&
-                notify_out_add(&out, NOTIFY_HEAR)->bytes.n == 0);
+                notify_out_add(&out, NOTIFY_SYNC)->bytes.n == 0);
     notify_out_deinit(&out);
     notify_out_deinit(&out);
 }
 
-static void a_question_is_asked_anew_when_a_peer_has_said_a_part(void **state)
+static void lease_requested_again_after_partial_peer_entry(void **state)
 {
     (void)state;
     struct world w;
@@ -2693,38 +2702,38 @@ static void a_question_is_asked_anew_when_a_peer_has_said_a_part(void **state)
     flush_with(&w, v, 2, NULL, NULL);
     advance(&w, 7550);
     log_for_a_peer(&w);
-    hear(&w, from("a", CLAIM_YES, 1));
+    receive_lease(&w, from("a", LEASE_GRANT, 1));
     advance(&w, 50);
-    reply(&w, "a", CLAIM_YES, 0);
+    reply(&w, "a", LEASE_GRANT, 0);
     EXPECT(&w, "@7500 due 1; @7550 due 2; @7600 attempt 1");
     end(&w);
 }
 
-static void a_loan_and_an_offer_end_with_the_entry(void **state)
+static void log_entry_ends_grant_and_offer(void **state)
 {
     (void)state;
     struct world w;
-    struct claim_message m = from("c", CLAIM_ASK, 8);
+    struct lease_message m = from("c", LEASE_REQUEST_EARLY, 8);
     begin_as(&w, 0);
-    answer(&w, 0, SEND_RETRY, "down");
+    report_result(&w, 0, SEND_RETRY, "down");
     advance(&w, 750);
-    answer(&w, 1, SEND_DONE, "");
+    report_result(&w, 1, SEND_DONE, "");
     mark(&w);
     m.seen = wall(&w);
-    hear(&w, m);
+    receive_lease(&w, m);
     EXPECT(&w, "");
-    m.kind = CLAIM_DUE;
-    hear(&w, m);
+    m.kind = LEASE_REQUEST;
+    receive_lease(&w, m);
     advance(&w, 1);
     log_for_a_peer(&w);
-    m = from("b", CLAIM_DUE, 9);
+    m = from("b", LEASE_REQUEST, 9);
     m.seen = wall(&w);
-    hear(&w, m);
+    receive_lease(&w, m);
     EXPECT(&w, "@0 yes 8 to c; @1 yes 9 to b");
     end(&w);
 }
 
-static void a_pause_hastens_no_attempt_and_says_nothing_of_how_long_the_receiver_takes(void **state)
+static void suspension_keeps_stall_deadline_and_latency(void **state)
 {
     (void)state;
     struct world w;
@@ -2732,17 +2741,17 @@ static void a_pause_hastens_no_attempt_and_says_nothing_of_how_long_the_receiver
     flush(&w, put(&w, "A", HOUR_MS));
     notifier_paused(w.nt, w.now);
     assert_int_equal(until_deadline(&w), 14500);
-    result(&w, (struct notify_result){ .verdict = SEND_DONE, .seconds = 5 });
+    result(&w, (struct notify_result){ .outcome = SEND_DONE, .seconds = 5 });
     flush(&w, put(&w, "B", HOUR_MS));
     assert_int_equal(until_deadline(&w), 14500);
     sender_begins(&w);
     advance(&w, 14500);
-    notifier_paused(w.nt, w.now); /* what is overdue stays so */
+    notifier_paused(w.nt, w.now); /* A stalled attempt stays stalled. */
     assert_int_equal(notifier_deadline(w.nt).ms, MONO_NEVER.ms);
     end(&w);
 }
 
-static void a_lender_that_was_silent_is_waited_for_again_when_the_members_change(void **state)
+static void membership_change_resets_unresponsive_coordinator(void **state)
 {
     (void)state;
     for (size_t members = 2; members <= 3; members++) {
@@ -2751,9 +2760,9 @@ static void a_lender_that_was_silent_is_waited_for_again_when_the_members_change
         advance(&w, 15000);
         sender_begins(&w);
         advance(&w, 1000);
-        notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, members, 1 }, true);
-        answer(&w, 0, SEND_RETRY, "down");
-        advance(&w, 1250); /* it stands back, and asks */
+        notifier_set_peers(w.nt, w.now, &(struct lease_members){ abc, members, 1 }, true);
+        report_result(&w, 0, SEND_RETRY, "down");
+        advance(&w, 1250); /* It yields, then requests the lease. */
         assert_int_equal(w.attempts_count, members == 3 ? 2 : 1);
         end(&w);
     }
@@ -2775,7 +2784,7 @@ static void a_step_without_budget_does_nothing(void **state)
     end(&w);
 }
 
-/* Firing alerts of the names 0 to n - 1; mem_free() them. */
+/* Returns firing alerts named 0 to n - 1. The caller frees the array with mem_free(). */
 static struct alert_slot **put_many(struct world *w, size_t n)
 {
     struct alert_slot **v = mem_alloc_array(n, sizeof(struct alert_slot *));
@@ -2787,7 +2796,7 @@ static struct alert_slot **put_many(struct world *w, size_t n)
     return v;
 }
 
-static void a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_differ(void **state)
+static void subset_of_logged_hashes_is_never_sent_again(void **state)
 {
     (void)state;
     static const uint64_t masks[] = { UINT64_MAX, 0xFF, 0xFF00000000000000, 0x8000000000010100,
@@ -2805,7 +2814,7 @@ static void a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_dif
                 rng_u64(&rng) & masks[k / ARRAY_LEN(sizes)];
         flush_with(&w, v, n, NULL, NULL);
         advance(&w, 0);
-        answer(&w, 0, SEND_DONE, "");
+        report_result(&w, 0, SEND_DONE, "");
         for (size_t i = 0; i < n; i += 1 + n / 32)
             flush(&w, v[i]);
         flush_with(&w, v + n / 2, n - n / 2, NULL, NULL);
@@ -2816,7 +2825,7 @@ static void a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_dif
     }
 }
 
-static void a_flush_that_is_abandoned_leaves_nothing_behind_wherever_it_stands(void **state)
+static void abandoned_flush_leaves_no_state_at_any_stage(void **state)
 {
     (void)state;
     enum { UNSETTLED, WAITING, BACKING_OFF, IN_FLIGHT, OVER, PLACES };
@@ -2827,11 +2836,11 @@ static void a_flush_that_is_abandoned_leaves_nothing_behind_wherever_it_stands(v
         struct alert_slot *s = put(&w, "A", HOUR_MS);
         struct notify_flush *f = flush(&w, s);
         if (place == BACKING_OFF || place == OVER)
-            answer(&w, 0, place == OVER ? SEND_DONE : SEND_RETRY, "down");
+            report_result(&w, 0, place == OVER ? SEND_DONE : SEND_RETRY, "down");
         notifier_abandon(w.nt, f, &w.out);
         if (place == IN_FLIGHT) {
             assert_null(notify_flush_owner(f));
-            answer(&w, 0, SEND_DONE, "");
+            report_result(&w, 0, SEND_DONE, "");
         }
         drop_attempts(&w);
         assert_true(s->refs == 0 && atomic_load(&w.receivers.refs) == 1 && !notifier_done(w.nt));
@@ -2841,15 +2850,14 @@ static void a_flush_that_is_abandoned_leaves_nothing_behind_wherever_it_stands(v
     }
 }
 
-static void a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier(
-    void **state)
+static void freed_flush_is_not_in_flight_and_log_survives(void **state)
 {
     (void)state;
     struct world w;
     struct buf entries = { 0 };
     begin(&w, 2);
     struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     notify_flush_free(w.nt, f);
     assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 0 &&
                 notifier_deadline(w.nt).ms == MONO_NEVER.ms);
@@ -2866,9 +2874,9 @@ static void a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outli
     end(&w);
 }
 
-/* Of 40 alerts: one for the run, one and a quarter of them to decide, all to ask for silences, all to look again, a
- * quarter to build. */
-static void a_run_is_charged_by_the_alerts_that_it_looks_at(void **state)
+/* The cost for 40 alerts is 1 for the delivery, 1 plus a quarter of the alerts for the decision,
+ * all of them for the silence check, all for the refresh, and a quarter for building. */
+static void delivery_is_charged_per_alert_examined(void **state)
 {
     (void)state;
     static const struct {
@@ -2883,8 +2891,8 @@ static void a_run_is_charged_by_the_alerts_that_it_looks_at(void **state)
         begin(&w, 2);
         struct alert_slot **v = put_many(&w, 40);
         flush_with(&w, v, 40, NULL, NULL);
-        answer(&w, 0, SEND_RETRY, "down");
-        answer(&w, 1, SEND_RETRY, "down");
+        report_result(&w, 0, SEND_RETRY, "down");
+        report_result(&w, 1, SEND_RETRY, "down");
         w.now = mono_add(w.now, cases[k / 2].after_ms);
         notifier_hold(w.nt, w.now, cases[k / 2].held);
         notifier_hold(w.nt, w.now, false);
@@ -2896,30 +2904,29 @@ static void a_run_is_charged_by_the_alerts_that_it_looks_at(void **state)
     }
 }
 
-static void a_turn_that_runs_out_while_the_notification_is_built_is_asked_for_again(void **state)
+static void lease_expiring_during_build_is_requested_again(void **state)
 {
     (void)state;
     struct world w;
-    const struct claim_message yes = from("a", CLAIM_YES, 1);
+    const struct lease_message yes = from("a", LEASE_GRANT, 1);
     begin(&w, 1);
     peers(&w, 3, 1, true);
     mark(&w);
     struct alert_slot **v = put_many(&w, 8193);
     flush_with(&w, v, 8193, NULL, NULL);
     advance(&w, 7500);
-    notifier_hear_claim(w.nt, w.now, &yes, &w.out);
+    notifier_receive_lease(w.nt, w.now, &yes, &w.out);
     step(&w);
     w.now = mono_add(w.now, 1500);
     advance(&w, 0);
-    reply(&w, "a", CLAIM_YES, 0);
+    reply(&w, "a", LEASE_GRANT, 0);
     EXPECT(&w, "@7500 due 1; @9000 due 2; attempt 1");
     assert_int_equal(w.attempts[0].n->alerts_count, 8193);
     mem_free(v);
     end(&w);
 }
 
-static void who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_overtaken(
-    void **state)
+static void grant_in_backoff_denies_peers_and_resets_on_change(void **state)
 {
     (void)state;
     static const char *const then[] = { "@0 busy 7 to c for 200; @250 attempt 2",
@@ -2927,16 +2934,16 @@ static void who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_
                                         "@0 due 3; busy 7 to c for 200" };
     for (size_t i = 0; i < ARRAY_LEN(then); i++) {
         struct world w;
-        struct claim_message question = from("c", CLAIM_DUE, 7);
+        struct lease_message question = from("c", LEASE_REQUEST, 7);
         begin(&w, 1);
         peers(&w, 3, 1, true);
         struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
         flush_with(&w, v, 2, NULL, NULL);
         advance(&w, 15000);
         const int64_t wait_ms = next_back_off(&w, 500);
-        answer(&w, 0, SEND_RETRY, "down");
+        report_result(&w, 0, SEND_RETRY, "down");
         advance(&w, wait_ms - 250);
-        reply(&w, "a", CLAIM_YES, 0);
+        reply(&w, "a", LEASE_GRANT, 0);
         mark(&w);
         notifier_hold(w.nt, w.now, i == 1);
         notifier_hold(w.nt, w.now, false);
@@ -2944,14 +2951,14 @@ static void who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_
             log_for_a_peer(&w);
         question.seen = wall(&w);
         advance(&w, 0);
-        hear(&w, question);
+        receive_lease(&w, question);
         advance(&w, i == 0 ? 250 : 0);
         EXPECT(&w, then[i]);
         end(&w);
     }
 }
 
-static void an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once(void **state)
+static void entry_from_fast_clock_refreshes_alerts_once(void **state)
 {
     (void)state;
     struct world w;
@@ -2962,16 +2969,17 @@ static void an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once
                                    .receiver = { STR("r"), STR("webhook"), 0 } };
     nflog_log(w.log, wire_time_add_ms(wall(&w), 60000), &e, HOUR_MS, &record);
     flush_with(&w, v, 2, NULL, NULL);
-    assert_true(w.attempts[0].n->alerts_count == 2 &&
-                w.attempts[1].n->alerts_count == 1); /* which wants no resolved ones */
-    answer(&w, 0, SEND_RETRY, "down");
+
+    /* This integration does not send resolved alerts. */
+    assert_true(w.attempts[0].n->alerts_count == 2 && w.attempts[1].n->alerts_count == 1);
+    report_result(&w, 0, SEND_RETRY, "down");
     advance(&w, 750);
     assert_ptr_equal(w.attempts[2].n, w.attempts[0].n);
     buf_deinit(&record);
     end(&w);
 }
 
-static void a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096(void **state)
+static void reload_drops_latency_estimates_only_above_4096(void **state)
 {
     (void)state;
     struct world w;
@@ -2980,7 +2988,7 @@ static void a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than
     for (size_t n = 1; n <= 4097; n++) {
         (void)snprintf(name, sizeof name, "r%zu", n);
         w.receiver.name = str_c(name);
-        answers_in(&w, 0.5);
+        set_latency(&w, 0.5);
         drop_attempts(&w);
         if (n < 4096)
             continue;
@@ -2992,7 +3000,7 @@ static void a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than
     end(&w);
 }
 
-static void what_is_over_is_not_woken_and_what_waits_behind_it_is(void **state)
+static void wakeup_skips_finished_deliveries_but_not_waiting(void **state)
 {
     (void)state;
     struct world w;
@@ -3009,7 +3017,7 @@ static void what_is_over_is_not_woken_and_what_waits_behind_it_is(void **state)
     end(&w);
 }
 
-static void a_peer_timeout_of_a_millisecond_still_leaves_time_to_begin(void **state)
+static void one_millisecond_peer_timeout_still_allows_attempt(void **state)
 {
     (void)state;
     struct world w;
@@ -3026,7 +3034,7 @@ static void a_peer_timeout_of_a_millisecond_still_leaves_time_to_begin(void **st
     end(&w);
 }
 
-static void no_question_has_the_number_of_none(void **state)
+static void request_serial_skips_zero(void **state)
 {
     (void)state;
     struct world w;
@@ -3037,7 +3045,7 @@ static void no_question_has_the_number_of_none(void **state)
     end(&w);
 }
 
-static void a_flush_needs_no_more_scratch_than_the_one_before(void **state)
+static void scratch_memory_does_not_grow_across_flushes(void **state)
 {
     (void)state;
     struct world w;
@@ -3045,14 +3053,14 @@ static void a_flush_needs_no_more_scratch_than_the_one_before(void **state)
     begin(&w, 1);
     for (size_t i = 0; i < 3; i++) {
         flush(&w, put(&w, "A", HOUR_MS));
-        answer(&w, 0, SEND_DONE, "");
+        report_result(&w, 0, SEND_DONE, "");
         used[i] = w.nt->scratch.used_bytes;
     }
     assert_int_equal(used[1], used[2]);
     end(&w);
 }
 
-static void the_first_three_tries_of_a_group_do_not_wait_behind_later_ones(void **state)
+static void first_three_attempts_have_separate_probe_allowance(void **state)
 {
     (void)state;
     for (size_t tries = 2; tries <= 3; tries++) {
@@ -3060,41 +3068,40 @@ static void the_first_three_tries_of_a_group_do_not_wait_behind_later_ones(void 
         begin(&w, 1);
         assert_true(new_group_tries(&w, 99));
         for (size_t i = 1; i < tries; i++) {
-            answer(&w, i - 1, SEND_RETRY, "down");
+            report_result(&w, i - 1, SEND_RETRY, "down");
             advance(&w, until_deadline(&w));
         }
-        advance(&w, 2000); /* longer than its next back-off */
+        advance(&w, 2000); /* This is longer than its next backoff. */
         for (int i = (int)tries - 1; i <= 16;
-             i++) { /* the last of them takes what is allowed to the fresh */
+             i++) { /* The last one uses the allowance for new deliveries. */
             assert_true(new_group_tries(&w, i));
-            answer(&w, w.attempts_count - 1, SEND_RETRY, "down");
+            report_result(&w, w.attempts_count - 1, SEND_RETRY, "down");
         }
         const size_t before = w.attempts_count;
-        answer(&w, tries - 1, SEND_RETRY, "down");
+        report_result(&w, tries - 1, SEND_RETRY, "down");
         assert_int_equal(w.attempts_count - before, tries == 3);
         end(&w);
     }
 }
 
-static void a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_those_that_are_there(
-    void **state)
+static void position_counts_only_members_that_are_present(void **state)
 {
     (void)state;
     static const struct {
-        bool claims, absent; /* of the first of three; the second is plain */
+        bool claims, absent; /* Flags of the first of three members; the second has neither. */
         const char *then;
     } cases[] = { { false, false, "@30000 attempt 1" },
                   { false, true, "@7500 due 1" },
                   { true, false, "@22500 due 1" } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
-        struct claim_member v[] = { { STR("a"), false, false },
+        struct lease_member v[] = { { STR("a"), false, false },
                                     { STR("b"), false, false },
                                     abc[2] };
         begin(&w, 1);
-        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, 3, 2 }, true);
-        v[0] = (struct claim_member){ STR("a"), cases[i].claims, cases[i].absent };
-        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, 3, 2 }, true);
+        notifier_set_peers(w.nt, w.now, &(struct lease_members){ v, 3, 2 }, true);
+        v[0] = (struct lease_member){ STR("a"), cases[i].claims, cases[i].absent };
+        notifier_set_peers(w.nt, w.now, &(struct lease_members){ v, 3, 2 }, true);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
         advance(&w, until_deadline(&w));
@@ -3103,7 +3110,7 @@ static void a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_t
     }
 }
 
-static void who_is_not_among_the_members_asks_nobody(void **state)
+static void replica_not_in_member_list_makes_no_request(void **state)
 {
     (void)state;
     struct world w;
@@ -3111,20 +3118,20 @@ static void who_is_not_among_the_members_asks_nobody(void **state)
     peers(&w, 2, 2, true);
     mark(&w);
     flush(&w, put(&w, "A", HOUR_MS));
-    hear(&w, from("a", CLAIM_DUE, 1));
+    receive_lease(&w, from("a", LEASE_REQUEST, 1));
     advance(&w, 30000);
     EXPECT(&w, "@30000 attempt 1");
     end(&w);
 }
 
-static void a_lender_that_is_missing_has_a_third_of_the_time_to_answer(void **state)
+static void absent_coordinator_gets_third_of_reply_timeout(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 1);
     notifier_set_peers(w.nt, w.now,
-                       &(struct claim_members){
-                           (struct claim_member[]){ { STR("a"), false, true }, abc[1] }, 2, 1 },
+                       &(struct lease_members){
+                           (struct lease_member[]){ { STR("a"), false, true }, abc[1] }, 2, 1 },
                        true);
     mark(&w);
     flush(&w, put(&w, "A", HOUR_MS));
@@ -3133,23 +3140,22 @@ static void a_lender_that_is_missing_has_a_third_of_the_time_to_answer(void **st
     end(&w);
 }
 
-static void each_attempt_is_overdue_and_begun_on_its_own(void **state)
+static void stall_state_is_reset_for_each_attempt(void **state)
 {
     (void)state;
     struct world w;
     begin_as(&w, 0);
     sender_begins(&w);
     advance(&w, 15000);
-    answer(&w, 0, SEND_RETRY, "down");
+    report_result(&w, 0, SEND_RETRY, "down");
     assert_false(atomic_load(&w.attempts[1].n->begun));
-    answer(&w, 1, SEND_RETRY, "down");
+    report_result(&w, 1, SEND_RETRY, "down");
     EXPECT(&w,
            "@0 attempt 1; @14500 hangs; fail 0; @15000 answers again; retry; attempt 2; fail 0");
     end(&w);
 }
 
-static void an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_only_once(
-    void **state)
+static void attempt_superseded_by_peer_is_withdrawn_once(void **state)
 {
     (void)state;
     struct world w;
@@ -3162,7 +3168,7 @@ static void an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_
     end(&w);
 }
 
-static void a_held_alert_is_logged_as_firing_and_is_no_news(void **state)
+static void unconfirmed_alert_is_logged_firing_but_not_new(void **state)
 {
     (void)state;
     struct world w;
@@ -3176,7 +3182,7 @@ static void a_held_alert_is_logged_as_firing_and_is_no_news(void **state)
     flush_with(&w, v, 2, NULL, NULL);
     for (size_t i = 0; i < 2; i++) {
         assert_true(w.attempts[i].n->alerts_count == 2 && !w.attempts[i].n->alerts[0].resolved);
-        answer(&w, i, SEND_DONE, "");
+        report_result(&w, i, SEND_DONE, "");
     }
     flush(&w, v[0]); /* the group still fires */
     put(&w, "A", HOUR_MS);
@@ -3185,8 +3191,7 @@ static void a_held_alert_is_logged_as_firing_and_is_no_news(void **state)
     end(&w);
 }
 
-static void a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route(
-    void **state)
+static void notification_copies_labels_and_event_has_matchers(void **state)
 {
     (void)state;
     struct world w;
@@ -3208,14 +3213,14 @@ static void a_notification_has_copies_of_the_labels_and_its_event_the_matchers_o
     step(&w);
     assert_true(str_eq(labels_get(w.attempts[0].n->group_labels, STR("g")), STR("1")));
     assert_true(str_eq(labels_get(w.attempts[0].n->route_labels, STR("r")), STR("2")));
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 0, SEND_DONE, "");
     assert_string_equal(event_types(&ev, &last), "n");
     assert_true(str_contains(last, STR("\"pattern\":\"db\"")));
     buf_deinit(&ev.lines);
     end(&w);
 }
 
-static void an_answer_at_the_deadline_is_too_late_for_a_retry_but_not_for_the_log(void **state)
+static void result_at_deadline_is_logged_but_not_retried(void **state)
 {
     (void)state;
     struct world w;
@@ -3223,45 +3228,46 @@ static void an_answer_at_the_deadline_is_too_late_for_a_retry_but_not_for_the_lo
     flush(&w, put(&w, "A", HOUR_MS));
     advance(&w, 60000);
     mark(&w);
-    answer(&w, 0, SEND_DONE, "");
-    answer(&w, 1, SEND_RETRY, "down");
+    report_result(&w, 0, SEND_DONE, "");
+    report_result(&w, 1, SEND_RETRY, "down");
     EXPECT(&w, "@0 sent; record; refused; failed");
     end(&w);
 }
 
-static void what_ends_with_its_configuration_says_nothing_of_an_outage(void **state)
+static void abandoned_attempt_does_not_affect_circuit_breaker(void **state)
 {
     (void)state;
     struct world w;
     begin(&w, 1);
     notifier_abandon(w.nt, flush(&w, put(&w, "A", HOUR_MS)), &w.out);
     assert_true(new_group_tries(&w, 1));
-    answer(&w, 1, SEND_RETRY, "down");
-    answer(&w, 0, SEND_DONE, "");
+    report_result(&w, 1, SEND_RETRY, "down");
+    report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(w.attempts_count, 2);
     assert_true(new_group_tries(&w, 2));
-    answer(&w, 2, SEND_DONE, ""); /* this one wakes who waits, and ends it */
-    assert_true(w.attempts_count == 4 && w.nt->outages.count == 0);
+
+    /* This success wakes the waiting deliveries and removes the breaker. */
+    report_result(&w, 2, SEND_DONE, "");
+    assert_true(w.attempts_count == 4 && w.nt->breakers.count == 0);
     end(&w);
 }
 
-static void a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in_flight(
-    void **state)
+static void abandoned_delivery_stays_idle_while_sibling_sends(void **state)
 {
     (void)state;
     for (int queued = 0; queued < 2; queued++) {
         struct world w;
         begin(&w, 2);
         struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
-        answer(&w, 0, SEND_RETRY, "down");
+        report_result(&w, 0, SEND_RETRY, "down");
         notifier_hold(w.nt, w.now, queued);
         notifier_hold(w.nt, w.now, false);
         notifier_abandon(w.nt, f, &w.out);
-        assert_int_equal(notifier_next_turn(w.nt).ms, MONO_NEVER.ms);
+        assert_int_equal(notifier_next_dedup_time(w.nt).ms, MONO_NEVER.ms);
         peers(&w, 2, 0, true);
         log_for_a_peer(&w);
         assert_true(new_group_tries(&w, 1));
-        answer(&w, 2, SEND_DONE, "");
+        report_result(&w, 2, SEND_DONE, "");
         advance(&w, 5000);
         assert_int_equal(w.attempts_count, 4);
         end(&w);
@@ -3271,143 +3277,130 @@ static void a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(success_is_logged_and_not_said_again),
-        cmocka_unit_test(retries_back_off_and_count_from_the_attempts_start),
+        cmocka_unit_test(success_is_logged_and_not_repeated),
+        cmocka_unit_test(retry_backoff_counts_from_attempt_start),
         cmocka_unit_test(unrecoverable_error_ends_the_flush),
         cmocka_unit_test(deadline_ends_the_retries_with_the_last_error),
-        cmocka_unit_test(deadline_without_an_error_is_the_contexts),
+        cmocka_unit_test(deadline_without_error_reports_context_deadline),
         cmocka_unit_test(one_failing_integration_does_not_undo_the_other),
         cmocka_unit_test(without_send_resolved_the_log_is_written_and_nothing_sent),
-        cmocka_unit_test(receiver_data_is_carried_from_entry_to_entry_and_begins_anew),
-        cmocka_unit_test(silenced_alerts_are_left_out_and_a_group_of_them_ends_well),
+        cmocka_unit_test(receiver_data_carries_over_until_first_notification),
+        cmocka_unit_test(silenced_alerts_are_omitted_and_flush_succeeds),
         cmocka_unit_test(ack_stops_repeats_until_it_expires),
         cmocka_unit_test(ack_keeps_the_resolved_notification),
         cmocka_unit_test(ack_does_not_hold_back_other_alerts_of_the_group),
-        cmocka_unit_test(time_windows_mute_and_say_which),
-        cmocka_unit_test(unsettled_cluster_waits_until_it_is_settled_or_too_late),
-        cmocka_unit_test(position_delays_and_an_entry_from_a_peer_suppresses),
-        cmocka_unit_test(hundreds_of_members_hold_a_notification_back_for_two_minutes_at_most),
-        cmocka_unit_test(first_in_line_asks_nobody_and_says_nothing),
-        cmocka_unit_test(who_is_silent_holds_nobody_back),
-        cmocka_unit_test(lender_that_was_silent_is_asked_once_more_when_it_is_missing),
-        cmocka_unit_test(who_is_told_that_another_tries_waits_for_that_one),
-        cmocka_unit_test(failure_of_a_peer_is_an_offer),
-        cmocka_unit_test(who_has_nothing_to_say_asks_nothing_and_leaves_nothing_behind),
-        cmocka_unit_test(lender_lends_its_turn_to_one_at_a_time),
-        cmocka_unit_test(lender_asks_who_has_its_turn_before_it_takes_it_back),
-        cmocka_unit_test(lender_that_was_paused_looks_round_before_it_lends),
-        cmocka_unit_test(attempt_that_hangs_frees_the_turn_and_the_next_is_offered_first),
-        cmocka_unit_test(attempt_that_its_flush_ends_without_an_answer_hung),
-        cmocka_unit_test(attempt_does_not_hang_while_the_receiver_answers_others),
-        cmocka_unit_test(attempt_that_stands_in_line_does_not_hang),
-        cmocka_unit_test(who_is_asked_and_knows_that_it_was_said_sends_the_entry),
-        cmocka_unit_test(stranger_is_not_answered),
+        cmocka_unit_test(time_intervals_mute_group_and_are_reported),
+        cmocka_unit_test(flush_waits_for_settled_cluster_or_deadline),
+        cmocka_unit_test(peer_wait_delays_and_peer_entry_suppresses),
+        cmocka_unit_test(peer_wait_with_many_members_is_two_minutes_at_most),
+        cmocka_unit_test(coordinator_sends_without_lease_messages),
+        cmocka_unit_test(unanswered_lease_request_adds_no_delay),
+        cmocka_unit_test(coordinator_marked_absent_is_waited_for_once_more),
+        cmocka_unit_test(denied_replica_waits_for_lease_holder),
+        cmocka_unit_test(peer_failure_triggers_early_lease_request),
+        cmocka_unit_test(redundant_delivery_makes_no_request_and_no_state),
+        cmocka_unit_test(coordinator_grants_lease_to_one_peer_at_a_time),
+        cmocka_unit_test(coordinator_probes_holder_before_revoking_lease),
+        cmocka_unit_test(resumed_coordinator_probes_before_granting),
+        cmocka_unit_test(stalled_attempt_releases_lease_and_offers_next),
+        cmocka_unit_test(attempt_ended_by_flush_deadline_counts_as_stalled),
+        cmocka_unit_test(attempt_does_not_stall_while_receiver_responds),
+        cmocka_unit_test(queued_attempt_does_not_stall),
+        cmocka_unit_test(request_with_older_entry_gets_log_entry_as_reply),
+        cmocka_unit_test(request_from_unknown_member_is_ignored),
         cmocka_unit_test(entry_from_a_peer_ends_the_wait),
-        cmocka_unit_test(attempt_that_hangs_is_called_off_when_a_peer_has_said_it),
-        cmocka_unit_test(success_that_crossed_another_message_is_told_again),
-        cmocka_unit_test(so_is_one_that_hung_and_was_answered_during_a_pause),
-        cmocka_unit_test(attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure),
-        cmocka_unit_test(pause_does_not_make_an_attempt_hang),
-        cmocka_unit_test(who_waits_hears_of_a_silence),
-        cmocka_unit_test(while_held_nothing_begins),
-        cmocka_unit_test(dedup_is_asked_again_before_every_retry),
+        cmocka_unit_test(stalled_attempt_is_withdrawn_after_peer_notifies),
+        cmocka_unit_test(success_crossing_peer_notification_is_sent_again),
+        cmocka_unit_test(stalled_success_during_suspension_is_sent_again),
+        cmocka_unit_test(superseded_attempt_is_withdrawn_without_failure),
+        cmocka_unit_test(suspension_does_not_stall_attempt),
+        cmocka_unit_test(waiting_delivery_applies_new_silence),
+        cmocka_unit_test(held_pipeline_starts_no_attempt),
+        cmocka_unit_test(dedup_runs_before_every_retry),
         cmocka_unit_test(abandoned_attempt_is_still_logged_and_blocks_its_key),
         cmocka_unit_test(abandoned_flush_that_waits_ends_at_once),
-        cmocka_unit_test(resolved_alert_of_a_notification_has_its_last_end),
-        cmocka_unit_test(refusal_of_a_borrowed_turn_does_not_use_up_the_own),
-        cmocka_unit_test(borrowed_turn_that_hangs_makes_way_for_the_own),
-        cmocka_unit_test(held_alert_whose_end_a_peer_has_told_is_over),
-        cmocka_unit_test(alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_news),
-        cmocka_unit_test(who_fails_slowly_lets_each_of_the_others_try_first),
-        cmocka_unit_test(who_was_cut_off_by_the_end_of_its_flush_lends_its_turn_before_the_next),
-        cmocka_unit_test(end_of_what_fires_again_when_the_turn_comes_is_not_told),
-        cmocka_unit_test(
-            group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_peer_has_told),
-        cmocka_unit_test(a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own_time),
-        cmocka_unit_test(
-            before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for),
-        cmocka_unit_test(an_answer_counts_for_its_own_question_and_busy_for_as_long_as_it_says),
-        cmocka_unit_test(a_turn_that_is_lent_during_the_back_off_is_taken_when_that_ends),
-        cmocka_unit_test(a_question_for_a_failed_turn_becomes_one_to_all_when_the_own_time_is_near),
-        cmocka_unit_test(in_a_mesh_of_more_than_32_only_the_lender_is_spoken_to),
-        cmocka_unit_test(a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it),
-        cmocka_unit_test(so_does_one_that_has_just_settled),
-        cmocka_unit_test(the_own_time_follows_the_position_down_but_not_up),
-        cmocka_unit_test(
-            when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender),
-        cmocka_unit_test(who_is_about_to_try_says_so_to_those_behind_it),
-        cmocka_unit_test(with_the_lender_dead_only_one_of_two_retries_is_made_however_they_lie),
-        cmocka_unit_test(a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds),
-        cmocka_unit_test(an_attempt_is_overdue_by_what_the_receiver_usually_takes),
-        cmocka_unit_test(without_a_peer_timeout_an_attempt_has_upstreams),
-        cmocka_unit_test(an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long),
-        cmocka_unit_test(a_receiver_hangs_until_it_says_anything_and_both_is_told_once),
-        cmocka_unit_test(a_way_that_hangs_offers_its_turn_once_and_borrows_none),
-        cmocka_unit_test(a_borrowed_turn_that_began_a_peer_timeout_early_or_less_is_not_given_up),
-        cmocka_unit_test(an_attempt_that_hangs_makes_way_for_the_group_after_a_reload),
-        cmocka_unit_test(the_back_off_grows_by_half_up_to_a_minute),
-        cmocka_unit_test(
-            after_sixteen_failures_one_attempt_is_made_each_50_ms_and_a_success_wakes_four),
-        cmocka_unit_test(a_turn_that_is_spared_is_offered_and_fails_with_the_error_of_the_others),
-        cmocka_unit_test(a_notification_has_the_group_and_its_notice_the_first_alerts),
-        cmocka_unit_test(receiver_data_of_every_kind_comes_back),
-        cmocka_unit_test(
-            a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_any_order),
-        cmocka_unit_test(a_retry_leaves_out_what_was_silenced_a_second_after_it_looked),
-        cmocka_unit_test(a_peers_newer_entry_makes_a_run_look_at_its_alerts_again),
-        cmocka_unit_test(an_attempt_that_hangs_goes_on_if_a_peer_has_said_only_a_part),
-        cmocka_unit_test(a_success_that_is_read_after_a_pause_is_as_old_as_its_attempt),
-        cmocka_unit_test(after_a_hold_alerts_are_looked_at_again_and_permission_is_asked_anew),
-        cmocka_unit_test(a_flush_that_is_held_halfway_begins_again),
-        cmocka_unit_test(a_run_that_is_held_until_its_deadline_fails),
-        cmocka_unit_test(the_errors_of_all_integrations_are_one_line_each),
-        cmocka_unit_test(flushes_are_done_in_order_but_for_those_that_are_abandoned),
-        cmocka_unit_test(a_flush_that_is_abandoned_in_line_lets_the_others_go_on),
-        cmocka_unit_test(an_abandoned_attempt_that_fails_is_not_made_again),
-        cmocka_unit_test(
-            every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload),
-        cmocka_unit_test(a_step_takes_no_more_runs_than_its_budget),
-        cmocka_unit_test(what_mutes_an_alert_is_told_and_a_notification_names_the_muted),
-        cmocka_unit_test(receivers_go_with_their_last_reference),
-        cmocka_unit_test(any_window_of_a_route_may_hold_the_tick),
-        cmocka_unit_test(flushes_under_one_key_end_in_any_order),
-        cmocka_unit_test(an_alert_stays_held_if_a_peer_told_its_end_before_that_came_or_of_another),
-        cmocka_unit_test(effects_take_their_texts_with_them_at_a_reset),
-        cmocka_unit_test(a_question_is_asked_anew_when_a_peer_has_said_a_part),
-        cmocka_unit_test(a_loan_and_an_offer_end_with_the_entry),
-        cmocka_unit_test(
-            a_pause_hastens_no_attempt_and_says_nothing_of_how_long_the_receiver_takes),
-        cmocka_unit_test(a_lender_that_was_silent_is_waited_for_again_when_the_members_change),
+        cmocka_unit_test(resolved_alert_in_notification_has_latest_end),
+        cmocka_unit_test(failed_early_attempt_keeps_scheduled_attempt),
+        cmocka_unit_test(stalled_early_attempt_yields_to_scheduled_attempt),
+        cmocka_unit_test(unconfirmed_alert_resolves_if_peer_notified_end),
+        cmocka_unit_test(rule_alert_not_resent_since_resolution_is_not_sent),
+        cmocka_unit_test(slow_failure_yields_to_each_peer),
+        cmocka_unit_test(attempt_cut_off_by_deadline_yields_next_lease),
+        cmocka_unit_test(alert_refiring_during_wait_is_not_sent_as_resolved),
+        cmocka_unit_test(flush_older_than_peer_entry_does_not_resolve_group),
+        cmocka_unit_test(lease_request_backs_off_and_repeats_before_deadline),
+        cmocka_unit_test(retry_requests_lease_and_awaits_live_coordinator),
+        cmocka_unit_test(reply_matches_serial_and_denial_lasts_stated_time),
+        cmocka_unit_test(lease_granted_during_backoff_is_used_afterwards),
+        cmocka_unit_test(early_request_becomes_broadcast_near_scheduled_time),
+        cmocka_unit_test(large_cluster_sends_only_to_coordinator),
+        cmocka_unit_test(new_coordinator_probes_for_half_a_second),
+        cmocka_unit_test(newly_settled_coordinator_probes_peers),
+        cmocka_unit_test(peer_wait_shrinks_with_position_but_never_grows),
+        cmocka_unit_test(membership_change_repeats_or_restarts_request),
+        cmocka_unit_test(replica_about_to_send_denies_later_members),
+        cmocka_unit_test(only_one_of_two_retries_runs_without_coordinator),
+        cmocka_unit_test(lease_lasts_four_times_latency_within_bounds),
+        cmocka_unit_test(stall_deadline_depends_on_receiver_latency),
+        cmocka_unit_test(zero_peer_timeout_uses_default_stall_timeout),
+        cmocka_unit_test(slow_attempt_without_response_counts_as_stalled),
+        cmocka_unit_test(stall_and_recovery_are_each_reported_once),
+        cmocka_unit_test(stalled_replica_offers_once_and_never_requests_early),
+        cmocka_unit_test(early_attempt_within_peer_timeout_is_not_cancelled),
+        cmocka_unit_test(stalled_attempt_is_cancelled_after_reload),
+        cmocka_unit_test(backoff_grows_by_half_up_to_a_minute),
+        cmocka_unit_test(open_breaker_limits_probes_and_success_wakes_four),
+        cmocka_unit_test(skipped_attempt_releases_lease_with_breaker_error),
+        cmocka_unit_test(notification_has_group_and_notice_lists_alerts),
+        cmocka_unit_test(receiver_data_of_every_kind_round_trips),
+        cmocka_unit_test(large_group_is_sliced_and_deduplicated_in_any_order),
+        cmocka_unit_test(retry_omits_newly_silenced_alerts),
+        cmocka_unit_test(newer_peer_entry_refreshes_alert_states),
+        cmocka_unit_test(stalled_attempt_continues_if_peer_sent_only_part),
+        cmocka_unit_test(success_read_after_suspension_has_attempt_time),
+        cmocka_unit_test(hold_refreshes_alerts_and_requests_lease_again),
+        cmocka_unit_test(flush_held_midway_restarts),
+        cmocka_unit_test(delivery_held_until_deadline_fails),
+        cmocka_unit_test(flush_error_has_one_line_per_integration),
+        cmocka_unit_test(flushes_finish_in_order_except_abandoned_ones),
+        cmocka_unit_test(abandoning_queued_flush_leaves_others_running),
+        cmocka_unit_test(failed_abandoned_attempt_is_not_retried),
+        cmocka_unit_test(series_exist_from_start_and_named_reset_on_reload),
+        cmocka_unit_test(step_runs_no_more_deliveries_than_budget),
+        cmocka_unit_test(mute_events_are_recorded_and_notification_lists_them),
+        cmocka_unit_test(receivers_are_freed_with_last_reference),
+        cmocka_unit_test(any_time_interval_of_route_can_match),
+        cmocka_unit_test(flushes_with_same_key_finish_in_any_order),
+        cmocka_unit_test(alert_stays_unconfirmed_on_early_or_unrelated_entry),
+        cmocka_unit_test(reset_frees_effect_strings),
+        cmocka_unit_test(lease_requested_again_after_partial_peer_entry),
+        cmocka_unit_test(log_entry_ends_grant_and_offer),
+        cmocka_unit_test(suspension_keeps_stall_deadline_and_latency),
+        cmocka_unit_test(membership_change_resets_unresponsive_coordinator),
         cmocka_unit_test(a_step_without_budget_does_nothing),
-        cmocka_unit_test(a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_differ),
-        cmocka_unit_test(a_flush_that_is_abandoned_leaves_nothing_behind_wherever_it_stands),
-        cmocka_unit_test(
-            a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier),
-        cmocka_unit_test(a_run_is_charged_by_the_alerts_that_it_looks_at),
-        cmocka_unit_test(a_turn_that_runs_out_while_the_notification_is_built_is_asked_for_again),
-        cmocka_unit_test(
-            who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_overtaken),
-        cmocka_unit_test(an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once),
-        cmocka_unit_test(a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096),
-        cmocka_unit_test(what_is_over_is_not_woken_and_what_waits_behind_it_is),
-        cmocka_unit_test(a_peer_timeout_of_a_millisecond_still_leaves_time_to_begin),
-        cmocka_unit_test(no_question_has_the_number_of_none),
-        cmocka_unit_test(a_flush_needs_no_more_scratch_than_the_one_before),
-        cmocka_unit_test(the_first_three_tries_of_a_group_do_not_wait_behind_later_ones),
-        cmocka_unit_test(
-            a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_those_that_are_there),
-        cmocka_unit_test(who_is_not_among_the_members_asks_nobody),
-        cmocka_unit_test(a_lender_that_is_missing_has_a_third_of_the_time_to_answer),
-        cmocka_unit_test(each_attempt_is_overdue_and_begun_on_its_own),
-        cmocka_unit_test(
-            an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_only_once),
-        cmocka_unit_test(a_held_alert_is_logged_as_firing_and_is_no_news),
-        cmocka_unit_test(
-            a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route),
-        cmocka_unit_test(an_answer_at_the_deadline_is_too_late_for_a_retry_but_not_for_the_log),
-        cmocka_unit_test(what_ends_with_its_configuration_says_nothing_of_an_outage),
-        cmocka_unit_test(
-            a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in_flight),
+        cmocka_unit_test(subset_of_logged_hashes_is_never_sent_again),
+        cmocka_unit_test(abandoned_flush_leaves_no_state_at_any_stage),
+        cmocka_unit_test(freed_flush_is_not_in_flight_and_log_survives),
+        cmocka_unit_test(delivery_is_charged_per_alert_examined),
+        cmocka_unit_test(lease_expiring_during_build_is_requested_again),
+        cmocka_unit_test(grant_in_backoff_denies_peers_and_resets_on_change),
+        cmocka_unit_test(entry_from_fast_clock_refreshes_alerts_once),
+        cmocka_unit_test(reload_drops_latency_estimates_only_above_4096),
+        cmocka_unit_test(wakeup_skips_finished_deliveries_but_not_waiting),
+        cmocka_unit_test(one_millisecond_peer_timeout_still_allows_attempt),
+        cmocka_unit_test(request_serial_skips_zero),
+        cmocka_unit_test(scratch_memory_does_not_grow_across_flushes),
+        cmocka_unit_test(first_three_attempts_have_separate_probe_allowance),
+        cmocka_unit_test(position_counts_only_members_that_are_present),
+        cmocka_unit_test(replica_not_in_member_list_makes_no_request),
+        cmocka_unit_test(absent_coordinator_gets_third_of_reply_timeout),
+        cmocka_unit_test(stall_state_is_reset_for_each_attempt),
+        cmocka_unit_test(attempt_superseded_by_peer_is_withdrawn_once),
+        cmocka_unit_test(unconfirmed_alert_is_logged_firing_but_not_new),
+        cmocka_unit_test(notification_copies_labels_and_event_has_matchers),
+        cmocka_unit_test(result_at_deadline_is_logged_but_not_retried),
+        cmocka_unit_test(abandoned_attempt_does_not_affect_circuit_breaker),
+        cmocka_unit_test(abandoned_delivery_stays_idle_while_sibling_sends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the validation and inheritance of receiver settings. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,10 +10,11 @@
 
 #include <string.h>
 
-/* One integration of a kind from its mapping, before anything is inherited. */
-static void refuses(enum receiver_kind kind, const char *text, const char *want)
+/* Decodes one integration, without inheritance, and checks that it is rejected with the expected
+ * error. */
+static void expect_rejected(enum receiver_kind kind, const char *text, const char *want)
 {
-    const struct bind_type *type = &receiver_rows[kind]->bind;
+    const struct bind_type *type = &receiver_types[kind]->bind;
     struct arena arena;
     struct yaml_doc doc;
     struct err err = { 0 };
@@ -21,50 +23,51 @@ static void refuses(enum receiver_kind kind, const char *text, const char *want)
     struct binding b = { .arena = &arena };
     assert_true(yaml_parse(&doc, str_c(text), &err));
     if (bind_document(&b, type, doc.root, config, &err))
-        fail_msg("%s takes `%s`", receiver_rows[kind]->name, text);
+        fail_msg("%s takes `%s`", receiver_types[kind]->name, text);
     assert_string_equal(err.text, want);
     yaml_doc_deinit(&doc);
     arena_deinit(&arena);
 }
 
-static void kinds_check_what_they_can(void **state)
+static void integrations_reject_invalid_settings(void **state)
 {
     (void)state;
-    refuses(RECEIVER_WEBHOOK, "{url: 'http://a', url_file: b}",
-            "at most one of url & url_file must be configured");
-    refuses(RECEIVER_WEBHOOK, "{url: 'http:///x'}", "invalid URL: missing host for URL");
-    refuses(RECEIVER_EMAIL, "{}", "missing to address in email config");
-    refuses(
+    expect_rejected(RECEIVER_WEBHOOK, "{url: 'http://a', url_file: b}",
+                    "at most one of url & url_file must be configured");
+    expect_rejected(RECEIVER_WEBHOOK, "{url: 'http:///x'}", "invalid URL: missing host for URL");
+    expect_rejected(RECEIVER_EMAIL, "{}", "missing to address in email config");
+    expect_rejected(
         RECEIVER_EMAIL, "{to: x, threading: {enabled: true}, headers: {in-reply-to: x}}",
         "conflicting configuration: threading.enabled conflicts with custom In-Reply-To header");
-    refuses(RECEIVER_PAGERDUTY, "{}", "missing service or routing key in PagerDuty config");
-    refuses(RECEIVER_SLACK, "{api_url: 'http://a', update_message: true}",
-            "update_message can only be used with bot tokens. api_url must be set to "
-            "https://slack.com/api/chat.postMessage");
-    refuses(RECEIVER_SLACK, "{actions: [{type: a, text: b}]}",
-            "missing name or url in Slack action configuration");
-    refuses(RECEIVER_PUSHOVER, "{user_key: a, token: b, html: true, monospace: true}",
-            "at most one of monospace & html must be configured");
-    refuses(RECEIVER_PUSHOVER, "{user_key: a, token: b, ttl: 5}",
-            "time: missing unit in duration \"5\"");
-    refuses(RECEIVER_SNS, "{topic_arn: a, sigv4: {access_key: b}}",
-            "must provide a AWS SigV4 Access key and Secret Key if credentials are specified in "
-            "the SigV4 config");
-    refuses(RECEIVER_TELEGRAM, "{chat_id: 1, chat_id_file: f}",
-            "at most one of chat_id & chat_id_file must be configured");
-    refuses(RECEIVER_DISCORD, "{webhook_url: 'http://a', webhook_url_file: b}",
-            "at most one of webhook_url & webhook_url_file must be configured");
-    refuses(RECEIVER_WEBEX, "{}", "missing room_id on webex_config");
-    refuses(RECEIVER_VICTOROPS, "{}", "missing Routing key in VictorOps config");
-    refuses(RECEIVER_OPSGENIE, "{responders: [{name: a, type: TeamX}]}",
-            "opsGenieConfig responder { a  TeamX} type does not match valid options "
-            "^(team|teams|user|escalation|schedule)$");
-    refuses(RECEIVER_INCIDENTIO,
-            "{url: 'http://a', alert_source_token: a, alert_source_token_file: b}",
-            "at most one of alert_source_token & alert_source_token_file must be configured");
+    expect_rejected(RECEIVER_PAGERDUTY, "{}", "missing service or routing key in PagerDuty config");
+    expect_rejected(RECEIVER_SLACK, "{api_url: 'http://a', update_message: true}",
+                    "update_message can only be used with bot tokens. api_url must be set to "
+                    "https://slack.com/api/chat.postMessage");
+    expect_rejected(RECEIVER_SLACK, "{actions: [{type: a, text: b}]}",
+                    "missing name or url in Slack action configuration");
+    expect_rejected(RECEIVER_PUSHOVER, "{user_key: a, token: b, html: true, monospace: true}",
+                    "at most one of monospace & html must be configured");
+    expect_rejected(RECEIVER_PUSHOVER, "{user_key: a, token: b, ttl: 5}",
+                    "time: missing unit in duration \"5\"");
+    expect_rejected(
+        RECEIVER_SNS, "{topic_arn: a, sigv4: {access_key: b}}",
+        "must provide a AWS SigV4 Access key and Secret Key if credentials are specified in "
+        "the SigV4 config");
+    expect_rejected(RECEIVER_TELEGRAM, "{chat_id: 1, chat_id_file: f}",
+                    "at most one of chat_id & chat_id_file must be configured");
+    expect_rejected(RECEIVER_DISCORD, "{webhook_url: 'http://a', webhook_url_file: b}",
+                    "at most one of webhook_url & webhook_url_file must be configured");
+    expect_rejected(RECEIVER_WEBEX, "{}", "missing room_id on webex_config");
+    expect_rejected(RECEIVER_VICTOROPS, "{}", "missing Routing key in VictorOps config");
+    expect_rejected(RECEIVER_OPSGENIE, "{responders: [{name: a, type: TeamX}]}",
+                    "opsGenieConfig responder { a  TeamX} type does not match valid options "
+                    "^(team|teams|user|escalation|schedule)$");
+    expect_rejected(
+        RECEIVER_INCIDENTIO, "{url: 'http://a', alert_source_token: a, alert_source_token_file: b}",
+        "at most one of alert_source_token & alert_source_token_file must be configured");
 }
 
-static void host_and_port_are_told_apart(void **state)
+static void smarthost_splits_into_host_and_port(void **state)
 {
     (void)state;
     static const struct {
@@ -97,13 +100,13 @@ static void host_and_port_are_told_apart(void **state)
 
 #define KEY(kind, row, built, checked, key, ...) [kind] = (key),
 
-static void the_table_is_complete(void **state)
+static void integration_registry_is_complete(void **state)
 {
     static const char *const keys[RECEIVER_KINDS] = { RECEIVERS(KEY) };
     (void)state;
     bool checked[RECEIVER_KINDS] = { 0 };
     for (size_t i = 0; i < RECEIVER_KINDS; i++) {
-        const struct receiver_row *row = receiver_rows[i];
+        const struct receiver_type *row = receiver_types[i];
         assert_true(str_eq(str_c(row->bind.title), str_c(keys[i])) &&
                     str_starts(str_c(keys[i]), str_c(row->name)));
         assert_non_null(row->step);
@@ -113,7 +116,7 @@ static void the_table_is_complete(void **state)
     }
 }
 
-static void slashes_end_paths(void **state)
+static void url_path_gets_trailing_slash(void **state)
 {
     (void)state;
     struct arena a;
@@ -125,7 +128,7 @@ static void slashes_end_paths(void **state)
     arena_deinit(&a);
 }
 
-static void global_has_one_of_each_pair_at_most_and_a_token_only_beside_the_apps_url(void **state)
+static void global_rejects_mutually_exclusive_settings(void **state)
 {
     (void)state;
     static const char *const pairs[] = {
@@ -175,7 +178,7 @@ static void global_has_one_of_each_pair_at_most_and_a_token_only_beside_the_apps
     arena_deinit(&a);
 }
 
-static void a_pair_is_inherited_whole_or_member_by_member(void **state)
+static void credentials_inherit_as_pair_or_individually(void **state)
 {
     (void)state;
     for (int own = 0; own < 4; own++) {
@@ -198,7 +201,7 @@ static void a_pair_is_inherited_whole_or_member_by_member(void **state)
     }
 }
 
-static void a_smarthost_is_left_out_only_if_it_is_empty(void **state)
+static void smarthost_is_omitted_only_if_empty(void **state)
 {
     (void)state;
     struct smtp_smarthost h = { 0 };
@@ -211,13 +214,13 @@ static void a_smarthost_is_left_out_only_if_it_is_empty(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(kinds_check_what_they_can),
-        cmocka_unit_test(host_and_port_are_told_apart),
-        cmocka_unit_test(the_table_is_complete),
-        cmocka_unit_test(slashes_end_paths),
-        cmocka_unit_test(global_has_one_of_each_pair_at_most_and_a_token_only_beside_the_apps_url),
-        cmocka_unit_test(a_pair_is_inherited_whole_or_member_by_member),
-        cmocka_unit_test(a_smarthost_is_left_out_only_if_it_is_empty),
+        cmocka_unit_test(integrations_reject_invalid_settings),
+        cmocka_unit_test(smarthost_splits_into_host_and_port),
+        cmocka_unit_test(integration_registry_is_complete),
+        cmocka_unit_test(url_path_gets_trailing_slash),
+        cmocka_unit_test(global_rejects_mutually_exclusive_settings),
+        cmocka_unit_test(credentials_inherit_as_pair_or_individually),
+        cmocka_unit_test(smarthost_is_omitted_only_if_empty),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

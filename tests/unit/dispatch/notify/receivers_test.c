@@ -1,13 +1,17 @@
-/* Every kind of receiver, from its configuration to the verdict on each answer, as text: receivers/ has the scenarios.
+/* Runs the scenarios in receivers/, which take each integration from its configuration to the
+ * outcome of each response. The commands are:
  *
- *     global YAML                 what the next receivers inherit
- *     load KIND YAML              says what is wrong with it; YAML may be the lines below instead
- *     send KIND YAML              the same, and an attempt begins; --resolved, --only=PART: just the lines that have it
- *     again                       another attempt; --repeat: of a group that has been told before
- *     answer STATUS BODY          --json: of that type;  broken, --timeout: there is none
- *     file PATH TEXT, env NAME VALUE, wait SPAN, annotate BYTES, show KEY
+ *   global YAML          sets the defaults that later receivers inherit
+ *   load KIND YAML       prints any configuration error; YAML may be on the following lines
+ *   send KIND YAML       does the same and starts an attempt; --resolved resolves the alerts,
+ *                        --only=PART prints only the lines that contain PART
+ *   again                starts another attempt; --repeat marks it as a repeat notification
+ *   answer STATUS BODY   delivers a response; --json sets the content type
+ *   broken               delivers a transport error; --timeout makes it a timeout
+ *   file PATH TEXT, env NAME VALUE, wait SPAN, annotate BYTES, show KEY
  *
- * The group is that of drive.h. A run of sixteen or more equal bytes is shown as <16 x>, an end of line as $. */
+ * The alert group is that of drive.h. In the output, a run of sixteen or more equal bytes is shown
+ * as <16 x>, and a line ending as $. */
 #include "lib/scenario.h"
 
 #include "base/yaml/emit.h"
@@ -21,11 +25,11 @@ static struct {
     struct receiver_defaults global;
     struct yaml_doc docs[DOCUMENTS_MAX];
     size_t docs_count;
-    struct str_pair pairs[PAIRS_MAX]; /* files and variables */
+    struct str_pair pairs[PAIRS_MAX]; /* Simulated files and environment variables. */
     size_t pairs_count;
 } w;
 
-/* ---- the machine ---- */
+/* ---- simulated environment ---- */
 
 static void put_pair(void)
 {
@@ -66,7 +70,7 @@ static void annotate(void)
     buf_deinit(&text);
 }
 
-/* ---- what is said ---- */
+/* ---- output ---- */
 
 static void say(struct str text)
 {
@@ -87,7 +91,7 @@ static void say(struct str text)
 
 #define SAY(...) say(arena_printf(scenario_arena(), __VA_ARGS__))
 
-/* A long form has a line for each value. */
+/* Prints a form, with one line per value if it is long. */
 static void say_form(struct str text)
 {
     if (text.n < 100 || text.p[0] == '{') {
@@ -152,7 +156,7 @@ static void say_request(const struct send_request *q)
         say_form(q->body);
 }
 
-static void say_verdict(enum send_verdict verdict)
+static void say_verdict(enum send_outcome verdict)
 {
     static const char *const reasons[] = { "other",    "client", "server", "canceled",
                                            "deadline", "auth",   "rate" };
@@ -204,9 +208,9 @@ static bool load_receiver(void)
 {
     struct err err = { 0 };
     size_t kind = 0;
-    while (!str_eq(str_c(receiver_rows[kind]->name), scenario_word(1)))
+    while (!str_eq(str_c(receiver_types[kind]->name), scenario_word(1)))
         assert_true(++kind < RECEIVER_KINDS);
-    const struct receiver_row *row = w.d.at.row = receiver_rows[kind];
+    const struct receiver_type *row = w.d.at.type = receiver_types[kind];
     void *config = arena_alloc(&w.d.arena, row->bind.size);
     w.d.at.config = config;
     bool ok = read_object(&row->bind, scenario_word(2), config, &err) &&
@@ -230,7 +234,7 @@ static void show(void)
 {
     struct buf text = { 0 };
     struct yaml_emitter *e = yaml_emitter_new(&text);
-    bind_emit(e, &w.d.at.row->bind, w.d.at.config);
+    bind_emit(e, &w.d.at.type->bind, w.d.at.config);
     yaml_emit_finish(e);
     yaml_emitter_free(e);
     for (struct str rest = buf_view(&text), line; str_split(&rest, '\n', &line);)

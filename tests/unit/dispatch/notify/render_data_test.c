@@ -1,3 +1,4 @@
+/* Tests the data that notification templates see, and its conversion to and from JSON. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,7 +22,7 @@ static void check_text(struct drive *d, const struct render_data *data, const ch
     buf_deinit(&out);
 }
 
-static void a_notification_is_seen_as_go_shows_it(void **state)
+static void notification_data_prints_as_in_go(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -43,11 +44,11 @@ static void a_notification_is_seen_as_go_shows_it(void **state)
     check_text(&d, &data, "{{ len .RouteLabels }}", "0");
     render_data_from(&d.arena, d.n, 1, &data);
     check_text(&d, &data, "{{ len .Alerts }} {{ .CommonLabels.instance }}",
-               "1 a"); /* common to those that are shown */
+               "1 a"); /* The labels are common to the alerts that are included. */
     drive_end(&d);
 }
 
-static void one_place_shows_values_of_several_types(void **state)
+static void one_expression_handles_several_value_types(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -85,7 +86,7 @@ static void fields_in_a_loop_count_as_steps(void **state)
     drive_end(&d);
 }
 
-static void html_escapes_what_text_shows_as_it_is(void **state)
+static void html_escapes_and_text_does_not(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -109,7 +110,7 @@ static void html_escapes_what_text_shows_as_it_is(void **state)
     drive_end(&d);
 }
 
-static void the_default_texts_render_without_the_heap(void **state)
+static void default_templates_render_without_heap_allocation(void **state)
 {
     static const char *const names[] = { "slack.default.title",    "slack.default.titlelink",
                                          "slack.default.fallback", "slack.default.color",
@@ -249,7 +250,7 @@ static void the_sample_is_complete(void **state)
     drive_end(&d);
 }
 
-static void a_loop_may_ask_for_the_firing_alerts_in_each_round(void **state)
+static void alerts_firing_can_be_called_in_every_iteration(void **state)
 {
     static const struct render_alert firing = { .status = STR_INIT("firing") },
                                      resolved = { .status = STR_INIT("resolved") };
@@ -266,7 +267,7 @@ static void a_loop_may_ask_for_the_firing_alerts_in_each_round(void **state)
     drive_end(&d);
 }
 
-static void alertname_leads_from_wherever_it_stands(void **state)
+static void alertname_sorts_first_from_any_position(void **state)
 {
     static const char *const cases[][2] = {
         { "{}", "|[]|[]|" },
@@ -295,7 +296,7 @@ static void alertname_leads_from_wherever_it_stands(void **state)
     drive_end(&d);
 }
 
-static void data_is_written_as_it_was_read_and_later_members_win(void **state)
+static void json_round_trips_and_later_members_win(void **state)
 {
 #define EVERY_MEMBER                                                                               \
     "{\"receiver\":\"r\",\"status\":\"s\",\"alerts\":[{\"status\":\"t\",\"labels\":{\"a\":\"1\"}," \
@@ -329,7 +330,7 @@ static void data_is_written_as_it_was_read_and_later_members_win(void **state)
     drive_end(&d);
 }
 
-static void a_file_has_ten_thousand_labels_in_a_set_at_most(void **state)
+static void json_label_set_is_limited_to_10000_labels(void **state)
 {
     struct arena a;
     struct render_data data;
@@ -354,7 +355,7 @@ static void a_file_has_ten_thousand_labels_in_a_set_at_most(void **state)
     arena_deinit(&a);
 }
 
-static void a_group_without_alerts_or_labels_has_empty_sets_and_no_nil(void **state)
+static void empty_group_has_empty_sets_not_nil(void **state)
 {
     struct drive d;
     struct render_data data;
@@ -376,7 +377,7 @@ static void a_group_without_alerts_or_labels_has_empty_sets_and_no_nil(void **st
     drive_end(&d);
 }
 
-static void a_file_has_a_hundred_thousand_alerts_at_most(void **state)
+static void json_data_is_limited_to_100000_alerts(void **state)
 {
     struct arena a;
     struct render_data data;
@@ -396,22 +397,22 @@ static void a_file_has_a_hundred_thousand_alerts_at_most(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_notification_is_seen_as_go_shows_it),
-        cmocka_unit_test(one_place_shows_values_of_several_types),
+        cmocka_unit_test(notification_data_prints_as_in_go),
+        cmocka_unit_test(one_expression_handles_several_value_types),
         cmocka_unit_test(fields_in_a_loop_count_as_steps),
-        cmocka_unit_test(html_escapes_what_text_shows_as_it_is),
-        cmocka_unit_test(the_default_texts_render_without_the_heap),
+        cmocka_unit_test(html_escapes_and_text_does_not),
+        cmocka_unit_test(default_templates_render_without_heap_allocation),
         cmocka_unit_test(resolved_alerts_show_their_end),
         cmocka_unit_test(label_sets_have_their_methods),
         cmocka_unit_test(json_data_is_read_leniently),
         cmocka_unit_test(route_labels_are_rendered_once),
         cmocka_unit_test(the_sample_is_complete),
-        cmocka_unit_test(a_loop_may_ask_for_the_firing_alerts_in_each_round),
-        cmocka_unit_test(alertname_leads_from_wherever_it_stands),
-        cmocka_unit_test(data_is_written_as_it_was_read_and_later_members_win),
-        cmocka_unit_test(a_file_has_ten_thousand_labels_in_a_set_at_most),
-        cmocka_unit_test(a_group_without_alerts_or_labels_has_empty_sets_and_no_nil),
-        cmocka_unit_test(a_file_has_a_hundred_thousand_alerts_at_most),
+        cmocka_unit_test(alerts_firing_can_be_called_in_every_iteration),
+        cmocka_unit_test(alertname_sorts_first_from_any_position),
+        cmocka_unit_test(json_round_trips_and_later_members_win),
+        cmocka_unit_test(json_label_set_is_limited_to_10000_labels),
+        cmocka_unit_test(empty_group_has_empty_sets_not_nil),
+        cmocka_unit_test(json_data_is_limited_to_100000_alerts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

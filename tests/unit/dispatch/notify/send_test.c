@@ -1,3 +1,5 @@
+/* Tests the helpers that integrations share: truncation, URLs, response classification, the token
+ * cache and template rendering. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,7 +11,7 @@
 
 #include <unistd.h>
 
-static void texts_are_cut_at_characters(void **state)
+static void text_is_truncated_at_character_boundary(void **state)
 {
     static const struct {
         const char *text;
@@ -19,7 +21,7 @@ static void texts_are_cut_at_characters(void **state)
         { "", 5, "", "" },
         { "hello", 5, "hello", "hello" },
         { "hello!", 5, "hell…", "he…" },
-        { "äöüß", 4, "äöüß", "…" }, /* 8 bytes: none fits into 1 */
+        { "äöüß", 4, "äöüß", "…" }, /* 8 bytes; no character fits into the 1 byte that is left. */
         { "äöüßx", 4, "äöü…", "…" },
         { "äöüß", 7, "äöüß", "äö…" },
         { "日本語", 8, "日本語", "日…" },
@@ -69,11 +71,11 @@ static void receiver_data_is_replaced_by_key(void **state)
     drive_end(&d);
 }
 
-static void statuses_have_verdicts_and_reasons(void **state)
+static void http_status_maps_to_outcome_and_reason(void **state)
 {
     static const struct {
         int status, retry_code;
-        enum send_verdict verdict;
+        enum send_outcome verdict;
         enum send_reason reason;
     } rows[] = {
         { 200, 0, SEND_DONE, SEND_REASON_OTHER },
@@ -102,15 +104,15 @@ static void statuses_have_verdicts_and_reasons(void **state)
     }
 }
 
-static void what_does_not_answer_is_retried(void **state)
+static void transport_error_is_retried(void **state)
 {
     struct send_response res = { .timed_out = true };
     struct send_error why = { 0 };
     (void)state;
     err_set(&res.err, ERR_IO, "refused");
-    assert_int_equal(send_no_answer(&res, &why, NULL, 0), SEND_RETRY);
+    assert_int_equal(send_transport_failed(&res, &why, NULL, 0), SEND_RETRY);
     assert_string_equal(why.err.text, "refused");
-    assert_int_equal(send_no_answer(&res, &why, "webhook", 1500000000), SEND_RETRY);
+    assert_int_equal(send_transport_failed(&res, &why, "webhook", 1500000000), SEND_RETRY);
     assert_string_equal(why.err.text, "refused: configured webhook timeout reached (1.5s)");
 }
 
@@ -124,7 +126,7 @@ static struct str key_of(char *text, int i)
     return str_of(text, (size_t)snprintf(text, 16, "k%d", i));
 }
 
-static void tokens_age_and_the_oldest_make_room(void **state)
+static void token_cache_expires_and_evicts_oldest(void **state)
 {
     struct send_cache *c = send_cache_new();
     char text[16];
@@ -144,7 +146,7 @@ static void tokens_age_and_the_oldest_make_room(void **state)
     for (int i = 1; i <= SEND_CACHE_MAX; i++)
         assert_str(send_cache_get(c, key_of(text, i), at_s(0), 0), "v");
     send_cache_free(c);
-    send_cache_put(NULL, STR("a"), STR("b"), at_s(0)); /* an attempt without one */
+    send_cache_put(NULL, STR("a"), STR("b"), at_s(0)); /* An attempt may have no cache. */
     assert_str(send_cache_get(NULL, STR("a"), at_s(0), 1), "");
 }
 
@@ -178,10 +180,12 @@ static void payloads_are_rendered_and_decoded(void **state)
     check_tree("o: '{{ toJson .GroupLabels }}'\n", "{\"o\":{\"alertname\":\"Down\"}}\n");
     check_tree("l: '[1, two]'\nt: '{{ \"true\" }}'\n", "{\"l\":[1,\"two\"],\"t\":true}\n");
     check_tree("'{{ .Status }}': x\n", "{\"firing\":\"x\"}\n");
-    check_tree("bad: 'a: b: c'\n", "{\"bad\":\"a: b: c\"}\n"); /* no YAML: stays a text */
+    check_tree("bad: 'a: b: c'\n", "{\"bad\":\"a: b: c\"}\n"); /* Invalid YAML stays a string. */
     check_tree("t: '[prod]: disk full'\n", "{\"t\":\"[prod]: disk full\"}\n");
     check_tree("t: '{{ \"- {{ $value }}\" }}'\n", "{\"t\":\"- {{ $value }}\"}\n");
-    check_tree("t: '[\"a\\/b\"]'\n", "{\"t\":\"[\\\"a\\\\/b\\\"]\"}\n"); /* JSON, but no YAML */
+
+    /* This is valid JSON but invalid YAML. */
+    check_tree("t: '[\"a\\/b\"]'\n", "{\"t\":\"[\\\"a\\\\/b\\\"]\"}\n");
     check_tree("", "null\n");
     check_tree("[18446744073709551615, -1, '', 2001-02-03, '{{ \"2001-02-03\" }}']",
                "[18446744073709551615,-1,null,\"2001-02-03\",\"2001-02-03\"]\n");
@@ -192,7 +196,7 @@ static void payloads_are_rendered_and_decoded(void **state)
     check_tree("'a: {[b]: c}'", "\"a: {[b]: c}\"\n");
 }
 
-static void the_first_template_that_fails_is_told(void **state)
+static void first_template_error_is_reported(void **state)
 {
     struct drive d;
     struct send_render r;
@@ -212,7 +216,7 @@ static void the_first_template_that_fails_is_told(void **state)
     drive_end(&d);
 }
 
-static void a_text_that_a_group_makes_too_large_tells_of_its_first_alerts(void **state)
+static void oversized_text_is_rendered_with_fewer_alerts(void **state)
 {
     struct drive d;
     struct send_render r;
@@ -234,7 +238,7 @@ static void a_text_that_a_group_makes_too_large_tells_of_its_first_alerts(void *
     drive_end(&d);
 }
 
-static void the_log_says_what_was_cut(void **state)
+static void truncation_is_logged(void **state)
 {
     struct drive d;
     int fds[2];
@@ -253,7 +257,7 @@ static void the_log_says_what_was_cut(void **state)
     drive_end(&d);
 }
 
-static void what_fires_behind_a_storm_of_resolved_alerts_is_told(void **state)
+static void firing_alert_after_many_resolved_is_still_included(void **state)
 {
     struct drive d;
     struct send_render r;
@@ -288,7 +292,7 @@ static void route_labels_are_not_rendered_twice(void **state)
     drive_end(&d);
 }
 
-static void what_a_service_says_is_cut_in_errors(void **state)
+static void response_text_is_truncated_in_errors(void **state)
 {
     struct drive d;
     struct buf text = { 0 };
@@ -309,7 +313,7 @@ static void what_a_service_says_is_cut_in_errors(void **state)
     drive_end(&d);
 }
 
-static void a_token_that_is_put_again_is_the_newest(void **state)
+static void replaced_token_becomes_newest(void **state)
 {
     struct send_cache *c = send_cache_new();
     char text[16];
@@ -326,7 +330,7 @@ static void a_token_that_is_put_again_is_the_newest(void **state)
     send_cache_free(NULL);
 }
 
-static void a_payload_fails_with_its_first_key_or_value_that_does(void **state)
+static void payload_fails_at_first_failing_key_or_value(void **state)
 {
     static const char broken[] =
         "template: :1:3: executing \"\" at <.X>: can't evaluate field X in type *template.Data";
@@ -336,7 +340,7 @@ static void a_payload_fails_with_its_first_key_or_value_that_does(void **state)
     check_tree("a: ['.inf']", "json: unsupported value: +Inf");
 }
 
-static void a_text_of_fewer_alerts_is_logged_and_a_later_one_has_64_kib_at_least(void **state)
+static void reduced_text_is_logged_and_later_field_gets_64_kib(void **state)
 {
     struct drive d;
     struct send_render r;
@@ -352,13 +356,16 @@ static void a_text_of_fewer_alerts_is_logged_and_a_later_one_has_64_kib_at_least
     assert_str(send_text(&r, STR("{{ range .Alerts }}xx{{ end }}")), "xx");
     assert_int_equal(r.bytes_left, SEND_FIELD_BYTES_MIN);
     r.bytes_left = 1;
-    send_text(&r, STR("{{ range .Alerts }}xx{{ end }}")); /* fails, and is told by who fails */
+
+    /* This fails; the caller reports the error. */
+    send_text(&r, STR("{{ range .Alerts }}xx{{ end }}"));
     log_set_fd(2);
     close(fds[1]);
     assert_true(read(fds[0], line, sizeof line - 1) > 0);
     close(fds[0]);
-    assert_non_null(strstr(line, "msg=\"A template was given only the first alerts of a group\" "
-                                 "receiver=team given=1 num_alerts=2"));
+    assert_non_null(
+        strstr(line, "msg=\"Rendered template with fewer alerts because it exceeded a limit\" "
+                     "receiver=team given=1 num_alerts=2"));
     assert_string_equal(strchr(line, '\n'), "\n");
     drive_end(&d);
 }
@@ -366,22 +373,22 @@ static void a_text_of_fewer_alerts_is_logged_and_a_later_one_has_64_kib_at_least
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(texts_are_cut_at_characters),
+        cmocka_unit_test(text_is_truncated_at_character_boundary),
         cmocka_unit_test(urls_join_with_one_slash),
         cmocka_unit_test(receiver_data_is_replaced_by_key),
-        cmocka_unit_test(statuses_have_verdicts_and_reasons),
-        cmocka_unit_test(what_does_not_answer_is_retried),
-        cmocka_unit_test(tokens_age_and_the_oldest_make_room),
+        cmocka_unit_test(http_status_maps_to_outcome_and_reason),
+        cmocka_unit_test(transport_error_is_retried),
+        cmocka_unit_test(token_cache_expires_and_evicts_oldest),
         cmocka_unit_test(payloads_are_rendered_and_decoded),
-        cmocka_unit_test(the_first_template_that_fails_is_told),
-        cmocka_unit_test(a_text_that_a_group_makes_too_large_tells_of_its_first_alerts),
-        cmocka_unit_test(the_log_says_what_was_cut),
-        cmocka_unit_test(what_fires_behind_a_storm_of_resolved_alerts_is_told),
+        cmocka_unit_test(first_template_error_is_reported),
+        cmocka_unit_test(oversized_text_is_rendered_with_fewer_alerts),
+        cmocka_unit_test(truncation_is_logged),
+        cmocka_unit_test(firing_alert_after_many_resolved_is_still_included),
         cmocka_unit_test(route_labels_are_not_rendered_twice),
-        cmocka_unit_test(what_a_service_says_is_cut_in_errors),
-        cmocka_unit_test(a_token_that_is_put_again_is_the_newest),
-        cmocka_unit_test(a_payload_fails_with_its_first_key_or_value_that_does),
-        cmocka_unit_test(a_text_of_fewer_alerts_is_logged_and_a_later_one_has_64_kib_at_least),
+        cmocka_unit_test(response_text_is_truncated_in_errors),
+        cmocka_unit_test(replaced_token_becomes_newest),
+        cmocka_unit_test(payload_fails_at_first_failing_key_or_value),
+        cmocka_unit_test(reduced_text_is_logged_and_later_field_gets_64_kib),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests basic authentication and AWS Signature Version 4. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,7 +7,7 @@
 
 #include "io/auth/auth.h"
 
-static void basic_credentials_go_there_and_back(void **state)
+static void basic_credentials_round_trip(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -41,7 +42,7 @@ static void basic_credentials_go_there_and_back(void **state)
 }
 
 /* Expected values from another implementation, which was checked with AWS's published vector get-vanilla. */
-static void requests_are_signed_as_aws_wants(void **state)
+static void sigv4_signatures_match_reference(void **state)
 {
     (void)state;
     static const struct http_header form = {
@@ -113,8 +114,8 @@ static void requests_are_signed_as_aws_wants(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(basic_credentials_go_there_and_back),
-        cmocka_unit_test(requests_are_signed_as_aws_wants),
+        cmocka_unit_test(basic_credentials_round_trip),
+        cmocka_unit_test(sigv4_signatures_match_reference),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

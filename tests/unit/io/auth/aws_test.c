@@ -1,11 +1,14 @@
-/* Who is asked for credentials and tokens, with what, and what is made of the answers: credentials.scn.
+/* Runs credentials.scn, which checks credential and token requests and the handling of their
+ * responses.
  *
- *     env NAME VALUE, file PATH TEXT, wait SPAN      the machine; a file that holds "!" cannot be read
- *     aws YAML                                       the chain begins, with this `sigv4`; then: answer STATUS BODY, broken
- *     azure WAY --client= ..., google --file= ...    the request for a token
- *     grant YAML, token STATUS TYPE BODY             of this `oauth2`
+ *   env NAME VALUE, file PATH TEXT, wait SPAN   Set up the system. A file with "!" is unreadable.
+ *   aws YAML                                    Start the chain with this `sigv4` section.
+ *   answer STATUS BODY, broken                  Respond to the pending request, or fail it.
+ *   azure WAY --client= ..., google --file= ... Print the token request.
+ *   grant YAML, token STATUS TYPE BODY          Build an `oauth2` grant, or parse a response.
  *
- * <KEY> stands for a private key. An assertion is shown as its head and its claims, once its signature has been checked. */
+ * <KEY> is replaced by a private key. An assertion is verified and then printed as its header and
+ * claims. */
 #include "unit/io/http/words.h"
 
 #include "base/base64.h"
@@ -23,13 +26,13 @@ static struct buf key_pem;
 static struct {
     struct str_pair pairs[PAIRS_MAX]; /* variables, files, and what is remembered */
     size_t n;
-    struct aws_world world;
+    struct aws_env world;
     struct sigv4_config config;
     struct http_client_config http;
     struct aws_credentials credentials;
 } w;
 
-/* ---- the machine ---- */
+/* ---- Environment callbacks ---- */
 
 static void remember(void *arg, struct str key, struct str value)
 {
@@ -79,9 +82,9 @@ static void say_step(enum aws_step step, const struct aws_request *q, const stru
     if (step == AWS_DONE)
         scenario_say("has [%s] [%s] [%s]", shown(v->access_key), shown(v->secret_key),
                      shown(v->session_token));
-    else if (step != AWS_ASK)
+    else if (step != AWS_SEND_REQUEST)
         scenario_say("%s: %s", step == AWS_FAILED ? "failed" : "refused", err->text);
-    if (step != AWS_ASK)
+    if (step != AWS_SEND_REQUEST)
         return;
     scenario_say("%s %s within %lld%s", shown(q->method), shown(q->url), (long long)q->timeout_ms,
                  q->http == &w.http ? ", as configured" : "");
@@ -108,14 +111,14 @@ static void aws(void)
 
 static void answer(void)
 {
-    struct aws_answer a = { .arrived = scenario_word(1).n > 0, .body = word(2) };
+    struct aws_response a = { .arrived = scenario_word(1).n > 0, .body = word(2) };
     struct aws_request q = { 0 };
     struct err err = { 0 };
     if (a.arrived)
         a.status = (int)scenario_f64(scenario_word(1));
     else
         err_set(&a.err, ERR_IO, "no route");
-    say_step(aws_credentials_answer(&w.credentials, &w.world, &a, &q, &err), &q, &err);
+    say_step(aws_credentials_resume(&w.credentials, &w.world, &a, &q, &err), &q, &err);
 }
 
 /* ---- tokens ---- */
@@ -157,13 +160,13 @@ static void say_form(struct str form)
         scenario_say("%s", shown_buf(&line));
 }
 
-static struct token_world token_world(void)
+static struct token_env token_world(void)
 {
-    return (struct token_world){ scenario_arena(), w.world.now, STR("id"), NULL,
-                                 environment,      read_file };
+    return (struct token_env){ scenario_arena(), w.world.now, STR("id"), NULL,
+                               environment,      read_file };
 }
 
-/* What it held before must not show. */
+/* Stale content that the function under test must overwrite. */
 static const struct token_request used = {
     STR_INIT("old"), STR_INIT("old"), { STR_INIT("Old"), STR_INIT("") }, true
 };
@@ -190,7 +193,7 @@ static void azure(void)
                                         STR_INIT("oauth"), STR_INIT("sdk") };
     struct azuread_identity **ways[] = { &c.managed_identity, &c.workload_identity, &c.oauth,
                                          &c.sdk, &c.certificate };
-    struct token_world world = token_world();
+    struct token_env world = token_world();
     struct token_request q = used;
     struct err err = { 0 };
     *ways[str_index(names, ARRAY_LEN(names), scenario_word(1))] = &i;
@@ -200,7 +203,7 @@ static void azure(void)
 static void google(void)
 {
     const struct google_identity c = { STR("a b"), scenario_word(1), option("file") };
-    struct token_world world = token_world();
+    struct token_env world = token_world();
     struct token_request q = used;
     struct err err = { 0 };
     say_request(token_request_google(&world, &c, &q, &err), &q, &err);
@@ -213,7 +216,7 @@ static void grant(void)
     struct str form, yaml = scenario_word(1).n ? scenario_word(1) : scenario_more();
     assert_true(words_bind(&http_client_config_bind,
                            arena_printf(scenario_arena(), "oauth2: %s", yaml.p), &c, &err));
-    if (scenario_has("key")) { /* of the cache: said is whether it has been seen */
+    if (scenario_has("key")) { /* Print whether this cache key has occurred before. */
         struct str key = oauth_cache_key(scenario_arena(), c.oauth2, c.oauth2->client_secret);
         scenario_say("%s", recall(NULL, key).n ? "seen" : "new");
         remember(NULL, key, key);
@@ -242,8 +245,8 @@ static void begin(void)
 {
     struct str quoted = go_quote_in(scenario_arena(), buf_view(&key_pem));
     memset(&w, 0, sizeof w);
-    w.world = (struct aws_world){ scenario_arena(), { 1700000000, 5 }, NULL, environment, read_file,
-                                  recall,           remember };
+    w.world = (struct aws_env){ scenario_arena(), { 1700000000, 5 }, NULL, environment, read_file,
+                                recall,           remember };
     scenario_alias(STR("<KEY>"), str_sub(quoted, 1, quoted.n - 2));
 }
 

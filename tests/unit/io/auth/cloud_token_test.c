@@ -1,4 +1,4 @@
-/* Who is asked for a token, and how. */
+/* Tests the token requests for Microsoft Entra and Google. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -22,17 +22,17 @@ static bool read_file(void *arg, struct str path, struct str *text, struct err *
     return true;
 }
 
-static struct token_world world(struct arena *a, struct str *file)
+static struct token_env world(struct arena *a, struct str *file)
 {
-    return (struct token_world){ .arena = a,
-                                 .now = { 1700000000, 0 },
-                                 .id = STR("id"),
-                                 .arg = file,
-                                 .environment = nothing,
-                                 .read_file = read_file };
+    return (struct token_env){ .arena = a,
+                               .now = { 1700000000, 0 },
+                               .id = STR("id"),
+                               .arg = file,
+                               .environment = nothing,
+                               .read_file = read_file };
 }
 
-static void entra_is_asked_with_a_secret_a_token_or_as_a_machine(void **state)
+static void entra_request_uses_secret_token_or_managed_identity(void **state)
 {
     struct arena a;
     struct token_request q;
@@ -44,7 +44,7 @@ static void entra_is_asked_with_a_secret_a_token_or_as_a_machine(void **state)
                                   .token_file_path = STR("f") };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct token_world w = world(&a, &token);
+    struct token_env w = world(&a, &token);
     assert_true(token_request_azure(
         &w, &(struct azuread_config){ .oauth = &i, .cloud = STR("AzurePublic") }, &q, &err));
     assert_true(str_eq(q.url, STR("https://login.microsoftonline.com/t/oauth2/v2.0/token")));
@@ -60,7 +60,7 @@ static void entra_is_asked_with_a_secret_a_token_or_as_a_machine(void **state)
     arena_deinit(&a);
 }
 
-static void google_is_asked_by_what_the_file_says(void **state)
+static void google_request_follows_credentials_file(void **state)
 {
     struct arena a;
     struct token_request q;
@@ -71,7 +71,7 @@ static void google_is_asked_by_what_the_file_says(void **state)
     const struct google_identity c = { .credentials_file = STR("file") };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct token_world w = world(&a, &user);
+    struct token_env w = world(&a, &user);
     assert_true(token_request_google(&w, &c, &q, &err));
     assert_true(str_contains(q.form, STR("refresh_token=r")));
     w = world(&a, &odd);
@@ -87,8 +87,8 @@ static void google_is_asked_by_what_the_file_says(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(entra_is_asked_with_a_secret_a_token_or_as_a_machine),
-        cmocka_unit_test(google_is_asked_by_what_the_file_says),
+        cmocka_unit_test(entra_request_uses_secret_token_or_managed_identity),
+        cmocka_unit_test(google_request_follows_credentials_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

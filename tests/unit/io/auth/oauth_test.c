@@ -1,3 +1,4 @@
+/* Tests OAuth 2.0 requests, responses and cache keys. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -50,7 +51,7 @@ static void client_credentials_are_sent_by_header_or_in_the_form(void **state)
     arena_deinit(&a);
 }
 
-static void answers_become_tokens_or_errors_in_gos_words(void **state)
+static void response_yields_token_or_go_error_text(void **state)
 {
     (void)state;
     static const struct {
@@ -173,7 +174,7 @@ static void an_assertion_is_signed_and_carries_the_configured_claims(void **stat
     arena_deinit(&a);
 }
 
-static void equal_configurations_share_a_key_and_every_part_counts(void **state)
+static void cache_key_depends_on_every_setting(void **state)
 {
     (void)state;
     struct arena a;
@@ -196,9 +197,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(client_credentials_are_sent_by_header_or_in_the_form),
-        cmocka_unit_test(answers_become_tokens_or_errors_in_gos_words),
+        cmocka_unit_test(response_yields_token_or_go_error_text),
         cmocka_unit_test(an_assertion_is_signed_and_carries_the_configured_claims),
-        cmocka_unit_test(equal_configurations_share_a_key_and_every_part_counts),
+        cmocka_unit_test(cache_key_depends_on_every_setting),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the command-line parser. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -101,7 +102,7 @@ static bool parse(const struct command *program, const char *first, ...)
     return command_line_parse(&line, program, argc, argv, &err);
 }
 
-static void values_come_with_equals_or_as_the_next_word(void **state)
+static void value_follows_equals_sign_or_is_next_word(void **state)
 {
     (void)state;
     assert_true(parse(&flat, "--config.file=a=b", "--peer", "p1", "--peer=p2", "--no-verbose",
@@ -113,7 +114,7 @@ static void values_come_with_equals_or_as_the_next_word(void **state)
     assert_true(str_eq(values.mode, STR("b")));
 }
 
-static void defaults_fill_what_was_not_given(void **state)
+static void unset_flags_get_defaults(void **state)
 {
     (void)state;
     assert_true(parse(&flat, NULL, NULL));
@@ -123,7 +124,7 @@ static void defaults_fill_what_was_not_given(void **state)
     assert_false(command_line_given(&line, STR("config.file")));
 }
 
-static void a_limit_is_written_as_go_writes_numbers(void **state)
+static void limit_accepts_go_number_syntax(void **state)
 {
     (void)state;
     assert_true(parse(&flat, "--limit=50_000_000", NULL));
@@ -134,7 +135,7 @@ static void a_limit_is_written_as_go_writes_numbers(void **state)
     assert_false(parse(&flat, "--limit=_5", NULL));
 }
 
-static void wrong_usage_is_worded_as_kingpin_words_it(void **state)
+static void usage_errors_match_kingpin(void **state)
 {
     (void)state;
     assert_false(parse(&flat, "--nope", NULL));
@@ -153,7 +154,7 @@ static void wrong_usage_is_worded_as_kingpin_words_it(void **state)
     assert_string_equal(err.text, "expected command but got \"nope\"");
 }
 
-static void a_default_subcommand_takes_the_words_and_flags_go_anywhere(void **state)
+static void default_subcommand_accepts_arguments_and_flags(void **state)
 {
     (void)state;
     assert_true(parse(&tree, "alert", "Disk", "-q", "--config.file=f", "two", NULL));
@@ -166,7 +167,7 @@ static void a_default_subcommand_takes_the_words_and_flags_go_anywhere(void **st
     assert_false(parse(&tree, "alert", "add", "-q", NULL));
 }
 
-static void units_and_letter_cases_are_kingpins(void **state)
+static void units_and_letter_case_match_kingpin(void **state)
 {
     (void)state;
     assert_true(parse(&flat, "--wait=1w2d", "--size=1GiB", "--level=WARN", NULL));
@@ -195,13 +196,13 @@ static void a_boolean_takes_no_value(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(values_come_with_equals_or_as_the_next_word),
-        cmocka_unit_test(defaults_fill_what_was_not_given),
-        cmocka_unit_test(a_limit_is_written_as_go_writes_numbers),
-        cmocka_unit_test(wrong_usage_is_worded_as_kingpin_words_it),
-        cmocka_unit_test(units_and_letter_cases_are_kingpins),
+        cmocka_unit_test(value_follows_equals_sign_or_is_next_word),
+        cmocka_unit_test(unset_flags_get_defaults),
+        cmocka_unit_test(limit_accepts_go_number_syntax),
+        cmocka_unit_test(usage_errors_match_kingpin),
+        cmocka_unit_test(units_and_letter_case_match_kingpin),
         cmocka_unit_test(a_boolean_takes_no_value),
-        cmocka_unit_test(a_default_subcommand_takes_the_words_and_flags_go_anywhere),
+        cmocka_unit_test(default_subcommand_accepts_arguments_and_flags),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

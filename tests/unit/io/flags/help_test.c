@@ -1,3 +1,4 @@
+/* Tests help pages, man pages and shell completion. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -172,7 +173,7 @@ static void program_page_groups_flags_by_heading(void **state)
                 "  --version                 Print the version and build details.\n");
 }
 
-static void help_of_a_command_is_asked_for_in_three_ways(void **state)
+static void command_help_can_be_requested_in_three_ways(void **state)
 {
     (void)state;
     static const char *const ways[] = { "help thing", "thing --help", "--help thing" };
@@ -230,7 +231,7 @@ static void no_line_of_prose_is_wider_than_a_terminal(void **state)
     assert_null(strstr(out.p, "hidden"));
 }
 
-static void the_manual_page_escapes_what_roff_would_take(void **state)
+static void man_page_escapes_roff_syntax(void **state)
 {
     (void)state;
     assert_true(parse("--help-man"));
@@ -244,7 +245,7 @@ static void the_manual_page_escapes_what_roff_would_take(void **state)
         strstr(text, ".SS \"prog render \\-\\-glob=STRING \\-\\-text=STRING [<flags>]\"\n"));
 }
 
-static void a_group_without_a_default_wants_a_subcommand(void **state)
+static void group_without_default_requires_subcommand(void **state)
 {
     (void)state;
     assert_true(parse("thing"));
@@ -282,7 +283,7 @@ static const char *offered(int n, const char *a, const char *b, const char *c)
     return out.p;
 }
 
-static void completion_offers_what_may_stand_there(void **state)
+static void completion_offers_valid_candidates(void **state)
 {
     (void)state;
     assert_string_equal(offered(0, NULL, NULL, NULL), "help\nthing\nrender\n");
@@ -302,18 +303,16 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(program_page_groups_flags_by_heading, setup, teardown),
-        cmocka_unit_test_setup_teardown(help_of_a_command_is_asked_for_in_three_ways, setup,
+        cmocka_unit_test_setup_teardown(command_help_can_be_requested_in_three_ways, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(examples_show_program_name, setup, teardown),
         cmocka_unit_test_setup_teardown(heading_is_not_parsed_as_flag, setup, teardown),
         cmocka_unit_test_setup_teardown(prose_is_wrapped_and_code_is_kept, setup, teardown),
         cmocka_unit_test_setup_teardown(no_line_of_prose_is_wider_than_a_terminal, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_manual_page_escapes_what_roff_would_take, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_group_without_a_default_wants_a_subcommand, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(man_page_escapes_roff_syntax, setup, teardown),
+        cmocka_unit_test_setup_teardown(group_without_default_requires_subcommand, setup, teardown),
         cmocka_unit_test_setup_teardown(a_flag_of_the_default_command_enters_it, setup, teardown),
-        cmocka_unit_test_setup_teardown(completion_offers_what_may_stand_there, setup, teardown),
+        cmocka_unit_test_setup_teardown(completion_offers_valid_candidates, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Server and client of gRPC, over loopback. */
+/* Tests the gRPC client and server against each other over loopback. */
 #include "io/grpc/grpc_client.h"
 #include "io/grpc/grpc_server.h"
 
@@ -23,7 +23,7 @@
 #define ANSWERS 300
 #define LONG    100000
 
-/* Each call has a thread, as handlers that may wait do. */
+/* Each call is handled on its own thread, because handlers may block. */
 struct worker {
     struct thread thread;
     struct grpc_call *call;
@@ -38,7 +38,7 @@ static void work(void *arg)
     if (str_eq(c->method, STR("/t/Echo"))) {
         bool here = grpc_call_send(c, c->message);
         grpc_call_finish(c, here ? GRPC_OK : GRPC_CANCELLED, STR_EMPTY);
-    } else if (str_eq(c->method, STR("/t/Many"))) { /* more than waits for a client at once */
+    } else if (str_eq(c->method, STR("/t/Many"))) {
         char *piece = mem_alloc(LONG);
         bool here = true;
         for (int i = 0; here && i < ANSWERS; i++)
@@ -69,7 +69,7 @@ static void handle(void *arg, struct grpc_call *c)
     assert_true(thread_start(&w->thread, "worker", work, w, &err));
 }
 
-struct world {
+struct fixture {
     struct grpc_server *server;
     struct grpc_client *client;
     struct buf target;
@@ -77,7 +77,7 @@ struct world {
 
 static int begin(void **state)
 {
-    struct world *w = MEM_NEW(struct world);
+    struct fixture *w = MEM_NEW(struct fixture);
     struct grpc_server_options o = { .address = STR("127.0.0.1:0"),
                                      .handle = handle,
                                      .held_bytes_max = *state ? *(size_t *)*state : 0 };
@@ -92,7 +92,7 @@ static int begin(void **state)
 
 static int end(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     grpc_client_free(w->client);
     grpc_server_free(w->server);
     while (workers) {
@@ -106,19 +106,19 @@ static int end(void **state)
     return 0;
 }
 
-static struct grpc_ask ask(struct world *w, const char *method, struct str message)
+static struct grpc_request ask(struct fixture *w, const char *method, struct str message)
 {
-    struct grpc_ask q = { .target = buf_view(&w->target),
-                          .method = str_c(method),
-                          .message = message,
-                          .timeout_ms = 20000 };
-    assert_true(grpc_ask_all(w->client, &q, 1, NULL));
+    struct grpc_request q = { .target = buf_view(&w->target),
+                              .method = str_c(method),
+                              .message = message,
+                              .timeout_ms = 20000 };
+    assert_true(grpc_request_all(w->client, &q, 1, NULL));
     return q;
 }
 
-static void answers_come_back(void **state)
+static void call_returns_responses(void **state)
 {
-    struct grpc_ask q = ask(*state, "/t/Echo", STR("hello"));
+    struct grpc_request q = ask(*state, "/t/Echo", STR("hello"));
     struct str rest = buf_view(&q.messages), m;
     assert_true(q.ok);
     assert_true(grpc_next(&rest, &m) && str_eq(m, STR("hello")));
@@ -130,9 +130,9 @@ static void answers_come_back(void **state)
     buf_deinit(&q.messages);
 }
 
-static void long_answers_are_whole(void **state)
+static void large_responses_arrive_complete(void **state)
 {
-    struct grpc_ask q = ask(*state, "/t/Many", STR_EMPTY);
+    struct grpc_request q = ask(*state, "/t/Many", STR_EMPTY);
     struct str rest = buf_view(&q.messages), m;
     size_t n = 0;
     if (!q.ok)
@@ -147,36 +147,36 @@ static void long_answers_are_whole(void **state)
 
 static void failures_have_a_status(void **state)
 {
-    struct world *w = *state;
-    struct grpc_ask q = ask(w, "/t/Nothing", STR_EMPTY);
+    struct fixture *w = *state;
+    struct grpc_request q = ask(w, "/t/Nothing", STR_EMPTY);
     assert_false(q.ok);
     assert_int_equal(q.status, GRPC_UNIMPLEMENTED);
     assert_string_equal(q.err.text, "rpc error: code 12: no method 100 %");
     buf_deinit(&q.messages);
-    q = (struct grpc_ask){ .target = STR("127.0.0.1:1"), .method = STR("/t/Echo") };
-    assert_true(grpc_ask_all(w->client, &q, 1, NULL));
+    q = (struct grpc_request){ .target = STR("127.0.0.1:1"), .method = STR("/t/Echo") };
+    assert_true(grpc_request_all(w->client, &q, 1, NULL));
     assert_false(q.ok);
     assert_int_equal(q.err.code, ERR_UNAVAILABLE);
     buf_deinit(&q.messages);
-    q = (struct grpc_ask){ .target = buf_view(&w->target),
-                           .method = STR("/t/Hang"),
-                           .timeout_ms = 50 };
-    assert_true(grpc_ask_all(w->client, &q, 1, NULL));
+    q = (struct grpc_request){ .target = buf_view(&w->target),
+                               .method = STR("/t/Hang"),
+                               .timeout_ms = 50 };
+    assert_true(grpc_request_all(w->client, &q, 1, NULL));
     assert_false(q.ok);
     assert_string_equal(q.err.text, "context deadline exceeded");
     buf_deinit(&q.messages);
 }
 
-static void silence_ends_a_call_and_a_long_answer_is_none(void **state)
+static void idle_timeout_fails_only_calls_without_progress(void **state)
 {
-    struct world *w = *state;
+    struct fixture *w = *state;
     struct sockaddr_in sa = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
     struct buf mute = { 0 };
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     assert_true(bind(fd, (struct sockaddr *)&sa, sizeof sa) == 0 && listen(fd, 1) == 0 &&
                 getsockname(fd, (struct sockaddr *)&sa, &(socklen_t){ sizeof sa }) == 0);
     buf_printf(&mute, "127.0.0.1:%u", (unsigned)ntohs(sa.sin_port));
-    struct grpc_ask q[] = {
+    struct grpc_request q[] = {
         { .target = buf_view(&mute), .method = STR("/t/Echo"), .silence_ms = 50 },
         { .target = buf_view(&w->target),
           .method = STR("/t/Hang"),
@@ -184,7 +184,7 @@ static void silence_ends_a_call_and_a_long_answer_is_none(void **state)
           .timeout_ms = 2500 }
     };
     const mono_ms began = clock_mono();
-    assert_true(grpc_ask_all(w->client, q, 2, NULL));
+    assert_true(grpc_request_all(w->client, q, 2, NULL));
     assert_false(mono_before(clock_mono(), mono_add(began, 2400)));
     for (size_t i = 0; i < 2; i++) {
         assert_int_equal(q[i].err.code, ERR_TIMEOUT);
@@ -194,22 +194,20 @@ static void silence_ends_a_call_and_a_long_answer_is_none(void **state)
     close(fd);
 }
 
-static void who_waits_can_be_stopped(void **state)
+static void stop_flag_cancels_call_and_handler(void **state)
 {
-    struct world *w = *state;
-    struct grpc_ask q = { .target = buf_view(&w->target), .method = STR("/t/Hang") };
+    struct fixture *w = *state;
+    struct grpc_request q = { .target = buf_view(&w->target), .method = STR("/t/Hang") };
     _Atomic bool stop = true;
-    assert_false(grpc_ask_all(
-        w->client, &q, 1,
-        &stop)); /* and the handler hears that its client has gone: end() waits for it */
+    assert_false(grpc_request_all(w->client, &q, 1, &stop));
     buf_deinit(&q.messages);
 }
 
-static void who_says_nothing_gives_way(void **state)
+static void idle_connection_is_evicted(void **state)
 {
     enum { SILENT = 1100 };
     static int fds[SILENT];
-    struct world *w = *state;
+    struct fixture *w = *state;
     struct rlimit files;
     struct sockaddr_storage sa;
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &files), 0);
@@ -220,7 +218,7 @@ static void who_says_nothing_gives_way(void **state)
         fds[i] = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
         assert_int_equal(connect(fds[i], (struct sockaddr *)&sa, n), 0);
     }
-    struct grpc_ask q = ask(w, "/t/Echo", STR("hello"));
+    struct grpc_request q = ask(w, "/t/Echo", STR("hello"));
     assert_true(q.ok);
     buf_deinit(&q.messages);
     for (size_t i = 0; i < SILENT; i++)
@@ -236,9 +234,9 @@ static void add_frame(struct buf *b, uint8_t type, uint8_t flags, uint32_t strea
     buf_str(b, payload);
 }
 
-/* A client that gives no window for answers makes calls with these bytes, until the server closes the connection. */
-static void be_closed(struct world *w, const char *method, uint32_t calls, struct str request,
-                      bool whole)
+/* Makes calls without granting a flow control window, until the server closes the connection. */
+static void call_until_closed(struct fixture *w, const char *method, uint32_t calls,
+                              struct str request, bool whole)
 {
     enum { DATA = 0, HEADERS = 1, SETTINGS = 4, END_STREAM = 1, END_HEADERS = 4 };
     struct sockaddr_storage sa;
@@ -266,33 +264,32 @@ static void be_closed(struct world *w, const char *method, uint32_t calls, struc
     buf_deinit(&b);
 }
 
-static void who_makes_the_server_hold_most_is_closed(void **state)
+static void memory_limit_closes_largest_connection(void **state)
 {
     static const char zeros[16384];
-    be_closed(*state, "Long", 200, str_of(zeros, sizeof zeros), false);
-    be_closed(*state, "Long", 30, str_of(zeros, 5), true);
-    answers_come_back(state);
+    call_until_closed(*state, "Long", 200, str_of(zeros, sizeof zeros), false);
+    call_until_closed(*state, "Long", 30, str_of(zeros, 5), true);
+    call_returns_responses(state);
 }
 
-static void an_answer_that_is_not_taken_holds_no_handler(void **state)
+static void unread_response_does_not_block_handler(void **state)
 {
-    be_closed(*state, "Many", 1, STR("\0\0\0\0\0"),
-              true); /* by what piles up once the handler goes on */
+    call_until_closed(*state, "Many", 1, STR("\0\0\0\0\0"), true);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(answers_come_back, begin, end),
-        cmocka_unit_test_setup_teardown(long_answers_are_whole, begin, end),
+        cmocka_unit_test_setup_teardown(call_returns_responses, begin, end),
+        cmocka_unit_test_setup_teardown(large_responses_arrive_complete, begin, end),
         cmocka_unit_test_setup_teardown(failures_have_a_status, begin, end),
-        cmocka_unit_test_setup_teardown(who_waits_can_be_stopped, begin, end),
-        cmocka_unit_test_setup_teardown(who_says_nothing_gives_way, begin, end),
-        cmocka_unit_test_setup_teardown(silence_ends_a_call_and_a_long_answer_is_none, begin, end),
-        cmocka_unit_test_prestate_setup_teardown(who_makes_the_server_hold_most_is_closed, begin,
-                                                 end, &(size_t){ 2 << 20 }),
-        cmocka_unit_test_prestate_setup_teardown(an_answer_that_is_not_taken_holds_no_handler,
-                                                 begin, end, &(size_t){ 16 << 20 }),
+        cmocka_unit_test_setup_teardown(stop_flag_cancels_call_and_handler, begin, end),
+        cmocka_unit_test_setup_teardown(idle_connection_is_evicted, begin, end),
+        cmocka_unit_test_setup_teardown(idle_timeout_fails_only_calls_without_progress, begin, end),
+        cmocka_unit_test_prestate_setup_teardown(memory_limit_closes_largest_connection, begin, end,
+                                                 &(size_t){ 2 << 20 }),
+        cmocka_unit_test_prestate_setup_teardown(unread_response_does_not_block_handler, begin, end,
+                                                 &(size_t){ 16 << 20 }),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

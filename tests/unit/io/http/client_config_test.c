@@ -1,3 +1,4 @@
+/* Tests the validation of the http_config block. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -38,7 +39,7 @@ static void refuses(const char *text, const char *want)
     done(&f);
 }
 
-static void only_one_way_to_authenticate(void **state)
+static void multiple_auth_methods_are_rejected(void **state)
 {
     (void)state;
     refuses("{bearer_token: a, bearer_token_file: b}",
@@ -60,7 +61,7 @@ static void only_one_way_to_authenticate(void **state)
             "at most one of basic_auth, oauth2 & authorization must be configured");
 }
 
-static void oauth2_needs_its_parts(void **state)
+static void oauth2_requires_client_id_and_token_url(void **state)
 {
     (void)state;
     refuses("{oauth2: {token_url: b}}", "oauth2 client_id must be configured");
@@ -73,12 +74,13 @@ static void oauth2_needs_its_parts(void **state)
             "', signature_algorithm: X}}",
             "valid signature algorithms are RS256, RS384 and RS512");
     struct fixture f;
-    assert_true(bind(
-        &f, "{oauth2: {client_id: a, token_url: b}}")); /* the secret is missed by each request */
+
+    /* A missing secret is not a configuration error. */
+    assert_true(bind(&f, "{oauth2: {client_id: a, token_url: b}}"));
     done(&f);
 }
 
-static void proxies_must_make_sense(void **state)
+static void conflicting_proxy_settings_are_rejected(void **state)
 {
     (void)state;
     refuses("{no_proxy: a}", "if no_proxy is configured, proxy_url must also be configured");
@@ -93,7 +95,7 @@ static void proxies_must_make_sense(void **state)
             "if no_proxy is configured, proxy_url must also be configured");
 }
 
-static void certificates_come_with_keys(void **state)
+static void certificate_and_key_require_each_other(void **state)
 {
     (void)state;
     refuses("{tls_config: {ca: a, ca_file: b}}",
@@ -109,7 +111,7 @@ static void certificates_come_with_keys(void **state)
     refuses("{http_headers: {host: {values: [a]}}}", "setting header \"Host\" is not allowed");
 }
 
-static void some_faults_show_when_a_client_is_built(void **state)
+static void build_check_reports_deferred_errors(void **state)
 {
     (void)state;
     struct fixture f;
@@ -152,11 +154,11 @@ static void bearer_tokens_become_authorization(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_one_way_to_authenticate),
-        cmocka_unit_test(oauth2_needs_its_parts),
-        cmocka_unit_test(proxies_must_make_sense),
-        cmocka_unit_test(certificates_come_with_keys),
-        cmocka_unit_test(some_faults_show_when_a_client_is_built),
+        cmocka_unit_test(multiple_auth_methods_are_rejected),
+        cmocka_unit_test(oauth2_requires_client_id_and_token_url),
+        cmocka_unit_test(conflicting_proxy_settings_are_rejected),
+        cmocka_unit_test(certificate_and_key_require_each_other),
+        cmocka_unit_test(build_check_reports_deferred_errors),
         cmocka_unit_test(bearer_tokens_become_authorization),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,5 @@
-/* Who asks for fewer bytes gets them, and they say what was said. */
+/* Tests the negotiation of response compression, and that compressed bodies decode to the original.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -75,7 +76,7 @@ static void check(const char *accepted, const char *coding, bool pulled)
     arena_deinit(&a);
 }
 
-static void the_first_coding_that_is_known_is_taken(void **state)
+static void first_supported_coding_is_chosen(void **state)
 {
     (void)state;
     for (int pulled = 0; pulled < 2; pulled++) {
@@ -88,7 +89,7 @@ static void the_first_coding_that_is_known_is_taken(void **state)
     }
 }
 
-static void what_is_encoded_or_a_stream_is_left_alone(void **state)
+static void encoded_bodies_and_event_streams_are_not_compressed(void **state)
 {
     (void)state;
     const struct http_header h[] = { { STR("Accept-Encoding"), STR("gzip") } };
@@ -108,15 +109,16 @@ static bool pull_blanks(void *arg, struct buf *out, bool *done)
 {
     size_t *bytes = arg;
     if (out->n >= 32 * 1024)
-        return true; /* the piece is full, as a query's answer sees it */
+        return true; /* The chunk is full, so add nothing, as a query response does. */
     buf_fill(out, ' ', 16 * 1024);
     *bytes += 16 * 1024;
     *done = *bytes >= 16 << 20;
     return true;
 }
 
-/* The connections of a worker take turns: what shrinks to nothing must not make one of them go on for megabytes. */
-static void a_piece_is_little_work_however_much_it_shrinks(void **state)
+/* Connections share a worker, so a highly compressible body must not be processed in megabytes at a
+ * time. */
+static void compressible_body_keeps_work_per_chunk_bounded(void **state)
 {
     (void)state;
     for (size_t i = 0; i < 3; i++) {
@@ -148,7 +150,7 @@ struct source {
     int pulls, ends;
 };
 
-/* 16 KiB at a time; the sixth fails. */
+/* Produces 16 KiB per call and fails on the sixth call. */
 static bool pull_until_cut(void *arg, struct buf *out, bool *done)
 {
     struct source *s = arg;
@@ -162,7 +164,7 @@ static void end_source(void *arg)
     ((struct source *)arg)->ends++;
 }
 
-static void a_body_is_pulled_64_kib_at_a_time_and_is_cut_off_with_its_source(void **state)
+static void streamed_body_uses_64_kib_slices_and_propagates_errors(void **state)
 {
     (void)state;
     struct arena a;
@@ -183,7 +185,7 @@ static void a_body_is_pulled_64_kib_at_a_time_and_is_cut_off_with_its_source(voi
     arena_deinit(&a);
 }
 
-static void an_answer_varies_by_encoding_before_all_else_even_if_it_is_empty(void **state)
+static void vary_accept_encoding_comes_first_even_for_empty_body(void **state)
 {
     (void)state;
     static const char *const want[] = { "Accept-Encoding", "text/event-stream", "Origin",
@@ -207,11 +209,11 @@ static void an_answer_varies_by_encoding_before_all_else_even_if_it_is_empty(voi
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_first_coding_that_is_known_is_taken),
-        cmocka_unit_test(what_is_encoded_or_a_stream_is_left_alone),
-        cmocka_unit_test(a_piece_is_little_work_however_much_it_shrinks),
-        cmocka_unit_test(a_body_is_pulled_64_kib_at_a_time_and_is_cut_off_with_its_source),
-        cmocka_unit_test(an_answer_varies_by_encoding_before_all_else_even_if_it_is_empty),
+        cmocka_unit_test(first_supported_coding_is_chosen),
+        cmocka_unit_test(encoded_bodies_and_event_streams_are_not_compressed),
+        cmocka_unit_test(compressible_body_keeps_work_per_chunk_bounded),
+        cmocka_unit_test(streamed_body_uses_64_kib_slices_and_propagates_errors),
+        cmocka_unit_test(vary_accept_encoding_comes_first_even_for_empty_body),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* Parameters are found wherever a client puts them, in the order of Go's Request.Form. */
+/* Tests that parameters are collected from the query and the body in the order of Go's
+ * Request.Form. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -28,14 +29,14 @@ static void check(const char *method, const char *type, const char *body, const 
     for (size_t i = 0; i < ps.n; i++)
         buf_printf(&got, "%s%.*s=%.*s", i ? " " : "", STR_ARG(ps.v[i].name),
                    STR_ARG(ps.v[i].value));
-    if (ps.fault.n)
-        buf_printf(&got, " (%.*s)", STR_ARG(ps.fault));
+    if (ps.error.n)
+        buf_printf(&got, " (%.*s)", STR_ARG(ps.error));
     assert_string_equal(got.p, want);
     buf_deinit(&got);
     arena_deinit(&a);
 }
 
-static void a_form_comes_before_the_query_and_parts_behind_it(void **state)
+static void params_are_ordered_form_then_query_then_multipart(void **state)
 {
     (void)state;
     check("POST", URLENCODED, "a=form&b=2", "a=form b=2 a=query");
@@ -46,11 +47,11 @@ static void a_form_comes_before_the_query_and_parts_behind_it(void **state)
     check("GET", URLENCODED, "a=form", "a=query");
     check("POST", "text/plain", "a=form", "a=query");
     check("GET", PARTS, PART("a") "part\r\n--cut--\r\n",
-          "a=query a=part"); /* Go does not ask for the method here */
+          "a=query a=part"); /* Go reads a multipart form for any method. */
     check("POST", PARTS, PART("a") "part\r\n" PART("b") "2\r\n--cut--\r\n", "a=query a=part b=2");
 }
 
-static void parts_are_read_as_they_come(void **state)
+static void multipart_values_are_parsed_in_order(void **state)
 {
     (void)state;
     check("POST", PARTS, "preamble\r\n" PART("x") "two\r\nlines\r\n--cut--",
@@ -72,8 +73,8 @@ static void parts_are_read_as_they_come(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_form_comes_before_the_query_and_parts_behind_it),
-        cmocka_unit_test(parts_are_read_as_they_come),
+        cmocka_unit_test(params_are_ordered_form_then_query_then_multipart),
+        cmocka_unit_test(multipart_values_are_parsed_in_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests canonical header names, Accept qualities and media type parsing. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -67,11 +68,12 @@ static void media_types_are_parsed_with_their_parameters(void **state)
     assert_true(str_eq(m.type, STR("text/plain")));
     assert_true(str_eq(http_media_param(&m, STR("charset")), STR("utf-8")));
     assert_true(str_eq(http_media_param(&m, STR("q")), STR("a\"b;c")));
-    assert_true(http_media_type_parse(&a, STR("a/b; c=d; C=\"d\""), &m,
-                                      &err)); /* said twice, not two things */
+
+    /* A repeated parameter with the same value is accepted. */
+    assert_true(http_media_type_parse(&a, STR("a/b; c=d; C=\"d\""), &m, &err));
     assert_int_equal(m.params_count, 1);
     assert_true(http_media_type_parse(&a, STR("a/b; c=\"d\\e\""), &m,
-                                      &err)); /* a letter is never escaped */
+                                      &err)); /* A backslash before a letter is not an escape. */
     assert_true(str_eq(http_media_param(&m, STR("c")), STR("d\\e")));
     static const char *const bad[] = { "",
                                        " ",

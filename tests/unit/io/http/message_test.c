@@ -1,3 +1,4 @@
+/* Tests header lookup, query string parsing and status texts. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,7 +13,7 @@ static void assert_str(struct str got, const char *want)
         fail_msg("got \"%.*s\", want \"%s\"", STR_ARG(got), want);
 }
 
-static void headers_are_found_in_any_case_and_the_first_counts(void **state)
+static void header_lookup_ignores_case_and_returns_first(void **state)
 {
     (void)state;
     const struct http_header h[] = { { STR("Accept"), STR("a") },
@@ -45,7 +46,7 @@ static void set_replaces_every_header_of_that_name(void **state)
     buf_deinit(&res.body);
 }
 
-static void queries_split_into_pairs_as_gos_parse_query(void **state)
+static void query_parsing_matches_go(void **state)
 {
     (void)state;
     static const struct {
@@ -77,7 +78,7 @@ static void queries_split_into_pairs_as_gos_parse_query(void **state)
             assert_str(ps.v[j].name, cases[i].pairs[2 * j]);
             assert_str(ps.v[j].value, cases[i].pairs[2 * j + 1]);
         }
-        assert_int_equal(ps.fault.n != 0, cases[i].bad);
+        assert_int_equal(ps.error.n != 0, cases[i].bad);
     }
     struct http_params ps;
     http_params_parse(&a, STR("a=1&b=&a=3"), &ps);
@@ -89,7 +90,7 @@ static void queries_split_into_pairs_as_gos_parse_query(void **state)
     arena_deinit(&a);
 }
 
-static void a_query_with_too_many_pairs_is_refused_whole(void **state)
+static void query_with_too_many_pairs_is_rejected(void **state)
 {
     (void)state;
     struct arena a;
@@ -98,13 +99,13 @@ static void a_query_with_too_many_pairs_is_refused_whole(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     buf_fill(&b, '&', 10000);
     http_params_parse(&a, buf_view(&b), &ps);
-    assert_true(ps.fault.n);
+    assert_true(ps.error.n);
     assert_int_equal(ps.n, 0);
     buf_deinit(&b);
     arena_deinit(&a);
 }
 
-static void statuses_have_gos_texts(void **state)
+static void status_texts_match_go(void **state)
 {
     (void)state;
     assert_str(http_status_text(404), "Not Found");
@@ -115,11 +116,11 @@ static void statuses_have_gos_texts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(headers_are_found_in_any_case_and_the_first_counts),
+        cmocka_unit_test(header_lookup_ignores_case_and_returns_first),
         cmocka_unit_test(set_replaces_every_header_of_that_name),
-        cmocka_unit_test(queries_split_into_pairs_as_gos_parse_query),
-        cmocka_unit_test(a_query_with_too_many_pairs_is_refused_whole),
-        cmocka_unit_test(statuses_have_gos_texts),
+        cmocka_unit_test(query_parsing_matches_go),
+        cmocka_unit_test(query_with_too_many_pairs_is_rejected),
+        cmocka_unit_test(status_texts_match_go),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

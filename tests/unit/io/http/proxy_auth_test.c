@@ -1,3 +1,4 @@
+/* Tests user names supplied by an authenticating proxy. */
 #include "io/http/proxy_auth.h"
 
 #include <setjmp.h>
@@ -11,14 +12,14 @@
 
 static struct str user_of(const char *peer, const struct http_header *headers, size_t n)
 {
-    struct http_login l;
+    struct proxy_auth l;
     struct err err = { 0 };
-    assert_true(http_login_init(&l, STR("X-User"), STR("10.0.0.0/8, ::1,192.168.1.7"), &err));
+    assert_true(proxy_auth_init(&l, STR("X-User"), STR("10.0.0.0/8, ::1,192.168.1.7"), &err));
     const struct http_request req = { .peer = str_c(peer), .headers = headers, .headers_count = n };
-    return http_login_user(&l, &req);
+    return proxy_auth_user(&l, &req);
 }
 
-static void only_the_proxy_is_believed(void **state)
+static void user_header_is_accepted_only_from_trusted_proxy(void **state)
 {
     static const struct http_header ann[] = { { STR_INIT("x-user"), STR_INIT(" ann ") } };
     (void)state;
@@ -32,7 +33,7 @@ static void only_the_proxy_is_believed(void **state)
     assert_int_equal(user_of("10.1.2.3:55", ann, 0).n, 0);
 }
 
-static void two_names_are_none(void **state)
+static void repeated_user_header_is_ignored(void **state)
 {
     static const struct http_header forged[] = { { STR_INIT("X-User"), STR_INIT("root") },
                                                  { STR_INIT("X-User"), STR_INIT("ann") } };
@@ -40,25 +41,25 @@ static void two_names_are_none(void **state)
     assert_int_equal(user_of("10.1.2.3:55", forged, 2).n, 0);
 }
 
-static void a_header_that_anybody_could_send_is_refused_at_start(void **state)
+static void user_header_without_trusted_networks_is_rejected(void **state)
 {
-    struct http_login l;
+    struct proxy_auth l;
     struct err err = { 0 };
     const struct http_request req = { .peer = STR_INIT("10.1.2.3:55") };
     (void)state;
-    assert_false(http_login_init(&l, STR("X-User"), STR_EMPTY, &err));
-    assert_false(http_login_init(&l, STR("X-User"), STR("10.0.0.0/33"), &err));
-    assert_false(http_login_init(&l, STR_EMPTY, STR("10.0.0.0/8"), &err));
-    assert_true(http_login_init(&l, STR_EMPTY, STR_EMPTY, &err));
-    assert_int_equal(http_login_user(&l, &req).n, 0);
+    assert_false(proxy_auth_init(&l, STR("X-User"), STR_EMPTY, &err));
+    assert_false(proxy_auth_init(&l, STR("X-User"), STR("10.0.0.0/33"), &err));
+    assert_false(proxy_auth_init(&l, STR_EMPTY, STR("10.0.0.0/8"), &err));
+    assert_true(proxy_auth_init(&l, STR_EMPTY, STR_EMPTY, &err));
+    assert_int_equal(proxy_auth_user(&l, &req).n, 0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_the_proxy_is_believed),
-        cmocka_unit_test(two_names_are_none),
-        cmocka_unit_test(a_header_that_anybody_could_send_is_refused_at_start),
+        cmocka_unit_test(user_header_is_accepted_only_from_trusted_proxy),
+        cmocka_unit_test(repeated_user_header_is_ignored),
+        cmocka_unit_test(user_header_without_trusted_networks_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

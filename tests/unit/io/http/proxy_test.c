@@ -1,3 +1,4 @@
+/* Tests proxy selection for outgoing requests. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,7 +7,7 @@
 
 #include "io/http/proxy.h"
 
-/* As golang.org/x/net/http/httpproxy decides. */
+/* The expected results are those of golang.org/x/net/http/httpproxy. */
 static void no_proxy_excludes_by_name_suffix_port_address_and_network(void **state)
 {
     (void)state;
@@ -49,7 +50,7 @@ static void no_proxy_excludes_by_name_suffix_port_address_and_network(void **sta
             fail_msg("no_proxy \"%s\", %s", cases[i].no_proxy, cases[i].host_port);
 }
 
-static void the_environment_names_a_proxy_by_scheme(void **state)
+static void environment_selects_proxy_by_scheme(void **state)
 {
     (void)state;
     static const char *const env[] = { "PATH=/bin",          "http_proxy=lower:1",
@@ -98,7 +99,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(no_proxy_excludes_by_name_suffix_port_address_and_network),
-        cmocka_unit_test(the_environment_names_a_proxy_by_scheme),
+        cmocka_unit_test(environment_selects_proxy_by_scheme),
         cmocka_unit_test(under_cgi_http_proxy_is_not_trusted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,38 +1,40 @@
+/* Tests the incremental HTTP/1.x response parser. */
 #include "io/http/response_parser.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
 #include <cmocka.h>
 
-/* What an answer says, read in pieces of `step`: "status keep-alive body", or the error. */
-static void expect(const char *bytes, size_t step, bool ends, const char *said)
+/* Parses a response in chunks of step bytes and compares "status keep-alive body", or the error
+ * text. */
+static void expect(const char *bytes, size_t step, bool ends, const char *expected)
 {
-    struct http_answer a = { 0 };
+    struct http_response_parser a = { 0 };
     struct str rest = str_c(bytes), piece;
     struct buf body = { 0 }, got = { 0 };
     struct err err = { 0 };
-    enum http_answer_state state = HTTP_ANSWER_MORE;
-    http_answer_begin(&a);
-    while (rest.n && state == HTTP_ANSWER_MORE) {
+    enum http_parser_state state = HTTP_PARSER_MORE;
+    http_parser_begin(&a);
+    while (rest.n && state == HTTP_PARSER_MORE) {
         struct str part = str_sub(rest, 0, step);
         rest = str_from(rest, part.n);
-        while ((state = http_answer_take(&a, &part, &piece, &err)) == HTTP_ANSWER_PIECE)
+        while ((state = http_parser_feed(&a, &part, &piece, &err)) == HTTP_PARSER_BODY)
             buf_str(&body, piece);
     }
-    bool ok = state == HTTP_ANSWER_DONE ||
-              (state == HTTP_ANSWER_MORE && ends && http_answer_end(&a, &err));
+    bool ok = state == HTTP_PARSER_DONE ||
+              (state == HTTP_PARSER_MORE && ends && http_parser_eof(&a, &err));
     if (ok)
         buf_printf(&got, "%d %s %.*s", a.status, a.keep_alive ? "stays" : "goes",
                    STR_ARG(buf_view(&body)));
     else
         buf_printf(&got, "%s", err.text);
-    assert_string_equal(got.p, said);
+    assert_string_equal(got.p, expected);
     buf_deinit(&body);
     buf_deinit(&got);
-    http_answer_deinit(&a);
+    http_parser_deinit(&a);
 }
 
-static void bodies_end_where_the_head_says(void **state)
+static void headers_determine_end_of_body(void **state)
 {
     (void)state;
     for (size_t step = 1; step < 80; step += 13) {
@@ -46,7 +48,7 @@ static void bodies_end_where_the_head_says(void **state)
     }
 }
 
-static void heads_are_read_as_leniently_as_in_go(void **state)
+static void header_parsing_is_as_lenient_as_go(void **state)
 {
     (void)state;
     for (size_t step = 1; step < 80; step += 13) {
@@ -66,21 +68,21 @@ static void expect_too_much(const char *first, const char *repeated)
 {
     struct buf b = { 0 };
     buf_c(&b, first);
-    while (b.n < 2 * HTTP_HEAD_BYTES_MAX)
+    while (b.n < 2 * HTTP_HEADERS_BYTES_MAX)
         buf_c(&b, repeated);
     buf_byte(&b, '\0');
     expect(b.p, 4096, false, "net/http: server response headers exceeded 1048576 bytes; aborted");
     buf_deinit(&b);
 }
 
-static void heads_before_the_answer_and_trailers_have_an_end(void **state)
+static void informational_responses_and_trailers_are_bounded(void **state)
 {
     (void)state;
     expect_too_much("", "HTTP/1.1 100 Continue\r\n\r\n");
     expect_too_much("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n", "T: t\r\n");
 }
 
-static void what_breaks_off_reads_as_in_go(void **state)
+static void truncated_response_errors_match_go(void **state)
 {
     (void)state;
     expect("", 1, true, "EOF");
@@ -98,10 +100,10 @@ static void what_breaks_off_reads_as_in_go(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(bodies_end_where_the_head_says),
-        cmocka_unit_test(heads_are_read_as_leniently_as_in_go),
-        cmocka_unit_test(heads_before_the_answer_and_trailers_have_an_end),
-        cmocka_unit_test(what_breaks_off_reads_as_in_go),
+        cmocka_unit_test(headers_determine_end_of_body),
+        cmocka_unit_test(header_parsing_is_as_lenient_as_go),
+        cmocka_unit_test(informational_responses_and_trailers_are_bounded),
+        cmocka_unit_test(truncated_response_errors_match_go),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

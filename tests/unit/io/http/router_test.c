@@ -1,3 +1,4 @@
+/* Tests route matching and the responses for requests without a route. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -68,7 +69,7 @@ static void the_more_literal_pattern_wins_and_parameters_are_slices(void **state
     arena_deinit(&a);
 }
 
-static void what_is_not_found_is_told_apart(void **state)
+static void unmatched_requests_are_classified(void **state)
 {
     (void)state;
     struct arena a;
@@ -96,11 +97,11 @@ static void what_is_not_found_is_told_apart(void **state)
     assert_int_equal(ROUTE("GET", "/case/AbC"), HTTP_ROUTE_FIXED);
     assert_str(m.fixed, "/Case/AbC");
     assert_int_equal(ROUTE("PUT", "/alerts/"),
-                     HTTP_ROUTE_NOT_FOUND); /* no PUT anywhere: no redirect */
+                     HTTP_ROUTE_NOT_FOUND); /* No route uses PUT, so there is no redirect. */
     arena_deinit(&a);
 }
 
-static void answers_are_those_of_gos_server(void **state)
+static void error_and_redirect_responses_match_go(void **state)
 {
     (void)state;
     struct arena a;
@@ -108,23 +109,23 @@ static void answers_are_those_of_gos_server(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     struct http_request req = { .method = STR("GET"), .query = STR("x=1&y"), .arena = &a };
     struct http_response res = { 0 };
-    http_answer_unrouted(&res, &req, ROUTE("GET", "/nope"), &m, STR_EMPTY);
+    http_respond_unrouted(&res, &req, ROUTE("GET", "/nope"), &m, STR_EMPTY);
     assert_int_equal(res.status, 404);
     assert_string_equal(res.body.p, "404 page not found\n");
     assert_str(res.headers[1].value, "nosniff");
     res.headers_count = 0;
-    http_answer_unrouted(&res, &req, ROUTE("PUT", "/alerts"), &m, STR_EMPTY);
+    http_respond_unrouted(&res, &req, ROUTE("PUT", "/alerts"), &m, STR_EMPTY);
     assert_int_equal(res.status, 405);
     assert_string_equal(res.body.p, "Method Not Allowed\n");
     assert_str(res.headers[0].name, "Allow");
     res.headers_count = 0;
-    http_answer_unrouted(&res, &req, ROUTE("GET", "/alerts/"), &m, STR_EMPTY);
+    http_respond_unrouted(&res, &req, ROUTE("GET", "/alerts/"), &m, STR_EMPTY);
     assert_int_equal(res.status, 301);
     assert_str(res.headers[0].value, "/alerts?x=1&y");
     assert_string_equal(res.body.p, "<a href=\"/alerts?x=1&amp;y\">Moved Permanently</a>.\n\n");
     res.headers_count = 0;
     req.method = STR("POST");
-    http_answer_unrouted(&res, &req, ROUTE("POST", "/alerts/"), &m, STR_EMPTY);
+    http_respond_unrouted(&res, &req, ROUTE("POST", "/alerts/"), &m, STR_EMPTY);
     assert_int_equal(res.status, 307);
     assert_int_equal(res.body.n, 0);
     buf_deinit(&res.body);
@@ -143,7 +144,7 @@ static void a_redirect_never_leads_to_another_host(void **state)
     enum http_route_result r =
         http_route(HTTP_ROUTES(open), STR("GET"), STR("//evil.example"), &a, &m);
     assert_int_equal(r, HTTP_ROUTE_SLASH);
-    http_answer_unrouted(&res, &req, r, &m, STR_EMPTY);
+    http_respond_unrouted(&res, &req, r, &m, STR_EMPTY);
     assert_str(res.headers[0].value, "/evil.example/");
     buf_deinit(&res.body);
     arena_deinit(&a);
@@ -153,8 +154,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_more_literal_pattern_wins_and_parameters_are_slices),
-        cmocka_unit_test(what_is_not_found_is_told_apart),
-        cmocka_unit_test(answers_are_those_of_gos_server),
+        cmocka_unit_test(unmatched_requests_are_classified),
+        cmocka_unit_test(error_and_redirect_responses_match_go),
         cmocka_unit_test(a_redirect_never_leads_to_another_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
-/* What this folder reads and writes, a text a step: urls.scn, messages.scn and configs.scn. Each verb is one function
- * of a header, with its arguments as words (words.h). */
+/* Runs the scenario files for URLs, messages and configurations. Each command calls one public
+ * function with the step's words as arguments (see words.h). */
 #include "unit/io/http/words.h"
 
 #include "base/url/ip.h"
@@ -17,7 +17,7 @@
 
 enum { HEADERS_MAX = 4 };
 
-/* " name=value" for what is not empty. */
+/* Appends " name=value" unless the value is empty. */
 static void field(struct buf *b, const char *name, struct str value)
 {
     if (value.n)
@@ -44,7 +44,7 @@ static void say_url(const struct http_url *u)
     scenario_say("%s", shown_buf(&b));
 }
 
-/* --host, --path, --raw: set afterwards; --from: a base. */
+/* --host, --path and --raw set fields after parsing. --from gives a base URL. */
 static void url(void)
 {
     struct http_url u, base;
@@ -103,7 +103,7 @@ static void address(void)
                                                       : ", outside");
 }
 
-/* The URL, and the environment. */
+/* The arguments are a URL and environment variables. */
 static void proxy(void)
 {
     const char *variables[HEADERS_MAX + 1] = { 0 };
@@ -155,7 +155,8 @@ static void media(void)
         scenario_say("%s%s", shown(m.type), shown_buf(&b));
 }
 
-/* A query and the body of a POST; --count: only how many; --all: those of that name. */
+/* The arguments are a query and a POST body. --count prints only the number of parameters, and
+ * --all prints the values of one name. */
 static void params(void)
 {
     const struct http_header type = { STR("Content-Type"), option("type") };
@@ -166,12 +167,12 @@ static void params(void)
                                       .headers = &type,
                                       .headers_count = 1,
                                       .arena = scenario_arena() };
-    struct http_params ps = { .n = 9, .fault = STR("old") };
+    struct http_params ps = { .n = 9, .error = STR("old") };
     struct buf b = { 0 };
     http_request_params(&req, &ps);
     for (size_t i = 0; !scenario_has("count") && i < ps.n; i++)
         buf_printf(&b, " %s=[%s]", shown(ps.v[i].name), shown(ps.v[i].value));
-    field(&b, "fault", ps.fault);
+    field(&b, "fault", ps.error);
     if (scenario_has("all")) {
         struct str_list all = http_param_all(scenario_arena(), &ps, option("all"));
         for (size_t i = 0; i < all.n; i++)
@@ -191,7 +192,7 @@ static void basic(void)
         scenario_say("none");
 }
 
-/* Is the first URL signed as the second, with a header of the third and the fourth word? */
+/* Compares the signatures of two URLs. The third and fourth words form a header. */
 static void sign(void)
 {
     struct http_header out[2][SIGV4_HEADERS_MAX];
@@ -216,17 +217,17 @@ static void sign(void)
                  str_eq(out[0][n[0] - 1].value, out[1][n[1] - 1].value) ? "alike" : "otherwise");
 }
 
-/* The networks, the peer, and the name in its header. */
+/* The arguments are the trusted networks, the peer address and the header's value. */
 static void login(void)
 {
     const struct http_header headers[] = { { STR("U"), word(3) }, { STR("Other"), STR("x") } };
     const struct http_request req = {
         .peer = word(2), .headers = headers, .headers_count = 2, .arena = scenario_arena()
     };
-    struct http_login l = { .from_count = HTTP_LOGIN_NETWORKS_MAX };
+    struct proxy_auth l = { .from_count = PROXY_AUTH_NETWORKS_MAX };
     struct err err = { 0 };
-    if (http_login_init(&l, STR("U"), scenario_has("nowhere") ? (struct str){ 0 } : word(1), &err))
-        scenario_say("[%s]", shown(http_login_user(&l, &req)));
+    if (proxy_auth_init(&l, STR("U"), scenario_has("nowhere") ? (struct str){ 0 } : word(1), &err))
+        scenario_say("[%s]", shown(proxy_auth_user(&l, &req)));
     else
         say_error(&err);
 }
@@ -262,7 +263,7 @@ static void route(void)
     if (result != HTTP_ROUTE_FOUND) {
         assert_int_equal(m.params_count, 0);
         buf_c(&res.body, result == HTTP_ROUTE_OPTIONS ? "" : "old");
-        http_answer_unrouted(&res, &req, result, &m, option("prefix"));
+        http_respond_unrouted(&res, &req, result, &m, option("prefix"));
         say_response(&res);
         return;
     }
@@ -272,37 +273,38 @@ static void route(void)
     scenario_say("%s", shown_buf(&b));
 }
 
-/* ---- answers ---- */
+/* ---- Responses ---- */
 
-static struct http_answer reader; /* one for all answers of a claim, as of a connection */
+/* One parser reads all responses of a scenario, as on one connection. */
+static struct http_response_parser reader;
 
 static struct str read_answer(struct str bytes, size_t step)
 {
     struct buf said = { 0 }, body = { 0 };
     struct err err = { 0 };
     struct str piece, part = STR_EMPTY;
-    enum http_answer_state state = HTTP_ANSWER_MORE;
-    http_answer_begin(&reader);
-    while (bytes.n && state == HTTP_ANSWER_MORE) {
+    enum http_parser_state state = HTTP_PARSER_MORE;
+    http_parser_begin(&reader);
+    while (bytes.n && state == HTTP_PARSER_MORE) {
         part = str_sub(bytes, 0, step);
         bytes = str_from(bytes, step);
-        while ((state = http_answer_take(&reader, &part, &piece, &err)) == HTTP_ANSWER_PIECE)
+        while ((state = http_parser_feed(&reader, &part, &piece, &err)) == HTTP_PARSER_BODY)
             buf_str(&body, piece);
     }
-    bool ok = state != HTTP_ANSWER_FAILED && http_answer_end(&reader, &err);
+    bool ok = state != HTTP_PARSER_FAILED && http_parser_eof(&reader, &err);
     buf_printf(&said, "%d", reader.status);
     if (ok)
         buf_printf(&said, " %s, %s, %zu left",
-                   state == HTTP_ANSWER_DONE ? "done" : "ends with the connection",
+                   state == HTTP_PARSER_DONE ? "done" : "ends with the connection",
                    reader.keep_alive ? "stays" : "goes", part.n + bytes.n);
     field(&said, "body", arena_str_take(scenario_arena(), &body));
-    field(&said, "X", ok ? http_answer_header(&reader, STR("X")) : STR_EMPTY);
+    field(&said, "X", ok ? http_parser_header(&reader, STR("X")) : STR_EMPTY);
     field(&said, "error", err_text(&err));
     return arena_str_take(scenario_arena(), &said);
 }
 
-/* At once and, unless it is long, byte by byte. */
-static void answer(void)
+/* Parses the response at once and, unless it is long, byte by byte. */
+static void parse_response(void)
 {
     struct str bytes = word(1), said = read_answer(bytes, SIZE_MAX);
     if (bytes.n < 1000)
@@ -329,7 +331,7 @@ static void say_object(const struct bind_type *type, const void *object)
     buf_deinit(&text);
 }
 
-/* --show: as it is below /etc. */
+/* --show prints the configuration with its paths resolved against /etc. */
 static void client(void)
 {
     struct http_client_config c = { 0 };
@@ -389,12 +391,12 @@ static void mesh(void)
 
 static void begin(void)
 {
-    reader = (struct http_answer){ 0 };
+    reader = (struct http_response_parser){ 0 };
 }
 
 static void end(void)
 {
-    http_answer_deinit(&reader);
+    http_parser_deinit(&reader);
     assert_int_equal(reader.status, 0);
     words_end();
 }
@@ -402,11 +404,26 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "url", url },         { "path", path },     { "encode", encode }, { "address", address },
-        { "proxy", proxy },     { "wanted", wanted }, { "header", header }, { "media", media },
-        { "quality", quality }, { "params", params }, { "basic", basic },   { "sign", sign },
-        { "login", login },     { "route", route },   { "answer", answer }, { "client", client },
-        { "urls", urls },       { "web", web },       { "mesh", mesh },     { 0 },
+        { "url", url },
+        { "path", path },
+        { "encode", encode },
+        { "address", address },
+        { "proxy", proxy },
+        { "wanted", wanted },
+        { "header", header },
+        { "media", media },
+        { "quality", quality },
+        { "params", params },
+        { "basic", basic },
+        { "sign", sign },
+        { "login", login },
+        { "route", route },
+        { "answer", parse_response },
+        { "client", client },
+        { "urls", urls },
+        { "web", web },
+        { "mesh", mesh },
+        { 0 },
     };
     static const char *const paths[] = { "tests/unit/base/url/urls.scn",
                                          "tests/unit/io/http/messages.scn",

@@ -1,3 +1,4 @@
+/* Tests the web and cluster TLS configuration files. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -20,7 +21,7 @@ static void refuses(const char *text, const char *want)
     arena_deinit(&a);
 }
 
-static void a_whole_file_is_read(void **state)
+static void complete_file_is_parsed(void **state)
 {
     (void)state;
     struct arena a;
@@ -50,7 +51,7 @@ static void a_whole_file_is_read(void **state)
     arena_deinit(&a);
 }
 
-static void an_empty_file_switches_everything_off(void **state)
+static void empty_file_disables_all_features(void **state)
 {
     (void)state;
     struct arena a;
@@ -62,7 +63,7 @@ static void an_empty_file_switches_everything_off(void **state)
     arena_deinit(&a);
 }
 
-static void objections_are_the_toolkits(void **state)
+static void errors_match_exporter_toolkit(void **state)
 {
     (void)state;
     refuses("foo: 1", "yaml: unmarshal errors:\n  line 1: field foo not found in type web.Config");
@@ -88,7 +89,7 @@ static void objections_are_the_toolkits(void **state)
             "crypto/bcrypt: hashedSecret too short to be a bcrypted password");
 }
 
-static void the_mesh_needs_both_sides(void **state)
+static void cluster_tls_requires_server_and_client_sections(void **state)
 {
     (void)state;
     struct arena a;
@@ -108,7 +109,7 @@ static void the_mesh_needs_both_sides(void **state)
     arena_deinit(&a);
 }
 
-static void a_client_ca_goes_with_any_policy_that_asks_for_a_certificate(void **state)
+static void client_ca_is_valid_with_any_certificate_policy(void **state)
 {
     (void)state;
     struct arena a;
@@ -126,11 +127,11 @@ static void a_client_ca_goes_with_any_policy_that_asks_for_a_certificate(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_whole_file_is_read),
-        cmocka_unit_test(an_empty_file_switches_everything_off),
-        cmocka_unit_test(objections_are_the_toolkits),
-        cmocka_unit_test(the_mesh_needs_both_sides),
-        cmocka_unit_test(a_client_ca_goes_with_any_policy_that_asks_for_a_certificate),
+        cmocka_unit_test(complete_file_is_parsed),
+        cmocka_unit_test(empty_file_disables_all_features),
+        cmocka_unit_test(errors_match_exporter_toolkit),
+        cmocka_unit_test(cluster_tls_requires_server_and_client_sections),
+        cmocka_unit_test(client_ca_is_valid_with_any_certificate_policy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* The words of a step as bytes, and bytes as what a step says, for the scenarios of this folder. */
+/* Converts between the words of a scenario step and raw bytes. */
 #ifndef TOCSIN_TESTS_UNIT_IO_HTTP_WORDS_H
 #define TOCSIN_TESTS_UNIT_IO_HTTP_WORDS_H
 
@@ -18,7 +18,8 @@ static struct {
     size_t n, docs_count;
 } words_kept;
 
-/* With Go's escapes, and «3 ab» for ababab. In memory of its own size: who reads past its end is caught. */
+/* Decodes Go escapes and repetitions, where «3 ab» means ababab. The result is allocated at its
+ * exact size, so that sanitizers detect overreads. */
 static inline struct str words_bytes(struct str text)
 {
     struct buf b = { 0 }, one = { 0 };
@@ -71,7 +72,7 @@ static inline void words_end(void)
         yaml_doc_deinit(&words_kept.docs[--words_kept.docs_count]);
 }
 
-/* The other way round, for runs of one byte. */
+/* Encodes bytes as a word, abbreviating runs of one byte. */
 static inline const char *shown(struct str text)
 {
     struct buf b = { 0 };

@@ -1,3 +1,5 @@
+/* Tests the HTTP client against local servers: errors, redirects, credentials, proxies, TLS and
+ * slots. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -16,7 +18,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-/* A server that plays several parts by path, and remembers the last request of each. */
+/* A test server that selects its behaviour by path and records the last request for each. */
 struct seen {
     char method[16], path[128], headers[4096], body[4096];
 };
@@ -31,7 +33,7 @@ struct peer {
     int status;
     struct tls_server *tls;
     unsigned tokens;
-    bool only_params; /* the token endpoint wants the credentials in the form */
+    bool only_params; /* The token endpoint requires the credentials in the form. */
 };
 
 static void remember(struct peer *p, const struct http_request *req)
@@ -108,7 +110,7 @@ static void peer_listen(struct peer *p, struct str address, struct tls_server *t
     memset(p, 0, sizeof *p);
     pthread_mutex_init(&p->m, NULL);
     if (tls)
-        c.hooks = (struct http_guard_hooks){ .arg = p, .tls = peer_tls };
+        c.hooks = (struct http_auth_hooks){ .arg = p, .tls = peer_tls };
     p->tls = tls;
     p->server = http_server_new(&c, &err);
     if (!p->server || !http_server_start(p->server, &err))
@@ -160,7 +162,7 @@ static void on_done(void *arg, const struct http_result *r)
     assert_false(a->done);
     a->done = true;
     a->arrived = r->arrived;
-    a->body_cut = r->body_cut;
+    a->body_cut = r->body_truncated;
     a->timed_out = r->timed_out;
     a->status = r->status;
     a->err = r->err;
@@ -221,11 +223,11 @@ static void wait_done(struct fixture *f, struct asked *a)
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (!a->done) {
         assert_true(test_now_ms() < end);
-        loop_turn(f->loop, 100);
+        loop_run_once(f->loop, 100);
     }
 }
 
-static void ask(struct fixture *f, struct asked *a)
+static void send_and_wait(struct fixture *f, struct asked *a)
 {
     send_call(f, a);
     wait_done(f, a);
@@ -250,14 +252,14 @@ static struct http_client_config defaults(void)
 
 /* ---- The plain cases ---- */
 
-static void a_get_brings_status_headers_and_body(void **state)
+static void get_returns_status_headers_and_body(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
     struct asked a = { .call = { .method = STR("GET"),
                                  .url = url_of(&f, "/a%2Fb/../c?x=1#frag") } };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_string_equal(a.err.text, "");
     assert_true(a.arrived);
     assert_int_equal(a.status, 200);
@@ -270,7 +272,7 @@ static void a_get_brings_status_headers_and_body(void **state)
     stop(&f);
 }
 
-static void a_post_carries_its_body_and_nothing_that_was_not_asked_for(void **state)
+static void post_sends_body_without_implicit_headers(void **state)
 {
     (void)state;
     struct fixture f;
@@ -282,7 +284,7 @@ static void a_post_carries_its_body_and_nothing_that_was_not_asked_for(void **st
                                  .body = STR("{\"a\":1}"),
                                  .headers = h,
                                  .headers_count = 2 } };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_int_equal(a.status, 200);
     assert_string_equal(f.peer.last.method, "POST");
     assert_string_equal(f.peer.last.body, "{\"a\":1}");
@@ -291,21 +293,21 @@ static void a_post_carries_its_body_and_nothing_that_was_not_asked_for(void **st
     assert_has(f.peer.last.headers, "X-Empty: \n");
     assert_has_not(f.peer.last.headers, "Expect");
     struct asked b = { .call = { .method = STR("PUT"), .url = url_of(&f, "/"), .body = STR("x") } };
-    ask(&f, &b);
+    send_and_wait(&f, &b);
     assert_string_equal(f.peer.last.method, "PUT");
     assert_string_equal(f.peer.last.body, "x");
     assert_has_not(f.peer.last.headers, "Content-Type");
     struct asked c = { .call = { .method = STR("DELETE"), .url = url_of(&f, "/") } };
-    ask(&f, &c);
+    send_and_wait(&f, &c);
     assert_string_equal(f.peer.last.method, "DELETE");
     struct asked d = { .call = { .method = STR("HEAD"), .url = url_of(&f, "/") } };
-    ask(&f, &d);
+    send_and_wait(&f, &d);
     assert_string_equal(f.peer.last.method, "HEAD");
     assert_string_equal(d.body, "");
     stop(&f);
 }
 
-static void failures_read_as_gos(void **state)
+static void error_texts_match_go(void **state)
 {
     (void)state;
     struct fixture f;
@@ -317,12 +319,12 @@ static void failures_read_as_gos(void **state)
     snprintf(want, sizeof want, "Post \"%s\": dial tcp 127.0.0.1:%u: connect: connection refused",
              url, (unsigned)port);
     struct asked a = { .call = { .method = STR("POST"), .url = str_c(url) } };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_false(a.arrived);
     assert_string_equal(a.err.text, want);
     struct asked secret = { .call = {
                                 .method = STR("POST"), .url = str_c(url), .secret_url = true } };
-    ask(&f, &secret);
+    send_and_wait(&f, &secret);
     assert_memory_equal(secret.err.text, "Post \"<redacted>\": dial tcp", 26);
     static const struct {
         struct str url;
@@ -338,27 +340,27 @@ static void failures_read_as_gos(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct asked c = { .call = { .method = STR("GET"), .url = cases[i].url } };
-        ask(&f, &c);
+        send_and_wait(&f, &c);
         assert_string_equal(c.err.text, cases[i].want);
     }
     struct asked bad = { .call = { .method = STR("GET"),
                                    .url = STR("http://h/"),
                                    .headers = &(struct http_header){ STR("X"), STR("a\r\nB: c") },
                                    .headers_count = 1 } };
-    ask(&f, &bad);
+    send_and_wait(&f, &bad);
     assert_string_equal(bad.err.text,
                         "Get \"http://h/\": net/http: invalid header field value for \"X\"");
     client_stop(&f);
 }
 
-static void a_call_ends_with_its_timeout(void **state)
+static void call_fails_at_its_timeout(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
     struct asked a = { .call = {
                            .method = STR("GET"), .url = url_of(&f, "/keep"), .timeout_ms = 50 } };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_false(a.arrived);
     assert_true(a.timed_out);
     assert_int_equal(a.err.code, ERR_TIMEOUT);
@@ -366,7 +368,7 @@ static void a_call_ends_with_its_timeout(void **state)
     stop(&f);
 }
 
-static void a_cancelled_call_is_not_heard_of_again(void **state)
+static void cancelled_call_gets_no_callback(void **state)
 {
     (void)state;
     struct fixture f;
@@ -376,30 +378,30 @@ static void a_cancelled_call_is_not_heard_of_again(void **state)
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (kept(&f.peer) == 0) {
         assert_true(test_now_ms() < end);
-        loop_turn(f.loop, 10);
+        loop_run_once(f.loop, 10);
     }
     http_client_cancel(f.client, &a.call);
     http_client_cancel(f.client, &a.call);
     struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
-    ask(&f, &b);
+    send_and_wait(&f, &b);
     assert_false(a.done);
     stop(&f);
 }
 
-static void calls_that_are_open_when_the_client_goes_end_as_cancelled(void **state)
+static void freeing_client_cancels_open_calls(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
     struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/keep") } };
     send_call(&f, &a);
-    loop_turn(f.loop, 10);
+    loop_run_once(f.loop, 10);
     stop(&f);
     assert_true(a.done);
     assert_int_equal(a.err.code, ERR_CANCELLED);
 }
 
-static void long_bodies_are_cut_or_refused(void **state)
+static void long_body_is_truncated_or_rejected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -407,7 +409,7 @@ static void long_bodies_are_cut_or_refused(void **state)
     struct asked a = {
         .call = { .method = STR("GET"), .url = url_of(&f, "/big"), .response_bytes_max = 10 }
     };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_true(a.arrived);
     assert_true(a.body_cut);
     assert_string_equal(a.body, "xxxxxxxxxx");
@@ -415,15 +417,15 @@ static void long_bodies_are_cut_or_refused(void **state)
     struct asked b = { .call = { .method = STR("GET"),
                                  .url = url_of(&f, "/big"),
                                  .response_bytes_max = 10,
-                                 .fail_if_cut = true } };
-    ask(&f, &b);
+                                 .fail_if_truncated = true } };
+    send_and_wait(&f, &b);
     assert_int_equal(b.err.code, ERR_LIMIT);
     struct buf into = { 0 };
     struct asked c = { .call = { .method = STR("GET"),
                                  .url = url_of(&f, "/big"),
                                  .response_bytes_max = 1000000,
                                  .body_into = &into } };
-    ask(&f, &c);
+    send_and_wait(&f, &c);
     assert_int_equal(into.n, 200000);
     buf_deinit(&into);
     stop(&f);
@@ -452,32 +454,32 @@ static void a_body_can_be_streamed_and_stopped(void **state)
     struct fixture f;
     start(&f);
     struct streamed all = {
-        .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .piece = on_piece }
+        .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .on_body_chunk = on_piece }
     };
-    ask(&f, &all.asked);
+    send_and_wait(&f, &all.asked);
     assert_int_equal(all.bytes, 200000);
     assert_true(all.asked.arrived);
-    struct streamed some = {
-        .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .piece = on_piece },
-        .stop_at = 100
-    };
-    ask(&f, &some.asked);
+    struct streamed some = { .asked.call = { .method = STR("GET"),
+                                             .url = url_of(&f, "/big"),
+                                             .on_body_chunk = on_piece },
+                             .stop_at = 100 };
+    send_and_wait(&f, &some.asked);
     assert_int_equal(some.asked.err.code, ERR_CANCELLED);
     assert_true(some.bytes < 200000);
-    struct streamed gone = {
-        .asked.call = { .method = STR("GET"), .url = url_of(&f, "/big"), .piece = on_piece },
-        .stop_at = 100,
-        .cancel = true,
-        .f = &f
-    };
+    struct streamed gone = { .asked.call = { .method = STR("GET"),
+                                             .url = url_of(&f, "/big"),
+                                             .on_body_chunk = on_piece },
+                             .stop_at = 100,
+                             .cancel = true,
+                             .f = &f };
     send_call(&f, &gone.asked);
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (gone.bytes == 0) {
         assert_true(test_now_ms() < end);
-        loop_turn(f.loop, 10);
+        loop_run_once(f.loop, 10);
     }
     struct asked after = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
-    ask(&f, &after);
+    send_and_wait(&f, &after);
     assert_false(gone.asked.done);
     stop(&f);
 }
@@ -494,7 +496,7 @@ static void redirects_turn_into_get_or_repeat_as_go_does(void **state)
     struct asked a = {
         .call = { .method = STR("POST"), .url = url_of(&f, "/move"), .body = STR("data") }
     };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_int_equal(a.status, 200);
     assert_string_equal(f.peer.last.method, "GET");
     assert_string_equal(f.peer.last.path, "/to?a=b");
@@ -505,23 +507,23 @@ static void redirects_turn_into_get_or_repeat_as_go_does(void **state)
     struct asked b = {
         .call = { .method = STR("POST"), .url = url_of(&f, "/move"), .body = STR("data") }
     };
-    ask(&f, &b);
+    send_and_wait(&f, &b);
     assert_string_equal(f.peer.last.method, "POST");
     assert_string_equal(f.peer.last.body, "data");
     struct http_client_config stay = defaults();
     stay.follow_redirects = false;
     struct asked c = { .call = {
                            .method = STR("GET"), .url = url_of(&f, "/move"), .config = &stay } };
-    ask(&f, &c);
+    send_and_wait(&f, &c);
     assert_int_equal(c.status, 307);
     snprintf(f.peer.location, sizeof f.peer.location, "/move");
     struct asked d = { .call = { .method = STR("GET"), .url = url_of(&f, "/move") } };
-    ask(&f, &d);
+    send_and_wait(&f, &d);
     assert_has(d.err.text, ": stopped after 10 redirects");
     stop(&f);
 }
 
-static void credentials_stay_with_their_host(void **state)
+static void cross_host_redirect_drops_credentials(void **state)
 {
     (void)state;
     struct fixture f;
@@ -539,14 +541,14 @@ static void credentials_stay_with_their_host(void **state)
     f.peer.status = 302;
     snprintf(f.peer.location, sizeof f.peer.location, "/here");
     struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/move"), .config = &c } };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_string_equal(f.peer.last.path, "/here");
     assert_has(f.peer.last.headers, "Authorization: Basic dTpw\n");
     assert_has(f.peer.last.headers, "X-Key: hidden\n");
     snprintf(f.peer.location, sizeof f.peer.location, "http://localhost:%u/there",
              (unsigned)http_server_port(f.peer.server, 0));
     struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/move"), .config = &c } };
-    ask(&f, &b);
+    send_and_wait(&f, &b);
     assert_int_equal(b.status, 200);
     assert_string_equal(f.peer.last.path, "/there");
     assert_has_not(f.peer.last.headers, "Authorization");
@@ -565,7 +567,7 @@ static void write_file(const char *path, const char *text)
     fclose(file);
 }
 
-static void credentials_come_from_the_configuration_or_from_files_read_each_time(void **state)
+static void credentials_are_inline_or_reread_from_files(void **state)
 {
     (void)state;
     struct fixture f;
@@ -577,11 +579,11 @@ static void credentials_come_from_the_configuration_or_from_files_read_each_time
     c.authorization = &auth;
     write_file(path, "one\n");
     struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_has(f.peer.last.headers, "Authorization: Token one\n");
     write_file(path, "two\n");
     struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &b);
+    send_and_wait(&f, &b);
     assert_has(f.peer.last.headers, "Authorization: Token two\n");
     const struct http_header own = { STR("Authorization"), STR("Mine") };
     struct asked own_header = { .call = { .method = STR("GET"),
@@ -589,12 +591,12 @@ static void credentials_come_from_the_configuration_or_from_files_read_each_time
                                           .config = &c,
                                           .headers = &own,
                                           .headers_count = 1 } };
-    ask(&f, &own_header);
+    send_and_wait(&f, &own_header);
     assert_has(f.peer.last.headers, "Authorization: Mine\n");
     assert_has_not(f.peer.last.headers, "Token");
     unlink(path);
     struct asked d = { .call = { .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
-    ask(&f, &d);
+    send_and_wait(&f, &d);
     char want[256];
     snprintf(want, sizeof want,
              "Get \"http://h/\": unable to read authorization credentials: unable to read file %s: "
@@ -606,11 +608,11 @@ static void credentials_come_from_the_configuration_or_from_files_read_each_time
     snprintf(url, sizeof url, "http://us%%40er:pw@127.0.0.1:%u/",
              (unsigned)http_server_port(f.peer.server, 0));
     struct asked e = { .call = { .method = STR("GET"), .url = str_c(url) } };
-    ask(&f, &e);
+    send_and_wait(&f, &e);
     assert_has(f.peer.last.headers, "Authorization: Basic dXNAZXI6cHc=\n");
     auth = (struct http_authorization){ .credentials = STR("of another") };
     struct asked both = { .call = { .method = STR("GET"), .url = str_c(url), .config = &c } };
-    ask(&f, &both);
+    send_and_wait(&f, &both);
     assert_has(f.peer.last.headers, "Authorization: Basic dXNAZXI6cHc=\n");
     stop(&f);
 }
@@ -641,17 +643,17 @@ static void an_oauth_token_is_fetched_once_and_shared(void **state)
     assert_int_equal(f.peer.tokens, 1);
     assert_has(f.peer.last.headers, "Authorization: Bearer tok1\n");
     struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &b);
+    send_and_wait(&f, &b);
     assert_int_equal(f.peer.tokens, 1);
-    o.client_secret = STR("other"); /* another secret, another token */
+    o.client_secret = STR("other"); /* A different secret needs a new token. */
     struct asked d = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &d);
+    send_and_wait(&f, &d);
     assert_int_equal(f.peer.tokens, 2);
     assert_has(f.peer.last.headers, "Authorization: Bearer tok2\n");
     stop(&f);
 }
 
-static void a_token_endpoint_that_wants_parameters_gets_them_and_refusals_are_told(void **state)
+static void token_fetch_retries_with_form_and_reports_errors(void **state)
 {
     (void)state;
     struct fixture f;
@@ -663,27 +665,27 @@ static void a_token_endpoint_that_wants_parameters_gets_them_and_refusals_are_to
     c.oauth2 = &o;
     f.peer.only_params = true;
     struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_int_equal(a.status, 200);
     assert_int_equal(f.peer.tokens, 1);
-    o.token_url = url_of(&f, "/move"); /* neither way works there */
+    o.token_url = url_of(&f, "/move"); /* This endpoint fails with both authentication styles. */
     f.peer.status = 403;
     struct asked b = { .call = { .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
-    ask(&f, &b);
+    send_and_wait(&f, &b);
     assert_string_equal(b.err.text,
                         "Get \"http://h/\": oauth2: cannot fetch token: 403 Forbidden\nResponse: ");
     assert_string_equal(f.peer.last.body,
                         "client_id=id&client_secret=s%26cret&grant_type=client_credentials");
     o.client_secret = STR_EMPTY;
     struct asked d = { .call = { .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
-    ask(&f, &d);
+    send_and_wait(&f, &d);
     assert_string_equal(f.peer.last.body, "client_id=id&grant_type=client_credentials");
     stop(&f);
 }
 
 /* ---- Proxies ---- */
 
-struct raw_peer { /* answers one connection with a fixed text */
+struct raw_peer { /* A server that sends a fixed response on one connection. */
     int listener;
     uint16_t port;
     const char *answer;
@@ -725,7 +727,7 @@ static void raw_stop(struct raw_peer *p)
     buf_deinit(&p->got);
 }
 
-static void a_proxy_is_asked_with_the_whole_url_or_by_connect_with_its_headers(void **state)
+static void proxy_gets_absolute_url_or_connect_with_headers(void **state)
 {
     (void)state;
     struct fixture f;
@@ -742,7 +744,7 @@ static void a_proxy_is_asked_with_the_whole_url_or_by_connect_with_its_headers(v
     struct asked a = {
         .call = { .method = STR("GET"), .url = STR("http://nope.invalid/path"), .config = &c }
     };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_string_equal(a.err.text, "");
     assert_string_equal(a.body, "hi");
     assert_has(p.got.p, "GET http://nope.invalid/path HTTP/1.1\r\n");
@@ -755,7 +757,7 @@ static void a_proxy_is_asked_with_the_whole_url_or_by_connect_with_its_headers(v
     struct asked b = {
         .call = { .method = STR("GET"), .url = STR("https://nope.invalid/"), .config = &c }
     };
-    ask(&f, &b);
+    send_and_wait(&f, &b);
     assert_string_equal(b.err.text, "Get \"https://nope.invalid/\": Forbidden");
     assert_has(p.got.p, "CONNECT nope.invalid:443 HTTP/1.1\r\n");
     assert_has(p.got.p, "X-Proxy: for the proxy\r\n");
@@ -768,7 +770,7 @@ static void a_proxy_is_asked_with_the_whole_url_or_by_connect_with_its_headers(v
     struct asked d = {
         .call = { .method = STR("GET"), .url = STR("http://nope.invalid/"), .config = &c }
     };
-    ask(&f, &d);
+    send_and_wait(&f, &d);
     char want[256];
     snprintf(want, sizeof want,
              "Get \"http://nope.invalid/\": proxyconnect tcp: dial tcp 127.0.0.1:%u: connect: "
@@ -778,7 +780,7 @@ static void a_proxy_is_asked_with_the_whole_url_or_by_connect_with_its_headers(v
     client_stop(&f);
 }
 
-static void the_environment_counts_only_when_asked_for(void **state)
+static void proxy_environment_is_used_only_when_enabled(void **state)
 {
     (void)state;
     struct fixture f;
@@ -786,7 +788,7 @@ static void the_environment_counts_only_when_asked_for(void **state)
     setenv("http_proxy", "http://127.0.0.1:1", 1);
     setenv("all_proxy", "http://127.0.0.1:1", 1);
     struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_int_equal(a.status, 200);
     http_client_free(f.client);
     static const char *const env[] = { "HTTP_PROXY=http://127.0.0.1:1", "NO_PROXY=.skip.invalid",
@@ -797,19 +799,19 @@ static void the_environment_counts_only_when_asked_for(void **state)
     struct asked b = {
         .call = { .method = STR("GET"), .url = STR("http://nope.invalid/"), .config = &c }
     };
-    ask(&f, &b);
+    send_and_wait(&f, &b);
     assert_has(b.err.text, "proxyconnect tcp: dial tcp 127.0.0.1:1");
     struct asked d = {
         .call = { .method = STR("GET"), .url = STR("http://a.skip.invalid/"), .config = &c }
     };
-    ask(&f, &d);
+    send_and_wait(&f, &d);
     assert_has(d.err.text, "lookup a.skip.invalid: no such host");
     unsetenv("http_proxy");
     unsetenv("all_proxy");
     stop(&f);
 }
 
-static void broken_answers_are_errors(void **state)
+static void malformed_responses_are_errors(void **state)
 {
     (void)state;
     static const struct {
@@ -828,7 +830,7 @@ static void broken_answers_are_errors(void **state)
         raw_start(&p, cases[i].answer);
         snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)p.port);
         struct asked a = { .call = { .method = STR("GET"), .url = str_c(url) } };
-        ask(&f, &a);
+        send_and_wait(&f, &a);
         assert_has(a.err.text, cases[i].want);
         assert_int_equal(a.arrived, cases[i].arrived);
         raw_stop(&p);
@@ -882,13 +884,15 @@ static void a_server_is_trusted_by_ca_and_name(void **state)
     struct http_client_config c = defaults();
     c.tls_config.ca = cert_pem(&certs.ca);
     struct asked a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &a);
+    send_and_wait(&f, &a);
     assert_string_equal(a.err.text, "");
     assert_int_equal(a.status, 200);
     c.tls_config.ca = cert_pem(&certs.other_ca);
-    for (int i = 0; i < 2; i++) { /* neither on the good connection above nor on a failed one */
+
+    /* The call must reuse neither the verified connection above nor a failed one. */
+    for (int i = 0; i < 2; i++) {
         struct asked b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-        ask(&f, &b);
+        send_and_wait(&f, &b);
         assert_has(
             b.err.text,
             ": tls: failed to verify certificate: x509: certificate signed by unknown authority");
@@ -896,34 +900,34 @@ static void a_server_is_trusted_by_ca_and_name(void **state)
     unsigned seen = f.peer.count;
     c.tls_config.insecure_skip_verify = true;
     struct asked d = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &d);
+    send_and_wait(&f, &d);
     assert_int_equal(d.status, 200);
     assert_int_equal(f.peer.count, seen + 1);
     c.tls_config.insecure_skip_verify = false;
     struct asked again = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &again); /* nor on one where nobody looked */
+    send_and_wait(&f, &again); /* It must not reuse an unverified connection either. */
     assert_false(again.arrived);
     c.tls_config.ca = cert_pem(&certs.ca);
     c.tls_config.server_name = STR("srv.test");
     struct asked e = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &e);
+    send_and_wait(&f, &e);
     assert_string_equal(e.err.text, "");
     assert_has(f.peer.last.headers, "Host: 127.0.0.1:");
     c.tls_config.server_name = STR("else.test");
     struct asked g = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &g);
+    send_and_wait(&f, &g);
     assert_has(g.err.text, "tls: failed to verify certificate: x509: certificate is valid for "
                            "srv.test, not else.test");
     c.tls_config.server_name = STR_EMPTY;
     c.tls_config.max_version = HTTP_TLS_11;
     struct asked h = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &h);
+    send_and_wait(&f, &h);
     assert_false(h.arrived);
     stop(&f);
     certs_free(&certs);
 }
 
-static void a_client_certificate_is_sent_and_read_again_when_its_file_changes(void **state)
+static void client_certificate_is_sent_and_reloaded_on_change(void **state)
 {
     (void)state;
     struct certs certs;
@@ -936,13 +940,13 @@ static void a_client_certificate_is_sent_and_read_again_when_its_file_changes(vo
     struct http_client_config c = defaults();
     c.tls_config.ca = cert_pem(&certs.ca);
     struct asked none = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &none);
+    send_and_wait(&f, &none);
     assert_false(none.arrived);
     c.tls_config.cert = cert_pem(&certs.client);
     c.tls_config.key = key_pem(&certs.client);
     struct asked inline_pair = { .call = {
                                      .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &inline_pair);
+    send_and_wait(&f, &inline_pair);
     assert_string_equal(inline_pair.err.text, "");
     assert_int_equal(inline_pair.status, 200);
     c.tls_config.cert = c.tls_config.key = STR_EMPTY;
@@ -953,17 +957,17 @@ static void a_client_certificate_is_sent_and_read_again_when_its_file_changes(vo
     write_file(cert_path, (const char *)stranger.crt_pem.data);
     write_file(key_path, (const char *)stranger.key_pem.data);
     struct asked wrong = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &wrong);
+    send_and_wait(&f, &wrong);
     assert_false(wrong.arrived);
     write_file(cert_path, (const char *)certs.client.crt_pem.data);
     write_file(key_path, (const char *)certs.client.key_pem.data);
     struct asked right = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &right);
+    send_and_wait(&f, &right);
     assert_string_equal(right.err.text, "");
     assert_int_equal(right.status, 200);
     unlink(cert_path);
     struct asked lost = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    ask(&f, &lost);
+    send_and_wait(&f, &lost);
     assert_has(lost.err.text, "unable to read specified client cert (");
     unlink(key_path);
     cert_free(&stranger);
@@ -973,7 +977,7 @@ static void a_client_certificate_is_sent_and_read_again_when_its_file_changes(vo
 
 /* ---- Slots ---- */
 
-static void a_host_that_does_not_answer_leaves_room_for_others_and_all_have_their_turn(void **state)
+static void unresponsive_host_leaves_slots_for_others(void **state)
 {
     (void)state;
     enum { DEAD = 20, LIVE = 20 };
@@ -1014,8 +1018,9 @@ static void a_host_that_does_not_answer_leaves_room_for_others_and_all_have_thei
     peer_stop(&live);
 }
 
-/* 127.0.0.2, .3 ... are hosts of their own; the silent server listens at all of them. */
-static void many_dead_hosts_do_not_shut_out_who_has_answered_before(void **state)
+/* 127.0.0.2, 127.0.0.3 and so on count as separate hosts. The unresponsive server listens on all of
+ * them. */
+static void many_dead_hosts_do_not_starve_healthy_host(void **state)
 {
     (void)state;
     enum { SLOTS = 8, DEAD = 30 };
@@ -1046,20 +1051,20 @@ static void many_dead_hosts_do_not_shut_out_who_has_answered_before(void **state
     stop(&f);
 }
 
-/* Turns of the loop until the other end has something to read. */
-static void turn_until_readable(struct fixture *f, int fd)
+/* Runs the event loop until fd is readable. */
+static void run_until_readable(struct fixture *f, int fd)
 {
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (!readable_in(fd, 0)) {
         assert_true(test_now_ms() < end);
-        loop_turn(f->loop, 1);
+        loop_run_once(f->loop, 1);
     }
 }
 
 static void answer_on(struct fixture *f, int connection, struct asked *a)
 {
     struct buf b = { 0 };
-    turn_until_readable(f, connection);
+    run_until_readable(f, connection);
     assert_true(read_until(connection, &b, "\r\n\r\n"));
     buf_deinit(&b);
     send_text(connection, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
@@ -1081,25 +1086,27 @@ static void a_connection_serves_call_after_call_and_is_left_when_the_server_has_
         struct asked first = { .call = { .method = STR("GET"), .url = str_c(url) } },
                      second = first, third = first;
         send_call(&f, &first);
-        turn_until_readable(&f, listener);
+        run_until_readable(&f, listener);
         int connection = accept(listener, NULL, NULL);
         assert_true(connection >= 0);
         answer_on(&f, connection, &first);
         send_call(&f, &second);
         answer_on(&f, connection, &second);
-        loop_turn(f.loop, 1);
+        loop_run_once(f.loop, 1);
         send_call(&f, &third);
         answer_on(&f, connection, &third);
         assert_false(readable_in(listener, 0));
         close(connection);
-        for (unsigned i = 0; i < round; i++) /* the end is seen by the loop, or by the next call */
-            loop_turn(f.loop, 10);
+
+        /* Either the loop or the next call notices the close. */
+        for (unsigned i = 0; i < round; i++)
+            loop_run_once(f.loop, 10);
     }
     close(listener);
     client_stop(&f);
 }
 
-static void a_408_that_ended_an_idle_connection_answers_no_call(void **state)
+static void idle_connection_408_is_not_used_as_response(void **state)
 {
     static const char farewell[] = "HTTP/1.1 408 Request Time-out\r\nContent-Length: 4\r\n\r\nidle";
     struct fixture f;
@@ -1112,7 +1119,7 @@ static void a_408_that_ended_an_idle_connection_answers_no_call(void **state)
     for (int round = 0; round < 2; round++) {
         struct asked a = { .call = { .method = STR("POST"), .url = str_c(url) } };
         send_call(&f, &a);
-        turn_until_readable(&f, listener);
+        run_until_readable(&f, listener);
         int connection = accept(listener, NULL, NULL);
         answer_on(&f, connection, &a);
         assert_int_equal(send(connection, farewell, sizeof farewell - 1, 0), sizeof farewell - 1);
@@ -1125,30 +1132,29 @@ static void a_408_that_ended_an_idle_connection_answers_no_call(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_get_brings_status_headers_and_body),
-        cmocka_unit_test(a_post_carries_its_body_and_nothing_that_was_not_asked_for),
-        cmocka_unit_test(a_408_that_ended_an_idle_connection_answers_no_call),
-        cmocka_unit_test(failures_read_as_gos),
-        cmocka_unit_test(a_call_ends_with_its_timeout),
-        cmocka_unit_test(a_cancelled_call_is_not_heard_of_again),
-        cmocka_unit_test(calls_that_are_open_when_the_client_goes_end_as_cancelled),
-        cmocka_unit_test(long_bodies_are_cut_or_refused),
+        cmocka_unit_test(get_returns_status_headers_and_body),
+        cmocka_unit_test(post_sends_body_without_implicit_headers),
+        cmocka_unit_test(idle_connection_408_is_not_used_as_response),
+        cmocka_unit_test(error_texts_match_go),
+        cmocka_unit_test(call_fails_at_its_timeout),
+        cmocka_unit_test(cancelled_call_gets_no_callback),
+        cmocka_unit_test(freeing_client_cancels_open_calls),
+        cmocka_unit_test(long_body_is_truncated_or_rejected),
         cmocka_unit_test(a_body_can_be_streamed_and_stopped),
         cmocka_unit_test(redirects_turn_into_get_or_repeat_as_go_does),
-        cmocka_unit_test(credentials_stay_with_their_host),
-        cmocka_unit_test(credentials_come_from_the_configuration_or_from_files_read_each_time),
+        cmocka_unit_test(cross_host_redirect_drops_credentials),
+        cmocka_unit_test(credentials_are_inline_or_reread_from_files),
         cmocka_unit_test(an_oauth_token_is_fetched_once_and_shared),
-        cmocka_unit_test(a_token_endpoint_that_wants_parameters_gets_them_and_refusals_are_told),
-        cmocka_unit_test(a_proxy_is_asked_with_the_whole_url_or_by_connect_with_its_headers),
-        cmocka_unit_test(the_environment_counts_only_when_asked_for),
-        cmocka_unit_test(broken_answers_are_errors),
+        cmocka_unit_test(token_fetch_retries_with_form_and_reports_errors),
+        cmocka_unit_test(proxy_gets_absolute_url_or_connect_with_headers),
+        cmocka_unit_test(proxy_environment_is_used_only_when_enabled),
+        cmocka_unit_test(malformed_responses_are_errors),
         cmocka_unit_test(a_server_is_trusted_by_ca_and_name),
-        cmocka_unit_test(a_client_certificate_is_sent_and_read_again_when_its_file_changes),
-        cmocka_unit_test(
-            a_host_that_does_not_answer_leaves_room_for_others_and_all_have_their_turn),
+        cmocka_unit_test(client_certificate_is_sent_and_reloaded_on_change),
+        cmocka_unit_test(unresponsive_host_leaves_slots_for_others),
         cmocka_unit_test(
             a_connection_serves_call_after_call_and_is_left_when_the_server_has_closed_it),
-        cmocka_unit_test(many_dead_hosts_do_not_shut_out_who_has_answered_before),
+        cmocka_unit_test(many_dead_hosts_do_not_starve_healthy_host),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests connection reuse and failure reporting in the keep-alive client. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,7 +10,8 @@
 #include "io/os/clock_io.h"
 #include "unit/io/net/net_fixture.h"
 
-/* A server that answers each request with `answer`, and ends the connection if `ends`; a client that notes what it hears. */
+/* A server that sends a fixed response to each request and optionally closes the connection, and a
+ * client that records its callbacks. */
 struct fixture {
     struct loop *loop;
     struct tcp_listener *listener;
@@ -17,9 +19,9 @@ struct fixture {
     const char *answer;
     bool ends, unwanted;
     unsigned accepted, done;
-    struct http_line *line;
+    struct keepalive_client *line;
     struct buf body;
-    enum http_line_end end;
+    enum keepalive_result end;
     int status;
     struct err why;
 };
@@ -58,7 +60,7 @@ static bool on_piece(void *arg, struct str bytes)
     return !f->unwanted;
 }
 
-static void on_done(void *arg, enum http_line_end end, const struct http_answer *a,
+static void on_done(void *arg, enum keepalive_result end, const struct http_response_parser *a,
                     const struct err *why)
 {
     struct fixture *f = arg;
@@ -71,19 +73,19 @@ static void on_done(void *arg, enum http_line_end end, const struct http_answer 
 static void start(struct fixture *f)
 {
     static const struct addr loopback = { .ip = { { 127, 0, 0, 1 }, 4 } };
-    static const struct http_line_events events = { on_piece, on_done };
+    static const struct keepalive_client_events events = { on_piece, on_done };
     memset(f, 0, sizeof *f);
     f->loop = loop_new("line");
     f->listener =
         tcp_listen(f->loop, &loopback,
                    &(struct tcp_listener_options){ .accepted = on_accepted, .arg = f }, &f->why);
     assert_non_null(f->listener);
-    f->line = http_line_new(f->loop, tcp_listener_address(f->listener), &events, f);
+    f->line = keepalive_client_new(f->loop, tcp_listener_address(f->listener), &events, f);
 }
 
 static void stop(struct fixture *f)
 {
-    http_line_free(f->line);
+    keepalive_client_free(f->line);
     tcp_free(f->served);
     tcp_listener_free(f->listener);
     buf_deinit(&f->body);
@@ -96,15 +98,15 @@ static void turn_until(struct fixture *f, const unsigned *seen, unsigned wanted)
     while (*seen != wanted) {
         if (test_now_ms() > end)
             fail_msg("waited in vain");
-        loop_turn(f->loop, 100);
+        loop_run_once(f->loop, 100);
     }
 }
 
-static void ask(struct fixture *f, const char *answer, int64_t timeout_ms)
+static void send_and_wait(struct fixture *f, const char *answer, int64_t timeout_ms)
 {
     f->answer = answer;
     f->body.n = 0;
-    http_line_ask(f->line, STR("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), timeout_ms);
+    keepalive_client_send(f->line, STR("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), timeout_ms);
     turn_until(f, &f->done, f->done + 1);
 }
 
@@ -116,52 +118,56 @@ static void one_connection_serves_many_requests(void **state)
     struct fixture f;
     start(&f);
     for (int i = 0; i < 3; i++) {
-        ask(&f, hello, FIXTURE_DEADLINE_MS);
-        assert_int_equal(f.end, HTTP_LINE_ANSWERED);
+        send_and_wait(&f, hello, FIXTURE_DEADLINE_MS);
+        assert_int_equal(f.end, KEEPALIVE_OK);
         assert_int_equal(f.status, 200);
         assert_true(str_eq(buf_view(&f.body), STR("hello")));
     }
     assert_int_equal(f.accepted, 1);
-    ask(&f, "HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
-        FIXTURE_DEADLINE_MS);
+    send_and_wait(&f, "HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
+                  FIXTURE_DEADLINE_MS);
     assert_int_equal(f.status, 404);
-    ask(&f, hello, FIXTURE_DEADLINE_MS);
+    send_and_wait(&f, hello, FIXTURE_DEADLINE_MS);
     assert_int_equal(f.accepted, 2);
     stop(&f);
 }
 
-static void a_server_that_left_meanwhile_is_asked_again(void **state)
+static void closed_idle_connection_is_reported_as_stale(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
-    ask(&f, hello, FIXTURE_DEADLINE_MS);
+    send_and_wait(&f, hello, FIXTURE_DEADLINE_MS);
     f.ends = true;
-    ask(&f, "", FIXTURE_DEADLINE_MS); /* it reads the request and says nothing */
-    assert_int_equal(f.end, HTTP_LINE_STALE);
-    ask(&f, "", FIXTURE_DEADLINE_MS); /* on a new connection that is no accident */
-    assert_int_equal(f.end, HTTP_LINE_BROKEN);
+
+    /* The server reads the request and sends no response. */
+    send_and_wait(&f, "", FIXTURE_DEADLINE_MS);
+    assert_int_equal(f.end, KEEPALIVE_STALE);
+
+    /* On a new connection the same behaviour is a failure. */
+    send_and_wait(&f, "", FIXTURE_DEADLINE_MS);
+    assert_int_equal(f.end, KEEPALIVE_FAILED);
     assert_string_equal(f.why.text, "EOF");
     stop(&f);
 }
 
-static void an_end_says_why(void **state)
+static void failed_request_reports_its_reason(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
-    ask(&f, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello", 50);
-    assert_int_equal(f.end, HTTP_LINE_BROKEN);
+    send_and_wait(&f, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello", 50);
+    assert_int_equal(f.end, KEEPALIVE_FAILED);
     assert_string_equal(f.why.text, "context deadline exceeded");
     f.unwanted = true;
-    ask(&f, hello, FIXTURE_DEADLINE_MS);
-    assert_int_equal(f.end, HTTP_LINE_BROKEN);
+    send_and_wait(&f, hello, FIXTURE_DEADLINE_MS);
+    assert_int_equal(f.end, KEEPALIVE_FAILED);
     assert_int_equal(f.why.code, ERR_CANCELLED);
     f.unwanted = false;
     tcp_listener_free(f.listener);
     f.listener = NULL;
-    ask(&f, hello, FIXTURE_DEADLINE_MS);
-    assert_int_equal(f.end, HTTP_LINE_UNREACHABLE);
+    send_and_wait(&f, hello, FIXTURE_DEADLINE_MS);
+    assert_int_equal(f.end, KEEPALIVE_UNREACHABLE);
     stop(&f);
 }
 
@@ -169,8 +175,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_connection_serves_many_requests),
-        cmocka_unit_test(a_server_that_left_meanwhile_is_asked_again),
-        cmocka_unit_test(an_end_says_why),
+        cmocka_unit_test(closed_idle_connection_is_reported_as_stale),
+        cmocka_unit_test(failed_request_reports_its_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests basic authentication, the password worker and the rate limit. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +18,7 @@
 
 struct fixture {
     struct http_server *server;
-    struct http_guard *guard;
+    struct http_auth *guard;
     atomic_uint handled;
 };
 
@@ -29,23 +30,23 @@ static void handle(void *arg, struct http_exchange *x)
     http_exchange_finish(x);
 }
 
-static struct http_guard *current(void *arg)
+static struct http_auth *current(void *arg)
 {
     struct fixture *f = arg;
-    return http_guard_retain(f->guard);
+    return http_auth_retain(f->guard);
 }
 
-static void start(struct fixture *f, const struct http_guard_spec *spec)
+static void start(struct fixture *f, const struct http_auth_spec *spec)
 {
     struct http_listener listener = { .address = STR("127.0.0.1:0"), .fd = -1 };
     struct http_server_config config = { .listeners = &listener,
                                          .listeners_count = 1,
                                          .handle = handle,
                                          .arg = f,
-                                         .hooks = { .arg = f, .guard = current } };
+                                         .hooks = { .arg = f, .auth = current } };
     struct err err;
     memset(f, 0, sizeof *f);
-    f->guard = http_guard_new(spec);
+    f->guard = http_auth_new(spec);
     f->server = http_server_new(&config, &err);
     if (!f->server || !http_server_start(f->server, &err))
         fail_msg("%s", err.text);
@@ -54,7 +55,7 @@ static void start(struct fixture *f, const struct http_guard_spec *spec)
 static void stop(struct fixture *f)
 {
     http_server_free(f->server);
-    http_guard_release(f->guard);
+    http_auth_release(f->guard);
 }
 
 static struct buf ask(struct fixture *f, const char *headers)
@@ -82,14 +83,14 @@ static void expect(struct fixture *f, const char *headers, const char *text)
 #define WRONG   "Authorization: Basic YWxpY2U6d3Jvbmc=\r\n"
 #define UNKNOWN "Authorization: Basic Ym9iOnNlY3JldA==\r\n"
 
-static const struct http_guard_user alice = { STR_INIT("alice"), STR_INIT(HASH) };
+static const struct http_auth_user alice = { STR_INIT("alice"), STR_INIT(HASH) };
 static const struct http_header frame = { STR_INIT("X-Frame-Options"), STR_INIT("deny") };
 
-static void only_known_users_with_their_password_come_in(void **state)
+static void only_known_user_with_right_password_is_accepted(void **state)
 {
     (void)state;
     struct fixture f;
-    start(&f, &(struct http_guard_spec){
+    start(&f, &(struct http_auth_spec){
                   .users = &alice, .users_count = 1, .headers = &frame, .headers_count = 1 });
     expect(&f, "", "HTTP/1.1 401 ");
     expect(&f, "", "WWW-Authenticate: Basic\r\n");
@@ -105,34 +106,34 @@ static void only_known_users_with_their_password_come_in(void **state)
     stop(&f);
 }
 
-static void a_good_password_is_compared_once(void **state)
+static void correct_password_is_verified_once(void **state)
 {
     (void)state;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct http_guard *g =
-        http_guard_new(&(struct http_guard_spec){ .users = &alice, .users_count = 1 });
+    struct http_auth *g =
+        http_auth_new(&(struct http_auth_spec){ .users = &alice, .users_count = 1 });
     struct http_header h = { STR("Authorization"), STR("Basic YWxpY2U6c2VjcmV0") };
     struct http_request req = { .headers = &h, .headers_count = 1, .arena = &a };
-    struct guard_ticket t;
+    struct password_check t;
     struct fixture f;
-    assert_int_equal(guard_check(g, &req, 0, &t), GUARD_COMPARE);
+    assert_int_equal(basic_auth_check(g, &req, 0, &t), BASIC_AUTH_VERIFY_PASSWORD);
     assert_true(t.known_user);
-    start(&f, &(struct http_guard_spec){ .users = &alice, .users_count = 1 });
+    start(&f, &(struct http_auth_spec){ .users = &alice, .users_count = 1 });
     expect(&f, GOOD, "HTTP/1.1 200 ");
-    assert_int_equal(guard_check(f.guard, &req, 0, &t), GUARD_PASS);
-    assert_int_equal(guard_check(g, &req, 0, &t), GUARD_COMPARE);
+    assert_int_equal(basic_auth_check(f.guard, &req, 0, &t), BASIC_AUTH_PASS);
+    assert_int_equal(basic_auth_check(g, &req, 0, &t), BASIC_AUTH_VERIFY_PASSWORD);
     stop(&f);
-    http_guard_release(g);
+    http_auth_release(g);
     arena_deinit(&a);
 }
 
-static void a_body_is_accepted_after_the_comparison(void **state)
+static void body_is_read_after_password_check(void **state)
 {
     (void)state;
     struct fixture f;
     struct buf b = { 0 };
-    start(&f, &(struct http_guard_spec){ .users = &alice, .users_count = 1 });
+    start(&f, &(struct http_auth_spec){ .users = &alice, .users_count = 1 });
     int fd = dial(http_server_port(f.server, 0));
     send_text(fd, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n" GOOD "\r\nhello");
     assert_true(read_until(fd, &b, "hello\n"));
@@ -144,10 +145,10 @@ static void a_body_is_accepted_after_the_comparison(void **state)
     stop(&f);
 }
 
-/* Tickets whose comparison does not end before the test says so. */
+/* Password checks that do not complete until the test releases them. */
 static sem_t comparing, may_end, ended;
 
-static void end_when_told(struct guard_ticket *t)
+static void end_when_told(struct password_check *t)
 {
     (void)t;
     sem_post(&comparing);
@@ -155,22 +156,22 @@ static void end_when_told(struct guard_ticket *t)
     sem_post(&ended);
 }
 
-static void a_right_password_that_has_no_turn_is_not_refused(void **state)
+static void correct_password_with_full_queue_is_not_unauthorized(void **state)
 {
     (void)state;
     struct fixture f;
-    struct guard_ticket held[1 + HTTP_GUARD_QUEUE_MAX / 4];
-    start(&f, &(struct http_guard_spec){ .users = &alice, .users_count = 1 });
+    struct password_check held[1 + HTTP_AUTH_QUEUE_MAX / 4];
+    start(&f, &(struct http_auth_spec){ .users = &alice, .users_count = 1 });
     sem_init(&comparing, 0, 0);
     sem_init(&may_end, 0, 0);
     sem_init(&ended, 0, 0);
     for (size_t i = 0; i < ARRAY_LEN(held);
-         i++) { /* one is compared, and the address has its share of the queue */
-        held[i] = (struct guard_ticket){ .guard = f.guard,
-                                         .hash = STR(HASH),
-                                         .holder = { .n = 4, .b = { 127, 0, 0, 1 } },
-                                         .done = end_when_told };
-        assert_true(guard_compare(f.server->comparer, &held[i]));
+         i++) { /* One check is running, and the rest fill the address's share of the queue. */
+        held[i] = (struct password_check){ .auth = f.guard,
+                                           .hash = STR(HASH),
+                                           .client_ip = { .n = 4, .b = { 127, 0, 0, 1 } },
+                                           .done = end_when_told };
+        assert_true(password_worker_submit(f.server->password_worker, &held[i]));
         if (i == 0)
             sem_wait(&comparing);
     }
@@ -183,32 +184,32 @@ static void a_right_password_that_has_no_turn_is_not_refused(void **state)
     stop(&f);
 }
 
-static void the_rate_limit_is_a_bucket_that_fills_with_time(void **state)
+static void rate_limit_refills_over_time(void **state)
 {
     (void)state;
-    struct http_guard *g =
-        http_guard_new(&(struct http_guard_spec){ .rate_interval_ns = 1000, .rate_burst = 2 });
+    struct http_auth *g =
+        http_auth_new(&(struct http_auth_spec){ .rate_interval_ns = 1000, .rate_burst = 2 });
     struct http_request req = { 0 };
-    struct guard_ticket t;
-    assert_int_equal(guard_check(g, &req, 5000, &t), GUARD_PASS);
-    assert_int_equal(guard_check(g, &req, 5000, &t), GUARD_PASS);
-    assert_int_equal(guard_check(g, &req, 5000, &t), GUARD_LIMITED);
-    assert_int_equal(guard_check(g, &req, 5999, &t), GUARD_LIMITED);
-    assert_int_equal(guard_check(g, &req, 6001, &t), GUARD_PASS);
-    assert_int_equal(guard_check(g, &req, 6002, &t), GUARD_LIMITED);
-    http_guard_release(g);
+    struct password_check t;
+    assert_int_equal(basic_auth_check(g, &req, 5000, &t), BASIC_AUTH_PASS);
+    assert_int_equal(basic_auth_check(g, &req, 5000, &t), BASIC_AUTH_PASS);
+    assert_int_equal(basic_auth_check(g, &req, 5000, &t), BASIC_AUTH_RATE_LIMITED);
+    assert_int_equal(basic_auth_check(g, &req, 5999, &t), BASIC_AUTH_RATE_LIMITED);
+    assert_int_equal(basic_auth_check(g, &req, 6001, &t), BASIC_AUTH_PASS);
+    assert_int_equal(basic_auth_check(g, &req, 6002, &t), BASIC_AUTH_RATE_LIMITED);
+    http_auth_release(g);
 }
 
-static void too_many_and_broken_have_their_answers(void **state)
+static void rate_limit_and_invalid_config_return_429_and_500(void **state)
 {
     (void)state;
     struct fixture f;
-    start(&f, &(struct http_guard_spec){ .rate_interval_ns = INT64_MAX, .rate_burst = 1 });
+    start(&f, &(struct http_auth_spec){ .rate_interval_ns = INT64_MAX, .rate_burst = 1 });
     expect(&f, "", "HTTP/1.1 200 ");
     expect(&f, "", "HTTP/1.1 429 ");
     expect(&f, "", "\r\n\r\nToo Many Requests\n");
     stop(&f);
-    start(&f, &(struct http_guard_spec){ .broken = STR("yaml: oops") });
+    start(&f, &(struct http_auth_spec){ .broken = STR("yaml: oops") });
     expect(&f, GOOD, "HTTP/1.1 500 ");
     expect(&f, GOOD, "\r\n\r\nInternal Server Error\n");
     assert_int_equal(f.handled, 0);
@@ -218,12 +219,12 @@ static void too_many_and_broken_have_their_answers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_known_users_with_their_password_come_in),
-        cmocka_unit_test(a_good_password_is_compared_once),
-        cmocka_unit_test(a_body_is_accepted_after_the_comparison),
-        cmocka_unit_test(a_right_password_that_has_no_turn_is_not_refused),
-        cmocka_unit_test(the_rate_limit_is_a_bucket_that_fills_with_time),
-        cmocka_unit_test(too_many_and_broken_have_their_answers),
+        cmocka_unit_test(only_known_user_with_right_password_is_accepted),
+        cmocka_unit_test(correct_password_is_verified_once),
+        cmocka_unit_test(body_is_read_after_password_check),
+        cmocka_unit_test(correct_password_with_full_queue_is_not_unauthorized),
+        cmocka_unit_test(rate_limit_refills_over_time),
+        cmocka_unit_test(rate_limit_and_invalid_config_return_429_and_500),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

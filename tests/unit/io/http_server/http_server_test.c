@@ -1,3 +1,5 @@
+/* Tests the HTTP server over real sockets: request parsing, limits, timeouts, eviction and
+ * shutdown. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,9 +19,9 @@
 #include <sys/wait.h>
 #include <time.h>
 
-/* A server whose handler keeps, answers or streams, by path. */
+/* The test server's handler defers, responds or streams, depending on the path. */
 #define TIMEOUTS "tocsin_http_server_timeouts_total"
-#define CUT      "tocsin_http_server_connections_cut_total"
+#define CUT      "tocsin_http_server_connections_timed_out_total"
 
 struct fixture {
     struct http_server *server;
@@ -155,8 +157,8 @@ static int dial_fixture(struct fixture *f)
     return dial(http_server_port(f->server, 0));
 }
 
-/* One request on a connection of its own, everything that comes back. */
-static struct buf ask(struct fixture *f, const char *request)
+/* Sends one request on a new connection and returns everything received. */
+static struct buf round_trip(struct fixture *f, const char *request)
 {
     struct buf b = { 0 };
     int fd = dial_fixture(f);
@@ -172,7 +174,7 @@ static struct buf ask(struct fixture *f, const char *request)
             fail_msg("no \"%s\" in \"%s\"", (text), (b).p ? (b).p : "");                           \
     } while (0)
 
-static void a_connection_serves_one_request_after_the_other(void **state)
+static void connection_serves_consecutive_requests(void **state)
 {
     (void)state;
     struct fixture f;
@@ -191,13 +193,13 @@ static void a_connection_serves_one_request_after_the_other(void **state)
     stop(&f);
 }
 
-static void the_target_arrives_raw(void **state)
+static void request_target_is_not_decoded(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
     struct buf b =
-        ask(&f, "GET /a%2Fb/c+d?x=%20&y HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+        round_trip(&f, "GET /a%2Fb/c+d?x=%20&y HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_has(b, "200 OK");
     assert_string_equal(f.target, "/a%2Fb/c+d?x=%20&y");
     assert_string_equal(f.path, "/a%2Fb/c+d");
@@ -207,16 +209,16 @@ static void the_target_arrives_raw(void **state)
     stop(&f);
 }
 
-static void head_has_the_length_and_no_body(void **state)
+static void head_response_has_length_and_no_body(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
-    struct buf b = ask(&f, "HEAD /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    struct buf b = round_trip(&f, "HEAD /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_has(b, "Content-Length: 6\r\n");
     assert_null(strstr(b.p, "hello"));
     buf_deinit(&b);
-    b = ask(&f, "HEAD /endless HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    b = round_trip(&f, "HEAD /endless HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_has(b, "200 OK");
     assert_int_equal(f.pulls, 0);
     assert_int_equal(f.pull_ends, 1);
@@ -242,7 +244,7 @@ static void a_client_that_expects_100_continue_gets_it(void **state)
     stop(&f);
 }
 
-static void a_kept_exchange_is_answered_from_another_thread(void **state)
+static void deferred_exchange_is_finished_from_another_thread(void **state)
 {
     (void)state;
     struct fixture f;
@@ -277,12 +279,12 @@ static void an_exchange_that_takes_too_long_is_answered_503_and_its_owner_may_fi
     struct http_exchange *x = wait_kept(&f);
     assert_true(read_until(fd, &b, "too long\n"));
     assert_has(b, "503 Service Unavailable");
-    assert_true(http_exchange_gone(x));
+    assert_true(http_exchange_client_gone(x));
     assert_true(str_eq(x->request.path, STR("/keep")));
     http_response_text(&x->response, 200, STR("text/plain"), STR("late\n"));
     http_exchange_finish(x);
     buf_reset(&b);
-    send_text(fd, "GET /a HTTP/1.1\r\nHost: h\r\n\r\n"); /* the connection goes on */
+    send_text(fd, "GET /a HTTP/1.1\r\nHost: h\r\n\r\n"); /* The connection remains usable. */
     assert_true(read_until(fd, &b, "hello\n"));
     assert_int_equal((int)metric_seen(TIMEOUTS, NULL) - f.timeouts_before, 1);
     buf_deinit(&b);
@@ -298,10 +300,10 @@ static void a_client_that_hangs_up_is_noticed(void **state)
     int fd = dial_fixture(&f);
     send_text(fd, "GET /keep HTTP/1.1\r\nHost: h\r\n\r\n");
     struct http_exchange *x = wait_kept(&f);
-    assert_false(http_exchange_gone(x));
+    assert_false(http_exchange_client_gone(x));
     close(fd);
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
-    while (!http_exchange_gone(x))
+    while (!http_exchange_client_gone(x))
         assert_true(test_now_ms() < end);
     http_response_text(&x->response, 200, STR("text/plain"), STR("x"));
     http_exchange_finish(x);
@@ -317,8 +319,9 @@ static struct buf repeated(const char *head, char c, size_t n, const char *tail)
     return b;
 }
 
-/* Its last word was the request; the answer comes all the same, and then the end of the connection, at once. */
-static void a_client_that_has_said_its_last_word_is_answered(void **state)
+/* A client that half-closes after its request still gets the response, followed immediately by the
+ * close. */
+static void half_closed_client_receives_response(void **state)
 {
     (void)state;
     static const char *const requests[] = {
@@ -334,7 +337,7 @@ static void a_client_that_has_said_its_last_word_is_answered(void **state)
         struct buf b = { 0 };
         struct http_exchange *x = NULL;
         send_text(fd, requests[i / 2]);
-        if (i % 2) /* while the request is being worked on, not with it */
+        if (i % 2) /* Half-close while the request is being handled, not together with it. */
             x = wait_kept(&f);
         shutdown(fd, SHUT_WR);
         x = x ? x : wait_kept(&f);
@@ -343,25 +346,29 @@ static void a_client_that_has_said_its_last_word_is_answered(void **state)
         http_exchange_finish(x);
         read_all(fd, &b);
         assert_true(str_ends(buf_view(&b), STR("\r\n\r\nlate\n")));
-        assert_true(test_now_ms() - finished < 900); /* not when the watch comes round */
+
+        /* The close must not wait for the next timeout scan. */
+        assert_true(test_now_ms() - finished < 900);
         close(fd);
         buf_deinit(&b);
     }
     stop(&f);
 }
 
-static void a_connection_may_begin_with_a_long_head(void **state)
+static void first_request_may_have_long_headers(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
     struct buf q = repeated("GET / HTTP/1.1\r\nHost: h\r\nCookie: ", 'a', 1000000, "\r\n\r\n");
-    struct buf b = ask(&f, q.p); /* until it is closed: it does not keep what it took */
+
+    /* A connection with long headers closes after one response. */
+    struct buf b = round_trip(&f, q.p);
     assert_has(b, "HTTP/1.1 200 OK");
     assert_has(b, "Connection: close");
     buf_deinit(&b);
     buf_deinit(&q);
-    int fd = dial_fixture(&f); /* in pieces, and a short one */
+    int fd = dial_fixture(&f); /* Send the headers in fragments, and also a short request. */
     send_text(fd, "GET / HTTP/1.1\r\nHo");
     poll(NULL, 0, 20);
     send_text(fd, "st: h\r\nConnection: close\r\n\r\n");
@@ -372,7 +379,7 @@ static void a_connection_may_begin_with_a_long_head(void **state)
     stop(&f);
 }
 
-static void a_short_head_may_have_thousands_of_parameters(void **state)
+static void request_may_have_thousands_of_parameters(void **state)
 {
     (void)state;
     struct fixture f;
@@ -382,14 +389,14 @@ static void a_short_head_may_have_thousands_of_parameters(void **state)
     for (int i = 0; i < 3000; i++)
         buf_c(&q, "a&");
     buf_c(&q, " HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
-    struct buf b = ask(&f, q.p);
+    struct buf b = round_trip(&f, q.p);
     assert_has(b, "HTTP/1.1 200 OK");
     buf_deinit(&b);
     buf_deinit(&q);
     stop(&f);
 }
 
-static void long_targets_headers_and_bodies_are_refused(void **state)
+static void oversized_target_headers_and_body_are_rejected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -412,21 +419,21 @@ static void long_targets_headers_and_bodies_are_refused(void **state)
     buf_deinit(&q);
     buf_deinit(&b);
 
-    b = ask(&f,
-            "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 9999999\r\n\r\n");
+    b = round_trip(
+        &f, "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 9999999\r\n\r\n");
     assert_has(b, "HTTP/1.1 413 ");
     buf_deinit(&b);
     q = repeated("POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nTransfer-Encoding: "
                  "chunked\r\n\r\n7d0\r\n",
                  'a', 2000, "\r\n0\r\n\r\n");
-    b = ask(&f, q.p);
+    b = round_trip(&f, q.p);
     assert_has(b, "HTTP/1.1 413 ");
     buf_deinit(&b);
     buf_deinit(&q);
     assert_int_equal(f.handled, 0);
     q = repeated("POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 1000\r\n\r\n",
                  'a', 1000, "");
-    b = ask(&f, q.p);
+    b = round_trip(&f, q.p);
     assert_has(b, "200 OK");
     assert_int_equal(f.body_bytes, 1000);
     buf_deinit(&b);
@@ -434,7 +441,7 @@ static void long_targets_headers_and_bodies_are_refused(void **state)
     stop(&f);
 }
 
-static void transfer_encodings_but_chunked_are_refused(void **state)
+static void non_chunked_transfer_encoding_is_rejected(void **state)
 {
     (void)state;
     static const char *const values[] = { "identity", "gzip, chunked", "chunked, chunked",
@@ -451,20 +458,20 @@ static void transfer_encodings_but_chunked_are_refused(void **state)
         send_text(fd, request.p);
         assert_true(read_until(fd, &b, "Unsupported transfer encoding"));
         assert_true(str_starts(buf_view(&b), STR("HTTP/1.1 501 ")));
-        read_all(fd, &b); /* what follows cannot be told apart from the body */
+        read_all(fd, &b); /* The following bytes cannot be distinguished from the body. */
         close(fd);
         buf_deinit(&request);
         buf_deinit(&b);
     }
-    struct buf b =
-        ask(&f, "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked \r\n\r\n0\r\n\r\n");
-    assert_has(b, "HTTP/1.1 501 "); /* libmicrohttpd does not take it for chunked */
+    struct buf b = round_trip(
+        &f, "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked \r\n\r\n0\r\n\r\n");
+    assert_has(b, "HTTP/1.1 501 "); /* libmicrohttpd does not recognize this as chunked. */
     buf_deinit(&b);
     assert_int_equal(atomic_load(&f.handled), 0);
     stop(&f);
 }
 
-static void a_refused_body_of_modest_size_leaves_the_connection_open(void **state)
+static void rejected_small_body_keeps_connection_open(void **state)
 {
     (void)state;
     struct fixture f;
@@ -481,7 +488,7 @@ static void a_refused_body_of_modest_size_leaves_the_connection_open(void **stat
     stop(&f);
 }
 
-static void slow_and_idle_clients_are_cut_off(void **state)
+static void slow_and_idle_clients_are_disconnected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -511,7 +518,7 @@ static void slow_and_idle_clients_are_cut_off(void **state)
     stop(&f);
 }
 
-static void a_body_that_moves_is_read_and_one_that_stalls_is_cut_off(void **state)
+static void slow_body_is_read_and_stalled_body_times_out(void **state)
 {
     (void)state;
     struct fixture f;
@@ -520,7 +527,7 @@ static void a_body_that_moves_is_read_and_one_that_stalls_is_cut_off(void **stat
     int moving = dial_fixture(&f), stalled = dial_fixture(&f);
     send_text(stalled, "POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\n01");
     send_text(moving, "POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\n");
-    for (int i = 0; i < 10; i++) { /* longer in all than a stall may be */
+    for (int i = 0; i < 10; i++) { /* The total time exceeds the stall timeout. */
         poll(NULL, 0, 60);
         send_text(moving, "x");
     }
@@ -535,7 +542,7 @@ static void a_body_that_moves_is_read_and_one_that_stalls_is_cut_off(void **stat
     stop(&f);
 }
 
-static void a_client_that_has_closed_its_side_is_not_kept(void **state)
+static void half_closed_connection_is_closed(void **state)
 {
     (void)state;
     struct fixture f;
@@ -544,7 +551,7 @@ static void a_client_that_has_closed_its_side_is_not_kept(void **state)
     int idle = dial_fixture(&f), half = dial_fixture(&f);
     send_text(idle, "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
     send_text(half, "POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\n");
-    shutdown(idle, SHUT_WR); /* most often read together with what came before it */
+    shutdown(idle, SHUT_WR); /* The server usually reads this together with the preceding bytes. */
     shutdown(half, SHUT_WR);
     assert_true(read_until(idle, &b, "hello\n"));
     buf_reset(&b);
@@ -557,32 +564,34 @@ static void a_client_that_has_closed_its_side_is_not_kept(void **state)
     stop(&f);
 }
 
-static void a_body_is_pulled_in_pieces(void **state)
+static void streamed_body_is_sent_in_chunks(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
-    struct buf b = ask(&f, "GET /pieces HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    struct buf b = round_trip(&f, "GET /pieces HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_has(b, "Transfer-Encoding: chunked\r\n");
     assert_has(b, "piece0\n");
     assert_has(b, "piece2\n");
     assert_has(b, "\r\n0\r\n\r\n");
     assert_int_equal(f.pull_ends, 1);
     buf_deinit(&b);
-    atomic_store(&f.pulls, 2); /* now the first piece is the last: a plain body with its length */
-    b = ask(&f, "GET /pieces HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+
+    /* The first chunk is now the last, so the body is sent with a Content-Length. */
+    atomic_store(&f.pulls, 2);
+    b = round_trip(&f, "GET /pieces HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_has(b, "Content-Length: 7\r\n");
     assert_has(b, "\r\n\r\npiece2\n");
     buf_deinit(&b);
     stop(&f);
 }
 
-static void a_body_that_breaks_off_closes_the_connection_without_an_end(void **state)
+static void failed_stream_closes_without_final_chunk(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
-    struct buf b = ask(&f, "GET /broken HTTP/1.1\r\nHost: h\r\n\r\n");
+    struct buf b = round_trip(&f, "GET /broken HTTP/1.1\r\nHost: h\r\n\r\n");
     assert_has(b, "some");
     assert_null(strstr(b.p, "\r\n0\r\n"));
     assert_int_equal(f.pull_ends, 1);
@@ -590,7 +599,7 @@ static void a_body_that_breaks_off_closes_the_connection_without_an_end(void **s
     stop(&f);
 }
 
-static void a_client_that_does_not_read_costs_little_and_is_cut_off(void **state)
+static void non_reading_client_uses_little_memory_and_times_out(void **state)
 {
     (void)state;
     struct fixture f;
@@ -600,14 +609,14 @@ static void a_client_that_does_not_read_costs_little_and_is_cut_off(void **state
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (atomic_load(&f.pull_ends) == 0)
         assert_true(test_now_ms() < end);
-    assert_true(atomic_load(&f.pulls) < 500); /* socket buffers, not memory */
+    assert_true(atomic_load(&f.pulls) < 500); /* Only the socket buffers were filled. */
     assert_int_equal(poll(&(struct pollfd){ .fd = fd }, 1, FIXTURE_DEADLINE_MS),
-                     1); /* reset: it cannot be taken for whole */
+                     1); /* The connection is reset, so the response cannot appear complete. */
     close(fd);
     stop(&f);
 }
 
-static void stopping_answers_what_is_still_kept_and_its_owner_may_finish_afterwards(void **state)
+static void stop_responds_to_deferred_exchange_that_finishes_later(void **state)
 {
     (void)state;
     struct fixture f;
@@ -620,7 +629,7 @@ static void stopping_answers_what_is_still_kept_and_its_owner_may_finish_afterwa
     read_all(fd, &b);
     assert_has(b, "503 Service Unavailable");
     assert_has(b, "Connection: close");
-    assert_true(http_exchange_gone(x));
+    assert_true(http_exchange_client_gone(x));
     http_server_free(f.server);
     assert_true(str_eq(x->request.path, STR("/keep")));
     http_response_text(&x->response, 200, STR("text/plain"), STR("late\n"));
@@ -637,7 +646,7 @@ static void finish_soon(void *arg)
     http_exchange_finish(x);
 }
 
-static void stopping_waits_for_what_is_running(void **state)
+static void stop_waits_for_running_exchanges(void **state)
 {
     (void)state;
     struct fixture f;
@@ -664,7 +673,7 @@ static void stopping_waits_for_what_is_running(void **state)
     stop(&f);
 }
 
-static void several_listeners_share_the_server_and_tell_their_real_ports(void **state)
+static void multiple_listeners_report_their_bound_ports(void **state)
 {
     (void)state;
     struct fixture f;
@@ -686,7 +695,7 @@ static void several_listeners_share_the_server_and_tell_their_real_ports(void **
     stop(&f);
 }
 
-static void a_taken_port_is_an_error_in_gos_words(void **state)
+static void port_in_use_error_matches_go(void **state)
 {
     (void)state;
     uint16_t port;
@@ -718,7 +727,7 @@ static int dial_from(struct fixture *f, const char *address)
     return fd;
 }
 
-static void clients_that_were_served_give_way_to_newcomers(void **state)
+static void idle_connections_are_evicted_for_new_clients(void **state)
 {
     (void)state;
     enum { PLACES = 16 };
@@ -737,7 +746,7 @@ static void clients_that_were_served_give_way_to_newcomers(void **state)
     stop(&f);
 }
 
-static void the_address_that_holds_most_connections_gives_way(void **state)
+static void address_with_most_connections_is_evicted(void **state)
 {
     (void)state;
     enum { PLACES = 32 };
@@ -748,7 +757,7 @@ static void the_address_that_holds_most_connections_gives_way(void **state)
         fds[i] = dial_from(&f, "127.0.0.2");
         send_text(fds[i], "GET /a HTTP/1.1\r\nHos");
     }
-    struct buf b = ask(&f, "GET /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    struct buf b = round_trip(&f, "GET /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_has(b, "hello\n");
     buf_deinit(&b);
     for (size_t i = 0; i < PLACES; i++)
@@ -768,16 +777,16 @@ static void fill_all_places(void)
     struct http_exchange *kept[PLACES];
     int fds[PLACES];
     start_with(&f, (struct http_server_config){ .limits = { .connections_max = PLACES },
-                                                .vital = is_vital });
+                                                .is_health_check = is_vital });
     for (size_t i = 0; i < PLACES; i++) {
         fds[i] = dial_fixture(&f);
         send_text(fds[i], "GET /keep HTTP/1.1\r\nHost: h\r\n\r\n");
         kept[i] = wait_kept(&f);
     }
-    struct buf b = ask(&f, "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
+    struct buf b = round_trip(&f, "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
     assert_has(b, "HTTP/1.1 503 ");
     buf_deinit(&b);
-    b = ask(&f, "GET /vital HTTP/1.1\r\nHost: h\r\n\r\n");
+    b = round_trip(&f, "GET /vital HTTP/1.1\r\nHost: h\r\n\r\n");
     assert_has(b, "hello\n");
     buf_deinit(&b);
     for (size_t i = 0; i < PLACES; i++) {
@@ -788,16 +797,16 @@ static void fill_all_places(void)
     stop(&f);
 }
 
-/* Workers are given a dead connection now and then, from the start on: it takes nobody's place, whenever it comes. */
-static void when_all_places_are_taken_vital_requests_are_answered(void **state)
+/* Watchdog probes can arrive at any time and must not use a connection slot. */
+static void health_checks_are_served_at_connection_limit(void **state)
 {
     (void)state;
     for (int i = 0; i < 40; i++)
         fill_all_places();
 }
 
-/* Reading a long request may take long: the one worker is free meanwhile. */
-static void long_requests_hold_up_nobody(void **state)
+/* Decoding a large request can be slow, but the only worker must stay available. */
+static void large_requests_do_not_block_others(void **state)
 {
     (void)state;
     struct fixture f;
@@ -809,11 +818,11 @@ static void long_requests_hold_up_nobody(void **state)
     struct http_exchange *x = wait_kept(&f);
     assert_int_equal(x->request.body.n, 300000);
     send_text(second, q.p);
-    shutdown(second, SHUT_WR); /* it has said all, and listens */
-    struct buf b = ask(&f, "GET /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    shutdown(second, SHUT_WR); /* The client has sent everything and waits for the response. */
+    struct buf b = round_trip(&f, "GET /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_has(b, "hello\n");
     buf_deinit(&b);
-    assert_null(f.kept); /* one at a time */
+    assert_null(f.kept); /* Large requests are handled one at a time. */
     http_response_text(&x->response, 200, STR("text/plain"), STR("first\n"));
     http_exchange_finish(x);
     assert_true(read_until(first, &b, "first\n"));
@@ -829,7 +838,7 @@ static void long_requests_hold_up_nobody(void **state)
     stop(&f);
 }
 
-/* Bodies that never end fill no more than their share, and short ones are read all the same. */
+/* Unfinished bodies use no more than their share of memory, and short bodies are still accepted. */
 static void bodies_of_all_requests_together_are_bounded(void **state)
 {
     (void)state;
@@ -853,8 +862,8 @@ static void bodies_of_all_requests_together_are_bounded(void **state)
         buf_deinit(&b);
     }
     assert_true(refused > 0);
-    struct buf b =
-        ask(&f, "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 3\r\n\r\nabc");
+    struct buf b = round_trip(
+        &f, "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 3\r\n\r\nabc");
     assert_has(b, "hello\n");
     buf_deinit(&b);
     for (size_t i = 0; i < CLIENTS; i++)
@@ -897,8 +906,8 @@ static void a_worker_that_hangs_ends_the_process(void **state)
     assert_int_equal(WTERMSIG(status), SIGABRT);
 }
 
-/* What comes after such a head is not read: it may be what another client had to say. */
-static void heads_that_could_be_read_in_two_ways_are_refused(void **state)
+/* Bytes after ambiguous headers are not read, because they could be another client's request. */
+static void ambiguous_headers_are_rejected(void **state)
 {
     (void)state;
     static const char *const heads[] = {
@@ -915,7 +924,8 @@ static void heads_that_could_be_read_in_two_ways_are_refused(void **state)
         ": a\r\nHost: h\r\nContent-Length: 2\r\n",
         "Host: h\r\nContent-Length: 2\r\n:\r\n",
         "Host: h\r\nX: a:\r\n:b\r\nContent-Length: 2\r\n",
-        "Host: h\r\nContent-Length: 0x2\r\n", /* these and the next libmicrohttpd refuses itself */
+        /* libmicrohttpd itself rejects this case and the next. */
+        "Host: h\r\nContent-Length: 0x2\r\n",
         "Host: h\r\nContent-Length: +2\r\n",
         "Host: h\r\nContent-Length: 2, 2\r\n",
         "Host: h\r\nContent-Length: 99999999999999999999\r\n",
@@ -926,7 +936,7 @@ static void heads_that_could_be_read_in_two_ways_are_refused(void **state)
     for (size_t i = 0; i < ARRAY_LEN(heads); i++) {
         struct buf q = { 0 };
         buf_printf(&q, "POST /a HTTP/1.1\r\n%s\r\n[]GET /a HTTP/1.1\r\nHost: h\r\n\r\n", heads[i]);
-        struct buf b = ask(&f, q.p);
+        struct buf b = round_trip(&f, q.p);
         assert_has(b, "HTTP/1.1 400 ");
         if (strstr(b.p + 1, "HTTP/1.1 "))
             fail_msg("two answers to %s", q.p);
@@ -934,24 +944,25 @@ static void heads_that_could_be_read_in_two_ways_are_refused(void **state)
         buf_deinit(&q);
     }
     assert_int_equal(atomic_load(&f.handled), 0);
-    struct buf b = ask(&f, "POST /a HTTP/1.1\r\nHost: [::1]:9093\r\nContent-Length: "
-                           "2\r\nContent-Length: 2\r\nX:\r\nY: \t a\tb \r\n"
-                           "Connection: close\r\n\r\n[]");
-    assert_has(b, "hello\n"); /* as Go's server: nobody can disagree on these */
+    struct buf b = round_trip(&f, "POST /a HTTP/1.1\r\nHost: [::1]:9093\r\nContent-Length: "
+                                  "2\r\nContent-Length: 2\r\nX:\r\nY: \t a\tb \r\n"
+                                  "Connection: close\r\n\r\n[]");
+    assert_has(b, "hello\n"); /* These cases are unambiguous, and Go's server accepts them too. */
     buf_deinit(&b);
-    b = ask(&f, "GET /a HTTP/1.1\nHost: h \t\nConnection: close\n\n");
+    b = round_trip(&f, "GET /a HTTP/1.1\nHost: h \t\nConnection: close\n\n");
     assert_has(b, "hello\n");
     buf_deinit(&b);
     stop(&f);
 }
 
-/* Line ends that only we would take for such end a chunk; what follows is then a request to us and not to a proxy. */
-static void nothing_is_read_after_chunks(void **state)
+/* libmicrohttpd accepts chunk line endings that a proxy would not, so the two could disagree about
+ * where the next request starts. */
+static void connection_closes_after_chunked_request(void **state)
 {
     (void)state;
     struct fixture f;
     start(&f);
-    struct buf b = ask(
+    struct buf b = round_trip(
         &f, "POST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2;\n[]\r\n0\r\n\r\n"
             "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
     assert_has(b, "HTTP/1.1 200 OK\r\n");
@@ -962,15 +973,15 @@ static void nothing_is_read_after_chunks(void **state)
     stop(&f);
 }
 
-/* ---- Everything at once ---- */
+/* ---- Stress test ---- */
 
 struct storm {
     struct http_server *server;
     pthread_mutex_t m;
     struct http_exchange *kept[4096];
     size_t kept_count;
-    sem_t owed;  /* posted for each that is kept, and once when there will be no more */
-    sem_t ended; /* posted for each connection that a client is done with */
+    sem_t owed;  /* Posted for each deferred exchange, and once more after the last. */
+    sem_t ended; /* Posted for each connection that a client has finished with. */
     atomic_bool over;
 };
 
@@ -993,7 +1004,7 @@ static void storm_handle(void *arg, struct http_exchange *x)
     http_exchange_finish(x);
 }
 
-/* Answers what is kept, newest first, until nothing is owed. */
+/* Finishes the deferred exchanges, newest first, until none remain. */
 static void storm_finish(void *arg)
 {
     struct storm *s = arg;
@@ -1005,7 +1016,7 @@ static void storm_finish(void *arg)
         pthread_mutex_unlock(&s->m);
         if (!x)
             return;
-        (void)http_exchange_gone(x);
+        (void)http_exchange_client_gone(x);
         http_response_text(&x->response, 200, STR("text/plain"), STR("kept\n"));
         http_exchange_finish(x);
     }
@@ -1054,7 +1065,7 @@ static void storm_client(void *arg)
     }
 }
 
-static void a_storm_of_rude_clients_and_a_stop_in_the_middle_end_well(void **state)
+static void stop_during_misbehaving_client_load_is_clean(void **state)
 {
     (void)state;
     enum { CLIENTS = 6, ROUNDS = 3, CONNECTIONS = 300 };
@@ -1092,7 +1103,7 @@ static void a_storm_of_rude_clients_and_a_stop_in_the_middle_end_well(void **sta
         sem_post(&s.owed);
         for (size_t i = 0; i < CLIENTS; i++)
             thread_join(&clients[i].thread);
-        if (round == 1) { /* the last answers come after the server is gone */
+        if (round == 1) { /* The last exchanges are finished after the server is freed. */
             http_server_free(s.server);
             thread_join(&finisher);
         } else {
@@ -1109,39 +1120,39 @@ static void a_storm_of_rude_clients_and_a_stop_in_the_middle_end_well(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_connection_serves_one_request_after_the_other),
-        cmocka_unit_test(the_target_arrives_raw),
-        cmocka_unit_test(head_has_the_length_and_no_body),
+        cmocka_unit_test(connection_serves_consecutive_requests),
+        cmocka_unit_test(request_target_is_not_decoded),
+        cmocka_unit_test(head_response_has_length_and_no_body),
         cmocka_unit_test(a_client_that_expects_100_continue_gets_it),
-        cmocka_unit_test(a_kept_exchange_is_answered_from_another_thread),
+        cmocka_unit_test(deferred_exchange_is_finished_from_another_thread),
         cmocka_unit_test(
             an_exchange_that_takes_too_long_is_answered_503_and_its_owner_may_finish_late),
         cmocka_unit_test(a_client_that_hangs_up_is_noticed),
-        cmocka_unit_test(a_client_that_has_said_its_last_word_is_answered),
-        cmocka_unit_test(a_connection_may_begin_with_a_long_head),
-        cmocka_unit_test(a_short_head_may_have_thousands_of_parameters),
-        cmocka_unit_test(long_targets_headers_and_bodies_are_refused),
-        cmocka_unit_test(transfer_encodings_but_chunked_are_refused),
-        cmocka_unit_test(a_refused_body_of_modest_size_leaves_the_connection_open),
-        cmocka_unit_test(slow_and_idle_clients_are_cut_off),
-        cmocka_unit_test(a_body_that_moves_is_read_and_one_that_stalls_is_cut_off),
-        cmocka_unit_test(a_client_that_has_closed_its_side_is_not_kept),
-        cmocka_unit_test(a_body_is_pulled_in_pieces),
-        cmocka_unit_test(a_body_that_breaks_off_closes_the_connection_without_an_end),
-        cmocka_unit_test(a_client_that_does_not_read_costs_little_and_is_cut_off),
-        cmocka_unit_test(stopping_answers_what_is_still_kept_and_its_owner_may_finish_afterwards),
-        cmocka_unit_test(stopping_waits_for_what_is_running),
-        cmocka_unit_test(several_listeners_share_the_server_and_tell_their_real_ports),
-        cmocka_unit_test(a_taken_port_is_an_error_in_gos_words),
-        cmocka_unit_test(clients_that_were_served_give_way_to_newcomers),
-        cmocka_unit_test(the_address_that_holds_most_connections_gives_way),
-        cmocka_unit_test(when_all_places_are_taken_vital_requests_are_answered),
-        cmocka_unit_test(long_requests_hold_up_nobody),
+        cmocka_unit_test(half_closed_client_receives_response),
+        cmocka_unit_test(first_request_may_have_long_headers),
+        cmocka_unit_test(request_may_have_thousands_of_parameters),
+        cmocka_unit_test(oversized_target_headers_and_body_are_rejected),
+        cmocka_unit_test(non_chunked_transfer_encoding_is_rejected),
+        cmocka_unit_test(rejected_small_body_keeps_connection_open),
+        cmocka_unit_test(slow_and_idle_clients_are_disconnected),
+        cmocka_unit_test(slow_body_is_read_and_stalled_body_times_out),
+        cmocka_unit_test(half_closed_connection_is_closed),
+        cmocka_unit_test(streamed_body_is_sent_in_chunks),
+        cmocka_unit_test(failed_stream_closes_without_final_chunk),
+        cmocka_unit_test(non_reading_client_uses_little_memory_and_times_out),
+        cmocka_unit_test(stop_responds_to_deferred_exchange_that_finishes_later),
+        cmocka_unit_test(stop_waits_for_running_exchanges),
+        cmocka_unit_test(multiple_listeners_report_their_bound_ports),
+        cmocka_unit_test(port_in_use_error_matches_go),
+        cmocka_unit_test(idle_connections_are_evicted_for_new_clients),
+        cmocka_unit_test(address_with_most_connections_is_evicted),
+        cmocka_unit_test(health_checks_are_served_at_connection_limit),
+        cmocka_unit_test(large_requests_do_not_block_others),
         cmocka_unit_test(bodies_of_all_requests_together_are_bounded),
         cmocka_unit_test(a_worker_that_hangs_ends_the_process),
-        cmocka_unit_test(heads_that_could_be_read_in_two_ways_are_refused),
-        cmocka_unit_test(nothing_is_read_after_chunks),
-        cmocka_unit_test(a_storm_of_rude_clients_and_a_stop_in_the_middle_end_well),
+        cmocka_unit_test(ambiguous_headers_are_rejected),
+        cmocka_unit_test(connection_closes_after_chunked_request),
+        cmocka_unit_test(stop_during_misbehaving_client_load_is_clean),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Certificates for tests, made on the spot with GnuTLS: a CA, and certificates that it signs. */
+/* Generates CA and leaf certificates for tests with GnuTLS. */
 #ifndef TOCSIN_TESTS_UNIT_IO_NET_CERT_FIXTURE_H
 #define TOCSIN_TESTS_UNIT_IO_NET_CERT_FIXTURE_H
 

@@ -1,3 +1,4 @@
+/* Tests asynchronous host name resolution. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -31,11 +32,11 @@ static void wait_done(struct loop *l, struct answer *a)
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (!a->done) {
         assert_true(test_now_ms() < end);
-        loop_turn(l, 100);
+        loop_run_once(l, 100);
     }
 }
 
-static void literals_and_names_are_answered_later_with_their_port(void **state)
+static void lookup_completes_asynchronously_with_port(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
@@ -56,7 +57,7 @@ static void literals_and_names_are_answered_later_with_their_port(void **state)
     loop_free(l);
 }
 
-static void unknown_names_fail_in_gos_words(void **state)
+static void unknown_name_error_matches_go(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
@@ -73,7 +74,7 @@ static void unknown_names_fail_in_gos_words(void **state)
     loop_free(l);
 }
 
-static void a_cancelled_look_up_is_not_answered_and_its_resolver_may_go(void **state)
+static void cancelled_lookup_gets_no_callback(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
@@ -93,7 +94,7 @@ static void a_cancelled_look_up_is_not_answered_and_its_resolver_may_go(void **s
     assert_false(a[0].done);
 }
 
-static void a_look_up_ends_with_its_deadline(void **state)
+static void lookup_ends_by_deadline(void **state)
 {
     (void)state;
     struct loop *l = loop_new("dns");
@@ -106,7 +107,7 @@ static void a_look_up_ends_with_its_deadline(void **state)
     loop_free(l);
 }
 
-static void too_many_waiting_look_ups_are_refused(void **state)
+static void lookup_is_rejected_when_queue_is_full(void **state)
 {
     (void)state;
     enum { MANY = DNS_WAITING_MAX + DNS_RUNNING_MAX + 1 };
@@ -125,11 +126,11 @@ static void too_many_waiting_look_ups_are_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(literals_and_names_are_answered_later_with_their_port),
-        cmocka_unit_test(unknown_names_fail_in_gos_words),
-        cmocka_unit_test(a_cancelled_look_up_is_not_answered_and_its_resolver_may_go),
-        cmocka_unit_test(a_look_up_ends_with_its_deadline),
-        cmocka_unit_test(too_many_waiting_look_ups_are_refused),
+        cmocka_unit_test(lookup_completes_asynchronously_with_port),
+        cmocka_unit_test(unknown_name_error_matches_go),
+        cmocka_unit_test(cancelled_lookup_gets_no_callback),
+        cmocka_unit_test(lookup_ends_by_deadline),
+        cmocka_unit_test(lookup_is_rejected_when_queue_is_full),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Sockets for tests: connect to loopback, send, and read until something has come, with a deadline and without sleeps. */
+/* Loopback socket helpers for tests. Reads use a deadline and never sleep. */
 #ifndef TOCSIN_TESTS_UNIT_IO_NET_NET_FIXTURE_H
 #define TOCSIN_TESTS_UNIT_IO_NET_NET_FIXTURE_H
 
@@ -40,7 +40,7 @@ static inline bool readable_in(int fd, int ms)
     return poll(&p, 1, ms) == 1;
 }
 
-/* Appends what comes until `needle` is in it or the peer has closed; true if the needle is there. */
+/* Reads into b until it contains needle or the peer closes. Returns true if needle was found. */
 static inline bool read_until(int fd, struct buf *b, const char *needle)
 {
     while (!b->p || !strstr(b->p, needle)) {
@@ -55,7 +55,7 @@ static inline bool read_until(int fd, struct buf *b, const char *needle)
     return true;
 }
 
-/* Everything until the peer closes. */
+/* Reads into b until the peer closes. */
 static inline void read_all(int fd, struct buf *b)
 {
     read_until(fd, b, "\001 never \001");

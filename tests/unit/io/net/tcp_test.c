@@ -1,3 +1,4 @@
+/* Tests TCP and TLS connections over loopback. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -126,11 +127,11 @@ static void stop(struct fixture *f)
         while (!(condition)) {                                                                     \
             if (test_now_ms() > end_)                                                              \
                 fail_msg("waited in vain for %s", #condition);                                     \
-            loop_turn((f)->loop, 100);                                                             \
+            loop_run_once((f)->loop, 100);                                                         \
         }                                                                                          \
     } while (0)
 
-static void bytes_go_both_ways_and_the_end_is_told(void **state)
+static void data_flows_both_ways_and_close_is_reported(void **state)
 {
     (void)state;
     struct fixture f;
@@ -153,7 +154,7 @@ static void bytes_go_both_ways_and_the_end_is_told(void **state)
     stop(&f);
 }
 
-static void a_refused_connection_says_so_in_gos_words(void **state)
+static void connection_refused_error_matches_go(void **state)
 {
     (void)state;
     struct fixture f;
@@ -172,7 +173,7 @@ static void a_refused_connection_says_so_in_gos_words(void **state)
     stop(&f);
 }
 
-static void the_deadline_closes_a_silent_connection(void **state)
+static void deadline_closes_idle_connection(void **state)
 {
     (void)state;
     struct fixture f;
@@ -202,7 +203,7 @@ static void a_large_write_is_queued_and_arrives_whole(void **state)
     stop(&f);
 }
 
-static void more_than_the_queue_holds_is_refused(void **state)
+static void write_above_queue_limit_is_rejected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -228,7 +229,7 @@ static void an_accepted_connection_may_be_dropped_at_once(void **state)
     stop(&f);
 }
 
-static void a_listener_stops_accepting_at_its_limit_and_goes_on_when_one_leaves(void **state)
+static void listener_pauses_at_limit_and_resumes(void **state)
 {
     (void)state;
     struct fixture f;
@@ -244,7 +245,7 @@ static void a_listener_stops_accepting_at_its_limit_and_goes_on_when_one_leaves(
     struct tcp_options o = { .events = events, .arg = &second, .deadline = MONO_NEVER };
     second.tcp = tcp_connect(f.loop, tcp_listener_address(f.listener), &o);
     wait_for(&f, second.opened); /* by the kernel's queue */
-    loop_turn(f.loop, 10);
+    loop_run_once(f.loop, 10);
     assert_ptr_equal(f.b.tcp, first);
     tcp_free(first);
     f.b.tcp = NULL;
@@ -319,7 +320,7 @@ static void one_write_is_one_record(void **state)
     certs_free(&c);
 }
 
-static void a_server_with_another_name_or_ca_is_refused(void **state)
+static void wrong_server_name_or_ca_is_rejected(void **state)
 {
     (void)state;
     static const struct {
@@ -351,7 +352,7 @@ static void a_server_with_another_name_or_ca_is_refused(void **state)
     certs_free(&c);
 }
 
-static void an_expired_certificate_is_refused_unless_nobody_looks(void **state)
+static void expired_certificate_is_rejected_unless_insecure(void **state)
 {
     (void)state;
     struct certs c;
@@ -373,8 +374,8 @@ static void an_expired_certificate_is_refused_unless_nobody_looks(void **state)
     certs_free(&c);
 }
 
-/* Which clients come in, by the server's demand. */
-static void client_certificates_are_asked_for_and_checked(void **state)
+/* Checks which clients each client authentication type accepts. */
+static void client_certificates_are_requested_and_verified(void **state)
 {
     (void)state;
     enum who { NOBODY, KNOWN, STRANGER };
@@ -431,7 +432,7 @@ static void client_certificates_are_asked_for_and_checked(void **state)
     certs_free(&c);
 }
 
-static void versions_that_do_not_meet_fail_the_handshake(void **state)
+static void disjoint_tls_versions_fail_handshake(void **state)
 {
     (void)state;
     struct certs c;
@@ -470,7 +471,7 @@ static void a_connection_can_change_to_tls(void **state)
     certs_free(&c);
 }
 
-static void changed_files_are_noticed_and_bad_material_is_named(void **state)
+static void tls_files_report_changes_and_invalid_content(void **state)
 {
     (void)state;
     struct certs c;
@@ -509,7 +510,7 @@ static void changed_files_are_noticed_and_bad_material_is_named(void **state)
     certs_free(&c);
 }
 
-static void chosen_ciphers_and_curves_still_shake_hands(void **state)
+static void handshake_succeeds_with_chosen_ciphers_and_curves(void **state)
 {
     (void)state;
     static const struct str suites[] = { STR_INIT("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256") };
@@ -538,21 +539,21 @@ static void chosen_ciphers_and_curves_still_shake_hands(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(bytes_go_both_ways_and_the_end_is_told),
-        cmocka_unit_test(a_refused_connection_says_so_in_gos_words),
-        cmocka_unit_test(the_deadline_closes_a_silent_connection),
+        cmocka_unit_test(data_flows_both_ways_and_close_is_reported),
+        cmocka_unit_test(connection_refused_error_matches_go),
+        cmocka_unit_test(deadline_closes_idle_connection),
         cmocka_unit_test(a_large_write_is_queued_and_arrives_whole),
-        cmocka_unit_test(more_than_the_queue_holds_is_refused),
+        cmocka_unit_test(write_above_queue_limit_is_rejected),
         cmocka_unit_test(an_accepted_connection_may_be_dropped_at_once),
-        cmocka_unit_test(a_listener_stops_accepting_at_its_limit_and_goes_on_when_one_leaves),
+        cmocka_unit_test(listener_pauses_at_limit_and_resumes),
         cmocka_unit_test(one_write_is_one_record),
-        cmocka_unit_test(a_server_with_another_name_or_ca_is_refused),
-        cmocka_unit_test(an_expired_certificate_is_refused_unless_nobody_looks),
-        cmocka_unit_test(client_certificates_are_asked_for_and_checked),
-        cmocka_unit_test(versions_that_do_not_meet_fail_the_handshake),
+        cmocka_unit_test(wrong_server_name_or_ca_is_rejected),
+        cmocka_unit_test(expired_certificate_is_rejected_unless_insecure),
+        cmocka_unit_test(client_certificates_are_requested_and_verified),
+        cmocka_unit_test(disjoint_tls_versions_fail_handshake),
         cmocka_unit_test(a_connection_can_change_to_tls),
-        cmocka_unit_test(changed_files_are_noticed_and_bad_material_is_named),
-        cmocka_unit_test(chosen_ciphers_and_curves_still_shake_hands),
+        cmocka_unit_test(tls_files_report_changes_and_invalid_content),
+        cmocka_unit_test(handshake_succeeds_with_chosen_ciphers_and_curves),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests UDP sockets over loopback. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -45,7 +46,7 @@ static void wait_packets(struct loop *l, struct side *s, unsigned n)
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (s->packets < n) {
         assert_true(test_now_ms() < end);
-        loop_turn(l, 100);
+        loop_run_once(l, 100);
     }
 }
 
@@ -94,14 +95,14 @@ static void a_socket_may_be_closed_from_its_callback(void **state)
     assert_true(udp_send(a.udp, &to, STR("x"), &err));
     assert_true(udp_send(a.udp, &to, STR("y"), &err));
     wait_packets(l, &b, 1);
-    loop_turn(l, 0);
+    loop_run_once(l, 0);
     assert_int_equal(b.packets, 1);
     buf_deinit(&b.got);
     udp_close(a.udp);
     loop_free(l);
 }
 
-static void a_dual_stack_socket_speaks_ipv4_by_its_short_addresses(void **state)
+static void dual_stack_socket_uses_plain_ipv4_addresses(void **state)
 {
     (void)state;
     const struct addr any = { .ip = { .n = 16 } };
@@ -130,7 +131,7 @@ static void a_dual_stack_socket_speaks_ipv4_by_its_short_addresses(void **state)
     loop_free(l);
 }
 
-static void a_taken_port_is_an_error(void **state)
+static void bind_to_used_port_fails(void **state)
 {
     (void)state;
     struct loop *l = loop_new("udp");
@@ -151,8 +152,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(packets_arrive_whole_and_from_the_bound_address),
         cmocka_unit_test(a_socket_may_be_closed_from_its_callback),
-        cmocka_unit_test(a_dual_stack_socket_speaks_ipv4_by_its_short_addresses),
-        cmocka_unit_test(a_taken_port_is_an_error),
+        cmocka_unit_test(dual_stack_socket_uses_plain_ipv4_addresses),
+        cmocka_unit_test(bind_to_used_port_fails),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

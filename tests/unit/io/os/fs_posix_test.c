@@ -1,3 +1,4 @@
+/* Tests the POSIX implementation of the file system interface. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -47,7 +48,7 @@ static struct fs_file *open_file(const char *name, unsigned flags)
     return f;
 }
 
-static void what_is_written_is_read_back_at_its_place(void **state)
+static void written_data_is_read_back_at_its_offset(void **state)
 {
     (void)state;
     struct fs *fs = fs_posix();
@@ -72,7 +73,7 @@ static void what_is_written_is_read_back_at_its_place(void **state)
     fs->close(fs, f);
 }
 
-static void what_is_forgotten_reads_as_before(void **state)
+static void released_mapped_pages_keep_their_content(void **state)
 {
     (void)state;
     struct fs *fs = fs_posix();
@@ -98,7 +99,7 @@ static void what_is_forgotten_reads_as_before(void **state)
     buf_deinit(&b);
 }
 
-static void appending_ignores_the_place(void **state)
+static void append_ignores_offset(void **state)
 {
     (void)state;
     struct fs *fs = fs_posix();
@@ -113,7 +114,7 @@ static void appending_ignores_the_place(void **state)
     buf_deinit(&b);
 }
 
-static void errors_read_as_gos(void **state)
+static void error_texts_match_go(void **state)
 {
     (void)state;
     struct fs *fs = fs_posix();
@@ -157,7 +158,7 @@ static void directories_are_made_listed_in_order_and_removed(void **state)
     assert_true(fs_remove_tree(fs, str_c(path("d")), &err));
 }
 
-static void a_folder_that_knows_no_sync_is_as_synced_as_it_can_be(void **state)
+static void sync_dir_succeeds_when_unsupported(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -187,12 +188,12 @@ static void a_lock_that_another_process_holds_is_a_conflict(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_is_written_is_read_back_at_its_place),
-        cmocka_unit_test(what_is_forgotten_reads_as_before),
-        cmocka_unit_test(appending_ignores_the_place),
-        cmocka_unit_test(errors_read_as_gos),
+        cmocka_unit_test(written_data_is_read_back_at_its_offset),
+        cmocka_unit_test(released_mapped_pages_keep_their_content),
+        cmocka_unit_test(append_ignores_offset),
+        cmocka_unit_test(error_texts_match_go),
         cmocka_unit_test(directories_are_made_listed_in_order_and_removed),
-        cmocka_unit_test(a_folder_that_knows_no_sync_is_as_synced_as_it_can_be),
+        cmocka_unit_test(sync_dir_succeeds_when_unsupported),
         cmocka_unit_test(a_lock_that_another_process_holds_is_a_conflict),
     };
     return cmocka_run_group_tests(tests, make_dir, remove_dir);

@@ -1,3 +1,4 @@
+/* Tests the event loop's timers, calls, polling and lag metric. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -75,9 +76,9 @@ static void note_time(void *arg)
     loop_stop(l->loop);
 }
 
-/* The loop falls asleep late in a millisecond; whoever counts whole ones from there wakes as late in another. The best of
- * many, for the machine may be busy. */
-static void a_timer_does_not_wait_for_the_rest_of_a_millisecond(void **state)
+/* The loop goes to sleep late in a millisecond, where a timer with millisecond resolution would
+ * fire late. The best of many runs counts, because the machine may be busy. */
+static void timer_has_sub_millisecond_precision(void **state)
 {
     (void)state;
     struct lateness l = { .loop = loop_new("test") };
@@ -126,7 +127,7 @@ static void rearm_for_now(void *arg)
         loop_timer_in(t->loop, &t->timer, 0);
 }
 
-static void a_timer_that_rearms_for_now_lets_others_have_their_turn(void **state)
+static void rearming_timer_does_not_starve_other_events(void **state)
 {
     (void)state;
     struct trace t = { .loop = loop_new("test"), .left = 2 };
@@ -135,7 +136,7 @@ static void a_timer_that_rearms_for_now_lets_others_have_their_turn(void **state
     loop_timer_in(t.loop, &t.timer, 0);
     loop_timer_in(t.loop, &other.timer, 0);
     while (t.n < 3)
-        loop_turn(t.loop, 1000);
+        loop_run_once(t.loop, 1000);
     assert_string_equal(t.text, "ror");
     loop_free(t.loop);
 }
@@ -173,14 +174,14 @@ static void defer_other(void *arg)
     add(s->trace, '2');
 }
 
-static void deferred_calls_run_after_the_callback_in_the_same_turn(void **state)
+static void deferred_calls_run_in_same_iteration(void **state)
 {
     (void)state;
     struct trace t = { .loop = loop_new("test") };
     struct step s = { .trace = &t, .name = 'd', .call = { .run = fire, .arg = &s } };
     s.timer = (struct loop_timer){ .fire = defer_other, .arg = &s };
     loop_timer_in(t.loop, &s.timer, 0);
-    loop_turn(t.loop, 1000);
+    loop_run_once(t.loop, 1000);
     assert_string_equal(t.text, "12d");
     loop_free(t.loop);
 }
@@ -188,12 +189,12 @@ static void deferred_calls_run_after_the_callback_in_the_same_turn(void **state)
 static void end_and_defer(void *arg)
 {
     struct step *s = arg; /* two of them: what is deferred, and what comes at the end */
-    loop_at_turn_end(s[0].trace->loop, &s[1].call);
+    loop_at_iteration_end(s[0].trace->loop, &s[1].call);
     loop_defer(s[0].trace->loop, &s[0].call);
     add(s[0].trace, '1');
 }
 
-static void the_end_of_a_turn_comes_after_all_of_its_callbacks_and_once(void **state)
+static void iteration_end_call_runs_once_after_callbacks(void **state)
 {
     (void)state;
     struct trace t = { .loop = loop_new("test") };
@@ -206,9 +207,9 @@ static void the_end_of_a_turn_comes_after_all_of_its_callbacks_and_once(void **s
     s[2].timer = (struct loop_timer){ .fire = fire, .arg = &s[2] };
     loop_timer_in(t.loop, &s[0].timer, 0);
     loop_timer_in(t.loop, &s[2].timer, 0);
-    loop_turn(t.loop, 1000);
-    loop_turn(t.loop, 0);
-    loop_turn(t.loop, 0);
+    loop_run_once(t.loop, 1000);
+    loop_run_once(t.loop, 0);
+    loop_run_once(t.loop, 0);
     assert_string_equal(t.text, "1dte");
     loop_free(t.loop);
 }
@@ -228,17 +229,17 @@ static void readable(void *arg, unsigned events)
     w->poll = NULL;
 }
 
-static void a_descriptor_tells_when_it_is_readable_and_may_be_freed_from_its_callback(void **state)
+static void poll_reports_readable_and_can_be_freed_in_callback(void **state)
 {
     (void)state;
     struct pipe_watch w = { .loop = loop_new("test") };
     assert_int_equal(pipe(w.fds), 0);
     w.poll = loop_poll_new(w.loop, w.fds[0], readable, &w);
     loop_poll_set(w.poll, LOOP_READ);
-    loop_turn(w.loop, 0);
+    loop_run_once(w.loop, 0);
     assert_int_equal(w.events, 0);
     assert_int_equal(write(w.fds[1], "x", 1), 1);
-    loop_turn(w.loop, 1000);
+    loop_run_once(w.loop, 1000);
     assert_int_equal(w.events, LOOP_READ);
     loop_free(w.loop);
     close(w.fds[0]);
@@ -261,13 +262,13 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(timers_fire_by_deadline_then_by_order_of_arming),
-        cmocka_unit_test(a_timer_does_not_wait_for_the_rest_of_a_millisecond),
+        cmocka_unit_test(timer_has_sub_millisecond_precision),
         cmocka_unit_test(periodic_timers_fire_until_stopped),
-        cmocka_unit_test(a_timer_that_rearms_for_now_lets_others_have_their_turn),
+        cmocka_unit_test(rearming_timer_does_not_starve_other_events),
         cmocka_unit_test(posted_calls_run_on_the_loop_in_order),
-        cmocka_unit_test(deferred_calls_run_after_the_callback_in_the_same_turn),
-        cmocka_unit_test(the_end_of_a_turn_comes_after_all_of_its_callbacks_and_once),
-        cmocka_unit_test(a_descriptor_tells_when_it_is_readable_and_may_be_freed_from_its_callback),
+        cmocka_unit_test(deferred_calls_run_in_same_iteration),
+        cmocka_unit_test(iteration_end_call_runs_once_after_callbacks),
+        cmocka_unit_test(poll_reports_readable_and_can_be_freed_in_callback),
         cmocka_unit_test(the_lag_of_a_slow_callback_is_observed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

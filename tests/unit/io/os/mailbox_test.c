@@ -1,3 +1,4 @@
+/* Tests mailbox ordering, capacity, closing and time slices. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,7 +15,7 @@
 
 enum { SENDERS = 4, PER_SENDER = 5000 };
 
-struct letter {
+struct message {
     struct mail mail;
     unsigned sender, number;
 };
@@ -29,7 +30,7 @@ struct reader {
 static void deliver(void *arg, struct mail *m)
 {
     struct reader *r = arg;
-    struct letter *l = container_of(m, struct letter, mail);
+    struct message *l = container_of(m, struct message, mail);
     if (l->number != r->next[l->sender])
         r->in_order = false;
     r->next[l->sender] = l->number + 1;
@@ -49,7 +50,7 @@ static void send_all(void *arg)
 {
     struct sender *s = arg;
     for (unsigned i = 0; i < PER_SENDER; i++) {
-        struct letter *l = MEM_NEW(struct letter);
+        struct message *l = MEM_NEW(struct message);
         l->sender = s->id;
         l->number = i;
         while (!mailbox_post(s->reader->mb, &l->mail))
@@ -92,43 +93,43 @@ static void many_senders_lose_nothing_and_keep_their_order(void **state)
     deinit(&r);
 }
 
-static struct letter *letter(unsigned number)
+static struct message *letter(unsigned number)
 {
-    struct letter *l = MEM_NEW(struct letter);
+    struct message *l = MEM_NEW(struct message);
     l->number = number;
     return l;
 }
 
-static void a_full_mailbox_refuses_and_counts_but_takes_answers(void **state)
+static void full_mailbox_rejects_posts_but_accepts_responses(void **state)
 {
     (void)state;
     struct reader r = { .loop = loop_new("reader"), .in_order = true };
     r.mb = mailbox_new(r.loop, "box", 2, deliver, &r);
-    struct letter *l[4] = { letter(0), letter(1), letter(9), letter(2) };
+    struct message *l[4] = { letter(0), letter(1), letter(9), letter(2) };
     assert_true(mailbox_post(r.mb, &l[0]->mail));
     assert_true(mailbox_post(r.mb, &l[1]->mail));
     assert_false(mailbox_post(r.mb, &l[2]->mail));
-    assert_true(mailbox_post_answer(r.mb, &l[3]->mail));
+    assert_true(mailbox_post_response(r.mb, &l[3]->mail));
     mem_free(l[2]); /* still ours */
-    assert_int_equal((int)metric_seen("tocsin_mailbox_refused_total", "box"), 1);
-    loop_turn(r.loop, 1000);
+    assert_int_equal((int)metric_seen("tocsin_mailbox_rejected_total", "box"), 1);
+    loop_run_once(r.loop, 1000);
     assert_int_equal(r.got, 3);
     assert_true(r.in_order);
     assert_int_equal((int)metric_seen("tocsin_mailbox_messages_total", "box"), 3);
     deinit(&r);
 }
 
-static void closing_delivers_what_waits_and_refuses_the_rest(void **state)
+static void close_delivers_queued_and_rejects_new_messages(void **state)
 {
     (void)state;
     struct reader r;
     init(&r, 8);
-    struct letter *a = letter(0), *b = letter(1);
+    struct message *a = letter(0), *b = letter(1);
     assert_true(mailbox_post(r.mb, &a->mail));
     mailbox_close(r.mb);
     assert_int_equal(r.got, 1);
     assert_false(mailbox_post(r.mb, &b->mail));
-    assert_false(mailbox_post_answer(r.mb, &b->mail));
+    assert_false(mailbox_post_response(r.mb, &b->mail));
     mem_free(b);
     deinit(&r);
 }
@@ -141,16 +142,16 @@ static void a_bundle_arrives_in_its_order_and_empties(void **state)
     struct mail_bundle b = { 0 };
     for (unsigned i = 0; i < 3; i++)
         mail_bundle_add(&b, &letter(i)->mail);
-    assert_true(mailbox_post_bundle(r.mb, &b)); /* answers: not bounded by the capacity */
+    assert_true(mailbox_post_bundle(r.mb, &b)); /* Responses are not limited by the capacity. */
     assert_int_equal(b.n, 0);
     assert_int_equal(mailbox_count(r.mb), 3);
-    assert_true(mailbox_post_bundle(r.mb, &b)); /* of nothing */
-    assert_true(mailbox_post_answer(r.mb, &letter(3)->mail));
-    loop_turn(r.loop, 1000);
+    assert_true(mailbox_post_bundle(r.mb, &b)); /* Posting an empty bundle succeeds. */
+    assert_true(mailbox_post_response(r.mb, &letter(3)->mail));
+    loop_run_once(r.loop, 1000);
     assert_int_equal(r.got, 4);
     assert_true(r.in_order);
     mailbox_close(r.mb);
-    struct letter *late = letter(4);
+    struct message *late = letter(4);
     mail_bundle_add(&b, &late->mail);
     assert_false(mailbox_post_bundle(r.mb, &b));
     assert_int_equal(b.n, 1);
@@ -167,7 +168,7 @@ struct slow {
 static void deliver_slowly(void *arg, struct mail *m)
 {
     struct slow *s = arg;
-    mem_free(container_of(m, struct letter, mail));
+    mem_free(container_of(m, struct message, mail));
     s->got++;
     for (volatile unsigned i = 0; i < 20000; i++) {
     }
@@ -179,7 +180,7 @@ static void between(void *arg)
     s->got_at_timer = s->got;
 }
 
-static void a_long_queue_is_read_in_slices_between_which_timers_fire(void **state)
+static void timers_fire_between_delivery_slices(void **state)
 {
     (void)state;
     enum { LETTERS = 4000 };
@@ -190,7 +191,7 @@ static void a_long_queue_is_read_in_slices_between_which_timers_fire(void **stat
     s.timer = (struct loop_timer){ .fire = between, .arg = &s };
     loop_timer_in(s.loop, &s.timer, 1);
     while (s.got < LETTERS)
-        loop_turn(s.loop, 1000);
+        loop_run_once(s.loop, 1000);
     assert_true(s.got_at_timer > 0);
     assert_true(s.got_at_timer < LETTERS);
     mailbox_free(mb);
@@ -201,10 +202,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(many_senders_lose_nothing_and_keep_their_order),
-        cmocka_unit_test(a_full_mailbox_refuses_and_counts_but_takes_answers),
+        cmocka_unit_test(full_mailbox_rejects_posts_but_accepts_responses),
         cmocka_unit_test(a_bundle_arrives_in_its_order_and_empties),
-        cmocka_unit_test(closing_delivers_what_waits_and_refuses_the_rest),
-        cmocka_unit_test(a_long_queue_is_read_in_slices_between_which_timers_fire),
+        cmocka_unit_test(close_delivers_queued_and_rejects_new_messages),
+        cmocka_unit_test(timers_fire_between_delivery_slices),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

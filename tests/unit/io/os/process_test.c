@@ -1,3 +1,4 @@
+/* Tests process metrics, signals, systemd integration, addresses and clocks. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +19,7 @@
 #include <stdlib.h>
 #include <sys/un.h>
 
-static void the_process_knows_its_figures(void **state)
+static void process_metrics_report_current_values(void **state)
 {
     (void)state;
     struct metric_registry *r = metric_registry_new();
@@ -52,12 +53,12 @@ static void on_signal(void *arg, int signo)
     c->signo[c->n++] = signo;
 }
 
-static void signals_arrive_as_events(void **state)
+static void signals_are_delivered_on_the_loop(void **state)
 {
     (void)state;
     struct caught c = { .loop = loop_new("main") };
     struct err err;
-    service_begin();
+    systemd_process_init();
     signals_block();
     struct signals *s = signals_new(c.loop, on_signal, &c, &err);
     assert_non_null(s);
@@ -66,12 +67,12 @@ static void signals_arrive_as_events(void **state)
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (c.n < 1) {
         assert_true(test_now_ms() < end);
-        loop_turn(c.loop, 100);
+        loop_run_once(c.loop, 100);
     }
     raise(SIGTERM);
     while (c.n < 2) {
         assert_true(test_now_ms() < end);
-        loop_turn(c.loop, 100);
+        loop_run_once(c.loop, 100);
     }
     assert_int_equal(c.signo[0], SIGHUP);
     assert_int_equal(c.signo[1], SIGTERM);
@@ -79,7 +80,7 @@ static void signals_arrive_as_events(void **state)
     loop_free(c.loop);
 }
 
-static void the_service_manager_is_told(void **state)
+static void systemd_notify_reaches_socket(void **state)
 {
     (void)state;
     char dir[] = "/tmp/process_test.XXXXXX", got[64] = "";
@@ -89,9 +90,9 @@ static void the_service_manager_is_told(void **state)
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     assert_int_equal(bind(fd, (struct sockaddr *)&sa, sizeof sa), 0);
     unsetenv("NOTIFY_SOCKET");
-    assert_false(service_notify(STR("READY=1")));
+    assert_false(systemd_notify(STR("READY=1")));
     setenv("NOTIFY_SOCKET", sa.sun_path, 1);
-    assert_true(service_notify(STR("READY=1")));
+    assert_true(systemd_notify(STR("READY=1")));
     assert_int_equal(recv(fd, got, sizeof got - 1, MSG_DONTWAIT), 7);
     assert_string_equal(got, "READY=1");
     unsetenv("NOTIFY_SOCKET");
@@ -100,7 +101,7 @@ static void the_service_manager_is_told(void **state)
     rmdir(dir);
 }
 
-static void handed_over_sockets_are_for_this_process_only(void **state)
+static void socket_activation_requires_matching_pid(void **state)
 {
     (void)state;
     char pid[16];
@@ -108,25 +109,25 @@ static void handed_over_sockets_are_for_this_process_only(void **state)
     snprintf(pid, sizeof pid, "%d", (int)getpid());
     setenv("LISTEN_PID", "1", 1);
     setenv("LISTEN_FDS", "2", 1);
-    assert_int_equal(service_listen_fds(&fd), 0);
+    assert_int_equal(systemd_listen_fds(&fd), 0);
     setenv("LISTEN_PID", pid, 1);
-    assert_int_equal(service_listen_fds(&fd), 2);
+    assert_int_equal(systemd_listen_fds(&fd), 2);
     assert_int_equal(fd, 3);
     setenv("LISTEN_FDS", "x", 1);
-    assert_int_equal(service_listen_fds(&fd), 0);
+    assert_int_equal(systemd_listen_fds(&fd), 0);
     unsetenv("LISTEN_PID");
     unsetenv("LISTEN_FDS");
 }
 
-static void the_files_limit_can_be_raised_to_the_hard_one(void **state)
+static void fd_limit_is_raised_to_hard_limit(void **state)
 {
     (void)state;
-    uint64_t before = service_files_limit();
-    service_begin();
-    assert_true(service_files_limit() >= before);
+    uint64_t before = fd_limit_get();
+    systemd_process_init();
+    assert_true(fd_limit_get() >= before);
 }
 
-static void the_machine_has_its_own_addresses(void **state)
+static void netif_finds_local_addresses(void **state)
 {
     (void)state;
     struct ip ip;
@@ -136,7 +137,7 @@ static void the_machine_has_its_own_addresses(void **state)
         assert_false(ip_is_private(&ip));
 }
 
-static void addresses_have_texts(void **state)
+static void addresses_are_parsed_and_formatted(void **state)
 {
     (void)state;
     static const char *const good[] = { "1.2.3.4:80", "[::1]:9094", "0.0.0.0:0" };
@@ -161,7 +162,7 @@ static void addresses_have_texts(void **state)
     assert_int_equal(a.ip.n, 4);
 }
 
-static void clocks_run(void **state)
+static void clocks_advance(void **state)
 {
     (void)state;
     mono_ms a = clock_mono();
@@ -173,14 +174,14 @@ static void clocks_run(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_process_knows_its_figures),
-        cmocka_unit_test(signals_arrive_as_events),
-        cmocka_unit_test(the_service_manager_is_told),
-        cmocka_unit_test(handed_over_sockets_are_for_this_process_only),
-        cmocka_unit_test(the_files_limit_can_be_raised_to_the_hard_one),
-        cmocka_unit_test(the_machine_has_its_own_addresses),
-        cmocka_unit_test(addresses_have_texts),
-        cmocka_unit_test(clocks_run),
+        cmocka_unit_test(process_metrics_report_current_values),
+        cmocka_unit_test(signals_are_delivered_on_the_loop),
+        cmocka_unit_test(systemd_notify_reaches_socket),
+        cmocka_unit_test(socket_activation_requires_matching_pid),
+        cmocka_unit_test(fd_limit_is_raised_to_hard_limit),
+        cmocka_unit_test(netif_finds_local_addresses),
+        cmocka_unit_test(addresses_are_parsed_and_formatted),
+        cmocka_unit_test(clocks_advance),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

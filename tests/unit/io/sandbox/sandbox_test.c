@@ -1,4 +1,5 @@
-/* What an intruder would try, each time in a child: a sandbox is for good. */
+/* Tests the operations that the sandbox blocks. Each test runs in a child process, because the
+ * sandbox is irreversible. */
 #include "io/sandbox/sandbox.h"
 
 #include "io/os/fs_posix.h"
@@ -26,7 +27,8 @@
 
 #include "lib/skip.h"
 
-enum { NOT_OFFERED = 1 }; /* any other exit code is the line that did not hold */
+/* Any other non-zero exit code is the line number of the failed check. */
+enum { NOT_OFFERED = 1 };
 #define HOLDS(what)       ((what) ? (void)0 : _exit(__LINE__))
 #define FAILS(call, code) HOLDS((call) < 0 && errno == (code))
 
@@ -61,7 +63,7 @@ static void try_files(struct err *err)
     const struct str data = STR("data");
     HOLDS(mkdir("data", 0700) == 0 && mkdir("disk", 0700) == 0 &&
           symlink("../disk", "data/wal") == 0 && creat("config", 0600) >= 0);
-    HOLDS(porter_start(is_log, NULL, err));
+    HOLDS(file_broker_start(is_log, NULL, err));
     if (!sandbox_files(&data, 1, err))
         _exit(NOT_OFFERED);
     HOLDS(creat("data/a", 0600) >= 0 && mkdir("data/d", 0700) == 0 &&
@@ -70,17 +72,19 @@ static void try_files(struct err *err)
     FAILS(open("config", O_WRONLY), EACCES);
     FAILS(unlink("config"), EACCES);
     FAILS(creat("log", 0600), EACCES);
-    FAILS(mkdir("other", 0700), EACCES); /* nor "data", were it gone */
+
+    /* Creating "data" would fail as well if it were missing. */
+    FAILS(mkdir("other", 0700), EACCES);
     FAILS(symlink("../config", "data/log"), EACCES);
     HOLDS(link("config", "data/log") < 0);
-    FAILS(porter_open("config"), EACCES);
-    FAILS(porter_open("no/log"), ENOENT);
-    HOLDS(write(porter_open("log"), "x", 1) == 1);
-    porter_stop();
-    FAILS(porter_open("log"), EACCES);
+    FAILS(file_broker_open("config"), EACCES);
+    FAILS(file_broker_open("no/log"), ENOENT);
+    HOLDS(write(file_broker_open("log"), "x", 1) == 1);
+    file_broker_stop();
+    FAILS(file_broker_open("log"), EACCES);
 }
 
-static void nothing_is_written_but_data_and_logs(void **state)
+static void sandbox_allows_writes_only_to_data_and_logs(void **state)
 {
     (void)state;
     in_a_child(try_files);
@@ -103,7 +107,9 @@ static void try_calls(struct err *err)
     FAILS(ptrace(PTRACE_TRACEME, 0, NULL, NULL), EPERM);
     FAILS(unshare(0), EPERM);
     FAILS(chmod(".", 0777), EPERM);
-    FAILS(syscall(463, -1, NULL, 0, NULL, NULL, 0), ENOSYS); /* setxattrat: an ACL is a mode, too */
+
+    /* This is setxattrat, which could change permissions through an ACL. */
+    FAILS(syscall(463, -1, NULL, 0, NULL, NULL, 0), ENOSYS);
     FAILS(syscall(SYS_removexattr, ".", "system.posix_acl_access"), EPERM);
     FAILS(open("program", O_CREAT | O_WRONLY, 04755), EPERM);
     FAILS(open(".", O_TMPFILE | O_WRONLY, 02755), EPERM);
@@ -112,7 +118,7 @@ static void try_calls(struct err *err)
           syscall(SYS_openat, AT_FDCWD, "file", O_RDONLY, 04755) >= 0);
 }
 
-static void threads_start_and_programs_do_not(void **state)
+static void sandbox_allows_threads_and_blocks_exec(void **state)
 {
     (void)state;
     in_a_child(try_calls);
@@ -128,7 +134,7 @@ static void try_what_is_left(struct err *err)
     HOLDS(kill(getppid(), SIGCONT) == 0 && utimensat(AT_FDCWD, "secret", NULL, 0) == 0);
 }
 
-static void reading_sockets_signals_and_times_are_not_confined(void **state)
+static void sandbox_allows_reads_sockets_signals_and_times(void **state)
 {
     (void)state;
     in_a_child(try_what_is_left);
@@ -137,9 +143,9 @@ static void reading_sockets_signals_and_times_are_not_confined(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nothing_is_written_but_data_and_logs),
-        cmocka_unit_test(threads_start_and_programs_do_not),
-        cmocka_unit_test(reading_sockets_signals_and_times_are_not_confined),
+        cmocka_unit_test(sandbox_allows_writes_only_to_data_and_logs),
+        cmocka_unit_test(sandbox_allows_threads_and_blocks_exec),
+        cmocka_unit_test(sandbox_allows_reads_sockets_signals_and_times),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the SMTP state machine with scripted server replies. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,7 +7,6 @@
 
 #include "io/smtp/smtp.h"
 
-/* A script: what the server says, and what must have been said to it by then. The client's lines stand with "> ". */
 static const struct str recipients[] = { STR_INIT("b@y"), STR_INIT("c@z") };
 
 static struct smtp_job job(void)
@@ -20,7 +20,8 @@ static struct smtp_job job(void)
                               .message = STR("Subject: hi\r\n\r\nbody\r\n") };
 }
 
-/* Plays `script` (server's lines and "> " client's lines, "TLS" for the handshake, "EOF"); the result is in d. */
+/* Runs a script of server lines, expected client lines (prefixed with "> "), "TLS" for the
+ * handshake and "EOF". The result is in d. */
 static void play(struct smtp_dialogue *d, const struct smtp_job *j, bool tls, const char *script)
 {
     struct str rest = str_c(script), line;
@@ -63,7 +64,7 @@ static void play(struct smtp_dialogue *d, const struct smtp_job *j, bool tls, co
     "DATA\n354 go\n"
 #define BODY "> Subject: hi\n> \n> body\n> .\n"
 
-static void a_plain_delivery(void **state)
+static void plain_delivery_succeeds(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -85,7 +86,7 @@ static void a_plain_delivery(void **state)
     smtp_dialogue_deinit(&d);
 }
 
-static void an_old_server_is_greeted_with_helo_and_has_no_extensions(void **state)
+static void rejected_ehlo_falls_back_to_helo(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -100,7 +101,7 @@ static void an_old_server_is_greeted_with_helo_and_has_no_extensions(void **stat
     smtp_dialogue_deinit(&d);
 }
 
-static void starttls_is_required_or_left_alone(void **state)
+static void starttls_is_used_only_when_required(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -131,7 +132,7 @@ static void starttls_is_required_or_left_alone(void **state)
     smtp_dialogue_deinit(&d);
 }
 
-static void what_comes_in_clear_text_after_the_go_is_thrown_away(void **state)
+static void plaintext_after_starttls_reply_is_discarded(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -210,7 +211,7 @@ static void mechanisms_are_tried_in_the_servers_order(void **state)
     }
 }
 
-static void plain_is_sent_in_clear_text_to_this_machine_only(void **state)
+static void plain_auth_without_tls_requires_localhost(void **state)
 {
     (void)state;
     static const char *const local[] = { "localhost", "127.0.0.1", "::1" };
@@ -290,7 +291,7 @@ static void rendering_comes_after_authentication_and_dots_are_stuffed(void **sta
     smtp_dialogue_deinit(&d);
 }
 
-static void an_address_cannot_break_out_of_its_line(void **state)
+static void address_with_line_break_is_rejected(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -302,7 +303,7 @@ static void an_address_cannot_break_out_of_its_line(void **state)
     smtp_dialogue_deinit(&d);
 }
 
-static void endless_answers_end_the_dialogue(void **state)
+static void oversized_reply_ends_dialogue(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -339,7 +340,7 @@ static void a_reply_goes_on_until_a_line_with_its_own_code_ends_it(void **state)
     smtp_dialogue_deinit(&d);
 }
 
-static void nonsense_in_answer_to_quit_does_not_change_the_result(void **state)
+static void invalid_reply_to_quit_keeps_result(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -353,7 +354,7 @@ static void nonsense_in_answer_to_quit_does_not_change_the_result(void **state)
     smtp_dialogue_deinit(&d);
 }
 
-static void lines_and_replies_are_taken_up_to_their_limits(void **state)
+static void lines_and_replies_are_accepted_up_to_limits(void **state)
 {
     (void)state;
     for (size_t over = 0; over < 2; over++) {
@@ -386,7 +387,7 @@ static void lines_and_replies_are_taken_up_to_their_limits(void **state)
     }
 }
 
-static void the_first_failure_stands_whatever_follows(void **state)
+static void first_failure_is_final(void **state)
 {
     (void)state;
 #define OFFERS(what) "220 hi\n> EHLO me\n250-m\n250 AUTH " what "\n"
@@ -426,7 +427,7 @@ static void the_first_failure_stands_whatever_follows(void **state)
     }
 }
 
-static void what_was_offered_in_clear_text_is_forgotten_and_no_user_needs_no_login(void **state)
+static void starttls_resets_extensions_and_auth_needs_username(void **state)
 {
     (void)state;
     struct smtp_dialogue d;
@@ -442,7 +443,7 @@ static void what_was_offered_in_clear_text_is_forgotten_and_no_user_needs_no_log
     smtp_dialogue_deinit(&d);
 }
 
-static void a_message_gets_the_line_ends_that_it_lacks(void **state)
+static void message_line_endings_become_crlf(void **state)
 {
     (void)state;
     static const char *const cases[][2] = { { "", ".\r\n" },
@@ -462,7 +463,7 @@ static void a_message_gets_the_line_ends_that_it_lacks(void **state)
     }
 }
 
-static void a_connection_that_fails_says_whether_it_was_to_have_tls(void **state)
+static void connection_error_mentions_implicit_tls(void **state)
 {
     (void)state;
     for (int implicit = 0; implicit < 2; implicit++) {
@@ -484,23 +485,23 @@ static void a_connection_that_fails_says_whether_it_was_to_have_tls(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_plain_delivery),
-        cmocka_unit_test(an_old_server_is_greeted_with_helo_and_has_no_extensions),
-        cmocka_unit_test(starttls_is_required_or_left_alone),
-        cmocka_unit_test(what_comes_in_clear_text_after_the_go_is_thrown_away),
+        cmocka_unit_test(plain_delivery_succeeds),
+        cmocka_unit_test(rejected_ehlo_falls_back_to_helo),
+        cmocka_unit_test(starttls_is_used_only_when_required),
+        cmocka_unit_test(plaintext_after_starttls_reply_is_discarded),
         cmocka_unit_test(mechanisms_are_tried_in_the_servers_order),
-        cmocka_unit_test(plain_is_sent_in_clear_text_to_this_machine_only),
+        cmocka_unit_test(plain_auth_without_tls_requires_localhost),
         cmocka_unit_test(failures_name_their_step),
         cmocka_unit_test(rendering_comes_after_authentication_and_dots_are_stuffed),
-        cmocka_unit_test(an_address_cannot_break_out_of_its_line),
-        cmocka_unit_test(endless_answers_end_the_dialogue),
-        cmocka_unit_test(nonsense_in_answer_to_quit_does_not_change_the_result),
+        cmocka_unit_test(address_with_line_break_is_rejected),
+        cmocka_unit_test(oversized_reply_ends_dialogue),
+        cmocka_unit_test(invalid_reply_to_quit_keeps_result),
         cmocka_unit_test(a_reply_goes_on_until_a_line_with_its_own_code_ends_it),
-        cmocka_unit_test(lines_and_replies_are_taken_up_to_their_limits),
-        cmocka_unit_test(the_first_failure_stands_whatever_follows),
-        cmocka_unit_test(what_was_offered_in_clear_text_is_forgotten_and_no_user_needs_no_login),
-        cmocka_unit_test(a_message_gets_the_line_ends_that_it_lacks),
-        cmocka_unit_test(a_connection_that_fails_says_whether_it_was_to_have_tls),
+        cmocka_unit_test(lines_and_replies_are_accepted_up_to_limits),
+        cmocka_unit_test(first_failure_is_final),
+        cmocka_unit_test(starttls_resets_extensions_and_auth_needs_username),
+        cmocka_unit_test(message_line_endings_become_crlf),
+        cmocka_unit_test(connection_error_mentions_implicit_tls),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

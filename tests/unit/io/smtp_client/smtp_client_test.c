@@ -1,3 +1,4 @@
+/* Tests email delivery against a local SMTP server. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,7 +12,8 @@
 #include "unit/io/net/cert_fixture.h"
 #include "unit/io/net/net_fixture.h"
 
-/* A mail server on a thread: it answers every line by its first word, and speaks TLS when told to. */
+/* An SMTP server thread that replies according to the first word of each line and optionally uses
+ * TLS. */
 struct mail_server {
     int listener;
     uint16_t port;
@@ -187,7 +189,7 @@ static void deliver(struct delivery *d, uint16_t port, int64_t timeout_ms)
     int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
     while (!d->done) {
         assert_true(test_now_ms() < end);
-        loop_turn(l, 100);
+        loop_run_once(l, 100);
     }
     smtp_client_free(c);
     dns_free(dns);
@@ -280,7 +282,7 @@ static void failures_before_the_dialogue_are_named(void **state)
         strstr(t.result.err.text, "open /nonexistent/ca.pem: no such file or directory"));
 }
 
-static void a_server_that_says_nothing_is_given_up_at_the_timeout(void **state)
+static void unresponsive_server_times_out(void **state)
 {
     (void)state;
     uint16_t port;
@@ -291,7 +293,7 @@ static void a_server_that_says_nothing_is_given_up_at_the_timeout(void **state)
     close(fd);
 }
 
-static void the_answer_after_the_final_dot_decides(void **state)
+static void reply_to_final_dot_determines_result(void **state)
 {
     (void)state;
     struct mail_server s = { .final = "452 full\r\n" };
@@ -309,8 +311,8 @@ int main(void)
         cmocka_unit_test(a_mail_is_delivered_in_clear_text),
         cmocka_unit_test(a_mail_is_delivered_over_tls_from_the_start_or_by_starttls),
         cmocka_unit_test(failures_before_the_dialogue_are_named),
-        cmocka_unit_test(a_server_that_says_nothing_is_given_up_at_the_timeout),
-        cmocka_unit_test(the_answer_after_the_final_dot_decides),
+        cmocka_unit_test(unresponsive_server_times_out),
+        cmocka_unit_test(reply_to_final_dot_determines_result),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* Blocks go into a bucket and out of it in the order that bucketblocks.h promises, and are found as what they are. */
+/* Tests the order of operations that bucketblocks.h guarantees, and the detection of block states.
+ */
 #include "longterm/block/bucketblocks.h"
 
 #include "lib/memfs.h"
@@ -14,25 +15,25 @@
 #define TWO "01HX0000000000000000000002"
 #define NOW INT64_C(1740787200000)
 
-/* A bucket that notes what is put and removed, and refuses what it is told to. */
-struct noting {
+/* A bucket that records uploads and removals, and fails selected operations. */
+struct recording_bucket {
     struct bucket base;
     struct bucket *under;
     struct buf log;
-    struct str refuse;
+    struct str reject;
 };
 
 static bool note(struct bucket *b, const char *what, struct str name, struct err *err)
 {
-    struct noting *n = container_of(b, struct noting, base);
-    if (n->refuse.n && str_ends(name, n->refuse))
+    struct recording_bucket *n = container_of(b, struct recording_bucket, base);
+    if (n->reject.n && str_ends(name, n->reject))
         return err_set(err, ERR_UNAVAILABLE, "refused");
     buf_printf(&n->log, "%s%.*s ", what, STR_ARG(str_from(name, ULID_TEXT + 1)));
     return true;
 }
 static struct bucket *under(struct bucket *b)
 {
-    return container_of(b, struct noting, base)->under;
+    return container_of(b, struct recording_bucket, base)->under;
 }
 static bool get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
                 struct err *err)
@@ -76,7 +77,7 @@ static const struct bucket_ops ops = { .get = get,
 
 struct fixture {
     struct memfs *disk;
-    struct noting n;
+    struct recording_bucket n;
     struct bucket *b;
 };
 
@@ -87,8 +88,8 @@ static void begin(struct fixture *f)
         "\", \"minTime\": 0, \"maxTime\": 7200000, \"version\": 1, \"stats\": {\"numSamples\": 5},"
         " \"compaction\": {\"level\": 1}, \"own\": {\"a\": 1}}";
     *f = (struct fixture){ .disk = memfs_new() };
-    f->n = (struct noting){ .base = { .ops = &ops },
-                            .under = bucket_in_folder(memfs_fs(f->disk), STR("bucket")) };
+    f->n = (struct recording_bucket){ .base = { .ops = &ops },
+                                      .under = bucket_in_dir(memfs_fs(f->disk), STR("bucket")) };
     f->b = &f->n.base;
     memfs_put(f->disk, STR("tsdb/" ONE "/meta.json"), str_c(meta));
     memfs_put(f->disk, STR("tsdb/" ONE "/index"), STR("the index"));
@@ -128,7 +129,7 @@ static bool upload(struct fixture *f, struct err *err)
     return bucket_block_upload(f->b, memfs_fs(f->disk), STR("tsdb/" ONE), &t, true, NOW, err);
 }
 
-static void meta_json_comes_last_and_goes_first(void **state)
+static void meta_json_is_uploaded_last_and_removed_first(void **state)
 {
     (void)state;
     struct fixture f;
@@ -151,26 +152,26 @@ static void meta_json_comes_last_and_goes_first(void **state)
     end(&f);
 }
 
-static void an_upload_that_fails_leaves_nothing_but_perhaps_a_whole_block(void **state)
+static void failed_upload_leaves_no_partial_block(void **state)
 {
     (void)state;
     struct fixture f;
     struct err err = { 0 };
     bool there;
     begin(&f);
-    f.n.refuse = STR("index");
+    f.n.reject = STR("index");
     assert_false(upload(&f, &err));
     assert_int_equal(err.code, ERR_UNAVAILABLE);
-    f.n.refuse = STR_EMPTY;
+    f.n.reject = STR_EMPTY;
     assert_true(bucket_exists(f.b, STR(ONE "/chunks/000001"), &there, &err));
     assert_false(there);
-    f.n.refuse = STR("meta.json"); /* who knows whether it arrived */
+    f.n.reject = STR("meta.json"); /* The uploader cannot know whether meta.json arrived. */
     assert_false(upload(&f, &err));
     assert_true(bucket_exists(f.b, STR(ONE "/index"), &there, &err) && there);
     end(&f);
 }
 
-static void a_block_comes_back_as_it_went(void **state)
+static void downloaded_block_equals_uploaded_block(void **state)
 {
     (void)state;
     struct fixture f;
@@ -204,7 +205,7 @@ static void a_block_comes_back_as_it_went(void **state)
     end(&f);
 }
 
-static void a_block_without_external_labels_is_refused(void **state)
+static void block_without_external_labels_is_rejected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -220,7 +221,7 @@ static void a_block_without_external_labels_is_refused(void **state)
     end(&f);
 }
 
-static void blocks_are_found_as_what_they_are(void **state)
+static void sync_detects_block_states(void **state)
 {
     (void)state;
     struct fixture f;
@@ -233,7 +234,7 @@ static void blocks_are_found_as_what_they_are(void **state)
     assert_true(bucket_blocks_sync(&all, f.b, NULL, NULL, &err));
     assert_int_equal(all.n, 2);
     struct bucket_block *first = all.v[0];
-    assert_int_equal(first->state, BLOCK_WHOLE);
+    assert_int_equal(first->state, BLOCK_COMPLETE);
     assert_true(first->meta.sources_count == 1 &&
                 ulid_eq(&first->meta.sources[0], &one)); /* though its meta.json names none */
     assert_int_equal(all.v[1]->state, BLOCK_PARTIAL);
@@ -247,7 +248,7 @@ static void blocks_are_found_as_what_they_are(void **state)
     assert_int_equal(all.v[1]->state, BLOCK_BROKEN);
     assert_true(all.v[1]->why.n > 0);
     assert_true(bucket_block_unmark(f.b, &one, MARK_DELETION, &err) &&
-                bucket_remove_folder(f.b, STR(TWO), &err));
+                bucket_remove_dir(f.b, STR(TWO), &err));
     assert_true(bucket_blocks_sync(&all, f.b, NULL, NULL, &err));
     assert_true(all.n == 1 && !first->marked[MARK_DELETION]);
     bucket_blocks_deinit(&all);
@@ -258,7 +259,7 @@ static void filters_choose_by_time_age_and_marks(void **state)
 {
     (void)state;
     struct bucket_block b = { .ulid = ulid(ONE),
-                              .state = BLOCK_WHOLE,
+                              .state = BLOCK_COMPLETE,
                               .meta = { .mint = 100, .maxt = 200 },
                               .thanos = { .source = STR("sidecar"),
                                           .uploaded = wire_time_from_ms(NOW) } };
@@ -280,7 +281,7 @@ static void filters_choose_by_time_age_and_marks(void **state)
     assert_false(block_filter_accepts(&f, &b, NOW + 11000));
 }
 
-static void a_group_is_resolution_and_labels(void **state)
+static void blocks_are_grouped_by_resolution_and_labels(void **state)
 {
     (void)state;
     struct label a[] = { { STR("cluster"), STR("c") }, { STR("replica"), STR("a") } };
@@ -316,13 +317,13 @@ static void a_group_is_resolution_and_labels(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(meta_json_comes_last_and_goes_first),
-        cmocka_unit_test(an_upload_that_fails_leaves_nothing_but_perhaps_a_whole_block),
-        cmocka_unit_test(a_block_comes_back_as_it_went),
-        cmocka_unit_test(a_block_without_external_labels_is_refused),
-        cmocka_unit_test(blocks_are_found_as_what_they_are),
+        cmocka_unit_test(meta_json_is_uploaded_last_and_removed_first),
+        cmocka_unit_test(failed_upload_leaves_no_partial_block),
+        cmocka_unit_test(downloaded_block_equals_uploaded_block),
+        cmocka_unit_test(block_without_external_labels_is_rejected),
+        cmocka_unit_test(sync_detects_block_states),
         cmocka_unit_test(filters_choose_by_time_age_and_marks),
-        cmocka_unit_test(a_group_is_resolution_and_labels),
+        cmocka_unit_test(blocks_are_grouped_by_resolution_and_labels),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

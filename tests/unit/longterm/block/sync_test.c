@@ -1,4 +1,5 @@
-/* What is asked of a bucket for its blocks, what is found there, and what failures leave. */
+/* Runs scenarios that list, filter, group and transfer blocks, and prints the bucket requests and
+ * results. */
 #include "longterm/block/bucketblocks.h"
 
 #include "lib/spy_blocks.h"

@@ -1,4 +1,4 @@
-/* What a round leaves alone, and what it takes back. */
+/* Tests quarantine, the recovery of marked blocks, and retention over complete rounds. */
 #include "longterm/compact/compactor.h"
 
 #include "base/log.h"
@@ -33,7 +33,7 @@ struct fixture {
 static void begin(struct fixture *f)
 {
     *f = (struct fixture){ .disk = memfs_new() };
-    f->b = bucket_in_folder(memfs_fs(f->disk), STR("bucket"));
+    f->b = bucket_in_dir(memfs_fs(f->disk), STR("bucket"));
     rng_seed(&f->rng, 1);
     now_ms = 1000 * HOUR;
     f->series = 1;
@@ -53,8 +53,8 @@ static void end(struct fixture *f)
     memfs_free(f->disk);
 }
 
-/* Hours [from, to) of one server. */
-static struct ulid give(struct fixture *f, const char *server, int64_t from, int64_t to)
+/* Uploads a block of one server for the hours [from, to). */
+static struct ulid upload_block(struct fixture *f, const char *server, int64_t from, int64_t to)
 {
     struct label label = { STR("server"), str_c(server) };
     const struct given_block g = { .labels = { &label, 1 },
@@ -69,21 +69,22 @@ static struct ulid give(struct fixture *f, const char *server, int64_t from, int
     return u;
 }
 
-static size_t round_aside(struct fixture *f)
+static size_t round_quarantined(struct fixture *f)
 {
     struct err err = { 0 };
-    f->o.seed++; /* each process names its blocks otherwise */
+    f->o.seed++; /* Each process generates different ULIDs. */
     struct compactor *c = compactor_new(&f->o);
     if (!compactor_round(c, &err))
         fail_msg("%s", err.text);
-    size_t aside = compactor_aside(c);
+    size_t aside = compactor_quarantined_count(c);
     assert_true(gauge_get(&compactor_stats(c)->halted) == (aside > 0));
     compactor_free(c);
     assert_true(bucket_blocks_sync(&f->all, f->b, NULL, NULL, &err));
     return aside;
 }
 
-/* "server from-to", marked ones with a *, in the order of their names' time */
+/* Compares the blocks, in ULID order, with entries of the form "server from-to". Marked blocks have
+ * a *. */
 static void expect(struct fixture *f, const char *want)
 {
     struct buf got = { 0 };
@@ -98,17 +99,17 @@ static void expect(struct fixture *f, const char *want)
     buf_deinit(&got);
 }
 
-static void an_overlap_sets_its_group_aside_and_no_other(void **state)
+static void overlap_quarantines_only_its_group(void **state)
 {
     (void)state;
     struct fixture f;
     begin(&f);
     for (int i = 0; i < 5; i++) {
-        give(&f, "a", 2 * i, 2 * i + 2);
-        give(&f, "b", 2 * i, 2 * i + 2);
+        upload_block(&f, "a", 2 * i, 2 * i + 2);
+        upload_block(&f, "b", 2 * i, 2 * i + 2);
     }
-    struct ulid odd = give(&f, "a", 3, 5);
-    assert_int_equal(round_aside(&f), 1);
+    struct ulid odd = upload_block(&f, "a", 3, 5);
+    assert_int_equal(round_quarantined(&f), 1);
     size_t touched = 0;
     for (size_t i = 0; i < f.all.n; i++)
         touched += f.all.v[i]->marked[MARK_DELETION] &&
@@ -118,14 +119,14 @@ static void an_overlap_sets_its_group_aside_and_no_other(void **state)
     struct err err;
     assert_true(bucket_block_mark(f.b, &odd, MARK_NO_COMPACT, STR("manual"), STR_EMPTY, now_ms,
                                   NULL, &err));
-    assert_int_equal(round_aside(&f), 0); /* people have said what to do with it */
+    assert_int_equal(round_quarantined(&f), 0); /* An operator has resolved the overlap. */
     assert_true(bucket_block_unmark(f.b, &odd, MARK_NO_COMPACT, &err));
     f.o.vertical = true;
-    assert_int_equal(round_aside(&f), 0);
+    assert_int_equal(round_quarantined(&f), 0);
     end(&f);
 }
 
-static void a_block_that_is_damaged_sets_its_group_aside(void **state)
+static void corrupt_block_quarantines_its_group(void **state)
 {
     (void)state;
     struct fixture f;
@@ -133,32 +134,32 @@ static void a_block_that_is_damaged_sets_its_group_aside(void **state)
     struct buf name = { 0 };
     begin(&f);
     for (int i = 0; i < 5; i++) {
-        struct ulid u = give(&f, "a", 2 * i, 2 * i + 2);
+        struct ulid u = upload_block(&f, "a", 2 * i, 2 * i + 2);
         if (i == 2) {
             buf_printf(&name, "%s/chunks/000001", u.text);
             assert_true(bucket_put(f.b, buf_view(&name), STR("nonsense"), &err));
         }
     }
-    assert_int_equal(round_aside(&f), 1);
+    assert_int_equal(round_quarantined(&f), 1);
     expect(&f, "a0-2 a2-4 a4-6 a6-8 a8-10");
     buf_deinit(&name);
     end(&f);
 }
 
-static void a_block_whose_successor_is_gone_comes_back(void **state)
+static void block_with_missing_replacement_is_unmarked(void **state)
 {
     (void)state;
     struct fixture f;
     struct err err;
     struct ulid u;
     begin(&f);
-    u = give(&f, "a", 0, 2);
+    u = upload_block(&f, "a", 0, 2);
     assert_true(bucket_block_mark(f.b, &u, MARK_DELETION, STR_EMPTY, STR(MARK_DETAILS_SOURCE),
                                   now_ms - 50 * HOUR, NULL, &err));
-    u = give(&f, "a", 2, 4);
+    u = upload_block(&f, "a", 2, 4);
     assert_true(bucket_block_mark(f.b, &u, MARK_DELETION, STR_EMPTY, STR("by hand"),
                                   now_ms - 50 * HOUR, NULL, &err));
-    round_aside(&f);
+    round_quarantined(&f);
     expect(&f, "a0-2");
     end(&f);
 }
@@ -171,11 +172,11 @@ static void retention_waits_for_the_coarser_copy(void **state)
     begin(&f);
     f.o.retention_ms[0] = 100 * HOUR;
     f.o.downsamples = true;
-    give(&f, "a", 0, 2); /* too narrow for a copy */
-    struct ulid wide = give(&f, "a", 48, 96);
+    upload_block(&f, "a", 0, 2); /* too narrow for a copy */
+    struct ulid wide = upload_block(&f, "a", 48, 96);
     assert_true(bucket_block_mark(f.b, &wide, MARK_NO_COMPACT, STR("manual"), STR_EMPTY, now_ms,
                                   NULL, &err));
-    round_aside(&f);
+    round_quarantined(&f);
     expect(&f, "a0-2* a48-96* a48-96"); /* with its copy, which has no limit */
     assert_int_equal(f.all.v[2]->thanos.resolution_ms, RESOLUTION_5M);
     end(&f);
@@ -193,7 +194,7 @@ static void expect_samples(struct fixture *f, const char *want)
     buf_deinit(&got);
 }
 
-static void series_go_when_their_rule_says_so(void **state)
+static void series_retention_deletes_matching_series(void **state)
 {
     (void)state;
     struct fixture f;
@@ -211,20 +212,20 @@ static void series_go_when_their_rule_says_so(void **state)
     f.o.series_retention = rules;
     f.o.series_retention_count = ARRAY_LEN(rules);
     f.series = 2;
-    give(&f, "a", 0, 2);
-    give(&f, "a", 2, 4); /* half of it is too young */
-    give(&f, "b", 0, 2);
-    round_aside(&f);
+    upload_block(&f, "a", 0, 2);
+    upload_block(&f, "a", 2, 4); /* half of it is too young */
+    upload_block(&f, "b", 0, 2);
+    round_quarantined(&f);
     expect_samples(&f, "4 8* 8* 8"); /* the rewritten one has an older name */
     assert_true(str_contains(f.all.v[0]->thanos.rewrites, STR("\"request_id\":\"1\"")));
     assert_true(str_contains(f.all.v[3]->thanos.rewrites, STR("\"request_id\":\"3\"")));
     assert_false(str_contains(f.all.v[3]->thanos.rewrites, STR("\"request_id\":\"1\"")));
     uint64_t changes = memfs_ops(f.disk);
-    round_aside(&f); /* nothing is done twice */
+    round_quarantined(&f); /* nothing is done twice */
     assert_int_equal(memfs_ops(f.disk), changes);
     now_ms += 50 * HOUR;
     f.o.series_retention_count = 1;
-    round_aside(&f);
+    round_quarantined(&f);
     expect_samples(&f, "4 4 8*");
     end(&f);
 }
@@ -232,11 +233,11 @@ static void series_go_when_their_rule_says_so(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_overlap_sets_its_group_aside_and_no_other),
-        cmocka_unit_test(a_block_that_is_damaged_sets_its_group_aside),
-        cmocka_unit_test(a_block_whose_successor_is_gone_comes_back),
+        cmocka_unit_test(overlap_quarantines_only_its_group),
+        cmocka_unit_test(corrupt_block_quarantines_its_group),
+        cmocka_unit_test(block_with_missing_replacement_is_unmarked),
         cmocka_unit_test(retention_waits_for_the_coarser_copy),
-        cmocka_unit_test(series_go_when_their_rule_says_so),
+        cmocka_unit_test(series_retention_deletes_matching_series),
     };
     log_set_fd(open("/dev/null", O_WRONLY));
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,5 @@
-/* Rounds of a compactor over buckets that are written down: what it asks, logs, counts and leaves. It is 1000 h unless a step says otherwise. */
+/* Runs compactor scenarios against a scripted bucket, and prints the requests, logs, metrics and
+ * resulting blocks. The time is 1000 h unless a step sets it. */
 #include "longterm/compact/compactor.h"
 
 #include "lib/spy_blocks.h"
@@ -51,9 +52,10 @@ static struct matchers matchers_of(struct str text)
     return ms;
 }
 
-/* ---- verbs ---- */
+/* ---- scenario commands ---- */
 
-/* A new process, with the rules so far. --upload=: so long takes that of a block. */
+/* Simulates a new process with the rules defined so far. --upload= sets the duration of a block
+ * upload. */
 static void compactor(void)
 {
     static char steps[] = "steps", reads[] = "reads";
@@ -105,8 +107,8 @@ static void round_at(void)
         stop();
     if (!compactor_round(w.c, &err))
         scenario_say_err(&err);
-    if (compactor_aside(w.c))
-        scenario_say("%zu aside", compactor_aside(w.c));
+    if (compactor_quarantined_count(w.c))
+        scenario_say("%zu aside", compactor_quarantined_count(w.c));
 }
 
 /* counters [PART] */

@@ -101,7 +101,7 @@ static void marked_blocks_split_their_window(void **state)
     expect("0-2 1-3! 2-4 4-6 6-8 8-10", "compact 2-4 4-6 6-8", &o); /* what is marked may overlap */
 }
 
-static void an_index_that_would_become_too_big_is_named(void **state)
+static void oversized_index_selects_block_to_mark(void **state)
 {
     (void)state;
     expect("0-2 2-4 4-6 6-8 8-10", "too big 0-2",
@@ -135,7 +135,7 @@ static void wide_blocks_are_downsampled_once(void **state)
     assert_false(plan_downsample(&raw, NULL, &to_ms));
 }
 
-static void the_first_run_of_overlaps_comes_before_all(void **state)
+static void first_overlap_has_priority(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
@@ -157,7 +157,7 @@ static void the_first_run_of_overlaps_comes_before_all(void **state)
     assert_int_equal(plan_next(NULL, 0, &(struct plan_options){ 0 }).kind, PLAN_NOTHING);
 }
 
-static void overlaps_are_named_by_their_first_two(void **state)
+static void overlap_check_returns_oldest_pair(void **state)
 {
     (void)state;
     static const struct {
@@ -199,7 +199,7 @@ static void windows_are_aligned_to_the_epoch_before_it_too(void **state)
     expect_of(&set, &(struct plan_options){ .level_max = 2 }, PLAN_COMPACT, 0, 2);
 }
 
-static void a_wide_block_with_much_deleted_is_compacted_alone(void **state)
+static void wide_block_with_many_tombstones_is_compacted_alone(void **state)
 {
     (void)state;
     static const struct {
@@ -227,7 +227,7 @@ static void a_wide_block_with_much_deleted_is_compacted_alone(void **state)
     }
 }
 
-static void the_biggest_index_so_far_is_named(void **state)
+static void index_limit_selects_largest_index_so_far(void **state)
 {
     (void)state;
     struct thanos_file files[] = { { .name = STR("chunks/000001"), .size_bytes = 9999 },
@@ -236,8 +236,9 @@ static void the_biggest_index_so_far_is_named(void **state)
     read_blocks(&set, "0-2 2-4 4-6 6-8 8-10");
     set.v[1]->thanos = (struct thanos_meta){ .files = files, .files_count = 2 };
     set.v[2]->thanos = set.v[1]->thanos;
-    set.v[3]->thanos =
-        (struct thanos_meta){ .files = files + 1 }; /* it does not say: all its bytes count */
+
+    /* Without a file list, the size of the whole block counts. */
+    set.v[3]->thanos = (struct thanos_meta){ .files = files + 1 };
     set.v[3]->size_bytes = 1000;
     expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 800 }, PLAN_TOO_BIG,
               1, 1);
@@ -247,7 +248,7 @@ static void the_biggest_index_so_far_is_named(void **state)
               0, 4);
 }
 
-static void each_resolution_has_its_width(void **state)
+static void downsampling_needs_minimum_duration_per_resolution(void **state)
 {
     (void)state;
     struct bucket_block b = { .meta = { .mint = HOUR, .maxt = 241 * HOUR },
@@ -266,14 +267,14 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(windows_are_compacted_once_they_are_full_or_past),
         cmocka_unit_test(marked_blocks_split_their_window),
-        cmocka_unit_test(an_index_that_would_become_too_big_is_named),
+        cmocka_unit_test(oversized_index_selects_block_to_mark),
         cmocka_unit_test(wide_blocks_are_downsampled_once),
-        cmocka_unit_test(the_first_run_of_overlaps_comes_before_all),
-        cmocka_unit_test(overlaps_are_named_by_their_first_two),
+        cmocka_unit_test(first_overlap_has_priority),
+        cmocka_unit_test(overlap_check_returns_oldest_pair),
         cmocka_unit_test(windows_are_aligned_to_the_epoch_before_it_too),
-        cmocka_unit_test(a_wide_block_with_much_deleted_is_compacted_alone),
-        cmocka_unit_test(the_biggest_index_so_far_is_named),
-        cmocka_unit_test(each_resolution_has_its_width),
+        cmocka_unit_test(wide_block_with_many_tombstones_is_compacted_alone),
+        cmocka_unit_test(index_limit_selects_largest_index_so_far),
+        cmocka_unit_test(downsampling_needs_minimum_duration_per_resolution),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Windows of 5 minutes and of an hour, worked out by hand. */
+/* Tests 5-minute and 1-hour windows against values calculated by hand. */
 #include "longterm/downsample/downsample.h"
 
 #include "base/bytes.h"
@@ -83,7 +83,7 @@ static void five_minutes_of_raw_samples(void **state)
     struct fixture f;
     const struct raw_sample raw[] = {
         at(MINUTE, 4),     at(2 * MINUTE, 7),  at(3 * MINUTE, f64_from_bits(STALE_NAN_BITS)),
-        at(4 * MINUTE, 2), /* it began anew */
+        at(4 * MINUTE, 2), /* A counter reset. */
         at(6 * MINUTE, 3), at(7 * MINUTE, NAN)
     };
     const int64_t windows[] = { 5 * MINUTE - 1, 6 * MINUTE },
@@ -184,7 +184,7 @@ static double last_count(struct fixture *f, size_t chunk, enum aggregate a)
     return f->c.h[f->c.hn - 1]->count;
 }
 
-static void histograms_are_added_up_and_counted_on(void **state)
+static void histograms_have_sum_and_running_total(void **state)
 {
     (void)state;
     struct fixture f, hour;
@@ -219,7 +219,7 @@ static void refused(struct fixture *f, const char *why)
     end(f);
 }
 
-static void what_no_encoder_takes_is_refused(void **state)
+static void invalid_input_is_rejected(void **state)
 {
     (void)state;
     struct fixture f;
@@ -252,8 +252,8 @@ int main(void)
         cmocka_unit_test(an_hour_of_five_minutes),
         cmocka_unit_test(infinities_have_no_finite_minimum),
         cmocka_unit_test(long_series_are_cut_between_windows),
-        cmocka_unit_test(histograms_are_added_up_and_counted_on),
-        cmocka_unit_test(what_no_encoder_takes_is_refused),
+        cmocka_unit_test(histograms_have_sum_and_running_total),
+        cmocka_unit_test(invalid_input_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

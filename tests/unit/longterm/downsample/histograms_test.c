@@ -1,4 +1,4 @@
-/* Chunks in, chunks out. Samples are in the text of lib/samples_text.h. */
+/* Runs downsampling scenarios. Samples use the text format of lib/samples_text.h. */
 #include "longterm/downsample/downsample.h"
 
 #include "lib/samples_text.h"
@@ -7,7 +7,7 @@
 
 static const char *const part_names[AGGREGATES] = { "count", "sum", "min", "max", "counter" };
 static struct chunk_list in;
-static struct downsampler d; /* used again, as for the series of a block */
+static struct downsampler d; /* Reused, as it is for the series of a block. */
 
 static void begin(void)
 {

@@ -1,4 +1,4 @@
-/* A bucket in a folder: whole objects, lists, folders that come and go. */
+/* Tests the bucket that is stored in a local directory. */
 #include "longterm/objstore/bucket.h"
 
 #include "lib/memfs.h"
@@ -51,7 +51,7 @@ static void objects_are_listed_read_and_removed(void **state)
 {
     (void)state;
     struct memfs *disk = memfs_new();
-    struct bucket *b = bucket_in_folder(memfs_fs(disk), STR("a/bucket/"));
+    struct bucket *b = bucket_in_dir(memfs_fs(disk), STR("a/bucket/"));
     struct buf out = { 0 };
     struct err err;
     bool there;
@@ -69,7 +69,7 @@ static void objects_are_listed_read_and_removed(void **state)
     assert_false(bucket_get(b, STR("Y/meta.json"), 0, BUCKET_TO_END, &out, &err));
     assert_int_equal(err.code, ERR_NOT_FOUND);
     assert_true(bucket_remove(b, STR("Y/meta.json"), &err));
-    assert_true(bucket_remove_folder(b, STR("X"), &err));
+    assert_true(bucket_remove_dir(b, STR("X"), &err));
     assert_true(bucket_exists(b, STR("X/meta.json"), &there, &err) && !there);
     expect_list(b, STR_EMPTY, false, STR("top "));
     buf_deinit(&out);
@@ -77,12 +77,12 @@ static void objects_are_listed_read_and_removed(void **state)
     memfs_free(disk);
 }
 
-static void a_prefix_is_not_seen(void **state)
+static void prefix_is_hidden_from_caller(void **state)
 {
     (void)state;
     struct memfs *disk = memfs_new();
-    struct bucket *b = bucket_in_folder(memfs_fs(disk), STR("b")),
-                  *all = bucket_in_folder(memfs_fs(disk), STR("b"));
+    struct bucket *b = bucket_in_dir(memfs_fs(disk), STR("b")),
+                  *all = bucket_in_dir(memfs_fs(disk), STR("b"));
     buf_c(&b->prefix, "tenant/one/");
     put(b, STR("X/meta.json"), STR("{}"));
     put(all, STR("Y"), STR("other"));
@@ -94,11 +94,11 @@ static void a_prefix_is_not_seen(void **state)
     memfs_free(disk);
 }
 
-static void one_that_is_stopped_does_nothing(void **state)
+static void stopped_bucket_rejects_operations(void **state)
 {
     (void)state;
     struct memfs *disk = memfs_new();
-    struct bucket *b = bucket_in_folder(memfs_fs(disk), STR("b"));
+    struct bucket *b = bucket_in_dir(memfs_fs(disk), STR("b"));
     struct err err;
     bucket_stop(b);
     assert_false(bucket_put(b, STR("X"), STR("x"), &err));
@@ -107,7 +107,7 @@ static void one_that_is_stopped_does_nothing(void **state)
     memfs_free(disk);
 }
 
-/* ---- verbs: on a disk that tells and fails ---- */
+/* ---- Scenario commands, on a file system that logs calls and injects faults ---- */
 
 static struct bucket *in_folder;
 
@@ -120,7 +120,7 @@ static void say_failure(bool ok, const struct err *err)
 static void folder(void)
 {
     bucket_free(in_folder);
-    in_folder = bucket_in_folder(site.fs, scenario_word(1));
+    in_folder = bucket_in_dir(site.fs, scenario_word(1));
 }
 
 /* put NAME TEXT; upload NAME PATH; download NAME PATH; delete NAME */
@@ -181,7 +181,7 @@ static void begin(void)
 {
     spy_bucket_begin();
     site.stop = stop;
-    in_folder = bucket_in_folder(site.fs, STR("b"));
+    in_folder = bucket_in_dir(site.fs, STR("b"));
 }
 
 static void end(void)
@@ -202,8 +202,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(objects_are_listed_read_and_removed),
-        cmocka_unit_test(a_prefix_is_not_seen),
-        cmocka_unit_test(one_that_is_stopped_does_nothing),
+        cmocka_unit_test(prefix_is_hidden_from_caller),
+        cmocka_unit_test(stopped_bucket_rejects_operations),
     };
     static const char *const paths[] = { "tests/unit/longterm/objstore/folder.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,5 @@
-/* What S3, Google and Azure are asked, whole, and what their answers mean. Configurations are YAML, as users write them. */
+/* Runs the scenarios for S3, GCS and Azure requests and responses. Configurations are given in
+ * YAML. */
 #include "longterm/objstore/rest.h"
 
 #include "base/mem.h"
@@ -12,7 +13,7 @@
 static struct {
     bool is_azure;
     struct s3_config s3;
-    struct azure_place azure;
+    struct azure_target azure;
     struct yaml_doc doc;
 } w;
 
@@ -40,7 +41,7 @@ static void read_config(const struct bind_type *type, void *object)
     w.is_azure = type == &azure_config_bind;
 }
 
-/* ---- which store ---- */
+/* ---- Provider selection ---- */
 
 static void s3(void)
 {
@@ -66,12 +67,12 @@ static void azure(void)
     struct azure_config c = { 0 };
     struct err err;
     read_config(&azure_config_bind, &c);
-    if (said(azure_place_of(scenario_arena(), &c, &w.azure, &err), &err))
+    if (said(azure_target_from_config(scenario_arena(), &c, &w.azure, &err), &err))
         scenario_say("%s as %.*s, key \"%s\", signature \"%.*s\"", w.azure.url.p,
                      STR_ARG(w.azure.account), w.azure.key.p, STR_ARG(w.azure.sas));
 }
 
-/* ---- what it is asked ---- */
+/* ---- Requests ---- */
 
 /* ask KIND METHOD [NAME] [--query=] [--range=] [--body=] [--md5=] [--sha256=] [--region=] [--signed] */
 static void ask(void)
@@ -80,17 +81,17 @@ static void ask(void)
                                         STR_INIT("part"), STR_INIT("removes") };
     static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"),
                                                    .secret_key = STR_INIT("SK") };
-    const struct rest_ask asked = { (enum rest_kind)str_index(kinds, ARRAY_LEN(kinds),
-                                                              scenario_word(1)),
-                                    scenario_word(2).p,
-                                    scenario_word(3),
-                                    scenario_option("query"),
-                                    scenario_option("range"),
-                                    scenario_option("body"),
-                                    scenario_option("md5"),
-                                    scenario_option("sha256") };
-    const struct s3_place place = { &w.s3, scenario_option("region"), STR("key"),
-                                    scenario_has("signed") ? &keys : NULL, NOW };
+    const struct rest_operation asked = { (enum rest_kind)str_index(kinds, ARRAY_LEN(kinds),
+                                                                    scenario_word(1)),
+                                          scenario_word(2).p,
+                                          scenario_word(3),
+                                          scenario_option("query"),
+                                          scenario_option("range"),
+                                          scenario_option("body"),
+                                          scenario_option("md5"),
+                                          scenario_option("sha256") };
+    const struct s3_target place = { &w.s3, scenario_option("region"), STR("key"),
+                                     scenario_has("signed") ? &keys : NULL, NOW };
     struct rest_request q;
     struct err err;
     if (!said(w.is_azure ? azure_request(scenario_arena(), &w.azure, NOW, &asked, &q, &err)
@@ -113,7 +114,7 @@ static void query(void)
                            .p);
 }
 
-/* Of an upload in two. */
+/* Prints the requests of a two-part upload. */
 static void parts(void)
 {
     if (w.is_azure)
@@ -125,7 +126,7 @@ static void parts(void)
             s3_complete_body(scenario_arena(), (struct str[]){ STR("\"a\""), STR("b") }, 2).p);
 }
 
-/* How many of too many are kept. */
+/* Adds too many headers and prints how many were kept. */
 static void headers(void)
 {
     struct rest_request q = { 0 };
@@ -135,7 +136,7 @@ static void headers(void)
     assert_int_equal(q.headers_count + SIGV4_HEADERS_MAX, REST_HEADERS_MAX);
 }
 
-/* ---- what it answers ---- */
+/* ---- Responses ---- */
 
 static bool say_object(void *arg, const struct bucket_object *o, struct err *err)
 {
@@ -168,12 +169,13 @@ static void refused(void)
 {
     struct err err;
     assert_false(said(
-        rest_refused(scenario_arena(), (int)scenario_number("status", 0), input(), &err), &err));
+        rest_response_error(scenario_arena(), (int)scenario_number("status", 0), input(), &err),
+        &err));
 }
 
 /* ---- objstore.yml ---- */
 
-/* What begins with "no" is not set. */
+/* Variables whose names start with "no" are unset. */
 static struct str environment(const char *name)
 {
     return str_starts(str_c(name), STR("no"))
@@ -181,7 +183,8 @@ static struct str environment(const char *name)
                : arena_printf(scenario_arena(), "v%zu", strlen(name));
 }
 
-/* expand TEXT, or --name=N: a variable of so many characters. Nothing is behind the text, not even a NUL. */
+/* Implements "expand TEXT" and "expand --name=N", which uses a variable name of N characters. The
+ * input is not NUL-terminated. */
 static void expand(void)
 {
     const int n = (int)scenario_number("name", 0);
@@ -201,7 +204,7 @@ static void open_store(void)
     struct objstore *o = objstore_open(input(), environment, site.fs, STR("test"), &err);
     if (said(o != NULL, &err))
         scenario_say("name \"%.*s\", folder \"%.*s\", prefix \"%s\"", STR_ARG(objstore_name(o)),
-                     STR_ARG(objstore_folder(o)), buf_view(&objstore_bucket(o)->prefix).p);
+                     STR_ARG(objstore_dir(o)), buf_view(&objstore_bucket(o)->prefix).p);
     objstore_free(o);
 }
 

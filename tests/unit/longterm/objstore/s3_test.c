@@ -1,4 +1,4 @@
-/* What S3 is asked, and what its answers mean; and what an objstore.yml may say. */
+/* Tests S3 requests and responses, and the parsing of objstore.yml. */
 #include "longterm/objstore/s3.h"
 
 #include "lib/memfs.h"
@@ -34,21 +34,21 @@ static struct rest_request request(struct arena *a, const struct s3_config *c, e
 {
     static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"),
                                                    .secret_key = STR_INIT("SK") };
-    const struct s3_place p = { .config = c,
-                                .region = STR("eu-west-1"),
-                                .sse_key = STR("0123456789abcdef0123456789abcdef"),
-                                .credentials = &keys };
+    const struct s3_target p = { .config = c,
+                                 .region = STR("eu-west-1"),
+                                 .sse_key = STR("0123456789abcdef0123456789abcdef"),
+                                 .credentials = &keys };
     struct rest_request q;
     struct err err;
     assert_true(
         s3_request(a, &p,
-                   &(struct rest_ask){
+                   &(struct rest_operation){
                        .kind = kind, .method = "PUT", .name = str_c(name), .body = STR("body") },
                    &q, &err));
     return q;
 }
 
-static void places_and_names(void **state)
+static void urls_encode_bucket_and_object_names(void **state)
 {
     struct arena a;
     struct s3_config c = config;
@@ -103,7 +103,7 @@ static bool note(void *arg, const struct bucket_object *o, struct err *err)
     return true;
 }
 
-static void lists_come_in_pages(void **state)
+static void listing_is_paginated(void **state)
 {
     static const char page[] =
         "<?xml version=\"1.0\"?><ListBucketResult "
@@ -134,20 +134,20 @@ static void lists_come_in_pages(void **state)
     arena_deinit(&a);
 }
 
-static void refusals_say_why(void **state)
+static void error_response_reports_cause(void **state)
 {
     struct arena a;
     struct err err;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_false(rest_refused(&a, 404, STR_EMPTY, &err));
+    assert_false(rest_response_error(&a, 404, STR_EMPTY, &err));
     assert_int_equal(err.code, ERR_NOT_FOUND);
-    assert_false(rest_refused(
+    assert_false(rest_response_error(
         &a, 404, STR("<Error><Code>NoSuchBucket</Code><Message>no bucket</Message></Error>"),
         &err));
     assert_int_equal(err.code, ERR_IO);
     assert_string_equal(err.text, "NoSuchBucket: no bucket");
-    assert_false(rest_refused(&a, 503, STR("<Error><Code>SlowDown</Code>"), &err));
+    assert_false(rest_response_error(&a, 503, STR("<Error><Code>SlowDown</Code>"), &err));
     assert_int_equal(err.code, ERR_UNAVAILABLE);
     arena_deinit(&a);
 }
@@ -202,13 +202,13 @@ static void configurations_are_read(void **state)
     expect_config(fs, AZURE "  storage_account_key: '!'\n", "not base64");
     expect_config(fs, AZURE "  client_id: c\n", "needs all of");
     expect_config(fs, AZURE "  user_assigned_id: u\n  storage_account_key: aw==\n",
-                  "no other credentials");
+                  "cannot be combined with other credentials");
     expect_config(fs, AZURE "  storage_connection_string: AccountName=a;;x\n",
                   "neither AccountKey nor");
     memfs_free(disk);
 }
 
-static void an_acl_is_no_metadata(void **state)
+static void acl_header_is_not_user_metadata(void **state)
 {
     struct arena a;
     struct s3_config c = config;
@@ -222,7 +222,7 @@ static void an_acl_is_no_metadata(void **state)
     arena_deinit(&a);
 }
 
-static void the_region_is_found_in_answer_or_refusal(void **state)
+static void region_is_parsed_from_success_or_error_response(void **state)
 {
     struct arena a;
     (void)state;
@@ -240,13 +240,13 @@ static void the_region_is_found_in_answer_or_refusal(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(places_and_names),
+        cmocka_unit_test(urls_encode_bucket_and_object_names),
         cmocka_unit_test(objects_are_stored_as_configured),
-        cmocka_unit_test(lists_come_in_pages),
-        cmocka_unit_test(refusals_say_why),
+        cmocka_unit_test(listing_is_paginated),
+        cmocka_unit_test(error_response_reports_cause),
         cmocka_unit_test(configurations_are_read),
-        cmocka_unit_test(an_acl_is_no_metadata),
-        cmocka_unit_test(the_region_is_found_in_answer_or_refusal),
+        cmocka_unit_test(acl_header_is_not_user_metadata),
+        cmocka_unit_test(region_is_parsed_from_success_or_error_response),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Replicas as one series: who is followed, and when. */
+/* Tests which replica deduplication follows, and when it switches. */
 #include "longterm/querier/dedup.h"
 
 #include "base/mem.h"
@@ -47,7 +47,7 @@ static void add(struct chunks *c, int64_t from, int64_t to, int64_t step, int64_
     raw_samples_deinit(&s);
 }
 
-static void a_replica_is_followed_until_it_is_silent(void **state)
+static void replica_is_followed_until_it_has_a_gap(void **state)
 {
     static const int64_t want[] = { 10,  20,  30,  40,  50,  60,  70,  92,  102,
                                     112, 122, 132, 142, 152, 162, 172, 182, 192 };
@@ -67,7 +67,7 @@ static void a_replica_is_followed_until_it_is_silent(void **state)
     arena_deinit(&c.arena);
 }
 
-static void the_end_of_a_series_stays_a_marker(void **state)
+static void staleness_marker_at_series_end_is_kept(void **state)
 {
     struct chunks c = { 0 };
     struct columns out = { 0 };
@@ -95,9 +95,12 @@ static void counters_do_not_fall_when_replicas_change(void **state)
     arena_init(&c.arena, ARENA_NO_LIMIT);
     add(&c, 10, 70, 10, 1000, 1000, 500);
     add(&c, 12, 192, 10, 1000, 1000, 0);
-    const struct view_series s = {
-        .v = c.v, .n = c.n, .wish = WISH_COUNTER, .maxt = 1000000, .dedup = true, .is_counter = true
-    };
+    const struct view_series s = { .v = c.v,
+                                   .n = c.n,
+                                   .aggregate = VIEW_AGGREGATE_COUNTER,
+                                   .maxt = 1000000,
+                                   .dedup = true,
+                                   .is_counter = true };
     assert_true(view_series_read(&s, 0, 1000000, &out, &err));
     assert_true(out.n > 15);
     for (size_t i = 1; i < out.n; i++)
@@ -127,9 +130,11 @@ static void assert_spliced(const char *a, const char *b, const char *want)
                         .v = f64_bits(num_parse_i64(value, 10, &v) ? (double)v : stale_nan()) });
         assert_true(raw_encode(&s, (struct raw_limits){ 0 }, keep, &c, &err));
         raw_samples_deinit(&s);
-        replicas[i] = (struct view_series){
-            .v = &c.v[i], .n = 1, .wish = WISH_COUNTER, .maxt = INT64_MAX, .is_counter = true
-        };
+        replicas[i] = (struct view_series){ .v = &c.v[i],
+                                            .n = 1,
+                                            .aggregate = VIEW_AGGREGATE_COUNTER,
+                                            .maxt = INT64_MAX,
+                                            .is_counter = true };
     }
     assert_true(view_replicas_read(replicas, 2, 0, INT64_MAX, &out, &err));
     for (size_t i = 0; i < out.n; i++)
@@ -167,18 +172,18 @@ static void by_interval_a_reset_is_seen_once(void **state)
     assert_spliced("10=90 20=1", "12=92 22=3 32=13", "10=90 20=1 32=13");
 }
 
-static void functions_say_what_they_want(void **state)
+static void functions_select_their_aggregates(void **state)
 {
     (void)state;
-    assert_int_equal(view_wish_of(STR("rate")), WISH_COUNTER);
-    assert_int_equal(view_wish_of(STR("sum")), WISH_AVERAGE);
-    assert_int_equal(view_wish_of(STR("sum_over_time")), WISH_SUM);
-    assert_int_equal(view_wish_of(STR_EMPTY), WISH_AVERAGE);
+    assert_int_equal(view_aggregate_for(STR("rate")), VIEW_AGGREGATE_COUNTER);
+    assert_int_equal(view_aggregate_for(STR("sum")), VIEW_AGGREGATE_AVERAGE);
+    assert_int_equal(view_aggregate_for(STR("sum_over_time")), VIEW_AGGREGATE_SUM);
+    assert_int_equal(view_aggregate_for(STR_EMPTY), VIEW_AGGREGATE_AVERAGE);
     assert_int_equal(view_resolution(3600000, STR("rate"), 600000), 300000);
     assert_int_equal(view_resolution(3600000, STR("max_over_time"), 600000), 3600000);
 }
 
-/* ---- verbs: samples are in the text of lib/samples_text.h ---- */
+/* ---- scenario commands (samples use the text format of lib/samples_text.h) ---- */
 
 static struct {
     struct store_chunk v[8];
@@ -216,7 +221,7 @@ static void chunk(void)
 static void read_samples(void)
 {
     const int64_t mint = scenario_span("from", INT64_MIN), maxt = scenario_span("to", INT64_MAX);
-    const enum view_wish wish = view_wish_of(scenario_word(1));
+    const enum view_aggregate wish = view_aggregate_for(scenario_word(1));
     struct view_series v[ARRAY_LEN(given)];
     struct columns out = { 0 };
     struct err err;
@@ -227,7 +232,7 @@ static void read_samples(void)
                                      scenario_span("query-from", INT64_MIN),
                                      scenario_span("query-to", INT64_MAX),
                                      !scenario_has("one-lane"),
-                                     wish == WISH_COUNTER };
+                                     wish == VIEW_AGGREGATE_COUNTER };
     columns_push(&out, INT64_MAX, 7);
     if (str_eq(scenario_word(0), STR("read"))
             ? view_series_read(v, mint, maxt, &out, &err)
@@ -249,7 +254,7 @@ static void read_samples(void)
 static void wants(void)
 {
     scenario_say("aggregates %#x, of %lld ms at most",
-                 view_aggregates(view_wish_of(scenario_word(1))),
+                 view_aggregates(view_aggregate_for(scenario_word(1))),
                  (long long)view_resolution(3600000, scenario_word(1), scenario_span("range", 0)));
 }
 
@@ -266,13 +271,13 @@ static const struct scenario_verb verbs[] = {
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_end_of_a_series_stays_a_marker),
-        cmocka_unit_test(a_replica_is_followed_until_it_is_silent),
+        cmocka_unit_test(staleness_marker_at_series_end_is_kept),
+        cmocka_unit_test(replica_is_followed_until_it_has_a_gap),
         cmocka_unit_test(counters_do_not_fall_when_replicas_change),
         cmocka_unit_test(by_interval_one_missed_sample_is_filled),
         cmocka_unit_test(by_interval_counters_neither_dip_nor_spike),
         cmocka_unit_test(by_interval_a_reset_is_seen_once),
-        cmocka_unit_test(functions_say_what_they_want),
+        cmocka_unit_test(functions_select_their_aggregates),
     };
     static const char *const paths[] = { "tests/unit/longterm/querier/dedup.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);

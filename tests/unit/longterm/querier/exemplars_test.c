@@ -1,4 +1,5 @@
-/* What several stores say of exemplars, rules, targets and metadata, as one answer. Messages are in the text of lib/pb_text.h. */
+/* Runs scenarios that merge the exemplars, rules, targets and metadata of several stores. Messages
+ * use the text format of lib/pb_text.h. */
 #include "longterm/querier/exemplars_int.h"
 
 #include "base/mem.h"
@@ -30,7 +31,7 @@ static struct str_list list_of(const char *option)
     return (struct str_list){ v, n };
 }
 
-/* Of the step's words; none is a regular expression. */
+/* Parses matcher sets from the arguments of the step. They contain no regular expressions. */
 static size_t read_sets(struct matchers *sets)
 {
     size_t n = 0;
@@ -63,7 +64,7 @@ static void exemplars(void)
     }
 }
 
-/* Without members that are empty, 0 or never. */
+/* Prints JSON without members that are empty, zero or the zero time. */
 static void say_json(struct buf *json)
 {
     static const char *const zeros[] = {

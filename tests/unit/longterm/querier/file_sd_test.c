@@ -1,4 +1,4 @@
-/* Addresses out of files. */
+/* Runs scenarios that read addresses from discovery files. */
 #include "longterm/querier/file_sd.h"
 
 #include "lib/spy_bucket.h"
@@ -9,14 +9,14 @@ static void say_list(const char *title, const struct str_list *l)
         scenario_say("%s%.*s", title, STR_ARG(l->v[i]));
 }
 
-/* targets PATTERN [PATTERN]: behind one that was there */
+/* targets PATTERN [PATTERN]: appends to a list that already has one address. */
 static void targets(void)
 {
     const struct str patterns[] = { scenario_word(1), scenario_word(2) };
     struct str_list found = { &STR("before"), 1 };
     struct err err;
-    if (!listed_targets(site.fs, scenario_arena(),
-                        &(struct str_list){ patterns, patterns[1].n ? 2 : 1 }, &found, &err))
+    if (!sd_files_read_targets(site.fs, scenario_arena(),
+                               &(struct str_list){ patterns, patterns[1].n ? 2 : 1 }, &found, &err))
         scenario_say_err(&err);
     say_list("", &found);
 }
@@ -24,13 +24,12 @@ static void targets(void)
 /* endpoints [TEXT] [--file=PATH] */
 static void endpoints(void)
 {
-    const struct listed_files f = { .fs = site.fs,
-                                    .config =
-                                        scenario_more().n ? scenario_more() : scenario_word(1),
-                                    .config_file = scenario_option("file") };
+    const struct sd_files f = { .fs = site.fs,
+                                .config = scenario_more().n ? scenario_more() : scenario_word(1),
+                                .config_file = scenario_option("file") };
     struct str_list found = { 0 }, strict = { 0 };
     struct err err;
-    if (!listed_endpoints(&f, scenario_arena(), &found, &strict, &err))
+    if (!sd_files_read_endpoints(&f, scenario_arena(), &found, &strict, &err))
         scenario_say_err(&err);
     say_list("", &found);
     say_list("strict ", &strict);

@@ -1,4 +1,5 @@
-/* Rules of several processes as one list. The messages are made of JSON, as a ruler or a sidecar makes them. */
+/* Tests merging the rules of several processes. The messages are built from JSON, as in a ruler or
+ * sidecar. */
 #include "longterm/querier/rules.h"
 
 #include "base/wire/pb.h"
@@ -34,8 +35,8 @@ static void add(struct seen *s, const char *replica, const char *groups)
 {
     const struct label l = { STR("replica"), str_c(replica) };
     struct err err;
-    if (!store_topic_send(TOPIC_RULES, arena_printf(&s->arena, "{\"groups\":[%s]}", groups),
-                          (struct labels){ &l, 1 }, hear, s, &err))
+    if (!metadata_api_send(METADATA_API_RULES, arena_printf(&s->arena, "{\"groups\":[%s]}", groups),
+                           (struct labels){ &l, 1 }, hear, s, &err))
         fail_msg("%s", err.text);
 }
 
@@ -54,7 +55,7 @@ static const char *write(struct seen *s, const struct view_rules_filter *filter,
     "\"0001-01-01T00:00:00Z\","                                                                    \
     "\"partialResponseStrategy\":\"ABORT\",\"limit\":0,\"rules\":["
 
-static void replicas_are_one(void **state)
+static void replica_rules_are_merged(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") };
     const struct view_rules_filter apart = { 0 }, joined = { .replica_labels = { own, 1 } };
@@ -76,7 +77,7 @@ static void replicas_are_one(void **state)
     arena_deinit(&s.arena);
 }
 
-static void the_one_that_fires_stays(void **state)
+static void firing_rule_is_preferred(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") }, names[] = { STR_INIT("Other") };
     const struct view_rules_filter joined = { .replica_labels = { own, 1 } },
@@ -99,7 +100,7 @@ static void the_one_that_fires_stays(void **state)
     arena_deinit(&s.arena);
 }
 
-static void damaged_messages_hurt_nobody(void **state)
+static void malformed_messages_are_tolerated(void **state)
 {
     const struct view_rules_filter all = { 0 };
     struct seen s = { 0 };
@@ -124,8 +125,8 @@ static void damaged_messages_hurt_nobody(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(replicas_are_one),
-                                        cmocka_unit_test(the_one_that_fires_stays),
-                                        cmocka_unit_test(damaged_messages_hurt_nobody) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(replica_rules_are_merged),
+                                        cmocka_unit_test(firing_rule_is_preferred),
+                                        cmocka_unit_test(malformed_messages_are_tolerated) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

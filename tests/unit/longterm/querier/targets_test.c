@@ -1,4 +1,5 @@
-/* Targets and metadata of two servers as one answer. The messages are made of JSON, as a sidecar makes them. */
+/* Tests merging the targets and metadata of two servers. The messages are built from JSON, as in a
+ * sidecar. */
 #include "longterm/querier/targets.h"
 
 #include "base/wire/pb.h"
@@ -30,11 +31,11 @@ static bool hear(void *arg, struct str message)
     return true;
 }
 
-static void add(struct seen *s, enum store_topic t, const char *replica, const char *json)
+static void add(struct seen *s, enum metadata_api t, const char *replica, const char *json)
 {
     const struct label l = { STR("replica"), str_c(replica) };
     struct err err;
-    if (!store_topic_send(t, str_c(json), (struct labels){ &l, 1 }, hear, s, &err))
+    if (!metadata_api_send(t, str_c(json), (struct labels){ &l, 1 }, hear, s, &err))
         fail_msg("%s", err.text);
 }
 
@@ -53,20 +54,20 @@ static void end(struct seen *s, const char *want)
     arena_deinit(&s->arena);
 }
 
-static void the_target_that_is_down_stays_and_of_those_the_newest(void **state)
+static void duplicate_targets_keep_down_then_newest(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") };
     const struct str_list replica = { own, 1 };
     struct seen s;
     (void)state;
     begin(&s);
-    add(&s, TOPIC_TARGETS, "a",
+    add(&s, METADATA_API_TARGETS, "a",
         "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],"
         "\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
-    add(&s, TOPIC_TARGETS, "b",
+    add(&s, METADATA_API_TARGETS, "b",
         "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"}}],"
         "\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
-    add(&s, TOPIC_TARGETS, "c",
+    add(&s, METADATA_API_TARGETS, "c",
         "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"},"
         "\"lastScrape\":\"2025-03-15T16:00:01Z\"}]}");
     view_targets_write(&s.arena, s.messages, s.n, &replica, &s.w);
@@ -76,14 +77,14 @@ static void the_target_that_is_down_stays_and_of_those_the_newest(void **state)
             ",\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
 }
 
-static void what_is_said_of_a_metric_is_there_once(void **state)
+static void duplicate_metadata_appears_once(void **state)
 {
     struct seen s;
     (void)state;
     begin(&s);
-    add(&s, TOPIC_METADATA, "a",
+    add(&s, METADATA_API_METADATA, "a",
         "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"}],\"z\":[]}");
-    add(&s, TOPIC_METADATA, "b",
+    add(&s, METADATA_API_METADATA, "b",
         "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"},{\"type\":\"gauge\",\"help\":"
         "\"i\",\"unit\":\"\"}],\"x\":[{\"type\":\"info\",\"help\":\"\",\"unit\":\"s\"}]}");
     view_metadata_write(&s.arena, s.messages, s.n, 1, &s.w);
@@ -91,13 +92,13 @@ static void what_is_said_of_a_metric_is_there_once(void **state)
             "\"help\":\"i\",\"unit\":\"\"}]}");
 }
 
-static void damaged_messages_hurt_nobody(void **state)
+static void malformed_messages_are_tolerated(void **state)
 {
     const struct str_list none = { NULL, 0 };
     struct seen s;
     (void)state;
     begin(&s);
-    add(&s, TOPIC_TARGETS, "a",
+    add(&s, METADATA_API_TARGETS, "a",
         "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"lastScrape\":\"2025-03-15T16:00:01.5Z\","
         "\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],\"droppedTargets\":null}");
     const struct str whole = s.messages[0];
@@ -112,9 +113,8 @@ static void damaged_messages_hurt_nobody(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(
-                                            the_target_that_is_down_stays_and_of_those_the_newest),
-                                        cmocka_unit_test(what_is_said_of_a_metric_is_there_once),
-                                        cmocka_unit_test(damaged_messages_hurt_nobody) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(duplicate_targets_keep_down_then_newest),
+                                        cmocka_unit_test(duplicate_metadata_appears_once),
+                                        cmocka_unit_test(malformed_messages_are_tolerated) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* remote/ha_tracker: one replica of each cluster is taken, whoever is asked. */
+/* Tests that the HA tracker accepts one replica per cluster, whichever peer receives the request.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,97 +14,100 @@
 static const struct ha_tracker_config config = { .update_ms = 15000,
                                                  .failover_ms = 30000,
                                                  .clusters_max = 2 };
-static struct buf news;
+static struct buf updates;
 
-static enum ha_verdict ask(struct ha_tracker *t, const char *cluster, const char *replica,
-                           wall_ms at)
+static enum ha_result check_replica(struct ha_tracker *t, const char *cluster, const char *replica,
+                                    wall_ms at)
 {
     struct str elected;
-    buf_reset(&news);
-    return ha_tracker_ask(t, str_c(cluster), str_c(replica), NOW + at, &elected, &news);
+    buf_reset(&updates);
+    return ha_tracker_check(t, str_c(cluster), str_c(replica), NOW + at, &elected, &updates);
 }
 
-static void the_other_one_takes_over_after_the_failover_time(void **state)
+static void standby_replica_is_elected_after_failover_timeout(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
     (void)state;
-    assert_int_equal(ask(t, "c", "a", 0), HA_TAKE);
-    assert_true(news.n > 0);
+    assert_int_equal(check_replica(t, "c", "a", 0), HA_ACCEPT);
+    assert_true(updates.n > 0);
     struct str elected = STR_EMPTY;
-    assert_int_equal(ha_tracker_ask(t, STR("c"), STR("b"), NOW + 1000, &elected, &news), HA_REFUSE);
+    assert_int_equal(ha_tracker_check(t, STR("c"), STR("b"), NOW + 1000, &elected, &updates),
+                     HA_REJECT);
     assert_true(str_eq(elected, STR("a")));
-    assert_int_equal(ask(t, "c", "a", 14000), HA_TAKE);
-    assert_int_equal(news.n, 0); /* nothing that peers need to know yet */
-    assert_int_equal(ask(t, "c", "a", 16000), HA_TAKE);
-    assert_true(news.n > 0);
-    assert_int_equal(ask(t, "c", "b", 45000), HA_REFUSE);
-    assert_int_equal(ask(t, "c", "b", 46000), HA_TAKE);
-    assert_int_equal(ask(t, "c", "a", 47000), HA_REFUSE);
-    assert_int_equal(ask(t, "d", "a", 47000), HA_TAKE);
-    assert_int_equal(ask(t, "e", "a", 47000), HA_TOO_MANY);
+    assert_int_equal(check_replica(t, "c", "a", 14000), HA_ACCEPT);
+    assert_int_equal(updates.n, 0); /* There is nothing to broadcast yet. */
+    assert_int_equal(check_replica(t, "c", "a", 16000), HA_ACCEPT);
+    assert_true(updates.n > 0);
+    assert_int_equal(check_replica(t, "c", "b", 45000), HA_REJECT);
+    assert_int_equal(check_replica(t, "c", "b", 46000), HA_ACCEPT);
+    assert_int_equal(check_replica(t, "c", "a", 47000), HA_REJECT);
+    assert_int_equal(check_replica(t, "d", "a", 47000), HA_ACCEPT);
+    assert_int_equal(check_replica(t, "e", "a", 47000), HA_TOO_MANY);
     ha_tracker_free(t);
-    buf_deinit(&news);
+    buf_deinit(&updates);
 }
 
-static void a_node_that_has_just_started_does_not_overturn_the_others(void **state)
+static void new_node_does_not_override_existing_election(void **state)
 {
     struct ha_tracker *x = ha_tracker_new(&config), *y = ha_tracker_new(&config);
     struct buf of_x = { 0 }, of_y = { 0 };
     struct err err = { 0 };
     (void)state;
-    assert_int_equal(ask(x, "c", "a", 0), HA_TAKE);
-    assert_int_equal(ask(x, "c", "a", 20000), HA_TAKE);
-    assert_int_equal(ask(y, "c", "b", 25000), HA_TAKE); /* it has not heard yet */
+    assert_int_equal(check_replica(x, "c", "a", 0), HA_ACCEPT);
+    assert_int_equal(check_replica(x, "c", "a", 20000), HA_ACCEPT);
+
+    /* This node has not received the election yet. */
+    assert_int_equal(check_replica(y, "c", "b", 25000), HA_ACCEPT);
     ha_tracker_write(x, &of_x);
     ha_tracker_write(y, &of_y);
     assert_true(ha_tracker_merge(x, buf_view(&of_y), NOW + 26000, &err));
     assert_true(ha_tracker_merge(y, buf_view(&of_x), NOW + 26000, &err));
-    assert_int_equal(ask(x, "c", "b", 27000), HA_REFUSE);
-    assert_int_equal(ask(y, "c", "b", 27000), HA_REFUSE);
-    assert_int_equal(ask(y, "c", "a", 27000), HA_TAKE);
+    assert_int_equal(check_replica(x, "c", "b", 27000), HA_REJECT);
+    assert_int_equal(check_replica(y, "c", "b", 27000), HA_REJECT);
+    assert_int_equal(check_replica(y, "c", "a", 27000), HA_ACCEPT);
     of_x.p[of_x.n - 1] ^= (char)0x80;
     assert_false(ha_tracker_merge(y, buf_view(&of_x), NOW, &err));
     buf_deinit(&of_x);
     buf_deinit(&of_y);
-    buf_deinit(&news);
+    buf_deinit(&updates);
     ha_tracker_free(x);
     ha_tracker_free(y);
 }
 
-static void after_an_outage_of_the_receiver_the_elected_one_is_waited_for_once(void **state)
+static void receiver_outage_grants_elected_replica_one_grace_period(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
     (void)state;
-    assert_int_equal(ask(t, "c", "a", 0), HA_TAKE);
-    assert_int_equal(ask(t, "c", "b", 100000), HA_WAIT);
-    assert_int_equal(ask(t, "c", "a", 105000), HA_TAKE);
-    assert_int_equal(ask(t, "c", "b", 106000), HA_REFUSE);
-    assert_int_equal(ask(t, "c", "b", 200000), HA_WAIT);
-    assert_int_equal(ask(t, "c", "b", 214000), HA_WAIT);
-    assert_int_equal(ask(t, "c", "b", 300000), HA_TAKE);
+    assert_int_equal(check_replica(t, "c", "a", 0), HA_ACCEPT);
+    assert_int_equal(check_replica(t, "c", "b", 100000), HA_WAIT);
+    assert_int_equal(check_replica(t, "c", "a", 105000), HA_ACCEPT);
+    assert_int_equal(check_replica(t, "c", "b", 106000), HA_REJECT);
+    assert_int_equal(check_replica(t, "c", "b", 200000), HA_WAIT);
+    assert_int_equal(check_replica(t, "c", "b", 214000), HA_WAIT);
+    assert_int_equal(check_replica(t, "c", "b", 300000), HA_ACCEPT);
     ha_tracker_free(t);
-    buf_deinit(&news);
+    buf_deinit(&updates);
 }
 
-static void an_election_at_the_start_of_all_time_is_forgotten(void **state)
+static void election_with_minimum_timestamp_is_ignored(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
     struct err err = { 0 };
     (void)state;
-    const size_t record = pb_begin_delimited(&news);
-    pb_write_str(&news, 1, STR("c"));
-    pb_write_str(&news, 2, STR("b"));
-    pb_write_i64(&news, 4, INT64_MIN);
-    pb_end(&news, record);
-    assert_true(ha_tracker_merge(t, buf_view(&news), NOW, &err));
-    assert_int_equal(ask(t, "c", "a", 0), HA_TAKE);
+    const size_t record = pb_begin_delimited(&updates);
+    pb_write_str(&updates, 1, STR("c"));
+    pb_write_str(&updates, 2, STR("b"));
+    pb_write_i64(&updates, 4, INT64_MIN);
+    pb_end(&updates, record);
+    assert_true(ha_tracker_merge(t, buf_view(&updates), NOW, &err));
+    assert_int_equal(check_replica(t, "c", "a", 0), HA_ACCEPT);
     ha_tracker_free(t);
-    buf_deinit(&news);
+    buf_deinit(&updates);
 }
 
-/* What a peer says of a cluster; times since NOW. */
-static void hear(struct ha_tracker *t, struct str cluster, struct str replica, wall_ms since,
-                 wall_ms seen, wall_ms now)
+/* Merges a peer's election. Times are relative to NOW. */
+static void merge_election(struct ha_tracker *t, struct str cluster, struct str replica,
+                           wall_ms since, wall_ms seen, wall_ms now)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -117,7 +121,7 @@ static void hear(struct ha_tracker *t, struct str cluster, struct str replica, w
     buf_deinit(&b);
 }
 
-/* "a 0 20": who is elected in each cluster, since when, and its last sign of life. */
+/* Checks the elected replica, election time and last-seen time of each cluster, as in "a 0 20". */
 static void assert_elections(const struct ha_tracker *t, const char *wanted)
 {
     struct buf bytes = { 0 }, text = { 0 };
@@ -137,7 +141,7 @@ static void assert_elections(const struct ha_tracker *t, const char *wanted)
     buf_deinit(&text);
 }
 
-static void of_two_elections_the_older_stands_while_both_are_fresh(void **state)
+static void older_election_wins_while_both_are_fresh(void **state)
 {
     static const struct {
         const char *replica;
@@ -153,53 +157,57 @@ static void of_two_elections_the_older_stands_while_both_are_fresh(void **state)
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct ha_tracker *t = ha_tracker_new(&config);
-        hear(t, STR("c"), STR("m"), 10, 50000, 100000);
-        hear(t, STR("c"), str_c(cases[i].replica), cases[i].since, cases[i].seen, 100000);
+        merge_election(t, STR("c"), STR("m"), 10, 50000, 100000);
+        merge_election(t, STR("c"), str_c(cases[i].replica), cases[i].since, cases[i].seen, 100000);
         assert_elections(t, cases[i].then);
         ha_tracker_free(t);
     }
 }
 
-static void signs_of_life_and_the_wait_have_their_exact_times(void **state)
+static void update_and_grace_periods_have_exact_boundaries(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
     struct str elected;
     (void)state;
-    assert_int_equal(ha_tracker_ask(t, STR("c"), STR("a"), NOW, &elected, &news), HA_TAKE);
+    assert_int_equal(ha_tracker_check(t, STR("c"), STR("a"), NOW, &elected, &updates), HA_ACCEPT);
     assert_true(str_eq(elected, STR("a")));
-    assert_int_equal(ask(t, "c", "a", 14999), HA_TAKE);
+    assert_int_equal(check_replica(t, "c", "a", 14999), HA_ACCEPT);
     assert_elections(t, "a 0 0");
-    assert_int_equal(ask(t, "c", "a", 15000), HA_TAKE);
+    assert_int_equal(check_replica(t, "c", "a", 15000), HA_ACCEPT);
     assert_elections(t, "a 0 15000");
-    assert_int_equal(ask(t, "c", "b", 45000), HA_WAIT); /* nobody was here for the failover time */
-    assert_int_equal(ask(t, "c", "b", 59999), HA_WAIT);
-    assert_int_equal(ask(t, "c", "b", 60000), HA_TAKE);
+
+    /* No request has arrived for the failover timeout. */
+    assert_int_equal(check_replica(t, "c", "b", 45000), HA_WAIT);
+    assert_int_equal(check_replica(t, "c", "b", 59999), HA_WAIT);
+    assert_int_equal(check_replica(t, "c", "b", 60000), HA_ACCEPT);
     assert_elections(t, "b 60000 60000");
-    assert_int_equal(ask(t, "c", "a", 60001), HA_REFUSE);
-    assert_int_equal(ask(t, "c", "a", 90000), HA_TAKE); /* somebody was, just */
+    assert_int_equal(check_replica(t, "c", "a", 60001), HA_REJECT);
+
+    /* A request arrived just within the timeout. */
+    assert_int_equal(check_replica(t, "c", "a", 90000), HA_ACCEPT);
     ha_tracker_free(t);
     ha_tracker_free(NULL);
-    buf_deinit(&news);
+    buf_deinit(&updates);
 }
 
-static void clusters_that_were_silent_for_half_an_hour_make_room(void **state)
+static void inactive_clusters_are_evicted_at_the_limit(void **state)
 {
     enum { HALF_HOUR = 1800000 };
     struct ha_tracker *t = ha_tracker_new(&config);
     (void)state;
-    hear(t, STR("c"), STR("a"), 0, 0, HALF_HOUR + 1);
+    merge_election(t, STR("c"), STR("a"), 0, 0, HALF_HOUR + 1);
     assert_elections(t, "");
-    hear(t, STR("c"), STR("a"), 0, 0, HALF_HOUR);
-    assert_int_equal(ask(t, "d", "a", 0), HA_TAKE);
-    hear(t, STR("e"), STR("a"), 1, 1, HALF_HOUR);
-    assert_int_equal(ask(t, "e", "a", HALF_HOUR), HA_TOO_MANY);
-    assert_int_equal(ask(t, "e", "b", HALF_HOUR + 1), HA_TAKE);
+    merge_election(t, STR("c"), STR("a"), 0, 0, HALF_HOUR);
+    assert_int_equal(check_replica(t, "d", "a", 0), HA_ACCEPT);
+    merge_election(t, STR("e"), STR("a"), 1, 1, HALF_HOUR);
+    assert_int_equal(check_replica(t, "e", "a", HALF_HOUR), HA_TOO_MANY);
+    assert_int_equal(check_replica(t, "e", "b", HALF_HOUR + 1), HA_ACCEPT);
     assert_elections(t, "b 1800001 1800001");
     ha_tracker_free(t);
-    buf_deinit(&news);
+    buf_deinit(&updates);
 }
 
-static void names_are_bounded_whoever_says_them(void **state)
+static void long_names_are_rejected_from_senders_and_peers(void **state)
 {
     static const char text[HA_NAME_BYTES_MAX + 1];
     const struct str longest = { text, HA_NAME_BYTES_MAX }, too_long = { text, sizeof text };
@@ -207,34 +215,34 @@ static void names_are_bounded_whoever_says_them(void **state)
     struct str elected;
     struct err err = { 0 };
     (void)state;
-    assert_int_equal(ha_tracker_ask(t, too_long, STR("a"), NOW, &elected, &news), HA_TOO_LONG);
-    assert_int_equal(ha_tracker_ask(t, STR("c"), too_long, NOW, &elected, &news), HA_TOO_LONG);
-    hear(t, too_long, STR("a"), 0, 0, 0);
-    hear(t, STR("c"), too_long, 0, 0, 0);
-    hear(t, STR_EMPTY, STR("a"), 0, 0, 0);
+    assert_int_equal(ha_tracker_check(t, too_long, STR("a"), NOW, &elected, &updates), HA_TOO_LONG);
+    assert_int_equal(ha_tracker_check(t, STR("c"), too_long, NOW, &elected, &updates), HA_TOO_LONG);
+    merge_election(t, too_long, STR("a"), 0, 0, 0);
+    merge_election(t, STR("c"), too_long, 0, 0, 0);
+    merge_election(t, STR_EMPTY, STR("a"), 0, 0, 0);
     assert_false(ha_tracker_merge(t, STR("\x05\x0a"), NOW, &err));
-    assert_string_equal(err.text, "elections of the HA tracker are cut");
+    assert_string_equal(err.text, "HA tracker election records are truncated");
     assert_false(ha_tracker_merge(t, STR("\x01\x0a"), NOW, &err));
-    assert_string_equal(err.text, "an election of the HA tracker is damaged");
+    assert_string_equal(err.text, "HA tracker election record is corrupt");
     assert_elections(t, "");
-    hear(t, longest, longest, 0, 0, 0);
-    assert_int_equal(ha_tracker_ask(t, longest, STR("a"), NOW, &elected, &news), HA_REFUSE);
-    assert_int_equal(ha_tracker_ask(t, longest, longest, NOW, &elected, &news), HA_TAKE);
+    merge_election(t, longest, longest, 0, 0, 0);
+    assert_int_equal(ha_tracker_check(t, longest, STR("a"), NOW, &elected, &updates), HA_REJECT);
+    assert_int_equal(ha_tracker_check(t, longest, longest, NOW, &elected, &updates), HA_ACCEPT);
     ha_tracker_free(t);
-    buf_deinit(&news);
+    buf_deinit(&updates);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_other_one_takes_over_after_the_failover_time),
-        cmocka_unit_test(a_node_that_has_just_started_does_not_overturn_the_others),
-        cmocka_unit_test(after_an_outage_of_the_receiver_the_elected_one_is_waited_for_once),
-        cmocka_unit_test(an_election_at_the_start_of_all_time_is_forgotten),
-        cmocka_unit_test(of_two_elections_the_older_stands_while_both_are_fresh),
-        cmocka_unit_test(signs_of_life_and_the_wait_have_their_exact_times),
-        cmocka_unit_test(clusters_that_were_silent_for_half_an_hour_make_room),
-        cmocka_unit_test(names_are_bounded_whoever_says_them),
+        cmocka_unit_test(standby_replica_is_elected_after_failover_timeout),
+        cmocka_unit_test(new_node_does_not_override_existing_election),
+        cmocka_unit_test(receiver_outage_grants_elected_replica_one_grace_period),
+        cmocka_unit_test(election_with_minimum_timestamp_is_ignored),
+        cmocka_unit_test(older_election_wins_while_both_are_fresh),
+        cmocka_unit_test(update_and_grace_periods_have_exact_boundaries),
+        cmocka_unit_test(inactive_clusters_are_evicted_at_the_limit),
+        cmocka_unit_test(long_names_are_rejected_from_senders_and_peers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* remote/send: what is put into a message is what a receiver reads out of it. */
+/* Tests that the receiver decodes exactly what the remote write encoder was given. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -22,7 +22,7 @@ struct fixture {
     struct series_table table;
     struct message_writer writer;
     struct out_batch *batch;
-    size_t packed_bytes; /* of the last message of 1.0 */
+    size_t packed_bytes; /* The compressed size of the last 1.0 message. */
 };
 
 static void begin(struct fixture *f)
@@ -59,7 +59,7 @@ static void write_v1(struct fixture *f, int64_t oldest, struct buf *plain, struc
     buf_deinit(&packed);
 }
 
-/* Number of samples that the receiver took, by name. */
+/* Returns the number of samples that the receiver stored under a metric name. */
 static size_t samples_of(struct storage *st, const char *name)
 {
     struct arena a;
@@ -82,12 +82,12 @@ static size_t samples_of(struct storage *st, const char *name)
     return n;
 }
 
-static void a_receiver_reads_what_was_written(void **state)
+static void encoded_message_round_trips_through_receiver(void **state)
 {
     struct fixture f;
     struct message_result r;
     struct buf plain = { 0 };
-    struct write_answer answer;
+    struct write_response answer;
     struct storage *st = memory_storage_new();
     struct histogram_span span = { 0, 2 };
     int64_t deltas[] = { 1, 1 };
@@ -120,15 +120,15 @@ static void a_receiver_reads_what_was_written(void **state)
     end(&f);
 }
 
-/* A histogram that ends has a marker that is a float. */
-static void a_series_that_changes_its_kind_stays_in_order(void **state)
+/* The staleness marker of a histogram series is a float. */
+static void series_changing_sample_type_stays_in_order(void **state)
 {
     struct fixture f;
     struct message_result r;
     struct buf plain = { 0 };
     struct pb_reader pb;
     struct pb_field field;
-    struct write_answer answer;
+    struct write_response answer;
     struct arena arena;
     size_t series = 0;
     struct storage *st = memory_storage_new();
@@ -155,7 +155,7 @@ static void a_series_that_changes_its_kind_stays_in_order(void **state)
     end(&f);
 }
 
-static void what_is_too_old_is_left_out_with_its_exemplars(void **state)
+static void old_samples_are_omitted_with_their_exemplars(void **state)
 {
     struct fixture f;
     struct message_result r;
@@ -177,7 +177,7 @@ static void what_is_too_old_is_left_out_with_its_exemplars(void **state)
     end(&f);
 }
 
-static void symbols_stand_once_and_the_first_is_empty(void **state)
+static void symbols_are_unique_and_first_is_empty(void **state)
 {
     struct fixture f;
     struct message_result r;
@@ -209,7 +209,8 @@ static void symbols_stand_once_and_the_first_is_empty(void **state)
     end(&f);
 }
 
-/* A series with labels of any length and a few samples, into the batch and as plain protobuf. Lengths in tens make many alike. */
+/* Adds a random series with a few samples both to the batch and to a plain protobuf message. Label
+ * lengths are multiples of ten, so that many series have the same size. */
 static void add_random(struct fixture *f, struct rng *rng, uint64_t ref, uint64_t variety,
                        struct buf *expected)
 {
@@ -236,7 +237,7 @@ static void add_random(struct fixture *f, struct rng *rng, uint64_t ref, uint64_
     pb_end(expected, series);
 }
 
-static void copies_and_literals_decode_to_the_plain_message(void **state)
+static void direct_snappy_output_decodes_to_plain_message(void **state)
 {
     struct fixture f;
     struct rng rng;
@@ -260,7 +261,7 @@ static void copies_and_literals_decode_to_the_plain_message(void **state)
     end(&f);
 }
 
-static void a_reference_may_go_to_another_series_while_the_first_waits(void **state)
+static void reference_can_be_reassigned_while_series_is_queued(void **state)
 {
     struct fixture f;
     (void)state;
@@ -271,7 +272,8 @@ static void a_reference_may_go_to_another_series_while_the_first_waits(void **st
     end(&f);
 }
 
-/* Scrapes as they are: 12 metrics of the same 40 label sets each. `values`: how those of neighbours differ. */
+/* A realistic scrape has 12 metrics with the same 40 label sets. This selects how adjacent values
+ * differ. */
 enum values { ALL_ZERO, SMALL_COUNTS, LARGE_COUNTS, REPEATED_FRACTIONS };
 static void add_scrapes(struct fixture *f, enum values values, int scrapes)
 {
@@ -295,8 +297,9 @@ static void add_scrapes(struct fixture *f, enum values values, int scrapes)
         }
 }
 
-/* ME3. The bytes are what was reached: a change may lower them, and has to say why it raises them. */
-static void a_scrape_is_packed_to_a_ninth_without_its_text(void **state)
+/* Tests ME3. The sizes are a snapshot of the current encoder. A change may lower them, but must
+ * justify an increase. */
+static void scrape_compresses_to_a_ninth_without_plain_message(void **state)
 {
     static const struct {
         enum values values;
@@ -315,16 +318,17 @@ static void a_scrape_is_packed_to_a_ninth_without_its_text(void **state)
         f.batch->number = 1;
         add_scrapes(&f, rows[i].values, rows[i].scrapes);
         write_v1(&f, INT64_MIN, &plain, &r);
-        assert_int_equal(f.writer.plain.n > 0,
-                         rows[i].scrapes > 1); /* times that alternate need the search */
+
+        /* Alternating timestamps need the general encoder. */
+        assert_int_equal(f.writer.plain.n > 0, rows[i].scrapes > 1);
         assert_in_range(f.packed_bytes, 1, rows[i].bytes_max);
         buf_deinit(&plain);
         end(&f);
     }
 }
 
-/* Lengths of one to four bytes, of a series and of the whole. */
-static void a_long_label_is_packed_by_a_search_and_its_memory_is_given_back(void **state)
+/* Covers length prefixes of one to four bytes, for a series and for the whole message. */
+static void long_label_uses_general_encoder_and_frees_buffer(void **state)
 {
     static const size_t lengths[] = {
         88, 89, 90, 91, 92, 16339, 16340, 16341, 16342, 16343, 5 << 20
@@ -357,7 +361,7 @@ static void a_long_label_is_packed_by_a_search_and_its_memory_is_given_back(void
     buf_deinit(&name);
 }
 
-static void labels_of_a_message_four_billion_messages_ago_are_forgotten(void **state)
+static void stamp_wraparound_clears_label_cache(void **state)
 {
     struct fixture f;
     struct message_result r;
@@ -380,15 +384,15 @@ static void labels_of_a_message_four_billion_messages_ago_are_forgotten(void **s
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_receiver_reads_what_was_written),
-        cmocka_unit_test(a_series_that_changes_its_kind_stays_in_order),
-        cmocka_unit_test(what_is_too_old_is_left_out_with_its_exemplars),
-        cmocka_unit_test(symbols_stand_once_and_the_first_is_empty),
-        cmocka_unit_test(copies_and_literals_decode_to_the_plain_message),
-        cmocka_unit_test(a_reference_may_go_to_another_series_while_the_first_waits),
-        cmocka_unit_test(a_scrape_is_packed_to_a_ninth_without_its_text),
-        cmocka_unit_test(a_long_label_is_packed_by_a_search_and_its_memory_is_given_back),
-        cmocka_unit_test(labels_of_a_message_four_billion_messages_ago_are_forgotten),
+        cmocka_unit_test(encoded_message_round_trips_through_receiver),
+        cmocka_unit_test(series_changing_sample_type_stays_in_order),
+        cmocka_unit_test(old_samples_are_omitted_with_their_exemplars),
+        cmocka_unit_test(symbols_are_unique_and_first_is_empty),
+        cmocka_unit_test(direct_snappy_output_decodes_to_plain_message),
+        cmocka_unit_test(reference_can_be_reassigned_while_series_is_queued),
+        cmocka_unit_test(scrape_compresses_to_a_ninth_without_plain_message),
+        cmocka_unit_test(long_label_uses_general_encoder_and_frees_buffer),
+        cmocka_unit_test(stamp_wraparound_clears_label_cache),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* One request with every kind of metric. The series are those that Prometheus 3.14 makes of it. */
+/* Tests one OTLP request with every metric type. The expected series are those that Prometheus 3.14
+ * produces from it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -129,7 +130,7 @@ static const char request[] = JSON({
     } ]
 });
 
-/* Its series of which the name is, or is not, that one: a line each, then a line for each of all exemplars. */
+/* Checks the stored series whose name matches: one line per series, then one line per exemplar. */
 static void assert_kept(const struct otlp_config *config, enum match_op op, struct str name,
                         const char *want)
 {
@@ -138,7 +139,7 @@ static void assert_kept(const struct otlp_config *config, enum match_op op, stru
     struct arena a;
     struct buf message = { 0 }, got = { 0 };
     struct err err = { 0 };
-    struct write_answer answer;
+    struct write_response answer;
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(otlp_from_json(&a, str_c(request), &message, &err));
     receiver_write_otlp(r, &(struct otlp_settings){ .config = config }, &a, buf_view(&message), NOW,
@@ -208,7 +209,7 @@ static void every_kind_of_metric_becomes_series(void **state)
                 "le=1 {span_id=\"0102030405060708\", user=\"u\"} 1\n");
 }
 
-static void resource_and_scope_are_promoted_and_histograms_converted_if_asked(void **state)
+static void configured_promotion_and_histogram_conversion_apply(void **state)
 {
     (void)state;
     const struct otlp_config c = {
@@ -234,7 +235,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_kind_of_metric_becomes_series),
-        cmocka_unit_test(resource_and_scope_are_promoted_and_histograms_converted_if_asked),
+        cmocka_unit_test(configured_promotion_and_histogram_conversion_apply),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

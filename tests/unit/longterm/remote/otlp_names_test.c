@@ -1,4 +1,4 @@
-/* remote/receive: names, units and buckets of OpenTelemetry as Prometheus has them. */
+/* Tests that OpenTelemetry names, units and buckets are translated as in Prometheus. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -54,7 +54,7 @@ static void labels_are_escaped_as_configured(void **state)
     labelled(&c, "1st", "key_1st");
     labelled(&c, "_own", "key_own");
     labelled(&c, "__x__", "__x__");
-    labelled(&c, "\xc3\xbc", "key_"); /* one letter, one underscore */
+    labelled(&c, "\xc3\xbc", "key_"); /* A multi-byte character becomes one underscore. */
     c.label_name_preserve_multiple_underscores = c.label_name_underscore_sanitization = false;
     labelled(&c, "a..b", "a_b");
     labelled(&c, "_", "refused");
@@ -62,7 +62,7 @@ static void labels_are_escaped_as_configured(void **state)
     labelled(&c, "a..b", "a..b");
 }
 
-static void buckets_of_a_finer_scale_are_merged_and_long_gaps_are_no_buckets(void **state)
+static void fine_buckets_are_merged_and_long_gaps_are_skipped(void **state)
 {
     struct arena a;
     const uint64_t counts[] = { 1, 0, 0, 0, 0, 2, 3 };
@@ -87,7 +87,7 @@ static void buckets_of_a_finer_scale_are_merged_and_long_gaps_are_no_buckets(voi
     arena_deinit(&a);
 }
 
-static void lists_are_json_that_is_not_meant_for_html(void **state)
+static void list_values_become_json_without_html_escaping(void **state)
 {
     (void)state;
     struct buf b = { 0 };
@@ -96,7 +96,7 @@ static void lists_are_json_that_is_not_meant_for_html(void **state)
     buf_deinit(&b);
 }
 
-static void members_of_json_may_have_the_names_of_the_proto_file(void **state)
+static void json_members_accept_proto_field_names(void **state)
 {
     (void)state;
     struct arena a;
@@ -116,7 +116,7 @@ static void members_of_json_may_have_the_names_of_the_proto_file(void **state)
     arena_deinit(&a);
 }
 
-static void a_name_of_any_number_of_words_gets_its_suffixes(void **state)
+static void name_with_many_words_gets_suffixes(void **state)
 {
     struct buf name = { 0 };
     struct err err;
@@ -133,7 +133,7 @@ static void a_name_of_any_number_of_words_gets_its_suffixes(void **state)
     buf_deinit(&name);
 }
 
-static void a_set_of_labels_stays_sorted_and_an_empty_value_removes(void **state)
+static void label_set_stays_sorted_and_empty_value_removes(void **state)
 {
     static const struct {
         const char *name, *value, *then;
@@ -164,11 +164,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(metrics_get_their_unit_and_type_once),
         cmocka_unit_test(labels_are_escaped_as_configured),
-        cmocka_unit_test(buckets_of_a_finer_scale_are_merged_and_long_gaps_are_no_buckets),
-        cmocka_unit_test(lists_are_json_that_is_not_meant_for_html),
-        cmocka_unit_test(members_of_json_may_have_the_names_of_the_proto_file),
-        cmocka_unit_test(a_name_of_any_number_of_words_gets_its_suffixes),
-        cmocka_unit_test(a_set_of_labels_stays_sorted_and_an_empty_value_removes),
+        cmocka_unit_test(fine_buckets_are_merged_and_long_gaps_are_skipped),
+        cmocka_unit_test(list_values_become_json_without_html_escaping),
+        cmocka_unit_test(json_members_accept_proto_field_names),
+        cmocka_unit_test(name_with_many_words_gets_suffixes),
+        cmocka_unit_test(label_set_stays_sorted_and_empty_value_removes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

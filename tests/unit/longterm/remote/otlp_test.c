@@ -1,3 +1,4 @@
+/* Tests how the OTLP receiver handles series limits, invalid UTF-8 and attribute promotion. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,7 +11,7 @@
 
 #define NOW INT64_C(1700000000000)
 
-/* A store that is short of memory: it does not take the series "new". */
+/* A storage under memory pressure, which rejects the series "new". */
 struct capped {
     struct storage base;
     struct storage *inner;
@@ -37,7 +38,7 @@ static bool capped_appender(struct storage *st, const struct append_options *o, 
     return true;
 }
 
-/* Of one point, which has one attribute. */
+/* Appends a gauge with one data point that has one attribute. */
 static void gauge(struct buf *b, const char *name, const char *key, const char *value)
 {
     size_t metric = pb_begin(b, 2);
@@ -55,7 +56,7 @@ static void gauge(struct buf *b, const char *name, const char *key, const char *
         pb_end(b, open[i]);
 }
 
-/* Empties `metrics`. */
+/* Wraps `metrics` in a resource, appends it to b and empties `metrics`. */
 static void resource(struct buf *b, struct buf *metrics)
 {
     size_t at = pb_begin(b, 1);
@@ -64,7 +65,8 @@ static void resource(struct buf *b, struct buf *metrics)
     buf_deinit(metrics);
 }
 
-/* Empties the message. `stored`: the labels of the series that have samples afterwards. */
+/* Sends and empties the message. `stored` lists the labels of the series expected to have samples.
+ */
 static void check(struct buf *message, enum otlp_translation how, int status, const char *stored)
 {
     static const struct storage_ops ops = { .appender = capped_appender };
@@ -72,7 +74,7 @@ static void check(struct buf *message, enum otlp_translation how, int status, co
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = &st.base });
     const struct otlp_config config = { .translation = how,
                                         .promote_all_resource_attributes = true };
-    struct write_answer answer;
+    struct write_response answer;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     receiver_write_otlp(r, &(struct otlp_settings){ .config = &config }, &a, buf_view(message), NOW,
@@ -96,7 +98,7 @@ static void check(struct buf *message, enum otlp_translation how, int status, co
     memory_storage_free(st.inner);
 }
 
-static void a_series_without_room_costs_no_other(void **state)
+static void capped_series_does_not_affect_other_series(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
@@ -107,7 +109,7 @@ static void a_series_without_room_costs_no_other(void **state)
     check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "{__name__=\"known\", k=\"v\"}");
 }
 
-static void what_is_wrong_stays_so_behind_a_series_without_room(void **state)
+static void error_after_capped_series_still_rejects_request(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
@@ -118,19 +120,21 @@ static void what_is_wrong_stays_so_behind_a_series_without_room(void **state)
     check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "");
 }
 
-static void bytes_that_are_no_utf8_are_replaced(void **state)
+static void invalid_utf8_is_replaced(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
     gauge(&metrics, "m\xff", "k\xff", "cut \xc3");
     resource(&m, &metrics);
     check(&m, OTLP_NO_TRANSLATION, 204, "{__name__=\"m\uFFFD\", \"k\uFFFD\"=\"cut \uFFFD\"}");
-    gauge(&metrics, "m\u00E9ratio", "k", "v"); /* the byte before an ending goes with it */
+
+    /* The byte before a suffix is removed with the suffix. */
+    gauge(&metrics, "m\u00E9ratio", "k", "v");
     resource(&m, &metrics);
     check(&m, OTLP_UTF8_WITH_SUFFIXES, 204, "{__name__=\"m\uFFFD_ratio\", k=\"v\"}");
 }
 
-static void a_metric_without_points_costs_nothing(void **state)
+static void metric_without_points_is_harmless(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
@@ -143,7 +147,7 @@ static void a_metric_without_points_costs_nothing(void **state)
     check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 204, "{__name__=\"busy\", k=\"v\"}");
 }
 
-static void of_promoted_attributes_that_become_one_label_the_last_counts(void **state)
+static void last_colliding_promoted_attribute_wins(void **state)
 {
     (void)state;
     static const char *const keys[] = { "a_b", "a.b" };
@@ -168,11 +172,11 @@ static void of_promoted_attributes_that_become_one_label_the_last_counts(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_series_without_room_costs_no_other),
-        cmocka_unit_test(what_is_wrong_stays_so_behind_a_series_without_room),
-        cmocka_unit_test(bytes_that_are_no_utf8_are_replaced),
-        cmocka_unit_test(a_metric_without_points_costs_nothing),
-        cmocka_unit_test(of_promoted_attributes_that_become_one_label_the_last_counts),
+        cmocka_unit_test(capped_series_does_not_affect_other_series),
+        cmocka_unit_test(error_after_capped_series_still_rejects_request),
+        cmocka_unit_test(invalid_utf8_is_replaced),
+        cmocka_unit_test(metric_without_points_is_harmless),
+        cmocka_unit_test(last_colliding_promoted_attribute_wins),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* remote/send: how far a far end has come is read back, and a damaged file is as good as none. */
+/* Tests that remote write progress is read back, and that a corrupt file counts as missing. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -16,7 +16,7 @@
 
 #define PATH STR("far")
 
-static void places_are_read_back_and_notes_replace_them(void **state)
+static void saved_positions_are_read_back_and_updated(void **state)
 {
     struct memfs *m = memfs_new();
     struct progress_file f;
@@ -31,14 +31,14 @@ static void places_are_read_back_and_notes_replace_them(void **state)
     assert_true(progress_save(&f, &(struct progress){ 2, v }, &err));
     v[1].done.record.segment = 4;
     v[1].newest_t = 2000;
-    assert_true(progress_note(&f, 1, &v[1], &err));
+    assert_true(progress_update(&f, 1, &v[1], &err));
     progress_close(&f);
 
     progress_read(memfs_fs(m), PATH, &p);
     progress_open(&f, memfs_fs(m), PATH);
     assert_int_equal(p.shards, 2);
-    assert_int_equal(item_place_cmp(p.v[0].done, v[0].done), 0);
-    assert_int_equal(item_place_cmp(p.v[0].doubt, v[0].doubt), 0);
+    assert_int_equal(item_position_cmp(p.v[0].done, v[0].done), 0);
+    assert_int_equal(item_position_cmp(p.v[0].in_flight_end, v[0].in_flight_end), 0);
     assert_int_equal(p.v[1].done.record.segment, 4);
     assert_int_equal(p.v[1].newest_t, 2000);
     progress_deinit(&p);
@@ -46,7 +46,7 @@ static void places_are_read_back_and_notes_replace_them(void **state)
     memfs_free(m);
 }
 
-static void damage_anywhere_means_none(void **state)
+static void corruption_at_any_offset_discards_progress(void **state)
 {
     struct memfs *m = memfs_new();
     struct progress_file f;
@@ -74,8 +74,8 @@ static void damage_anywhere_means_none(void **state)
     memfs_free(m);
 }
 
-/* The file as the header draws it, with so many equal shards. */
-static struct buf drawn(const char *magic, uint32_t version, uint32_t shards)
+/* Builds a file in the documented layout with the given number of identical shards. */
+static struct buf build_file(const char *magic, uint32_t version, uint32_t shards)
 {
     static const uint64_t words[] = { 1 | UINT64_C(3) << 32, 2, 4 | UINT64_C(6) << 32, 5, 7 };
     struct buf b = { 0 };
@@ -93,18 +93,18 @@ static struct buf drawn(const char *magic, uint32_t version, uint32_t shards)
     return b;
 }
 
-static void the_file_is_as_it_is_drawn_also_after_a_note(void **state)
+static void file_matches_documented_layout_after_update(void **state)
 {
     struct memfs *m = memfs_new();
     struct shard_progress v[2] = { { { { 1, 2 }, 3 }, { { 4, 5 }, 6 }, 7 } };
-    struct buf want = drawn("tocsinRW", 1, 2), got = { 0 };
+    struct buf want = build_file("tocsinRW", 1, 2), got = { 0 };
     struct progress_file f;
     struct err err;
     (void)state;
     progress_open(&f, memfs_fs(m), PATH);
     assert_true(progress_save(&f, &(struct progress){ 1, v }, &err) &&
                 progress_save(&f, &(struct progress){ 2, v }, &err));
-    assert_true(progress_note(&f, 1, v, &err) && memfs_get(m, PATH, &got));
+    assert_true(progress_update(&f, 1, v, &err) && memfs_get(m, PATH, &got));
     assert_true(str_eq(buf_view(&got), buf_view(&want)));
     progress_close(&f);
     assert_true(!f.file && !f.path.p);
@@ -113,10 +113,10 @@ static void the_file_is_as_it_is_drawn_also_after_a_note(void **state)
     memfs_free(m);
 }
 
-static void a_file_that_is_not_understood_is_warned_of_and_one_that_is_missing_is_not(void **state)
+static void invalid_file_logs_warning_and_missing_file_does_not(void **state)
 {
     static const struct {
-        const char *magic; /* NULL: no file */
+        const char *magic; /* NULL means that the file does not exist. */
         uint32_t version, shards;
         size_t cut, read;
         const char *logged;
@@ -124,16 +124,17 @@ static void a_file_that_is_not_understood_is_warned_of_and_one_that_is_missing_i
         { NULL, 0, 0, 0, 0, NULL },
         { "tocsinRW", 1, 0, 0, 0, NULL },
         { "tocsinRW", 1, PROGRESS_SHARDS_MAX, 0, PROGRESS_SHARDS_MAX, NULL },
-        { "tocsinRW", 1, PROGRESS_SHARDS_MAX + 1, 0, 0, "begins anew\" err=" },
-        { "tocsinRW", 1, 2, 1, 0, "begins anew\" file=far" },
-        { "tocsinRW", 1, 0, 1, 0, "begins anew\" file=far" },
-        { "tocsinRW", 2, 1, 0, 0, "begins anew\" file=far" },
-        { "tocsinXX", 1, 1, 0, 0, "begins anew\" file=far" },
+        { "tocsinRW", 1, PROGRESS_SHARDS_MAX + 1, 0, 0, "at the end of the WAL\" err=" },
+        { "tocsinRW", 1, 2, 1, 0, "at the end of the WAL\" file=far" },
+        { "tocsinRW", 1, 0, 1, 0, "at the end of the WAL\" file=far" },
+        { "tocsinRW", 2, 1, 0, 0, "at the end of the WAL\" file=far" },
+        { "tocsinXX", 1, 1, 0, 0, "at the end of the WAL\" file=far" },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct memfs *m = memfs_new();
-        struct buf b = drawn(rows[i].magic ? rows[i].magic : "", rows[i].version, rows[i].shards);
+        struct buf b =
+            build_file(rows[i].magic ? rows[i].magic : "", rows[i].version, rows[i].shards);
         struct progress p = { .shards = 9 };
         char line[300] = "";
         FILE *log = tmpfile();
@@ -145,7 +146,7 @@ static void a_file_that_is_not_understood_is_warned_of_and_one_that_is_missing_i
         assert_int_equal(pread(fileno(log), line, sizeof line - 1, 0) > 0, rows[i].logged != NULL);
         assert_true(!rows[i].logged || strstr(line, rows[i].logged));
         assert_int_equal(p.shards, rows[i].read);
-        assert_true(p.shards == 0 || (p.v[0].newest_t == 7 && p.v[0].doubt.index == 6 &&
+        assert_true(p.shards == 0 || (p.v[0].newest_t == 7 && p.v[0].in_flight_end.index == 6 &&
                                       p.v[0].done.record.offset == 2));
         fclose(log);
         progress_deinit(&p);
@@ -154,7 +155,7 @@ static void a_file_that_is_not_understood_is_warned_of_and_one_that_is_missing_i
     }
 }
 
-static void a_write_that_fails_is_told_once(void **state)
+static void failed_write_is_reported_once(void **state)
 {
     struct memfs *m = memfs_new();
     struct shard_progress one = { .newest_t = 1 };
@@ -164,9 +165,9 @@ static void a_write_that_fails_is_told_once(void **state)
     progress_open(&f, memfs_fs(m), PATH);
     assert_true(progress_save(&f, &(struct progress){ 1, &one }, &err));
     memfs_set_faults(m, &(struct memfs_faults){ .fail_write_at = 1, .fail_writes = 9 });
-    assert_false(progress_note(&f, 0, &one, &err));
+    assert_false(progress_update(&f, 0, &one, &err));
     assert_false(progress_save(&f, &(struct progress){ 1, &one }, &err));
-    assert_true(progress_note(&f, 0, &one, &err));
+    assert_true(progress_update(&f, 0, &one, &err));
     progress_close(&f);
     memfs_free(m);
 }
@@ -174,11 +175,11 @@ static void a_write_that_fails_is_told_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(places_are_read_back_and_notes_replace_them),
-        cmocka_unit_test(damage_anywhere_means_none),
-        cmocka_unit_test(the_file_is_as_it_is_drawn_also_after_a_note),
-        cmocka_unit_test(a_file_that_is_not_understood_is_warned_of_and_one_that_is_missing_is_not),
-        cmocka_unit_test(a_write_that_fails_is_told_once),
+        cmocka_unit_test(saved_positions_are_read_back_and_updated),
+        cmocka_unit_test(corruption_at_any_offset_discards_progress),
+        cmocka_unit_test(file_matches_documented_layout_after_update),
+        cmocka_unit_test(invalid_file_logs_warning_and_missing_file_does_not),
+        cmocka_unit_test(failed_write_is_reported_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* remote/read: what one end serves is what the other end reads. */
+/* Tests that the remote read client decodes what the server encodes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -34,16 +34,16 @@ static void fill(struct storage *st)
 }
 
 /* The request that a client with these external labels makes for {__name__="m",i!="1"}. */
-static void request(struct arena *a, struct read_ask *q, struct buf *out)
+static void request(struct arena *a, struct read_selector *q, struct buf *out)
 {
     struct matcher v[] = { { .op = MATCH_EQ, .name = STR("__name__"), .value = STR("m") },
                            { .op = MATCH_NE, .name = STR("i"), .value = STR("1") } };
     const struct matchers ms = { v, 2 };
     const struct remote_read_config c = { .filter_external_labels = true };
     const struct select_hints hints = { .step_ms = 1000, .function = STR("rate") };
-    assert_true(read_ask_prepare(a, &c, external, &ms, q));
+    assert_true(read_selector_prepare(a, &c, external, &ms, q));
     assert_int_equal(q->added_count, 1);
-    read_ask_write(out, q, 10000, 19000, &hints);
+    read_selector_write(out, q, 10000, 19000, &hints);
 }
 
 static bool decode(void *arg, const struct encoded_chunk *c, struct err *err)
@@ -64,8 +64,9 @@ static void check(struct series_set *set, size_t series, size_t samples)
         assert_int_equal(c.n, samples);
         assert_true(c.v[0] == 10);
         columns_reset(&c);
-        assert_true(
-            series_chunks(s, 10000, 19000, decode, &c, &err)); /* as who passes it on reads it */
+
+        /* Read the chunks, as a server that forwards them would. */
+        assert_true(series_chunks(s, 10000, 19000, decode, &c, &err));
         assert_int_equal(c.n, samples);
         assert_true(c.v[0] == 10);
         assert_false(labels_has(s->labels, STR("replica")));
@@ -74,11 +75,11 @@ static void check(struct series_set *set, size_t series, size_t samples)
     columns_deinit(&c);
 }
 
-static void samples_that_one_end_serves_are_read_by_the_other(void **state)
+static void served_samples_round_trip_through_client(void **state)
 {
     struct arena a;
-    struct buf asked = { 0 }, answer = { 0 };
-    struct read_ask q;
+    struct buf asked = { 0 }, response = { 0 };
+    struct read_selector q;
     struct read_request r;
     struct series_set *set;
     struct err err = { 0 };
@@ -90,48 +91,50 @@ static void samples_that_one_end_serves_are_read_by_the_other(void **state)
     request(&a, &q, &asked);
     assert_true(read_request_parse(&a, buf_view(&asked), &r, &err));
     assert_true(r.streamed && r.n == 1 && r.queries[0].start == 10000);
-    assert_true(read_samples(&r, &from, 20, &answer, &err));
-    assert_true(read_answer_samples(&a, buf_view(&answer), &q, &set, &err));
+    assert_true(read_samples(&r, &from, 20, &response, &err));
+    assert_true(read_response_samples(&a, buf_view(&response), &q, &set, &err));
     check(set, 2, 10);
-    buf_reset(&answer);
-    assert_false(read_samples(&r, &from, 19, &answer, &err)); /* of all series together */
+    buf_reset(&response);
+
+    /* The limit covers all series together. */
+    assert_false(read_samples(&r, &from, 19, &response, &err));
     assert_int_equal(err.code, ERR_LIMIT);
     read_request_deinit(&r);
     buf_deinit(&asked);
-    buf_deinit(&answer);
+    buf_deinit(&response);
     arena_deinit(&a);
     memory_storage_free(st);
 }
 
-static bool until_it_is_long(void *arg, size_t answer_bytes, struct err *err)
+static bool abort_when_long(void *arg, size_t answer_bytes, struct err *err)
 {
     *(int *)arg += 1;
     return answer_bytes < 20 || err_set(err, ERR_CANCELLED, "enough");
 }
 
-static void whoever_asked_can_end_a_long_answer(void **state)
+static void callback_can_abort_long_response(void **state)
 {
     struct arena a;
-    struct buf asked = { 0 }, answer = { 0 };
-    struct read_ask q;
+    struct buf asked = { 0 }, response = { 0 };
+    struct read_selector q;
     struct read_request r;
     struct err err = { 0 };
-    int looks = 0;
+    int calls = 0;
     struct storage *st = memory_storage_new();
     const struct read_source from = {
-        .storage = st, .external = external, .go_on = until_it_is_long, .arg = &looks
+        .storage = st, .external = external, .check_continue = abort_when_long, .arg = &calls
     };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     fill(st);
     request(&a, &q, &asked);
     assert_true(read_request_parse(&a, buf_view(&asked), &r, &err));
-    assert_false(read_samples(&r, &from, 0, &answer, &err));
+    assert_false(read_samples(&r, &from, 0, &response, &err));
     assert_int_equal(err.code, ERR_CANCELLED);
-    assert_int_equal(looks, 2); /* of two series */
+    assert_int_equal(calls, 2); /* The callback runs once for each of the two series. */
     read_request_deinit(&r);
     buf_deinit(&asked);
-    buf_deinit(&answer);
+    buf_deinit(&response);
     arena_deinit(&a);
     memory_storage_free(st);
 }
@@ -158,12 +161,12 @@ static bool add_frame(void *arg, const struct encoded_chunk *c, struct err *err)
     return true;
 }
 
-static void frames_of_a_series_are_one_and_damaged_ones_are_refused(void **state)
+static void series_frames_are_joined_and_corrupt_ones_rejected(void **state)
 {
     struct arena a;
     struct buf body = { 0 };
     struct raw_samples samples = { 0 };
-    struct read_ask q = { 0 };
+    struct read_selector q = { 0 };
     struct series_set *set;
     struct err err = { 0 };
     (void)state;
@@ -171,20 +174,20 @@ static void frames_of_a_series_are_one_and_damaged_ones_are_refused(void **state
     for (int64_t t = 0; t < 20; t++)
         raw_samples_push(&samples, &(struct raw_sample){ .t = t * 1000, .v = f64_bits((double)t) });
     assert_true(raw_encode(&samples, (struct raw_limits){ .samples = 6 }, add_frame, &body, &err));
-    assert_true(read_answer_frames(&a, buf_view(&body), &q, 1000, &set, &err));
+    assert_true(read_response_frames(&a, buf_view(&body), &q, 1000, &set, &err));
     check(set, 1, 10);
-    assert_false(read_answer_frames(&a, buf_view(&body), &q, 10, &set, &err));
+    assert_false(read_response_frames(&a, buf_view(&body), &q, 10, &set, &err));
     assert_int_equal(err.code, ERR_LIMIT);
     body.p[body.n - 1] ^= 1;
-    assert_false(read_answer_frames(&a, buf_view(&body), &q, 1000, &set, &err));
+    assert_false(read_response_frames(&a, buf_view(&body), &q, 1000, &set, &err));
     raw_samples_deinit(&samples);
     buf_deinit(&body);
     arena_deinit(&a);
 }
 
-/* An answer of one series: floats at two times, and a histogram at 30. */
-static bool answer_with(struct arena *a, int64_t first, int64_t second,
-                        const struct int_histogram *h, struct series_set **set)
+/* Decodes a response with one series: floats at two timestamps and a histogram at 30. */
+static bool decode_response_with(struct arena *a, int64_t first, int64_t second,
+                                 const struct int_histogram *h, struct series_set **set)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -201,10 +204,10 @@ static bool answer_with(struct arena *a, int64_t first, int64_t second,
     pb_end(&b, result);
     struct str body = arena_str(a, buf_view(&b));
     buf_deinit(&b);
-    return read_answer_samples(a, body, &(struct read_ask){ 0 }, set, &err);
+    return read_response_samples(a, body, &(struct read_selector){ 0 }, set, &err);
 }
 
-static void samples_follow_those_of_another_source_whatever_their_times(void **state)
+static void samples_are_appended_after_those_of_another_source(void **state)
 {
     struct arena a;
     struct series_set *set;
@@ -213,7 +216,7 @@ static void samples_follow_those_of_another_source_whatever_their_times(void **s
     struct err err = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(answer_with(&a, 10, 20, &(struct int_histogram){ .schema = 30 }, &set) &&
+    assert_true(decode_response_with(&a, 10, 20, &(struct int_histogram){ .schema = 30 }, &set) &&
                 series_set_next(set, &s, &err));
     assert_true(series_read(s, 0, 100, &c, &err) && series_read(s, 0, 100, &c, &err));
     assert_true(c.n == 4 && c.hn == 2 && c.h[0]->schema == HISTOGRAM_SCHEMA_MAX);
@@ -221,27 +224,27 @@ static void samples_follow_those_of_another_source_whatever_their_times(void **s
     arena_deinit(&a);
 }
 
-static void bad_samples_fail_the_selection_and_not_who_reads_them(void **state)
+static void invalid_samples_fail_select_instead_of_later_read(void **state)
 {
     struct arena a;
     struct series_set *set;
     struct err err = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_false(answer_with(&a, 20, 10, &(struct int_histogram){ 0 }, &set));
-    assert_false(answer_with(&a, 10, 20, &(struct int_histogram){ .count = 1 }, &set));
-    assert_false(read_answer_samples(&a, STR_EMPTY, &(struct read_ask){ 0 }, &set, &err));
+    assert_false(decode_response_with(&a, 20, 10, &(struct int_histogram){ 0 }, &set));
+    assert_false(decode_response_with(&a, 10, 20, &(struct int_histogram){ .count = 1 }, &set));
+    assert_false(read_response_samples(&a, STR_EMPTY, &(struct read_selector){ 0 }, &set, &err));
     arena_deinit(&a);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(samples_that_one_end_serves_are_read_by_the_other),
-        cmocka_unit_test(whoever_asked_can_end_a_long_answer),
-        cmocka_unit_test(frames_of_a_series_are_one_and_damaged_ones_are_refused),
-        cmocka_unit_test(samples_follow_those_of_another_source_whatever_their_times),
-        cmocka_unit_test(bad_samples_fail_the_selection_and_not_who_reads_them),
+        cmocka_unit_test(served_samples_round_trip_through_client),
+        cmocka_unit_test(callback_can_abort_long_response),
+        cmocka_unit_test(series_frames_are_joined_and_corrupt_ones_rejected),
+        cmocka_unit_test(samples_are_appended_after_those_of_another_source),
+        cmocka_unit_test(invalid_samples_fail_select_instead_of_later_read),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Both ends of remote read, message by message. */
+/* Runs read.scn, which tests the remote read server and client message by message. */
 #include "lib/scenario.h"
 
 #include "base/wire/crc.h"
@@ -11,7 +11,7 @@
 
 static struct {
     struct storage *store;
-    struct str served; /* the last answer */
+    struct str served; /* The last response. */
     bool streamed;
 } w;
 
@@ -57,10 +57,10 @@ static void serve(void)
         scenario_say("frame %s", pb_as_text(str_sub(body, 4, n)));
 }
 
-/* ---- asking ---- */
+/* ---- client ---- */
 
 /* ask MATCHERS [--external=] [--unfiltered] [--required=] [--hints] */
-static void ask(void)
+static void encode_request(void)
 {
     const struct str grouping[] = { STR("a"), STR("b") };
     const struct select_hints hints = { .step_ms = 11,
@@ -77,13 +77,13 @@ static void ask(void)
     const struct remote_read_config c = { .filter_external_labels = !scenario_has("unfiltered"),
                                           .required_matchers = { .v = &pair, .n = required.n } };
     struct matchers ms;
-    struct read_ask q;
+    struct read_selector q;
     struct buf out = { 0 };
     struct err err = { 0 };
     assert_true(matchers_parse(scenario_arena(), MATCHER_UTF8, scenario_word(1), &ms, NULL, &err));
-    if (read_ask_prepare(scenario_arena(), &c, scenario_labels(scenario_option("external")), &ms,
-                         &q)) {
-        read_ask_write(&out, &q, 1, 2, scenario_has("hints") ? &hints : NULL);
+    if (read_selector_prepare(scenario_arena(), &c, scenario_labels(scenario_option("external")),
+                              &ms, &q)) {
+        read_selector_write(&out, &q, 1, 2, scenario_has("hints") ? &hints : NULL);
         scenario_say("%s", pb_as_text(arena_str_take(scenario_arena(), &out)));
         for (size_t i = 0; i < q.added_count; i++)
             scenario_say("added %.*s", STR_ARG(q.added[i]));
@@ -93,7 +93,7 @@ static void ask(void)
     matchers_deinit(&ms);
 }
 
-static bool say_chunk(void *arg, const struct encoded_chunk *c, struct err *err)
+static bool print_chunk(void *arg, const struct encoded_chunk *c, struct err *err)
 {
     struct columns samples = { 0 };
     (void)arg;
@@ -104,22 +104,22 @@ static bool say_chunk(void *arg, const struct encoded_chunk *c, struct err *err)
     return ok;
 }
 
-static void say_series(struct series *s)
+static void print_series(struct series *s)
 {
     const int64_t mint = scenario_number("from", INT64_MIN),
                   maxt = scenario_number("to", INT64_MAX);
     struct columns c = { 0 };
     struct err err = { 0 };
-    if (scenario_has("behind")) /* a sample of another source */
+    if (scenario_has("behind")) /* Start with a sample from another source. */
         columns_push(&c, 9999, 0);
     bool ok = series_read(s, mint, maxt, &c, &err);
     spy_store_say_columns(s->labels, &c);
-    if (!ok || (scenario_has("chunks") && !series_chunks(s, mint, maxt, say_chunk, NULL, &err)))
+    if (!ok || (scenario_has("chunks") && !series_chunks(s, mint, maxt, print_chunk, NULL, &err)))
         scenario_say_err(&err);
     columns_deinit(&c);
 }
 
-/* Each further line is one. */
+/* Encodes each remaining line of the command as one frame. */
 static struct str frames(void)
 {
     struct buf out = { 0 };
@@ -132,11 +132,12 @@ static struct str frames(void)
     return arena_str_take(scenario_arena(), &out);
 }
 
-/* read [--frames] [--raw] [--twice] [--added=NAME] [--from=] [--to=] [--chunks] [--behind] [--most=]: the further lines, else what was served */
-static void read_answer(void)
+/* read [--frames] [--raw] [--twice] [--added=NAME] [--from=] [--to=] [--chunks] [--behind]
+ * [--most=]: decodes the remaining lines, or the last served response if there are none. */
+static void read_response(void)
 {
     struct str added = scenario_option("added");
-    const struct read_ask q = { .added = &added, .added_count = added.n > 0 };
+    const struct read_selector q = { .added = &added, .added_count = added.n > 0 };
     const bool given = scenario_more().n, framed = given ? scenario_has("frames") : w.streamed;
     struct str body = !given                           ? w.served
                       : framed && !scenario_has("raw") ? frames()
@@ -147,15 +148,15 @@ static void read_answer(void)
     size_t n = 0;
     if (scenario_has("twice"))
         body = arena_concat(scenario_arena(), (struct str[]){ body, body }, 2);
-    if (framed ? !read_answer_frames(scenario_arena(), body, &q,
-                                     (uint64_t)scenario_number("most", 1000), &set, &err)
-               : !read_answer_samples(scenario_arena(), body, &q, &set, &err)) {
+    if (framed ? !read_response_frames(scenario_arena(), body, &q,
+                                       (uint64_t)scenario_number("most", 1000), &set, &err)
+               : !read_response_samples(scenario_arena(), body, &q, &set, &err)) {
         scenario_say_err(&err);
         return;
     }
     for (; series_set_next(set, &s, &err) && s; n++)
         if (!scenario_has("quiet"))
-            say_series(s);
+            print_series(s);
     if (n == 0 || scenario_has("quiet"))
         scenario_say("%zu series", n);
 }
@@ -168,8 +169,8 @@ static void begin(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "serve", serve },         { "ask", ask },
-        { "read", read_answer },    { "series", spy_store_series },
+        { "serve", serve },         { "ask", encode_request },
+        { "read", read_response },  { "series", spy_store_series },
         { "store", spy_store_set }, { 0 },
     };
     static const char *const paths[] = { "tests/unit/longterm/remote/read.scn", NULL };

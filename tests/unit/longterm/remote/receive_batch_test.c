@@ -1,4 +1,4 @@
-/* A batch as receivers fill it: what counts towards the bound of a request, and what its answer says. */
+/* Tests how a received batch accounts for its size and reports errors. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,7 +12,7 @@
 static struct {
     struct receiver_options o;
     struct in_batch in;
-    struct write_answer answer;
+    struct write_response answer;
     struct arena arena;
 } w;
 static const struct labels up = { &(const struct label){ STR_INIT("__name__"), STR_INIT("up") },
@@ -41,7 +41,7 @@ static size_t spent(void)
     return n;
 }
 
-static void each_thing_counts_for_its_texts_and_its_cost(void **state)
+static void items_are_charged_for_strings_and_fixed_cost(void **state)
 {
     struct histogram_message m = { .h = { .positive.deltas_count = 3, .negative.deltas_count = 1 },
                                    .fh = { .positive.buckets_count = 5,
@@ -51,7 +51,7 @@ static void each_thing_counts_for_its_texts_and_its_cost(void **state)
     assert_true(in_batch_spend_exemplar(&w.in, up) && spent() == 10 + COST_LABEL + 2 * COST_ITEM);
     assert_true(in_batch_sample(&w.in, &(series_ref){ 0 }, &up, 0, 1, 1) == APPEND_OK &&
                 spent() == COST_ITEM);
-    m.t = INT64_MAX; /* so that the store does not look for the buckets */
+    m.t = INT64_MAX; /* This timestamp keeps storage from reading the buckets. */
     assert_int_equal(in_batch_histogram(&w.in, &(series_ref){ 0 }, &up, &m), APPEND_OUT_OF_BOUNDS);
     assert_int_equal(spent(), COST_HISTOGRAM + 4 * COST_BUCKET);
     m.is_float = true;
@@ -65,7 +65,7 @@ static void each_thing_counts_for_its_texts_and_its_cost(void **state)
     assert_string_equal(w.answer.text.p, "bad\nworse\nbad again");
 }
 
-static void a_request_that_is_too_large_is_told_only_that_and_keeps_nothing(void **state)
+static void oversized_request_reports_one_error_and_stores_nothing(void **state)
 {
     int64_t oldest;
     (void)state;
@@ -84,29 +84,29 @@ static void a_request_that_is_too_large_is_told_only_that_and_keeps_nothing(void
         "request too large: its series, labels and samples expand to more than 256 MiB");
 }
 
-static void labels_of_a_series_may_be_a_mebibyte(void **state)
+static void series_labels_are_limited_to_one_mebibyte(void **state)
 {
     static const char text[REMOTE_LABEL_BYTES_MAX];
     struct label l = { STR("a"), { text, sizeof text - 1 } };
     (void)state;
     w.in.partial = false;
-    w.in.skips_giants = true;
+    w.in.skips_oversized = true;
     assert_true(in_batch_spend_labels(&w.in, (struct labels){ &l, 1 }));
     l.value.n++;
     assert_true(!in_batch_spend_labels(&w.in, (struct labels){ &l, 1 }) && w.in.partial);
-    w.in.partial = false; /* as after another problem, which stays one */
+    w.in.partial = false; /* Simulate an earlier error, which must remain fatal. */
     assert_true(!in_batch_spend_labels(&w.in, (struct labels){ &l, 1 }) && !w.in.partial);
     in_batch_end(&w.in, &w.arena, &w.answer);
     assert_true(str_starts(
         w.answer.text, STR("labels too large: 1048577 bytes in one set, the limit is 1048576\n")));
 }
 
-static void an_answer_that_is_full_says_so_once(void **state)
+static void full_error_response_is_truncated_once(void **state)
 {
     (void)state;
     assert_true(in_batch_problem(&w.in, 400, "%16384s", "x"));
     assert_true(in_batch_problem(&w.in, 400, "more"));
-    assert_int_equal(in_batch_show(&w.in, up).n, 0);
+    assert_int_equal(in_batch_format_labels(&w.in, up).n, 0);
     in_batch_end(&w.in, &w.arena, &w.answer);
     assert_true(str_ends(w.answer.text, STR(" x\n...")));
 }
@@ -116,10 +116,10 @@ static void an_answer_that_is_full_says_so_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(each_thing_counts_for_its_texts_and_its_cost),
-        CLAIM(a_request_that_is_too_large_is_told_only_that_and_keeps_nothing),
-        CLAIM(labels_of_a_series_may_be_a_mebibyte),
-        CLAIM(an_answer_that_is_full_says_so_once),
+        CLAIM(items_are_charged_for_strings_and_fixed_cost),
+        CLAIM(oversized_request_reports_one_error_and_stores_nothing),
+        CLAIM(series_labels_are_limited_to_one_mebibyte),
+        CLAIM(full_error_response_is_truncated_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

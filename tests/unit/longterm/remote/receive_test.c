@@ -1,3 +1,4 @@
+/* Tests the remote write receiver against a storage, for versions 1.0 and 2.0 and for HA pairs. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -30,7 +31,7 @@ static void sample(struct buf *b, double v, int64_t t)
 static int receive(struct storage *st, const struct buf *message, struct err *err)
 {
     struct arena a;
-    struct write_answer answer;
+    struct write_response answer;
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st, .seed = 7 });
     arena_init(&a, ARENA_NO_LIMIT);
     receiver_write(r, WRITE_V1, &a, buf_view(message), NOW, &answer);
@@ -56,14 +57,14 @@ static size_t series_count(struct storage *st)
     return n;
 }
 
-static void samples_of_valid_series_are_kept_and_invalid_series_are_skipped(void **state)
+static void valid_series_are_stored_and_invalid_ones_skipped(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
     struct buf m = { 0 };
     struct err err = { 0 };
     size_t at = pb_begin(&m, 1);
-    label(&m, "job", "a"); /* out of order: names are sorted here */
+    label(&m, "job", "a"); /* This label is out of order, and the receiver sorts it. */
     label(&m, "__name__", "up");
     sample(&m, 1, NOW);
     pb_end(&m, at);
@@ -77,7 +78,7 @@ static void samples_of_valid_series_are_kept_and_invalid_series_are_skipped(void
     memory_storage_free(st);
 }
 
-static void a_refused_sample_rolls_the_whole_request_back(void **state)
+static void rejected_sample_rolls_back_request(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
@@ -94,12 +95,12 @@ static void a_refused_sample_rolls_the_whole_request_back(void **state)
     assert_int_equal(receive(st, &m, &err), 400);
     assert_non_null(strstr(err.text, "out of bounds"));
     int64_t oldest;
-    assert_false(storage_start_time(st, &oldest)); /* not one sample is there */
+    assert_false(storage_start_time(st, &oldest)); /* No sample was stored. */
     buf_deinit(&m);
     memory_storage_free(st);
 }
 
-static void damaged_bytes_are_refused(void **state)
+static void malformed_request_is_rejected(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
@@ -121,7 +122,7 @@ static void damaged_bytes_are_refused(void **state)
     memory_storage_free(st);
 }
 
-static void finer_histograms_are_lowered_and_families_are_described(void **state)
+static void histograms_are_reduced_and_metadata_is_stored(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
@@ -175,17 +176,17 @@ static void finer_histograms_are_lowered_and_families_are_described(void **state
     memory_storage_free(st);
 }
 
-static void a_finer_histogram_that_is_wrong_is_refused_for_that(void **state)
+static void invalid_fine_histogram_reports_actual_defect(void **state)
 {
     (void)state;
     struct histogram_message m = { .h = { .schema = 9, .count = 1 } };
     struct err err = { 0 };
-    histogram_message_lower(NULL, &m);
+    histogram_message_reduce(NULL, &m);
     assert_false(int_histogram_check(&m.h, &err));
     assert_non_null(strstr(err.text, "the Count field is 1"));
 }
 
-static void a_family_describes_only_series_that_its_type_has(void **state)
+static void metadata_applies_only_to_series_of_matching_type(void **state)
 {
     (void)state;
     static const struct {
@@ -237,15 +238,15 @@ static void series_v2(struct buf *b, uint8_t name, int64_t t)
     pb_end(b, at);
 }
 
-static void what_can_be_kept_of_version_two_is_kept_and_the_rest_is_told(void **state)
+static void v2_stores_valid_items_and_reports_the_rest(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st, .seed = 7 });
-    struct write_answer answer;
+    struct write_response answer;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    for (int i = 0; i < 3; i++) { /* from the second one on the series is known */
+    for (int i = 0; i < 3; i++) { /* The series is cached after the first iteration. */
         struct buf m = { 0 };
         pb_write_str(&m, 4, STR_EMPTY);
         pb_write_str(&m, 4, STR("__name__"));
@@ -268,10 +269,10 @@ static void what_can_be_kept_of_version_two_is_kept_and_the_rest_is_told(void **
 }
 
 /* The series "a" with an empty histogram at t, an exemplar and its type. */
-static struct write_answer receive_histogram(struct receiver *r, struct arena *a, int64_t t)
+static struct write_response receive_histogram(struct receiver *r, struct arena *a, int64_t t)
 {
     static const char refs[] = { 1, 2 };
-    struct write_answer answer;
+    struct write_response answer;
     struct buf m = { 0 };
     pb_write_str(&m, 4, STR_EMPTY);
     pb_write_str(&m, 4, STR("__name__"));
@@ -282,7 +283,7 @@ static struct write_answer receive_histogram(struct receiver *r, struct arena *a
     pb_write_i64(&m, 15, t);
     pb_end(&m, at);
     at = pb_begin(&m, 4);
-    pb_write_u64(&m, 1, 2); /* references that are not packed */
+    pb_write_u64(&m, 1, 2); /* The references are not packed. */
     pb_write_u64(&m, 1, 2);
     pb_write_i64(&m, 3, NOW);
     pb_end(&m, at);
@@ -295,15 +296,15 @@ static struct write_answer receive_histogram(struct receiver *r, struct arena *a
     return answer;
 }
 
-static void an_exemplar_outlives_the_sample_beside_it(void **state)
+static void exemplar_is_stored_when_its_sample_is_rejected(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    for (int i = 0; i < 2; i++) { /* the second receiver has not seen the series */
+    for (int i = 0; i < 2; i++) { /* The second receiver has not cached the series. */
         struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st });
-        struct write_answer answer = receive_histogram(r, &a, NOW + i * 3600000);
+        struct write_response answer = receive_histogram(r, &a, NOW + i * 3600000);
         assert_int_equal(answer.written[WRITE_HISTOGRAMS], i == 0);
         assert_int_equal(answer.written[WRITE_EXEMPLARS], 1);
         receiver_free(r);
@@ -329,7 +330,7 @@ static bool appender_behind(struct storage *st, const struct append_options *o, 
     return storage_appender(behind, o, a, err);
 }
 
-static void a_histogram_that_the_store_had_dropped_is_described_again(void **state)
+static void recreated_histogram_series_gets_metadata_again(void **state)
 {
     (void)state;
     struct storage front = { &(const struct storage_ops){ .appender = appender_behind } };
@@ -347,7 +348,7 @@ static void a_histogram_that_the_store_had_dropped_is_described_again(void **sta
     arena_init(&a, ARENA_NO_LIMIT);
     for (int i = 0; i < 2; i++) {
         behind = memory_storage_new();
-        if (i == 0) /* so that the reference of "a" is one that the second store lacks */
+        if (i == 0) /* Give "a" a reference that the second storage lacks. */
             assert_int_equal(receive(behind, &other, &err), 204);
         assert_int_equal(receive_histogram(r, &a, NOW).status, 204);
         assert_true(storage_querier(behind, &a, 0, INT64_MAX, &q, &err));
@@ -360,13 +361,13 @@ static void a_histogram_that_the_store_had_dropped_is_described_again(void **sta
     receiver_free(r);
 }
 
-static void the_start_of_a_counter_is_a_zero_once(void **state)
+static void counter_start_inserts_one_zero_sample(void **state)
 {
     (void)state;
     struct storage *st = memory_storage_new();
     struct receiver *r =
         receiver_new(&(struct receiver_options){ .storage = st, .seed = 7, .start_zeros = true });
-    struct write_answer answer;
+    struct write_response answer;
     struct columns c = { 0 };
     struct querier *q;
     struct series_set *set;
@@ -405,9 +406,9 @@ static void the_start_of_a_counter_is_a_zero_once(void **state)
     memory_storage_free(st);
 }
 
-/* Whom *arg names is elected, by this node or another. */
+/* Accepts the replica that *arg names, as if this node or a peer had elected it. */
 static bool elect(void *arg, struct str cluster, struct str replica, wall_ms now,
-                  struct write_verdict *v)
+                  struct write_rejection *v)
 {
     const struct str *elected = arg;
     (void)cluster;
@@ -420,7 +421,7 @@ static int push_as(struct receiver *r, const char *replica, int64_t t)
 {
     struct buf m = { 0 };
     struct arena a;
-    struct write_answer answer;
+    struct write_response answer;
     size_t at = pb_begin(&m, 1);
     label(&m, "__name__", "up");
     label(&m, "__replica__", replica);
@@ -434,7 +435,7 @@ static int push_as(struct receiver *r, const char *replica, int64_t t)
     return answer.status;
 }
 
-static void who_takes_over_leaves_no_gap_and_no_doubles(void **state)
+static void failover_leaves_no_gaps_or_duplicates(void **state)
 {
     static const struct str replica = STR_INIT("__replica__");
     struct str elected = STR("a");
@@ -444,7 +445,7 @@ static void who_takes_over_leaves_no_gap_and_no_doubles(void **state)
                                                                   .elect_arg = &elected,
                                                                   .cluster_label = STR("cluster"),
                                                                   .replica_labels = { &replica, 1 },
-                                                                  .refused_keep_ms = 1000 });
+                                                                  .failover_buffer_ms = 1000 });
     struct arena a;
     struct querier *q;
     struct series_set *set;
@@ -475,14 +476,14 @@ static void who_takes_over_leaves_no_gap_and_no_doubles(void **state)
     memory_storage_free(st);
 }
 
-/* A request of 2.0 with so many series that have no name but one long label. */
-static void assert_bomb_is_refused(size_t label_bytes, size_t series, const char *why)
+/* Sends a 2.0 request with many series that have one long label and no name. */
+static void assert_bomb_is_rejected(size_t label_bytes, size_t series, const char *why)
 {
     struct storage *st = memory_storage_new();
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st });
     struct buf m = { 0 };
     struct arena a;
-    struct write_answer answer;
+    struct write_response answer;
     pb_write_str(&m, 4, STR_EMPTY);
     pb_write_str(&m, 4, STR("a"));
     size_t at = pb_begin(&m, 4);
@@ -504,56 +505,56 @@ static void assert_bomb_is_refused(size_t label_bytes, size_t series, const char
     memory_storage_free(st);
 }
 
-static void what_a_request_expands_to_is_bounded(void **state)
+static void expanded_request_size_is_limited(void **state)
 {
     (void)state;
-    assert_bomb_is_refused(100000, 1, "invalid metric name");
-    assert_bomb_is_refused(100000, 3000, "request too large");
-    assert_bomb_is_refused(REMOTE_LABEL_BYTES_MAX, 1, "labels too large");
+    assert_bomb_is_rejected(100000, 1, "invalid metric name");
+    assert_bomb_is_rejected(100000, 3000, "request too large");
+    assert_bomb_is_rejected(REMOTE_LABEL_BYTES_MAX, 1, "labels too large");
 }
 
-static void a_few_buffers_that_are_not_large_are_lent_again_empty(void **state)
+static void buffer_pool_reuses_a_few_small_buffers(void **state)
 {
     struct receiver *r = receiver_new(&(struct receiver_options){ 0 });
     struct buf v[20];
     size_t warm = 0;
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
-        v[i] = receiver_lend(r);
+        v[i] = receiver_acquire_buffer(r);
         assert_int_equal(v[i].capacity, 0);
         buf_fill(&v[i], 'x', i ? 100 : 5 << 20);
     }
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
-        receiver_take_back(r, &v[i]);
+        receiver_release_buffer(r, &v[i]);
         assert_null(v[i].p);
     }
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
-        v[i] = receiver_lend(r);
+        v[i] = receiver_acquire_buffer(r);
         assert_true(v[i].n == 0 && v[i].capacity < 1 << 20);
         warm += v[i].capacity > 0;
     }
     assert_in_range(warm, 2, ARRAY_LEN(v) - 2);
     for (size_t i = 0; i < ARRAY_LEN(v); i++)
-        receiver_take_back(r, &v[i]);
+        receiver_release_buffer(r, &v[i]);
     receiver_free(r);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(samples_of_valid_series_are_kept_and_invalid_series_are_skipped),
-        cmocka_unit_test(a_refused_sample_rolls_the_whole_request_back),
-        cmocka_unit_test(damaged_bytes_are_refused),
-        cmocka_unit_test(finer_histograms_are_lowered_and_families_are_described),
-        cmocka_unit_test(a_finer_histogram_that_is_wrong_is_refused_for_that),
-        cmocka_unit_test(a_family_describes_only_series_that_its_type_has),
-        cmocka_unit_test(what_can_be_kept_of_version_two_is_kept_and_the_rest_is_told),
-        cmocka_unit_test(an_exemplar_outlives_the_sample_beside_it),
-        cmocka_unit_test(a_histogram_that_the_store_had_dropped_is_described_again),
-        cmocka_unit_test(the_start_of_a_counter_is_a_zero_once),
-        cmocka_unit_test(who_takes_over_leaves_no_gap_and_no_doubles),
-        cmocka_unit_test(what_a_request_expands_to_is_bounded),
-        cmocka_unit_test(a_few_buffers_that_are_not_large_are_lent_again_empty),
+        cmocka_unit_test(valid_series_are_stored_and_invalid_ones_skipped),
+        cmocka_unit_test(rejected_sample_rolls_back_request),
+        cmocka_unit_test(malformed_request_is_rejected),
+        cmocka_unit_test(histograms_are_reduced_and_metadata_is_stored),
+        cmocka_unit_test(invalid_fine_histogram_reports_actual_defect),
+        cmocka_unit_test(metadata_applies_only_to_series_of_matching_type),
+        cmocka_unit_test(v2_stores_valid_items_and_reports_the_rest),
+        cmocka_unit_test(exemplar_is_stored_when_its_sample_is_rejected),
+        cmocka_unit_test(recreated_histogram_series_gets_metadata_again),
+        cmocka_unit_test(counter_start_inserts_one_zero_sample),
+        cmocka_unit_test(failover_leaves_no_gaps_or_duplicates),
+        cmocka_unit_test(expanded_request_size_is_limited),
+        cmocka_unit_test(buffer_pool_reuses_a_few_small_buffers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* What is received, by remote write or as OTLP, as what the store is given. It is 1000 s after 1970. */
+/* Runs write.scn and otlp.scn, which show what the receiver appends to storage. The current time is
+ * 1000 s after the Unix epoch. */
 #include "lib/scenario.h"
 
 #include "base/mem.h"
@@ -12,12 +13,12 @@ static struct {
     struct metric_registry *registry;
     struct receiver *receiver;
     struct str elected;
-    int64_t syncs; /* that go well; negative: all */
+    int64_t syncs; /* The number of syncs that succeed. If negative, all do. */
     wall_ms now;
 } w;
 
 static bool elect(void *arg, struct str cluster, struct str replica, wall_ms now,
-                  struct write_verdict *v)
+                  struct write_rejection *v)
 {
     (void)arg;
     assert_int_equal(now, w.now);
@@ -39,7 +40,7 @@ static void free_receiver(void)
     receiver_free(w.receiver);
 }
 
-/* receiver [--type-and-unit] [--start-zeros] [--pairs] [--keep=]: a new one */
+/* receiver [--type-and-unit] [--start-zeros] [--pairs] [--keep=]: creates a new receiver. */
 static void receiver(void)
 {
     static const struct str replicas[] = { STR_INIT("__replica__"), STR_INIT("replica") };
@@ -53,12 +54,12 @@ static void receiver(void)
                                     .start_zeros = scenario_has("start-zeros"),
                                     .is_on_disk = is_on_disk,
                                     .elect = scenario_has("pairs") ? elect : NULL,
-                                    .refused_keep_ms = scenario_span("keep", 0),
+                                    .failover_buffer_ms = scenario_span("keep", 0),
                                     .cluster_label = STR("cluster"),
                                     .replica_labels = { replicas, ARRAY_LEN(replicas) } });
 }
 
-/* elected [REPLICA]: of every cluster */
+/* elected [REPLICA]: sets the elected replica of every cluster. */
 static void elected(void)
 {
     w.elected = scenario_word(1);
@@ -80,7 +81,7 @@ static void counters(void)
     scenario_say_metrics(w.registry, STR_EMPTY);
 }
 
-static void say_answer(const struct write_answer *a)
+static void print_response(const struct write_response *a)
 {
     scenario_say("%d: %llu samples, %llu histograms, %llu exemplars", a->status,
                  (unsigned long long)a->written[WRITE_SAMPLES],
@@ -92,7 +93,7 @@ static void say_answer(const struct write_answer *a)
         scenario_say("%s", a->text.p);
 }
 
-/* The further lines, on the heap, so that reading beyond its end is noticed. */
+/* Encodes the remaining lines on the heap, so that the sanitizer detects reads past the end. */
 static struct str message(void)
 {
     struct str bytes = pb_of_text(scenario_more());
@@ -102,15 +103,15 @@ static struct str message(void)
 /* v1, v2 */
 static void write_request(void)
 {
-    struct write_answer answer;
+    struct write_response answer;
     struct str m = message();
     receiver_write(w.receiver, str_eq(scenario_word(0), STR("v1")) ? WRITE_V1 : WRITE_V2,
                    scenario_arena(), m, w.now, &answer);
-    say_answer(&answer);
+    print_response(&answer);
     mem_free((void *)(uintptr_t)m.p);
 }
 
-/* otlp, with the options of the configuration, shortened */
+/* otlp: sends an OTLP request. The options abbreviate those of the configuration. */
 static void otlp(void)
 {
     const struct str listed = scenario_option("list");
@@ -125,13 +126,13 @@ static void otlp(void)
     };
     const struct otlp_settings s = { &config, scenario_span("lookback", 0), scenario_has("delta"),
                                      scenario_has("type-and-unit") };
-    struct write_answer answer;
+    struct write_response answer;
     receiver_write_otlp(w.receiver, &s, scenario_arena(), pb_of_text(scenario_more()), w.now,
                         &answer);
-    say_answer(&answer);
+    print_response(&answer);
 }
 
-/* json: OTLP's, as the message that it stands for */
+/* json: converts OTLP JSON and prints the protobuf message. */
 static void json(void)
 {
     struct buf message = { 0 };
@@ -143,7 +144,8 @@ static void json(void)
     buf_deinit(&message);
 }
 
-/* metric NAME [UNIT] [--counter] [--gauge]: its name by each strategy that changes names, and its unit */
+/* metric NAME [UNIT] [--counter] [--gauge]: prints the name under each translating strategy, and
+ * the unit. */
 static void metric_name(void)
 {
     const enum otlp_kind kind = scenario_has("counter") ? OTLP_COUNTER
@@ -162,7 +164,7 @@ static void metric_name(void)
     scenario_say("%s]", arena_str_take(scenario_arena(), &b).p);
 }
 
-/* label NAME: without both settings about underscores, and with them */
+/* label NAME: prints the label name with both underscore settings off, and then on. */
 static void label_name(void)
 {
     struct buf b = { 0 };

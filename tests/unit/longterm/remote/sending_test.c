@@ -1,4 +1,4 @@
-/* What a batch becomes on the wire, in both versions. */
+/* Runs send.scn, which shows how a batch is encoded in both protocol versions. */
 #include "lib/scenario.h"
 
 #include "base/wire/snappy.h"
@@ -25,7 +25,7 @@ static struct out_series *series_of(uint64_t ref)
     return series_table_get(&w.table, ref, &dropped);
 }
 
-/* series REF LABELS [--segment=] [--help=]: as the log tells it */
+/* series REF LABELS [--segment=] [--help=]: adds a series as a WAL record would. */
 static void series(void)
 {
     series_table_put(&w.table,
@@ -37,7 +37,7 @@ static void series(void)
                           number(1), { SERIES_COUNTER, STR("bytes"), scenario_option("help") } });
 }
 
-/* families NAME=HELP..: gauges, as the targets tell them */
+/* families NAME=HELP..: sets the gauge families of the scrape targets. */
 static void families(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++) {
@@ -49,7 +49,8 @@ static void families(void)
     scenario_say("generation %u", w.families.generation);
 }
 
-/* floats TIME REF..: of one record, each 1 more than the last; --last=TIME: of the last one */
+/* floats TIME REF..: adds one record of floats with increasing values. --last=TIME sets the
+ * timestamp of the last one. */
 static void floats(void)
 {
     struct tail_sample v[8];
@@ -140,7 +141,8 @@ static void next_batch(void)
     w.batch->number++;
 }
 
-/* cut SEGMENT: of the log, while the batch waits; says which of the first references are left */
+/* cut SEGMENT: truncates the WAL while the batch is queued, and prints which of the first
+ * references remain. */
 static void cut(void)
 {
     out_batch_hold(w.batch, (uint32_t)number(1));
@@ -155,22 +157,23 @@ static void count_metric(void *arg, const struct metric_sample *s)
     *(size_t *)arg += s->labels_count > 0;
 }
 
-static void far_end_metrics(void)
+static void queue_manager_metrics(void)
 {
     struct sender_stats stats = { 0 };
-    struct far_stats far = { 0 };
+    struct queue_stats far = { 0 };
     struct metric_registry *r = metric_registry_new();
     size_t before = 0, after = 0;
     metric_stats_init(sender_metrics, sender_metrics_count, &stats);
     metric_registry_add(r, sender_metrics, sender_metrics_count, &stats, NULL, NULL);
-    far_stats_find(&far, &stats, STR("n"), STR("u"));
+    queue_stats_find(&far, &stats, STR("n"), STR("u"));
     counter_add(far.dropped[OUT_HISTOGRAM][DROP_CUSTOM_BUCKETS], 2);
     histogram_observe(far.duration, 1);
     scenario_say_metrics(r, STR_EMPTY);
     metric_registry_walk(r, count_metric, &before);
-    far_stats_remove(&stats, STR("n"), STR("u"));
+    queue_stats_remove(&stats, STR("n"), STR("u"));
     metric_registry_walk(r, count_metric, &after);
-    assert_int_equal(before, FAR_COUNTERS + FAR_GAUGES + OUT_KINDS * FAR_DROPS + 1);
+    assert_int_equal(before,
+                     QUEUE_STAT_COUNTERS + QUEUE_STAT_GAUGES + OUT_KINDS * QUEUE_STAT_DROPS + 1);
     assert_int_equal(after, 0);
     metric_registry_free(r);
     metric_stats_deinit(sender_metrics, sender_metrics_count, &stats);
@@ -208,7 +211,7 @@ int main(void)
         { "v2", write_message },
         { "next", next_batch },
         { "cut", cut },
-        { "far-end-metrics", far_end_metrics },
+        { "far-end-metrics", queue_manager_metrics },
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/longterm/remote/send.scn", NULL };

@@ -1,4 +1,4 @@
-/* remote/send: series as a far end is told them, and what they mean. */
+/* Tests the series table, metadata and batches of the remote write sender. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -27,7 +27,7 @@ static struct str value_of(const struct symtab *texts, const struct out_series *
     return STR_EMPTY;
 }
 
-static void external_labels_stand_back_and_relabeling_decides(void **state)
+static void series_labels_override_external_and_relabeling_applies(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -65,7 +65,7 @@ static void external_labels_stand_back_and_relabeling_decides(void **state)
     assert_null(series_table_get(&t, 3, &dropped));
     assert_false(dropped);
 
-    series_table_collect(&t, 8); /* neither was told again */
+    series_table_collect(&t, 8); /* Neither series was logged again. */
     assert_null(series_table_get(&t, 2, &dropped));
     assert_false(dropped);
     series_table_deinit(&t);
@@ -74,7 +74,7 @@ static void external_labels_stand_back_and_relabeling_decides(void **state)
     symtab_free(texts);
 }
 
-static void a_series_that_waits_outlives_the_cut(void **state)
+static void queued_series_survives_wal_truncation(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -96,7 +96,7 @@ static void a_series_that_waits_outlives_the_cut(void **state)
     symtab_free(texts);
 }
 
-static void a_series_is_described_by_its_family(void **state)
+static void series_gets_metadata_from_its_family(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -123,7 +123,7 @@ static void a_series_is_described_by_its_family(void **state)
     symtab_free(texts);
 }
 
-static void a_run_of_floats_ends_at_what_needs_a_closer_look(void **state)
+static void float_run_ends_at_sample_needing_slow_path(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
@@ -154,8 +154,8 @@ static void a_run_of_floats_ends_at_what_needs_a_closer_look(void **state)
     symtab_free(texts);
 }
 
-static struct out_series *tell(struct series_table *t, uint64_t ref, const char *name,
-                               uint32_t segment)
+static struct out_series *put_series(struct series_table *t, uint64_t ref, const char *name,
+                                     uint32_t segment)
 {
     struct label l = { STR("n"), str_c(name) };
     const struct tail_series told = series_of(ref, &l, l.value.n > 0);
@@ -174,13 +174,14 @@ static void a_series_that_is_told_again_is_the_same_and_others_of_its_reference_
     bool dropped;
     (void)state;
     series_table_init(&t, texts);
-    struct out_series *last_ref = tell(&t, UINT64_MAX, "z", 2), *first = tell(&t, 0, "a", 1);
-    assert_ptr_equal(tell(&t, 0, "a", 1), first);
+    struct out_series *last_ref = put_series(&t, UINT64_MAX, "z", 2),
+                      *first = put_series(&t, 0, "a", 1);
+    assert_ptr_equal(put_series(&t, 0, "a", 1), first);
     assert_int_equal(first->hash, labels_fingerprint(
                                       (struct labels){ &(struct label){ STR("n"), STR("a") }, 1 }));
     assert_int_equal(out_series_name(texts, first).n, 0);
     for (int i = 0; i < 3 * SERIES_PAGE; i++)
-        tell(&t, 0, i % 2 ? "a" : "b", 1);
+        put_series(&t, 0, i % 2 ? "a" : "b", 1);
     series_table_collect(&t, 1);
     assert_int_equal(symtab_count(texts), 3);
     series_table_collect(&t, 2);
@@ -192,15 +193,15 @@ static void a_series_that_is_told_again_is_the_same_and_others_of_its_reference_
     symtab_free(texts);
 }
 
-static void that_a_series_is_dropped_is_known_for_as_long_as_the_log_has_it(void **state)
+static void drop_marker_lasts_while_series_is_in_wal(void **state)
 {
     struct symtab *texts = symtab_new();
     struct series_table t;
     bool dropped;
     (void)state;
     series_table_init(&t, texts);
-    assert_null(tell(&t, 1, "", 6)); /* no label is left */
-    assert_null(tell(&t, 1, "", 7));
+    assert_null(put_series(&t, 1, "", 6)); /* No label is left after relabeling. */
+    assert_null(put_series(&t, 1, "", 7));
     series_table_describe(&t, &(struct tail_metadata){ 1, { .type = SERIES_GAUGE } });
     series_table_collect(&t, 7);
     assert_true(!series_table_get(&t, 1, &dropped) && dropped);
@@ -210,7 +211,7 @@ static void that_a_series_is_dropped_is_known_for_as_long_as_the_log_has_it(void
     symtab_free(texts);
 }
 
-static void any_of_type_unit_and_help_is_metadata(void **state)
+static void type_unit_or_help_alone_counts_as_metadata(void **state)
 {
     static const struct series_metadata rows[] = {
         { SERIES_GAUGE, STR_INIT(""), STR_INIT("") },
@@ -222,7 +223,7 @@ static void any_of_type_unit_and_help_is_metadata(void **state)
     struct series_table t;
     (void)state;
     series_table_init(&t, texts);
-    const struct out_series *s = tell(&t, 1, "a", 1);
+    const struct out_series *s = put_series(&t, 1, "a", 1);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         series_table_describe(&t, &(struct tail_metadata){ 1, rows[i] });
         const struct series_metadata m = out_metadata_of(texts, s->metadata);
@@ -235,17 +236,17 @@ static void any_of_type_unit_and_help_is_metadata(void **state)
     symtab_free(texts);
 }
 
-static void generations_of_families_go_round_and_are_never_taken_for_the_log(void **state)
+static void family_generation_wraps_and_skips_wal_marker(void **state)
 {
     struct symtab *texts = symtab_new();
     struct family_table families;
     (void)state;
     family_table_init(&families, texts);
-    families.generation = OUT_TOLD - 2;
+    families.generation = OUT_METADATA_FROM_WAL - 2;
     for (int i = 0; i < 2; i++) {
         family_table_add(&families, i ? STR("a") : STR("b"), SERIES_GAUGE, STR_EMPTY, STR_EMPTY);
         family_table_end(&families);
-        assert_int_equal(families.generation, i ? 1 : OUT_TOLD - 1);
+        assert_int_equal(families.generation, i ? 1 : OUT_METADATA_FROM_WAL - 1);
     }
     family_table_add(&families, STR("half told"), SERIES_GAUGE, STR_EMPTY, STR_EMPTY);
     family_table_deinit(&families);
@@ -253,7 +254,7 @@ static void generations_of_families_go_round_and_are_never_taken_for_the_log(voi
     symtab_free(texts);
 }
 
-static void a_batch_is_used_again_without_what_it_had_and_keeps_no_large_memory(void **state)
+static void reset_batch_is_empty_and_frees_large_buffer(void **state)
 {
     static const char large[2 << 20];
     struct out_series *s = mem_alloc(sizeof *s);
@@ -275,16 +276,16 @@ static void a_batch_is_used_again_without_what_it_had_and_keeps_no_large_memory(
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(external_labels_stand_back_and_relabeling_decides),
-        cmocka_unit_test(a_series_that_waits_outlives_the_cut),
-        cmocka_unit_test(a_series_is_described_by_its_family),
-        cmocka_unit_test(a_run_of_floats_ends_at_what_needs_a_closer_look),
+        cmocka_unit_test(series_labels_override_external_and_relabeling_applies),
+        cmocka_unit_test(queued_series_survives_wal_truncation),
+        cmocka_unit_test(series_gets_metadata_from_its_family),
+        cmocka_unit_test(float_run_ends_at_sample_needing_slow_path),
         cmocka_unit_test(
             a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut),
-        cmocka_unit_test(that_a_series_is_dropped_is_known_for_as_long_as_the_log_has_it),
-        cmocka_unit_test(any_of_type_unit_and_help_is_metadata),
-        cmocka_unit_test(generations_of_families_go_round_and_are_never_taken_for_the_log),
-        cmocka_unit_test(a_batch_is_used_again_without_what_it_had_and_keeps_no_large_memory),
+        cmocka_unit_test(drop_marker_lasts_while_series_is_in_wal),
+        cmocka_unit_test(type_unit_or_help_alone_counts_as_metadata),
+        cmocka_unit_test(family_generation_wraps_and_skips_wal_marker),
+        cmocka_unit_test(reset_batch_is_empty_and_frees_large_buffer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

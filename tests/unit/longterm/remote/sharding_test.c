@@ -1,4 +1,4 @@
-/* remote/send: upstream's rule for how many requests a far end gets at a time. */
+/* Tests the calculation of the shard count, which follows the rule of Prometheus. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,7 +14,7 @@ static size_t choose(struct sharding_view v)
     return sharding_choose(&v, &wanted);
 }
 
-static void shards_follow_what_requests_take(void **state)
+static void shard_count_follows_request_duration(void **state)
 {
     const struct sharding_view steady = {
         .shards = 1, .min = 1, .max = 50, .in = 10000, .sent = 10000, .busy = 1
@@ -22,20 +22,20 @@ static void shards_follow_what_requests_take(void **state)
     struct sharding_view v = steady;
     (void)state;
     assert_int_equal(choose(v), 1);
-    v.busy = 4.5; /* seconds of requests a second */
+    v.busy = 4.5; /* Requests take 4.5 seconds per second in total. */
     assert_int_equal(choose(v), 5);
     v.max = 3;
     assert_int_equal(choose(v), 3);
     v = steady;
-    v.behind_s = 100; /* catching up takes more: 1 + 0.05 * 100 */
+    v.behind_s = 100; /* Catching up multiplies the need by 1 + 0.05 * 100. */
     assert_int_equal(choose(v), 6);
     v = steady;
-    v.dropped = 10000; /* half of what comes in is not for this far end */
+    v.dropped = 10000; /* Half of the input is dropped for this endpoint. */
     v.busy = 2;
     assert_int_equal(choose(v), 1);
 }
 
-static void small_changes_and_those_that_are_behind_keep_their_number(void **state)
+static void small_change_or_backlog_keeps_shard_count(void **state)
 {
     struct sharding_view v = {
         .shards = 10, .min = 1, .max = 50, .in = 1000, .sent = 1000, .busy = 12
@@ -50,17 +50,17 @@ static void small_changes_and_those_that_are_behind_keep_their_number(void **sta
     assert_int_equal(choose(v), 10);
 }
 
-static void a_rate_moves_a_fifth_of_the_way(void **state)
+static void rate_moves_one_fifth_toward_new_value(void **state)
 {
     struct moving_rate r = { .events = 100 };
     (void)state;
-    moving_rate_look(&r);
+    moving_rate_update(&r);
     assert_true(r.rate == 10);
-    moving_rate_look(&r);
+    moving_rate_update(&r);
     assert_true(r.rate == 8);
 }
 
-static void tolerance_and_limits_have_their_exact_edges(void **state)
+static void tolerance_and_limits_have_exact_boundaries(void **state)
 {
     static const struct {
         size_t min, max;
@@ -83,7 +83,7 @@ static void tolerance_and_limits_have_their_exact_edges(void **state)
                          rows[i].chosen);
 }
 
-static void what_is_wanted_is_told_as_it_was_calculated(void **state)
+static void desired_shards_are_reported_unclamped(void **state)
 {
     struct sharding_view v = {
         .shards = 1, .min = 1, .max = 2, .in = 8, .dropped = 6, .busy = 1.25, .behind_s = 20
@@ -95,28 +95,28 @@ static void what_is_wanted_is_told_as_it_was_calculated(void **state)
     assert_true(sharding_choose(&v, &wanted) == 2 && wanted == 2.5);
 }
 
-static void a_rate_begins_with_its_first_event(void **state)
+static void rate_starts_at_first_event(void **state)
 {
     struct moving_rate r = { 0 };
     (void)state;
-    moving_rate_look(&r);
+    moving_rate_update(&r);
     r.events = 1;
-    moving_rate_look(&r);
+    moving_rate_update(&r);
     assert_true(r.rate == 0.1);
-    moving_rate_look(&r);
-    moving_rate_look(&r);
+    moving_rate_update(&r);
+    moving_rate_update(&r);
     assert_float_equal(r.rate, 0.064, 1e-6);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(shards_follow_what_requests_take),
-        cmocka_unit_test(small_changes_and_those_that_are_behind_keep_their_number),
-        cmocka_unit_test(a_rate_moves_a_fifth_of_the_way),
-        cmocka_unit_test(tolerance_and_limits_have_their_exact_edges),
-        cmocka_unit_test(what_is_wanted_is_told_as_it_was_calculated),
-        cmocka_unit_test(a_rate_begins_with_its_first_event),
+        cmocka_unit_test(shard_count_follows_request_duration),
+        cmocka_unit_test(small_change_or_backlog_keeps_shard_count),
+        cmocka_unit_test(rate_moves_one_fifth_toward_new_value),
+        cmocka_unit_test(tolerance_and_limits_have_exact_boundaries),
+        cmocka_unit_test(desired_shards_are_reported_unclamped),
+        cmocka_unit_test(rate_starts_at_first_event),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* What replicas sent while they were refused. */
+/* Tests the buffer for requests of non-elected replicas. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,34 +9,36 @@
 #include "base/wire/snappy.h"
 #include "longterm/remote/receive/window_int.h"
 
-/* "cr1": cluster, replica, and what tells the request from others. */
-static void add(struct refused_window *w, const char *request, wall_ms now)
+/* Adds a request such as "cr1": the cluster, the replica and a character that identifies the
+ * request. */
+static void add(struct failover_window *w, const char *request, wall_ms now)
 {
-    refused_window_add(w, str_of(request, 1), str_of(request + 1, 1), WRITE_V2, str_c(request + 2),
-                       now);
+    failover_window_add(w, str_of(request, 1), str_of(request + 1, 1), WRITE_V2, str_c(request + 2),
+                        now);
 }
 
-static void assert_taken(struct refused_window *w, const char *sender, wall_ms now,
+static void assert_taken(struct failover_window *w, const char *sender, wall_ms now,
                          const char *wanted)
 {
     struct buf all = { 0 };
     struct err err;
-    struct kept_request *k = refused_window_take(w, str_of(sender, 1), str_of(sender + 1, 1), now),
-                        *next;
+    struct buffered_request *k = failover_window_take(w, str_of(sender, 1), str_of(sender + 1, 1),
+                                                      now),
+                            *next;
     for (; k; k = next) {
         next = k->next;
         assert_true(k->version == WRITE_V2 && snappy_decode(k->packed, 99, &all, &err));
-        kept_request_free(k);
+        buffered_request_free(k);
     }
     assert_string_equal(buf_view(&all).p, wanted);
     buf_deinit(&all);
 }
 
-static void who_has_sent_nothing_lately_takes_nothing_from_its_rivals(void **state)
+static void replica_without_requests_leaves_others_buffered(void **state)
 {
-    struct refused_window w;
+    struct failover_window w;
     (void)state;
-    refused_window_init(&w, 10);
+    failover_window_init(&w, 10);
     add(&w, "ca1", 0), add(&w, "cb2", 0), add(&w, "cb3", 1), add(&w, "da4", 1), add(&w, "cb5", 1),
         add(&w, "cc6", 1);
     assert_taken(&w, "ca", 11, "");
@@ -47,14 +49,14 @@ static void who_has_sent_nothing_lately_takes_nothing_from_its_rivals(void **sta
     assert_taken(&w, "da", 11, "4");
     assert_taken(&w, "ca", 11, "7");
     assert_int_equal(w.bytes, 0);
-    refused_window_deinit(&w);
+    failover_window_deinit(&w);
 }
 
-static void what_is_too_old_goes_also_if_nobody_is_elected(void **state)
+static void old_requests_expire_without_an_election(void **state)
 {
-    struct refused_window w;
+    struct failover_window w;
     (void)state;
-    refused_window_init(&w, 10);
+    failover_window_init(&w, 10);
     add(&w, "ca1", 0);
     const size_t one = w.bytes;
     assert_int_equal(one, sizeof *w.first + w.first->packed.n);
@@ -64,27 +66,27 @@ static void what_is_too_old_goes_also_if_nobody_is_elected(void **state)
     assert_int_equal(w.bytes, 0);
     add(&w, "ca3", 22);
     assert_taken(&w, "ca", 22, "3");
-    refused_window_deinit(&w);
+    failover_window_deinit(&w);
 }
 
-static void beyond_the_bound_the_oldest_goes(void **state)
+static void oldest_request_is_evicted_at_size_limit(void **state)
 {
-    struct refused_window w;
+    struct failover_window w;
     (void)state;
-    refused_window_init(&w, 10);
+    failover_window_init(&w, 10);
     add(&w, "ca1", 0);
-    w.bytes = WINDOW_BYTES_MAX - w.bytes; /* as if there were room for just one more */
+    w.bytes = WINDOW_BYTES_MAX - w.bytes; /* Pretend that only one more request fits. */
     add(&w, "ca2", 0), add(&w, "ca3", 0);
     assert_taken(&w, "ca", 0, "23");
-    refused_window_deinit(&w);
+    failover_window_deinit(&w);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(who_has_sent_nothing_lately_takes_nothing_from_its_rivals),
-        cmocka_unit_test(what_is_too_old_goes_also_if_nobody_is_elected),
-        cmocka_unit_test(beyond_the_bound_the_oldest_goes),
+        cmocka_unit_test(replica_without_requests_leaves_others_buffered),
+        cmocka_unit_test(old_requests_expire_without_an_election),
+        cmocka_unit_test(oldest_request_is_evicted_at_size_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

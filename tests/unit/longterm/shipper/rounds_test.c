@@ -1,4 +1,5 @@
-/* Rounds of a shipper over the folder "tsdb": what it asks, logs, counts and remembers. */
+/* Runs shipper scenarios on the directory "tsdb", and prints the requests, logs, metrics and saved
+ * state. */
 #include "longterm/shipper/shipper.h"
 
 #include "lib/spy_blocks.h"
@@ -15,7 +16,7 @@ static void end_process(void)
     s = NULL;
 }
 
-/* A new process. Its texts do not outlive the call. */
+/* Simulates a new process. The option strings do not outlive the call. */
 static void shipper(void)
 {
     char dir[] = "tsdb", source[] = "ruler";
@@ -28,13 +29,13 @@ static void shipper(void)
                                                .source = str_c(source),
                                                .staged = scenario_has("staged"),
                                                .compacted = scenario_has("compacted"),
-                                               .go_on = scenario_has("go-on"),
+                                               .allow_out_of_order = scenario_has("go-on"),
                                                .hashes = scenario_has("hashes"),
                                                .registry = registry });
     dir[0] = source[0] = '?';
 }
 
-/* round: one; rounds: while there is more */
+/* `round` runs one round, and `rounds` repeats while there is more to upload. */
 static void rounds(void)
 {
     struct err err;

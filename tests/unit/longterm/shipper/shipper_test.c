@@ -1,4 +1,4 @@
-/* Each block goes into the bucket once, oldest first, whatever happens to it here in the meantime. */
+/* Tests that each block is uploaded once, oldest first, despite failures and local deletions. */
 #include "longterm/shipper/shipper.h"
 
 #include "lib/memfs.h"
@@ -15,7 +15,8 @@
 #define BIG "01HX0000000000000000000003"
 #define NOW INT64_C(1740787200000)
 
-/* A bucket that fails uploads below a name, or has the block vanish here when its first file comes. */
+/* A bucket that can fail uploads under a prefix, or delete the local block when its first file
+ * arrives. */
 struct fixture {
     struct memfs *disk;
     struct bucket base, *under;
@@ -64,8 +65,8 @@ static const struct bucket_ops ops = {
     .get = get, .stat = stat_of, .put = put, .put_file = put_file, .remove = take, .list = list
 };
 
-static void give(struct fixture *f, const char *name, int from_h, int to_h, int level,
-                 const char *sources)
+static void write_block(struct fixture *f, const char *name, int from_h, int to_h, int level,
+                        const char *sources)
 {
     struct buf meta = { 0 }, path = { 0 };
     buf_printf(&meta,
@@ -90,15 +91,15 @@ static void begin(struct fixture *f)
     *f = (struct fixture){
         .disk = memfs_new(), .base = { .ops = &ops }, .refuse = STR_EMPTY, .vanish = STR_EMPTY
     };
-    f->under = bucket_in_folder(memfs_fs(f->disk), STR("bucket"));
+    f->under = bucket_in_dir(memfs_fs(f->disk), STR("bucket"));
     f->o = (struct shipper_options){ .fs = memfs_fs(f->disk),
                                      .dir = STR("tsdb"),
                                      .file_name = STR_EMPTY,
                                      .bucket = &f->base,
                                      .source = STR("sidecar"),
                                      .staged = true };
-    give(f, ONE, 2, 4, 1, "\"" ONE "\"");
-    give(f, TWO, 0, 2, 1, "\"" TWO "\""); /* the older one */
+    write_block(f, ONE, 2, 4, 1, "\"" ONE "\"");
+    write_block(f, TWO, 0, 2, 1, "\"" TWO "\""); /* the older one */
 }
 
 static void end(struct fixture *f)
@@ -108,7 +109,7 @@ static void end(struct fixture *f)
     memfs_free(f->disk);
 }
 
-/* Rounds until there is nothing left to do; how many uploaded something. */
+/* Runs rounds until nothing is left, and returns the number of uploads. */
 static int ship(struct fixture *f, struct err *err)
 {
     static struct label labels[] = { { STR_INIT("cluster"), STR_INIT("c") } };
@@ -139,7 +140,7 @@ static bool needs(struct fixture *f, const char *name)
     return shipper_needs(f->s, &u);
 }
 
-static void each_block_goes_once_and_the_list_is_thanoss(void **state)
+static void blocks_are_uploaded_once_and_listed_in_thanos_format(void **state)
 {
     (void)state;
     struct fixture f;
@@ -158,7 +159,7 @@ static void each_block_goes_once_and_the_list_is_thanoss(void **state)
                  shipper_list_lacks(f.o.fs, STR("none"), &big));
     assert_true(shipper_list_lacks(f.o.fs, STR("tsdb/thanos.shipper.json"), &big));
     /* The compactor has removed it since. */
-    assert_true(bucket_remove_folder(f.under, STR(ONE), &err));
+    assert_true(bucket_remove_dir(f.under, STR(ONE), &err));
     shipper_free(f.s);
     f.s = NULL;
     assert_int_equal(ship(&f, &err), 0);
@@ -167,7 +168,7 @@ static void each_block_goes_once_and_the_list_is_thanoss(void **state)
     end(&f);
 }
 
-static void without_the_list_the_bucket_is_asked(void **state)
+static void missing_list_is_rebuilt_from_bucket(void **state)
 {
     (void)state;
     struct fixture f;
@@ -182,14 +183,14 @@ static void without_the_list_the_bucket_is_asked(void **state)
     end(&f);
 }
 
-static void a_block_that_fails_keeps_newer_ones_waiting_unless_told_otherwise(void **state)
+static void failure_blocks_newer_uploads_unless_out_of_order(void **state)
 {
     (void)state;
     for (int go_on = 0; go_on < 2; go_on++) {
         struct fixture f;
         struct err err = { 0 };
         begin(&f);
-        f.o.go_on = go_on;
+        f.o.allow_out_of_order = go_on;
         f.refuse = STR(TWO);
         assert_int_equal(ship(&f, &err), -1);
         assert_int_equal(arrived(&f, ONE), go_on);
@@ -200,7 +201,7 @@ static void a_block_that_fails_keeps_newer_ones_waiting_unless_told_otherwise(vo
     }
 }
 
-static void a_block_that_goes_away_here_is_no_failure(void **state)
+static void locally_deleted_block_is_not_an_error(void **state)
 {
     (void)state;
     for (int staged = 0; staged < 2; staged++) {
@@ -216,20 +217,20 @@ static void a_block_that_goes_away_here_is_no_failure(void **state)
     }
 }
 
-static void empty_and_compacted_blocks_stay(void **state)
+static void empty_and_compacted_blocks_are_not_uploaded(void **state)
 {
     (void)state;
     struct fixture f;
     struct err err = { 0 };
     begin(&f);
-    give(&f, BIG, 4, 10, 2, "\"" BIG "\"");
-    give(&f, ONE, 2, 4, 0, "\"" ONE "\"");
+    write_block(&f, BIG, 4, 10, 2, "\"" BIG "\"");
+    write_block(&f, ONE, 2, 4, 0, "\"" ONE "\"");
     assert_int_equal(ship(&f, &err), 1);
     assert_false(arrived(&f, BIG) || arrived(&f, ONE) || needs(&f, BIG) || needs(&f, ONE));
     end(&f);
 }
 
-static void compacted_blocks_go_if_the_bucket_has_nothing_of_them(void **state)
+static void compacted_block_is_uploaded_if_bucket_lacks_its_data(void **state)
 {
     (void)state;
     static const struct {
@@ -247,7 +248,7 @@ static void compacted_blocks_go_if_the_bucket_has_nothing_of_them(void **state)
         begin(&f);
         f.o.compacted = true;
         assert_int_equal(ship(&f, &err), 2);
-        give(&f, BIG, rows[i].from_h, rows[i].to_h, 2, rows[i].sources);
+        write_block(&f, BIG, rows[i].from_h, rows[i].to_h, 2, rows[i].sources);
         assert_true(needs(&f, BIG));
         assert_int_equal(ship(&f, &err), rows[i].goes);
         assert_int_equal(arrived(&f, BIG), rows[i].goes);
@@ -259,12 +260,12 @@ static void compacted_blocks_go_if_the_bucket_has_nothing_of_them(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_block_goes_once_and_the_list_is_thanoss),
-        cmocka_unit_test(without_the_list_the_bucket_is_asked),
-        cmocka_unit_test(a_block_that_fails_keeps_newer_ones_waiting_unless_told_otherwise),
-        cmocka_unit_test(a_block_that_goes_away_here_is_no_failure),
-        cmocka_unit_test(empty_and_compacted_blocks_stay),
-        cmocka_unit_test(compacted_blocks_go_if_the_bucket_has_nothing_of_them),
+        cmocka_unit_test(blocks_are_uploaded_once_and_listed_in_thanos_format),
+        cmocka_unit_test(missing_list_is_rebuilt_from_bucket),
+        cmocka_unit_test(failure_blocks_newer_uploads_unless_out_of_order),
+        cmocka_unit_test(locally_deleted_block_is_not_an_error),
+        cmocka_unit_test(empty_and_compacted_blocks_are_not_uploaded),
+        cmocka_unit_test(compacted_block_is_uploaded_if_bucket_lacks_its_data),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

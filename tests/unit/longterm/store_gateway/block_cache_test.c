@@ -1,4 +1,5 @@
-/* A store gateway over a bucket that is written down: which blocks answer, what is fetched for them, and what stays in the folder "kept". */
+/* Runs store gateway scenarios against a scripted bucket. They check which blocks are selected,
+ * downloaded and cached in the directory "kept". */
 #include "longterm/store_gateway/bucketstore.h"
 
 #include "base/num.h"
@@ -10,7 +11,7 @@ static struct {
     struct metric_registry *registry;
     struct querier *held[8];
     size_t held_count;
-    struct fetched *one;
+    struct cached_block *one;
 } w;
 
 static void let_go(void)
@@ -25,26 +26,26 @@ static void end_process(void)
     if (w.registry)
         metric_registry_free(w.registry);
     bucket_store_free(w.s);
-    fetched_close(w.one, true);
+    cached_block_close(w.one, true);
     memset(&w, 0, sizeof w);
 }
 
-/* A new process, with a filter's options; --bytes-max=N, --parallel */
+/* Simulates a new process. Accepts the filter options, --bytes-max=N and --parallel. */
 static void store(void)
 {
     static char reads[] = "reads";
     char folder[] = "kept";
     end_process();
     w.registry = metric_registry_new();
-    w.s = bucket_store_new(&(struct bucket_store_options){
-        .bucket = site.bucket,
-        .fs = site.fs,
-        .folder = str_c(folder),
-        .filter = spy_filter(),
-        .folder_bytes_max = (uint64_t)scenario_number("bytes-max", 0),
-        .registry = w.registry,
-        .parallel = scenario_has("parallel") ? spy_parallel : NULL,
-        .parallel_arg = reads });
+    w.s = bucket_store_new(
+        &(struct bucket_store_options){ .bucket = site.bucket,
+                                        .fs = site.fs,
+                                        .dir = str_c(folder),
+                                        .filter = spy_filter(),
+                                        .dir_bytes_max = (uint64_t)scenario_number("bytes-max", 0),
+                                        .registry = w.registry,
+                                        .parallel = scenario_has("parallel") ? spy_parallel : NULL,
+                                        .parallel_arg = reads });
     folder[0] = '?';
 }
 
@@ -106,7 +107,8 @@ static void say_samples(struct querier *q)
 static void ask(void)
 {
     const struct store_source source = bucket_store_source(w.s);
-    struct store_request q = { .kind = scenario_has("names") ? STORE_ASKS_NAMES : STORE_ASKS_SERIES,
+    struct store_request q = { .kind = scenario_has("names") ? STORE_METHOD_LABEL_NAMES
+                                                             : STORE_METHOD_SERIES,
                                .mint = scenario_ms(scenario_word(1)),
                                .maxt = scenario_ms(scenario_word(2)),
                                .resolution_ms = scenario_span("resolution", 0),
@@ -135,7 +137,7 @@ static void ask(void)
     store_request_deinit(&q);
 }
 
-/* The blocks that have anything in the folder. */
+/* Prints the blocks that have files in the cache directory. */
 static void kept(void)
 {
     struct buf names = { 0 };
@@ -147,16 +149,17 @@ static void kept(void)
     buf_deinit(&names);
 }
 
-/* open BLOCK: alone, without a store */
+/* open BLOCK: opens one block without a store. */
 static void open_block(void)
 {
     const struct ulid u = spy_ulid(scenario_word(1));
     struct err err;
-    w.one = fetched_open(site.bucket, site.fs, STR("kept"), &u, &err);
+    w.one = cached_block_open(site.bucket, site.fs, STR("kept"), &u, &err);
     assert_non_null(w.one);
 }
 
-/* need FILE PAGE BYTES [--from=N]: as a reader of chunks does, from so many bytes behind the page's start; the file counts from 0 */
+/* need FILE PAGE BYTES [--from=N]: requests a range that starts N bytes into the page, as a chunk
+ * reader does. Files are numbered from 0. */
 static void need(void)
 {
     uint64_t file, page, n;
@@ -173,8 +176,7 @@ static void need(void)
         scenario_say_err(&err);
     } else {
         assert_true(site.fs->open(
-            site.fs,
-            arena_printf(scenario_arena(), "%s/chunks/%06d", w.one->folder.p, (int)file + 1),
+            site.fs, arena_printf(scenario_arena(), "%s/chunks/%06d", w.one->dir.p, (int)file + 1),
             FS_READ, &copy, &err));
         assert_true(site.fs->read(site.fs, copy, at + n - 1, &last, 1, &got, &err) &&
                     (got == 0 || last == 'x'));

@@ -1,4 +1,4 @@
-/* Which blocks answer for a time: the coarsest that will do, finer ones in their gaps. */
+/* Tests that the coarsest acceptable blocks are selected, with finer ones in their gaps. */
 #include "longterm/store_gateway/block_set.h"
 
 #include "base/rng.h"
@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-static void coarse_blocks_first_and_fine_ones_in_gaps(void **state)
+static void finer_blocks_fill_gaps_of_coarse_blocks(void **state)
 {
     /*          0    10   20   30   40
      * 1 h      |----|
@@ -34,7 +34,7 @@ static void coarse_blocks_first_and_fine_ones_in_gaps(void **state)
     assert_int_equal(choose_blocks(v, ARRAY_LEN(v), 50, 60, 0, out), 0);
 }
 
-static void a_block_within_another_is_read_too(void **state)
+static void block_nested_in_another_is_selected(void **state)
 {
     struct known_block v[] = { { 0, 40, 0, 0 }, { 0, 40, 0, 1 }, { 10, 20, 0, 2 } };
     const struct known_block *out[ARRAY_LEN(v)];
@@ -63,7 +63,7 @@ static bool is_wanted(const struct known_block *v, const struct known_block *b, 
     return false;
 }
 
-static void a_block_is_chosen_where_no_coarser_one_is(void **state)
+static void block_without_coarser_cover_is_selected(void **state)
 {
     struct rng rng;
     (void)state;
@@ -93,9 +93,9 @@ static void a_block_is_chosen_where_no_coarser_one_is(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(coarse_blocks_first_and_fine_ones_in_gaps),
-        cmocka_unit_test(a_block_within_another_is_read_too),
-        cmocka_unit_test(a_block_is_chosen_where_no_coarser_one_is),
+        cmocka_unit_test(finer_blocks_fill_gaps_of_coarse_blocks),
+        cmocka_unit_test(block_nested_in_another_is_selected),
+        cmocka_unit_test(block_without_coarser_cover_is_selected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* What a store gateway keeps on its disk. */
+/* Tests the size limit of the store gateway's cache directory. */
 #include "longterm/store_gateway/bucketstore.h"
 
 #include "lib/block_fixture.h"
@@ -24,14 +24,14 @@ static size_t blocks_kept(struct fs *fs)
     return n;
 }
 
-/* One process, which is asked for the first blocks, one after the other. */
+/* Simulates one process that queries the first blocks in turn. */
 static void serve(struct bucket *b, struct fs *fs, uint64_t bytes_max, int64_t blocks)
 {
     struct bucket_store *s = bucket_store_new(
         &(struct bucket_store_options){ .bucket = b,
                                         .fs = fs,
-                                        .folder = STR("kept"),
-                                        .folder_bytes_max = bytes_max,
+                                        .dir = STR("kept"),
+                                        .dir_bytes_max = bytes_max,
                                         .filter = { .mint = INT64_MIN, .maxt = INT64_MAX } });
     struct arena a;
     struct err err;
@@ -50,12 +50,12 @@ static void serve(struct bucket *b, struct fs *fs, uint64_t bytes_max, int64_t b
     bucket_store_free(s);
 }
 
-static void the_folder_is_bounded_between_syncs_and_over_restarts(void **state)
+static void cache_stays_bounded_across_syncs_and_restarts(void **state)
 {
     static const struct label server = { STR_INIT("server"), STR_INIT("a") };
     struct memfs *disk = memfs_new();
     struct fs *fs = memfs_fs(disk);
-    struct bucket *b = bucket_in_folder(fs, STR("bucket"));
+    struct bucket *b = bucket_in_dir(fs, STR("bucket"));
     struct rng rng;
     struct err err;
     (void)state;
@@ -84,6 +84,6 @@ static void the_folder_is_bounded_between_syncs_and_over_restarts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(
-        the_folder_is_bounded_between_syncs_and_over_restarts) };
+        cache_stays_bounded_across_syncs_and_restarts) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

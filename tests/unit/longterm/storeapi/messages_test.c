@@ -39,7 +39,7 @@ static void requests_are_read(void **state)
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(store_request_read(
-        &a, STORE_ASKS_SERIES,
+        &a, STORE_METHOD_SERIES,
         bytes(&a, "08e80710d00f1a0e12085f5f6e616d655f5f1a0275702a02010272077265706c696361"), &q,
         &err));
     assert_int_equal(q.mint, 1000);
@@ -50,15 +50,15 @@ static void requests_are_read(void **state)
     assert_true(q.without.n == 1 && str_eq(q.without.v[0], STR("replica")));
     struct buf again = { 0 };
     struct store_request same;
-    store_request_write(&again, STORE_ASKS_SERIES, &q);
-    assert_true(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&again), &same, &err));
+    store_request_write(&again, STORE_METHOD_SERIES, &q);
+    assert_true(store_request_read(&a, STORE_METHOD_SERIES, buf_view(&again), &same, &err));
     assert_true(same.mint == q.mint && same.aggregates == q.aggregates && same.without.n == 1 &&
                 matchers_eq(&same.matchers, &q.matchers));
     store_request_deinit(&same);
     store_request_deinit(&q);
     buf_deinit(&again);
     assert_false(
-        store_request_read(&a, STORE_ASKS_SERIES, bytes(&a, "1a0a080212016112036128"), &q, &err));
+        store_request_read(&a, STORE_METHOD_SERIES, bytes(&a, "1a0a080212016112036128"), &q, &err));
     store_request_deinit(&q);
     arena_deinit(&a);
 }
@@ -76,9 +76,9 @@ static void lists_of_labels_in_a_request_are_bounded(void **state)
         for (size_t i = 0; i < 512 + more; i++)
             pb_write_str(&without, 14, STR("a"));
         pb_write_str(&shard, 13, str_of(zeros, 8192 + more));
-        assert_int_equal(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&without), &q, &err),
+        assert_int_equal(store_request_read(&a, STORE_METHOD_SERIES, buf_view(&without), &q, &err),
                          !more);
-        assert_int_equal(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&shard), &q, &err),
+        assert_int_equal(store_request_read(&a, STORE_METHOD_SERIES, buf_view(&shard), &q, &err),
                          !more);
         buf_deinit(&without);
         buf_deinit(&shard);
@@ -112,7 +112,7 @@ static void series_are_written_and_read(void **state)
     arena_deinit(&a);
 }
 
-static void who_a_store_is(void **state)
+static void info_response_is_encoded_and_decoded(void **state)
 {
     struct arena a;
     struct store_info i;
@@ -129,7 +129,7 @@ static void who_a_store_is(void **state)
     arena_deinit(&a);
 }
 
-static void shards_share_the_series(void **state)
+static void shards_partition_the_series(void **state)
 {
     struct buf shard = { 0 };
     struct store_request q[2] = { 0 };
@@ -153,7 +153,7 @@ static void shards_share_the_series(void **state)
     buf_deinit(&shard);
 }
 
-/* ---- verbs: messages are in the text of lib/pb_text.h ---- */
+/* ---- scenario commands (messages use the text format of lib/pb_text.h) ---- */
 
 static void say_and_free(struct buf *message)
 {
@@ -161,12 +161,12 @@ static void say_and_free(struct buf *message)
     buf_deinit(message);
 }
 
-/* request series|names|values MESSAGE [--hints]: what is read of it, and how that is written */
+/* request series|names|values MESSAGE [--hints]: decodes the request and encodes it again. */
 static void request(void)
 {
     static const struct str kinds[] = { STR_INIT("series"), STR_INIT("names"), STR_INIT("values") };
-    const enum store_question kind =
-        (enum store_question)str_index(kinds, STORE_QUESTIONS, scenario_word(1));
+    const enum store_method kind =
+        (enum store_method)str_index(kinds, STORE_METHODS, scenario_word(1));
     struct store_request q;
     struct buf b = { 0 };
     struct err err;
@@ -297,8 +297,8 @@ int main(void)
         cmocka_unit_test(requests_are_read),
         cmocka_unit_test(lists_of_labels_in_a_request_are_bounded),
         cmocka_unit_test(series_are_written_and_read),
-        cmocka_unit_test(who_a_store_is),
-        cmocka_unit_test(shards_share_the_series),
+        cmocka_unit_test(info_response_is_encoded_and_decoded),
+        cmocka_unit_test(shards_partition_the_series),
     };
     static const char *const paths[] = { "tests/unit/longterm/storeapi/messages.scn", NULL };
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);

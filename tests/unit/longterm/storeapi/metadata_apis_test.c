@@ -1,4 +1,4 @@
-/* What Prometheus says in JSON arrives in Thanos's messages, field by field. */
+/* Tests the conversion of Prometheus JSON to Thanos messages, field by field. */
 #include "longterm/storeapi/metadata_apis.h"
 
 #include "base/wire/pb.h"
@@ -25,8 +25,8 @@ static bool hear(void *arg, struct str message)
     return ++h->n < h->wanted;
 }
 
-/* The field that a path of numbers leads to, the last of equal ones at each step. */
-static struct pb_field dig(struct str message, const char *path)
+/* Returns the field at a path of field numbers. At each level, the last match is used. */
+static struct pb_field find_field(struct str message, const char *path)
 {
     struct pb_field found = { .bytes = message };
     struct str rest = str_c(path), part;
@@ -46,23 +46,23 @@ static struct pb_field dig(struct str message, const char *path)
     return found;
 }
 
-static void send_all(enum store_topic t, const char *json, struct heard *h, int messages)
+static void send_all(enum metadata_api t, const char *json, struct heard *h, int messages)
 {
     struct err err = { 0 };
     h->n = 0;
     h->wanted = 100;
-    if (!store_topic_send(t, str_c(json), external, hear, h, &err))
+    if (!metadata_api_send(t, str_c(json), external, hear, h, &err))
         fail_msg("%s", err.text);
     assert_int_equal(h->n, messages);
 }
 
-#define EXPECT(path, text) assert_true(str_eq(dig(buf_view(&h.last), path).bytes, STR(text)))
+#define EXPECT(path, text) assert_true(str_eq(find_field(buf_view(&h.last), path).bytes, STR(text)))
 
-static void answers_become_messages(void **state)
+static void json_responses_are_converted_to_messages(void **state)
 {
     struct heard h = { 0 };
     (void)state;
-    send_all(TOPIC_RULES,
+    send_all(METADATA_API_RULES,
              "{\"groups\": [{\"name\": \"empty\", \"rules\": []}, {\"name\": \"g\", \"file\": "
              "\"f\", \"interval\": 1.5, \"limit\": 7,"
              " \"lastEvaluation\": \"2025-03-15T16:00:01.5Z\", \"rules\": [{\"name\": \"r\", "
@@ -76,87 +76,88 @@ static void answers_become_messages(void **state)
     EXPECT("1.3.2.2", "A");
     EXPECT("1.3.2.5.1.1", "x"); /* after the external one */
     EXPECT("1.3.2.7.1.1.1", "z");
-    assert_int_equal(dig(buf_view(&h.last), "1.3.2.7.6").value, 1);
-    assert_int_equal(dig(buf_view(&h.last), "1.3.2.1").value, 3);
-    assert_int_equal(dig(buf_view(&h.last), "1.6.1").value, 1742054401);
-    assert_int_equal(dig(buf_view(&h.last), "1.8").value,
-                     1); /* a Prometheus aborts, and does not say so */
-    assert_int_equal(dig(buf_view(&h.last), "1.6.2").value, 500000000);
-    send_all(TOPIC_TARGETS,
+    assert_int_equal(find_field(buf_view(&h.last), "1.3.2.7.6").value, 1);
+    assert_int_equal(find_field(buf_view(&h.last), "1.3.2.1").value, 3);
+    assert_int_equal(find_field(buf_view(&h.last), "1.6.1").value, 1742054401);
+    assert_int_equal(find_field(buf_view(&h.last), "1.8").value,
+                     1); /* Prometheus reports no strategy, which means ABORT. */
+    assert_int_equal(find_field(buf_view(&h.last), "1.6.2").value, 500000000);
+    send_all(METADATA_API_TARGETS,
              "{\"activeTargets\": [{\"labels\": {\"cluster\": \"other\"}, \"health\": \"up\"}], "
              "\"droppedTargets\": null}",
              &h, 1);
     EXPECT("1.1.2.1.2", "c"); /* the external one wins */
-    assert_int_equal(dig(buf_view(&h.last), "1.1.9").value, 1);
-    send_all(TOPIC_METADATA, "{\"up\": [{\"type\": \"gauge\", \"help\": \"h\", \"unit\": \"\"}]}",
-             &h, 1);
+    assert_int_equal(find_field(buf_view(&h.last), "1.1.9").value, 1);
+    send_all(METADATA_API_METADATA,
+             "{\"up\": [{\"type\": \"gauge\", \"help\": \"h\", \"unit\": \"\"}]}", &h, 1);
     EXPECT("1.1.1", "up");
     EXPECT("1.1.2.2.2", "h");
-    send_all(TOPIC_EXEMPLARS,
+    send_all(METADATA_API_EXEMPLARS,
              "[{\"seriesLabels\": {}, \"exemplars\": [{\"labels\": {\"t\": \"1\"}, \"value\": "
              "\"6\", \"timestamp\": 1600096945.479}]}]",
              &h, 1);
-    assert_int_equal(dig(buf_view(&h.last), "1.2.3").value, INT64_C(1600096945479));
-    assert_true(pb_f64(&(struct pb_field){ .value = dig(buf_view(&h.last), "1.2.2").value }) == 6);
-    send_all(TOPIC_STATISTICS,
+    assert_int_equal(find_field(buf_view(&h.last), "1.2.3").value, INT64_C(1600096945479));
+    assert_true(
+        pb_f64(&(struct pb_field){ .value = find_field(buf_view(&h.last), "1.2.2").value }) == 6);
+    send_all(METADATA_API_STATISTICS,
              "{\"headStats\": {\"numSeries\": 5}, \"seriesCountByMetricName\": [{\"name\": \"up\", "
              "\"value\": 2}]}",
              &h, 1);
-    assert_int_equal(dig(buf_view(&h.last), "1.1.2.1.1").value, 5);
+    assert_int_equal(find_field(buf_view(&h.last), "1.1.2.1.1").value, 5);
     EXPECT("1.1.2.2.1", "up");
     buf_deinit(&h.last);
 }
 
-static void damage_and_a_client_that_left_are_told_apart(void **state)
+static void malformed_json_and_disconnect_give_different_errors(void **state)
 {
     struct heard h = { .wanted = 1 };
     struct err err = { 0 };
     (void)state;
-    assert_false(
-        store_topic_send(TOPIC_RULES, STR("{\"groups\": [{}, {}]}"), external, hear, &h, &err));
+    assert_false(metadata_api_send(METADATA_API_RULES, STR("{\"groups\": [{}, {}]}"), external,
+                                   hear, &h, &err));
     assert_int_equal(err.code, ERR_CANCELLED);
     assert_int_equal(h.n, 1);
-    assert_false(store_topic_send(TOPIC_TARGETS,
-                                  STR("{\"activeTargets\": [{\"lastScrape\": \"soon\"}]}"),
-                                  external, hear, &h, &err));
+    assert_false(metadata_api_send(METADATA_API_TARGETS,
+                                   STR("{\"activeTargets\": [{\"lastScrape\": \"soon\"}]}"),
+                                   external, hear, &h, &err));
     assert_int_equal(err.code, ERR_INVALID);
     buf_deinit(&h.last);
 }
 
-static void questions_become_paths(void **state)
+static void requests_are_converted_to_http_paths(void **state)
 {
     static const struct {
-        enum store_topic topic;
+        enum metadata_api topic;
         struct str message;
         const char *path;
     } rows[] = {
-        { TOPIC_RULES, STR_INIT(""), "rules?" },
-        { TOPIC_RULES, STR_INIT("\x08\x02"), "rules?&type=record" },
-        { TOPIC_TARGETS, STR_INIT("\x08\x01"), "targets?&state=active" },
-        { TOPIC_METADATA, STR_INIT("\x0a\x02up\x10\x03"), "metadata?&metric=up&limit=3" },
-        { TOPIC_EXEMPLARS, STR_INIT("\x0a\x02up\x10\xdc\x0b\x18\xd0\x0f"),
+        { METADATA_API_RULES, STR_INIT(""), "rules?" },
+        { METADATA_API_RULES, STR_INIT("\x08\x02"), "rules?&type=record" },
+        { METADATA_API_TARGETS, STR_INIT("\x08\x01"), "targets?&state=active" },
+        { METADATA_API_METADATA, STR_INIT("\x0a\x02up\x10\x03"), "metadata?&metric=up&limit=3" },
+        { METADATA_API_EXEMPLARS, STR_INIT("\x0a\x02up\x10\xdc\x0b\x18\xd0\x0f"),
           "query_exemplars?&query=up&start=1.500&end=2.000" },
-        { TOPIC_STATISTICS, STR_INIT("\x10\x05"), "status/tsdb?&limit=5" },
+        { METADATA_API_STATISTICS, STR_INIT("\x10\x05"), "status/tsdb?&limit=5" },
     };
     struct buf b = { 0 };
     struct err err;
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         buf_reset(&b);
-        assert_true(store_topic_path(rows[i].topic, rows[i].message, &b, &err));
+        assert_true(metadata_api_path(rows[i].topic, rows[i].message, &b, &err));
         if (!str_eq(buf_view(&b), str_c(rows[i].path)))
             fail_msg("%.*s, not %s", STR_ARG(buf_view(&b)), rows[i].path);
     }
-    assert_false(store_topic_path(TOPIC_RULES, STR("\x0a\x09up"), &b, &err));
+    assert_false(metadata_api_path(METADATA_API_RULES, STR("\x0a\x09up"), &b, &err));
     buf_deinit(&b);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(answers_become_messages),
-        cmocka_unit_test(damage_and_a_client_that_left_are_told_apart),
-        cmocka_unit_test(questions_become_paths),
+        cmocka_unit_test(json_responses_are_converted_to_messages),
+        cmocka_unit_test(malformed_json_and_disconnect_give_different_errors),
+        cmocka_unit_test(requests_are_converted_to_http_paths),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

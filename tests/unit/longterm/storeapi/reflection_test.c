@@ -1,11 +1,12 @@
-/* What tools learn of the services. Messages are in the text of lib/pb_text.h. */
+/* Runs gRPC reflection scenarios. Messages use the text format of lib/pb_text.h. */
 #include "longterm/storeapi/reflection.h"
 
 #include "base/wire/pb.h"
 #include "lib/pb_text.h"
 #include "lib/scenario.h"
 
-/* ask REQUEST [--name]: of a file only its name. A file's parts stand on lines of their own. */
+/* ask REQUEST [--name]: prints the response, with one line per element of a file, or only the file
+ * name. */
 static void ask(void)
 {
     struct buf out = { 0 };

@@ -1,4 +1,5 @@
-/* What a store answers over parts that are written down, frame by frame. Requests are in the text of lib/pb_text.h. */
+/* Runs StoreAPI server scenarios over scripted parts and prints each response message. Requests use
+ * the text format of lib/pb_text.h. */
 #include "longterm/storeapi/serve.h"
 
 #include "base/mem.h"
@@ -18,7 +19,7 @@ struct part {
     struct given_series *series;
     size_t n, capacity;
 };
-struct reader { /* on the heap: one that is not closed is a leak */
+struct reader { /* Allocated on the heap, so that an unclosed reader is reported as a leak. */
     struct querier base;
     struct series_set set;
     struct part *part;
@@ -90,7 +91,7 @@ static bool select_series(struct querier *q, const struct matchers *ms,
     return works(r->part, "select", err);
 }
 
-/* `name` empty: names. */
+/* Returns label values, or label names if `name` is empty. */
 static bool values_of(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
                       struct strs *out, struct err *err)
 {
@@ -220,7 +221,7 @@ static bool hear(void *arg, struct str frame)
     return ++w.frames < scenario_number("leaves-at", INT64_MAX);
 }
 
-/* ---- verbs ---- */
+/* ---- scenario commands ---- */
 
 /* part EXTERNAL [--fails=select|next|chunks|labels] [--warns=TEXT] */
 static void part(void)
@@ -231,7 +232,8 @@ static void part(void)
                                     .warning = scenario_option("warns") };
 }
 
-/* "0-9=text": a sample each millisecond. The text "aggr" makes it one of aggregates, "bad" a damaged one of those. */
+/* Builds a chunk with one sample per millisecond from "0-9=text". The text "aggr" gives an
+ * aggregate chunk, and "bad" a corrupt one. */
 static struct encoded_chunk chunk_of(struct str word)
 {
     struct encoded_chunk c = { .encoding = CHUNK_XOR };
@@ -283,7 +285,7 @@ static void ask(void)
 {
     const struct store_source source = { .open = open_parts,
                                          .info = info,
-                                         .ask = scenario_has("api") ? ask_api : NULL,
+                                         .api_get = scenario_has("api") ? ask_api : NULL,
                                          .query = scenario_has("queries") ? query : NULL,
                                          .is_leaf = scenario_has("leaf"),
                                          .series_max = (uint64_t)scenario_number("series-max", 0),

@@ -1,15 +1,16 @@
-/* From JSON to messages and back, whole. Messages are in the text of lib/pb_text.h. */
+/* Runs scenarios that convert between JSON and messages. Messages use the text format of
+ * lib/pb_text.h. */
 #include "longterm/storeapi/metadata_apis.h"
 
 #include "lib/pb_text.h"
 #include "lib/scenario.h"
 
-static enum store_topic topic(void)
+static enum metadata_api topic(void)
 {
-    static const struct str names[STORE_TOPICS] = { STR_INIT("rules"), STR_INIT("targets"),
-                                                    STR_INIT("metadata"), STR_INIT("exemplars"),
-                                                    STR_INIT("statistics") };
-    return (enum store_topic)str_index(names, STORE_TOPICS, scenario_word(1));
+    static const struct str names[METADATA_APIS] = { STR_INIT("rules"), STR_INIT("targets"),
+                                                     STR_INIT("metadata"), STR_INIT("exemplars"),
+                                                     STR_INIT("statistics") };
+    return (enum metadata_api)str_index(names, METADATA_APIS, scenario_word(1));
 }
 
 static struct str input(void)
@@ -22,7 +23,7 @@ static void path(void)
 {
     struct buf b = { 0 };
     struct err err;
-    if (store_topic_path(topic(), pb_of_text(input()), &b, &err))
+    if (metadata_api_path(topic(), pb_of_text(input()), &b, &err))
         scenario_say("%s", b.p);
     else
         scenario_say_err(&err);
@@ -34,8 +35,8 @@ static void data(void)
 {
     struct str found = STR("untouched");
     struct err err;
-    if (store_topic_data(scenario_arena(), scenario_word(1), (int)scenario_number("status", 200),
-                         &found, &err))
+    if (metadata_api_data(scenario_arena(), scenario_word(1), (int)scenario_number("status", 200),
+                          &found, &err))
         scenario_say("data: %.*s.", STR_ARG(found));
     else
         scenario_say_err(&err);
@@ -52,8 +53,8 @@ static bool hear(void *arg, struct str message)
 static void send_topic(void)
 {
     struct err err;
-    if (!store_topic_send(topic(), input(), scenario_labels(scenario_option("external")), hear,
-                          NULL, &err))
+    if (!metadata_api_send(topic(), input(), scenario_labels(scenario_option("external")), hear,
+                           NULL, &err))
         scenario_say_err(&err);
 }
 
@@ -90,7 +91,7 @@ static void json(void)
 /* time TIMESTAMP: as it is read, and as a target's last scrape */
 static void timestamp(void)
 {
-    const struct wire_time t = store_topic_time(pb_of_text(scenario_word(1)));
+    const struct wire_time t = metadata_api_time(pb_of_text(scenario_word(1)));
     struct buf b = { 0 };
     struct json_writer w;
     json_writer_init(&w, &b);

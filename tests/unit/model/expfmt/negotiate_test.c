@@ -1,4 +1,4 @@
-/* Which format and which escaping an Accept header gets. */
+/* Tests the selection of a format and an escaping scheme from an Accept header. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,7 +11,7 @@
 #define PROTOBUF "application/vnd.google.protobuf;encoding=delimited"
 #define TEN      "a,a,a,a,a,a,a,a,a,a,"
 
-static void the_best_range_that_we_write_wins(void **state)
+static void negotiation_picks_best_supported_range(void **state)
 {
     (void)state;
     static const struct {
@@ -54,7 +54,7 @@ static void the_best_range_that_we_write_wins(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_best_range_that_we_write_wins),
+        cmocka_unit_test(negotiation_picks_best_supported_range),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the conversion of classic histograms to native histograms with custom buckets. */
 #include "model/expfmt/parse.h"
 
 #include "base/mem.h"
@@ -6,7 +7,7 @@
 #include <stdarg.h>
 #include <cmocka.h>
 
-/* Every series of the text, one a line. */
+/* Parses the text and compares its series, one per line, with the expected output. */
 static void expect(const char *text, bool keep_classic, const char *shown)
 {
     struct expfmt_parser p = { 0 };
@@ -48,7 +49,7 @@ static void expect(const char *text, bool keep_classic, const char *shown)
     "\nh_bucket{x=\"" x "\",le=\"+Inf\"} " inf "\n"                                                \
     "h_sum{x=\"" x "\"} 5\nh_count{x=\"" x "\"} " inf "\n"
 
-static void histograms_are_gathered_by_their_labels(void **state)
+static void series_are_grouped_by_labels(void **state)
 {
     (void)state;
     expect(
@@ -60,7 +61,7 @@ static void histograms_are_gathered_by_their_labels(void **state)
         "{__name__=\"h\", x=\"b\"}{count:2, sum:5, (1,2]:0.5, (2,+Inf]:1.5}\n{__name__=\"c\"} 2\n");
 }
 
-static void classic_series_may_stay(void **state)
+static void keep_classic_also_returns_classic_series(void **state)
 {
     (void)state;
     expect("# TYPE h histogram\nh_bucket{le=\"+Inf\"} 4\nh_count 4\n", true,
@@ -68,13 +69,14 @@ static void classic_series_may_stay(void **state)
            "4\n{__name__=\"h\"}{count:4, sum:0, [-Inf,+Inf]:4}\n");
 }
 
-static void what_is_no_histogram_is_left_alone(void **state)
+static void non_histogram_series_pass_through(void **state)
 {
     (void)state;
     expect("h_bucket{le=\"1\"} 1\nh_count 1\n# TYPE h histogram\nh_other 3\n", false,
            "{__name__=\"h_bucket\", le=\"1\"} 1\n{__name__=\"h_count\"} 1\n{__name__=\"h_other\"} "
            "3\n");
-    /* contradictory: gone, as upstream's */
+
+    /* An inconsistent histogram is dropped, as in Prometheus. */
     expect("# TYPE h histogram\nh_bucket{le=\"1\"} 5\nh_bucket{le=\"2\"} 1\nh_count 5\na 1\n",
            false, "{__name__=\"a\"} 1\n");
 }
@@ -82,9 +84,9 @@ static void what_is_no_histogram_is_left_alone(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(histograms_are_gathered_by_their_labels),
-        cmocka_unit_test(classic_series_may_stay),
-        cmocka_unit_test(what_is_no_histogram_is_left_alone),
+        cmocka_unit_test(series_are_grouped_by_labels),
+        cmocka_unit_test(keep_classic_also_returns_classic_series),
+        cmocka_unit_test(non_histogram_series_pass_through),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

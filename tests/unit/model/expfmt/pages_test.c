@@ -1,10 +1,13 @@
-/* What the parsers make of pages. The verbs are the formats: text, openmetrics, protobuf.
+/* Scenario driver for the exposition parsers. The commands are the formats: text, openmetrics and
+ * protobuf.
  *
- * Each further line of a step is a page, and is answered by a line; with --page all are one, and each entry is a line. Texts have Go's
- * escapes, and OpenMetrics gets its end unless it is --bare. Protobuf is a family a line, or with --bare the bytes themselves.
+ * Each input line of a step is one scrape body and produces one output line. With --page, all lines
+ * form one body and each entry produces a line. Text input uses Go escapes, and "# EOF" is appended
+ * to OpenMetrics unless --bare is given. Protobuf input is one family per line, or raw bytes with
+ * --bare.
  *
- *     --native --classic --nhcb --starts --keep-bounds --keep-empty --type-and-unit     how it is read
- *     --keys                                                                            shows what a series is known by */
+ * The options --native, --classic, --nhcb, --starts, --keep-bounds, --keep-empty and
+ * --type-and-unit configure the parser. --keys prints the cache key of each series. */
 #include "lib/scenario.h"
 
 #include "base/mem.h"
@@ -18,8 +21,8 @@ static struct {
     enum expfmt_syntax syntax;
     struct expfmt_parser parser;
     struct expfmt_starts starts;
-    struct expfmt_mark marks[64]; /* of the entries of the page before */
-} w;
+    struct expfmt_mark marks[64]; /* The marks from the previous parse. */
+} fixture;
 
 static void show_number(struct buf *b, const char *before, double v)
 {
@@ -81,7 +84,7 @@ static bool show_sample(struct buf *b, struct expfmt_parser *p, enum expfmt_entr
     struct labels ls;
     bool duplicate = true;
     int64_t start = 0;
-    if (scenario_has("starts") && !expfmt_start_of(&w.starts, p, &start))
+    if (scenario_has("starts") && !expfmt_start_of(&fixture.starts, p, &start))
         buf_c(b, "no sample: ");
     if (!expfmt_labels(p, scenario_arena(), &ls, &duplicate, err))
         return false;
@@ -116,17 +119,18 @@ static bool show_entry(struct buf *b, struct expfmt_parser *p, enum expfmt_entry
     return true;
 }
 
-/* From memory that ends where the page does. `knowing`: each series is expected as the reading before found it. */
-static struct str read_page(struct str page, bool knowing)
+/* Parses a body from a buffer of exactly its size. If `use_marks` is set, each series is looked up
+ * with its mark from the previous parse. */
+static struct str parse_body(struct str page, bool use_marks)
 {
-    struct expfmt_parser *p = &w.parser;
+    struct expfmt_parser *p = &fixture.parser;
     char *memory = mem_dup(page.p, page.n);
     const char *separator = scenario_has("page") ? "\n" : " | ";
     struct buf b = { 0 };
     struct err err = { 0 };
     enum expfmt_entry entry;
     bool ok = true, hit;
-    expfmt_parser_init(p, w.syntax, str_of(memory, page.n));
+    expfmt_parser_init(p, fixture.syntax, str_of(memory, page.n));
     p->seed = 7;
     p->keep_bounds = scenario_has("keep-bounds");
     p->keep_empty = scenario_has("keep-empty");
@@ -134,11 +138,11 @@ static struct str read_page(struct str page, bool knowing)
     expfmt_parser_native(p, scenario_has("native"), scenario_has("classic"));
     if (scenario_has("nhcb"))
         expfmt_parser_nhcb(p, scenario_has("classic"));
-    expfmt_starts_begin(&w.starts, p);
-    for (struct expfmt_mark *mark = w.marks; ok; mark++) {
-        assert_true(mark < w.marks + ARRAY_LEN(w.marks));
-        ok = knowing ? expfmt_next_known(p, *mark, &hit, &entry, &err)
-                     : expfmt_next(p, &entry, &err);
+    expfmt_starts_begin(&fixture.starts, p);
+    for (struct expfmt_mark *mark = fixture.marks; ok; mark++) {
+        assert_true(mark < fixture.marks + ARRAY_LEN(fixture.marks));
+        ok = use_marks ? expfmt_next_known(p, *mark, &hit, &entry, &err)
+                       : expfmt_next(p, &entry, &err);
         *mark = ok && entry == EXPFMT_SERIES ? expfmt_mark(p, entry) : (struct expfmt_mark){ 0 };
         if (ok && entry == EXPFMT_END)
             break;
@@ -152,26 +156,29 @@ static struct str read_page(struct str page, bool knowing)
     return arena_str_take(scenario_arena(), &b);
 }
 
-/* No cut is read beyond its end; neither what is remembered nor the short ways, which need room behind a line, change what is read. */
-static void say_page(struct str page)
+/* Prints the entries of a body. Also checks that no truncation causes a read past the end, and that
+ * cached marks and the fast paths do not change the result. */
+static void print_body(struct str page)
 {
     for (size_t n = page.n > 80 ? page.n : 0; n < page.n; n++) {
-        const struct str cut = read_page(str_sub(page, 0, n), true);
-        assert_string_equal(read_page(str_sub(page, 0, n), false).p, cut.p);
+        const struct str cut = parse_body(str_sub(page, 0, n), true);
+        assert_string_equal(parse_body(str_sub(page, 0, n), false).p, cut.p);
     }
-    const struct str said = read_page(page, false);
-    assert_string_equal(read_page(page, true).p, said.p);
-    for (int knowing = 0;
-         w.syntax == EXPFMT_SYNTAX_TEXT && !str_contains(said, STR("! ")) && knowing < 2; knowing++)
+    const struct str said = parse_body(page, false);
+    assert_string_equal(parse_body(page, true).p, said.p);
+    for (int use_marks = 0;
+         fixture.syntax == EXPFMT_SYNTAX_TEXT && !str_contains(said, STR("! ")) && use_marks < 2;
+         use_marks++)
         assert_string_equal(
-            read_page(arena_printf(scenario_arena(), "%.*s\n%64s", STR_ARG(page), ""), knowing).p,
+            parse_body(arena_printf(scenario_arena(), "%.*s\n%64s", STR_ARG(page), ""), use_marks)
+                .p,
             said.p);
     scenario_say("%s", said.p);
 }
 
 static void add_line(struct buf *page, struct str line)
 {
-    if (w.syntax == EXPFMT_SYNTAX_PROTOBUF) {
+    if (fixture.syntax == EXPFMT_SYNTAX_PROTOBUF) {
         buf_str(page,
                 scenario_has("bare")
                     ? pb_of_text(line)
@@ -188,30 +195,33 @@ static void read_pages(void)
 {
     const char first = scenario_word(0).p[0];
     struct buf page = { 0 };
-    w.syntax = first == 't'   ? EXPFMT_SYNTAX_TEXT
-               : first == 'o' ? EXPFMT_SYNTAX_OPENMETRICS
-                              : EXPFMT_SYNTAX_PROTOBUF;
+    fixture.syntax = first == 't'   ? EXPFMT_SYNTAX_TEXT
+                     : first == 'o' ? EXPFMT_SYNTAX_OPENMETRICS
+                                    : EXPFMT_SYNTAX_PROTOBUF;
     for (struct str rest = scenario_more(), line; rest.n && str_split(&rest, '\n', &line);) {
         add_line(&page, line);
         if (rest.n && scenario_has("page"))
             continue;
-        buf_c(&page,
-              w.syntax == EXPFMT_SYNTAX_OPENMETRICS && !scenario_has("bare") ? "# EOF\n" : "");
-        say_page(arena_str_take(scenario_arena(), &page));
+        buf_c(&page, fixture.syntax == EXPFMT_SYNTAX_OPENMETRICS && !scenario_has("bare")
+                         ? "# EOF\n"
+                         : "");
+        print_body(arena_str_take(scenario_arena(), &page));
     }
 }
 
 static void begin(void)
 {
-    expfmt_starts_init(&w.starts);
+    expfmt_starts_init(&fixture.starts);
 }
 
 static void end(void)
 {
-    expfmt_parser_deinit(&w.parser);
-    assert_null(w.parser.spans);
-    expfmt_starts_deinit(&w.starts);
-    memset(&w, 0, sizeof w); /* what is still held is a leak */
+    expfmt_parser_deinit(&fixture.parser);
+    assert_null(fixture.parser.spans);
+    expfmt_starts_deinit(&fixture.starts);
+
+    /* Clear the pointers so that the leak checker reports anything that was not freed. */
+    memset(&fixture, 0, sizeof fixture);
 }
 
 int main(void)

@@ -1,4 +1,5 @@
-/* Small pages as the parsers of text see them; tests/conformance/exposition.c has what a real server made of many more. */
+/* Tests the text parsers on small inputs. tests/conformance/exposition.c compares many more with a
+ * real Prometheus server. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,8 +18,9 @@
 
 #include <stdio.h>
 
-/* What a page is, a line an entry: "S <series> <value> [time] [# <exemplar> <value>]", "T family type", "H family text", ... */
-static void tell(struct expfmt_parser *p, enum expfmt_entry e, struct buf *out)
+/* Describes one entry: "S <series> <value> [time] [# <exemplar> <value>]", "T family type", "H
+ * family text" and so on. */
+static void describe_entry(struct expfmt_parser *p, enum expfmt_entry e, struct buf *out)
 {
     switch (e) {
     case EXPFMT_SERIES:
@@ -57,7 +59,7 @@ static void expect(enum expfmt_syntax syntax, const char *page, const char *want
     expfmt_parser_init(&p, syntax, str_c(page));
     while (e != EXPFMT_END && (ok = expfmt_next(&p, &e, &err)))
         if (e != EXPFMT_END)
-            tell(&p, e, &out);
+            describe_entry(&p, e, &out);
     if (!ok)
         buf_printf(&out, "! %s", err.text);
     buf_byte(&out, '\0');
@@ -66,7 +68,7 @@ static void expect(enum expfmt_syntax syntax, const char *page, const char *want
     buf_deinit(&out);
 }
 
-static void text_is_lenient_between_tokens(void **state)
+static void text_format_allows_blanks_between_tokens(void **state)
 {
     (void)state;
     const enum expfmt_syntax text = EXPFMT_SYNTAX_TEXT;
@@ -87,7 +89,7 @@ static void text_is_lenient_between_tokens(void **state)
            "1\"");
 }
 
-static void openmetrics_takes_nothing_that_it_did_not_ask_for(void **state)
+static void openmetrics_rejects_extra_tokens(void **state)
 {
     (void)state;
     const enum expfmt_syntax om = EXPFMT_SYNTAX_OPENMETRICS;
@@ -95,13 +97,14 @@ static void openmetrics_takes_nothing_that_it_did_not_ask_for(void **state)
            "# TYPE a_s counter\n# UNIT a_s s\n# HELP a_s b\na_s_total{x=\"1\"} 2 1.5 # {t=\"i\"} "
            "0.5 1\n# EOF\n",
            "T a_s counter|U a_s s|H a_s b|S a_s_total{x=\"1\"} 2 1500 # {t=\"i\"} 0.5|");
-    expect(om, "a 1 1790000000000000000\n# EOF\n",
-           "S a 1 9200000000000000000|"); /* nanoseconds: the store's to refuse */
+
+    /* The timestamp is in nanoseconds by mistake. The store rejects it later. */
+    expect(om, "a 1 1790000000000000000\n# EOF\n", "S a 1 9200000000000000000|");
     expect(om, "a 1\n", "S a 1|! data does not end with # EOF");
     expect(om, "a 1\n# EOF\nb 2\n", "S a 1|! unexpected data after # EOF");
 }
 
-static void each_place_of_an_openmetrics_line_is_checked(void **state)
+static void openmetrics_validates_every_token(void **state)
 {
     (void)state;
     static const char *const bad[] = {
@@ -146,7 +149,7 @@ static void each_place_of_an_openmetrics_line_is_checked(void **state)
     }
 }
 
-static void labels_are_sorted_and_doubles_told(void **state)
+static void labels_are_sorted_and_duplicates_reported(void **state)
 {
     (void)state;
     struct expfmt_parser p = { 0 };
@@ -169,7 +172,7 @@ static void labels_are_sorted_and_doubles_told(void **state)
     arena_deinit(&a);
 }
 
-static void a_known_line_is_a_comparison(void **state)
+static void known_line_is_recognized_by_its_mark(void **state)
 {
     (void)state;
     struct expfmt_parser p = { 0 };
@@ -186,7 +189,7 @@ static void a_known_line_is_a_comparison(void **state)
     expfmt_parser_deinit(&p);
 }
 
-static void values_are_the_nearest_doubles_on_the_short_way_too(void **state)
+static void fast_path_values_are_correctly_rounded(void **state)
 {
     (void)state;
     struct expfmt_parser p = { 0 };
@@ -226,7 +229,7 @@ static void parser_end(struct expfmt_parser *p)
     expfmt_parser_deinit(p);
 }
 
-/* Of the entry behind so many others. */
+/* Returns the mark of the entry that follows `others` earlier entries. */
 static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str page, int others,
                                   bool type_and_unit)
 {
@@ -241,7 +244,7 @@ static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str page, in
     return mark;
 }
 
-static void a_whole_comment_is_known_again_in_its_own_format(void **state)
+static void comment_mark_matches_only_in_same_format(void **state)
 {
     (void)state;
     const enum expfmt_syntax text = EXPFMT_SYNTAX_TEXT, om = EXPFMT_SYNTAX_OPENMETRICS;
@@ -270,7 +273,7 @@ static void a_whole_comment_is_known_again_in_its_own_format(void **state)
     assert_int_equal(mark_of(EXPFMT_SYNTAX_PROTOBUF, STR("\x05\x22\x00\x0a\x01\n"), 0, false).n, 0);
 }
 
-static void a_known_series_is_hit_if_its_value_follows(void **state)
+static void known_series_hits_only_if_value_follows(void **state)
 {
     (void)state;
     static const struct {
@@ -294,13 +297,13 @@ static void a_known_series_is_hit_if_its_value_follows(void **state)
     }
 }
 
-static void only_a_known_series_with_a_plain_number_is_passed_over(void **state)
+static void skip_plain_needs_known_series_and_plain_number(void **state)
 {
     (void)state;
     static const struct {
         const char *line;
-        size_t room;  /* from the value on */
-        double value; /* 0: it is not */
+        size_t room;  /* Bytes from the value onwards. */
+        double value; /* 0 if the line must not be skipped. */
     } cases[] = {
         { "m 7", 17, 7 },
         { "m 7", 16, 0 },
@@ -341,7 +344,7 @@ static void only_a_known_series_with_a_plain_number_is_passed_over(void **state)
     }
 }
 
-static void labels_and_the_texts_of_errors_are_bounded(void **state)
+static void label_count_and_error_length_are_limited(void **state)
 {
     (void)state;
     struct buf page = { 0 };
@@ -366,7 +369,7 @@ static void labels_and_the_texts_of_errors_are_bounded(void **state)
     buf_deinit(&page);
 }
 
-/* Of a page that has `head` and then `pair` so many times. */
+/* Counts the allocations for a body that consists of `head` and repetitions of `pair`. */
 static uint64_t allocations(enum expfmt_syntax syntax, struct str head, struct str pair, int times)
 {
     struct expfmt_parser p = { 0 };
@@ -395,7 +398,7 @@ static uint64_t allocations(enum expfmt_syntax syntax, struct str head, struct s
     return n;
 }
 
-static void memory_does_not_grow_with_the_page(void **state)
+static void allocations_do_not_grow_with_body_size(void **state)
 {
     (void)state;
     static const struct {
@@ -413,7 +416,7 @@ static void memory_does_not_grow_with_the_page(void **state)
 
 size_t __sanitizer_get_current_allocated_bytes(void) __attribute__((weak));
 
-static void a_histogram_reserves_room_for_what_it_has_not_for_its_size(void **state)
+static void histogram_allocation_depends_on_field_counts(void **state)
 {
     (void)state;
     if (!__sanitizer_get_current_allocated_bytes)
@@ -440,7 +443,7 @@ static void a_histogram_reserves_room_for_what_it_has_not_for_its_size(void **st
     buf_deinit(&page);
 }
 
-static void a_line_that_only_has_the_mark_of_a_known_one_gives_no_labels(void **state)
+static void mark_collision_yields_no_labels(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -465,19 +468,19 @@ static void a_line_that_only_has_the_mark_of_a_known_one_gives_no_labels(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(text_is_lenient_between_tokens),
-        cmocka_unit_test(openmetrics_takes_nothing_that_it_did_not_ask_for),
-        cmocka_unit_test(each_place_of_an_openmetrics_line_is_checked),
-        cmocka_unit_test(labels_are_sorted_and_doubles_told),
-        cmocka_unit_test(a_known_line_is_a_comparison),
-        cmocka_unit_test(values_are_the_nearest_doubles_on_the_short_way_too),
-        cmocka_unit_test(a_whole_comment_is_known_again_in_its_own_format),
-        cmocka_unit_test(a_known_series_is_hit_if_its_value_follows),
-        cmocka_unit_test(only_a_known_series_with_a_plain_number_is_passed_over),
-        cmocka_unit_test(labels_and_the_texts_of_errors_are_bounded),
-        cmocka_unit_test(memory_does_not_grow_with_the_page),
-        cmocka_unit_test(a_histogram_reserves_room_for_what_it_has_not_for_its_size),
-        cmocka_unit_test(a_line_that_only_has_the_mark_of_a_known_one_gives_no_labels),
+        cmocka_unit_test(text_format_allows_blanks_between_tokens),
+        cmocka_unit_test(openmetrics_rejects_extra_tokens),
+        cmocka_unit_test(openmetrics_validates_every_token),
+        cmocka_unit_test(labels_are_sorted_and_duplicates_reported),
+        cmocka_unit_test(known_line_is_recognized_by_its_mark),
+        cmocka_unit_test(fast_path_values_are_correctly_rounded),
+        cmocka_unit_test(comment_mark_matches_only_in_same_format),
+        cmocka_unit_test(known_series_hits_only_if_value_follows),
+        cmocka_unit_test(skip_plain_needs_known_series_and_plain_number),
+        cmocka_unit_test(label_count_and_error_length_are_limited),
+        cmocka_unit_test(allocations_do_not_grow_with_body_size),
+        cmocka_unit_test(histogram_allocation_depends_on_field_counts),
+        cmocka_unit_test(mark_collision_yields_no_labels),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

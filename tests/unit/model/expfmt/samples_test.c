@@ -1,4 +1,5 @@
-/* Samples of a store as an exposition: families, escaped names, histograms; protobuf is read back. */
+/* Tests the exposition of stored samples: families, escaped names and histograms. Protobuf output
+ * is checked by parsing it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -64,7 +65,7 @@ static void expect(const char *accept, const char *label, const char *odd)
     buf_deinit(&want);
 }
 
-static void texts_escape_names_as_they_are_asked_to(void **state)
+static void text_names_use_negotiated_escaping(void **state)
 {
     (void)state;
     expect("", "la_bel", "# TYPE n___1 untyped\nn___1{la_bel=\"1\"} 1e+22 9\n");
@@ -76,7 +77,7 @@ static void texts_escape_names_as_they_are_asked_to(void **state)
            "# TYPE \"n\xc3\xa4_.1\" untyped\n{\"n\xc3\xa4_.1\",\"la.bel\"=\"1\"} 1e+22 9\n");
 }
 
-static void protobuf_has_native_histograms(void **state)
+static void protobuf_includes_native_histograms(void **state)
 {
     (void)state;
     struct buf body = { 0 };
@@ -100,12 +101,12 @@ static void protobuf_has_native_histograms(void **state)
     }
     assert_int_equal(err.code, ERR_NONE);
     assert_int_equal(natives, 1);
-    assert_int_equal(series, 3 + 6); /* the floats, and the classic histogram */
+    assert_int_equal(series, 3 + 6); /* The float series plus those of the classic histogram. */
     expfmt_parser_deinit(&p);
     buf_deinit(&body);
 }
 
-static void a_name_may_not_begin_with_a_digit_and_quotes_are_escaped(void **state)
+static void leading_digits_and_quotes_are_escaped(void **state)
 {
     (void)state;
     static const struct {
@@ -133,7 +134,7 @@ static void a_name_may_not_begin_with_a_digit_and_quotes_are_escaped(void **stat
 
 #define F(v) ((unsigned long long)f64_bits(v))
 
-static void protobuf_has_the_fields_of_its_schema(void **state)
+static void protobuf_fields_match_schema(void **state)
 {
     (void)state;
     const struct float_histogram both = { .schema = 2,
@@ -177,10 +178,10 @@ static void protobuf_has_the_fields_of_its_schema(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(texts_escape_names_as_they_are_asked_to),
-        cmocka_unit_test(protobuf_has_native_histograms),
-        cmocka_unit_test(a_name_may_not_begin_with_a_digit_and_quotes_are_escaped),
-        cmocka_unit_test(protobuf_has_the_fields_of_its_schema),
+        cmocka_unit_test(text_names_use_negotiated_escaping),
+        cmocka_unit_test(protobuf_includes_native_histograms),
+        cmocka_unit_test(leading_digits_and_quotes_are_escaped),
+        cmocka_unit_test(protobuf_fields_match_schema),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

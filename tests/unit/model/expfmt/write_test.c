@@ -1,4 +1,5 @@
-/* The registry as text: order, escaping, numbers, histograms; and which format a client gets. */
+/* Tests the text output of the registry (order, escaping, numbers and histograms) and format
+ * negotiation. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -74,7 +75,7 @@ static void fill(struct fixture *f)
     counter_add(metric_vec_counter(f->stats.sent, three), 3);
 }
 
-static void text_is_client_golangs(void **state)
+static void text_output_matches_client_golang(void **state)
 {
     struct fixture *f = *state;
     fill(f);
@@ -117,7 +118,7 @@ static bool has(const struct fixture *f, const char *text)
     return str_contains(buf_view(&f->out), str_c(text));
 }
 
-static void a_family_without_series_is_left_out(void **state)
+static void family_without_series_is_omitted(void **state)
 {
     struct fixture *f = *state;
     expfmt_write(&f->out, f->registry);
@@ -126,7 +127,7 @@ static void a_family_without_series_is_left_out(void **state)
     assert_false(has(f, "# EOF"));
 }
 
-static void the_client_chooses_the_format(void **state)
+static void accept_header_selects_format(void **state)
 {
     (void)state;
     static const struct {
@@ -152,7 +153,7 @@ static void the_client_chooses_the_format(void **state)
     }
 }
 
-static void fewer_labels_come_first_and_a_summary_has_its_quantiles(void **state)
+static void series_sort_by_label_count_and_summary_has_quantiles(void **state)
 {
     (void)state;
     static const double quantiles[] = { 0.5, 0.99 };
@@ -183,10 +184,10 @@ static void fewer_labels_come_first_and_a_summary_has_its_quantiles(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(text_is_client_golangs, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_family_without_series_is_left_out, setup, teardown),
-        cmocka_unit_test(the_client_chooses_the_format),
-        cmocka_unit_test(fewer_labels_come_first_and_a_summary_has_its_quantiles),
+        cmocka_unit_test_setup_teardown(text_output_matches_client_golang, setup, teardown),
+        cmocka_unit_test_setup_teardown(family_without_series_is_omitted, setup, teardown),
+        cmocka_unit_test(accept_header_selects_format),
+        cmocka_unit_test(series_sort_by_label_count_and_summary_has_quantiles),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

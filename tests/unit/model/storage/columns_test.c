@@ -1,4 +1,4 @@
-/* Arrays of samples that are used again and again. */
+/* Tests the reuse of sample arrays and the names of metric types. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +8,7 @@
 
 #include "model/storage/storage.h"
 
-static void a_reset_keeps_the_arrays_and_nothing_else(void **state)
+static void reset_clears_samples_and_keeps_capacity(void **state)
 {
     struct columns c = { 0 };
     (void)state;
@@ -35,7 +35,7 @@ static void a_reset_keeps_the_arrays_and_nothing_else(void **state)
     assert_true(!c.t && c.n == 0 && c.capacity == 0 && !c.memory_ready);
 }
 
-static void a_type_of_a_later_release_is_unknown(void **state)
+static void unrecognized_series_type_prints_as_unknown(void **state)
 {
     (void)state;
     assert_string_equal(series_type_text(SERIES_STATESET).p, "stateset");
@@ -45,8 +45,8 @@ static void a_type_of_a_later_release_is_unknown(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_reset_keeps_the_arrays_and_nothing_else),
-        cmocka_unit_test(a_type_of_a_later_release_is_unknown),
+        cmocka_unit_test(reset_clears_samples_and_keeps_capacity),
+        cmocka_unit_test(unrecognized_series_type_prints_as_unknown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

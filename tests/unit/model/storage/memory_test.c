@@ -1,4 +1,5 @@
-/* The store in memory: it has to refuse and answer as the real one does, or `tocsinctl test rules` would lie. */
+/* Tests the in-memory store. It must behave like the TSDB, because `tocsinctl test rules` relies on
+ * it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -44,7 +45,7 @@ static void next_batch(struct fixture *f, bool keep)
     assert_true(storage_appender(f->st, NULL, &f->a, &f->err));
 }
 
-/* "ab": {a="b"} */
+/* Builds a label set from a short form, in which "ab" is {a="b"}. */
 static struct labels *labels(struct fixture *f, const char *text)
 {
     struct labels *ls = ARENA_NEW(&f->arena, struct labels);
@@ -71,7 +72,7 @@ static struct querier *cut(struct fixture *f, int64_t mint, int64_t maxt)
     return q;
 }
 
-/* "ab 1@2 h0@3": of a histogram its hint. */
+/* Returns all series in the form "ab 1@2 h0@3". A histogram is shown by its hint. */
 static const char *read_all(struct fixture *f, int64_t mint, int64_t maxt, size_t limit)
 {
     struct series_set *set;
@@ -94,7 +95,7 @@ static const char *read_all(struct fixture *f, int64_t mint, int64_t maxt, size_
     return arena_str_take(&f->arena, &b).p;
 }
 
-static void a_series_has_one_sample_a_time_in_order(void **state)
+static void append_rejects_duplicate_and_out_of_order_samples(void **state)
 {
     struct fixture *f = *state;
     const struct float_histogram h = { 0 };
@@ -112,7 +113,7 @@ static void a_series_has_one_sample_a_time_in_order(void **state)
     assert_string_equal(read_all(f, -9, 9, 0), "a1 0@-5 h0@0");
 }
 
-static void a_reference_stands_for_the_labels(void **state)
+static void reference_replaces_labels(void **state)
 {
     struct fixture *f = *state;
     series_ref ref = 0, dead;
@@ -135,7 +136,7 @@ static void a_reference_stands_for_the_labels(void **state)
         append_find(f->a, &(struct labels){ &(struct label){ STR("a1"), STR_EMPTY }, 1 }), 0);
 }
 
-static void after_a_rollback_a_series_goes_on_from_what_was_committed(void **state)
+static void rollback_restores_last_committed_sample(void **state)
 {
     struct fixture *f = *state;
     const struct float_histogram h = { 0 };
@@ -153,7 +154,7 @@ static void after_a_rollback_a_series_goes_on_from_what_was_committed(void **sta
     }
 }
 
-static void a_histogram_is_no_reset_only_where_it_goes_on_from_the_last(void **state)
+static void hint_is_no_reset_only_for_continuing_histogram(void **state)
 {
     struct fixture *f = *state;
     static const double one = 1, two = 2;
@@ -220,7 +221,7 @@ static void series_and_labels_are_sorted_and_limited(void **state)
                 s.n == 0);
 }
 
-static void exemplars_are_those_of_the_range_and_of_any_set(void **state)
+static void exemplars_are_filtered_by_range_and_matchers(void **state)
 {
     struct fixture *f = *state;
     struct matcher m[] = { { .op = MATCH_EQ, .name = STR("a"), .value = STR("1") },
@@ -248,7 +249,7 @@ static void exemplars_are_those_of_the_range_and_of_any_set(void **state)
     assert_false(querier_metadata(cut(f, 0, 9), *labels(f, "a9"), &about));
 }
 
-static void what_is_kept_is_a_copy(void **state)
+static void store_copies_appended_data(void **state)
 {
     struct fixture *f = *state;
     char text[] = "abc";
@@ -277,7 +278,7 @@ static void what_is_kept_is_a_copy(void **state)
                 str_eq(about.help, STR("ab")));
 }
 
-static void labels_do_not_run_into_each_other(void **state)
+static void series_keys_are_unambiguous(void **state)
 {
     struct fixture *f = *state;
     const struct label v[] = { { STR("a"), STR("b") },  { STR("cd"), STR("e") },
@@ -291,7 +292,7 @@ static void labels_do_not_run_into_each_other(void **state)
     }
 }
 
-static void ranges_are_closed_and_a_stale_histogram_ends_a_run(void **state)
+static void ranges_are_inclusive_and_stale_histogram_clears_hint(void **state)
 {
     struct fixture *f = *state;
     int64_t t = 0;
@@ -310,15 +311,15 @@ static void ranges_are_closed_and_a_stale_histogram_ends_a_run(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(a_series_has_one_sample_a_time_in_order),
-        CLAIM(a_reference_stands_for_the_labels),
-        CLAIM(after_a_rollback_a_series_goes_on_from_what_was_committed),
-        CLAIM(a_histogram_is_no_reset_only_where_it_goes_on_from_the_last),
+        CLAIM(append_rejects_duplicate_and_out_of_order_samples),
+        CLAIM(reference_replaces_labels),
+        CLAIM(rollback_restores_last_committed_sample),
+        CLAIM(hint_is_no_reset_only_for_continuing_histogram),
         CLAIM(series_and_labels_are_sorted_and_limited),
-        CLAIM(exemplars_are_those_of_the_range_and_of_any_set),
-        CLAIM(what_is_kept_is_a_copy),
-        CLAIM(labels_do_not_run_into_each_other),
-        CLAIM(ranges_are_closed_and_a_stale_histogram_ends_a_run),
+        CLAIM(exemplars_are_filtered_by_range_and_matchers),
+        CLAIM(store_copies_appended_data),
+        CLAIM(series_keys_are_unambiguous),
+        CLAIM(ranges_are_inclusive_and_stale_histogram_clears_hint),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* model/storage/merge.c over stores in memory: what several sources give together. */
+/* Tests merged queriers, using in-memory stores and fake sources. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -60,7 +60,7 @@ static struct querier *all(struct fixture *f, size_t n, const bool *optional)
     return merge_querier(&f->arena, src, n, INT64_MIN, INT64_MAX);
 }
 
-/* "a:1=1,2=2;b:..." of everything the querier has. */
+/* Returns all data of the querier in the form "a:1=1,2=2;b:...". */
 static struct str dump(struct fixture *f, struct querier *q)
 {
     struct err err = { 0 };
@@ -92,7 +92,7 @@ static void check(struct str got, const char *want)
     assert_string_equal(got.p, want);
 }
 
-static void series_of_all_sources_come_once_in_label_order(void **state)
+static void merged_series_are_unique_and_in_label_order(void **state)
 {
     struct fixture *f = *state;
     put(f->st[0], "b", 1, 1);
@@ -102,7 +102,7 @@ static void series_of_all_sources_come_once_in_label_order(void **state)
     check(dump(f, all(f, 3, NULL)), "a:1=2,;b:1=1,5=4,;c:1=3,;");
 }
 
-static void equal_times_are_the_first_sources(void **state)
+static void equal_timestamps_prefer_first_source(void **state)
 {
     struct fixture *f = *state;
     put(f->st[0], "a", 2, 20);
@@ -115,7 +115,7 @@ static void equal_times_are_the_first_sources(void **state)
     check(dump(f, all(f, 3, NULL)), "a:1=1,2=20,3=3,4=40,5=5,;");
 }
 
-static void label_values_are_united_sorted_and_limited(void **state)
+static void label_values_are_merged_sorted_and_limited(void **state)
 {
     struct fixture *f = *state;
     struct err err = { 0 };
@@ -147,8 +147,8 @@ static void push_any(struct columns *c, int64_t t, bool histogram, double v)
     columns_push_histogram(c, t, h);
 }
 
-/* Two random runs: joined they are what a table by time says, the first run before the second, and a histogram knows of no
- * reset exactly where it follows one of its own run. */
+/* Joins two random runs and compares the result with a table indexed by time. The first run takes
+ * precedence, and a histogram keeps RESET_NO only if it follows a sample of its own run. */
 static void runs_join_in_order_of_time(void **state)
 {
     (void)state;
@@ -229,7 +229,7 @@ static void optional_source_that_fails_becomes_a_warning(void **state)
     assert_string_equal(w.v[0].p, "peer is away");
 }
 
-static void needed_source_that_fails_fails_the_select(void **state)
+static void required_source_failure_fails_select(void **state)
 {
     struct fixture *f = *state;
     struct err err = { 0 };
@@ -265,7 +265,7 @@ static void optional_source_that_is_cancelled_fails_the_select(void **state)
 
 /* ---- the store in memory and the iterator ---- */
 
-static void memory_store_refuses_as_the_tsdb_does(void **state)
+static void memory_store_rejects_like_tsdb(void **state)
 {
     struct fixture *f = *state;
     struct err err = { 0 };
@@ -287,7 +287,7 @@ static void memory_store_refuses_as_the_tsdb_does(void **state)
     check(dump(f, all(f, 1, NULL)), "x:3=7,;");
 }
 
-static void a_source_that_fills_holes_keeps_apart(void **state)
+static void gap_filling_source_drops_nearby_samples(void **state)
 {
     struct fixture *f = *state;
     struct err err = { 0 };
@@ -312,7 +312,8 @@ static void a_source_that_fills_holes_keeps_apart(void **state)
 enum { SOURCES_MAX = 7, NAMES = 6, INSTANTS = 12 };
 enum { NO_SAMPLE, A_FLOAT, A_HISTOGRAM };
 
-/* Its samples have its number as their value. Each has an exemplar and a chunk, which are the same in all sources. */
+/* A fake source whose sample values are its number. Each series has an exemplar and a chunk that
+ * are the same in all sources. */
 struct source {
     struct querier base;
     struct series_set set;
@@ -322,8 +323,9 @@ struct source {
         uint8_t kinds[INSTANTS];
     } series[NAMES];
     size_t number, n, at;
-    size_t
-        fails_at; /* the series instead of which it fails; all its lists fail if that is the first */
+
+    /* The series at which the source fails. If it is the first, label lists fail too. */
+    size_t fails_at;
     bool closed;
 };
 
@@ -466,7 +468,8 @@ static struct querier *model_init(struct model *m, struct rng *rng, struct arena
     return merge_querier(a, m->how, m->n, 0, INSTANTS);
 }
 
-/* Of source i, if it gives that one before it fails; `listed`: in a list, which it gives whole or not at all. */
+/* Returns a series of source i if the source yields it before failing. With `listed`, the result is
+ * for a label list, which is returned completely or not at all. */
 static const struct source_series *model_series(const struct model *m, size_t i, size_t name,
                                                 bool listed)
 {
@@ -530,7 +533,7 @@ static void check_samples(const struct model *m, size_t name, struct series *s)
                 kinds[t] = own->kinds[t], from[t] = i;
         }
     }
-    push_any(&c, 3, false, -1); /* what the reader has already has no say */
+    push_any(&c, 3, false, -1); /* Existing samples in the output must not affect the merge. */
     push_any(&c, 5, true, -1);
     assert_true(series_read(s, 0, INSTANTS - 1, &c, &err));
     for (int64_t t = 0; t < INSTANTS; t++) {
@@ -596,7 +599,7 @@ static void check_lists(const struct model *m, struct querier *q, size_t limit)
                 (count == n && names.n == (limit && limit < n ? limit : n) && values.n == names.n));
 }
 
-static void any_sources_give_together_what_the_model_says(void **state)
+static void random_sources_merge_like_model(void **state)
 {
     struct fixture *f = *state;
     struct series_metadata about;
@@ -640,7 +643,7 @@ static void sets_and_series_are_merged_without_a_querier(void **state)
     columns_deinit(&c);
 }
 
-static void exemplars_of_one_time_are_one_only_if_they_are_equal(void **state)
+static void exemplars_are_deduplicated_only_if_equal(void **state)
 {
     struct fixture *f = *state;
     const struct label name = { STR("__name__"), STR("a") };
@@ -663,7 +666,7 @@ static void exemplars_of_one_time_are_one_only_if_they_are_equal(void **state)
                 with->v[2].labels.n == 1);
 }
 
-static void a_gauge_stays_one_behind_another_source(void **state)
+static void gauge_hint_survives_change_of_source(void **state)
 {
     struct columns c = { 0 };
     (void)state;
@@ -681,7 +684,7 @@ static bool read_nothing(struct series *s, int64_t mint, int64_t maxt, struct co
     return err_set(err, ERR_CORRUPT, "damaged");
 }
 
-static void a_series_fails_with_any_of_its_parts(void **state)
+static void series_read_fails_if_any_part_fails(void **state)
 {
     struct fixture *f = *state;
     struct source of = { .number = 1 };
@@ -699,20 +702,20 @@ int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_source_that_fills_holes_keeps_apart, setup, teardown),
-        T(series_of_all_sources_come_once_in_label_order),
-        T(equal_times_are_the_first_sources),
-        T(label_values_are_united_sorted_and_limited),
+        cmocka_unit_test_setup_teardown(gap_filling_source_drops_nearby_samples, setup, teardown),
+        T(merged_series_are_unique_and_in_label_order),
+        T(equal_timestamps_prefer_first_source),
+        T(label_values_are_merged_sorted_and_limited),
         T(runs_join_in_order_of_time),
         T(optional_source_that_fails_becomes_a_warning),
-        T(needed_source_that_fails_fails_the_select),
+        T(required_source_failure_fails_select),
         T(optional_source_that_is_cancelled_fails_the_select),
-        T(memory_store_refuses_as_the_tsdb_does),
-        T(any_sources_give_together_what_the_model_says),
+        T(memory_store_rejects_like_tsdb),
+        T(random_sources_merge_like_model),
         T(sets_and_series_are_merged_without_a_querier),
-        T(exemplars_of_one_time_are_one_only_if_they_are_equal),
-        T(a_gauge_stays_one_behind_another_source),
-        T(a_series_fails_with_any_of_its_parts),
+        T(exemplars_are_deduplicated_only_if_equal),
+        T(gauge_hint_survives_change_of_source),
+        T(series_read_fails_if_any_part_fails),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* The zero that stands for the start of a counter. */
+/* Tests the zero sample that marks the start of a counter. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,14 +8,14 @@
 
 #include "model/storage/start.h"
 
-static struct buf told;
+static struct buf appended;
 
 static enum append_status tell_sample(struct appender *a, series_ref *ref, const struct labels *ls,
                                       int64_t t, double v)
 {
     assert_true(a->options.discard_out_of_order && a->options.may_be_refused && *ref == 7 &&
                 ls->n == 0);
-    buf_printf(&told, "%g@%d", v, (int)t);
+    buf_printf(&appended, "%g@%d", v, (int)t);
     return APPEND_OUT_OF_ORDER;
 }
 
@@ -26,15 +26,15 @@ static enum append_status tell_histogram(struct appender *a, series_ref *ref,
 {
     assert_true(!h != !fh && (h ? h->hint : fh->hint) == RESET_YES);
     if (h)
-        buf_printf(&told, "int %d %g %zu:%g ", h->schema, h->zero_threshold, h->custom_values_count,
-                   h->custom_values[0]);
+        buf_printf(&appended, "int %d %g %zu:%g ", h->schema, h->zero_threshold,
+                   h->custom_values_count, h->custom_values[0]);
     else
-        buf_printf(&told, "float %d %g %zu:%g ", fh->schema, fh->zero_threshold,
+        buf_printf(&appended, "float %d %g %zu:%g ", fh->schema, fh->zero_threshold,
                    fh->custom_values_count, fh->custom_values[0]);
     return tell_sample(a, ref, ls, t, h ? (double)h->count + h->sum : fh->count + fh->sum);
 }
 
-static void a_known_start_before_the_sample_is_a_zero_of_its_kind(void **state)
+static void earlier_start_appends_zero_of_same_type(void **state)
 {
     static const struct appender_ops ops = { .sample = tell_sample, .histogram = tell_histogram };
     static const double bound = 5;
@@ -70,17 +70,17 @@ static void a_known_start_before_the_sample_is_a_zero_of_its_kind(void **state)
         struct appender a = { .ops = &ops, .options.is_vital = true };
         append_start(&a, &(series_ref){ 7 }, &(struct labels){ 0 }, rows[i].start, 10, rows[i].h,
                      rows[i].fh);
-        assert_string_equal(buf_view(&told).p, rows[i].told);
+        assert_string_equal(buf_view(&appended).p, rows[i].told);
         assert_true(a.options.is_vital && !a.options.discard_out_of_order &&
                     !a.options.may_be_refused);
-        buf_deinit(&told);
+        buf_deinit(&appended);
     }
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_known_start_before_the_sample_is_a_zero_of_its_kind),
+        cmocka_unit_test(earlier_start_appends_zero_of_same_type),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

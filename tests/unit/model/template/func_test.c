@@ -1,3 +1,4 @@
+/* Tests the template functions of Alertmanager and Prometheus. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -29,7 +30,7 @@ static const struct template_hooks hooks = { .query = query,
                                              .path_prefix = STR_INIT("/x") };
 static const struct template_run run = { .now = { 1700000000, 500000000 }, .hooks = &hooks };
 
-static void texts_change_case_by_unicode(void **state)
+static void case_conversion_follows_unicode(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -77,7 +78,7 @@ static void lists_and_dicts_are_values(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void times_have_gos_methods(void **state)
+static void time_methods_match_go(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -109,7 +110,7 @@ static void times_have_gos_methods(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void numbers_are_made_human(void **state)
+static void humanize_functions_format_numbers(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -167,7 +168,7 @@ static void flavours_do_not_share_each_others_functions(void **state)
     check_rendering(TEMPLATE_PROMETHEUS, false, &run, &only_alertmanager);
 }
 
-static void what_a_loop_gathers_is_kept_once(void **state)
+static void accumulating_loop_shares_memory(void **state)
 {
     (void)state;
     static const struct template_run small = { .memory_bytes_max = 256 * 1024 };
@@ -176,7 +177,7 @@ static void what_a_loop_gathers_is_kept_once(void **state)
           "append $l . }}{{ end }}"
           "{{ len $s }} {{ slice $s 19997 }} {{ len $l }} {{ index $l 499 }}",
           "20000 499 500 499", NULL },
-        /* Values that share their beginning stay what they were. */
+        /* Values that share a prefix in memory remain unchanged. */
         { "{{ $s := printf \"%2000d\" 1 }}{{ $a := print $s \"a\" }}{{ $b := print $a \"b\" }}{{ "
           "$c := print $a \"c\" }}"
           "{{ range list $s $a $b $c (print $s) }}{{ trimSpace . }} {{ end }}",
@@ -213,7 +214,7 @@ static void times_and_durations_are_compared_rounded_and_counted(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void without_hooks_there_are_no_queries_and_local_time_is_utc(void **state)
+static void missing_hooks_disable_queries_and_use_utc(void **state)
 {
     (void)state;
     static const struct template_run bare;
@@ -226,7 +227,7 @@ static void without_hooks_there_are_no_queries_and_local_time_is_utc(void **stat
     check_rendering(TEMPLATE_ALERTMANAGER, false, &bare, &local);
 }
 
-static void seconds_that_no_duration_holds_are_refused(void **state)
+static void overflowing_duration_is_rejected(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -244,7 +245,7 @@ static void write_name(void *arg, struct str name)
     buf_printf(arg, "%.*s ", STR_ARG(name));
 }
 
-static void a_flavour_lists_what_it_adds(void **state)
+static void flavour_lists_its_functions(void **state)
 {
     (void)state;
     struct buf names = { 0 };
@@ -260,18 +261,18 @@ static void a_flavour_lists_what_it_adds(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(texts_change_case_by_unicode),
+        cmocka_unit_test(case_conversion_follows_unicode),
         cmocka_unit_test(regular_expressions_match_and_replace),
         cmocka_unit_test(lists_and_dicts_are_values),
-        cmocka_unit_test(times_have_gos_methods),
-        cmocka_unit_test(numbers_are_made_human),
+        cmocka_unit_test(time_methods_match_go),
+        cmocka_unit_test(humanize_functions_format_numbers),
         cmocka_unit_test(prometheus_queries_and_links),
         cmocka_unit_test(flavours_do_not_share_each_others_functions),
-        cmocka_unit_test(what_a_loop_gathers_is_kept_once),
+        cmocka_unit_test(accumulating_loop_shares_memory),
         cmocka_unit_test(times_and_durations_are_compared_rounded_and_counted),
-        cmocka_unit_test(without_hooks_there_are_no_queries_and_local_time_is_utc),
-        cmocka_unit_test(seconds_that_no_duration_holds_are_refused),
-        cmocka_unit_test(a_flavour_lists_what_it_adds),
+        cmocka_unit_test(missing_hooks_disable_queries_and_use_utc),
+        cmocka_unit_test(overflowing_duration_is_rejected),
+        cmocka_unit_test(flavour_lists_its_functions),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

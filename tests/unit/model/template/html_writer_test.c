@@ -1,3 +1,4 @@
+/* Tests the contextual escaping of HTML templates. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,7 +15,7 @@ static void check(const struct rendering *rows, size_t n)
         check_rendering(TEMPLATE_ALERTMANAGER, true, &run, &rows[i]);
 }
 
-static void values_are_escaped_for_where_they_stand(void **state)
+static void values_are_escaped_by_context(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -45,7 +46,7 @@ static void values_are_escaped_for_where_they_stand(void **state)
     check(rows, ARRAY_LEN(rows));
 }
 
-static void safe_strings_are_trusted_where_they_fit(void **state)
+static void safe_strings_are_trusted_in_matching_context(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -183,8 +184,8 @@ static void branches_are_checked_once_and_within_the_step_limit(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(values_are_escaped_for_where_they_stand),
-        cmocka_unit_test(safe_strings_are_trusted_where_they_fit),
+        cmocka_unit_test(values_are_escaped_by_context),
+        cmocka_unit_test(safe_strings_are_trusted_in_matching_context),
         cmocka_unit_test(literal_text_is_cleaned),
         cmocka_unit_test(malformed_html_fails_without_output),
         cmocka_unit_test(a_template_is_escaped_for_each_context_that_calls_it),

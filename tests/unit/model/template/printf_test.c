@@ -1,3 +1,4 @@
+/* Tests the printf, print and println template functions. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +9,7 @@
 
 static const struct template_run run;
 
-static void verbs_and_flags_format_as_gos(void **state)
+static void verbs_and_flags_match_go(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -33,7 +34,7 @@ static void verbs_and_flags_format_as_gos(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void mistakes_are_shown_in_place(void **state)
+static void format_errors_appear_in_output(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -50,7 +51,7 @@ static void mistakes_are_shown_in_place(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void print_puts_blanks_between_operands_that_are_no_strings(void **state)
+static void print_separates_non_string_operands(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -60,7 +61,7 @@ static void print_puts_blanks_between_operands_that_are_no_strings(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void absurd_widths_are_refused(void **state)
+static void excessive_widths_are_rejected(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -72,10 +73,10 @@ static void absurd_widths_are_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(verbs_and_flags_format_as_gos),
-        cmocka_unit_test(mistakes_are_shown_in_place),
-        cmocka_unit_test(print_puts_blanks_between_operands_that_are_no_strings),
-        cmocka_unit_test(absurd_widths_are_refused),
+        cmocka_unit_test(verbs_and_flags_match_go),
+        cmocka_unit_test(format_errors_appear_in_output),
+        cmocka_unit_test(print_separates_non_string_operands),
+        cmocka_unit_test(excessive_widths_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Rendering a text and comparing, for the tests of this folder. Inline, because the folder is all it is for. */
+/* Inline helpers that render a template and compare the result, for the tests in this directory. */
 #ifndef TOCSIN_TESTS_UNIT_MODEL_TEMPLATE_RENDER_H
 #define TOCSIN_TESTS_UNIT_MODEL_TEMPLATE_RENDER_H
 
@@ -8,7 +8,8 @@
 #include <stdlib.h>
 
 struct rendering {
-    const char *text, *want; /* want NULL: fails, with `error` in its message */
+    /* If want is NULL, rendering must fail with a message that contains `error`. */
+    const char *text, *want;
     const char *error;
 };
 
@@ -41,7 +42,7 @@ static inline void check_rendering(enum template_flavour flavour, bool html,
     for (size_t i_ = 0; i_ < ARRAY_LEN(rows); i_++)                                                \
     check_rendering(TEMPLATE_ALERTMANAGER, false, (run_), &(rows)[i_])
 
-/* Data for `.`: a dict of these entries, sorted by key by the caller. */
+/* Builds a dictionary for dot. The entries must be sorted by key. */
 #define DATA(entries) tval_ref(&tval_dict_class, (entries), ARRAY_LEN(entries))
 
 #endif

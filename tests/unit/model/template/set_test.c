@@ -1,3 +1,4 @@
+/* Tests template sets, the renderer's caches and the limits on a rendering. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -39,7 +40,7 @@ static bool render(struct fixture *f, const struct template_run *run, const char
     return template_render_text(f->r, run, str_c(text), &f->out, &f->err);
 }
 
-static void later_files_replace_but_do_not_empty(void **state)
+static void later_file_overrides_unless_definition_is_blank(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -54,7 +55,7 @@ static void later_files_replace_but_do_not_empty(void **state)
     end(&f);
 }
 
-static void a_file_that_does_not_parse_defines_nothing(void **state)
+static void invalid_file_adds_no_definitions(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -68,7 +69,7 @@ static void a_file_that_does_not_parse_defines_nothing(void **state)
     end(&f);
 }
 
-static void definitions_in_a_text_vanish_with_it(void **state)
+static void inline_definitions_are_local_to_their_text(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -81,7 +82,7 @@ static void definitions_in_a_text_vanish_with_it(void **state)
     end(&f);
 }
 
-static void what_a_name_means_is_asked_for_each_text(void **state)
+static void template_names_are_resolved_per_text(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -99,7 +100,7 @@ static void what_a_name_means_is_asked_for_each_text(void **state)
     end(&f);
 }
 
-static void the_bound_of_a_rendering_is_not_left_to_the_buffer(void **state)
+static void output_limit_is_removed_after_rendering(void **state)
 {
     struct fixture f;
     struct template_run run = { .output_bytes_max = 8 };
@@ -116,7 +117,7 @@ static void the_bound_of_a_rendering_is_not_left_to_the_buffer(void **state)
     end(&f);
 }
 
-static void endless_templates_end_in_a_limit(void **state)
+static void endless_template_hits_limit(void **state)
 {
     struct fixture f;
     struct template_run run = { .steps_max = 20000,
@@ -169,13 +170,14 @@ static void a_rendering_can_be_cancelled(void **state)
     end(&f);
 }
 
-static void long_results_are_told_as_they_are_made(void **state)
+static void long_results_are_reported_to_spend_hook(void **state)
 {
     struct fixture f;
     (void)state;
     begin(&f, "");
-    for (unsigned steps = 4096; steps < 4096 + 256;
-         steps += 17) { /* what a result is worth; none may slip between two looks */
+
+    /* This is the cost of one result, so no result can pass between two checks. */
+    for (unsigned steps = 4096; steps < 4096 + 256; steps += 17) {
         char text[100];
         uint64_t spent = 0;
         struct template_run run = { .hooks =
@@ -189,7 +191,7 @@ static void long_results_are_told_as_they_are_made(void **state)
     end(&f);
 }
 
-static void deep_nesting_is_refused_not_fatal(void **state)
+static void deep_nesting_is_rejected_without_crash(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -208,7 +210,7 @@ static void deep_nesting_is_refused_not_fatal(void **state)
     end(&f);
 }
 
-static void route_labels_render_on_demand_and_cycles_are_told(void **state)
+static void route_labels_render_lazily_and_report_cycles(void **state)
 {
     struct fixture f;
     static const struct label raw[] = {
@@ -232,7 +234,7 @@ static void route_labels_render_on_demand_and_cycles_are_told(void **state)
     end(&f);
 }
 
-static void checks_know_the_engines_own_functions_only(void **state)
+static void template_check_allows_only_builtin_functions(void **state)
 {
     struct err err = { 0 };
     (void)state;
@@ -241,7 +243,7 @@ static void checks_know_the_engines_own_functions_only(void **state)
     assert_string_equal(err.text, "template: :1: function \"toUpper\" not defined");
 }
 
-static void warm_renderings_stay_off_the_heap(void **state)
+static void warm_rendering_does_not_allocate(void **state)
 {
     struct fixture f;
     struct template_run run = { .data = tval_str(STR("x")) };
@@ -258,9 +260,9 @@ static void warm_renderings_stay_off_the_heap(void **state)
 }
 
 size_t __sanitizer_get_current_allocated_bytes(void)
-    __attribute__((weak)); /* sees what RE2 allocates, too */
+    __attribute__((weak)); /* It also counts RE2's allocations. */
 
-static void expressions_made_in_a_loop_do_not_pile_up(void **state)
+static void regexes_compiled_in_loop_do_not_accumulate(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
@@ -289,7 +291,7 @@ static void says(struct fixture *f, const struct template_run *run, bool html, c
         fail_msg("%.200s: %.200s", text, ok ? f->out.p : f->err.text);
 }
 
-/* `middle` inside n of open and close; valid until the next call with b. */
+/* Returns `middle` nested in n pairs of open and close. The result is valid until b is reused. */
 static const char *nested(struct buf *b, int n, const char *open, const char *middle,
                           const char *close)
 {
@@ -328,19 +330,19 @@ static void steps_count_instructions_and_long_results(void **state)
 }
 
 struct ledger {
-    uint64_t told[8];
-    size_t n, refuse_at, compilations;
+    uint64_t reported[8];
+    size_t n, abort_at, compilations;
 };
 
 static bool note(void *arg, uint64_t steps, struct err *err)
 {
     struct ledger *l = arg;
     l->compilations += steps >= 4096;
-    l->told[l->n++ % ARRAY_LEN(l->told)] = steps;
-    return l->n != l->refuse_at || err_set(err, ERR_CANCELLED, "enough");
+    l->reported[l->n++ % ARRAY_LEN(l->reported)] = steps;
+    return l->n != l->abort_at || err_set(err, ERR_CANCELLED, "enough");
 }
 
-static void the_hook_hears_of_steps_and_of_expressions_and_may_refuse_each_time(void **state)
+static void spend_hook_receives_costs_and_can_abort(void **state)
 {
     struct fixture f;
     struct ledger l;
@@ -364,19 +366,19 @@ static void the_hook_hears_of_steps_and_of_expressions_and_may_refuse_each_time(
     (void)state;
     regex_release(re);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        for (size_t refuse_at = 0; refuse_at <= 3; refuse_at++) {
-            l = (struct ledger){ .refuse_at = refuse_at };
+        for (size_t abort_at = 0; abort_at <= 3; abort_at++) {
+            l = (struct ledger){ .abort_at = abort_at };
             begin(&f, "");
-            assert_int_equal(render(&f, &run, rows[i].text), refuse_at == 0);
-            assert_int_equal(l.n, refuse_at ? refuse_at : 3);
-            assert_memory_equal(l.told, rows[i].told, l.n * sizeof *l.told);
-            assert_true(!refuse_at || (f.err.code == ERR_CANCELLED &&
-                                       str_ends(err_text(&f.err), STR(": enough"))));
+            assert_int_equal(render(&f, &run, rows[i].text), abort_at == 0);
+            assert_int_equal(l.n, abort_at ? abort_at : 3);
+            assert_memory_equal(l.reported, rows[i].told, l.n * sizeof *l.reported);
+            assert_true(!abort_at || (f.err.code == ERR_CANCELLED &&
+                                      str_ends(err_text(&f.err), STR(": enough"))));
             end(&f);
         }
 }
 
-static void an_expression_is_compiled_once_until_there_are_too_many(void **state)
+static void regex_is_cached_until_cache_is_full(void **state)
 {
     struct fixture f;
     struct ledger l = { 0 };
@@ -392,7 +394,7 @@ static void an_expression_is_compiled_once_until_there_are_too_many(void **state
     end(&f);
 }
 
-static void memory_counts_from_where_the_callers_arena_was(void **state)
+static void memory_limit_excludes_earlier_arena_use(void **state)
 {
     struct fixture f;
     struct arena a;
@@ -471,7 +473,7 @@ static void one_result_takes_a_quarter_of_the_memory_at_most(void **state)
     end(&f);
 }
 
-static void output_ends_at_the_tighter_of_two_bounds(void **state)
+static void output_uses_lower_of_two_limits(void **state)
 {
     struct fixture f;
     const struct template_run run = { .output_bytes_max = 4 };
@@ -493,7 +495,7 @@ static void output_ends_at_the_tighter_of_two_bounds(void **state)
     end(&f);
 }
 
-static void values_nest_as_deep_as_printers_follow(void **state)
+static void value_nesting_is_limited_when_printing(void **state)
 {
     struct fixture f;
     struct buf want = { 0 };
@@ -514,7 +516,7 @@ static void values_nest_as_deep_as_printers_follow(void **state)
     end(&f);
 }
 
-static void depth_is_of_what_is_open_and_not_of_what_was(void **state)
+static void depth_limit_counts_only_open_constructs(void **state)
 {
     struct fixture f;
     struct buf text = { 0 };
@@ -629,7 +631,7 @@ static void warm_html_rendering_does_not_allocate(void **state)
     end(&f);
 }
 
-static void a_text_has_a_greatest_length(void **state)
+static void text_length_is_limited(void **state)
 {
     struct fixture f;
     struct buf text = { 0 };
@@ -646,7 +648,7 @@ static void a_text_has_a_greatest_length(void **state)
     end(&f);
 }
 
-static void one_text_is_compiled_for_each_name_and_each_engine(void **state)
+static void text_is_cached_per_name_and_output_mode(void **state)
 {
     struct fixture f;
     char name[] = "ab", text[] = "{{ `<` }}";
@@ -678,7 +680,7 @@ static bool is_compiled(struct fixture *f, const char *text)
     return alloc_count() == before;
 }
 
-static void a_renderer_forgets_its_texts_when_they_are_too_many(void **state)
+static void renderer_clears_cache_when_full(void **state)
 {
     struct fixture f;
     char text[16];
@@ -702,7 +704,7 @@ static struct zone *count_zones(void *arg, struct str name)
     return NULL;
 }
 
-static void a_route_label_is_rendered_once_and_as_what_asks_for_it(void **state)
+static void route_label_renders_once_in_callers_mode(void **state)
 {
     static const struct label raw[] = {
         { STR_INIT("a"), STR_INIT("{{ routeLabels `b` }}") },
@@ -735,7 +737,7 @@ static void a_route_label_is_rendered_once_and_as_what_asks_for_it(void **state)
     template_set_release(NULL);
 }
 
-static void a_long_result_does_not_leave_its_buffer_with_the_renderer(void **state)
+static void large_result_buffer_is_not_retained(void **state)
 {
     struct fixture f;
     struct arena a;
@@ -752,7 +754,7 @@ static void a_long_result_does_not_leave_its_buffer_with_the_renderer(void **sta
     end(&f);
 }
 
-static void a_value_is_written_as_the_next_of_a_writer(void **state)
+static void value_is_written_to_existing_json_writer(void **state)
 {
     struct buf out = { 0 };
     struct json_writer w;
@@ -768,39 +770,39 @@ static void a_value_is_written_as_the_next_of_a_writer(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(later_files_replace_but_do_not_empty),
-        cmocka_unit_test(a_file_that_does_not_parse_defines_nothing),
-        cmocka_unit_test(definitions_in_a_text_vanish_with_it),
-        cmocka_unit_test(what_a_name_means_is_asked_for_each_text),
-        cmocka_unit_test(the_bound_of_a_rendering_is_not_left_to_the_buffer),
-        cmocka_unit_test(endless_templates_end_in_a_limit),
+        cmocka_unit_test(later_file_overrides_unless_definition_is_blank),
+        cmocka_unit_test(invalid_file_adds_no_definitions),
+        cmocka_unit_test(inline_definitions_are_local_to_their_text),
+        cmocka_unit_test(template_names_are_resolved_per_text),
+        cmocka_unit_test(output_limit_is_removed_after_rendering),
+        cmocka_unit_test(endless_template_hits_limit),
         cmocka_unit_test(a_rendering_can_be_cancelled),
-        cmocka_unit_test(long_results_are_told_as_they_are_made),
-        cmocka_unit_test(deep_nesting_is_refused_not_fatal),
-        cmocka_unit_test(route_labels_render_on_demand_and_cycles_are_told),
-        cmocka_unit_test(checks_know_the_engines_own_functions_only),
-        cmocka_unit_test(warm_renderings_stay_off_the_heap),
-        cmocka_unit_test(expressions_made_in_a_loop_do_not_pile_up),
+        cmocka_unit_test(long_results_are_reported_to_spend_hook),
+        cmocka_unit_test(deep_nesting_is_rejected_without_crash),
+        cmocka_unit_test(route_labels_render_lazily_and_report_cycles),
+        cmocka_unit_test(template_check_allows_only_builtin_functions),
+        cmocka_unit_test(warm_rendering_does_not_allocate),
+        cmocka_unit_test(regexes_compiled_in_loop_do_not_accumulate),
         cmocka_unit_test(steps_count_instructions_and_long_results),
-        cmocka_unit_test(the_hook_hears_of_steps_and_of_expressions_and_may_refuse_each_time),
-        cmocka_unit_test(an_expression_is_compiled_once_until_there_are_too_many),
-        cmocka_unit_test(memory_counts_from_where_the_callers_arena_was),
+        cmocka_unit_test(spend_hook_receives_costs_and_can_abort),
+        cmocka_unit_test(regex_is_cached_until_cache_is_full),
+        cmocka_unit_test(memory_limit_excludes_earlier_arena_use),
         cmocka_unit_test(the_last_eight_long_results_are_shared),
         cmocka_unit_test(one_result_takes_a_quarter_of_the_memory_at_most),
-        cmocka_unit_test(output_ends_at_the_tighter_of_two_bounds),
-        cmocka_unit_test(values_nest_as_deep_as_printers_follow),
-        cmocka_unit_test(depth_is_of_what_is_open_and_not_of_what_was),
+        cmocka_unit_test(output_uses_lower_of_two_limits),
+        cmocka_unit_test(value_nesting_is_limited_when_printing),
+        cmocka_unit_test(depth_limit_counts_only_open_constructs),
         cmocka_unit_test(frames_survive_growth_of_the_stack),
         cmocka_unit_test(variables_in_scope_are_limited),
         cmocka_unit_test(route_label_nesting_is_limited),
         cmocka_unit_test(script_template_literal_nesting_is_limited),
         cmocka_unit_test(warm_html_rendering_does_not_allocate),
-        cmocka_unit_test(a_text_has_a_greatest_length),
-        cmocka_unit_test(one_text_is_compiled_for_each_name_and_each_engine),
-        cmocka_unit_test(a_renderer_forgets_its_texts_when_they_are_too_many),
-        cmocka_unit_test(a_route_label_is_rendered_once_and_as_what_asks_for_it),
-        cmocka_unit_test(a_long_result_does_not_leave_its_buffer_with_the_renderer),
-        cmocka_unit_test(a_value_is_written_as_the_next_of_a_writer),
+        cmocka_unit_test(text_length_is_limited),
+        cmocka_unit_test(text_is_cached_per_name_and_output_mode),
+        cmocka_unit_test(renderer_clears_cache_when_full),
+        cmocka_unit_test(route_label_renders_once_in_callers_mode),
+        cmocka_unit_test(large_result_buffer_is_not_retained),
+        cmocka_unit_test(value_is_written_to_existing_json_writer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -112,19 +112,20 @@ static struct tval data(void)
                     ARRAY_LEN(entries));
 }
 
-/* ---- the world ---- */
+/* ---- the hooks ---- */
 
 static struct template_set *set;
 static struct zone *central;
 
-/* Europe/Central, which is also the local one, keeps summer time as Europe does. */
+/* Provides Europe/Central, which is also the local zone and has European daylight saving time. */
 static struct zone *find_zone(void *arg, struct str name)
 {
     (void)arg;
     return str_eq(name, zone_name(central)) || str_eq(name, STR("Local")) ? central : NULL;
 }
 
-/* A sample for each letter of the query, with the letter as label k and its place as the value. */
+/* Returns one sample per letter of the query, with the letter as label k and its position as the
+ * value. */
 static bool query(void *arg, struct tval_call *c, struct str expr, struct tval *out,
                   struct err *err)
 {

@@ -1,3 +1,4 @@
+/* Tests the execution of templates: actions, control structures and errors. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -73,7 +74,7 @@ static void definitions_are_called_with_their_own_dot(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void failures_name_place_and_node(void **state)
+static void execution_errors_include_position_and_action(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -128,7 +129,7 @@ static void trim_marks_remove_space_around_actions(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void a_time_knows_its_location(void **state)
+static void time_value_keeps_its_location(void **state)
 {
     (void)state;
     static const struct label names[] = { { STR_INIT("a"), STR_INIT("1") } };
@@ -159,7 +160,7 @@ static void and_or_stop_early_and_return_operands(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void comparisons_refuse_mixed_kinds(void **state)
+static void comparisons_reject_mixed_kinds(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
@@ -174,7 +175,7 @@ static void comparisons_refuse_mixed_kinds(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
-static void output_before_a_failure_stays(void **state)
+static void output_before_failure_is_kept(void **state)
 {
     (void)state;
     struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
@@ -194,13 +195,13 @@ int main(void)
         cmocka_unit_test(actions_print_values_as_go_does),
         cmocka_unit_test(control_structures_nest_and_scope_variables),
         cmocka_unit_test(definitions_are_called_with_their_own_dot),
-        cmocka_unit_test(failures_name_place_and_node),
+        cmocka_unit_test(execution_errors_include_position_and_action),
         cmocka_unit_test(parse_errors_name_the_line),
         cmocka_unit_test(trim_marks_remove_space_around_actions),
-        cmocka_unit_test(a_time_knows_its_location),
+        cmocka_unit_test(time_value_keeps_its_location),
         cmocka_unit_test(and_or_stop_early_and_return_operands),
-        cmocka_unit_test(comparisons_refuse_mixed_kinds),
-        cmocka_unit_test(output_before_a_failure_stays),
+        cmocka_unit_test(comparisons_reject_mixed_kinds),
+        cmocka_unit_test(output_before_failure_is_kept),
     };
     return cmocka_run_group_tests(tests, setup, NULL);
 }

@@ -1,4 +1,5 @@
-/* The section `alerting` as users write it: what is refused, where the Alertmanagers are, and what they are told. */
+/* Scenario driver for the `alerting` section: its validation, the resulting Alertmanager URLs, and
+ * the alerts that are sent. */
 #include "rules/notifier/alerting_config.h"
 
 #include "lib/scenario.h"
@@ -17,7 +18,7 @@ static void end(void)
     memset(&w, 0, sizeof w);
 }
 
-/* alerting YAML [--legacy-names]: of a file in /etc */
+/* alerting YAML [--legacy-names]: loads the section as if it were in a file in /etc. */
 static void alerting(void)
 {
     struct err err;
@@ -30,19 +31,20 @@ static void alerting(void)
         scenario_say_err(&err);
 }
 
-/* Of the last Alertmanager. */
+/* Prints the file paths of the last Alertmanager. */
 static void files(void)
 {
     const struct alertmanager_config *am = &w.c.alertmanagers[w.c.alertmanagers_count - 1];
-    const struct str_list lists = discovery_configs_lists(&am->discovery, scenario_arena());
+    const struct str_list lists = discovery_configs_target_files(&am->discovery, scenario_arena());
     scenario_say("%.*s %.*s", STR_ARG(am->http.tls_config.ca_file), STR_ARG(lists.v[0]));
 }
 
-/* places GROUP...: each its labels and those of its targets, between semicolons */
+/* places GROUP...: prints the URLs. Each group lists its own labels and those of its targets,
+ * separated by semicolons. */
 static void places(void)
 {
     const struct target_group *groups[4];
-    struct forward_places found;
+    struct notifier_targets found;
     struct err err = { 0 };
     size_t n = 0;
     for (; scenario_word(n + 1).n; n++) {
@@ -57,7 +59,7 @@ static void places(void)
                                     .targets_count = count - 1 });
     }
     const struct target_set *set = target_set_new(groups, n);
-    forward_places(w.c.alertmanagers, set, scenario_arena(), &found, &err);
+    notifier_targets_build(w.c.alertmanagers, set, scenario_arena(), &found, &err);
     for (size_t i = 0; i < found.urls_count; i++)
         scenario_say("%.*s", STR_ARG(found.urls[i]));
     for (size_t i = 0; i < found.dropped_count; i++)
@@ -81,13 +83,13 @@ static void tell(void)
                                  .generator_url = scenario_option("url"),
                                  .starts_at = { (int64_t)n, 0 },
                                  .ends_at = { 9, 0 } };
-    n = forward_relabel(w.c.alert_relabel, w.c.alert_relabel_count,
-                        scenario_labels(scenario_option("external")), scenario_arena(), alerts, n,
-                        kept);
+    n = notifier_relabel(w.c.alert_relabel, w.c.alert_relabel_count,
+                         scenario_labels(scenario_option("external")), scenario_arena(), alerts, n,
+                         kept);
     for (size_t i = 0; i < n; i++) {
-        struct forward_text *t = forward_text_new(&kept[i]);
+        struct notifier_alert *t = notifier_alert_new(&kept[i]);
         scenario_say("%.*s", (int)t->n, t->p);
-        forward_text_release(t);
+        notifier_alert_release(t);
     }
 }
 

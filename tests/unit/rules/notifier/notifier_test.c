@@ -1,3 +1,4 @@
+/* Tests alert relabeling, Alertmanager URLs and the alert queue. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -31,49 +32,51 @@ static void external_labels_are_added_and_the_replica_dropped(void **state)
     const struct alert_spec alert = { .labels = PAIRS(&a, "alertname", "X", "zone", "own") };
     struct alert_spec out[1];
     struct labels external = PAIRS(&a, "replica", "r1", "zone", "z", "cluster", "c");
-    assert_int_equal(forward_relabel(&drop, 1, external, &a, &alert, 1, out), 1);
+    assert_int_equal(notifier_relabel(&drop, 1, external, &a, &alert, 1, out), 1);
     assert_true(
         labels_eq(out[0].labels, PAIRS(&a, "alertname", "X", "zone", "own", "cluster", "c")));
     relabel_rule_deinit(&drop);
     arena_deinit(&a);
 }
 
-static struct forward_text *text(const char *name)
+static struct notifier_alert *text(const char *name)
 {
     const struct label l = { STR("alertname"), str_c(name) };
-    return forward_text_new(&(struct alert_spec){
+    return notifier_alert_new(&(struct alert_spec){
         .labels = { &l, 1 }, .starts_at = { 1, 5000000 }, .ends_at = { 2, 0 } });
 }
 
 static void a_full_queue_drops_the_oldest(void **state)
 {
-    struct forward_queue q = { .capacity = 3 };
-    struct forward_text *t[5];
+    struct notifier_queue q = { .capacity = 3 };
+    struct notifier_alert *t[5];
     struct buf body = { 0 };
     static const char *const names[] = { "a", "b", "c", "d", "e" };
     (void)state;
     for (size_t i = 0; i < 5; i++)
         t[i] = text(names[i]);
-    assert_int_equal(forward_queue_add(&q, t, 2), 0);
-    assert_int_equal(forward_queue_add(&q, t + 2, 2), 1);
-    assert_int_equal(forward_queue_take(&q, 1, &body), 1);
+    assert_int_equal(notifier_queue_add(&q, t, 2), 0);
+    assert_int_equal(notifier_queue_add(&q, t + 2, 2), 1);
+    assert_int_equal(notifier_queue_pop_batch(&q, 1, &body), 1);
     assert_string_equal(
         body.p,
         "[{\"endsAt\":\"1970-01-01T00:00:02.000Z\",\"startsAt\":\"1970-01-01T00:00:01.005Z\","
         "\"labels\":{\"alertname\":\"b\"}}]");
-    assert_int_equal(forward_queue_add(&q, t, 5), 4); /* two that waited, and two that never will */
+
+    /* Two queued alerts and two of the new ones are dropped. */
+    assert_int_equal(notifier_queue_add(&q, t, 5), 4);
     assert_int_equal(q.n, 3);
-    forward_queue_deinit(&q);
+    notifier_queue_deinit(&q);
     for (size_t i = 0; i < 5; i++)
-        forward_text_release(t[i]);
+        notifier_alert_release(t[i]);
     buf_deinit(&body);
 }
 
-static void places_are_urls_each_once(void **state)
+static void target_urls_are_deduplicated(void **state)
 {
     struct arena a;
     struct err err = { 0 };
-    struct forward_places places;
+    struct notifier_targets places;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     const struct labels targets[] = { PAIRS(&a, "__address__", "h1:9093"),
@@ -88,7 +91,7 @@ static void places_are_urls_each_once(void **state)
                                            .api_version = STR("v2") };
     const struct target_group *made = target_group_new(&group);
     const struct target_set *set = target_set_new(&made, 1);
-    forward_places(&c, set, &a, &places, &err);
+    notifier_targets_build(&c, set, &a, &places, &err);
     assert_int_equal(places.urls_count, 2);
     assert_true(str_eq(places.urls[0], STR("https://h1:9093/x/api/v2/alerts")));
     target_set_release(set);
@@ -99,7 +102,7 @@ static void places_are_urls_each_once(void **state)
 static void a_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
 {
     enum { TEXTS = 26 };
-    struct forward_text *t[2 * TEXTS];
+    struct notifier_alert *t[2 * TEXTS];
     struct buf body = { 0 }, want = { 0 };
     struct rng rng;
     (void)state;
@@ -107,13 +110,13 @@ static void a_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
     for (size_t i = 0; i < TEXTS; i++)
         t[i] = t[TEXTS + i] = text((char[]){ (char)('a' + i), 0 });
     for (size_t capacity = 1; capacity < 40; capacity += 3) {
-        struct forward_queue q = { .capacity = capacity };
-        size_t oldest = 0, next = 0; /* numbers of texts, which come in turn */
+        struct notifier_queue q = { .capacity = capacity };
+        size_t oldest = 0, next = 0; /* The sequence numbers of the oldest and the next alert. */
         for (size_t step = 0; step < 60; step++) {
             const size_t added = rng_u64(&rng) % (2 + step / 3), most = rng_u64(&rng) % 5;
             const size_t dropped =
                 next + added - oldest > capacity ? next + added - oldest - capacity : 0;
-            assert_int_equal(forward_queue_add(&q, t + next % TEXTS, added), dropped);
+            assert_int_equal(notifier_queue_add(&q, t + next % TEXTS, added), dropped);
             next += added;
             oldest += dropped;
             const size_t taken = next - oldest < most ? next - oldest : most;
@@ -123,14 +126,14 @@ static void a_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
                 buf_printf(&want, "%c%.*s", i ? ',' : '[', (int)t[oldest % TEXTS]->n,
                            t[oldest % TEXTS]->p);
             buf_c(&want, taken ? "]" : "[]");
-            assert_int_equal(forward_queue_take(&q, most, &body), taken);
+            assert_int_equal(notifier_queue_pop_batch(&q, most, &body), taken);
             assert_string_equal(body.p, want.p);
         }
-        forward_queue_deinit(&q);
+        notifier_queue_deinit(&q);
         assert_true(q.capacity == capacity && q.v == NULL);
     }
     for (size_t i = 0; i < TEXTS; i++)
-        forward_text_release(t[i]);
+        notifier_alert_release(t[i]);
     buf_deinit(&body);
     buf_deinit(&want);
 }
@@ -140,7 +143,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(external_labels_are_added_and_the_replica_dropped),
         cmocka_unit_test(a_full_queue_drops_the_oldest),
-        cmocka_unit_test(places_are_urls_each_once),
+        cmocka_unit_test(target_urls_are_deduplicated),
         cmocka_unit_test(a_queue_keeps_its_order_while_it_wraps_and_grows),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,4 @@
-/* From a configuration to what runs, and how long it lives. */
+/* Tests the construction and the lifetime of a compiled configuration. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,23 +17,24 @@
     "false}]},"                                                                                    \
     " {name: spare, webhook_configs: [{url: http://h/3}]}]\n"
 
-static struct generation *build(struct str text, struct err *err)
+static struct compiled_config *build(struct str text, struct err *err)
 {
     const struct config_options options = { .fs = fs_posix() };
-    const struct generation_options o = { .external_url = STR("http://self"), .fs = fs_posix() };
+    const struct compiled_config_options o = { .external_url = STR("http://self"),
+                                               .fs = fs_posix() };
     struct config *c = NULL;
     assert_true(config_load(text, &options, &c, NULL, err));
-    return generation_new(c, &o, err);
+    return compiled_config_new(c, &o, err);
 }
 
 static void only_receivers_that_a_route_names_are_built(void **state)
 {
     (void)state;
     struct err err = { 0 };
-    struct generation *g = build(STR("route: {receiver: a}\n" TWO_RECEIVERS
-                                     "inhibit_rules: [{name: r, source_matchers: "
-                                     "[a=1], target_matchers: [b=2], equal: [c]}]\n"),
-                                 &err);
+    struct compiled_config *g = build(STR("route: {receiver: a}\n" TWO_RECEIVERS
+                                          "inhibit_rules: [{name: r, source_matchers: "
+                                          "[a=1], target_matchers: [b=2], equal: [c]}]\n"),
+                                      &err);
     assert_non_null(g);
     assert_int_equal(g->receivers.n, 1);
     assert_int_equal(g->receivers.v[0].n, 2);
@@ -44,17 +45,17 @@ static void only_receivers_that_a_route_names_are_built(void **state)
     assert_int_equal(g->dispatch.rules_count, 1);
     assert_true(str_eq(g->dispatch.rules[0].name, STR("r")) &&
                 str_eq(g->dispatch.rules[0].equal[0], STR("c")));
-    generation_release(g);
+    compiled_config_release(g);
 }
 
-static void an_attempt_keeps_its_generation(void **state)
+static void attempt_retains_its_compiled_config(void **state)
 {
     (void)state;
     struct err err = { 0 };
-    struct generation *g = build(STR("route: {receiver: a}\n" TWO_RECEIVERS), &err);
+    struct compiled_config *g = build(STR("route: {receiver: a}\n" TWO_RECEIVERS), &err);
     struct notify_receivers *held = notify_receivers_retain(&g->receivers);
-    generation_release(g); /* a reload */
-    assert_ptr_equal(generation_of(held), g);
+    compiled_config_release(g); /* a reload */
+    assert_ptr_equal(compiled_config_of(held), g);
     assert_true(str_eq(held->v[0].name, STR("a")));
     notify_receivers_release(held);
 }
@@ -81,7 +82,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_receivers_that_a_route_names_are_built),
-        cmocka_unit_test(an_attempt_keeps_its_generation),
+        cmocka_unit_test(attempt_retains_its_compiled_config),
         cmocka_unit_test(a_bad_template_is_an_error_that_names_the_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,3 +1,4 @@
+/* Tests the decoding and validation of posted alerts. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -24,23 +25,23 @@ static int teardown(void **state)
     return 0;
 }
 
-static struct api_refusal refused(const char *body)
+static struct api_rejection refused(const char *body)
 {
-    struct alerts_in in;
-    struct api_refusal r = { 0 };
-    const struct alerts_in_rules rules = { .now = now, .resolve_timeout_ms = 300000 };
-    assert_false(alerts_in_parse(&arena, str_c(body), &rules, &in, &r));
+    struct decoded_alerts in;
+    struct api_rejection r = { 0 };
+    const struct alerts_decode_options rules = { .now = now, .resolve_timeout_ms = 300000 };
+    assert_false(alerts_decode(&arena, str_c(body), &rules, &in, &r));
     return r;
 }
 
-static struct alerts_in parsed(const char *body, bool classic)
+static struct decoded_alerts parsed(const char *body, bool classic)
 {
-    struct alerts_in in;
-    struct api_refusal r = { 0 };
-    const struct alerts_in_rules rules = { .now = now,
-                                           .resolve_timeout_ms = 300000,
-                                           .classic_names = classic };
-    assert_true(alerts_in_parse(&arena, str_c(body), &rules, &in, &r));
+    struct decoded_alerts in;
+    struct api_rejection r = { 0 };
+    const struct alerts_decode_options rules = { .now = now,
+                                                 .resolve_timeout_ms = 300000,
+                                                 .classic_names = classic };
+    assert_true(alerts_decode(&arena, str_c(body), &rules, &in, &r));
     return in;
 }
 
@@ -50,10 +51,11 @@ static void assert_str(struct str s, const char *expected)
     assert_memory_equal(s.p, expected, s.n);
 }
 
-static void absent_times_are_now_and_the_resolve_timeout(void **state)
+static void missing_times_default_to_now_and_resolve_timeout(void **state)
 {
     (void)state;
-    struct alerts_in in = parsed("[{\"labels\":{\"b\":\"2\",\"a\":\"1\",\"empty\":\"\"}}]", false);
+    struct decoded_alerts in =
+        parsed("[{\"labels\":{\"b\":\"2\",\"a\":\"1\",\"empty\":\"\"}}]", false);
     assert_int_equal(in.specs_count, 1);
     const struct alert_spec *s = &in.specs[0];
     assert_int_equal(s->labels.n, 2);
@@ -64,19 +66,20 @@ static void absent_times_are_now_and_the_resolve_timeout(void **state)
     assert_int_equal(in.firing, 1);
 }
 
-static void the_zero_time_counts_as_absent_and_start_follows_a_given_end(void **state)
+static void zero_time_is_missing_and_start_defaults_to_end(void **state)
 {
     (void)state;
-    struct alerts_in in = parsed("[{\"labels\":{\"a\":\"b\"},\"startsAt\":\"0001-01-01T00:00:00Z\","
-                                 "\"endsAt\":\"2020-01-01T00:00:00Z\"}]",
-                                 false);
+    struct decoded_alerts in =
+        parsed("[{\"labels\":{\"a\":\"b\"},\"startsAt\":\"0001-01-01T00:00:00Z\","
+               "\"endsAt\":\"2020-01-01T00:00:00Z\"}]",
+               false);
     assert_int_equal(in.specs[0].starts_at.s, 1577836800);
     assert_int_equal(in.specs[0].ends_at.s, 1577836800);
     assert_false(in.specs[0].timeout);
     assert_int_equal(in.resolved, 1);
 }
 
-static void an_empty_time_text_is_the_epoch(void **state)
+static void empty_time_string_is_the_epoch(void **state)
 {
     (void)state;
     struct wire_time t;
@@ -93,10 +96,10 @@ static void an_empty_time_text_is_the_epoch(void **state)
     assert_false(api_datetime_parse(STR("2024-01-02T25:00:00Z"), &t, &offset, &err));
 }
 
-static void what_the_framework_refuses_is_worded_as_it_words_it(void **state)
+static void schema_errors_use_go_openapi_texts(void **state)
 {
     (void)state;
-    struct api_refusal r = refused("");
+    struct api_rejection r = refused("");
     assert_int_equal(r.status, 422);
     assert_int_equal(r.code, 602);
     assert_str(r.message, "alerts in body is required");
@@ -104,7 +107,7 @@ static void what_the_framework_refuses_is_worded_as_it_words_it(void **state)
     assert_int_equal(
         parsed("[{\"labels\":{\"a\":\"b\"},\"labels\":{\"c\":\"d\"}}]", false).specs[0].labels.n,
         2);
-    assert_int_equal(parsed("null", false).specs_count, 0); /* but this is a list in Go */
+    assert_int_equal(parsed("null", false).specs_count, 0); /* Go decodes null as an empty list. */
     r = refused("[{\"labels\":{\"a\":\"b\"}},{\"annotations\":{}}]");
     assert_str(r.message, "1.labels in body is required");
     r = refused("[{\"labels\":{\"a\":\"b\"},\"generatorURL\":\"not a url\"}]");
@@ -116,40 +119,42 @@ static void what_the_framework_refuses_is_worded_as_it_words_it(void **state)
     assert_int_equal(refused("[{\"labels\":{\"a\":\"b\"},\"startsAt\":\"x\"}]").status, 400);
 }
 
-static void valid_alerts_are_kept_when_others_are_not(void **state)
+static void valid_alerts_are_kept_beside_invalid_ones(void **state)
 {
     (void)state;
-    struct alerts_in in = parsed("[{\"labels\":{}},{\"labels\":{\"a\":\"b\"}},{\"labels\":{\"c\":"
-                                 "\"d\"},\"startsAt\":\"2030-01-01T00:00:00Z\","
-                                 "\"endsAt\":\"2029-01-01T00:00:00Z\"}]",
-                                 false);
+    struct decoded_alerts in =
+        parsed("[{\"labels\":{}},{\"labels\":{\"a\":\"b\"}},{\"labels\":{\"c\":"
+               "\"d\"},\"startsAt\":\"2030-01-01T00:00:00Z\","
+               "\"endsAt\":\"2029-01-01T00:00:00Z\"}]",
+               false);
     assert_int_equal(in.specs_count, 1);
     assert_int_equal(in.invalid, 2);
     assert_str(in.errors, "at least one label pair required\nstart time must be before end time");
 }
 
-static void classic_mode_refuses_names_that_utf8_mode_takes(void **state)
+static void classic_mode_rejects_utf8_names(void **state)
 {
     (void)state;
     const char *body = "[{\"labels\":{\"a-b\":\"c\"}}]";
     assert_int_equal(parsed(body, false).specs_count, 1);
-    struct alerts_in in = parsed(body, true);
+    struct decoded_alerts in = parsed(body, true);
     assert_int_equal(in.specs_count, 0);
     assert_str(in.errors, "invalid label set: invalid name \"a-b\"");
 }
 
-static void annotations_may_be_empty_and_the_last_of_equal_names_wins(void **state)
+static void annotations_keep_empty_values_and_last_duplicate(void **state)
 {
     (void)state;
-    struct alerts_in in = parsed("[{\"labels\":{\"a\":\"1\",\"a\":\"2\"},\"annotations\":{\"z\":"
-                                 "\"\",\"b\":\"1\",\"b\":\"2\"}}]",
-                                 false);
+    struct decoded_alerts in =
+        parsed("[{\"labels\":{\"a\":\"1\",\"a\":\"2\"},\"annotations\":{\"z\":"
+               "\"\",\"b\":\"1\",\"b\":\"2\"}}]",
+               false);
     assert_str(labels_get(in.specs[0].labels, STR("a")), "2");
     assert_int_equal(in.specs[0].annotations.n, 2);
     assert_str(in.specs[0].annotations.v[0].value, "2");
 }
 
-static void a_link_is_judged_without_its_fragment(void **state)
+static void generator_url_is_validated_without_fragment(void **state)
 {
     (void)state;
     static const char form[] = "[{\"labels\":{\"a\":\"b\"},\"generatorURL\":\"%s\"}]";
@@ -173,26 +178,26 @@ static void say_pairs(struct buf *b, struct labels ls)
     buf_byte(b, '}');
 }
 
-/* Milliseconds from now, and the zone. */
-static void say_time(struct buf *b, struct wire_time t, int32_t offset_s)
+/* Appends the time in milliseconds from now, and its zone offset. */
+static void describe_time(struct buf *b, struct wire_time t, int32_t offset_s)
 {
     buf_printf(b, " %lld", (long long)(wire_time_to_ms(t) - wire_time_to_ms(now)));
     if (offset_s)
         buf_printf(b, "(%+d)", offset_s);
 }
 
-/* All that comes of a body, in which ' stands for ". */
-static const char *said(const char *text, bool classic)
+/* Decodes a body, in which ' stands for ", and describes the complete result. */
+static const char *describe_decoded(const char *text, bool classic)
 {
-    const struct alerts_in_rules rules = { .now = now,
-                                           .resolve_timeout_ms = 300000,
-                                           .classic_names = classic };
-    struct alerts_in in = { .specs_count = 9, .firing = 9, .resolved = 9, .invalid = 9 };
-    struct api_refusal r = { 0 };
+    const struct alerts_decode_options rules = { .now = now,
+                                                 .resolve_timeout_ms = 300000,
+                                                 .classic_names = classic };
+    struct decoded_alerts in = { .specs_count = 9, .firing = 9, .resolved = 9, .invalid = 9 };
+    struct api_rejection r = { 0 };
     struct buf b = { 0 };
     for (; *text; text++)
         buf_byte(&b, *text == '\'' ? '"' : *text);
-    if (!alerts_in_parse(&arena, arena_str_take(&arena, &b), &rules, &in, &r))
+    if (!alerts_decode(&arena, arena_str_take(&arena, &b), &rules, &in, &r))
         return arena_printf(&arena, "%d %d %.*s", r.status, r.code, STR_ARG(r.message)).p;
     for (size_t i = 0; i < in.specs_count; i++) {
         const struct alert_spec *s = &in.specs[i];
@@ -201,8 +206,8 @@ static const char *said(const char *text, bool classic)
         say_pairs(&b, s->labels);
         say_pairs(&b, s->annotations);
         buf_str(&b, s->generator_url);
-        say_time(&b, s->starts_at, s->starts_offset_s);
-        say_time(&b, s->ends_at, s->ends_offset_s);
+        describe_time(&b, s->starts_at, s->starts_offset_s);
+        describe_time(&b, s->ends_at, s->ends_offset_s);
         buf_c(&b, s->timeout ? " by timeout; " : "; ");
     }
     buf_printf(&b, "%zu firing, %zu resolved", in.firing, in.resolved);
@@ -214,7 +219,7 @@ static const char *said(const char *text, bool classic)
 static void check(const char *const (*cases)[2], size_t n, bool classic)
 {
     for (size_t i = 0; i < n; i++)
-        assert_string_equal(said(cases[i][0], classic), cases[i][1]);
+        assert_string_equal(describe_decoded(cases[i][0], classic), cases[i][1]);
 }
 
 #define ONE(members) "[{'labels':{'a':'b'}," members "}]"
@@ -223,7 +228,7 @@ static void check(const char *const (*cases)[2], size_t n, bool classic)
 #define PLAIN        " 0 300000 by timeout; "
 #define NO_JSON      "400 400 parsing alerts body from \"\" failed, because "
 
-static void times_keep_their_zones_and_an_end_is_over_from_its_instant_on(void **state)
+static void times_keep_zone_and_alert_resolves_at_its_end(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -246,7 +251,7 @@ static void times_keep_their_zones_and_an_end_is_over_from_its_instant_on(void *
     check(cases, ARRAY_LEN(cases), false);
 }
 
-static void members_are_read_as_go_reads_them(void **state)
+static void members_are_decoded_like_go_json(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -272,7 +277,7 @@ static void members_are_read_as_go_reads_them(void **state)
     check(cases, ARRAY_LEN(cases), false);
 }
 
-static void the_first_objection_refuses_all_unless_the_body_is_no_json(void **state)
+static void first_schema_error_rejects_body_unless_json_is_bad(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -291,7 +296,7 @@ static void the_first_objection_refuses_all_unless_the_body_is_no_json(void **st
     check(cases, ARRAY_LEN(cases), false);
 }
 
-static void each_invalid_alert_has_a_line_that_names_its_first_fault(void **state)
+static void each_invalid_alert_reports_its_first_error(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -314,7 +319,7 @@ static void each_invalid_alert_has_a_line_that_names_its_first_fault(void **stat
     check(classic, ARRAY_LEN(classic), true);
 }
 
-static void a_set_has_4096_pairs_at_most_and_a_body_any_number_of_alerts(void **state)
+static void label_sets_are_limited_but_alert_count_is_not(void **state)
 {
     (void)state;
     struct buf pairs = { 0 }, alerts = { 0 };
@@ -325,13 +330,13 @@ static void a_set_has_4096_pairs_at_most_and_a_body_any_number_of_alerts(void **
             .specs[0]
             .labels.n,
         4096);
-    struct api_refusal r =
+    struct api_rejection r =
         refused(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s,\"z\":\"\"}}]", pairs.p).p);
     assert_int_equal(r.status, 400);
     assert_true(str_ends(r.message, STR("more than 4096 pairs in one set")));
     for (int i = 0; i < 100; i++)
         buf_printf(&alerts, "%s{\"labels\":{\"i\":\"%d\"}}", i ? "," : "", i);
-    struct alerts_in in = parsed(arena_printf(&arena, "[%s]", alerts.p).p, false);
+    struct decoded_alerts in = parsed(arena_printf(&arena, "[%s]", alerts.p).p, false);
     assert_int_equal(in.specs_count, 100);
     for (size_t i = 0; i < in.specs_count; i++)
         assert_str(labels_get(in.specs[i].labels, STR("i")), arena_printf(&arena, "%zu", i).p);
@@ -342,19 +347,19 @@ static void a_set_has_4096_pairs_at_most_and_a_body_any_number_of_alerts(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(absent_times_are_now_and_the_resolve_timeout),
-        cmocka_unit_test(the_zero_time_counts_as_absent_and_start_follows_a_given_end),
-        cmocka_unit_test(an_empty_time_text_is_the_epoch),
-        cmocka_unit_test(what_the_framework_refuses_is_worded_as_it_words_it),
-        cmocka_unit_test(valid_alerts_are_kept_when_others_are_not),
-        cmocka_unit_test(classic_mode_refuses_names_that_utf8_mode_takes),
-        cmocka_unit_test(annotations_may_be_empty_and_the_last_of_equal_names_wins),
-        cmocka_unit_test(a_link_is_judged_without_its_fragment),
-        cmocka_unit_test(times_keep_their_zones_and_an_end_is_over_from_its_instant_on),
-        cmocka_unit_test(members_are_read_as_go_reads_them),
-        cmocka_unit_test(the_first_objection_refuses_all_unless_the_body_is_no_json),
-        cmocka_unit_test(each_invalid_alert_has_a_line_that_names_its_first_fault),
-        cmocka_unit_test(a_set_has_4096_pairs_at_most_and_a_body_any_number_of_alerts),
+        cmocka_unit_test(missing_times_default_to_now_and_resolve_timeout),
+        cmocka_unit_test(zero_time_is_missing_and_start_defaults_to_end),
+        cmocka_unit_test(empty_time_string_is_the_epoch),
+        cmocka_unit_test(schema_errors_use_go_openapi_texts),
+        cmocka_unit_test(valid_alerts_are_kept_beside_invalid_ones),
+        cmocka_unit_test(classic_mode_rejects_utf8_names),
+        cmocka_unit_test(annotations_keep_empty_values_and_last_duplicate),
+        cmocka_unit_test(generator_url_is_validated_without_fragment),
+        cmocka_unit_test(times_keep_zone_and_alert_resolves_at_its_end),
+        cmocka_unit_test(members_are_decoded_like_go_json),
+        cmocka_unit_test(first_schema_error_rejects_body_unless_json_is_bad),
+        cmocka_unit_test(each_invalid_alert_reports_its_first_error),
+        cmocka_unit_test(label_sets_are_limited_but_alert_count_is_not),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

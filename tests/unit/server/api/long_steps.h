@@ -1,11 +1,11 @@
-/* For scenarios in which a request or its answer is too long to be written out. */
+/* Scenario helpers for requests and responses that are too long to write out. */
 #ifndef TOCSIN_TESTS_UNIT_SERVER_API_LONG_STEPS_H
 #define TOCSIN_TESTS_UNIT_SERVER_API_LONG_STEPS_H
 
 #include "io/http/message.h"
 #include "lib/scenario.h"
 
-/* repeat <NAME> N TEXT: from now on the name stands for so many times the text */
+/* The step `repeat <NAME> N TEXT` defines NAME as N repetitions of TEXT. */
 static inline void repeat(void)
 {
     struct buf b = { 0 };
@@ -15,9 +15,9 @@ static inline void repeat(void)
     buf_deinit(&b);
 }
 
-/* With --pieces[=N] a request says how many KiB each pull adds to a piece that has N bytes already.
- * Before visit_end(). */
-static inline void say_pieces(struct http_response *res)
+/* With --pieces[=N], prints how many KiB each pull adds to a chunk that already holds N bytes. Call
+ * it before visit_end(). */
+static inline void print_chunk_sizes(struct http_response *res)
 {
     const size_t filled = scenario_option("pieces").n ? (size_t)scenario_number("pieces", 0) : 0;
     struct buf sizes = { 0 };

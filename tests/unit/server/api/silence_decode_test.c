@@ -1,3 +1,4 @@
+/* Tests the decoding and validation of posted silences. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -25,8 +26,8 @@ static int teardown(void **state)
 static void assert_refused(const char *body, int status, int code, const char *message)
 {
     struct silence_spec spec;
-    struct api_refusal r = { 0 };
-    assert_false(silence_in_parse(&arena, str_c(body), &spec, &r));
+    struct api_rejection r = { 0 };
+    assert_false(silence_decode(&arena, str_c(body), &spec, &r));
     assert_int_equal(r.status, status);
     assert_int_equal(r.code, code);
     if (message) {
@@ -37,7 +38,7 @@ static void assert_refused(const char *body, int status, int code, const char *m
 
 #define TIMES "\"startsAt\":\"2024-01-01T00:00:00Z\",\"endsAt\":\"2024-01-02T00:00:00Z\""
 
-static void missing_members_are_named_in_the_order_of_the_generated_code(void **state)
+static void missing_members_are_reported_in_upstream_order(void **state)
 {
     (void)state;
     assert_refused("", 422, 602, "silence in body is required");
@@ -59,18 +60,18 @@ static void missing_members_are_named_in_the_order_of_the_generated_code(void **
     assert_refused("{\"comment\":1}", 400, 400, NULL);
 }
 
-static void a_complete_silence_is_read_with_its_operators(void **state)
+static void complete_silence_is_decoded_with_operators(void **state)
 {
     (void)state;
     struct silence_spec spec;
-    struct api_refusal r = { 0 };
-    assert_true(silence_in_parse(
-        &arena,
-        STR("{\"id\":\"x\",\"comment\":\"c\",\"createdBy\":\"me\"," TIMES
-            ",\"annotations\":{\"b\":\"2\",\"a\":\"\"},"
-            "\"matchers\":[{\"name\":\"a\",\"value\":\"b\",\"isRegex\":false},"
-            "{\"name\":\"c\",\"value\":\"d\",\"isRegex\":true,\"isEqual\":false}]}"),
-        &spec, &r));
+    struct api_rejection r = { 0 };
+    assert_true(
+        silence_decode(&arena,
+                       STR("{\"id\":\"x\",\"comment\":\"c\",\"createdBy\":\"me\"," TIMES
+                           ",\"annotations\":{\"b\":\"2\",\"a\":\"\"},"
+                           "\"matchers\":[{\"name\":\"a\",\"value\":\"b\",\"isRegex\":false},"
+                           "{\"name\":\"c\",\"value\":\"d\",\"isRegex\":true,\"isEqual\":false}]}"),
+                       &spec, &r));
     assert_int_equal(spec.sets_count, 1);
     assert_int_equal(spec.sets[0].n, 2);
     assert_int_equal(spec.sets[0].v[0].op, MATCH_EQ);
@@ -79,31 +80,31 @@ static void a_complete_silence_is_read_with_its_operators(void **state)
     assert_int_equal(spec.annotations.v[0].name.p[0], 'a');
 }
 
-static void the_handlers_checks_come_before_the_store(void **state)
+static void invalid_time_range_is_rejected(void **state)
 {
     (void)state;
     struct err err = { 0 };
     struct silence_spec spec = { .starts_at = { 10, 0 }, .ends_at = { 10, 0 } };
-    assert_false(silence_in_check(&spec, (struct wire_time){ 5, 0 }, &err));
+    assert_false(silence_check_times(&spec, (struct wire_time){ 5, 0 }, &err));
     assert_string_equal(err.text, "Failed to create silence: start time must be before end time");
     spec.ends_at.s = 20;
-    assert_true(silence_in_check(&spec, (struct wire_time){ 5, 0 }, &err));
-    assert_false(silence_in_check(&spec, (struct wire_time){ 21, 0 }, &err));
+    assert_true(silence_check_times(&spec, (struct wire_time){ 5, 0 }, &err));
+    assert_false(silence_check_times(&spec, (struct wire_time){ 21, 0 }, &err));
     assert_string_equal(err.text, "Failed to create silence: end time can't be in the past");
 }
 
-/* All that comes of a body, in which ' stands for ". */
-static const char *said(const char *text)
+/* Decodes a body, in which ' stands for ", and describes the complete result. */
+static const char *describe_decoded(const char *text)
 {
     static const char *const ops[] = {
         [MATCH_EQ] = "=", [MATCH_NE] = "!=", [MATCH_RE] = "=~", [MATCH_NRE] = "!~"
     };
     struct silence_spec s;
-    struct api_refusal r = { 0 };
+    struct api_rejection r = { 0 };
     struct buf b = { 0 };
     for (; *text; text++)
         buf_byte(&b, *text == '\'' ? '"' : *text);
-    if (!silence_in_parse(&arena, arena_str_take(&arena, &b), &s, &r))
+    if (!silence_decode(&arena, arena_str_take(&arena, &b), &s, &r))
         return arena_printf(&arena, "%d %d %.*s", r.status, r.code, STR_ARG(r.message)).p;
     assert_int_equal(s.sets_count, 1);
     buf_printf(&b, "[%.*s] %.*s by %.*s, %lld to %lld:", STR_ARG(s.id), STR_ARG(s.comment),
@@ -117,14 +118,15 @@ static const char *said(const char *text)
 }
 
 #define A_IS_B "{'name':'a','value':'b','isRegex':false}"
-/* A complete one, and members that come behind its own. */
+
+/* A complete silence, followed by additional members. */
 #define WITH(members)                                                                              \
     "{'comment':'c','createdBy':'me','startsAt':'1970-01-01T00:01','endsAt':'1970-01-02','"        \
     "matchers':[" A_IS_B "]," members "}"
 #define USUAL   "[] c by me, 60 to 86400:"
 #define NO_JSON "400 400 parsing silence body from \"\" failed, because "
 
-static void members_are_read_as_go_reads_them(void **state)
+static void members_are_decoded_like_go_json(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -152,10 +154,10 @@ static void members_are_read_as_go_reads_them(void **state)
         { "1", NO_JSON "expected an object, got a number" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_string_equal(said(cases[i][0]), cases[i][1]);
+        assert_string_equal(describe_decoded(cases[i][0]), cases[i][1]);
 }
 
-static void a_member_that_is_null_is_missing(void **state)
+static void null_member_counts_as_missing(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -171,13 +173,13 @@ static void a_member_that_is_null_is_missing(void **state)
         { WITH("'startsAt':null"), "startsAt" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_string_equal(said(cases[i][0]),
+        assert_string_equal(describe_decoded(cases[i][0]),
                             arena_printf(&arena, "422 602 %s in body is required", cases[i][1]).p);
-    assert_string_equal(said(WITH("'startsAt':null,'matchers':[]")),
+    assert_string_equal(describe_decoded(WITH("'startsAt':null,'matchers':[]")),
                         "422 612 matchers in body should have at least 1 items");
 }
 
-static void a_thousand_matchers_and_annotations_are_the_most(void **state)
+static void matchers_and_annotations_are_limited_to_1000(void **state)
 {
     (void)state;
     struct buf matchers = { 0 }, annotations = { 0 };
@@ -186,39 +188,40 @@ static void a_thousand_matchers_and_annotations_are_the_most(void **state)
         buf_printf(&annotations, "%s'n%04d':'v'", i > 1 ? "," : "", i);
         if (i < 1000)
             continue;
+        assert_true(str_ends(
+            str_c(describe_decoded(arena_printf(&arena, WITH("'matchers':[%s]"), matchers.p).p)),
+            i == 1000 ? STR(" n999=v n1000=v") : STR("more than 1000 matchers")));
         assert_true(
-            str_ends(str_c(said(arena_printf(&arena, WITH("'matchers':[%s]"), matchers.p).p)),
-                     i == 1000 ? STR(" n999=v n1000=v") : STR("more than 1000 matchers")));
-        assert_true(
-            str_ends(str_c(said(arena_printf(&arena, WITH("'annotations':{%s}"), annotations.p).p)),
+            str_ends(str_c(describe_decoded(
+                         arena_printf(&arena, WITH("'annotations':{%s}"), annotations.p).p)),
                      i == 1000 ? STR("n0999: v, n1000: v") : STR("more than 1000 annotations")));
     }
     buf_deinit(&matchers);
     buf_deinit(&annotations);
 }
 
-static void a_silence_may_end_now_but_not_before_it_starts(void **state)
+static void silence_may_end_now_but_not_before_its_start(void **state)
 {
     (void)state;
     struct err err = { 0 };
     struct silence_spec spec = { .starts_at = { 10, 0 }, .ends_at = { 10, 1 } };
-    assert_true(silence_in_check(&spec, (struct wire_time){ 10, 1 }, &err));
-    assert_false(silence_in_check(&spec, (struct wire_time){ 10, 2 }, &err));
+    assert_true(silence_check_times(&spec, (struct wire_time){ 10, 1 }, &err));
+    assert_false(silence_check_times(&spec, (struct wire_time){ 10, 2 }, &err));
     spec.starts_at.ns = 2;
-    assert_false(silence_in_check(&spec, (struct wire_time){ 0, 0 }, &err));
+    assert_false(silence_check_times(&spec, (struct wire_time){ 0, 0 }, &err));
     assert_int_equal(err.code, ERR_INVALID);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(missing_members_are_named_in_the_order_of_the_generated_code),
-        cmocka_unit_test(a_complete_silence_is_read_with_its_operators),
-        cmocka_unit_test(the_handlers_checks_come_before_the_store),
-        cmocka_unit_test(members_are_read_as_go_reads_them),
-        cmocka_unit_test(a_member_that_is_null_is_missing),
-        cmocka_unit_test(a_thousand_matchers_and_annotations_are_the_most),
-        cmocka_unit_test(a_silence_may_end_now_but_not_before_it_starts),
+        cmocka_unit_test(missing_members_are_reported_in_upstream_order),
+        cmocka_unit_test(complete_silence_is_decoded_with_operators),
+        cmocka_unit_test(invalid_time_range_is_rejected),
+        cmocka_unit_test(members_are_decoded_like_go_json),
+        cmocka_unit_test(null_member_counts_as_missing),
+        cmocka_unit_test(matchers_and_annotations_are_limited_to_1000),
+        cmocka_unit_test(silence_may_end_now_but_not_before_its_start),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -1,4 +1,5 @@
-/* What go-openapi's strfmt makes of date-times, asked of version 0.27, and Prometheus of times and durations. */
+/* Tests time parameters. Expected date-times come from running go-openapi's strfmt 0.27, and
+ * expected times and durations from Prometheus. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,7 +8,7 @@
 
 #include "server/api/time_param.h"
 
-static void date_times_are_read_and_shown_as_strfmt_does(void **state)
+static void date_times_parse_and_format_like_strfmt(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -46,7 +47,8 @@ static void date_times_are_read_and_shown_as_strfmt_does(void **state)
         { "2026-12-18T10:00:00-11:59", "2026-12-18T10:00:00.000-11:59" },
         { "2026-02-29", NULL },
         { "2026-2-9", NULL },
-        { "9999-12-31T23:59:59-00:01", NULL }, /* strfmt takes it, and nobody could read it */
+        /* strfmt accepts this time, but clients could not parse it in a response. */
+        { "9999-12-31T23:59:59-00:01", NULL },
     };
     struct buf b = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -63,7 +65,7 @@ static void date_times_are_read_and_shown_as_strfmt_does(void **state)
     buf_deinit(&b);
 }
 
-static void the_ends_of_gos_time_are_times(void **state)
+static void extreme_go_times_are_accepted(void **state)
 {
     (void)state;
     wall_ms ms;
@@ -77,12 +79,12 @@ static void the_ends_of_gos_time_are_times(void **state)
     assert_false(api_time_parse(STR("now"), &ms));
 }
 
-static void date_times_lie_within_the_years_0_to_9999(void **state)
+static void date_times_outside_years_0_to_9999_are_rejected(void **state)
 {
     (void)state;
     static const struct {
         const char *text;
-        int64_t s; /* 1: refused */
+        int64_t s; /* A value of 1 means that the input is rejected. */
         int32_t offset_s;
     } cases[] = {
         { "", 0, 0 },
@@ -108,7 +110,7 @@ static void date_times_lie_within_the_years_0_to_9999(void **state)
     }
 }
 
-static void a_time_is_seconds_rounded_to_milliseconds_or_rfc_3339(void **state)
+static void time_accepts_rounded_seconds_or_rfc3339(void **state)
 {
     (void)state;
     static const struct {
@@ -144,7 +146,7 @@ static void a_time_is_seconds_rounded_to_milliseconds_or_rfc_3339(void **state)
         assert_false(api_time_parse(str_c(others[i]), &ms));
 }
 
-static void digits_beside_a_text_do_not_excuse_its_underscores(void **state)
+static void underscore_check_ignores_bytes_outside_the_input(void **state)
 {
     (void)state;
     wall_ms ms;
@@ -152,7 +154,7 @@ static void digits_beside_a_text_do_not_excuse_its_underscores(void **state)
     assert_false(api_time_parse(str_sub(STR("1_1"), 1, 2), &ms));
 }
 
-static void a_duration_is_seconds_that_fit_into_nanoseconds_or_has_units(void **state)
+static void duration_accepts_bounded_seconds_or_units(void **state)
 {
     (void)state;
     static const struct {
@@ -189,12 +191,12 @@ static void a_duration_is_seconds_that_fit_into_nanoseconds_or_has_units(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(date_times_are_read_and_shown_as_strfmt_does),
-        cmocka_unit_test(the_ends_of_gos_time_are_times),
-        cmocka_unit_test(date_times_lie_within_the_years_0_to_9999),
-        cmocka_unit_test(a_time_is_seconds_rounded_to_milliseconds_or_rfc_3339),
-        cmocka_unit_test(digits_beside_a_text_do_not_excuse_its_underscores),
-        cmocka_unit_test(a_duration_is_seconds_that_fit_into_nanoseconds_or_has_units),
+        cmocka_unit_test(date_times_parse_and_format_like_strfmt),
+        cmocka_unit_test(extreme_go_times_are_accepted),
+        cmocka_unit_test(date_times_outside_years_0_to_9999_are_rejected),
+        cmocka_unit_test(time_accepts_rounded_seconds_or_rfc3339),
+        cmocka_unit_test(underscore_check_ignores_bytes_outside_the_input),
+        cmocka_unit_test(duration_accepts_bounded_seconds_or_units),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* The query API over a store in memory, request to document. */
+/* Tests the query API from request to response body, with in-memory storage. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -103,7 +103,7 @@ static void check(struct storage *st, const char *path, const char *query, int s
     "takes.\"}]"
 #define OK(data) "{\"status\":\"success\",\"data\":" data "}"
 
-static void metadata_is_by_family_and_of_late(void **state)
+static void metadata_lists_recent_series_by_family(void **state)
 {
     (void)state;
     struct storage *st = store();
@@ -115,10 +115,10 @@ static void metadata_is_by_family_and_of_late(void **state)
     memory_storage_free(st);
 }
 
-static void a_ruler_has_neither_targets_nor_a_start_to_tell_of(void **state)
+static void ruler_serves_neither_targets_nor_wal_replay(void **state)
 {
     (void)state;
-    struct storage *st = store(); /* and no scrape pools, no replay */
+    struct storage *st = store(); /* A ruler has no scrape pools and no replay status. */
     static const char *const paths[] = {
         "/targets",      "/targets/metadata", "/targets/relabel_steps",
         "/scrape_pools", "/status/walreplay", "/features"
@@ -130,7 +130,7 @@ static void a_ruler_has_neither_targets_nor_a_start_to_tell_of(void **state)
     memory_storage_free(st);
 }
 
-static void series_stop_at_the_limit_and_say_so(void **state)
+static void series_over_limit_are_truncated_with_warning(void **state)
 {
     (void)state;
     struct storage *st = store();
@@ -143,7 +143,7 @@ static void series_stop_at_the_limit_and_say_so(void **state)
 
 #define BAD(text) "{\"status\":\"error\",\"errorType\":\"bad_data\",\"error\":\"" text "\"}"
 
-static void odd_parameters_mean_what_they_mean_upstream(void **state)
+static void unusual_parameters_behave_as_in_prometheus(void **state)
 {
     (void)state;
     struct storage *st = store();
@@ -192,13 +192,14 @@ static void no_stores(void *arg, struct json_writer *w)
     (void)arg, (void)w;
 }
 
-static bool no_rules(void *arg, const struct api_v1_ruler_ask *q, struct buf *out, struct err *err)
+static bool no_rules(void *arg, const struct api_v1_ruler_request *q, struct buf *out,
+                     struct err *err)
 {
     (void)arg, (void)q, (void)out;
     return err_set(err, ERR_NOT_FOUND, "none");
 }
 
-static void the_api_describes_what_it_serves(void **state)
+static void openapi_lists_only_served_endpoints(void **state)
 {
     (void)state;
     static const struct {
@@ -234,7 +235,7 @@ static void the_api_describes_what_it_serves(void **state)
     }
 }
 
-static void all_series_may_be_deleted_at_once(void **state)
+static void delete_series_accepts_match_all_selector(void **state)
 {
     (void)state;
     struct storage *st = store();
@@ -250,7 +251,7 @@ static bool damaged_querier(struct storage *st, struct arena *a, int64_t mint, i
     return err_set(err, ERR_CORRUPT, "block X: checksum mismatch");
 }
 
-static void a_damaged_block_is_an_execution_error(void **state)
+static void corrupt_block_is_an_execution_error(void **state)
 {
     (void)state;
     static const struct storage_ops ops = { .querier = damaged_querier };
@@ -262,8 +263,8 @@ static void a_damaged_block_is_an_execution_error(void **state)
     check(&damaged, "/labels", "", 422, answer);
 }
 
-/* Seven bytes that say they are 100 MB. */
-static void requests_that_unpack_to_too_much_are_refused(void **state)
+/* The body has seven bytes and declares a decompressed size of 100 MB. */
+static void oversized_compressed_requests_are_rejected(void **state)
 {
     (void)state;
     struct arena a;
@@ -289,7 +290,7 @@ static void requests_that_unpack_to_too_much_are_refused(void **state)
     arena_deinit(&a);
 }
 
-static void a_failed_reload_is_a_notification_until_one_succeeds(void **state)
+static void failed_reload_is_notified_until_one_succeeds(void **state)
 {
     (void)state;
     struct api_v1 v = { 0 };
@@ -301,7 +302,7 @@ static void a_failed_reload_is_a_notification_until_one_succeeds(void **state)
     check_of(&v, "/notifications/live", "", 204, "");
 }
 
-static void replay_is_told_in_segments(void **state)
+static void wal_replay_progress_is_reported_in_segments(void **state)
 {
     (void)state;
     const struct storage_opening replay = { 3, 9, 5 };
@@ -310,7 +311,7 @@ static void replay_is_told_in_segments(void **state)
     check_of(&v, "/query", "query=up", 503, "Service Unavailable");
 }
 
-static void own_metrics_are_protobufs_in_json(void **state)
+static void self_metrics_use_protobuf_json_mapping(void **state)
 {
     (void)state;
     struct {
@@ -342,7 +343,7 @@ static void own_metrics_are_protobufs_in_json(void **state)
     metric_registry_free(v.registry);
 }
 
-static void lists_count_among_what_queries_have_until_they_are_taken(void **state)
+static void lists_count_against_query_budget_until_sent(void **state)
 {
     (void)state;
     static const char *const paths[] = { "/series", "/label/__name__/values" };
@@ -392,7 +393,7 @@ static void run_stopped(void *arg, struct api_call *c)
     run_at_once(arg, c);
 }
 
-static void selectors_that_find_nothing_stop_with_their_client_too(void **state)
+static void empty_selects_stop_when_client_disconnects(void **state)
 {
     (void)state;
     static const char *const paths[] = { "/series", "/labels" };
@@ -407,19 +408,19 @@ static void selectors_that_find_nothing_stop_with_their_client_too(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_api_describes_what_it_serves),
-        cmocka_unit_test(metadata_is_by_family_and_of_late),
-        cmocka_unit_test(series_stop_at_the_limit_and_say_so),
-        cmocka_unit_test(a_ruler_has_neither_targets_nor_a_start_to_tell_of),
-        cmocka_unit_test(odd_parameters_mean_what_they_mean_upstream),
-        cmocka_unit_test(all_series_may_be_deleted_at_once),
-        cmocka_unit_test(requests_that_unpack_to_too_much_are_refused),
-        cmocka_unit_test(a_damaged_block_is_an_execution_error),
-        cmocka_unit_test(a_failed_reload_is_a_notification_until_one_succeeds),
-        cmocka_unit_test(replay_is_told_in_segments),
-        cmocka_unit_test(own_metrics_are_protobufs_in_json),
-        cmocka_unit_test(lists_count_among_what_queries_have_until_they_are_taken),
-        cmocka_unit_test(selectors_that_find_nothing_stop_with_their_client_too),
+        cmocka_unit_test(openapi_lists_only_served_endpoints),
+        cmocka_unit_test(metadata_lists_recent_series_by_family),
+        cmocka_unit_test(series_over_limit_are_truncated_with_warning),
+        cmocka_unit_test(ruler_serves_neither_targets_nor_wal_replay),
+        cmocka_unit_test(unusual_parameters_behave_as_in_prometheus),
+        cmocka_unit_test(delete_series_accepts_match_all_selector),
+        cmocka_unit_test(oversized_compressed_requests_are_rejected),
+        cmocka_unit_test(corrupt_block_is_an_execution_error),
+        cmocka_unit_test(failed_reload_is_notified_until_one_succeeds),
+        cmocka_unit_test(wal_replay_progress_is_reported_in_segments),
+        cmocka_unit_test(self_metrics_use_protobuf_json_mapping),
+        cmocka_unit_test(lists_count_against_query_budget_until_sent),
+        cmocka_unit_test(empty_selects_stop_when_client_disconnects),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
-/* /api/v2 in front of a real dispatcher and real silences. What the history, the notification log and the other replicas know is
- * said by the steps. Times count from the world's beginning; an alert whose label n is A has the fingerprint <A>. */
+/* Runs the /api/v2 scenarios against a real dispatcher and silence store. Scenario steps supply the
+ * history, the notification log and the status of other replicas. Times count from the start of the
+ * fixture. <A> is the fingerprint of the alert whose label n is A. */
 #include "lib/scenario.h"
 
 #include "base/mem.h"
@@ -23,12 +24,14 @@ static struct {
     struct rule_list *rules;
     struct rng ids;
     int silences;
-    int64_t ahead_ms; /* of requests, before the views that they get */
-    int64_t fails_in; /* so many questions; 0: none does */
+    int64_t ahead_ms; /* How far request times are ahead of the views. */
+    int64_t fails_in; /* The backend operation with this number fails. With 0, none fails. */
     enum err_code failure;
-    struct api_logged logged[8]; /* key: its end */
+    struct api_nflog_entry logged[8]; /* Each key is a suffix of the full key. */
     size_t logged_count;
-    struct api_node *nodes; /* without spare room, so that reading beyond them is seen */
+
+    /* Allocated at its exact size, so that the sanitizer detects reads past the end. */
+    struct api_node *nodes;
     size_t nodes_count;
     struct api_cluster cluster;
 } w;
@@ -42,7 +45,7 @@ static void put_alert(const struct alert_spec *spec)
                                    .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
 }
 
-static void put_alerts(const struct api_ask *q)
+static void put_alerts(const struct api_op *q)
 {
     for (size_t i = 0; i < q->specs_count; i++) {
         scenario_say("put %s until %llds", scenario_show(q->specs[i].labels),
@@ -73,35 +76,35 @@ static bool set_silence(const struct silence_spec *spec, char id[SILENCE_ID_TEXT
     return true;
 }
 
-/* Alerts with a label `held` are, as after a restart. */
+/* Builds a view in which alerts with the label `held` are unconfirmed, as after a restart. */
 static struct dispatch_view *view(bool groups)
 {
     struct dispatch_view *v = dispatch_view(w.world.d, alert_world_wall(&w.world), groups);
     for (size_t i = 0; v && i < v->alerts_count; i++)
-        v->alerts[i].held = alert_label_value(v->alerts[i].alert, STR("held")).n > 0;
+        v->alerts[i].unconfirmed = alert_label_value(v->alerts[i].alert, STR("held")).n > 0;
     return v;
 }
 
-static void look_up(struct api_way *way)
+static void look_up(struct api_alert_route *way)
 {
     mono_ms next = dispatch_next_flush(w.world.d, way->route, labels_fingerprint(way->group));
     way->next_flush = mono_before(next, MONO_NEVER) ? EPOCH_MS + next.ms - ALERT_WORLD_START : 0;
-    for (struct api_logged *l = way->logged; l < way->logged + way->logged_count; l++)
+    for (struct api_nflog_entry *l = way->logged; l < way->logged + way->logged_count; l++)
         for (size_t i = 0; i < w.logged_count; i++)
             if (str_ends(l->key, w.logged[i].key))
-                *l = (struct api_logged){ l->key, w.logged[i].at, w.logged[i].has_alert };
+                *l = (struct api_nflog_entry){ l->key, w.logged[i].at, w.logged[i].has_alert };
 }
 
-static bool answer(struct api_ask *q)
+static bool answer(struct api_op *q)
 {
     struct silence_changes changes;
-    switch (q->what) {
+    switch (q->type) {
     case API_PUT_ALERTS:
         put_alerts(q);
         break;
     case API_ALERTS:
     case API_GROUPS:
-        q->view = view(q->what == API_GROUPS);
+        q->view = view(q->type == API_GROUPS);
         break;
     case API_SILENCES:
         q->silences = silence_store_view(w.world.silences);
@@ -123,8 +126,8 @@ static bool answer(struct api_ask *q)
         break;
     case API_HISTORY:
         q->history = history_view(w.history);
-        for (size_t i = 0; i < q->ways_count; i++)
-            look_up(q->ways[i]);
+        for (size_t i = 0; i < q->alert_routes_count; i++)
+            look_up(q->alert_routes[i]);
         break;
     case API_COLLECT:
     case API_RELOAD:
@@ -133,12 +136,12 @@ static bool answer(struct api_ask *q)
     return true;
 }
 
-static void ask(void *arg, struct api_ask *q)
+static void submit(void *arg, struct api_op *q)
 {
     const struct api_call *c = q->user;
     (void)arg;
     assert_int_equal(q->takes_long,
-                     str_starts(c->req->path, STR("/tocsin/")) && q->what != API_NODES);
+                     str_starts(c->req->path, STR("/tocsin/")) && q->type != API_NODES);
     q->ok = w.fails_in && --w.fails_in == 0 ? err_set(&q->err, w.failure, "the backend fails")
                                             : answer(q);
     q->done(q);
@@ -163,7 +166,7 @@ static struct labels route_labels(void *arg, struct arena *a, const struct dispa
     return scenario_labels(arena_printf(a, "alerts=%zu", g->alerts_count));
 }
 
-/* ---- verbs ---- */
+/* ---- Scenario steps ---- */
 
 static void configure(void)
 {
@@ -207,7 +210,8 @@ static void alert(void)
     }
 }
 
-/* silence MATCHERS.. [--starts=] [--ends=] [--count=N]: each word is a set. Their ids are <s1>, <s2>, .. */
+/* silence MATCHERS.. [--starts=] [--ends=] [--count=N]: each argument is a matcher set. The IDs are
+ * <s1>, <s2> and so on. */
 static void silence(void)
 {
     struct matchers sets[2];
@@ -238,15 +242,18 @@ static void later(void)
     w.ahead_ms = scenario_ms(scenario_word(1));
 }
 
-/* fail CODE [--question=N] */
-static void fail_question(void)
+/* fail CODE [--operation=N] */
+static void fail_operation(void)
 {
     w.failure = scenario_code(scenario_word(1));
-    w.fails_in = scenario_number("question", 1);
+    w.fails_in = scenario_number("operation", 1);
 }
 
-/* event KIND AT [LABELS] [--to=RECEIVER] [--group=] [--list=<A>,<B>!] [--count=] [--cut=] [--text=] [--node=] [--took=] [--times=N]
- * An exclamation mark says that it was sent as resolved. --numbered: each time it goes to RECEIVER[i]. */
+/* event KIND AT [LABELS] [--to=RECEIVER] [--group=] [--list=<A>,<B>!] [--count=] [--cut=] [--text=]
+ * [--node=] [--took=] [--times=N]
+ *
+ * An exclamation mark marks an alert as sent resolved. With --numbered, repetition i goes to
+ * RECEIVER[i]. */
 static void event(void)
 {
     static const char *const kinds[HISTORY_KINDS] = { "firing",  "resolved", "sent",
@@ -259,7 +266,7 @@ static void event(void)
                                .group = scenario_option("group"),
                                .text = scenario_option("text"),
                                .node = scenario_option("node"),
-                               .cut = (uint64_t)scenario_number("cut", 0),
+                               .truncated = (uint64_t)scenario_number("cut", 0),
                                .seconds = (double)scenario_span("took", 0) / 1000 };
     struct buf list = { 0 };
     while (!str_eq(scenario_word(1), str_c(kinds[e.kind])))
@@ -284,21 +291,22 @@ static void event(void)
     buf_deinit(&list);
 }
 
-/* name LABELS: an alert that only lists speak of */
+/* name LABELS: defines the fingerprint of an alert that appears only in event lists. */
 static void name(void)
 {
     named(scenario_word(1));
 }
 
-/* logged END-OF-KEY AT [--without]: the notification log's last entry, with the alert in it or without */
+/* logged KEY-SUFFIX AT [--without]: sets the last notification log entry, with or without the
+ * alert. */
 static void logged(void)
 {
     w.logged[w.logged_count++] =
-        (struct api_logged){ scenario_word(1), EPOCH_MS + scenario_ms(scenario_word(2)),
-                             !scenario_has("without") };
+        (struct api_nflog_entry){ scenario_word(1), EPOCH_MS + scenario_ms(scenario_word(2)),
+                                  !scenario_has("without") };
 }
 
-/* node NAME [--self] [--gone] [--upstream] [--config=] [--silences=] [--heard=] [--clock=] [--trouble=] */
+/* node NAME [--self] [--gone] [--upstream] [--config=] [--silences=] [--last-seen=] [--clock=] [--problem=] */
 static void node(void)
 {
     w.nodes = mem_realloc(w.nodes, (w.nodes_count + 1) * sizeof *w.nodes);
@@ -306,16 +314,16 @@ static void node(void)
         (struct api_node){ .name = scenario_word(1),
                            .address = arena_printf(scenario_arena(), "%s:9094", scenario_word(1).p),
                            .self = scenario_has("self"),
-                           .here = !scenario_has("gone"),
+                           .up = !scenario_has("gone"),
                            .tocsin = !scenario_has("upstream"),
-                           .heard_ms = scenario_span("heard", 1000),
+                           .last_seen_age_ms = scenario_span("last-seen", 1000),
                            .version = STR("1.2"),
                            .config = (uint64_t)scenario_number("config", 10),
                            .silences = (uint64_t)scenario_number("silences", 20),
                            .silences_count = 3,
                            .alerts_count = 4,
                            .clock_ms = scenario_span("clock", 5),
-                           .trouble = scenario_option("trouble") };
+                           .problem = scenario_option("problem") };
 }
 
 /* cluster [--failed=N] */
@@ -339,10 +347,10 @@ static void rules(void)
     w.rules = given_rules();
 }
 
-/* evaluate AT: since 1970, as the store's samples */
+/* evaluate AT: evaluates the rules. AT counts from the Unix epoch, like the stored samples. */
 static void evaluate(void)
 {
-    given_rules_evaluate(w.rules, &(struct rule_world){ .storage = w.v1.storage },
+    given_rules_evaluate(w.rules, &(struct rule_env){ .storage = w.v1.storage },
                          scenario_ms(scenario_word(1)));
 }
 
@@ -354,7 +362,7 @@ static void counters(void)
     metric_registry_free(r);
 }
 
-/* GET PATH [--user=] [--pieces]; the machine's own clock is wrong. */
+/* GET PATH [--user=] [--pieces]. The wall clock deliberately differs from cluster time. */
 static void request(void)
 {
     struct visit v;
@@ -362,10 +370,10 @@ static void request(void)
     c.api = &w.api;
     c.v1 = w.rules ? &w.v1 : NULL;
     c.user = scenario_option("user");
-    c.agreed = alert_world_at(&w.world, w.ahead_ms);
+    c.cluster_now = alert_world_at(&w.world, w.ahead_ms);
     api_v2_handle(&c, v.req.path);
     assert_null(c.config);
-    say_pieces(&v.res);
+    print_chunk_sizes(&v.res);
     visit_end(&v);
 }
 
@@ -378,7 +386,7 @@ static void begin(void)
     rng_seed(&w.ids, 2);
     w.history = history_new(0);
     w.cluster.status = STR("disabled");
-    w.api = (struct api){ .backend = { .ask = ask,
+    w.api = (struct api){ .backend = { .submit = submit,
                                        .config = running_config,
                                        .started = { ALERT_WORLD_EPOCH - 60, 0 } },
                           .version = STR("0.34.0"),
@@ -413,7 +421,7 @@ int main(void)
         { "silence", silence },
         { "run", run },
         { "later", later },
-        { "fail", fail_question },
+        { "fail", fail_operation },
         { "event", event },
         { "name", name },
         { "logged", logged },

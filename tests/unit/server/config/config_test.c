@@ -1,3 +1,4 @@
+/* Tests loading, validating and dumping the Alertmanager configuration. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -42,10 +43,10 @@ static const void *first(const struct config *c, enum receiver_kind kind)
     return config_receiver_integration(&c->receivers[0], kind, 0);
 }
 
-/* A field of the first integration of a kind, by its keys: "summary.template". */
+/* Returns a field of the first integration of a kind, by a key path such as "summary.template". */
 static const void *field(const struct config *c, enum receiver_kind kind, const char *path)
 {
-    const struct bind_type *type = &receiver_rows[kind]->bind;
+    const struct bind_type *type = &receiver_types[kind]->bind;
     const char *at = first(c, kind);
     for (struct str rest = str_c(path), key; str_split(&rest, '.', &key);) {
         const struct bind *f = type->fields;
@@ -63,15 +64,15 @@ static bool says(const struct config *c, enum receiver_kind kind, const char *pa
     return str_eq(*(const struct str *)field(c, kind, path), str_c(want));
 }
 
-static void sections_decide_what_runs(void **state)
+static void sections_select_the_components(void **state)
 {
     (void)state;
     struct config *c = load(MINIMAL);
-    assert_true(c->alert_half && !c->prometheus.present);
+    assert_true(c->has_alertmanager && !c->prometheus.present);
     config_release(c);
     c = load("global: {scrape_interval: 15s, external_labels: {a: b}}\nscrape_configs: [{job_name: "
              "x}]\n");
-    assert_true(!c->alert_half && c->prometheus.present && !c->route);
+    assert_true(!c->has_alertmanager && c->prometheus.present && !c->route);
     assert_int_equal(c->global.prometheus.scrape.interval_ms, 15000);
     assert_int_equal(c->global.prometheus.scrape.timeout_ms, 10000);
     assert_int_equal(c->global.prometheus.evaluation_interval_ms, 60000);
@@ -79,7 +80,7 @@ static void sections_decide_what_runs(void **state)
     config_release(c);
     c = load(MINIMAL
              "rule_files: [a.yml]\nstorage: {tsdb: {retention: {time: 30d, size: 1GiB}}}\n");
-    assert_true(c->alert_half && c->prometheus.present);
+    assert_true(c->has_alertmanager && c->prometheus.present);
     assert_int_equal(c->prometheus.storage.tsdb->retention->time_ms.v, INT64_C(30) * 86400 * 1000);
     assert_int_equal(c->prometheus.storage.tsdb->retention->size_bytes.v, INT64_C(1) << 30);
     config_release(c);
@@ -91,13 +92,13 @@ static void sections_decide_what_runs(void **state)
     struct config_options options = { .tsdb_path_given = true };
     struct err err;
     assert_true(load_with("", &options, &c, NULL, &err));
-    assert_true(c->prometheus.present && !c->alert_half);
+    assert_true(c->prometheus.present && !c->has_alertmanager);
     config_release(c);
     refuses("global: {scrape_interval: 5s, scrape_timeout: 6s}\nscrape_configs: []\n",
             "global scrape timeout greater than scrape interval");
 }
 
-static void a_null_or_absent_global_means_the_defaults(void **state)
+static void null_or_absent_global_uses_defaults(void **state)
 {
     (void)state;
     static const char *const texts[] = { MINIMAL "rule_files: []\n",
@@ -114,7 +115,7 @@ static void a_null_or_absent_global_means_the_defaults(void **state)
     }
 }
 
-static void the_first_objection_wins(void **state)
+static void first_error_is_reported(void **state)
 {
     (void)state;
     refuses("global: {opsgenie_api_key: a, opsgenie_api_key_file: b}\nreceivers: [{name: r}, "
@@ -152,7 +153,7 @@ static void errors_name_their_line(void **state)
     assert_int_equal(err.line, 5);
 }
 
-static void receivers_inherit_by_pair_or_by_member(void **state)
+static void receivers_inherit_global_defaults(void **state)
 {
     (void)state;
     struct config *c = load("global: {opsgenie_api_key: g, mattermost_webhook_url_file: gf, "
@@ -183,7 +184,7 @@ static void receivers_inherit_by_pair_or_by_member(void **state)
     config_release(c);
 }
 
-static void http_settings_are_taken_whole(void **state)
+static void http_config_is_inherited_as_a_whole(void **state)
 {
     (void)state;
     struct config *c = load("global: {http_config: {proxy_url: 'http://p/', tls_config: {ca_file: "
@@ -210,7 +211,7 @@ static void http_settings_are_taken_whole(void **state)
     config_release(c);
 }
 
-static void relative_paths_start_at_the_file(void **state)
+static void relative_paths_resolve_against_the_file(void **state)
 {
     (void)state;
     struct config *c = load(MINIMAL "templates: ['t/*.tmpl', '/abs/x.tmpl', '../y']\n"
@@ -219,7 +220,7 @@ static void relative_paths_start_at_the_file(void **state)
                                     "global: {http_config: {oauth2: {client_id: i, token_url: "
                                     "'http://t', client_certificate_key_file: k}}}\n");
     assert_true(str_eq(c->global.receivers.http_config->oauth2->client_certificate_key_file,
-                       STR("k"))); /* but this one */
+                       STR("k"))); /* This path is the exception. */
     assert_true(str_eq(c->templates.v[0], STR("/etc/am/t/*.tmpl")));
     assert_true(str_eq(c->templates.v[1], STR("/abs/x.tmpl")));
     assert_true(str_eq(c->templates.v[2], STR("/etc/y")));
@@ -240,7 +241,7 @@ static void receivers_carry_their_name_as_a_label(void **state)
     config_release(c);
 }
 
-static void jira_texts_take_both_forms(void **state)
+static void jira_fields_accept_string_and_object_forms(void **state)
 {
     (void)state;
     struct config *c =
@@ -255,7 +256,7 @@ static void jira_texts_take_both_forms(void **state)
     config_release(c);
 }
 
-static void matchers_follow_the_mode(void **state)
+static void matcher_parsing_follows_the_mode(void **state)
 {
     (void)state;
     const char *text =
@@ -307,7 +308,7 @@ static void an_error_has_its_line_and_field(void **state)
         notices_init(&notices);
         assert_false(load_with(cases[i].text, &options, &c, &notices, &err));
         assert_int_equal(notices.n, 1);
-        assert_int_equal(notices.v[0].kind, NOTICE_PLACE);
+        assert_int_equal(notices.v[0].kind, NOTICE_LOCATION);
         notice_write(&text, &notices.v[0]);
         assert_string_equal(text.p, cases[i].place);
         assert_true(str_ends(buf_view(&text), err_text(&err)));
@@ -316,7 +317,7 @@ static void an_error_has_its_line_and_field(void **state)
     }
 }
 
-static void what_is_accepted_but_idle_is_said(void **state)
+static void inactive_settings_produce_notices(void **state)
 {
     (void)state;
     struct notices notices;
@@ -342,7 +343,7 @@ static void what_is_accepted_but_idle_is_said(void **state)
     notices_deinit(&notices);
 }
 
-static void a_dump_reads_back_as_itself(void **state)
+static void dump_loads_to_the_same_configuration(void **state)
 {
     (void)state;
     struct config *c =
@@ -388,7 +389,7 @@ static void both_lists_of_intervals_are_compiled(void **state)
     config_release(c);
 }
 
-static void snapshots_are_counted(void **state)
+static void snapshots_are_reference_counted(void **state)
 {
     (void)state;
     struct config *c = load(MINIMAL);
@@ -413,7 +414,7 @@ static void count_secrets(void *arg, struct str path, const struct bind_type *ow
     ++*(size_t *)arg;
 }
 
-static void every_row_is_documented_and_secrets_are_hidden(void **state)
+static void every_field_is_documented_and_secrets_are_hidden(void **state)
 {
     (void)state;
     size_t rows = 0;
@@ -421,7 +422,7 @@ static void every_row_is_documented_and_secrets_are_hidden(void **state)
     assert_true(rows > 1000);
 }
 
-static void what_inherits_beside_its_own_is_shown_so_that_it_loads(void **state)
+static void dump_with_inherited_values_can_be_loaded(void **state)
 {
     (void)state;
     struct config *c =
@@ -444,7 +445,7 @@ static void what_inherits_beside_its_own_is_shown_so_that_it_loads(void **state)
     buf_deinit(&two);
 }
 
-/* The part is in what the file is shown as, and that loads. */
+/* Asserts that the dump of text contains part and can be loaded again. */
 static void shows(const char *text, const char *part)
 {
     struct config *c = load(text);
@@ -459,7 +460,7 @@ static void shows(const char *text, const char *part)
     config_release(c);
 }
 
-static void a_key_beside_a_merge_adds_to_what_the_merge_brought(void **state)
+static void key_beside_yaml_merge_extends_merged_value(void **state)
 {
     (void)state;
     shows("receivers: [{name: r}]\n"
@@ -481,7 +482,7 @@ static void a_key_beside_a_merge_adds_to_what_the_merge_brought(void **state)
             "yaml: unmarshal errors:\n  line 2: key \"a\" already set in map");
 }
 
-static void keys_of_further_fields_are_texts(void **state)
+static void custom_field_keys_are_strings(void **state)
 {
     (void)state;
     shows("route: {receiver: r}\nreceivers: [{name: r, jira_configs: [{api_url: 'http://j', "
@@ -490,7 +491,7 @@ static void keys_of_further_fields_are_texts(void **state)
           "    fields:\n      \"010\": b\n      \"on\": a\n");
 }
 
-static void a_root_route_beside_a_merged_one_groups_by_the_labels_of_both(void **state)
+static void merged_root_route_combines_group_by_labels(void **state)
 {
     (void)state;
     struct config *c = load("<<: {route: {receiver: r, group_by: [b, c]}}\nroute: {group_by: "
@@ -508,26 +509,26 @@ static void a_root_route_beside_a_merged_one_groups_by_the_labels_of_both(void *
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sections_decide_what_runs),
-        cmocka_unit_test(a_null_or_absent_global_means_the_defaults),
-        cmocka_unit_test(the_first_objection_wins),
+        cmocka_unit_test(sections_select_the_components),
+        cmocka_unit_test(null_or_absent_global_uses_defaults),
+        cmocka_unit_test(first_error_is_reported),
         cmocka_unit_test(errors_name_their_line),
-        cmocka_unit_test(receivers_inherit_by_pair_or_by_member),
-        cmocka_unit_test(http_settings_are_taken_whole),
-        cmocka_unit_test(relative_paths_start_at_the_file),
+        cmocka_unit_test(receivers_inherit_global_defaults),
+        cmocka_unit_test(http_config_is_inherited_as_a_whole),
+        cmocka_unit_test(relative_paths_resolve_against_the_file),
         cmocka_unit_test(receivers_carry_their_name_as_a_label),
-        cmocka_unit_test(jira_texts_take_both_forms),
-        cmocka_unit_test(matchers_follow_the_mode),
+        cmocka_unit_test(jira_fields_accept_string_and_object_forms),
+        cmocka_unit_test(matcher_parsing_follows_the_mode),
         cmocka_unit_test(an_error_has_its_line_and_field),
-        cmocka_unit_test(what_is_accepted_but_idle_is_said),
-        cmocka_unit_test(a_dump_reads_back_as_itself),
+        cmocka_unit_test(inactive_settings_produce_notices),
+        cmocka_unit_test(dump_loads_to_the_same_configuration),
         cmocka_unit_test(both_lists_of_intervals_are_compiled),
-        cmocka_unit_test(snapshots_are_counted),
-        cmocka_unit_test(every_row_is_documented_and_secrets_are_hidden),
-        cmocka_unit_test(what_inherits_beside_its_own_is_shown_so_that_it_loads),
-        cmocka_unit_test(a_key_beside_a_merge_adds_to_what_the_merge_brought),
-        cmocka_unit_test(keys_of_further_fields_are_texts),
-        cmocka_unit_test(a_root_route_beside_a_merged_one_groups_by_the_labels_of_both),
+        cmocka_unit_test(snapshots_are_reference_counted),
+        cmocka_unit_test(every_field_is_documented_and_secrets_are_hidden),
+        cmocka_unit_test(dump_with_inherited_values_can_be_loaded),
+        cmocka_unit_test(key_beside_yaml_merge_extends_merged_value),
+        cmocka_unit_test(custom_field_keys_are_strings),
+        cmocka_unit_test(merged_root_route_combines_group_by_labels),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Whole files: what they are shown as, what is noticed of them, and what they are refused for. */
+/* Runs scenarios that load whole configuration files and check their dumps, notices and errors. */
 #include "lib/scenario.h"
 
 #include "base/mem.h"
@@ -18,7 +18,7 @@ static struct str given(size_t i)
     return scenario_word(i).n ? scenario_word(i) : scenario_more();
 }
 
-/* Every name but NONE is set, to itself in brackets. */
+/* Every variable except NONE is set to its own name in brackets. */
 static struct str environment(const char *name)
 {
     return strcmp(name, "NONE") == 0 ? STR_EMPTY : arena_printf(scenario_arena(), "[%.20s]", name);
@@ -36,8 +36,8 @@ static void say_notices(void)
     w.notices.n = 0;
 }
 
-/* The top-level key of a dump with what is below it. */
-static void say_section(struct buf *dump, struct str key)
+/* Prints one top-level section of a dump. */
+static void print_section(struct buf *dump, struct str key)
 {
     bool inside = false;
     for (struct str rest = arena_str_take(scenario_arena(), dump), line;
@@ -67,12 +67,12 @@ static void load(void)
             scenario_say("%u:%u: %s", err.line, err.column, err.text);
         } else if (scenario_has("alertmanager")) {
             config_dump(w.config, &dump);
-            say_section(&dump, scenario_option("alertmanager"));
+            print_section(&dump, scenario_option("alertmanager"));
         } else if (scenario_has("prometheus")) {
             config_prometheus_dump(w.config, &of_flags, &dump);
-            say_section(&dump, scenario_option("prometheus"));
+            print_section(&dump, scenario_option("prometheus"));
         } else {
-            scenario_say("%s%s%zu jobs", w.config->alert_half ? "alerts, " : "",
+            scenario_say("%s%s%zu jobs", w.config->has_alertmanager ? "alerts, " : "",
                          w.config->prometheus.present ? "metrics, " : "",
                          w.config->prometheus.jobs_count);
         }
@@ -80,7 +80,7 @@ static void load(void)
     }
 }
 
-/* Of the last file. */
+/* Describes the configuration that was loaded last. */
 static void about(void)
 {
     const struct config *c = w.config;
@@ -97,7 +97,8 @@ static void about(void)
                      c->global.prometheus.scrape.start_zeros ? " with zeros" : "");
 }
 
-/* expand TEXT... [--nothing-set]: from memory of its very size */
+/* expand TEXT... [--nothing-set]: the input is allocated at its exact size, to detect reads past
+ * the end. */
 static void expand(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++) {

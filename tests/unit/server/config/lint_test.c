@@ -1,4 +1,4 @@
-/* Tests which mistakes config_lint() finds and where it says they are. The expected lines and
+/* Tests which mistakes config_lint() finds and which locations it reports. The expected lines and
  * fields are read off the inputs. The wording of template errors belongs to the template tests. */
 #include <setjmp.h>
 #include <stdarg.h>

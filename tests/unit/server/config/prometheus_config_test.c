@@ -1,3 +1,4 @@
+/* Tests loading, validating and dumping the Prometheus configuration. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -41,7 +42,7 @@ static void refuses(const char *text, uint32_t line, const char *want)
     assert_int_equal(err.line, line);
 }
 
-static void a_job_takes_from_global_what_it_leaves_open(void **state)
+static void job_inherits_unset_fields_from_global(void **state)
 {
     (void)state;
     struct config *c = load(
@@ -69,7 +70,7 @@ static void a_job_takes_from_global_what_it_leaves_open(void **state)
     config_release(c);
 }
 
-static void external_labels_take_values_from_the_environment(void **state)
+static void external_labels_expand_environment_variables(void **state)
 {
     (void)state;
     struct config *c = load("global: {external_labels: {a: '$ZONE-${ZONE}s', b: '$$5 $(x) ${', c: "
@@ -84,7 +85,7 @@ static void external_labels_take_values_from_the_environment(void **state)
     config_release(c);
 }
 
-static void files_of_jobs_join_the_others(void **state)
+static void scrape_config_files_add_jobs(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -107,14 +108,16 @@ static void files_of_jobs_join_the_others(void **state)
     assert_string_equal(err.text, "\"/etc/prom/jobs/3.yml\": found multiple scrape configs with "
                                   "job name \"a\", first found in "
                                   "main config file");
-    memfs_put(m, STR("/etc/prom/jobs/3.yml"), STR("[x\n")); /* what was read of it is freed */
+
+    /* The partly parsed file must be freed. */
+    memfs_put(m, STR("/etc/prom/jobs/3.yml"), STR("[x\n"));
     assert_null(load_from(memfs_fs(m), text, &err));
     memfs_put(m, STR("/etc/prom/jobs/3.yml"), STR("- x\n"));
     assert_null(load_from(memfs_fs(m), text, &err));
     memfs_free(m);
 }
 
-static void what_upstream_refuses_is_refused_in_its_words(void **state)
+static void invalid_configs_fail_with_upstream_errors(void **state)
 {
     (void)state;
     refuses("scrape_configs:\n- {job_name: a}\n- {job_name: a}\n", 3,
@@ -136,7 +139,7 @@ static void what_upstream_refuses_is_refused_in_its_words(void **state)
             "expected Alertmanager api version to be one of [v2] but got v1");
 }
 
-static void remote_write_does_not_offer_http2_by_itself(void **state)
+static void remote_write_disables_http2_by_default(void **state)
 {
     (void)state;
     struct config *c =
@@ -149,7 +152,7 @@ static void remote_write_does_not_offer_http2_by_itself(void **state)
     config_release(c);
 }
 
-/* The part is in what the file is shown as, and that loads. */
+/* Asserts that the dump of text contains part and can be loaded again. */
 static void shows(const char *text, const char *part)
 {
     struct config *c = load(text);
@@ -164,7 +167,7 @@ static void shows(const char *text, const char *part)
     config_release(c);
 }
 
-static void a_key_beside_a_merge_adds_to_what_the_merge_brought(void **state)
+static void key_beside_yaml_merge_extends_merged_value(void **state)
 {
     (void)state;
     const char *jobs = "scrape_configs:\n"
@@ -182,7 +185,7 @@ static void a_key_beside_a_merge_adds_to_what_the_merge_brought(void **state)
           "  external_labels:\n    a: c\n");
 }
 
-static void a_host_may_have_colons(void **state)
+static void host_may_contain_colons(void **state)
 {
     (void)state;
     shows("remote_write: [{url: 'http://fd00::1:9090/w'}]\n", "- url: http://fd00::1:9090/w\n");
@@ -190,7 +193,7 @@ static void a_host_may_have_colons(void **state)
 
 #define JOB(rest) "scrape_configs: [{job_name: j, " rest "}]\n"
 
-static void discoveries_are_shown_as_upstream_shows_them(void **state)
+static void discovery_configs_are_dumped_like_upstream(void **state)
 {
     (void)state;
     shows(JOB("digitalocean_sd_configs: [{httpclient: null}]"),
@@ -210,7 +213,7 @@ static void discoveries_are_shown_as_upstream_shows_them(void **state)
           "    labels:\n      a2: \"\"\n      a10: x\n");
 }
 
-static void what_is_empty_is_shown_as_upstream_shows_it(void **state)
+static void empty_values_are_dumped_like_upstream(void **state)
 {
     (void)state;
     shows(JOB("proxy_url: '', http_headers: {}"), "  proxy_url: \"\"\n  http_headers: {}\n");
@@ -225,14 +228,14 @@ static void what_is_empty_is_shown_as_upstream_shows_it(void **state)
             "\"\" is not a valid label name");
 }
 
-static void a_consul_with_a_password_is_shown_so_that_it_loads(void **state)
+static void consul_dump_with_password_can_be_loaded(void **state)
 {
     (void)state;
     shows(JOB("consul_sd_configs: [{username: u, password: p}]"),
           "    basic_auth:\n      username: u\n      password: <secret>\n");
 }
 
-static void features_change_defaults_also_where_global_is_written(void **state)
+static void feature_flags_set_defaults_with_explicit_global(void **state)
 {
     (void)state;
     const struct config_options options = { .extra_scrape_metrics = true, .start_zeros = true };
@@ -251,17 +254,17 @@ static void features_change_defaults_also_where_global_is_written(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_job_takes_from_global_what_it_leaves_open),
-        cmocka_unit_test(external_labels_take_values_from_the_environment),
-        cmocka_unit_test(files_of_jobs_join_the_others),
-        cmocka_unit_test(what_upstream_refuses_is_refused_in_its_words),
-        cmocka_unit_test(remote_write_does_not_offer_http2_by_itself),
-        cmocka_unit_test(a_key_beside_a_merge_adds_to_what_the_merge_brought),
-        cmocka_unit_test(a_host_may_have_colons),
-        cmocka_unit_test(discoveries_are_shown_as_upstream_shows_them),
-        cmocka_unit_test(what_is_empty_is_shown_as_upstream_shows_it),
-        cmocka_unit_test(a_consul_with_a_password_is_shown_so_that_it_loads),
-        cmocka_unit_test(features_change_defaults_also_where_global_is_written),
+        cmocka_unit_test(job_inherits_unset_fields_from_global),
+        cmocka_unit_test(external_labels_expand_environment_variables),
+        cmocka_unit_test(scrape_config_files_add_jobs),
+        cmocka_unit_test(invalid_configs_fail_with_upstream_errors),
+        cmocka_unit_test(remote_write_disables_http2_by_default),
+        cmocka_unit_test(key_beside_yaml_merge_extends_merged_value),
+        cmocka_unit_test(host_may_contain_colons),
+        cmocka_unit_test(discovery_configs_are_dumped_like_upstream),
+        cmocka_unit_test(empty_values_are_dumped_like_upstream),
+        cmocka_unit_test(consul_dump_with_password_can_be_loaded),
+        cmocka_unit_test(feature_flags_set_defaults_with_explicit_global),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

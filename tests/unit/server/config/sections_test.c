@@ -1,4 +1,5 @@
-/* Jobs, remote_write, remote_read and otlp in whole files: what they inherit, and what is refused in Prometheus's words. */
+/* Runs scenarios for scrape jobs, remote_write, remote_read and otlp in whole files. They check
+ * inherited defaults and Prometheus's error texts. */
 #include "lib/scenario.h"
 
 #include "server/config/config.h"
@@ -68,7 +69,8 @@ static void load(void)
     load_text(scenario_more());
 }
 
-/* job, write, read, azuread, otlp 'MEMBERS': of the one that a file has */
+/* The steps job, write, read, azuread and otlp load a file whose only such section has the given
+ * MEMBERS. */
 static void load_section(void)
 {
     static const char *const files[][3] = {

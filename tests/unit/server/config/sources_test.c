@@ -45,7 +45,7 @@ static void global_keys_of_both_files_apply(void **state)
     (void)state;
     struct config *c =
         load("global: {scrape_interval: 7s}\n", "global: {resolve_timeout: 9s}\n" ROUTE);
-    assert_true(c->alert_half && c->prometheus.present);
+    assert_true(c->has_alertmanager && c->prometheus.present);
     assert_int_equal(c->global.prometheus.scrape.interval_ms, 7000);
     assert_int_equal(c->global.resolve_timeout_ms, 9000);
     config_release(c);

@@ -1,4 +1,4 @@
-/* What is held back when: stories as tables. */
+/* Table-driven tests of the load shedding and safe mode policies. */
 #include "server/lifecycle/load_shedding.h"
 
 #include "base/compiler.h"
@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-static void queries_go_first_and_come_back_last(void **state)
+static void queries_are_shed_first_and_restored_last(void **state)
 {
     static const struct {
         int64_t ms;
@@ -32,7 +32,7 @@ static void queries_go_first_and_come_back_last(void **state)
     }
 }
 
-static void room_that_series_have_left_counts_as_free_within_bounds(void **state)
+static void vacant_series_memory_counts_as_free_up_to_limit(void **state)
 {
     struct shedding s = { .limit_bytes = 1000, .level = SHED_QUERIES };
     (void)state;
@@ -43,42 +43,43 @@ static void room_that_series_have_left_counts_as_free_within_bounds(void **state
     assert_true(shedding_step(&s, (mono_ms){ 50000 }, 1000, 900));
 }
 
-static void only_deaths_of_its_own_hold_work_back(void **state)
+static void only_crashes_trigger_safe_mode(void **state)
 {
     enum { KILLS = 7 };
     static const struct {
-        struct life last;
+        struct server_run_state last;
         uint32_t deaths;
         bool rules_wait, queries_wait;
     } cases[] = {
-        { { 0, 0, 0 }, 0, false, false },                    /* no file */
-        { { 'x', 9, 0 }, 0, false, false },                  /* a damaged one */
-        { { LIFE_RUNNING, 9, KILLS }, 0, false, false },     /* kill -9 */
-        { { LIFE_RUNNING, 9, KILLS + 1 }, 0, false, false }, /* the machine has booted */
-        { { LIFE_STARTING, 9, KILLS }, 10, false, false },
-        { { LIFE_CRASHED, 1, KILLS }, 2, false, false },
-        { { LIFE_CRASHED, 2, KILLS }, 3, true, true },
-        { { LIFE_RUNNING, 2, KILLS - 1 }, 3, true, true },
-        { { LIFE_STARTING, 2, KILLS - 1 }, 3, true, true },
-        { { LIFE_CRASHED, 3, KILLS }, 4, false, true }, /* never without rules twice in a row */
-        { { LIFE_CRASHED, 4, KILLS }, 5, true, true },
+        { { 0, 0, 0 }, 0, false, false },                         /* no file */
+        { { 'x', 9, 0 }, 0, false, false },                       /* a corrupt file */
+        { { RUN_STAGE_RUNNING, 9, KILLS }, 0, false, false },     /* kill -9 */
+        { { RUN_STAGE_RUNNING, 9, KILLS + 1 }, 0, false, false }, /* the host has rebooted */
+        { { RUN_STAGE_STARTING, 9, KILLS }, 10, false, false },
+        { { RUN_STAGE_CRASHED, 1, KILLS }, 2, false, false },
+        { { RUN_STAGE_CRASHED, 2, KILLS }, 3, true, true },
+        { { RUN_STAGE_RUNNING, 2, KILLS - 1 }, 3, true, true },
+        { { RUN_STAGE_STARTING, 2, KILLS - 1 }, 3, true, true },
+        /* Rules are never paused at two consecutive startups. */
+        { { RUN_STAGE_CRASHED, 3, KILLS }, 4, false, true },
+        { { RUN_STAGE_CRASHED, 4, KILLS }, 5, true, true },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct rebirth r = rebirth_after(&cases[i].last, KILLS);
-        assert_int_equal(r.deaths, cases[i].deaths);
+        struct startup_policy r = startup_policy_choose(&cases[i].last, KILLS);
+        assert_int_equal(r.crashes, cases[i].deaths);
         assert_int_equal(r.rules_ms > 0, cases[i].rules_wait);
         assert_int_equal(r.queries_ms > 0, cases[i].queries_wait);
-        assert_int_equal(r.cause != NULL, r.deaths > 0);
+        assert_int_equal(r.cause != NULL, r.crashes > 0);
     }
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(queries_go_first_and_come_back_last),
-        cmocka_unit_test(room_that_series_have_left_counts_as_free_within_bounds),
-        cmocka_unit_test(only_deaths_of_its_own_hold_work_back),
+        cmocka_unit_test(queries_are_shed_first_and_restored_last),
+        cmocka_unit_test(vacant_series_memory_counts_as_free_up_to_limit),
+        cmocka_unit_test(only_crashes_trigger_safe_mode),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

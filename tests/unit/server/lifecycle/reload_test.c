@@ -1,4 +1,5 @@
-/* Each participant refuses in turn; whatever it is, nobody has changed. */
+/* Tests that a reload is atomic: whichever participant rejects a configuration, no participant
+ * applies it. */
 #include "server/lifecycle/reload.h"
 
 #include "base/mem.h"
@@ -13,29 +14,29 @@
 
 #define PARTS 4
 
-struct world {
+struct reload_fixture {
     struct loop *loop;
     struct reload *reload;
     struct part {
-        struct world *w;
+        struct reload_fixture *w;
         size_t index;
         int in_force, prepared, dropped, ended_ok, ended_bad;
-        bool late; /* commits in a later turn */
+        bool late; /* The participant commits in a later loop iteration. */
         struct reload_commit *commit;
         struct loop_call later;
     } parts[PARTS];
-    size_t refuses; /* index of who refuses; PARTS: nobody */
+    size_t refuses; /* The index of the participant that rejects, or PARTS for none. */
     bool unreadable;
-    int version; /* of the file */
+    int version; /* The version of the configuration file. */
     int answered_ok, answered_bad;
     struct err answer;
 };
 
 static bool load(void *arg, struct config **c, struct err *err)
 {
-    struct world *w = arg;
+    struct reload_fixture *fixture = arg;
     const struct config_options options = { .path = STR("x.yml"), .tsdb_path_given = true };
-    if (w->unreadable)
+    if (fixture->unreadable)
         return err_set(err, ERR_INVALID, "line 3: no");
     return config_load(STR("global: {}\n"), &options, c, NULL, err);
 }
@@ -67,7 +68,7 @@ static void commit_late(void *arg)
 static void commit(void *arg, void *prepared, struct reload_commit *rc)
 {
     struct part *p = arg;
-    for (size_t i = 0; i < PARTS; i++) /* nothing is in force before all have prepared */
+    for (size_t i = 0; i < PARTS; i++) /* No participant commits before all have prepared. */
         assert_int_equal(p->w->parts[i].prepared - p->w->parts[i].dropped,
                          p->prepared - p->dropped);
     p->in_force = *(int *)prepared;
@@ -87,116 +88,118 @@ static void ended(void *arg, bool ok, wall_ms at)
     ok ? p->ended_ok++ : p->ended_bad++;
 }
 
-static void done(struct api_ask *q)
+static void done(struct api_op *q)
 {
-    struct world *w = q->user;
-    q->ok ? w->answered_ok++ : w->answered_bad++;
-    w->answer = q->err;
+    struct reload_fixture *fixture = q->user;
+    q->ok ? fixture->answered_ok++ : fixture->answered_bad++;
+    fixture->answer = q->err;
 }
 
-static void start(struct world *w)
+static void start(struct reload_fixture *fixture)
 {
     struct err err = { 0 };
     struct config *c = NULL;
-    *w = (struct world){ .loop = loop_new("main"), .refuses = PARTS, .version = 1 };
+    *fixture = (struct reload_fixture){ .loop = loop_new("main"), .refuses = PARTS, .version = 1 };
     const struct reload_options options = {
-        .loop = w->loop, .load = load, .arg = w, .path = STR("x.yml")
+        .loop = fixture->loop, .load = load, .arg = fixture, .path = STR("x.yml")
     };
-    w->reload = reload_new(&options);
+    fixture->reload = reload_new(&options);
     for (size_t i = 0; i < PARTS; i++) {
-        w->parts[i].w = w;
-        w->parts[i].index = i;
-        w->parts[i].late = i % 2 == 1;
-        const struct reload_participant p = {
-            .arg = &w->parts[i], .prepare = prepare, .commit = commit, .drop = drop, .ended = ended
-        };
-        reload_add(w->reload, &p);
+        fixture->parts[i].w = fixture;
+        fixture->parts[i].index = i;
+        fixture->parts[i].late = i % 2 == 1;
+        const struct reload_participant p = { .arg = &fixture->parts[i],
+                                              .prepare = prepare,
+                                              .commit = commit,
+                                              .drop = drop,
+                                              .ended = ended };
+        reload_add(fixture->reload, &p);
     }
-    assert_true(load(w, &c, &err));
-    assert_true(reload_first(w->reload, c, &err));
+    assert_true(load(fixture, &c, &err));
+    assert_true(reload_first(fixture->reload, c, &err));
 }
 
-static void ask(struct world *w, struct api_ask *q)
+static void request_reload(struct reload_fixture *fixture, struct api_op *q)
 {
-    int before = w->answered_ok + w->answered_bad;
-    *q = (struct api_ask){ .what = API_RELOAD, .done = done, .user = w };
-    reload_ask(w->reload, q);
-    while (w->answered_ok + w->answered_bad == before)
-        loop_turn(w->loop, 1000);
+    int before = fixture->answered_ok + fixture->answered_bad;
+    *q = (struct api_op){ .type = API_RELOAD, .done = done, .user = fixture };
+    reload_request(fixture->reload, q);
+    while (fixture->answered_ok + fixture->answered_bad == before)
+        loop_run_once(fixture->loop, 1000);
 }
 
-static void end(struct world *w)
+static void end(struct reload_fixture *fixture)
 {
-    reload_free(w->reload);
-    loop_free(w->loop);
+    reload_free(fixture->reload);
+    loop_free(fixture->loop);
 }
 
-static void whoever_refuses_nothing_changes(void **state)
+static void rejection_by_any_participant_changes_nothing(void **state)
 {
-    struct world w;
-    struct api_ask q;
+    struct reload_fixture fixture;
+    struct api_op q;
     (void)state;
-    start(&w);
-    for (w.refuses = 0; w.refuses < PARTS; w.refuses++) {
-        const struct config *before = reload_config(w.reload);
-        w.version++;
-        ask(&w, &q);
+    start(&fixture);
+    for (fixture.refuses = 0; fixture.refuses < PARTS; fixture.refuses++) {
+        const struct config *before = reload_config(fixture.reload);
+        fixture.version++;
+        request_reload(&fixture, &q);
         assert_false(q.ok);
-        assert_non_null(strstr(w.answer.text, "refuses"));
+        assert_non_null(strstr(fixture.answer.text, "refuses"));
         for (size_t i = 0; i < PARTS; i++) {
-            assert_int_equal(w.parts[i].in_force, 1);
-            assert_int_equal(w.parts[i].prepared - w.parts[i].dropped,
+            assert_int_equal(fixture.parts[i].in_force, 1);
+            assert_int_equal(fixture.parts[i].prepared - fixture.parts[i].dropped,
                              1); /* the first one was committed */
-            assert_int_equal(w.parts[i].ended_bad, w.refuses + 1);
+            assert_int_equal(fixture.parts[i].ended_bad, fixture.refuses + 1);
         }
-        const struct config *after = reload_config(w.reload);
+        const struct config *after = reload_config(fixture.reload);
         assert_ptr_equal(before, after);
         config_release(before);
         config_release(after);
     }
-    ask(&w, &q); /* nobody refuses */
+    request_reload(&fixture, &q); /* All participants accept this reload. */
     assert_true(q.ok);
     for (size_t i = 0; i < PARTS; i++)
-        assert_int_equal(w.parts[i].in_force, w.version);
-    end(&w);
+        assert_int_equal(fixture.parts[i].in_force, fixture.version);
+    end(&fixture);
 }
 
-static void a_file_that_cannot_be_read_reaches_nobody(void **state)
+static void unreadable_file_reaches_no_participant(void **state)
 {
-    struct world w;
-    struct api_ask q;
+    struct reload_fixture fixture;
+    struct api_op q;
     (void)state;
-    start(&w);
-    w.unreadable = true;
-    ask(&w, &q);
+    start(&fixture);
+    fixture.unreadable = true;
+    request_reload(&fixture, &q);
     assert_false(q.ok);
-    assert_non_null(strstr(w.answer.text, "line 3"));
-    assert_int_equal(w.parts[0].prepared, 1);
-    end(&w);
+    assert_non_null(strstr(fixture.answer.text, "line 3"));
+    assert_int_equal(fixture.parts[0].prepared, 1);
+    end(&fixture);
 }
 
-static void after_the_stop_no_reload_begins_and_nobody_waits(void **state)
+static void stop_fails_requests_and_prevents_reloads(void **state)
 {
-    struct world w;
-    struct api_ask before = { .done = done, .user = &w }, after = before;
+    struct reload_fixture fixture;
+    struct api_op before = { .done = done, .user = &fixture }, after = before;
     (void)state;
-    start(&w);
-    reload_ask(w.reload, &before);
-    reload_stop(w.reload);
-    reload_ask(w.reload, &after);
-    assert_int_equal(w.answered_bad, 2);
-    assert_int_equal(w.answer.code, ERR_UNAVAILABLE);
-    loop_turn(w.loop, 0);
-    assert_int_equal(w.parts[0].prepared, 1);
-    end(&w);
+    start(&fixture);
+    reload_request(fixture.reload, &before);
+    reload_stop(fixture.reload);
+    reload_request(fixture.reload, &after);
+    assert_int_equal(fixture.answered_bad, 2);
+    assert_int_equal(fixture.answer.code, ERR_UNAVAILABLE);
+    loop_run_once(fixture.loop, 0);
+    assert_int_equal(fixture.parts[0].prepared, 1);
+    end(&fixture);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(whoever_refuses_nothing_changes),
-        cmocka_unit_test(a_file_that_cannot_be_read_reaches_nobody),
-        cmocka_unit_test(after_the_stop_no_reload_begins_and_nobody_waits),
+        cmocka_unit_test(rejection_by_any_participant_changes_nothing),
+        cmocka_unit_test(unreadable_file_reaches_no_participant),
+        cmocka_unit_test(stop_fails_requests_and_prevents_reloads),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

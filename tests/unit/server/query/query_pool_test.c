@@ -1,4 +1,4 @@
-/* The order in which the pool runs jobs. */
+/* Tests the order in which the query pool runs jobs. */
 #include "server/query/query_pool.h"
 
 #include "base/mem.h"
@@ -28,27 +28,27 @@ static void run(struct query_job *base)
     query_job_ended(base);
 }
 
-static void people_are_served_in_order_and_hold_up_no_rule(void **state)
+static void client_jobs_run_in_order_and_never_block_rules(void **state)
 {
     (void)state;
-    struct queries *pool;
+    struct query_pool *pool;
     struct err err = { 0 };
     struct job jobs[4];
-    assert_true(queries_start(&(struct queries_options){ .concurrency = 1, .rule_threads = 1 },
-                              &pool, &err));
+    assert_true(query_pool_start(
+        &(struct query_pool_options){ .concurrency = 1, .rule_threads = 1 }, &pool, &err));
     held = true;
     for (size_t i = 0; i < 4; i++) {
         jobs[i] = (struct job){
             .base = { .run = run, .stop = &jobs[i].stop, .timeout_ms = 60000, .is_rule = i == 3 }
         };
-        queries_submit(pool, &jobs[i].base);
+        query_pool_submit(pool, &jobs[i].base);
     }
     while (ran < 1)
         sched_yield();
     held = false;
     while (ran < 4)
         sched_yield();
-    queries_stop(pool);
+    query_pool_stop(pool);
     for (int i = 0; i < 4; i++)
         assert_int_equal(jobs[i].place, (i + 1) % 4);
 }
@@ -56,6 +56,6 @@ static void people_are_served_in_order_and_hold_up_no_rule(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(
-        people_are_served_in_order_and_hold_up_no_rule) };
+        client_jobs_run_in_order_and_never_block_rules) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

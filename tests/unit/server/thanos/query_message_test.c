@@ -1,4 +1,4 @@
-/* thanos.Query: what is written is read again; what cannot be meant is refused. */
+/* Tests that thanos.Query messages survive a round trip and that invalid ones are rejected. */
 #include "server/thanos/query_message.h"
 
 #include <setjmp.h>
@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-static void requests(void **state)
+static void requests_round_trip_and_invalid_ones_fail(void **state)
 {
     const struct str replica = STR("replica");
     const struct query_request given[] = {
@@ -51,7 +51,7 @@ static void requests(void **state)
         query_request_read(&a, false, STR("\x32\x02\x0a\x00"), &q, &err)); /* storeMatchers */
     assert_false(query_request_read(&a, false, STR("\x0a\x7f"), &q, &err));
     assert_false(query_request_read(&a, true, STR("\x10\xff\xff\xff\xff\xff\xff\xff\xff\x7f"), &q,
-                                    &err)); /* no milliseconds hold it */
+                                    &err)); /* The time overflows in milliseconds. */
     arena_deinit(&a);
 }
 
@@ -69,7 +69,7 @@ static bool take(void *arg, struct str message)
     return true;
 }
 
-static void answers(void **state)
+static void responses_are_encoded_and_decoded(void **state)
 {
     const struct label job = { STR("job"), STR("a") };
     const int64_t t = 1000;
@@ -107,6 +107,7 @@ static void answers(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(requests), cmocka_unit_test(answers) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(requests_round_trip_and_invalid_ones_fail),
+                                        cmocka_unit_test(responses_are_encoded_and_decoded) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* What a request to a querier may say, and what is refused. */
+/* Tests the parsing and validation of the Thanos query parameters. */
 #include "server/thanos/query_params.h"
 
 #include <setjmp.h>
@@ -18,7 +18,7 @@ static bool read(struct arena *a, const char *query, int64_t step_ms, struct vie
     return query_params_read(&ps, &d, step_ms, a, o, err);
 }
 
-static void parameters(void **state)
+static void parameters_are_parsed_and_validated(void **state)
 {
     struct arena a;
     struct view_options o;
@@ -42,7 +42,7 @@ static void parameters(void **state)
     arena_deinit(&a);
 }
 
-static void looking_back_over_coarse_samples(void **state)
+static void lookback_is_extended_for_coarse_resolutions(void **state)
 {
     (void)state;
     assert_int_equal(query_lookback(300000, 0), 300000);
@@ -53,7 +53,8 @@ static void looking_back_over_coarse_samples(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(parameters),
-                                        cmocka_unit_test(looking_back_over_coarse_samples) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(parameters_are_parsed_and_validated),
+                                        cmocka_unit_test(
+                                            lookback_is_extended_for_coarse_resolutions) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Answers of queriers: vectors, scalars, warnings, errors, and what is none. */
+/* Tests parsing of query responses: vectors, scalars, warnings, errors and malformed bodies. */
 #include "server/thanos/query_response.h"
 
 #include <math.h>
@@ -19,10 +19,10 @@ struct answer {
 static bool read(struct answer *a, const char *body)
 {
     arena_reset(&a->arena);
-    return query_answer_read(&a->arena, str_c(body), &a->found, &a->warnings, &a->err);
+    return query_response_read(&a->arena, str_c(body), &a->found, &a->warnings, &a->err);
 }
 
-static void results(void **state)
+static void vector_and_scalar_results_are_parsed(void **state)
 {
     struct answer a;
     (void)state;
@@ -43,7 +43,7 @@ static void results(void **state)
     arena_deinit(&a.arena);
 }
 
-static void refused(void **state)
+static void errors_and_malformed_responses_are_rejected(void **state)
 {
     static const struct {
         const char *body, *why;
@@ -73,6 +73,8 @@ static void refused(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(results), cmocka_unit_test(refused) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(vector_and_scalar_results_are_parsed),
+                                        cmocka_unit_test(
+                                            errors_and_malformed_responses_are_rejected) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* What the flags of all roles have in common. */
+/* Tests the flag helpers that all roles share. */
 #include "server/thanos/role.h"
 
 #include <setjmp.h>
@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-static void a_time_is_a_date_or_a_distance(void **state)
+static void time_flag_accepts_timestamp_or_duration(void **state)
 {
     (void)state;
     struct err err;
@@ -26,7 +26,7 @@ static void a_time_is_a_date_or_a_distance(void **state)
     assert_int_equal(err.code, ERR_INVALID);
 }
 
-static void lists_are_one_list(void **state)
+static void comma_separated_lists_are_flattened(void **state)
 {
     (void)state;
     const struct str given[] = { STR("a, b"), STR("c"), STR(","), STR("d") };
@@ -41,8 +41,8 @@ static void lists_are_one_list(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_time_is_a_date_or_a_distance),
-        cmocka_unit_test(lists_are_one_list),
+        cmocka_unit_test(time_flag_accepts_timestamp_or_duration),
+        cmocka_unit_test(comma_separated_lists_are_flattened),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

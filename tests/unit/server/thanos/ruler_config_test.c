@@ -1,4 +1,4 @@
-/* A ruler's flags as the configuration of a server, read back by who reads a server's. */
+/* Converts ruler flags to a server configuration and checks it with the server's loader. */
 #include "server/thanos/ruler_config.h"
 
 #include "rules/notifier/notifier.h"
@@ -47,20 +47,20 @@ static void teardown(struct fixture *f)
     arena_deinit(&f->arena);
 }
 
-/* An alert on its way, by the rules for all. */
+/* Returns the labels of an alert after the global relabeling rules. */
 static struct labels sent(struct fixture *f, struct label *v, size_t n)
 {
     const struct alerting_config *c = &f->config->prometheus.alerting;
     const struct alert_spec alert = { .labels = labels_normalize(v, n) };
     struct alert_spec out = { 0 };
-    assert_int_equal(forward_relabel(c->alert_relabel, c->alert_relabel_count,
-                                     f->config->global.prometheus.external, &f->arena, &alert, 1,
-                                     &out),
+    assert_int_equal(notifier_relabel(c->alert_relabel, c->alert_relabel_count,
+                                      f->config->global.prometheus.external, &f->arena, &alert, 1,
+                                      &out),
                      1);
     return out.labels;
 }
 
-static void labels_of_alerts(void **state)
+static void ruler_labels_are_applied_to_alerts(void **state)
 {
     struct fixture f = { 0 };
     (void)state;
@@ -83,7 +83,7 @@ static void labels_of_alerts(void **state)
     teardown(&f);
 }
 
-static void bad_labels(void **state)
+static void invalid_label_flags_are_rejected(void **state)
 {
     static const char *const bad[] = { "a", "a=b", "=\"b\"", "a=\"b", "a=" };
     struct arena a;
@@ -144,7 +144,7 @@ static void alertmanagers_by_file(void **state)
     teardown(&f);
 }
 
-static void refused_files(void **state)
+static void invalid_config_files_are_rejected(void **state)
 {
     static const char *const bad[] = { "alertmanager: []", "- a", "alertmanagers: {a: 1}",
                                        "alertmanagers: [{api_version: v1}]",
@@ -160,7 +160,7 @@ static void refused_files(void **state)
     }
 }
 
-static void pages_of_expressions(void **state)
+static void query_template_is_split_at_expression(void **state)
 {
     static const char *const bad[] = { "/graph", "/{{.Other}}", "/{{.Expr}}/{{.Expr}}", "/}}{{",
                                        "/{{.Expr" };
@@ -173,7 +173,7 @@ static void pages_of_expressions(void **state)
         assert_false(ruler_template_split(str_c(bad[i]), &before, &after, &err));
 }
 
-static void queriers(void **state)
+static void querier_settings_are_parsed(void **state)
 {
     struct arena a;
     struct ruler_peers p;
@@ -192,10 +192,13 @@ static void queriers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(labels_of_alerts),     cmocka_unit_test(bad_labels),
-        cmocka_unit_test(alertmanagers_by_url), cmocka_unit_test(alertmanagers_by_file),
-        cmocka_unit_test(refused_files),        cmocka_unit_test(queriers),
-        cmocka_unit_test(pages_of_expressions),
+        cmocka_unit_test(ruler_labels_are_applied_to_alerts),
+        cmocka_unit_test(invalid_label_flags_are_rejected),
+        cmocka_unit_test(alertmanagers_by_url),
+        cmocka_unit_test(alertmanagers_by_file),
+        cmocka_unit_test(invalid_config_files_are_rejected),
+        cmocka_unit_test(querier_settings_are_parsed),
+        cmocka_unit_test(query_template_is_split_at_expression),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* The door, open, in front of both halves or one. The alert half answers at once, unless a request is held. */
+/* Runs the HTTP router scenarios with one or both components. The Alertmanager backend responds
+ * immediately unless a step holds the request. */
 #include "lib/scenario.h"
 
 #include "lib/spy_store.h"
@@ -7,7 +8,7 @@
 #include "server/web/web.h"
 #include "server/web/web_ui.h"
 
-/* These take the place of the files that are built into the program. */
+/* These assets replace the embedded web UI. */
 #define PACKED                                                                                     \
     "\x1f\x8b\x08\0\0\0\0\0\0\x03\x2b\x48\x4c\x4f\x05\0\x20\xb6\x0a\x14\x04\0\0\0" /* "page" */
 const struct page_asset page_assets[] = {
@@ -24,13 +25,13 @@ static struct {
     struct api_stats counted;
     struct visit held;
     struct web_call held_call;
-    struct api_ask *held_ask;
+    struct api_op *held_ask;
 } w;
 
-static void ask(void *arg, struct api_ask *q)
+static void ask(void *arg, struct api_op *q)
 {
-    if (q->what == API_RELOAD || q->what == API_COLLECT)
-        scenario_say("%s: %s", (const char *)arg, q->what == API_RELOAD ? "reload" : "collect");
+    if (q->type == API_RELOAD || q->type == API_COLLECT)
+        scenario_say("%s: %s", (const char *)arg, q->type == API_RELOAD ? "reload" : "collect");
     q->ok = !scenario_has("fails") || err_set(&q->err, ERR_INVALID, "line 3 is wrong");
     if (scenario_has("held"))
         w.held_ask = q;
@@ -63,7 +64,7 @@ static void run(void *arg, struct api_call *c)
     api_v1_work(c);
 }
 
-static bool client_rules(void *arg, const struct api_v1_ruler_ask *q, struct buf *out,
+static bool client_rules(void *arg, const struct api_v1_ruler_request *q, struct buf *out,
                          struct err *err)
 {
     (void)arg, (void)err;
@@ -72,7 +73,7 @@ static bool client_rules(void *arg, const struct api_v1_ruler_ask *q, struct buf
 }
 
 /* open [--alerts] [--metrics] [--prefix=] [--lifecycle] [--reload] [--client-rules] [--login] */
-static void open_door(void)
+static void open_router(void)
 {
     struct err err = { 0 };
     w.web.api = scenario_has("alerts") ? &w.alerts : NULL;
@@ -82,7 +83,7 @@ static void open_door(void)
     w.web.lifecycle_open = scenario_has("reload");
     w.v1.client_rules = scenario_has("client-rules") ? client_rules : NULL;
     assert_true(!scenario_has("login") ||
-                http_login_init(&w.web.login, STR("X-User"), STR("127.0.0.1"), &err));
+                proxy_auth_init(&w.web.login, STR("X-User"), STR("127.0.0.1"), &err));
     web_open(&w.web);
 }
 
@@ -121,8 +122,8 @@ static void begin(void)
     static char alerts[] = "alert half", control[] = "control";
     struct storage *st = spy_store_begin();
     memset(&w, 0, sizeof w);
-    w.alerts.backend = (struct api_backend){ .arg = alerts, .ask = ask, .config = no_config };
-    w.control = (struct api){ .backend = { .arg = control, .ask = ask, .config = no_config },
+    w.alerts.backend = (struct api_backend){ .arg = alerts, .submit = ask, .config = no_config };
+    w.control = (struct api){ .backend = { .arg = control, .submit = ask, .config = no_config },
                               .flags = &flag,
                               .flags_count = 1 };
     w.v1 = (struct api_v1){
@@ -154,7 +155,7 @@ int main(void)
     static const struct scenario_verb verbs[] = {
         VISIT_VERBS(request),
         { "BREW", request },
-        { "open", open_door },
+        { "open", open_router },
         { "let-go", let_go },
         { "measured", measured },
         { "series", spy_store_series },

@@ -1,4 +1,4 @@
-/* The door while the server starts. */
+/* Tests the HTTP router during startup, and its handling of prefixes and silence IDs. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -76,7 +76,7 @@ static void deinit(struct fixture *f)
     metric_stats_deinit(web_metrics, web_metrics_count, &f->web.stats);
 }
 
-static void a_server_that_starts_lives_but_is_not_ready(void **state)
+static void starting_server_is_healthy_but_not_ready(void **state)
 {
     (void)state;
     struct fixture f;
@@ -90,7 +90,7 @@ static void a_server_that_starts_lives_but_is_not_ready(void **state)
     deinit(&f);
 }
 
-static void what_cannot_be_answered_yet_waits_for_the_start(void **state)
+static void early_requests_wait_for_startup(void **state)
 {
     (void)state;
     struct fixture f;
@@ -110,7 +110,7 @@ static void what_cannot_be_answered_yet_waits_for_the_start(void **state)
     deinit(&f);
 }
 
-static void a_start_that_fails_refuses_who_waited(void **state)
+static void failed_startup_rejects_waiting_requests(void **state)
 {
     (void)state;
     struct fixture f;
@@ -125,7 +125,7 @@ static void a_start_that_fails_refuses_who_waited(void **state)
     deinit(&f);
 }
 
-static void beside_a_prefix_only_get_is_led_on(void **state)
+static void root_redirects_to_prefix_only_for_get(void **state)
 {
     (void)state;
     const struct {
@@ -150,9 +150,9 @@ static void beside_a_prefix_only_get_is_led_on(void **state)
     deinit(&f);
 }
 
-/* ---- the alert half's door ---- */
+/* ---- The Alertmanager API ---- */
 
-static void knows_no_silence(void *arg, struct api_ask *q)
+static void knows_no_silence(void *arg, struct api_op *q)
 {
     (void)arg;
     q->ok = err_set(&q->err, ERR_NOT_FOUND, "silence not found");
@@ -165,7 +165,7 @@ static const struct config *no_config(void *arg)
     return NULL;
 }
 
-static void silences_are_named_by_every_form_of_a_uuid(void **state)
+static void silence_id_accepts_every_uuid_form(void **state)
 {
     (void)state;
 #define ID "11111111-2222-3333-4444-55555555555f"
@@ -181,7 +181,7 @@ static void silences_are_named_by_every_form_of_a_uuid(void **state)
                  { "/api/v2/silence/11111111-222203333-4444-55555555555f", 422 } };
     struct fixture f;
     struct visit v;
-    struct api api = { .backend = { .ask = knows_no_silence, .config = no_config } };
+    struct api api = { .backend = { .submit = knows_no_silence, .config = no_config } };
     init(&f);
     f.web.api = &api;
     web_open(&f.web);
@@ -193,7 +193,7 @@ static void silences_are_named_by_every_form_of_a_uuid(void **state)
     deinit(&f);
 }
 
-static void a_prefix_has_one_slash_before_it_or_is_none(void **state)
+static void prefix_is_empty_or_has_one_leading_slash(void **state)
 {
     struct arena a;
     (void)state;
@@ -206,12 +206,12 @@ static void a_prefix_has_one_slash_before_it_or_is_none(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_server_that_starts_lives_but_is_not_ready),
-        cmocka_unit_test(what_cannot_be_answered_yet_waits_for_the_start),
-        cmocka_unit_test(a_start_that_fails_refuses_who_waited),
-        cmocka_unit_test(beside_a_prefix_only_get_is_led_on),
-        cmocka_unit_test(silences_are_named_by_every_form_of_a_uuid),
-        cmocka_unit_test(a_prefix_has_one_slash_before_it_or_is_none),
+        cmocka_unit_test(starting_server_is_healthy_but_not_ready),
+        cmocka_unit_test(early_requests_wait_for_startup),
+        cmocka_unit_test(failed_startup_rejects_waiting_requests),
+        cmocka_unit_test(root_redirects_to_prefix_only_for_get),
+        cmocka_unit_test(silence_id_accepts_every_uuid_form),
+        cmocka_unit_test(prefix_is_empty_or_has_one_leading_slash),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* A program that was built without its pages. */
+/* Tests the fallback front page of a build without the web UI. */
 #include "lib/scenario.h"
 
 #include "lib/visit.h"
@@ -11,7 +11,7 @@ const size_t page_assets_count = ARRAY_LEN(page_assets);
 
 static struct web web;
 
-/* GET PATH [--alerts] [--metrics]: the halves that run */
+/* GET PATH [--alerts] [--metrics]: the options select the running components. */
 static void request(void)
 {
     static struct api alerts;

@@ -1,4 +1,4 @@
-/* Chunks of aggregates: what goes in comes out, and nothing that is cut is taken for whole. */
+/* Tests aggregate chunks: round trips, truncated input and counter replay. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "tsdb/block/chunkenc/aggr.h"
@@ -18,7 +18,7 @@ static struct xor_chunk chunk_of(const int64_t *t, const double *v, size_t n)
     return c;
 }
 
-static void parts_come_out_as_they_went_in(void **state)
+static void aggregate_parts_round_trip(void **state)
 {
     (void)state;
     const int64_t t[] = { 1000, 299999, 299999 };
@@ -51,13 +51,14 @@ static void parts_come_out_as_they_went_in(void **state)
     mem_free(counter.bytes);
 }
 
-/* Two chunks: in the second one the counter had begun anew, which only the last raw value of the first one tells. */
-static void a_counter_goes_on_over_the_border_of_chunks(void **state)
+/* The counter resets between two chunks, which only the last raw value of the first chunk reveals.
+ */
+static void counter_replay_continues_across_chunks(void **state)
 {
     (void)state;
     static const struct {
         int64_t t;
-        double v, total; /* NAN: nothing new */
+        double v, total; /* A NaN total means no output. */
     } points[] = {
         { 10, 5, 5 },     { 300, 9, 9 },
         { 600, 30, 30 },  { 600, 12, NAN }, /* a reset in the last window: the raw value is 12 */
@@ -74,7 +75,7 @@ static void a_counter_goes_on_over_the_border_of_chunks(void **state)
     }
 }
 
-static void parts_of_other_encodings_are_read_or_refused(void **state)
+static void non_xor_parts_are_decoded_or_rejected(void **state)
 {
     (void)state;
     const struct str newer = bits_of("16:1 8:0 8:2 f:5"), older = bits_of("16:1 8:4 f:6");
@@ -94,7 +95,7 @@ static void parts_of_other_encodings_are_read_or_refused(void **state)
     columns_deinit(&c);
 }
 
-static void whole_columns_are_replayed_as_their_points_are(void **state)
+static void column_replay_matches_point_replay(void **state)
 {
     (void)state;
     for (uint64_t seed = 0; seed < 50; seed++) {
@@ -123,10 +124,10 @@ static void whole_columns_are_replayed_as_their_points_are(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(parts_come_out_as_they_went_in),
-        CLAIM(a_counter_goes_on_over_the_border_of_chunks),
-        CLAIM(parts_of_other_encodings_are_read_or_refused),
-        CLAIM(whole_columns_are_replayed_as_their_points_are),
+        CLAIM(aggregate_parts_round_trip),
+        CLAIM(counter_replay_continues_across_chunks),
+        CLAIM(non_xor_parts_are_decoded_or_rejected),
+        CLAIM(column_replay_matches_point_replay),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

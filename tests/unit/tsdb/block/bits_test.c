@@ -1,9 +1,9 @@
-/* Fields of variable width, bit by bit, at both ends of each class. */
+/* Tests the exact bits of variable-width fields at both limits of each width class. */
 #include "tsdb/block/chunkenc/bits_int.h"
 
 #include "unit/tsdb/block/fixture.h"
 
-/* A one behind what was written shows where that ends. */
+/* Checks the written bits. An extra one bit marks their end. */
 static struct bit_reader expect_written(struct bit_writer *x, const char *bits)
 {
     const struct str wanted = bits_of(text_of("%s 1", bits).p);
@@ -42,7 +42,7 @@ static void expect_unsigned(uint64_t v, size_t k)
     assert_int_equal(bit_reader_varbit_uint(&r), v);
 }
 
-static void a_number_takes_the_smallest_class_that_holds_it(void **state)
+static void varbit_uses_smallest_width_class(void **state)
 {
     (void)state;
     expect_signed(0, 0);
@@ -62,7 +62,7 @@ static void a_number_takes_the_smallest_class_that_holds_it(void **state)
     }
 }
 
-static void a_column_keeps_its_window_while_changes_fit_it(void **state)
+static void xor_column_reuses_window_while_changes_fit(void **state)
 {
     (void)state;
     static const struct {
@@ -91,7 +91,7 @@ static void a_column_keeps_its_window_while_changes_fit_it(void **state)
     }
 }
 
-static void a_window_beyond_the_value_is_damage_and_changes_nothing(void **state)
+static void invalid_window_fails_and_changes_nothing(void **state)
 {
     (void)state;
     const struct str bytes = bits_of("11 5:2 6:63 64:-1 64:-1");
@@ -104,9 +104,9 @@ static void a_window_beyond_the_value_is_damage_and_changes_nothing(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(a_number_takes_the_smallest_class_that_holds_it),
-        CLAIM(a_column_keeps_its_window_while_changes_fit_it),
-        CLAIM(a_window_beyond_the_value_is_damage_and_changes_nothing),
+        CLAIM(varbit_uses_smallest_width_class),
+        CLAIM(xor_column_reuses_window_while_changes_fit),
+        CLAIM(invalid_window_fails_and_changes_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Opening, sharing and changing blocks. */
+/* Tests opening blocks and deleting series from them. */
 #include "unit/tsdb/block/given.h"
 
 #define DIR "d/" ULID("A")
@@ -12,7 +12,7 @@ static bool open_and_release(void)
     return b;
 }
 
-static void a_block_knows_the_size_of_its_files(void **state)
+static void block_size_is_sum_of_its_files(void **state)
 {
     (void)state;
     struct block *b = given_block('A', series);
@@ -29,7 +29,7 @@ static void a_block_knows_the_size_of_its_files(void **state)
     tombstones_release(NULL);
 }
 
-static void a_block_that_cannot_be_opened_says_which_and_why(void **state)
+static void open_error_names_block_and_cause(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -40,7 +40,7 @@ static void a_block_that_cannot_be_opened_says_which_and_why(void **state)
         { "index", "open block " ULID("A") ": invalid magic number bbaad700" },
     };
     block_release(given_block('A', series));
-    assert_true(each_fault_is_told(open_and_release) > 10);
+    assert_true(check_each_fault_is_reported(open_and_release) > 10);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         const struct str path = text_of(DIR "/%s", cases[i][0]);
         memfs_put(w.disk, path, damaged(file(path), 0));
@@ -51,14 +51,14 @@ static void a_block_that_cannot_be_opened_says_which_and_why(void **state)
                    "read " DIR "/meta.json: unexpected meta file version 0");
 }
 
-static void blocks_are_ordered_as_their_metas(void **state)
+static void blocks_sort_by_metadata(void **state)
 {
     (void)state;
     struct block early = { .meta.mint = 1 }, late = { .meta.mint = 2 }, *v[] = { &early, &late };
     assert_true(block_cmp(&v[0], &v[1]) < 0 && block_cmp(&v[1], &v[0]) > 0);
 }
 
-/* Of the first two series. */
+/* Returns the tombstones of the first two series as text. */
 static const char *deleted(struct block *b)
 {
     struct shared_tombstones *t = block_tombstones(b);
@@ -76,7 +76,7 @@ static const char *deleted(struct block *b)
     return taken(&text);
 }
 
-static void a_deletion_is_cut_to_what_each_series_has_and_is_durable(void **state)
+static void deletion_is_clamped_per_series_and_durable(void **state)
 {
     (void)state;
     static const struct {
@@ -96,7 +96,7 @@ static void a_deletion_is_cut_to_what_each_series_has_and_is_durable(void **stat
         { "", 61, 99, "", 0 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        empty_folder("d");
+        reset_directory("d");
         struct block *b = given_block('A', series);
         const uint64_t ops = memfs_ops(w.disk);
         bool changed = !cases[i].count;
@@ -122,20 +122,20 @@ static bool delete_more(void)
     return block_delete(block, matchers_of("a=1"), 30, 32, &changed, &w.err);
 }
 
-static void a_deletion_shows_once_it_is_written_and_not_to_who_already_reads(void **state)
+static void deletion_is_visible_only_to_new_readers_after_write(void **state)
 {
     (void)state;
     block = given_block('A', series);
     delete (block, "a=1", 10, 12);
     struct shared_tombstones *before = block_tombstones(block);
-    assert_int_equal(each_fault_is_told(delete_more), 2 * 4);
+    assert_int_equal(check_each_fault_is_reported(delete_more), 2 * 4);
     assert_string_equal(deleted(block), "10..12,30..32");
     assert_int_equal(tombstones_count(&before->t), 1);
     tombstones_release(before);
     block_release(block);
 }
 
-static void nothing_is_deleted_by_a_damaged_index(void **state)
+static void corrupt_index_prevents_deletion(void **state)
 {
     (void)state;
     struct block *b = with_damage(given_block('A', series), "index", 34);
@@ -152,12 +152,12 @@ static void nothing_is_deleted_by_a_damaged_index(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(a_block_knows_the_size_of_its_files),
-        CLAIM(a_block_that_cannot_be_opened_says_which_and_why),
-        CLAIM(blocks_are_ordered_as_their_metas),
-        CLAIM(a_deletion_is_cut_to_what_each_series_has_and_is_durable),
-        CLAIM(a_deletion_shows_once_it_is_written_and_not_to_who_already_reads),
-        CLAIM(nothing_is_deleted_by_a_damaged_index),
+        CLAIM(block_size_is_sum_of_its_files),
+        CLAIM(open_error_names_block_and_cause),
+        CLAIM(blocks_sort_by_metadata),
+        CLAIM(deletion_is_clamped_per_series_and_durable),
+        CLAIM(deletion_is_visible_only_to_new_readers_after_write),
+        CLAIM(corrupt_index_prevents_deletion),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,10 @@
-/* Chunks of each encoding into columns. */
+/* Tests the decoding of each chunk encoding into columns. */
 #include "unit/tsdb/block/given.h"
 
 #include "tsdb/block/chunkenc/aggr.h"
 #include "tsdb/block/chunkenc/chunk.h"
 
-/* Behind one float and one histogram that were there before, and that stay. */
+/* Decodes a chunk after one existing float and one existing histogram, which must be preserved. */
 static const char *decoded(struct encoded_chunk c, int64_t mint, int64_t maxt)
 {
     struct columns out = { 0 };
@@ -31,7 +31,7 @@ static const char *samples(const char *kind, int64_t from, int64_t to)
     return taken(&b);
 }
 
-static void any_range_gives_the_samples_within_it(void **state)
+static void decode_returns_samples_in_range(void **state)
 {
     (void)state;
     for (int64_t last = 2; last <= 18; last += 2) {
@@ -46,7 +46,7 @@ static void any_range_gives_the_samples_within_it(void **state)
     }
 }
 
-static void encodings_are_told_apart(void **state)
+static void encodings_are_classified(void **state)
 {
     (void)state;
     for (uint8_t e = 0; e < 8; e++) {
@@ -59,7 +59,7 @@ static void encodings_are_told_apart(void **state)
     assert_int_equal(chunk_samples(CHUNK_AGGR, bytes_of("02 01 0007 00 00 00")), 0);
 }
 
-static void a_damaged_chunk_adds_nothing(void **state)
+static void corrupt_chunk_appends_nothing(void **state)
 {
     (void)state;
     static const struct {
@@ -69,10 +69,10 @@ static void a_damaged_chunk_adds_nothing(void **state)
         { 7, "16:0", "invalid chunk encoding \"<unknown>\" (7)" },
         { CHUNK_XOR, "", "" },
         { CHUNK_XOR, "16:1 8:2", "chunk ends inside a sample" },
-        { CHUNK_XOR, "16:2 8:2 f:1 8:0 0", "chunk's times do not ascend" },
-        { CHUNK_XOR, "16:3 8:2 f:1 8:1 0 10 14:-2 0", "chunk's times do not ascend" },
+        { CHUNK_XOR, "16:2 8:2 f:1 8:0 0", "chunk timestamps are not increasing" },
+        { CHUNK_XOR, "16:3 8:2 f:1 8:1 0 10 14:-2 0", "chunk timestamps are not increasing" },
         { CHUNK_XOR2, "16:2 8:0 8:2 f:1 8:1 0", "1=1 2=1" },
-        { CHUNK_XOR2, "16:2 8:0 8:2 f:1 8:0 0", "chunk's times do not ascend" },
+        { CHUNK_XOR2, "16:2 8:0 8:2 f:1 8:0 0", "chunk timestamps are not increasing" },
         { CHUNK_XOR2, "16:2 8:0 8:2 f:1", "chunk ends inside a sample" },
         { CHUNK_HISTOGRAM, "16:1", "histogram chunk: shorter than its header" },
         { CHUNK_HISTOGRAM, "16:2 8:0 8:0 0 0 0 0 0 0 f:0",
@@ -88,9 +88,9 @@ static void a_damaged_chunk_adds_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(any_range_gives_the_samples_within_it),
-        CLAIM(encodings_are_told_apart),
-        CLAIM(a_damaged_chunk_adds_nothing),
+        CLAIM(decode_returns_samples_in_range),
+        CLAIM(encodings_are_classified),
+        CLAIM(corrupt_chunk_appends_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

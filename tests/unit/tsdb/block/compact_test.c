@@ -1,4 +1,4 @@
-/* Blocks merged into one. */
+/* Tests the compaction of several blocks into one. */
 #include "unit/tsdb/block/given.h"
 
 #include "base/wire/crc.h"
@@ -15,7 +15,8 @@ static void given(const char *series)
     blocks_count++;
 }
 
-/* The block of [mint, maxt) that the given ones make, which are gone afterwards. "!" and the error. */
+/* Compacts the prepared blocks into [mint, maxt) and releases them. Returns the result as text, or
+ * "!" and the error. */
 static const char *merged(int64_t mint, int64_t maxt, struct compact_options o)
 {
     struct block_meta meta = { .ulid = ulid_of('Z'), .mint = mint, .maxt = maxt };
@@ -29,13 +30,13 @@ static const char *merged(int64_t mint, int64_t maxt, struct compact_options o)
     while (blocks_count)
         block_release(blocks[--blocks_count]);
     memset(blocks, 0, sizeof blocks);
-    empty_folder("d");
+    reset_directory("d");
     return text;
 }
 
 static const struct compact_options plain;
 
-static void series_of_all_blocks_come_in_order_each_once(void **state)
+static void merged_series_are_sorted_and_unique(void **state)
 {
     (void)state;
     static const char *const cases[][4] = {
@@ -58,7 +59,7 @@ static void series_of_all_blocks_come_in_order_each_once(void **state)
     }
 }
 
-static void a_tombstone_counts_for_its_own_block_and_spares_the_reading(void **state)
+static void tombstone_applies_to_own_block_and_skips_reads(void **state)
 {
     (void)state;
     given("a=1: 1=1 2=1|3=1 4=1|5=1 6=1|8=1; a=2: 2=1");
@@ -68,13 +69,13 @@ static void a_tombstone_counts_for_its_own_block_and_spares_the_reading(void **s
     assert_string_equal(merged(0, 10, plain), "a=1: 1=1|4=2|6=1|8=1");
 }
 
-static void a_chunk_that_a_tombstone_cuts_has_to_decode(void **state)
+static void partly_deleted_chunk_must_be_decodable(void **state)
 {
     (void)state;
     given("a=1: 1=1 2=1");
     const struct str path = STR("d/" ULID("A") "/chunks/000001"), old = file(path);
     char *p = memcpy(arena_alloc(&w.arena, old.n), old.p, old.n);
-    p[9] = 9; /* its encoding, under a checksum that is right */
+    p[9] = 9; /* Set an invalid encoding with a valid checksum. */
     put_be32(p + old.n - 4, crc32c(0, p + 9, old.n - 13));
     block_release(blocks[0]);
     memfs_put(w.disk, path, str_of(p, old.n));
@@ -82,13 +83,13 @@ static void a_chunk_that_a_tombstone_cuts_has_to_decode(void **state)
     assert_string_equal(merged(0, 10, plain), "!invalid chunk encoding \"<unknown>\" (9)");
 }
 
-static void who_keeps_all_is_told_of_a_chunk_outside(void **state)
+static void keeps_all_rejects_chunk_outside_range(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
         { "a=1: 1=1 9=1 10=1", "a=1: 1=1 9=1" },
-        { "a=1: 0=1 9=1", "!" NAMED " has a chunk outside of its time" },
-        { "a=1: 1=1 11=1", "!" NAMED " has a chunk outside of its time" },
+        { "a=1: 0=1 9=1", "!" NAMED " has a chunk outside its time range" },
+        { "a=1: 1=1 11=1", "!" NAMED " has a chunk outside its time range" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         given(cases[i][0]);
@@ -109,7 +110,7 @@ static bool keep_last(void *left, const struct chunk_list *in, struct chunk_list
     return take_few(left, NULL, err) && chunk_list_add(out, &in->v[in->n - 1], err);
 }
 
-static void series_may_be_merged_another_way_and_rewritten(void **state)
+static void custom_merge_and_rewrite_are_applied(void **state)
 {
     (void)state;
     for (size_t n = 1; n <= 2; n++) {
@@ -129,16 +130,16 @@ static bool compact(void)
 {
     struct block_meta meta = { .ulid = ulid_of('Z'), .maxt = 10 };
     bool written;
-    empty_folder("e");
+    reset_directory("e");
     return compact_blocks(w.fs, STR("e"), blocks, blocks_count, &meta, &stop, &written, &w.err) &&
            written;
 }
 
-static void a_merge_ends_at_a_fault_and_when_it_is_told_to(void **state)
+static void compaction_stops_on_io_error_or_cancellation(void **state)
 {
     (void)state;
     given("a=1: 1=1");
-    assert_true(each_fault_is_told(compact) > 20);
+    assert_true(check_each_fault_is_reported(compact) > 20);
     stop = true;
     assert_refused(compact(), ERR_CANCELLED, "compaction was cancelled");
     assert_string_equal(listing("e"), "");
@@ -147,7 +148,7 @@ static void a_merge_ends_at_a_fault_and_when_it_is_told_to(void **state)
 
 #define CHUNK " 01 02 00 08"
 
-static void indexes_of_both_versions_are_merged_and_none_is_trusted(void **state)
+static void both_index_versions_are_validated_and_merged(void **state)
 {
     (void)state;
     static const struct {
@@ -190,8 +191,8 @@ static void indexes_of_both_versions_are_merged_and_none_is_trusted(void **state
     }
 }
 
-/* A series without chunks at each 64 KiB. */
-static void pages_of_the_index_go_behind_the_merge(void **state)
+/* The index has a series without chunks every 64 KiB. */
+static void index_pages_are_evicted_during_merge(void **state)
 {
     (void)state;
     struct buf series = { 0 };
@@ -209,7 +210,7 @@ static void pages_of_the_index_go_behind_the_merge(void **state)
                         text_of("0+%zu 0+196608 0+458752 196608+393216 0+%zu ", size, size).p);
 }
 
-static void pages_of_chunks_go_once_their_series_is_written(void **state)
+static void chunk_pages_are_evicted_after_series_is_written(void **state)
 {
     (void)state;
     w.padding_bytes = 70000 - 19;
@@ -219,7 +220,7 @@ static void pages_of_chunks_go_once_their_series_is_written(void **state)
     assert_string_equal(taken(&w.forgotten), text_of("0+%zu 0+210008 0+280008 ", size).p);
 }
 
-static void the_merged_block_spans_its_parents_and_has_their_sources(void **state)
+static void merged_meta_covers_parents_and_their_sources(void **state)
 {
     (void)state;
     struct block x = { .meta = block_meta_first(ulid_of('B'), 5, 20) },
@@ -251,7 +252,7 @@ static bool note_memory(void *text, const struct chunk_list *in, struct chunk_li
     return chunk_list_add(out, in->v, err);
 }
 
-static void memory_is_that_of_one_series(void **state)
+static void memory_use_is_bounded_by_one_series(void **state)
 {
     (void)state;
     struct buf text = { 0 };
@@ -263,17 +264,17 @@ static void memory_is_that_of_one_series(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(series_of_all_blocks_come_in_order_each_once),
-        CLAIM(a_tombstone_counts_for_its_own_block_and_spares_the_reading),
-        CLAIM(a_chunk_that_a_tombstone_cuts_has_to_decode),
-        CLAIM(who_keeps_all_is_told_of_a_chunk_outside),
-        CLAIM(series_may_be_merged_another_way_and_rewritten),
-        CLAIM(a_merge_ends_at_a_fault_and_when_it_is_told_to),
-        CLAIM(indexes_of_both_versions_are_merged_and_none_is_trusted),
-        CLAIM(pages_of_the_index_go_behind_the_merge),
-        CLAIM(pages_of_chunks_go_once_their_series_is_written),
-        CLAIM(the_merged_block_spans_its_parents_and_has_their_sources),
-        CLAIM(memory_is_that_of_one_series),
+        CLAIM(merged_series_are_sorted_and_unique),
+        CLAIM(tombstone_applies_to_own_block_and_skips_reads),
+        CLAIM(partly_deleted_chunk_must_be_decodable),
+        CLAIM(keeps_all_rejects_chunk_outside_range),
+        CLAIM(custom_merge_and_rewrite_are_applied),
+        CLAIM(compaction_stops_on_io_error_or_cancellation),
+        CLAIM(both_index_versions_are_validated_and_merged),
+        CLAIM(index_pages_are_evicted_during_merge),
+        CLAIM(chunk_pages_are_evicted_after_series_is_written),
+        CLAIM(merged_meta_covers_parents_and_their_sources),
+        CLAIM(memory_use_is_bounded_by_one_series),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Buffered output, mapped input and names. */
+/* Tests buffered output, mapped input, paths and file names. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "tsdb/block/file.h"
@@ -12,7 +12,7 @@ static struct file_out small_out(void)
     return o;
 }
 
-static void paths_are_printed_and_cut(void **state)
+static void paths_are_formatted_and_truncated(void **state)
 {
     (void)state;
     struct path p = { 0 };
@@ -24,7 +24,7 @@ static void paths_are_printed_and_cut(void **state)
     assert_int_equal(PATH("%5000d", 1).n, 4096);
 }
 
-static void output_waits_until_the_buffer_would_overflow(void **state)
+static void output_is_buffered_until_full(void **state)
 {
     (void)state;
     memfs_put(w.disk, STR("f"), STR("what was there before"));
@@ -49,7 +49,7 @@ static void output_waits_until_the_buffer_would_overflow(void **state)
     assert_text(file(STR("f")), "abcdef");
 }
 
-static void the_first_error_sticks(void **state)
+static void first_write_error_is_kept(void **state)
 {
     (void)state;
     struct file_out o = small_out();
@@ -63,7 +63,7 @@ static void the_first_error_sticks(void **state)
     assert_int_equal(memfs_syncs(w.disk), 0);
 }
 
-static void a_file_that_has_lost_bytes_is_noticed(void **state)
+static void truncated_file_is_detected(void **state)
 {
     (void)state;
     struct file_out o = small_out();
@@ -73,7 +73,7 @@ static void a_file_that_has_lost_bytes_is_noticed(void **state)
     assert_true(w.fs->truncate(w.fs, o.file, 3, &w.err));
     assert_text(file_out_read(&o, 2, memory, 8), "");
     assert_refused(file_out_finish(&o, &w.err), ERR_IO,
-                   "a file is shorter than what was written to it");
+                   "file is shorter than the data written to it");
 }
 
 static bool map_file(void)
@@ -90,29 +90,29 @@ static bool map_file(void)
     return true;
 }
 
-static void all_but_an_empty_file_is_mapped(void **state)
+static void only_non_empty_files_are_mapped(void **state)
 {
     (void)state;
     memfs_put(w.disk, STR("f"), STR("a"));
-    assert_int_equal(each_fault_is_told(map_file), 3);
+    assert_int_equal(check_each_fault_is_reported(map_file), 3);
     memfs_put(w.disk, STR("f"), STR(""));
-    assert_int_equal(each_fault_is_told(map_file), 2);
+    assert_int_equal(check_each_fault_is_reported(map_file), 2);
 }
 
-static void pages_are_forgotten_with_those_before_them_and_within_the_file(void **state)
+static void eviction_includes_earlier_pages_within_file(void **state)
 {
     (void)state;
     const struct file_map m = { .fs = w.fs, .map.n = 1000000 };
-    file_map_forget(&m, 5, 9);
-    file_map_forget(&m, 262145, 300000);
-    file_map_forget(&m, 362144, UINT64_MAX);
-    file_map_forget(&m, 1262144, UINT64_MAX);
+    file_map_evict(&m, 5, 9);
+    file_map_evict(&m, 262145, 300000);
+    file_map_evict(&m, 362144, UINT64_MAX);
+    file_map_evict(&m, 1262144, UINT64_MAX);
     w.fs->forget = NULL;
-    file_map_forget(&m, 5, 9);
+    file_map_evict(&m, 5, 9);
     assert_string_equal(taken(&w.forgotten), "0+9 1+299999 100000+900000 ");
 }
 
-static void names_are_walked_and_read_as_numbers(void **state)
+static void names_are_iterated_and_parsed_as_numbers(void **state)
 {
     (void)state;
     struct str rest = STR("000012\0"
@@ -134,13 +134,13 @@ static void names_are_walked_and_read_as_numbers(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(paths_are_printed_and_cut),
-        CLAIM(output_waits_until_the_buffer_would_overflow),
-        CLAIM(the_first_error_sticks),
-        CLAIM(a_file_that_has_lost_bytes_is_noticed),
-        CLAIM(all_but_an_empty_file_is_mapped),
-        CLAIM(pages_are_forgotten_with_those_before_them_and_within_the_file),
-        CLAIM(names_are_walked_and_read_as_numbers),
+        CLAIM(paths_are_formatted_and_truncated),
+        CLAIM(output_is_buffered_until_full),
+        CLAIM(first_write_error_is_kept),
+        CLAIM(truncated_file_is_detected),
+        CLAIM(only_non_empty_files_are_mapped),
+        CLAIM(eviction_includes_earlier_pages_within_file),
+        CLAIM(names_are_iterated_and_parsed_as_numbers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,8 +1,10 @@
-/* What the tests of block/ stand on: an arena and a disk for each claim, and texts for what would be long as structs.
+/* The fixture for the block tests. Each test gets an arena and an in-memory file system with fault
+ * injection. Test data uses these text notations:
  *
- *     bytes        "85bd 40dd 'text'"; bits "10 011 12:4095 3:-1": as they are, or a width and a number
- *     a histogram  "gauge schema=1 threshold=0.5 zero=1 count=4 sum=2 +0:1,2 +3:4 -1:5 bounds=1,2": a span is its side, its
- *                  offset and its counts; what is 0 is left out */
+ * - Bytes are hexadecimal or quoted: "85bd 40dd 'text'".
+ * - Bits are literal or written as width:number: "10 011 12:4095 3:-1".
+ * - A histogram is "gauge schema=1 threshold=0.5 zero=1 count=4 sum=2 +0:1,2 +3:4 -1:5 bounds=1,2".
+ *   A span consists of its sign, its offset and its counts. Fields that are 0 are omitted. */
 #ifndef TOCSIN_TESTS_UNIT_TSDB_BLOCK_FIXTURE_H
 #define TOCSIN_TESTS_UNIT_TSDB_BLOCK_FIXTURE_H
 
@@ -26,12 +28,14 @@ static struct {
     struct err err;
     struct memfs *disk;
     struct fs *fs, sound;
-    uint64_t calls_to_fault; /* of the disk; that one alone fails. 0: none does */
-    struct buf forgotten;    /* "from+n " for the pages that were given back */
-    size_t padding_bytes;    /* behind each chunk of a block that is given */
+
+    /* Only the file system call with this number fails. 0 disables faults. */
+    uint64_t calls_to_fault;
+    struct buf forgotten; /* Has "from+n " for each evicted range. */
+    size_t padding_bytes; /* Added after each chunk of a generated block. */
 } w;
 
-/* ---- texts ---- */
+/* ---- Text notation ---- */
 
 #define text_of(...)             arena_printf(&w.arena, __VA_ARGS__)
 #define assert_text(got, wanted) assert_string_equal(arena_cstr(&w.arena, got), wanted)
@@ -50,7 +54,7 @@ static inline const char *taken(struct buf *b)
     return arena_str_take(&w.arena, b).p;
 }
 
-/* The next piece that is not blank. */
+/* Takes the next non-blank field from *rest. */
 static inline bool next_piece(struct str *rest, char separator, struct str *piece)
 {
     while (str_split(rest, separator, piece))
@@ -102,7 +106,7 @@ static inline const char *hex_of(struct str bytes)
 }
 #define assert_bytes(got, wanted) assert_string_equal(hex_of(got), hex_of(wanted))
 
-/* A number behind "f:" is a double. Zeros fill the last byte. */
+/* Parses the bit notation. A number after "f:" is a double. The last byte is padded with zeros. */
 static inline struct str bits_of(const char *text)
 {
     struct buf bits = { 0 }, b = { 0 };
@@ -225,14 +229,14 @@ static inline const char *shown_int_histogram(const struct int_histogram *h)
     return shown_histogram(&f);
 }
 
-/* ---- the disk ---- */
+/* ---- File system with fault injection ---- */
 
 static inline bool is_sound(struct err *err)
 {
     return !w.calls_to_fault || --w.calls_to_fault || err_set(err, ERR_IO, "fault");
 }
 
-/* Who wants a file anew tries twice, so that one fault would not be told. */
+/* Exclusive opens never fail here, because their callers retry and would hide a single fault. */
 static inline bool disk_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
                              struct err *err)
 {
@@ -297,8 +301,9 @@ static inline void disk_forget(struct fs *fs, const struct fs_map *m, size_t fro
     buf_printf(&w.forgotten, "%zu+%zu ", from, n);
 }
 
-/* Calls `attempt` with a fault at its first call of the disk, then at its second, .. and wants each told. Returns how many there are. */
-static inline uint64_t each_fault_is_told(bool (*attempt)(void))
+/* Runs `attempt` with a fault at the first file system call, then at the second, and so on. Checks
+ * that each fault is reported, and returns their number. */
+static inline uint64_t check_each_fault_is_reported(bool (*attempt)(void))
 {
     for (uint64_t n = 1;; n++) {
         w.calls_to_fault = n;
@@ -321,7 +326,7 @@ static inline struct str file(struct str path)
     return arena_str_take(&w.arena, &b);
 }
 
-/* With one bit turned. */
+/* Returns a copy of the bytes with one bit flipped. */
 static inline struct str damaged(struct str bytes, size_t at)
 {
     char *p = arena_alloc(&w.arena, bytes.n);
@@ -340,8 +345,8 @@ static inline const char *listing(const char *dir)
     return taken(&b);
 }
 
-/* Is there afterwards, and has met no fault. */
-static inline void empty_folder(const char *dir)
+/* Leaves `dir` as an empty directory, without injecting faults. */
+static inline void reset_directory(const char *dir)
 {
     const uint64_t calls = w.calls_to_fault;
     w.calls_to_fault = 0;
@@ -351,7 +356,7 @@ static inline void empty_folder(const char *dir)
     w.calls_to_fault = calls;
 }
 
-/* ---- a claim ---- */
+/* ---- Setup and teardown ---- */
 
 static inline int set_up(void **state)
 {
@@ -381,7 +386,7 @@ static inline int tear_down(void **state)
     arena_deinit(&w.arena);
     memfs_free(w.disk);
     buf_deinit(&w.forgotten);
-    memset(&w, 0, sizeof w); /* what is still held is a leak */
+    memset(&w, 0, sizeof w); /* Clear the pointers so that leaks are detected. */
     return 0;
 }
 

@@ -1,9 +1,10 @@
-/* Samples, chunks and blocks as texts.
+/* Builds samples, chunks, indexes and blocks from text, and prints them in the same notation.
  *
- *     samples  "10=1.5 20=stale 30=h2 40=f3 50=H4,on"   h, f: an integer or a float histogram of so many; H, F: a gauge.
- *                                                       ",on" is only shown: it is known not to be a reset
- *     chunks   "10=1 20=2|30=3"
- *     series   "a=1,b=2: 10=1|20=2; a=2: 10=5"          in the order of their labels */
+ * - Samples are "10=1.5 20=stale 30=h2 40=f3 50=H4,on". The letters h and f denote an integer or
+ *   float histogram with that count, and H and F a gauge histogram. The suffix ",on" appears only
+ *   in output and means "not a counter reset".
+ * - Chunks are separated by bars: "10=1 20=2|30=3".
+ * - Series are listed in label order: "a=1,b=2: 10=1|20=2; a=2: 10=5". */
 #ifndef TOCSIN_TESTS_UNIT_TSDB_BLOCK_GIVEN_H
 #define TOCSIN_TESTS_UNIT_TSDB_BLOCK_GIVEN_H
 
@@ -51,7 +52,7 @@ static inline const char *shown_samples(const struct raw_samples *s)
     return taken(&b);
 }
 
-/* Floats first. */
+/* Prints the floats and then the histograms. */
 static inline const char *shown_columns(const struct columns *c)
 {
     struct raw_samples s = { 0 };
@@ -96,17 +97,17 @@ static inline bool show_chunk(void *text, const struct encoded_chunk *c, struct 
     return true;
 }
 
-/* A chunk_visit that takes as many as its size_t says. */
+/* A chunk_visit that fails after the number of chunks in *left. */
 static inline bool take_few(void *left, const struct encoded_chunk *c, struct err *err)
 {
     (void)c;
     return (*(size_t *)left)-- > 0 || err_set(err, ERR_LIMIT, "enough");
 }
 
-/* ---- an index, made by hand ---- */
+/* ---- Handwritten indexes ---- */
 
-struct
-    index_parts { /* bytes, without lengths and checksums; "|" stands between series and between lists */
+/* The bytes of each section, without lengths and checksums. "|" separates series and lists. */
+struct index_parts {
     uint8_t version;
     size_t series_align;
     const char *symbols, *series, *lists, *table;
@@ -118,7 +119,10 @@ struct
     "00000002 00000002 00000003 | 00000001 00000002 | 00000001 00000003 | 00000001 00000003"
 #define SMALL_TABLE                                                                                \
     "00000004  02 00 00 40  02 01 'a' 01 'x' 54  02 01 'a' 01 'y' 64  02 01 'b' 01 'x' 74"
-/* At 32, {a="x"} with the chunks -1..1 at 8 and 3..7 at 6; at 48, {a="y", b="x"} with 10..10 at 32. Lists from 64 on, the table at 132. */
+
+/* Offset 32 has {a="x"} with the chunks -1..1 (reference 8) and 3..7 (reference 6). Offset 48 has
+ * {a="y", b="x"} with 10..10 (reference 32). The postings start at 64 and the offset table at 132.
+ */
 #define SMALL_INDEX { 2, 16, SMALL_SYMBOLS, SMALL_SERIES, SMALL_LISTS, SMALL_TABLE }
 
 static inline void put_summed(struct buf *b, struct str text, size_t align,
@@ -222,7 +226,7 @@ static inline struct block *given_block(char name, const char *text)
     return opened(name);
 }
 
-/* The same block after a bit of one of its files has turned. */
+/* Returns the same block with one bit flipped in one of its files. */
 static inline struct block *with_damage(struct block *b, const char *name, size_t at)
 {
     const char last = b->meta.ulid.text[ULID_TEXT - 1];
@@ -240,7 +244,7 @@ static inline struct block *with_index(struct block *b, struct index_parts x)
     return opened(last);
 }
 
-/* "a=1 b!=2", without regular expressions. */
+/* Parses matchers such as "a=1 b!=2". Regular expressions are not supported. */
 static inline const struct matchers *matchers_of(const char *text)
 {
     struct matchers *ms = ARENA_NEW(&w.arena, struct matchers);

@@ -1,9 +1,10 @@
-/* Chunks of histograms that are written down bit by bit: what they say, and what is wrong with those that are damaged. */
+/* Tests the histogram decoder with valid and corrupt chunks that are written out bit by bit. */
 #include "tsdb/block/chunkenc/histogram.h"
 
 #include "unit/tsdb/block/fixture.h"
 
-/* "time: histogram | ..", then the error. Integer histograms are the same as floats. */
+/* Returns "time: histogram | ..." followed by any error. Integer and float histograms print alike.
+ */
 static const char *shown(uint8_t encoding, struct str bytes)
 {
     struct histogram_reader r;
@@ -75,7 +76,7 @@ static const struct {
       "0:  | 1: on | 2: on | 3: on" },
 };
 
-static void a_chunk_says_its_samples(void **state)
+static void valid_chunks_decode_to_expected_samples(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(whole); i++)
@@ -83,7 +84,7 @@ static void a_chunk_says_its_samples(void **state)
     assert_string_equal(shown(2, bits_of("16:0 8:0")), "");
 }
 
-static void no_chunk_that_is_cut_passes_for_whole(void **state)
+static void truncated_chunks_are_rejected(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(whole); i++)
@@ -91,7 +92,7 @@ static void no_chunk_that_is_cut_passes_for_whole(void **state)
             assert_non_null(strchr(shown(whole[i].encoding, bytes), '!'));
 }
 
-static void damage_is_named(void **state)
+static void corruption_errors_name_the_cause(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -123,7 +124,7 @@ static void damage_is_named(void **state)
                     text_of("%zu %s", i, cases[i][1]).p);
 }
 
-static void a_layout_that_does_not_fit_the_query_is_refused(void **state)
+static void layout_over_memory_limit_is_rejected(void **state)
 {
     (void)state;
     const struct str bytes = bits_of(whole[2].bits);
@@ -135,9 +136,9 @@ static void a_layout_that_does_not_fit_the_query_is_refused(void **state)
         ok = histogram_reader_init(&r, 2, (const uint8_t *)bytes.p, bytes.n, &a, &w.err);
         if (!ok)
             assert_refused(ok, ERR_LIMIT, "histogram chunk: too large for the query's memory");
-        assert_int_equal(
-            ok, limit ==
-                    128); /* spans of both sides, bounds and buckets, each with room for one more */
+
+        /* The spans of both sides, the bounds and the buckets each have one spare element. */
+        assert_int_equal(ok, limit == 128);
         arena_deinit(&a);
     }
 }
@@ -145,10 +146,10 @@ static void a_layout_that_does_not_fit_the_query_is_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(a_chunk_says_its_samples),
-        CLAIM(no_chunk_that_is_cut_passes_for_whole),
-        CLAIM(damage_is_named),
-        CLAIM(a_layout_that_does_not_fit_the_query_is_refused),
+        CLAIM(valid_chunks_decode_to_expected_samples),
+        CLAIM(truncated_chunks_are_rejected),
+        CLAIM(corruption_errors_name_the_cause),
+        CLAIM(layout_over_memory_limit_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

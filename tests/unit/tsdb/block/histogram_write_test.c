@@ -1,4 +1,5 @@
-/* Chunks of histograms as they are written: their bits, which sample joins a chunk, and layouts that grow. */
+/* Tests the histogram encoder: the exact bits, the rules for starting a new chunk, and growing
+ * layouts. */
 #include "tsdb/block/chunkenc/histogram.h"
 
 #include "unit/tsdb/block/fixture.h"
@@ -15,7 +16,7 @@ static struct histogram_sample sample_of(enum kind kind, int64_t t, struct str t
                                       kind == FLOAT ? histogram_of(text) : NULL };
 }
 
-/* Of samples "a | b" at 100, 110, 130, 160 .., which all join. */
+/* Builds one chunk from the samples "a | b | ..." at the times 100, 110, 130, 160 and so on. */
 static struct histogram_chunk chunk_of(enum kind kind, const char *samples)
 {
     struct histogram_chunk c = { 0 };
@@ -75,7 +76,7 @@ static void integer_chunks_hold_deltas_of_deltas(void **state)
                          "110 6:10 0 0 11 5:2 6:61 61:2303591209400008705"));
 }
 
-static void float_chunks_hold_a_column_for_each_number(void **state)
+static void float_chunks_xor_each_field_separately(void **state)
 {
     (void)state;
     assert_bytes(
@@ -88,7 +89,7 @@ static void float_chunks_hold_a_column_for_each_number(void **state)
             "110 6:10 11 5:1 6:12 12:2049 11 5:1 6:12 12:2049 11 5:2 6:61 61:2304717109306851329"));
 }
 
-static void a_chunk_that_begins_stale_has_no_layout(void **state)
+static void chunk_starting_stale_has_no_layout(void **state)
 {
     (void)state;
     static const char stale[] = "schema=2 threshold=1 zero=1 count=2 sum=stale +0:1";
@@ -96,7 +97,7 @@ static void a_chunk_that_begins_stale_has_no_layout(void **state)
     assert_bytes(chunk_bytes(FLOAT, stale), bits_of("16:1 8:0 8:0 0 0 0" T100 "f:0 f:0 f:stale"));
 }
 
-static void thresholds_and_bounds_are_short_where_they_can_be(void **state)
+static void thresholds_and_bounds_use_short_forms(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -118,8 +119,9 @@ static void thresholds_and_bounds_are_short_where_they_can_be(void **state)
                      bits_of(text_of("16:1 8:0 %s" T100 "0 0 f:0", cases[i][1]).p));
 }
 
-/* Of a sample that cannot join, the flag of its chunk; and that flag if the chunk before was full. Integer, then float. */
-static void what_breaks_a_chunk_decides_the_flag_of_the_next(void **state)
+/* Each case gives the flag of the new chunk after a rejected append and after a full chunk, first
+ * for integer and then for float histograms. */
+static void reason_for_new_chunk_sets_its_reset_flag(void **state)
 {
     (void)state;
     static const char *const cases[][6] = {
@@ -179,7 +181,7 @@ static void what_breaks_a_chunk_decides_the_flag_of_the_next(void **state)
     }
 }
 
-static void a_chunk_has_the_buckets_of_all_its_samples(void **state)
+static void chunk_layout_is_union_of_sample_layouts(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -208,7 +210,8 @@ static void a_chunk_has_the_buckets_of_all_its_samples(void **state)
     }
 }
 
-/* Some of 12 buckets, each a span of its own; or with `all`, the buckets of that set as the chunk has them. */
+/* Writes a subset of 12 buckets with one span each or, if `all` is set, those buckets as the chunk
+ * stores them. */
 static void write_side(struct buf *b, char sign, const uint64_t counts[12], uint64_t all)
 {
     for (int i = 0, next = 0; i < 12; i++) {
@@ -219,7 +222,7 @@ static void write_side(struct buf *b, char sign, const uint64_t counts[12], uint
     }
 }
 
-static void gauges_of_any_layout_come_back(void **state)
+static void gauges_with_any_layout_round_trip(void **state)
 {
     (void)state;
     for (uint64_t seed = 0; seed < 200; seed++) {
@@ -249,7 +252,7 @@ static void gauges_of_any_layout_come_back(void **state)
     }
 }
 
-static void the_newest_sample_is_known_without_reading(void **state)
+static void last_sample_is_available_without_decoding(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -273,7 +276,7 @@ static void the_newest_sample_is_known_without_reading(void **state)
     }
 }
 
-static void a_chunk_is_full_when_its_count_is_and_can_be_begun_anew(void **state)
+static void full_chunk_rejects_samples_and_can_be_restarted(void **state)
 {
     (void)state;
     struct histogram_chunk c = chunk_of(INTEGER, "count=1");
@@ -293,14 +296,14 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CLAIM(integer_chunks_hold_deltas_of_deltas),
-        CLAIM(float_chunks_hold_a_column_for_each_number),
-        CLAIM(a_chunk_that_begins_stale_has_no_layout),
-        CLAIM(thresholds_and_bounds_are_short_where_they_can_be),
-        CLAIM(what_breaks_a_chunk_decides_the_flag_of_the_next),
-        CLAIM(a_chunk_has_the_buckets_of_all_its_samples),
-        CLAIM(gauges_of_any_layout_come_back),
-        CLAIM(the_newest_sample_is_known_without_reading),
-        CLAIM(a_chunk_is_full_when_its_count_is_and_can_be_begun_anew),
+        CLAIM(float_chunks_xor_each_field_separately),
+        CLAIM(chunk_starting_stale_has_no_layout),
+        CLAIM(thresholds_and_bounds_use_short_forms),
+        CLAIM(reason_for_new_chunk_sets_its_reset_flag),
+        CLAIM(chunk_layout_is_union_of_sample_layouts),
+        CLAIM(gauges_with_any_layout_round_trip),
+        CLAIM(last_sample_is_available_without_decoding),
+        CLAIM(full_chunk_rejects_samples_and_can_be_restarted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* An index that was written, read back: labels, values, lists. */
+/* Writes an index and reads back its labels, values and postings. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,9 +10,9 @@
 
 #include <stdio.h>
 
-enum { SERIES = 500 }; /* more than the readers' steps of 4 symbols and 32 values */
+enum { SERIES = 500 }; /* This exceeds the reader's sampling steps of 4 symbols and 32 values. */
 
-struct world {
+struct fixture {
     struct memfs *files;
     struct buf bytes;
     char texts[SERIES][8];
@@ -20,14 +20,14 @@ struct world {
     struct arena arena;
 };
 
-/* Series i: {all="1", own="NNN"}, and odd="1" for each other one; two chunks. */
-static void begin(struct world *w)
+/* Series i has {all="1", own="NNN"} and two chunks. Every second series also has odd="1". */
+static void begin(struct fixture *w)
 {
     struct index_writer x;
     struct err err = { 0 };
     struct str symbols[SERIES + 4];
     size_t n = 0;
-    *w = (struct world){ .files = memfs_new() };
+    *w = (struct fixture){ .files = memfs_new() };
     arena_init(&w->arena, ARENA_NO_LIMIT);
     symbols[n++] = STR("");
     for (size_t i = 0; i < SERIES; i++) {
@@ -56,7 +56,7 @@ static void begin(struct world *w)
         fail_msg("%s", err.text);
 }
 
-static void end(struct world *w)
+static void end(struct fixture *w)
 {
     index_reader_close(&w->r);
     buf_deinit(&w->bytes);
@@ -74,7 +74,7 @@ static bool count_value(void *arg, struct str value, uint64_t list_at)
 static void each_series_is_found_by_its_labels(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct err err = { 0 };
     struct index_series s = { 0 };
     begin(&w);
@@ -100,10 +100,10 @@ static void each_series_is_found_by_its_labels(void **state)
     end(&w);
 }
 
-static void values_and_lists_are_whole(void **state)
+static void label_values_and_postings_are_complete(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct err err = { 0 };
     size_t n = 0;
     begin(&w);
@@ -128,10 +128,10 @@ static void values_and_lists_are_whole(void **state)
     end(&w);
 }
 
-static void a_damaged_table_is_refused(void **state)
+static void corrupt_offset_table_is_rejected(void **state)
 {
     (void)state;
-    struct world w;
+    struct fixture w;
     struct index_reader r;
     struct err err = { 0 };
     begin(&w);
@@ -148,8 +148,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_series_is_found_by_its_labels),
-        cmocka_unit_test(values_and_lists_are_whole),
-        cmocka_unit_test(a_damaged_table_is_refused),
+        cmocka_unit_test(label_values_and_postings_are_complete),
+        cmocka_unit_test(corrupt_offset_table_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,9 +1,10 @@
-/* What a selector asks its source, and which series come of it. */
+/* Tests which lookups a selector makes in a postings source, and which series it returns. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "tsdb/block/index/postings.h"
 
-/* Series i has a=values[i % 4] and b=values[i / 4]; the first value is none. */
+/* Series i has a=values[i % 4] and b=values[i / 4]. The first value means that the label is absent.
+ */
 enum { SERIES = 16 };
 static const char *const values[] = { "", "x", "xy", "y" };
 static struct buf asked;
@@ -67,7 +68,7 @@ static bool select_series(void)
     return p;
 }
 
-static void a_source_is_asked_no_more_than_it_takes(void **state)
+static void selector_makes_only_necessary_lookups(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -98,14 +99,14 @@ static void a_source_is_asked_no_more_than_it_takes(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         assert_true(
             matchers_parse(&w.arena, MATCHER_UTF8, str_c(cases[i][0]), &selector, NULL, &w.err));
-        each_fault_is_told(select_series);
+        check_each_fault_is_reported(select_series);
         assert_text(text_of("%s: %s", cases[i][0], taken(&asked)),
                     text_of("%s: %s", cases[i][0], cases[i][1]).p);
         matchers_deinit(&selector);
     }
 }
 
-static void any_two_matchers_give_the_series_that_both_accept(void **state)
+static void matcher_pairs_select_their_intersection(void **state)
 {
     (void)state;
     static const char *const texts[] = { "", "x", "z", ".*", ".+", "x|y", "|x", "x.*", ".*y" };
@@ -132,7 +133,7 @@ static bool select_by_many(size_t n, struct str value)
     return select_series();
 }
 
-static void matchers_and_their_searches_are_bounded(void **state)
+static void matcher_and_scan_counts_are_limited(void **state)
 {
     (void)state;
     assert_true(select_by_many(4096, STR("x")));
@@ -147,9 +148,9 @@ static void matchers_and_their_searches_are_bounded(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(a_source_is_asked_no_more_than_it_takes),
-        CLAIM(any_two_matchers_give_the_series_that_both_accept),
-        CLAIM(matchers_and_their_searches_are_bounded),
+        CLAIM(selector_makes_only_necessary_lookups),
+        CLAIM(matcher_pairs_select_their_intersection),
+        CLAIM(matcher_and_scan_counts_are_limited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* meta.json as Prometheus writes it, and what other programs put there. */
+/* Tests meta.json in the format of Prometheus, including the members that other programs add. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "tsdb/block/meta.h"
@@ -16,7 +16,7 @@ static const char text[] =
     "\t\t\"hints\": [\"from-out-of-order\"]\n\t},\n\t\"version\": 1,\n\t\"thanos\": {\"labels\": "
     "{\"a\": \"b\"}}\n}";
 
-static void a_meta_comes_back_as_it_was(void **state)
+static void meta_round_trips(void **state)
 {
     (void)state;
     struct block_meta m = { 0 }, back = { 0 }, copy = { 0 };
@@ -49,7 +49,7 @@ static void a_meta_comes_back_as_it_was(void **state)
     buf_deinit(&twice);
 }
 
-static void what_is_no_meta_is_refused(void **state)
+static void invalid_meta_is_rejected(void **state)
 {
     (void)state;
     static const char *const bad[] = {
@@ -85,7 +85,8 @@ static void sources_are_sorted_and_unique(void **state)
 #define A "01ARYZ6S41TSV4RRFFQ69G5FAA"
 #define B "01ARYZ6S41TSV4RRFFQ69G5FAB"
 
-/* What is written again of a meta with these members, without its blanks; or the error. */
+/* Decodes and encodes a file with these members. Returns the output without whitespace, or the
+ * error. */
 static const char *rewritten(const char *members)
 {
     struct block_meta m;
@@ -133,7 +134,7 @@ static void every_member_is_written_as_prometheus_writes_it(void **state)
     block_meta_deinit(&copy);
 }
 
-static void odd_members_are_passed_over_or_mended(void **state)
+static void unusual_members_are_skipped_or_normalized(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -164,7 +165,7 @@ static void odd_members_are_passed_over_or_mended(void **state)
     assert_refused(block_meta_decode(STR("{\"version\": 1}"), &m, &w.err), ERR_INVALID, "no ulid");
 }
 
-static void an_unknown_member_is_found_replaced_or_put_last(void **state)
+static void unknown_member_can_be_read_replaced_or_added(void **state)
 {
     (void)state;
     struct block_meta m = { 0 };
@@ -180,7 +181,7 @@ static void an_unknown_member_is_found_replaced_or_put_last(void **state)
     block_meta_deinit(&m);
 }
 
-static void a_first_block_is_its_own_source_and_blocks_sort_by_time_then_name(void **state)
+static void new_meta_is_own_source_and_sorts_by_time_then_ulid(void **state)
 {
     (void)state;
     const struct ulid a = { A }, b = { B };
@@ -199,13 +200,13 @@ static void a_first_block_is_its_own_source_and_blocks_sort_by_time_then_name(vo
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(a_meta_comes_back_as_it_was),
-        CLAIM(what_is_no_meta_is_refused),
+        CLAIM(meta_round_trips),
+        CLAIM(invalid_meta_is_rejected),
         CLAIM(sources_are_sorted_and_unique),
         CLAIM(every_member_is_written_as_prometheus_writes_it),
-        CLAIM(odd_members_are_passed_over_or_mended),
-        CLAIM(an_unknown_member_is_found_replaced_or_put_last),
-        CLAIM(a_first_block_is_its_own_source_and_blocks_sort_by_time_then_name),
+        CLAIM(unusual_members_are_skipped_or_normalized),
+        CLAIM(unknown_member_can_be_read_replaced_or_added),
+        CLAIM(new_meta_is_own_source_and_sorts_by_time_then_ulid),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

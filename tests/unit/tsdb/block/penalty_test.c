@@ -1,4 +1,4 @@
-/* Two replicas become one series without leaping from one to the other. */
+/* Tests that penalty deduplication merges two replicas without alternating between them. */
 #include "tsdb/block/penalty.h"
 
 #include <setjmp.h>
@@ -14,8 +14,9 @@ static void push(struct raw_samples *s, int64_t from, int64_t to, int64_t step)
         raw_samples_push(s, &(struct raw_sample){ .t = t * 1000 });
 }
 
-/* One is silent from 80 to 120 s: the other takes over once two intervals are missed, and keeps its turn. */
-static void a_replica_is_left_only_when_it_is_silent(void **state)
+/* One replica has a gap from 80 to 120 s. The merge switches after two missed intervals and stays
+ * with the other replica. */
+static void merge_switches_replica_only_at_a_gap(void **state)
 {
     (void)state;
     struct raw_samples a = { 0 }, b = { 0 }, out = { 0 };
@@ -31,21 +32,22 @@ static void a_replica_is_left_only_when_it_is_silent(void **state)
     for (size_t i = 0; i < out.n; i++)
         assert_int_equal(out.v[i].t, want[i] * 1000);
     raw_samples_deinit(&a);
-    penalty_merge(&a, &b, &arena, &out); /* alone nothing is left out */
+    penalty_merge(&a, &b, &arena, &out); /* A single input loses no samples. */
     assert_int_equal(out.n, b.n);
     raw_samples_deinit(&b);
     raw_samples_deinit(&out);
     arena_deinit(&arena);
 }
 
-/* Times in ms, until a 0; a's samples have the value 1. In `want` those of b are negative. */
+/* The arrays hold times in milliseconds and end with 0. The samples of a have the value 1. In
+ * `want`, the times from b are negative. */
 static void expect(const int64_t *a, const int64_t *b, const int64_t *want)
 {
     struct raw_samples x = { 0 }, y = { 0 }, out = { 0 };
     size_t n = 0;
     for (; *a; a++)
-        raw_samples_push(&x,
-                         &(struct raw_sample){ .t = *a - 2, .v = 1 }); /* also before the epoch */
+        /* This includes times before the epoch. */
+        raw_samples_push(&x, &(struct raw_sample){ .t = *a - 2, .v = 1 });
     for (; *b; b++)
         raw_samples_push(&y, &(struct raw_sample){ .t = *b - 2 });
     penalty_merge(&x, &y, NULL, &out);
@@ -58,7 +60,7 @@ static void expect(const int64_t *a, const int64_t *b, const int64_t *want)
 }
 #define TIMES(...) ((const int64_t[]){ __VA_ARGS__, 0 })
 
-static void a_penalty_ends_to_the_millisecond(void **state)
+static void penalty_end_is_exact_to_the_millisecond(void **state)
 {
     (void)state;
     expect(TIMES(1), TIMES(1, 5001, 5002, 5003), TIMES(1, -5002, -5003));
@@ -67,7 +69,7 @@ static void a_penalty_ends_to_the_millisecond(void **state)
     expect(TIMES(1, 10001), TIMES(2, 10002, 30001, 30002), TIMES(1, 10001, -30002));
 }
 
-static void a_histogram_after_a_change_of_replica_may_be_a_reset(void **state)
+static void replica_switch_clears_histogram_reset_hint(void **state)
 {
     (void)state;
     const struct float_histogram h = { .hint = RESET_NO };
@@ -93,9 +95,9 @@ static void a_histogram_after_a_change_of_replica_may_be_a_reset(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_replica_is_left_only_when_it_is_silent),
-        cmocka_unit_test(a_penalty_ends_to_the_millisecond),
-        cmocka_unit_test(a_histogram_after_a_change_of_replica_may_be_a_reset),
+        cmocka_unit_test(merge_switches_replica_only_at_a_gap),
+        cmocka_unit_test(penalty_end_is_exact_to_the_millisecond),
+        cmocka_unit_test(replica_switch_clears_histogram_reset_hint),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* Trees of postings beside plain arrays, under any mix of steps and seeks. */
+/* Compares trees of postings iterators with plain arrays, under random sequences of steps and
+ * seeks. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "tsdb/block/index/postings.h"
@@ -7,7 +8,7 @@ enum { NUMBERS = 200, BASE = 1000 };
 
 struct model {
     struct postings *p;
-    bool has[NUMBERS]; /* BASE + i */
+    bool has[NUMBERS]; /* Whether the set contains BASE + i. */
 };
 
 static struct postings *list_of(const uint32_t *v, size_t n, bool big_endian)
@@ -28,7 +29,7 @@ static struct postings *list_of_set(const bool has[NUMBERS], bool big_endian)
     return list_of(v, n, big_endian);
 }
 
-/* Of n numbers: from, from + step, .. */
+/* Returns the n references from, from + step, and so on. */
 static struct postings *series_of(uint32_t from, uint32_t step, size_t n)
 {
     uint32_t *v = arena_alloc_array(&w.arena, n, sizeof *v);
@@ -48,7 +49,7 @@ static struct model random_list(struct rng *r)
     return m;
 }
 
-/* Its two lists are given so often that it may be a bitmap. */
+/* Builds a union that repeats its two lists often enough that it can become a bitmap. */
 static struct model random_union(struct rng *r)
 {
     struct model x = random_list(r), y = random_list(r);
@@ -81,7 +82,7 @@ static struct model random_tree(struct rng *r, int depth)
     return m;
 }
 
-static void any_tree_gives_its_set_in_order(void **state)
+static void random_trees_return_their_set_in_order(void **state)
 {
     (void)state;
     for (uint64_t seed = 0; seed < 500; seed++) {
@@ -105,7 +106,7 @@ static void any_tree_gives_its_set_in_order(void **state)
     }
 }
 
-static void a_seek_finds_each_place_of_a_list_and_reads_nothing_beside_it(void **state)
+static void seek_finds_every_position_within_bounds(void **state)
 {
     (void)state;
     for (uint32_t n = 1; n < 20; n++) {
@@ -123,7 +124,7 @@ static void a_seek_finds_each_place_of_a_list_and_reads_nothing_beside_it(void *
     }
 }
 
-static void what_changes_nothing_is_left_out_and_the_shortest_list_leads(void **state)
+static void trivial_operands_are_elided_and_shortest_leads(void **state)
 {
     (void)state;
     struct postings *none = postings_empty(&w.arena), *two = series_of(1, 1, 2),
@@ -142,7 +143,7 @@ static void what_changes_nothing_is_left_out_and_the_shortest_list_leads(void **
     assert_true(v[0] == two && v[1] == three && v[2] == four);
 }
 
-static void a_union_is_a_bitmap_if_its_numbers_are_many_and_near(void **state)
+static void large_dense_union_uses_a_bitmap(void **state)
 {
     (void)state;
     static const struct {
@@ -173,7 +174,7 @@ static void a_union_is_a_bitmap_if_its_numbers_are_many_and_near(void **state)
     }
 }
 
-static void a_list_that_does_not_ascend_stays_within_the_bitmap(void **state)
+static void unsorted_list_stays_within_bitmap(void **state)
 {
     (void)state;
     static const uint32_t wild[] = { 64, 128, 0, UINT32_MAX, 65 }, backwards[] = { 640, 1 };
@@ -188,7 +189,7 @@ static void a_list_that_does_not_ascend_stays_within_the_bitmap(void **state)
     assert_int_equal(postings_union(&w.arena, many, ARRAY_LEN(many), &w.err)->u.bits.n, 1);
 }
 
-static void lists_are_gathered_while_there_is_memory(void **state)
+static void value_list_grows_until_memory_limit(void **state)
 {
     (void)state;
     struct arena small;
@@ -208,12 +209,12 @@ static void lists_are_gathered_while_there_is_memory(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(any_tree_gives_its_set_in_order),
-        CLAIM(a_seek_finds_each_place_of_a_list_and_reads_nothing_beside_it),
-        CLAIM(what_changes_nothing_is_left_out_and_the_shortest_list_leads),
-        CLAIM(a_union_is_a_bitmap_if_its_numbers_are_many_and_near),
-        CLAIM(a_list_that_does_not_ascend_stays_within_the_bitmap),
-        CLAIM(lists_are_gathered_while_there_is_memory),
+        CLAIM(random_trees_return_their_set_in_order),
+        CLAIM(seek_finds_every_position_within_bounds),
+        CLAIM(trivial_operands_are_elided_and_shortest_leads),
+        CLAIM(large_dense_union_uses_a_bitmap),
+        CLAIM(unsorted_list_stays_within_bitmap),
+        CLAIM(value_list_grows_until_memory_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

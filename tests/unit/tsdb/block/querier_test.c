@@ -1,4 +1,4 @@
-/* A block as a query sees it. */
+/* Tests the querier of a block. */
 #include "unit/tsdb/block/given.h"
 
 #define NAMED "block " ULID("A") ": "
@@ -8,13 +8,15 @@ static const char series[] =
 
 struct query {
     const char *matchers;
-    int64_t mint, maxt, from, to; /* of the querier; of what is read of each series */
+
+    /* The range of the querier, and the range that is read from each series. */
+    int64_t mint, maxt, from, to;
     size_t limit;
     bool lends, reuses, encoded;
 };
 
-/* Then the error. */
-static const char *answer(struct block *block, struct query x)
+/* Runs a query and returns its series as text, followed by any error. */
+static const char *run_query(struct block *block, struct query x)
 {
     struct querier *q = block_querier(block, &w.arena, x.mint, x.maxt);
     struct series_set *set;
@@ -22,7 +24,7 @@ static const char *answer(struct block *block, struct query x)
     struct columns c = { 0 };
     struct buf b = { 0 };
     if (x.lends)
-        block_querier_lend_labels(q);
+        block_querier_reuse_labels(q);
     bool ok = querier_select(q, matchers_of(x.matchers), &(struct select_hints){ .limit = x.limit },
                              &set, &w.err);
     if (ok)
@@ -50,7 +52,7 @@ static void expect(struct block *b, struct query x, const char *samples, const c
         x.lends = i & 1;
         x.reuses = i & 2;
         x.encoded = i & 4;
-        assert_string_equal(answer(b, x), x.encoded ? chunks : samples);
+        assert_string_equal(run_query(b, x), x.encoded ? chunks : samples);
     }
 }
 
@@ -60,7 +62,7 @@ static void expect(struct block *b, struct query x, const char *samples, const c
         .matchers = m, .mint = a, .maxt = b, .from = c, .to = d, __VA_ARGS__                       \
     }
 
-static void a_query_gets_the_series_that_match_and_touch_its_time(void **state)
+static void select_returns_matching_series_in_range(void **state)
 {
     (void)state;
     struct block *b = given_block('A', series);
@@ -81,7 +83,7 @@ static void a_query_gets_the_series_that_match_and_touch_its_time(void **state)
     block_release(b);
 }
 
-static void what_is_deleted_is_not_seen(void **state)
+static void deleted_samples_are_hidden(void **state)
 {
     (void)state;
     struct block *b = given_block('A', series);
@@ -93,7 +95,7 @@ static void what_is_deleted_is_not_seen(void **state)
     block_release(b);
 }
 
-static void a_querier_holds_its_block_and_appends_to_what_is_there(void **state)
+static void querier_retains_block_and_appends_to_columns(void **state)
 {
     (void)state;
     struct block *b = given_block('A', series);
@@ -117,25 +119,25 @@ static void a_querier_holds_its_block_and_appends_to_what_is_there(void **state)
     querier_close(q);
 }
 
-static void only_chunks_that_are_wanted_are_read_and_damage_marks_the_block(void **state)
+static void chunks_are_read_lazily_and_corruption_marks_block(void **state)
 {
     (void)state;
     struct block *b = given_block('A', "a=1: 10=1|20=2|30=3");
     b = with_damage(b, "chunks/000001", 8 + 17 + 3);
     expect(b, QUERY("", 0, 99, 0, 19), "a=1: 10=1", "a=1: 10=1");
     expect(b, QUERY("", 0, 99, 21, 99), "a=1: 30=3", "a=1: 30=3");
-    assert_false(b->damaged);
+    assert_false(b->corrupt);
     for (int encoded = 0; encoded < 2; encoded++) {
-        assert_true(str_starts(str_c(answer(b, QUERY("", 20, 20, 0, 99, .encoded = encoded))),
+        assert_true(str_starts(str_c(run_query(b, QUERY("", 20, 20, 0, 99, .encoded = encoded))),
                                STR("a=1: " NAMED "checksum mismatch")));
-        assert_true(atomic_exchange(&b->damaged, false));
+        assert_true(atomic_exchange(&b->corrupt, false));
     }
     delete (b, "", 20, 20);
     expect(b, everything, "a=1: 10=1 30=3", "a=1: 10=1|30=3");
     block_release(b);
 }
 
-/* Of the label `name`, or with NULL the names. */
+/* Returns the values of the label `name`, or the label names if it is NULL. */
 static const char *listed(struct block *block, const char *name, const char *matchers, size_t limit)
 {
     struct querier *q = block_querier(block, &w.arena, 0, 99);
@@ -151,7 +153,7 @@ static const char *listed(struct block *block, const char *name, const char *mat
     return taken(&b);
 }
 
-static void names_and_values_are_those_of_the_series_that_match(void **state)
+static void label_names_and_values_respect_matchers(void **state)
 {
     (void)state;
     static const struct {
@@ -173,7 +175,7 @@ static void names_and_values_are_those_of_the_series_that_match(void **state)
     block_release(b);
 }
 
-/* Series i of 200: {iii="1", a="iii"}, as far as the order of labels goes. */
+/* Builds 200 series. Series i has {iii="1", a="iii"}, where iii is its number. */
 static struct block *wide_block(struct buf *numbers)
 {
     struct buf text = { 0 };
@@ -184,7 +186,7 @@ static struct block *wide_block(struct buf *numbers)
     return given_block('A', taken(&text));
 }
 
-static void long_lists_are_whole(void **state)
+static void long_label_lists_are_complete(void **state)
 {
     (void)state;
     struct buf numbers = { 0 };
@@ -195,7 +197,7 @@ static void long_lists_are_whole(void **state)
     block_release(b);
 }
 
-static void a_query_whose_memory_is_full_is_told_so(void **state)
+static void query_over_memory_limit_fails(void **state)
 {
     (void)state;
     static const char series_refused[] = "too many series: the query's memory is full";
@@ -224,24 +226,24 @@ static void a_query_whose_memory_is_full_is_told_so(void **state)
     set->may_reuse = false;
     a.limit_bytes = a.used_bytes;
     assert_refused(series_set_next(set, &s, &w.err), ERR_LIMIT, series_refused);
-    assert_false(b->damaged);
+    assert_false(b->corrupt);
     querier_close(q);
     arena_deinit(&a);
     block_release(b);
 }
 
-static void a_damaged_index_is_told_by_whoever_meets_it(void **state)
+static void corrupt_index_is_reported_by_each_operation(void **state)
 {
     (void)state;
     struct block *b = with_index(given_block('A', series), (struct index_parts)SMALL_INDEX);
     b = with_damage(b, "index", 34);
-    assert_string_equal(answer(b, everything), NAMED "index: read series: invalid checksum");
-    assert_true(atomic_exchange(&b->damaged, false));
+    assert_string_equal(run_query(b, everything), NAMED "index: read series: invalid checksum");
+    assert_true(atomic_exchange(&b->corrupt, false));
     assert_string_equal(listed(b, NULL, "c=", 0), "index: read series: invalid checksum");
     b = with_damage(b, "index", 95);
-    assert_string_equal(answer(b, QUERY("a=x", 0, 9, 0, 9)),
+    assert_string_equal(run_query(b, QUERY("a=x", 0, 9, 0, 9)),
                         NAMED "read postings: index: invalid checksum");
-    assert_true(b->damaged);
+    assert_true(b->corrupt);
     assert_string_equal(listed(b, NULL, "a=x", 0), "read postings: index: invalid checksum");
     assert_string_equal(listed(b, "b", "a=x", 0), "read postings: index: invalid checksum");
     assert_string_equal(listed(b, "a", "b=x", 0), "read postings: index: invalid checksum");
@@ -251,20 +253,20 @@ static void a_damaged_index_is_told_by_whoever_meets_it(void **state)
     assert_string_equal(listed(b, "a", NULL, 0), "index: postings table ends inside an entry");
     b = with_index(b, (struct index_parts){ 2, 16, SMALL_SYMBOLS, "01 7f 02 01 00 00 08",
                                             "00000001 00000002", "00000001 02 00 00 2c" });
-    assert_string_equal(answer(b, everything), "index: unknown symbol");
+    assert_string_equal(run_query(b, everything), "index: unknown symbol");
     assert_string_equal(listed(b, NULL, "c=", 0), "index: unknown symbol");
     block_release(b);
 }
 
-static void a_query_of_more_than_two_hours_leaves_no_trail_of_pages(void **state)
+static void query_over_two_hours_evicts_scanned_pages(void **state)
 {
     (void)state;
     enum { HOURS_2 = 7200000 };
     w.padding_bytes = 1 << 20;
     struct block *b = given_block('A', "a=1: 10=1|20=2");
-    answer(b, QUERY("", 5, 5 + HOURS_2, 0, 99));
+    run_query(b, QUERY("", 5, 5 + HOURS_2, 0, 99));
     assert_string_equal(taken(&w.forgotten), "");
-    answer(b, QUERY("", 5, 6 + HOURS_2, 0, 99));
+    run_query(b, QUERY("", 5, 6 + HOURS_2, 0, 99));
     assert_string_equal(taken(&w.forgotten), "0+1048603 786459+262144 ");
     block_release(b);
 }
@@ -272,15 +274,15 @@ static void a_query_of_more_than_two_hours_leaves_no_trail_of_pages(void **state
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(a_query_gets_the_series_that_match_and_touch_its_time),
-        CLAIM(what_is_deleted_is_not_seen),
-        CLAIM(a_querier_holds_its_block_and_appends_to_what_is_there),
-        CLAIM(only_chunks_that_are_wanted_are_read_and_damage_marks_the_block),
-        CLAIM(names_and_values_are_those_of_the_series_that_match),
-        CLAIM(long_lists_are_whole),
-        CLAIM(a_query_whose_memory_is_full_is_told_so),
-        CLAIM(a_damaged_index_is_told_by_whoever_meets_it),
-        CLAIM(a_query_of_more_than_two_hours_leaves_no_trail_of_pages),
+        CLAIM(select_returns_matching_series_in_range),
+        CLAIM(deleted_samples_are_hidden),
+        CLAIM(querier_retains_block_and_appends_to_columns),
+        CLAIM(chunks_are_read_lazily_and_corruption_marks_block),
+        CLAIM(label_names_and_values_respect_matchers),
+        CLAIM(long_label_lists_are_complete),
+        CLAIM(query_over_memory_limit_fails),
+        CLAIM(corrupt_index_is_reported_by_each_operation),
+        CLAIM(query_over_two_hours_evicts_scanned_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

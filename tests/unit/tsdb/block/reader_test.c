@@ -1,4 +1,4 @@
-/* Indexes that are made by hand: what they say, and what is wrong with those that lie. */
+/* Tests the index reader with handwritten valid and corrupt indexes. */
 #include "unit/tsdb/block/given.h"
 
 static struct index_reader r;
@@ -58,7 +58,7 @@ static const char *all_but(const char *name, const char *value)
     return ok ? shown_postings(postings_union(&w.arena, l.v, l.n, &w.err)) : refusal();
 }
 
-static void a_small_index_says_all_that_is_in_it(void **state)
+static void small_index_is_read_completely(void **state)
 {
     (void)state;
     struct index_series s = { 0 };
@@ -109,7 +109,7 @@ static void in_version_one_references_are_offsets(void **state)
     index_reader_close(&r);
 }
 
-static void texts_of_one_index_are_not_taken_for_those_of_another(void **state)
+static void string_cache_is_not_shared_between_indexes(void **state)
 {
     (void)state;
     struct index_parts other = SMALL_INDEX;
@@ -144,7 +144,7 @@ static struct str with_toc(struct str bytes, size_t entry, uint64_t v)
     return str_of(p, bytes.n);
 }
 
-static void the_frame_is_checked_at_opening(void **state)
+static void header_and_toc_are_checked_on_open(void **state)
 {
     (void)state;
     struct index_parts x = SMALL_INDEX;
@@ -163,7 +163,9 @@ static void the_frame_is_checked_at_opening(void **state)
                         "read symbols: index: a section starts past the end");
     assert_string_equal(opening(with_toc(good, 0, good.n - 8)),
                         "read symbols: index: a section ends past the end");
-    /* The lower half of the fourth entry, 24 bytes before the end, as the length of a section. */
+
+    /* The lower half of the fourth TOC entry, 24 bytes before the end, is read as a section length.
+     */
     assert_string_equal(opening(with_toc(with_toc(good, 3, 16), 0, good.n - 24)),
                         "read symbols: index: invalid checksum");
     assert_string_equal(opening(with_toc(with_toc(good, 3, 17), 0, good.n - 24)),
@@ -251,7 +253,7 @@ static void a_list_is_checked_when_it_is_read(void **state)
     index_reader_close(&r);
 }
 
-/* Stops after the third. */
+/* Records values and stops after the third. */
 static bool note_value(void *text, struct str value, uint64_t list_at)
 {
     struct buf *b = text;
@@ -259,7 +261,7 @@ static bool note_value(void *text, struct str value, uint64_t list_at)
     return b->n < 3 * strlen("00@0 ");
 }
 
-static void values_are_found_from_every_32nd(void **state)
+static void value_lookup_uses_sampled_offsets(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -291,14 +293,14 @@ static void values_are_found_from_every_32nd(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(a_small_index_says_all_that_is_in_it),
+        CLAIM(small_index_is_read_completely),
         CLAIM(in_version_one_references_are_offsets),
-        CLAIM(texts_of_one_index_are_not_taken_for_those_of_another),
-        CLAIM(the_frame_is_checked_at_opening),
+        CLAIM(string_cache_is_not_shared_between_indexes),
+        CLAIM(header_and_toc_are_checked_on_open),
         CLAIM(symbols_and_the_table_are_checked_at_opening),
         CLAIM(a_series_is_checked_when_it_is_read),
         CLAIM(a_list_is_checked_when_it_is_read),
-        CLAIM(values_are_found_from_every_32nd),
+        CLAIM(value_lookup_uses_sampled_offsets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Samples out of chunks and into them: deleted, merged, cut, settled. */
+/* Tests decoding, deleting, merging and encoding the samples of chunks. */
 #include "unit/tsdb/block/given.h"
 
 #include "tsdb/block/chunkenc/chunk.h"
@@ -22,7 +22,7 @@ static struct encoded_chunk cut_short(struct encoded_chunk c)
     return c;
 }
 
-static void decoding_appends_what_is_in_range_and_not_deleted(void **state)
+static void decode_skips_deleted_and_out_of_range_samples(void **state)
 {
     (void)state;
     static const char *const chunks[] = {
@@ -44,7 +44,7 @@ static void decoding_appends_what_is_in_range_and_not_deleted(void **state)
     assert_true(!s.v && !s.n);
 }
 
-static void a_damaged_chunk_is_neither_decoded_nor_cut_nor_merged(void **state)
+static void corrupt_chunk_fails_decode_trim_and_merge(void **state)
 {
     (void)state;
     const struct {
@@ -64,7 +64,7 @@ static void a_damaged_chunk_is_neither_decoded_nor_cut_nor_merged(void **state)
         assert_refused(chunk_without(&cases[i].chunk, NULL, chunk_list_add, &out, &w.err),
                        cases[i].code, cases[i].text);
         chunk_list_borrow(&in, &cases[i].chunk);
-        assert_refused(chunks_settle(&in, 0, 9, RAW_MERGE_LIMITS, &out, &w.err), cases[i].code,
+        assert_refused(chunks_normalize(&in, 0, 9, RAW_MERGE_LIMITS, &out, &w.err), cases[i].code,
                        cases[i].text);
         assert_string_equal(shown_list(&out), "");
         chunk_list_deinit(&in);
@@ -81,7 +81,7 @@ static struct raw_samples decoded(const char *text)
     return s;
 }
 
-static void the_first_run_wins_and_a_switch_of_source_may_be_a_reset(void **state)
+static void merge_prefers_first_input_and_clears_reset_hints(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
@@ -107,8 +107,9 @@ static void the_first_run_wins_and_a_switch_of_source_may_be_a_reset(void **stat
     raw_samples_deinit(&out);
 }
 
-/* A chunk of one of these floats has 11 bytes, of two 13; one of these histograms takes 16, two 18. */
-static void chunks_end_at_a_limit_at_another_kind_and_at_a_reset(void **state)
+/* With these samples, a float chunk has 11 bytes for one and 13 for two. A histogram chunk has 16
+ * and 18. */
+static void chunks_end_at_limit_type_change_or_reset(void **state)
 {
     (void)state;
     static const struct {
@@ -137,7 +138,7 @@ static void chunks_end_at_a_limit_at_another_kind_and_at_a_reset(void **state)
     }
 }
 
-static void the_chunk_of_a_reset_says_so(void **state)
+static void chunk_after_reset_has_reset_flag(void **state)
 {
     (void)state;
     struct chunk_list l = chunks_of(STR("1=h2 2=h1 3=H1"));
@@ -147,7 +148,7 @@ static void the_chunk_of_a_reset_says_so(void **state)
     chunk_list_deinit(&l);
 }
 
-static void without_a_limit_a_chunk_takes_what_its_count_can_say(void **state)
+static void unlimited_chunk_ends_at_maximum_count(void **state)
 {
     (void)state;
     struct raw_samples s = { 0 };
@@ -160,7 +161,7 @@ static void without_a_limit_a_chunk_takes_what_its_count_can_say(void **state)
     chunk_list_deinit(&l);
 }
 
-static void a_visitor_that_refuses_is_shown_no_more(void **state)
+static void visitor_error_stops_encoding(void **state)
 {
     (void)state;
     struct raw_samples s = samples_of(STR("1=1 2=h2 3=h1 4=h0 5=1"));
@@ -173,7 +174,7 @@ static void a_visitor_that_refuses_is_shown_no_more(void **state)
     raw_samples_deinit(&s);
 }
 
-static void deleted_samples_leave_their_chunk_whole(void **state)
+static void deleting_samples_does_not_split_chunk(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -189,8 +190,9 @@ static void deleted_samples_leave_their_chunk_whole(void **state)
     }
 }
 
-/* In [10, 90]; what is encoded again is cut after two samples, which shows it. */
-static void only_what_overlaps_or_reaches_out_is_encoded_again(void **state)
+/* The range is [10, 90]. A limit of two samples per chunk reveals which chunks were encoded again.
+ */
+static void only_overlapping_or_partial_chunks_are_reencoded(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -214,7 +216,8 @@ static void only_what_overlaps_or_reaches_out_is_encoded_again(void **state)
         arena_init(&other, ARENA_NO_LIMIT);
         struct chunk_list in = chunks_of(str_c(cases[i / 2][0])),
                           out = { .arena = i % 2 ? &other : &w.arena };
-        assert_true(chunks_settle(&in, 10, 90, (struct raw_limits){ .samples = 2 }, &out, &w.err));
+        assert_true(
+            chunks_normalize(&in, 10, 90, (struct raw_limits){ .samples = 2 }, &out, &w.err));
         if (i / 2 == 1)
             assert_int_equal(out.v[0].bytes.p == in.v[0].bytes.p, out.arena == in.arena);
         assert_string_equal(shown_list(&out), cases[i / 2][1]);
@@ -230,19 +233,19 @@ static void last_wins(const struct raw_samples *x, const struct raw_samples *y, 
     raw_merge(y, x, a, out);
 }
 
-static void another_merger_is_given_the_run_and_each_next_chunk(void **state)
+static void custom_merger_receives_run_and_next_chunk(void **state)
 {
     (void)state;
     struct chunk_list in = chunks_of(STR("3=3|2=2 3=2|1=1 2=1|0=1|1=1 2=1")),
                       out = { .arena = &w.arena };
-    assert_true(chunks_settle_with(last_wins, &in, 1, 9, RAW_MERGE_LIMITS, &out, &w.err));
+    assert_true(chunks_normalize_with(last_wins, &in, 1, 9, RAW_MERGE_LIMITS, &out, &w.err));
     assert_string_equal(taken(&w.forgotten),
                         "()+(1=1 2=1) (1=1 2=1)+(2=2 3=2) (1=1 2=2 3=2)+(3=3) ");
     assert_string_equal(shown_list(&out), "1=1 2=2 3=3");
     assert_string_equal(shown_list(&in), "1=1 2=1|2=2 3=2|3=3");
 }
 
-static void columns_lose_deleted_samples_from_a_place_on(void **state)
+static void columns_drop_deleted_samples_from_offset(void **state)
 {
     (void)state;
     struct columns c = { 0 };
@@ -261,17 +264,17 @@ static void columns_lose_deleted_samples_from_a_place_on(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(decoding_appends_what_is_in_range_and_not_deleted),
-        CLAIM(a_damaged_chunk_is_neither_decoded_nor_cut_nor_merged),
-        CLAIM(the_first_run_wins_and_a_switch_of_source_may_be_a_reset),
-        CLAIM(chunks_end_at_a_limit_at_another_kind_and_at_a_reset),
-        CLAIM(the_chunk_of_a_reset_says_so),
-        CLAIM(without_a_limit_a_chunk_takes_what_its_count_can_say),
-        CLAIM(a_visitor_that_refuses_is_shown_no_more),
-        CLAIM(deleted_samples_leave_their_chunk_whole),
-        CLAIM(only_what_overlaps_or_reaches_out_is_encoded_again),
-        CLAIM(another_merger_is_given_the_run_and_each_next_chunk),
-        CLAIM(columns_lose_deleted_samples_from_a_place_on),
+        CLAIM(decode_skips_deleted_and_out_of_range_samples),
+        CLAIM(corrupt_chunk_fails_decode_trim_and_merge),
+        CLAIM(merge_prefers_first_input_and_clears_reset_hints),
+        CLAIM(chunks_end_at_limit_type_change_or_reset),
+        CLAIM(chunk_after_reset_has_reset_flag),
+        CLAIM(unlimited_chunk_ends_at_maximum_count),
+        CLAIM(visitor_error_stops_encoding),
+        CLAIM(deleting_samples_does_not_split_chunk),
+        CLAIM(only_overlapping_or_partial_chunks_are_reencoded),
+        CLAIM(custom_merger_receives_run_and_next_chunk),
+        CLAIM(columns_drop_deleted_samples_from_offset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* Files of chunks: their bytes, where one ends, damage, and the pages that a scan gives back. */
+/* Tests chunk segment files: their format, file boundaries, corruption, and page eviction during
+ * scans. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "base/wire/crc.h"
@@ -12,7 +13,8 @@ static struct str segment_of(const char *head, const char *summed)
     return bytes_of(text_of("%s %s %08x", head, summed, crc32c(0, bytes.p, bytes.n)).p);
 }
 
-/* "2 3|4": series with chunks of so many bytes. Gives "file:offset" of each, having read them back. */
+/* Writes series whose chunks have the given sizes, such as "2 3|4", and reads them back. Appends
+ * "file:offset" for each chunk. */
 static bool write_series(uint64_t limit_bytes, const char *series, struct buf *places)
 {
     static const char text[200] = "abcdefghij";
@@ -21,7 +23,7 @@ static bool write_series(uint64_t limit_bytes, const char *series, struct buf *p
     struct chunk_bytes v[8], got;
     uint64_t refs[8], bytes = 0;
     size_t n = 0;
-    empty_folder("b");
+    reset_directory("b");
     bool ok = segments_writer_open(&x, w.fs, STR("b"), &w.err);
     assert_int_equal(x.limit_bytes, 512 << 20);
     x.limit_bytes = limit_bytes;
@@ -49,7 +51,7 @@ static bool write_series(uint64_t limit_bytes, const char *series, struct buf *p
     return true;
 }
 
-/* A chunk takes 6 bytes more than its own, and is reckoned with 10. */
+/* A chunk has 6 bytes of overhead, but the size estimate assumes 10. */
 static void a_series_stays_in_one_file_where_it_fits(void **state)
 {
     (void)state;
@@ -88,10 +90,10 @@ static bool write_three_files(void)
     return write_series(20, "2|2 2", &w.forgotten);
 }
 
-static void faults_of_the_disk_are_told(void **state)
+static void io_errors_are_reported(void **state)
 {
     (void)state;
-    assert_int_equal(each_fault_is_told(write_three_files), 2 + 3 * 3 + 1 + 3 * 3);
+    assert_int_equal(check_each_fault_is_reported(write_three_files), 2 + 3 * 3 + 1 + 3 * 3);
     struct segments_writer x;
     const struct chunk_bytes large = {
         1, { arena_alloc(&w.arena, FILE_OUT_BUFFER), FILE_OUT_BUFFER }
@@ -102,7 +104,7 @@ static void faults_of_the_disk_are_told(void **state)
     segments_writer_abandon(&x);
 }
 
-static void a_file_needs_its_header_and_other_names_are_passed_over(void **state)
+static void header_is_required_and_other_files_are_ignored(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
@@ -132,7 +134,7 @@ static bool list_many(struct fs *fs, struct str path, struct buf *out, struct er
     return true;
 }
 
-static void files_are_not_too_many(void **state)
+static void file_count_is_limited(void **state)
 {
     (void)state;
     struct segments_reader r;
@@ -150,7 +152,7 @@ static bool fetch(void *arg, size_t file_index, uint64_t at, uint64_t n, struct 
     return is_sound(err);
 }
 
-/* What is fetched of the second of two files, and what comes of it. */
+/* Reads a chunk from the second of two files. Returns the fetched ranges and the result as text. */
 static const char *chunk_at(struct str bytes, uint64_t ref)
 {
     struct buf b = { 0 };
@@ -168,7 +170,7 @@ static const char *chunk_at(struct str bytes, uint64_t ref)
 
 #define TOO_SHORT "corrupt: segment doesn't include enough bytes to read the chunk"
 
-static void a_chunk_is_fetched_bounded_and_summed(void **state)
+static void chunk_is_fetched_and_bounds_and_checksum_verified(void **state)
 {
     (void)state;
     const struct str good = segment_of(HEADER "02", "01 'ab'"), wrong = damaged(good, 10);
@@ -191,8 +193,9 @@ static void a_chunk_is_fetched_bounded_and_summed(void **state)
     assert_string_equal(chunk_at(good, 8), "1:8+5 1:8+12 fault");
 }
 
-/* Places are counted from 256 KiB on, so many being forgotten before each stretch; the second file ends at 150. */
-static void only_a_long_scan_gives_its_pages_back(void **state)
+/* Offsets are relative to 256 KiB, because each eviction starts that much earlier. The second file
+ * ends at 150. */
+static void only_long_scans_evict_pages(void **state)
 {
     (void)state;
     enum { BASE = 262144 };
@@ -228,11 +231,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CLAIM(a_series_stays_in_one_file_where_it_fits),
         CLAIM(files_are_numbered_and_durable),
-        CLAIM(faults_of_the_disk_are_told),
-        CLAIM(a_file_needs_its_header_and_other_names_are_passed_over),
-        CLAIM(files_are_not_too_many),
-        CLAIM(a_chunk_is_fetched_bounded_and_summed),
-        CLAIM(only_a_long_scan_gives_its_pages_back),
+        CLAIM(io_errors_are_reported),
+        CLAIM(header_is_required_and_other_files_are_ignored),
+        CLAIM(file_count_is_limited),
+        CLAIM(chunk_is_fetched_and_bounds_and_checksum_verified),
+        CLAIM(only_long_scans_evict_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

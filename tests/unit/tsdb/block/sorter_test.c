@@ -1,4 +1,4 @@
-/* Postings that do not fit into memory. */
+/* Tests the external sort of postings that do not fit into memory. */
 #include "tsdb/block/index/sorter_int.h"
 
 #include "base/bytes.h"
@@ -11,8 +11,9 @@
 
 #include <cmocka.h>
 
-/* Reference i is in the list i % keys. Few keys fill a run with entries, many with lists. */
-static void lists_are_whole_over_many_runs(void **state)
+/* Reference i is in list i % keys. With few keys a run reaches its entry limit, and with many its
+ * list limit. */
+static void lists_are_complete_across_runs(void **state)
 {
     enum { REFS = 300000 };
     (void)state;
@@ -42,7 +43,7 @@ static void lists_are_whole_over_many_runs(void **state)
     }
 }
 
-static void a_spill_that_cannot_be_read_ends_the_lists(void **state)
+static void spill_read_error_ends_output(void **state)
 {
     (void)state;
     for (uint32_t sound = 0; sound < 2; sound++) {
@@ -72,8 +73,8 @@ static void a_spill_that_cannot_be_read_ends_the_lists(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(lists_are_whole_over_many_runs),
-        cmocka_unit_test(a_spill_that_cannot_be_read_ends_the_lists),
+        cmocka_unit_test(lists_are_complete_across_runs),
+        cmocka_unit_test(spill_read_error_ends_output),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Intervals beside a plain array of moments, and the file's bytes. */
+/* Compares interval sets with a plain array of timestamps, and tests the tombstones file format. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "tsdb/block/tombstones.h"
@@ -8,7 +8,7 @@
 
 enum { MOMENTS = 64 };
 
-static void intervals_are_a_set_of_moments(void **state)
+static void intervals_match_a_set_of_timestamps(void **state)
 {
     (void)state;
     struct rng rng;
@@ -41,7 +41,7 @@ static void intervals_are_a_set_of_moments(void **state)
     }
 }
 
-static void a_file_comes_back_and_damage_is_told(void **state)
+static void file_round_trips_and_corruption_is_detected(void **state)
 {
     (void)state;
     struct tombstones t = { 0 }, back = { 0 };
@@ -75,7 +75,7 @@ static struct str file_of(const char *entries)
     return bytes_of(text_of("0130ba30 01 %s %08x", entries, crc32c(0, bytes.p, bytes.n)).p);
 }
 
-static void a_file_has_the_bytes_of_its_format(void **state)
+static void file_bytes_match_format(void **state)
 {
     (void)state;
     struct tombstones t = { 0 };
@@ -94,7 +94,7 @@ static void a_file_has_the_bytes_of_its_format(void **state)
     tombstones_deinit(&clone);
 }
 
-static void no_file_is_no_tombstone_and_a_damaged_one_is_named(void **state)
+static void missing_file_is_empty_and_corrupt_file_is_named(void **state)
 {
     (void)state;
     const struct {
@@ -132,7 +132,7 @@ static void a_body_is_a_version_and_entries(void **state)
     tombstones_deinit(&t);
 }
 
-static void intervals_at_the_ends_of_time_join(void **state)
+static void intervals_merge_at_int64_limits(void **state)
 {
     (void)state;
     struct intervals s = { 0 };
@@ -147,12 +147,12 @@ static void intervals_at_the_ends_of_time_join(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(intervals_are_a_set_of_moments),
-        CLAIM(a_file_comes_back_and_damage_is_told),
-        CLAIM(a_file_has_the_bytes_of_its_format),
-        CLAIM(no_file_is_no_tombstone_and_a_damaged_one_is_named),
+        CLAIM(intervals_match_a_set_of_timestamps),
+        CLAIM(file_round_trips_and_corruption_is_detected),
+        CLAIM(file_bytes_match_format),
+        CLAIM(missing_file_is_empty_and_corrupt_file_is_named),
         CLAIM(a_body_is_a_version_and_entries),
-        CLAIM(intervals_at_the_ends_of_time_join),
+        CLAIM(intervals_merge_at_int64_limits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

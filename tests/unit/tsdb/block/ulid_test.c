@@ -1,9 +1,9 @@
-/* Names of blocks. */
+/* Tests generating and parsing ULIDs. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "tsdb/block/ulid.h"
 
-static void a_new_name_begins_with_its_time_and_goes_on_by_chance(void **state)
+static void new_ulid_has_timestamp_and_random_suffix(void **state)
 {
     (void)state;
     struct rng r;
@@ -21,7 +21,7 @@ static void a_new_name_begins_with_its_time_and_goes_on_by_chance(void **state)
     assert_int_equal(ulid_time(&(struct ulid){ "00000001?2" }), 32 * 32 + 2);
 }
 
-static void only_26_characters_of_the_alphabet_are_a_name(void **state)
+static void parse_requires_26_base32_characters(void **state)
 {
     (void)state;
     static const struct str bad[] = {
@@ -38,8 +38,8 @@ static void only_26_characters_of_the_alphabet_are_a_name(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(a_new_name_begins_with_its_time_and_goes_on_by_chance),
-        CLAIM(only_26_characters_of_the_alphabet_are_a_name),
+        CLAIM(new_ulid_has_timestamp_and_random_suffix),
+        CLAIM(parse_requires_26_base32_characters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Writing an index, byte by byte, and a block, whole or not at all. */
+/* Tests the exact bytes of a written index, and that a block is created atomically. */
 #include "unit/tsdb/block/given.h"
 
 #include "tsdb/block/chunkenc/aggr.h"
@@ -25,10 +25,10 @@ static bool write_small_index(void)
            index_writer_finish(&x, &w.err);
 }
 
-static void an_index_has_the_bytes_of_its_format(void **state)
+static void index_bytes_match_format(void **state)
 {
     (void)state;
-    assert_true(each_fault_is_told(write_small_index) > 6);
+    assert_true(check_each_fault_is_reported(write_small_index) > 6);
     assert_bytes(file(STR("index")), index_of((struct index_parts)SMALL_INDEX));
     assert_string_equal(listing("."), "index ");
 }
@@ -64,7 +64,7 @@ static void series_and_chunks_must_ascend(void **state)
     }
 }
 
-static void the_first_series_may_have_no_labels_and_the_last_lies_below_64_gib(void **state)
+static void first_series_may_be_unlabeled_and_limit_is_64_gib(void **state)
 {
     (void)state;
     static const uint32_t labels[] = { 0, 2, 1, 2 };
@@ -77,7 +77,7 @@ static void the_first_series_may_have_no_labels_and_the_last_lies_below_64_gib(v
     index_writer_abandon(&x);
 }
 
-static void an_error_of_the_file_is_told_with_the_next_series(void **state)
+static void write_error_is_reported_by_next_series(void **state)
 {
     (void)state;
     struct index_writer x;
@@ -96,7 +96,7 @@ static bool write_whole_block(void)
 {
     struct block_meta meta = { .ulid = ulid_of('A'), .maxt = 9, .level = 1 };
     bool written = false;
-    empty_folder("d");
+    reset_directory("d");
     const bool ok = write_block(&meta, series, &written);
     if (!ok)
         assert_null(strstr(listing("d"), "tmp"));
@@ -106,7 +106,7 @@ static bool write_whole_block(void)
 static void a_block_is_durable_or_leaves_nothing(void **state)
 {
     (void)state;
-    assert_true(each_fault_is_told(write_whole_block) > 20);
+    assert_true(check_each_fault_is_reported(write_whole_block) > 20);
     memfs_crash(w.disk, NULL);
     assert_string_equal(listing("d"), ULID("A") " ");
     assert_string_equal(listing("d/" ULID("A")), "chunks index meta.json tombstones ");
@@ -116,18 +116,19 @@ static void a_block_is_durable_or_leaves_nothing(void **state)
     block_release(b);
 }
 
-static void what_is_written_is_counted(void **state)
+static void block_stats_count_written_data(void **state)
 {
     (void)state;
     struct block_meta meta = { .ulid = ulid_of('A') };
     bool written;
     assert_true(write_block(&meta, series, &written));
-    /* The second series: 14 bytes to its place, a length, 7 bytes, a checksum. */
+
+    /* The second series takes 14 bytes of padding, a length, 7 bytes and a checksum. */
     const struct block_stats wanted = { 8, 4, 4, 3, 5, 0, 26, 6 + chunk_of("6=f1").bytes.n };
     assert_memory_equal(&meta.stats, &wanted, sizeof wanted);
 }
 
-static void windows_of_aggregates_are_neither_floats_nor_histograms(void **state)
+static void aggregates_count_as_neither_floats_nor_histograms(void **state)
 {
     (void)state;
     struct block_meta meta = { .ulid = ulid_of('A') };
@@ -141,7 +142,7 @@ static void windows_of_aggregates_are_neither_floats_nor_histograms(void **state
                 meta.stats.histogram_samples == 0);
 }
 
-static void without_a_sample_there_is_no_block(void **state)
+static void block_without_samples_is_not_created(void **state)
 {
     (void)state;
     struct block_meta meta = { .ulid = ulid_of('A') };
@@ -153,14 +154,14 @@ static void without_a_sample_there_is_no_block(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(an_index_has_the_bytes_of_its_format),
+        CLAIM(index_bytes_match_format),
         CLAIM(series_and_chunks_must_ascend),
-        CLAIM(the_first_series_may_have_no_labels_and_the_last_lies_below_64_gib),
-        CLAIM(an_error_of_the_file_is_told_with_the_next_series),
+        CLAIM(first_series_may_be_unlabeled_and_limit_is_64_gib),
+        CLAIM(write_error_is_reported_by_next_series),
         CLAIM(a_block_is_durable_or_leaves_nothing),
-        CLAIM(what_is_written_is_counted),
-        CLAIM(windows_of_aggregates_are_neither_floats_nor_histograms),
-        CLAIM(without_a_sample_there_is_no_block),
+        CLAIM(block_stats_count_written_data),
+        CLAIM(aggregates_count_as_neither_floats_nor_histograms),
+        CLAIM(block_without_samples_is_not_created),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

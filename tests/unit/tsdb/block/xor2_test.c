@@ -1,4 +1,5 @@
-/* Chunks that Prometheus 3.14 made of the same samples: without start times, with one, and with one that moves. */
+/* Tests the XOR2 decoder. Prometheus 3.14 generated the chunks from the same samples, with no start
+ * time, a constant one and a changing one. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "base/base64.h"
@@ -19,9 +20,9 @@ static const int64_t times[] = { 1000,       16000,      31000,     46000,  6100
                                  9000015000, 9000030000, 9000045000 };
 static const double values[] = {
     1, 1, 1, 2, 3, 3, 0, 3, -0.25, 1e300, 0, 1e300, 1.5e300
-}; /* 0: stale */
+}; /* 0 stands for a staleness marker. */
 
-static void samples_are_read_and_any_cut_is_an_error(void **state)
+static void chunks_decode_and_truncation_is_an_error(void **state)
 {
     (void)state;
     for (size_t k = 0; k < ARRAY_LEN(chunks); k++) {
@@ -44,7 +45,8 @@ static void samples_are_read_and_any_cut_is_an_error(void **state)
     }
 }
 
-/* Of a chunk whose first two samples are 2 at 1 and at 2000001, and the bits that follow: the last sample, or the error. */
+/* Decodes a chunk with the value 2 at the times 1 and 2000001, followed by `bits`. Returns the last
+ * sample or the error. */
 static const char *last_of(unsigned n, const char *bits)
 {
     const struct str bytes =
@@ -58,7 +60,7 @@ static const char *last_of(unsigned n, const char *bits)
         .p;
 }
 
-static void each_code_says_how_late_a_sample_is_and_its_value(void **state)
+static void each_prefix_decodes_its_time_and_value(void **state)
 {
     (void)state;
     static const struct {
@@ -84,7 +86,7 @@ static void each_code_says_how_late_a_sample_is_and_its_value(void **state)
         assert_string_equal(last_of(cases[i].n, cases[i].bits), cases[i].last);
 }
 
-static void start_times_are_passed_over_and_a_stale_marker_is_no_base(void **state)
+static void start_times_are_skipped_and_stale_is_not_a_base(void **state)
 {
     (void)state;
     const struct str bytes =
@@ -100,9 +102,9 @@ static void start_times_are_passed_over_and_a_stale_marker_is_no_base(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(samples_are_read_and_any_cut_is_an_error),
-        CLAIM(each_code_says_how_late_a_sample_is_and_its_value),
-        CLAIM(start_times_are_passed_over_and_a_stale_marker_is_no_base),
+        CLAIM(chunks_decode_and_truncation_is_an_error),
+        CLAIM(each_prefix_decodes_its_time_and_value),
+        CLAIM(start_times_are_skipped_and_stale_is_not_a_base),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

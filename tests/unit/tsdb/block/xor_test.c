@@ -1,4 +1,4 @@
-/* tsdb/block/chunkenc/xor.c: what is written is read back, to the bit, and damage is an error. */
+/* Tests that XOR chunks round-trip bit for bit and that corruption is reported. */
 #include "unit/tsdb/block/fixture.h"
 
 #include "base/buf.h"
@@ -25,9 +25,10 @@ static void put(struct chunk *c, int64_t t, uint64_t v)
     put_be16(c->bytes, c->state.n);
 }
 
-/* A copy of exactly the size, so that a load past the end is seen. Times that are said to ascend do. */
-static bool decode_told(const uint8_t *p, size_t n, int64_t *t, double *v, bool *ascends,
-                        struct err *err)
+/* Decodes an exactly sized copy, so that a sanitizer detects reads past the end. Checks that the
+ * timestamps increase if the decoder reports that they do. */
+static bool decode_checked(const uint8_t *p, size_t n, int64_t *t, double *v, bool *ascends,
+                           struct err *err)
 {
     uint8_t *copy = malloc(n ? n : 1);
     memcpy(copy, p, n);
@@ -40,7 +41,7 @@ static bool decode_told(const uint8_t *p, size_t n, int64_t *t, double *v, bool 
 static bool decode(const uint8_t *p, size_t n, int64_t *t, double *v, struct err *err)
 {
     bool ascends;
-    return decode_told(p, n, t, v, &ascends, err);
+    return decode_checked(p, n, t, v, &ascends, err);
 }
 
 static uint64_t random_value(struct rng *r, int kind, uint64_t last)
@@ -69,7 +70,7 @@ static int64_t random_step(struct rng *r, int kind)
     return kind == 0 ? 15000 : 1 + (int64_t)rng_below(r, spans[rng_below(r, 9)]);
 }
 
-static void random_samples_come_back_bit_for_bit(void **state)
+static void random_samples_round_trip(void **state)
 {
     (void)state;
     struct rng r;
@@ -92,14 +93,14 @@ static void random_samples_come_back_bit_for_bit(void **state)
             put(&c, at, last);
         }
         bool ascends;
-        assert_true(decode_told(c.bytes, xor_bytes(&c.state), t, v, &ascends, &err));
+        assert_true(decode_checked(c.bytes, xor_bytes(&c.state), t, v, &ascends, &err));
         assert_true(ascends || n == 1);
         assert_memory_equal(t, want_t, n * sizeof *t);
         assert_memory_equal(v, want_v, n * sizeof *v);
     }
 }
 
-static void times_of_damaged_chunks_are_not_said_to_ascend(void **state)
+static void corrupt_times_are_not_reported_as_ascending(void **state)
 {
     (void)state;
     struct rng r;
@@ -117,7 +118,7 @@ static void times_of_damaged_chunks_are_not_said_to_ascend(void **state)
             put(&c, at += 1 + (int64_t)rng_below(&r, i % 4 ? 3 : 20000), f64_bits(i));
         size_t n = xor_bytes(&c.state), bit = 16 + rng_below(&r, (uint32_t)n * 8 - 16);
         c.bytes[bit / 8] ^= (uint8_t)(1u << bit % 8);
-        if (!decode_told(c.bytes, n, t, v, &ascends, &err))
+        if (!decode_checked(c.bytes, n, t, v, &ascends, &err))
             continue;
         for (size_t i = 1; i < 20; i++)
             fell += t[i] <= t[i - 1];
@@ -140,7 +141,7 @@ static void trailing_bytes_are_ignored(void **state)
     assert_int_equal(t[2], 2000);
 }
 
-static void every_cut_is_noticed_or_harmless(void **state)
+static void truncation_is_detected_or_harmless(void **state)
 {
     (void)state;
     struct rng r;
@@ -158,8 +159,9 @@ static void every_cut_is_noticed_or_harmless(void **state)
     }
 }
 
-/* What most chunks are: in step, with windows of every width that change now and then. */
-static void counters_in_step_come_back_and_their_cuts_are_noticed(void **state)
+/* This is the common case: a constant interval, and windows of every width that change
+ * occasionally. */
+static void regular_counters_round_trip_and_detect_truncation(void **state)
 {
     (void)state;
     enum { N = 600 };
@@ -187,7 +189,7 @@ static void counters_in_step_come_back_and_their_cuts_are_noticed(void **state)
     }
 }
 
-static void window_that_is_none_is_corrupt(void **state)
+static void invalid_window_is_corrupt(void **state)
 {
     (void)state;
     struct err err = { 0 };
@@ -217,7 +219,7 @@ static void counters_at_a_fixed_interval_stay_small(void **state)
     assert_true(xor_bytes(&c.state) < 52);
 }
 
-static void the_short_way_writes_the_same_bytes(void **state)
+static void fast_path_writes_identical_bytes(void **state)
 {
     (void)state;
     static struct chunk usual, steady;
@@ -230,11 +232,11 @@ static void the_short_way_writes_the_same_bytes(void **state)
         uint64_t v = 0;
         for (int i = 0; i < 500; i++) {
             t += 15000 + (rng_u64(&r) % 9 == 0) +
-                 (i % 50 ? 0 : 8190 + i / 50 % 4); /* around what 14 bits hold */
+                 (i % 50 ? 0 : 8190 + i / 50 % 4); /* Near the limit of the 14-bit class. */
             v ^= rng_u64(&r) % 3 ? rng_u64(&r) >> (64 - width) << (64 - width) / 2 : 0;
             put(&usual, t, v);
-            if (i > 0 && xor_append_steady(&steady.state,
-                                           steady.bytes + xor_bytes(&steady.state) - 1, t, v)) {
+            if (i > 0 &&
+                xor_append_fast(&steady.state, steady.bytes + xor_bytes(&steady.state) - 1, t, v)) {
                 steady.state.t = t;
                 steady.state.v = v;
                 taken++;
@@ -289,7 +291,7 @@ static void both_writers_take_the_smallest_class_and_keep_their_window(void **st
     mem_free(at_once.bytes);
 }
 
-static void times_are_said_to_ascend_while_they_cannot_wrap(void **state)
+static void times_are_reported_ascending_if_overflow_is_impossible(void **state)
 {
     (void)state;
     const int64_t calm = INT64_C(1) << 46, far = INT64_MAX - 65535 * (calm - 1);
@@ -318,7 +320,7 @@ static void times_are_said_to_ascend_while_they_cannot_wrap(void **state)
         double v[3] = { 0 };
         bool ascends = !cases[i].ascends;
         xor_chunk_put_all(&c, cases[i].t, v, cases[i].n);
-        assert_true(decode_told(c.bytes, xor_bytes(&c.state), t, v, &ascends, &w.err));
+        assert_true(decode_checked(c.bytes, xor_bytes(&c.state), t, v, &ascends, &w.err));
         assert_int_equal(ascends, cases[i].ascends);
         mem_free(c.bytes);
     }
@@ -327,16 +329,16 @@ static void times_are_said_to_ascend_while_they_cannot_wrap(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CLAIM(random_samples_come_back_bit_for_bit),
-        CLAIM(times_of_damaged_chunks_are_not_said_to_ascend),
+        CLAIM(random_samples_round_trip),
+        CLAIM(corrupt_times_are_not_reported_as_ascending),
         CLAIM(trailing_bytes_are_ignored),
-        CLAIM(every_cut_is_noticed_or_harmless),
-        CLAIM(counters_in_step_come_back_and_their_cuts_are_noticed),
-        CLAIM(window_that_is_none_is_corrupt),
+        CLAIM(truncation_is_detected_or_harmless),
+        CLAIM(regular_counters_round_trip_and_detect_truncation),
+        CLAIM(invalid_window_is_corrupt),
         CLAIM(counters_at_a_fixed_interval_stay_small),
-        CLAIM(the_short_way_writes_the_same_bytes),
+        CLAIM(fast_path_writes_identical_bytes),
         CLAIM(both_writers_take_the_smallest_class_and_keep_their_window),
-        CLAIM(times_are_said_to_ascend_while_they_cannot_wrap),
+        CLAIM(times_are_reported_ascending_if_overflow_is_impossible),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

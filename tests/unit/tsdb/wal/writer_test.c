@@ -1,4 +1,5 @@
-/* tsdb/wal: where records go, to the byte; what is tried when the disk refuses; what a reader says of damage; times by place. */
+/* Tests the details of the WAL: exact record positions, retries after write errors, corruption
+ * reports of the reader, the time index and checkpoints. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -67,14 +68,14 @@ static void assert_place(void (*ask)(struct wal *w, uint32_t *segment, uint64_t 
     assert_int_equal(o, offset);
 }
 
-static void a_record_goes_to_the_next_segment_only_if_it_does_not_fit(void **state)
+static void record_starts_new_segment_only_if_it_does_not_fit(void **state)
 {
     static const struct {
         size_t first, second;
         uint32_t segment, end;
     } cases[] = {
         { 0, 0, 0, 14 },
-        { ROOM - 7, 1, 0, PAGE + 8 }, /* an empty fragment ends the page */
+        { ROOM - 7, 1, 0, PAGE + 8 }, /* An empty fragment ends the page. */
         { ROOM - 6, 1, 0, PAGE + 8 },
         { ROOM - 8, 1, 0, PAGE },
         { 1, 3 * ROOM - 8, 0, 3 * PAGE },
@@ -95,7 +96,7 @@ static void a_record_goes_to_the_next_segment_only_if_it_does_not_fit(void **sta
     }
 }
 
-static void a_log_that_nobody_needs_yet_is_written_in_pieces(void **state)
+static void buffered_wal_is_written_at_write_bytes(void **state)
 {
     (void)state;
     start((struct wal_options){ .write_bytes = 30 });
@@ -109,7 +110,7 @@ static void a_log_that_nobody_needs_yet_is_written_in_pieces(void **state)
     assert_int_equal(memfs_writes(disk), 2);
 }
 
-static void what_waits_is_bounded_to_the_byte_and_the_disk_is_asked_before_a_refusal(void **state)
+static void buffer_limit_is_exact_and_flush_precedes_rejection(void **state)
 {
     (void)state;
     start((struct wal_options){ .pending_max_bytes = 30 });
@@ -131,7 +132,7 @@ static void what_waits_is_bounded_to_the_byte_and_the_disk_is_asked_before_a_ref
     assert_place(wal_written, 0, PAGE + 107);
 }
 
-static void a_backlog_is_tried_after_a_batch_for_each_mib_and_its_memory_is_given_back(void **state)
+static void retry_skips_a_batch_per_mib_and_frees_buffer(void **state)
 {
     (void)state;
     start((struct wal_options){ .segment_bytes = PAGE });
@@ -143,7 +144,7 @@ static void a_backlog_is_tried_after_a_batch_for_each_mib_and_its_memory_is_give
     assert_true(put(1) && w.segment == 1 && w.pending.capacity > 0);
 }
 
-static void a_segment_that_cannot_be_begun_makes_the_last_one_longer(void **state)
+static void failed_rotation_extends_current_segment(void **state)
 {
     (void)state;
     start((struct wal_options){ .segment_bytes = PAGE });
@@ -154,7 +155,7 @@ static void a_segment_that_cannot_be_begun_makes_the_last_one_longer(void **stat
     assert_string_equal(err.text, "open w/00000001: is a directory");
 }
 
-static void eight_finished_segments_wait_for_their_sync_and_no_more(void **state)
+static void at_most_eight_finished_segments_await_sync(void **state)
 {
     (void)state;
     start((struct wal_options){ 0 });
@@ -168,7 +169,7 @@ static void eight_finished_segments_wait_for_their_sync_and_no_more(void **state
     wal_close(&w);
     assert_int_equal(memfs_syncs(disk), 12);
 
-    /* Those of an earlier process are synced once, as far as they are there. */
+    /* Segments from an earlier process are synced once, if they still exist. */
     assert_true(wal_open(&w, fs, STR("w"), NULL, &err) && wal_truncate(&w, 9, &err));
     assert_true(w.finished_count == 3 && w.finished[0].sum.segment == 9);
     memfs_set_faults(disk, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
@@ -182,7 +183,7 @@ static void eight_finished_segments_wait_for_their_sync_and_no_more(void **state
     assert_int_equal(memfs_syncs(disk), 12 + 4);
 }
 
-static void a_record_is_packed_from_32_bytes_on_and_only_if_that_makes_it_shorter(void **state)
+static void record_is_compressed_from_32_bytes_if_smaller(void **state)
 {
     static const char same[] = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
                       other[] = "qwertyuiopasdfghjklzxcvbnm0192837465";
@@ -201,7 +202,7 @@ static void a_record_is_packed_from_32_bytes_on_and_only_if_that_makes_it_shorte
     }
 }
 
-static void the_size_of_a_log_is_that_of_its_files_and_of_those_one_folder_deep(void **state)
+static void dir_size_includes_one_level_of_subdirectories(void **state)
 {
     (void)state;
     memfs_put(disk, STR("w/a"), STR("1"));
@@ -213,7 +214,8 @@ static void the_size_of_a_log_is_that_of_its_files_and_of_those_one_folder_deep(
 
 /* ---- reading ---- */
 
-/* Words: TYPE:TEXT is a fragment of that first byte, in hex; = fills the page but for so many bytes; anything else is hex. */
+/* Creates a segment from words. TYPE:TEXT is a fragment whose first byte is TYPE in hex, =N fills
+ * the page except for N bytes, and any other word is hex data. */
 static void give_segment(uint32_t number, const char *text)
 {
     struct str word;
@@ -237,7 +239,8 @@ static void give_segment(uint32_t number, const char *text)
     memfs_put(disk, WAL_SEGMENT_PATH(STR("w"), number), buf_view(&bytes));
 }
 
-/* Each record with its place and its type; then the damage, and what a repair would keep. */
+/* Describes each record with its position and type, followed by the corruption and what a repair
+ * would keep. */
 static const char *read_all(uint32_t first, uint32_t last, uint64_t offset)
 {
     struct wal_reader r;
@@ -257,7 +260,7 @@ static const char *read_all(uint32_t first, uint32_t last, uint64_t offset)
     return buf_view(&bytes).p;
 }
 
-static void a_reader_names_the_damage_and_the_end_of_the_last_whole_record(void **state)
+static void reader_reports_corruption_and_last_record_end(void **state)
 {
 #define AT "| corruption in segment w/00000001 at "
     static const char *const cases[][2] = {
@@ -265,7 +268,7 @@ static void a_reader_names_the_damage_and_the_end_of_the_last_whole_record(void 
         { "01:b 02:c 03:d 04:e 09: 01:f", "b@1:0-8 cde@1:8-32 @1:32-39 f@1:39-47 " },
         { "=6 000000000000 01:b", "===@1:0-32762 b@1:32768-32776 " },
         { "=7 02: 04:b", "===@1:0-32761 b@1:32761-32776 " },
-        { "01:b 0100", "b@1:0-8 @1:8-15 " }, /* a segment ends as if zeros followed */
+        { "01:b 0100", "b@1:0-8 @1:8-15 " }, /* A segment reads as if zeros followed its end. */
         { "=6 01", "===@1:0-32762 " AT "32768: unexpected non-zero byte in padded page | 1:32762" },
         { "01:b 000001", "b@1:0-8 " AT "32768: unexpected non-zero byte in padded page | 1:8" },
         { "01:b 08", "b@1:0-8 " AT "32768: unexpected non-zero byte in padded page | 1:8" },
@@ -299,15 +302,15 @@ static void a_reader_names_the_damage_and_the_end_of_the_last_whole_record(void 
         "c@1:8-16 | open WAL segment: 2: open w/00000002: no such file or directory | 1:16");
 }
 
-static void a_segment_that_is_cut_while_it_is_read_is_damaged(void **state)
+static void segment_truncated_during_read_is_corrupt(void **state)
 {
     struct wal_reader r;
     struct str record;
     bool got;
     (void)state;
-    give_segment(
-        0,
-        "01:a 01:b =0 =0 =0 =0 =0 =0 =0 =0 01:c 01:d"); /* what is read ahead from b on ends behind c */
+
+    /* The read-ahead that starts at b ends after c. */
+    give_segment(0, "01:a 01:b =0 =0 =0 =0 =0 =0 =0 =0 01:c 01:d");
     assert_true(wal_reader_open(&r, fs, STR("w"), 0, 0, 8, &err));
     while (r.offset < 8 * PAGE)
         assert_true(wal_reader_next(&r, &record, &got, &err) && got);
@@ -321,7 +324,7 @@ static void a_segment_that_is_cut_while_it_is_read_is_damaged(void **state)
     wal_reader_close(&r);
 }
 
-static void the_type_of_a_record_shows_unless_zstd_has_packed_it(void **state)
+static void record_type_is_visible_unless_zstd_compressed(void **state)
 {
     static const enum wal_compression ways[] = { WAL_PLAIN, WAL_SNAPPY, WAL_ZSTD };
     (void)state;
@@ -337,7 +340,7 @@ static void the_type_of_a_record_shows_unless_zstd_has_packed_it(void **state)
     }
 }
 
-static void segments_are_listed_by_number_and_a_repair_lasts(void **state)
+static void segments_are_sorted_and_repair_is_durable(void **state)
 {
     struct wal_segments s;
     (void)state;
@@ -363,17 +366,17 @@ static void assert_bounds(const struct wal_times *t, uint32_t segment, uint64_t 
     assert_true(b.mint == wanted.mint && b.maxt == wanted.maxt);
 }
 
-static void times_are_known_by_stretch_until_their_segment_goes(void **state)
+static void time_index_keeps_stretches_until_truncation(void **state)
 {
     struct wal_times t = { 0 }, copy;
     (void)state;
-    wal_times_note(&t, 1, 0, (struct wal_bounds){ 5, 5 });
-    wal_times_note(&t, 1, MIB - 1, WAL_BOUNDS_NONE);
-    wal_times_note(&t, 1, MIB, (struct wal_bounds){ 7, 9 });
-    wal_times_note(&t, 1, MIB + 1, (struct wal_bounds){ 6, 8 });
-    wal_times_note(&t, 1, 3 * MIB, WAL_BOUNDS_NONE);
+    wal_times_add(&t, 1, 0, (struct wal_bounds){ 5, 5 });
+    wal_times_add(&t, 1, MIB - 1, WAL_BOUNDS_NONE);
+    wal_times_add(&t, 1, MIB, (struct wal_bounds){ 7, 9 });
+    wal_times_add(&t, 1, MIB + 1, (struct wal_bounds){ 6, 8 });
+    wal_times_add(&t, 1, 3 * MIB, WAL_BOUNDS_NONE);
     for (uint32_t segment = 3; segment < 40; segment++)
-        wal_times_note(&t, segment, 0, (struct wal_bounds){ segment, 100 });
+        wal_times_add(&t, segment, 0, (struct wal_bounds){ segment, 100 });
     start((struct wal_options){ .times = &t });
     assert_int_equal(t.n, 0);
     for (uint32_t below = 1; below < 5; below++) {
@@ -412,13 +415,14 @@ static void put_samples(int64_t first, int64_t second, struct wal_bounds noted)
                 wal_cut(&w, &err));
 }
 
-static void a_checkpoint_trusts_the_noted_times_and_notes_its_own(void **state)
+static void checkpoint_uses_time_index_and_builds_its_own(void **state)
 {
     static const struct {
         int64_t first, second;
         struct wal_bounds noted, kept;
     } cases[] = {
-        { 10, 11, { 8, 9 }, { INT64_MIN, INT64_MAX } }, /* nothing is kept, and so nothing noted */
+        /* Nothing is kept, so the new index has no entry. */
+        { 10, 11, { 8, 9 }, { INT64_MIN, INT64_MAX } },
         { 1, 2, { 10, 12 }, { 10, 12 } },
         { 9, 10, { 9, 10 }, { 10, 10 } },
         { 8, 9, { 8, 10 }, { INT64_MIN, INT64_MAX } },
@@ -433,7 +437,7 @@ static void a_checkpoint_trusts_the_noted_times_and_notes_its_own(void **state)
                                      .dir = STR("w"),
                                      .mint = 10,
                                      .keep = keep_all,
-                                     .log_times = &w.times,
+                                     .wal_times = &w.times,
                                      .checkpoint_times = &times };
         assert_true(checkpoint_write(&p, &err));
         assert_bounds(&times, 0, 0, cases[i].kept);
@@ -444,14 +448,14 @@ static void a_checkpoint_trusts_the_noted_times_and_notes_its_own(void **state)
     }
 }
 
-static void a_checkpoint_leaves_out_the_segments_that_the_last_one_stands_for(void **state)
+static void checkpoint_skips_segments_covered_by_previous_one(void **state)
 {
     struct wal_times times = { 0 };
     struct checkpoint_plan p = { .fs = fs,
                                  .dir = STR("w"),
                                  .upto = 1,
                                  .keep = keep_all,
-                                 .log_times = &w.times,
+                                 .wal_times = &w.times,
                                  .checkpoint_times = &times };
     bool found;
     uint32_t number;
@@ -479,38 +483,32 @@ static void a_checkpoint_leaves_out_the_segments_that_the_last_one_stands_for(vo
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_record_goes_to_the_next_segment_only_if_it_does_not_fit,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(a_log_that_nobody_needs_yet_is_written_in_pieces, setup,
+        cmocka_unit_test_setup_teardown(record_starts_new_segment_only_if_it_does_not_fit, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(
-            what_waits_is_bounded_to_the_byte_and_the_disk_is_asked_before_a_refusal, setup,
-            teardown),
-        cmocka_unit_test_setup_teardown(
-            a_backlog_is_tried_after_a_batch_for_each_mib_and_its_memory_is_given_back, setup,
-            teardown),
-        cmocka_unit_test_setup_teardown(a_segment_that_cannot_be_begun_makes_the_last_one_longer,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(eight_finished_segments_wait_for_their_sync_and_no_more,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            a_record_is_packed_from_32_bytes_on_and_only_if_that_makes_it_shorter, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            the_size_of_a_log_is_that_of_its_files_and_of_those_one_folder_deep, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            a_reader_names_the_damage_and_the_end_of_the_last_whole_record, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_segment_that_is_cut_while_it_is_read_is_damaged, setup,
+        cmocka_unit_test_setup_teardown(buffered_wal_is_written_at_write_bytes, setup, teardown),
+        cmocka_unit_test_setup_teardown(buffer_limit_is_exact_and_flush_precedes_rejection, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(the_type_of_a_record_shows_unless_zstd_has_packed_it, setup,
+        cmocka_unit_test_setup_teardown(retry_skips_a_batch_per_mib_and_frees_buffer, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(segments_are_listed_by_number_and_a_repair_lasts, setup,
+        cmocka_unit_test_setup_teardown(failed_rotation_extends_current_segment, setup, teardown),
+        cmocka_unit_test_setup_teardown(at_most_eight_finished_segments_await_sync, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(times_are_known_by_stretch_until_their_segment_goes, setup,
+        cmocka_unit_test_setup_teardown(record_is_compressed_from_32_bytes_if_smaller, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(a_checkpoint_trusts_the_noted_times_and_notes_its_own,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            a_checkpoint_leaves_out_the_segments_that_the_last_one_stands_for, setup, teardown),
+        cmocka_unit_test_setup_teardown(dir_size_includes_one_level_of_subdirectories, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(reader_reports_corruption_and_last_record_end, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(segment_truncated_during_read_is_corrupt, setup, teardown),
+        cmocka_unit_test_setup_teardown(record_type_is_visible_unless_zstd_compressed, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(segments_are_sorted_and_repair_is_durable, setup, teardown),
+        cmocka_unit_test_setup_teardown(time_index_keeps_stretches_until_truncation, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(checkpoint_uses_time_index_and_builds_its_own, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(checkpoint_skips_segments_covered_by_previous_one, setup,
+                                        teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

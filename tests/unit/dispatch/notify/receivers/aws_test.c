@@ -1,3 +1,5 @@
+/* Tests how the SNS integration obtains AWS credentials from the environment, instance metadata, a
+ * container endpoint and a web identity. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,7 +8,7 @@
 
 #include "unit/dispatch/notify/receivers/drive.h"
 
-/* The environment of a test: pairs, ended by NULL. */
+/* The environment variables of a test, as name and value pairs that end with NULL. */
 static const char *const *variables;
 
 static struct str environment(const char *name)
@@ -39,7 +41,7 @@ static void check_publishes_with(struct drive *d, const char *key, const char *t
     assert_str(header_of(d, "X-Amz-Security-Token"), token);
 }
 
-static void the_environment_comes_before_the_machine(void **state)
+static void environment_takes_precedence_over_instance_metadata(void **state)
 {
     static const char *const pairs[] = { "AWS_ACCESS_KEY_ID",
                                          "EK",
@@ -58,7 +60,7 @@ static void the_environment_comes_before_the_machine(void **state)
     drive_end(&d);
 }
 
-static void an_instance_is_asked_with_a_token_and_its_keys_are_kept(void **state)
+static void instance_metadata_uses_token_and_caches_keys(void **state)
 {
     static const char *const pairs[] = { "AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://imds:8/",
                                          NULL };
@@ -69,7 +71,7 @@ static void an_instance_is_asked_with_a_token_and_its_keys_are_kept(void **state
     assert_str(d.next.method, "PUT");
     assert_str(d.next.url, "http://imds:8/latest/api/token");
     assert_str(header_of(&d, "X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), "21600");
-    assert_null(d.next.http); /* neither proxy nor authorization of the receiver */
+    assert_null(d.next.http); /* The receiver's proxy and authorization are not used. */
     assert_int_equal(drive_answer(&d, 200, "TOKEN"), SEND_REQUEST);
     assert_str(d.next.url, "http://imds:8/latest/meta-data/iam/security-credentials/");
     assert_str(header_of(&d, "X-Aws-Ec2-Metadata-Token"), "TOKEN");
@@ -86,7 +88,7 @@ static void an_instance_is_asked_with_a_token_and_its_keys_are_kept(void **state
     drive_end(&d);
 }
 
-static void an_instance_without_tokens_is_asked_the_old_way(void **state)
+static void instance_without_tokens_falls_back_to_imdsv1(void **state)
 {
     static const char *const pairs[] = { NULL };
     static const char *const strict[] = { "AWS_EC2_METADATA_V1_DISABLED", "true", NULL };
@@ -113,7 +115,7 @@ static void an_instance_without_tokens_is_asked_the_old_way(void **state)
     drive_end(&d);
 }
 
-static void a_container_is_asked_with_its_token(void **state)
+static void container_endpoint_is_queried_with_its_token(void **state)
 {
     static const char *const relative[] = { "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/v2/x",
                                             NULL };
@@ -157,7 +159,7 @@ static void a_container_is_asked_with_its_token(void **state)
     drive_end(&d);
 }
 
-static void a_web_identity_becomes_credentials_and_then_the_role(void **state)
+static void web_identity_yields_credentials_then_assumes_role(void **state)
 {
     static const char *const pairs[] = { "AWS_WEB_IDENTITY_TOKEN_FILE",
                                          "/secret",
@@ -181,7 +183,9 @@ static void a_web_identity_becomes_credentials_and_then_the_role(void **state)
         &d,
         "Action=AssumeRoleWithWebIdentity&RoleArn=arn%3Aweb&RoleSessionName=me&Version=2011-06-15"
         "&WebIdentityToken=+from+file+%0A"));
-    assert_str(header_of(&d, "Authorization"), ""); /* nobody to sign as yet */
+
+    /* There are no credentials to sign with yet. */
+    assert_str(header_of(&d, "Authorization"), "");
     assert_int_equal(drive_answer(&d, 200, answer), SEND_REQUEST);
     assert_true(body_has(&d, "Action=AssumeRole&RoleArn=arn%3Aon-top&"));
     assert_true(str_contains(header_of(&d, "Authorization"),
@@ -191,12 +195,12 @@ static void a_web_identity_becomes_credentials_and_then_the_role(void **state)
                                   "SecretAccessKey><SessionToken>RT</SessionToken>"),
                      SEND_REQUEST);
     check_publishes_with(&d, "RK", "RT");
-    assert_int_equal(drive_start(&d), SEND_REQUEST); /* both are remembered */
+    assert_int_equal(drive_start(&d), SEND_REQUEST); /* Both are cached. */
     check_publishes_with(&d, "RK", "RT");
     drive_end(&d);
 }
 
-static void a_refused_web_identity_is_tried_again(void **state)
+static void rejected_web_identity_is_retried(void **state)
 {
     static const char *const pairs[] = { "AWS_WEB_IDENTITY_TOKEN_FILE", "/secret", "AWS_ROLE_ARN",
                                          "arn:web", NULL };
@@ -218,12 +222,12 @@ static void a_refused_web_identity_is_tried_again(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_environment_comes_before_the_machine),
-        cmocka_unit_test(an_instance_is_asked_with_a_token_and_its_keys_are_kept),
-        cmocka_unit_test(an_instance_without_tokens_is_asked_the_old_way),
-        cmocka_unit_test(a_container_is_asked_with_its_token),
-        cmocka_unit_test(a_web_identity_becomes_credentials_and_then_the_role),
-        cmocka_unit_test(a_refused_web_identity_is_tried_again),
+        cmocka_unit_test(environment_takes_precedence_over_instance_metadata),
+        cmocka_unit_test(instance_metadata_uses_token_and_caches_keys),
+        cmocka_unit_test(instance_without_tokens_falls_back_to_imdsv1),
+        cmocka_unit_test(container_endpoint_is_queried_with_its_token),
+        cmocka_unit_test(web_identity_yields_credentials_then_assumes_role),
+        cmocka_unit_test(rejected_web_identity_is_retried),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the requests and response handling of the chat integrations. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,7 +10,7 @@
 
 /* ---- slack ---- */
 
-static void slack_answers_are_read_by_their_type(void **state)
+static void slack_response_is_parsed_by_content_type(void **state)
 {
     struct drive d;
     (void)state;
@@ -36,7 +37,7 @@ static void slack_answers_are_read_by_their_type(void **state)
     drive_end(&d);
 }
 
-static void slack_sends_what_renders(void **state)
+static void slack_sends_despite_template_error(void **state)
 {
     struct drive d;
     (void)state;
@@ -78,7 +79,7 @@ static void slack_updates_the_first_message(void **state)
     drive_end(&d);
 }
 
-static void slack_titles_are_cut(void **state)
+static void slack_title_is_truncated(void **state)
 {
     struct drive d;
     (void)state;
@@ -93,9 +94,9 @@ static void slack_titles_are_cut(void **state)
     drive_end(&d);
 }
 
-/* ---- the others ---- */
+/* ---- other chat services ---- */
 
-static void mattermost_priorities_are_what_it_knows(void **state)
+static void mattermost_priority_is_normalized(void **state)
 {
     struct drive d;
     (void)state;
@@ -115,7 +116,7 @@ static void mattermost_priorities_are_what_it_knows(void **state)
     drive_end(&d);
 }
 
-static void mattermost_attachments_leave_the_text_on_top(void **state)
+static void mattermost_with_attachments_has_top_level_text(void **state)
 {
     struct drive d;
     (void)state;
@@ -130,7 +131,7 @@ static void mattermost_attachments_leave_the_text_on_top(void **state)
     drive_end(&d);
 }
 
-static void rocketchat_wants_success_and_prefers_files(void **state)
+static void rocketchat_requires_success_and_prefers_files(void **state)
 {
     struct drive d;
     (void)state;
@@ -154,7 +155,7 @@ static void rocketchat_wants_success_and_prefers_files(void **state)
     drive_end(&d);
 }
 
-static void a_secret_that_cannot_be_loaded_names_its_field(void **state)
+static void secret_load_error_names_its_field(void **state)
 {
     struct yaml_doc doc = { 0 };
     struct receiver_env env = { .read_file = drive_read_file };
@@ -163,17 +164,17 @@ static void a_secret_that_cannot_be_loaded_names_its_field(void **state)
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     struct binding b = { .arena = &a };
-    void *c = arena_alloc(&a, rocketchat_row.bind.size);
+    void *c = arena_alloc(&a, rocketchat_type.bind.size);
     assert_true(yaml_parse(&doc, STR("token_file: /nowhere"), &err) &&
-                bind_document(&b, &rocketchat_row.bind, doc.root, c, &err));
-    assert_false(rocketchat_row.load(c, &env, &a, &err));
+                bind_document(&b, &rocketchat_type.bind, doc.root, c, &err));
+    assert_false(rocketchat_type.load(c, &env, &a, &err));
     assert_string_equal(err.text,
                         "could not read token_file: open /nowhere: no such file or directory");
     yaml_doc_deinit(&doc);
     arena_deinit(&a);
 }
 
-static void telegram_judges_by_the_answer(void **state)
+static void telegram_outcome_depends_on_response_body(void **state)
 {
     struct drive d;
     (void)state;
@@ -228,7 +229,7 @@ static void telegram_replaces_html_that_is_too_long(void **state)
     drive_end(&d);
 }
 
-static void discord_leaves_bad_avatars_out(void **state)
+static void discord_omits_invalid_avatar_url(void **state)
 {
     struct drive d;
     (void)state;
@@ -242,7 +243,7 @@ static void discord_leaves_bad_avatars_out(void **state)
     drive_end(&d);
 }
 
-static void webex_cuts_bytes_and_forgives_rooms(void **state)
+static void webex_truncates_and_ignores_room_template_error(void **state)
 {
     struct drive d;
     (void)state;
@@ -256,7 +257,7 @@ static void webex_cuts_bytes_and_forgives_rooms(void **state)
     drive_end(&d);
 }
 
-static void wechat_keeps_its_token_while_it_is_good(void **state)
+static void wechat_reuses_token_until_it_expires(void **state)
 {
     struct drive d;
     (void)state;
@@ -277,7 +278,7 @@ static void wechat_keeps_its_token_while_it_is_good(void **state)
     assert_int_equal(drive_answer(&d, 200, "{\"access_token\":\"T2\"}"), SEND_REQUEST);
     assert_int_equal(drive_answer(&d, 404, "x"), SEND_RETRY);
     assert_string_equal(d.why.err.text, "unexpected status code 404");
-    d.env.read_file = NULL; /* nothing is asked for while the token lasts */
+    d.env.read_file = NULL; /* No file is read while the token is valid. */
     assert_int_equal(drive_start(&d), SEND_REQUEST);
     assert_str(d.next.url, "http://w/message/send?access_token=T2");
     d.at.now.s += 2 * 60 * 60 + 1;
@@ -289,19 +290,19 @@ static void wechat_keeps_its_token_while_it_is_good(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(slack_answers_are_read_by_their_type),
-        cmocka_unit_test(slack_sends_what_renders),
+        cmocka_unit_test(slack_response_is_parsed_by_content_type),
+        cmocka_unit_test(slack_sends_despite_template_error),
         cmocka_unit_test(slack_updates_the_first_message),
-        cmocka_unit_test(slack_titles_are_cut),
-        cmocka_unit_test(mattermost_priorities_are_what_it_knows),
-        cmocka_unit_test(mattermost_attachments_leave_the_text_on_top),
-        cmocka_unit_test(rocketchat_wants_success_and_prefers_files),
-        cmocka_unit_test(a_secret_that_cannot_be_loaded_names_its_field),
-        cmocka_unit_test(telegram_judges_by_the_answer),
+        cmocka_unit_test(slack_title_is_truncated),
+        cmocka_unit_test(mattermost_priority_is_normalized),
+        cmocka_unit_test(mattermost_with_attachments_has_top_level_text),
+        cmocka_unit_test(rocketchat_requires_success_and_prefers_files),
+        cmocka_unit_test(secret_load_error_names_its_field),
+        cmocka_unit_test(telegram_outcome_depends_on_response_body),
         cmocka_unit_test(telegram_replaces_html_that_is_too_long),
-        cmocka_unit_test(discord_leaves_bad_avatars_out),
-        cmocka_unit_test(webex_cuts_bytes_and_forgives_rooms),
-        cmocka_unit_test(wechat_keeps_its_token_while_it_is_good),
+        cmocka_unit_test(discord_omits_invalid_avatar_url),
+        cmocka_unit_test(webex_truncates_and_ignores_room_template_error),
+        cmocka_unit_test(wechat_reuses_token_until_it_expires),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

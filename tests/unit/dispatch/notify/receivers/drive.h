@@ -1,4 +1,4 @@
-/* Driving one row with a configuration text and answers, for the tests of this folder. */
+/* Test fixture that drives one integration with a configuration text and scripted responses. */
 #ifndef TOCSIN_TESTS_UNIT_DISPATCH_NOTIFY_RECEIVERS_DRIVE_H
 #define TOCSIN_TESTS_UNIT_DISPATCH_NOTIFY_RECEIVERS_DRIVE_H
 
@@ -22,7 +22,7 @@ struct drive {
     struct send_error why;
 };
 
-/* "/secret" holds " from file \n"; nothing else exists. */
+/* Simulates a file system whose only file, "/secret", contains " from file \n". */
 static inline bool drive_read_file(struct str path, struct buf *out, struct err *err)
 {
     if (!str_eq(path, STR("/secret")))
@@ -49,7 +49,7 @@ static inline void drive_begin(struct drive *d, enum receiver_kind kind, const c
                                bool resolved)
 {
     static struct label group = { STR_INIT("alertname"), STR_INIT("Down") };
-    const struct receiver_row *row = receiver_rows[kind];
+    const struct receiver_type *row = receiver_types[kind];
     struct receiver_defaults defaults = { 0 };
     struct err err = { 0 };
     *d = (struct drive){ 0 };
@@ -90,7 +90,7 @@ static inline void drive_begin(struct drive *d, enum receiver_kind kind, const c
     d->n->reason = NOTIFY_REASON_FIRST;
     d->n->external_url = STR("http://am");
     d->at = (struct send_attempt){ .env = &d->env,
-                                   .row = row,
+                                   .type = row,
                                    .config = config,
                                    .n = d->n,
                                    .renderer = d->renderer,
@@ -109,15 +109,15 @@ static inline void drive_end(struct drive *d)
     arena_deinit(&d->arena);
 }
 
-static inline enum send_verdict drive_start(struct drive *d)
+static inline enum send_outcome drive_start(struct drive *d)
 {
     d->next = (struct send_request){ 0 };
     d->why = (struct send_error){ 0 };
     d->at.state = 0;
-    return d->at.row->step(&d->at, NULL, &d->next, &d->why);
+    return d->at.type->step(&d->at, NULL, &d->next, &d->why);
 }
 
-static inline enum send_verdict drive_answer_as(struct drive *d, int status, const char *type,
+static inline enum send_outcome drive_answer_as(struct drive *d, int status, const char *type,
                                                 const char *body)
 {
     struct http_header header = { STR("Content-Type"), str_c(type) };
@@ -129,21 +129,21 @@ static inline enum send_verdict drive_answer_as(struct drive *d, int status, con
     };
     d->next = (struct send_request){ 0 };
     d->why = (struct send_error){ 0 };
-    return d->at.row->step(&d->at, res, &d->next, &d->why);
+    return d->at.type->step(&d->at, res, &d->next, &d->why);
 }
 
-static inline enum send_verdict drive_answer(struct drive *d, int status, const char *body)
+static inline enum send_outcome drive_answer(struct drive *d, int status, const char *body)
 {
     return drive_answer_as(d, status, "text/plain", body);
 }
 
-static inline enum send_verdict drive_broken(struct drive *d, bool timed_out)
+static inline enum send_outcome drive_broken(struct drive *d, bool timed_out)
 {
     struct send_response res = { .timed_out = timed_out };
     err_set(&res.err, ERR_IO, "Post \"<redacted>\": dial tcp: refused");
     d->next = (struct send_request){ 0 };
     d->why = (struct send_error){ 0 };
-    return d->at.row->step(&d->at, &res, &d->next, &d->why);
+    return d->at.type->step(&d->at, &res, &d->next, &d->why);
 }
 
 static inline bool body_has(const struct drive *d, const char *text)

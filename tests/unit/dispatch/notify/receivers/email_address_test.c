@@ -8,15 +8,17 @@
 
 #include "dispatch/notify/receivers/email_message.h"
 
-/* The addresses with blanks between them, or the error without its "mail: ". */
+/* Parses text and compares the result: the addresses separated by spaces, or the error without its
+ * "mail: " prefix. */
 static void expect(const char *text, const char *want)
 {
     struct arena a;
     struct email_addresses out = { 0 };
     struct err err = { 0 };
     struct buf got = { 0 };
-    char *exact =
-        test_malloc(strlen(text) + 1); /* a byte behind it that would be taken for a part of it */
+
+    /* Leave room for a trailing byte that exposes reads past the end. */
+    char *exact = test_malloc(strlen(text) + 1);
     arena_init(&a, ARENA_NO_LIMIT);
     memset(exact, ')', strlen(text) + 1);
     memcpy(exact, text, strlen(text));
@@ -35,7 +37,7 @@ static void expect(const char *text, const char *want)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)                                                  \
     expect((cases)[i][0], (cases)[i][1])
 
-static void blanks_comments_and_empty_elements_are_passed_over(void **state)
+static void spaces_comments_and_empty_elements_are_skipped(void **state)
 {
     static const char *const cases[][2] = {
         { " \ta@b\t ", "a@b" },
@@ -61,7 +63,7 @@ static void blanks_comments_and_empty_elements_are_passed_over(void **state)
     EXPECT_ALL(cases);
 }
 
-static void an_atom_has_visible_characters_and_single_dots_between_them(void **state)
+static void atom_allows_visible_characters_and_single_dots(void **state)
 {
     static const char *const cases[][2] = {
         { "!a.b~@c.d", "!a.b~@c.d" },
@@ -90,7 +92,7 @@ static void an_atom_has_visible_characters_and_single_dots_between_them(void **s
     EXPECT_ALL(cases);
 }
 
-static void a_local_part_stays_quoted_only_if_it_must(void **state)
+static void local_part_stays_quoted_only_if_necessary(void **state)
 {
     static const char *const cases[][2] = {
         { "\"a.b+é\"@x", "a.b+é@x" },
@@ -112,7 +114,7 @@ static void a_local_part_stays_quoted_only_if_it_must(void **state)
     EXPECT_ALL(cases);
 }
 
-static void a_name_needs_an_address_behind_it(void **state)
+static void display_name_requires_an_address(void **state)
 {
     static const char *const cases[][2] = {
         { "A. \"B, C\" .D. <a@b>", "a@b" },
@@ -131,7 +133,7 @@ static void a_name_needs_an_address_behind_it(void **state)
     EXPECT_ALL(cases);
 }
 
-static void groups_give_their_members_and_do_not_nest(void **state)
+static void groups_yield_members_and_do_not_nest(void **state)
 {
     static const char *const cases[][2] = {
         { "g:;", "" },
@@ -149,7 +151,7 @@ static void groups_give_their_members_and_do_not_nest(void **state)
     EXPECT_ALL(cases);
 }
 
-static void a_list_has_a_thousand_addresses_at_most(void **state)
+static void list_is_limited_to_1000_addresses(void **state)
 {
     struct buf list = { 0 }, want = { 0 };
     (void)state;
@@ -167,12 +169,12 @@ static void a_list_has_a_thousand_addresses_at_most(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(blanks_comments_and_empty_elements_are_passed_over),
-        cmocka_unit_test(an_atom_has_visible_characters_and_single_dots_between_them),
-        cmocka_unit_test(a_local_part_stays_quoted_only_if_it_must),
-        cmocka_unit_test(a_name_needs_an_address_behind_it),
-        cmocka_unit_test(groups_give_their_members_and_do_not_nest),
-        cmocka_unit_test(a_list_has_a_thousand_addresses_at_most),
+        cmocka_unit_test(spaces_comments_and_empty_elements_are_skipped),
+        cmocka_unit_test(atom_allows_visible_characters_and_single_dots),
+        cmocka_unit_test(local_part_stays_quoted_only_if_necessary),
+        cmocka_unit_test(display_name_requires_an_address),
+        cmocka_unit_test(groups_yield_members_and_do_not_nest),
+        cmocka_unit_test(list_is_limited_to_1000_addresses),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Headers and bodies of mail break their lines at the last byte that they may. */
+/* Tests that email headers and bodies break their lines exactly at the limits. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,7 +10,7 @@
 
 #include <stdlib.h>
 
-/* "{3}" stands for xxx. */
+/* Returns text with each "{n}" replaced by n copies of "x". */
 static struct buf expanded(const char *text)
 {
     struct buf b = { 0 };
@@ -37,7 +37,7 @@ static void expect_all(void (*write)(struct buf *out, struct str text),
     }
 }
 
-static void an_encoded_word_has_75_bytes_at_most(void **state)
+static void encoded_word_is_at_most_75_bytes(void **state)
 {
     static const char *const cases[][2] = {
         { "", "" },
@@ -58,7 +58,7 @@ static void write_header(struct buf *out, struct str value)
     email_write_header(out, STR("To"), value);
 }
 
-static void a_header_is_folded_before_the_last_word_that_begins_within_998_bytes(void **state)
+static void header_is_folded_at_last_space_within_998_bytes(void **state)
 {
     static const char *const cases[][2] = {
         { "", "To: \r\n" },
@@ -74,7 +74,7 @@ static void a_header_is_folded_before_the_last_word_that_begins_within_998_bytes
     expect_all(write_header, cases, ARRAY_LEN(cases));
 }
 
-static void a_quoted_line_has_76_bytes_at_most_and_no_blank_at_its_end(void **state)
+static void quoted_line_is_at_most_76_bytes_no_trailing_space(void **state)
 {
     static const char *const cases[][2] = {
         { "", "" },
@@ -97,9 +97,9 @@ static void a_quoted_line_has_76_bytes_at_most_and_no_blank_at_its_end(void **st
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_encoded_word_has_75_bytes_at_most),
-        cmocka_unit_test(a_header_is_folded_before_the_last_word_that_begins_within_998_bytes),
-        cmocka_unit_test(a_quoted_line_has_76_bytes_at_most_and_no_blank_at_its_end),
+        cmocka_unit_test(encoded_word_is_at_most_75_bytes),
+        cmocka_unit_test(header_is_folded_at_last_space_within_998_bytes),
+        cmocka_unit_test(quoted_line_is_at_most_76_bytes_no_trailing_space),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,4 @@
+/* Tests the messages and SMTP jobs that the email integration builds. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -73,7 +74,7 @@ static void a_message_has_its_headers_and_parts(void **state)
     drive_end(&d);
 }
 
-static void what_does_not_render_is_not_sent(void **state)
+static void message_that_fails_to_render_is_not_sent(void **state)
 {
     static const struct {
         const char *yaml, *error;
@@ -100,7 +101,7 @@ static void what_does_not_render_is_not_sent(void **state)
     }
 }
 
-static void secrets_come_from_files_and_say_when_they_do_not(void **state)
+static void secrets_are_read_from_files_and_errors_reported(void **state)
 {
     struct drive d;
     struct smtp_job job;
@@ -117,7 +118,7 @@ static void secrets_come_from_files_and_say_when_they_do_not(void **state)
     drive_end(&d);
 }
 
-static void the_dialogue_decides_about_another_attempt(void **state)
+static void smtp_result_determines_retry(void **state)
 {
     struct drive d;
     struct smtp_job job;
@@ -126,16 +127,16 @@ static void the_dialogue_decides_about_another_attempt(void **state)
     for (int retry = 0; retry < 2; retry++) {
         struct send_response res = { .smtp_retry = retry };
         err_set(&res.err, ERR_IO, "send DATA command: 500 no");
-        assert_int_equal(d.at.row->step(&d.at, &res, &d.next, &d.why),
+        assert_int_equal(d.at.type->step(&d.at, &res, &d.next, &d.why),
                          retry ? SEND_RETRY : SEND_FAIL);
         assert_string_equal(d.why.err.text, "send DATA command: 500 no");
     }
     struct send_response done = { .arrived = true };
-    assert_int_equal(d.at.row->step(&d.at, &done, &d.next, &d.why), SEND_DONE);
+    assert_int_equal(d.at.type->step(&d.at, &done, &d.next, &d.why), SEND_DONE);
     drive_end(&d);
 }
 
-static void no_line_of_a_header_is_longer_than_servers_take(void **state)
+static void header_lines_stay_within_length_limit(void **state)
 {
     struct drive d;
     struct smtp_job job;
@@ -157,7 +158,7 @@ static void no_line_of_a_header_is_longer_than_servers_take(void **state)
     drive_end(&d);
 }
 
-static void a_part_that_fails_leaves_the_other(void **state)
+static void failing_part_does_not_remove_other_part(void **state)
 {
     static const struct {
         const char *yaml, *body, *error;
@@ -189,7 +190,7 @@ static struct str boundary_of(struct drive *d, struct smtp_job job)
     return str_sub(str_from(job.message, str_find(job.message, STR("boundary="))), 0, 69);
 }
 
-static void messages_of_another_time_or_group_have_another_boundary(void **state)
+static void boundary_differs_by_time_and_group(void **state)
 {
     struct drive d;
     struct smtp_job job;
@@ -211,12 +212,12 @@ int main(void)
         cmocka_unit_test(headers_that_are_not_ascii_become_encoded_words),
         cmocka_unit_test(bodies_are_quoted_printable),
         cmocka_unit_test(a_message_has_its_headers_and_parts),
-        cmocka_unit_test(what_does_not_render_is_not_sent),
-        cmocka_unit_test(secrets_come_from_files_and_say_when_they_do_not),
-        cmocka_unit_test(the_dialogue_decides_about_another_attempt),
-        cmocka_unit_test(no_line_of_a_header_is_longer_than_servers_take),
-        cmocka_unit_test(a_part_that_fails_leaves_the_other),
-        cmocka_unit_test(messages_of_another_time_or_group_have_another_boundary),
+        cmocka_unit_test(message_that_fails_to_render_is_not_sent),
+        cmocka_unit_test(secrets_are_read_from_files_and_errors_reported),
+        cmocka_unit_test(smtp_result_determines_retry),
+        cmocka_unit_test(header_lines_stay_within_length_limit),
+        cmocka_unit_test(failing_part_does_not_remove_other_part),
+        cmocka_unit_test(boundary_differs_by_time_and_group),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

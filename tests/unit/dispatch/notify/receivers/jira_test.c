@@ -1,3 +1,4 @@
+/* Tests the request sequences and error handling of the Jira integration. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -37,7 +38,7 @@ static void a_new_group_creates_an_issue(void **state)
     drive_end(&d);
 }
 
-static void nothing_is_made_for_what_is_resolved(void **state)
+static void resolved_group_creates_no_issue(void **state)
 {
     struct drive d;
     (void)state;
@@ -47,7 +48,7 @@ static void nothing_is_made_for_what_is_resolved(void **state)
     drive_end(&d);
 }
 
-static void an_issue_is_updated_and_moved(void **state)
+static void existing_issue_is_updated_and_transitioned(void **state)
 {
     struct drive d;
     (void)state;
@@ -79,7 +80,7 @@ static void an_issue_is_updated_and_moved(void **state)
     drive_end(&d);
 }
 
-static void updates_can_spare_fields(void **state)
+static void update_skips_fields_with_updates_disabled(void **state)
 {
     struct drive d;
     (void)state;
@@ -95,7 +96,7 @@ static void updates_can_spare_fields(void **state)
     drive_end(&d);
 }
 
-static void searches_consider_what_may_be_reopened(void **state)
+static void search_includes_reopenable_issues(void **state)
 {
     struct drive d;
     (void)state;
@@ -110,7 +111,7 @@ static void searches_consider_what_may_be_reopened(void **state)
     drive_end(&d);
 }
 
-static void the_cloud_is_searched_by_version_3_and_wants_documents(void **state)
+static void cloud_uses_v3_search_and_document_description(void **state)
 {
     struct drive d;
     (void)state;
@@ -137,7 +138,7 @@ static void the_cloud_is_searched_by_version_3_and_wants_documents(void **state)
     drive_end(&d);
 }
 
-static void fields_are_named_as_they_are_written(void **state)
+static void custom_field_names_are_sent_as_written(void **state)
 {
     struct drive d;
     (void)state;
@@ -153,7 +154,7 @@ static void fields_are_named_as_they_are_written(void **state)
     drive_end(&d);
 }
 
-static void failures_say_what_was_tried(void **state)
+static void error_names_failed_operation(void **state)
 {
     struct drive d;
     (void)state;
@@ -179,7 +180,7 @@ static void failures_say_what_was_tried(void **state)
     drive_end(&d);
 }
 
-static void an_issue_type_that_comes_out_empty_has_no_name(void **state)
+static void empty_issue_type_is_sent_without_name(void **state)
 {
     struct drive d;
     (void)state;
@@ -197,14 +198,14 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_new_group_creates_an_issue),
-        cmocka_unit_test(nothing_is_made_for_what_is_resolved),
-        cmocka_unit_test(an_issue_is_updated_and_moved),
-        cmocka_unit_test(updates_can_spare_fields),
-        cmocka_unit_test(searches_consider_what_may_be_reopened),
-        cmocka_unit_test(the_cloud_is_searched_by_version_3_and_wants_documents),
-        cmocka_unit_test(fields_are_named_as_they_are_written),
-        cmocka_unit_test(failures_say_what_was_tried),
-        cmocka_unit_test(an_issue_type_that_comes_out_empty_has_no_name),
+        cmocka_unit_test(resolved_group_creates_no_issue),
+        cmocka_unit_test(existing_issue_is_updated_and_transitioned),
+        cmocka_unit_test(update_skips_fields_with_updates_disabled),
+        cmocka_unit_test(search_includes_reopenable_issues),
+        cmocka_unit_test(cloud_uses_v3_search_and_document_description),
+        cmocka_unit_test(custom_field_names_are_sent_as_written),
+        cmocka_unit_test(error_names_failed_operation),
+        cmocka_unit_test(empty_issue_type_is_sent_without_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,3 +1,5 @@
+/* Tests the requests and response handling of PagerDuty, Opsgenie, VictorOps, Pushover, incident.io
+ * and SNS. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -46,7 +48,7 @@ static void pagerduty_v2_has_structured_details(void **state)
     drive_end(&d);
 }
 
-static void answers_that_are_no_json_explain_nothing(void **state)
+static void non_json_error_response_adds_no_detail(void **state)
 {
     static const char *const bodies[] = { "",
                                           "[]",
@@ -189,7 +191,7 @@ static void victorops_types_and_template_errors(void **state)
     drive_end(&d);
 }
 
-static void pushover_sends_all_in_the_query(void **state)
+static void pushover_sends_parameters_in_query(void **state)
 {
     struct drive d;
     (void)state;
@@ -212,7 +214,7 @@ static void pushover_sends_all_in_the_query(void **state)
     drive_end(&d);
 }
 
-static void incidentio_explains_refusals(void **state)
+static void incidentio_error_includes_response_details(void **state)
 {
     struct drive d;
     (void)state;
@@ -265,7 +267,7 @@ static void sns_signs_a_form(void **state)
     drive_end(&d);
 }
 
-static void sns_is_called_where_api_url_says(void **state)
+static void sns_uses_configured_api_url(void **state)
 {
     static const struct {
         const char *given, *called;
@@ -308,7 +310,7 @@ static void sns_template_errors_are_retried_as_client_errors(void **state)
     drive_end(&d);
 }
 
-static void sns_takes_on_a_role_and_remembers_it(void **state)
+static void sns_assumes_role_and_caches_credentials(void **state)
 {
     struct drive d;
     (void)state;
@@ -335,19 +337,19 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(pagerduty_v2_has_structured_details),
-        cmocka_unit_test(answers_that_are_no_json_explain_nothing),
+        cmocka_unit_test(non_json_error_response_adds_no_detail),
         cmocka_unit_test(pagerduty_v1_with_a_service_key),
         cmocka_unit_test(pagerduty_drops_details_that_are_too_large),
         cmocka_unit_test(pagerduty_keys_must_not_be_empty),
         cmocka_unit_test(opsgenie_creates_then_updates_and_stops_at_a_failure),
         cmocka_unit_test(opsgenie_closes_and_trims_its_key_file),
         cmocka_unit_test(victorops_types_and_template_errors),
-        cmocka_unit_test(pushover_sends_all_in_the_query),
-        cmocka_unit_test(incidentio_explains_refusals),
+        cmocka_unit_test(pushover_sends_parameters_in_query),
+        cmocka_unit_test(incidentio_error_includes_response_details),
         cmocka_unit_test(sns_signs_a_form),
-        cmocka_unit_test(sns_is_called_where_api_url_says),
+        cmocka_unit_test(sns_uses_configured_api_url),
         cmocka_unit_test(sns_template_errors_are_retried_as_client_errors),
-        cmocka_unit_test(sns_takes_on_a_role_and_remembers_it),
+        cmocka_unit_test(sns_assumes_role_and_caches_credentials),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

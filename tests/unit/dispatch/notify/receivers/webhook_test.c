@@ -1,3 +1,4 @@
+/* Tests the webhook integration's URL, payload and response handling. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,11 +7,11 @@
 
 #include "unit/dispatch/notify/receivers/drive.h"
 
-static void statuses_decide_about_another_attempt(void **state)
+static void http_status_determines_retry(void **state)
 {
     static const struct {
         int status;
-        enum send_verdict verdict;
+        enum send_outcome verdict;
         enum send_reason reason;
     } rows[] = {
         { 200, SEND_DONE, SEND_REASON_OTHER },   { 204, SEND_DONE, SEND_REASON_OTHER },
@@ -77,7 +78,7 @@ static void url_is_a_template_or_a_file(void **state)
     drive_end(&d);
 }
 
-static void max_alerts_cuts_and_counts(void **state)
+static void max_alerts_truncates_and_reports_count(void **state)
 {
     struct drive d;
     (void)state;
@@ -136,7 +137,7 @@ static void payload_strings_are_decoded_after_rendering(void **state)
     }
 }
 
-static void payloads_that_json_cannot_hold_fail_for_good(void **state)
+static void payload_invalid_as_json_fails_permanently(void **state)
 {
     struct drive d;
     (void)state;
@@ -154,12 +155,12 @@ static void payloads_that_json_cannot_hold_fail_for_good(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(statuses_decide_about_another_attempt),
+        cmocka_unit_test(http_status_determines_retry),
         cmocka_unit_test(transport_errors_are_retried_and_name_their_timeout),
         cmocka_unit_test(url_is_a_template_or_a_file),
-        cmocka_unit_test(max_alerts_cuts_and_counts),
+        cmocka_unit_test(max_alerts_truncates_and_reports_count),
         cmocka_unit_test(payload_strings_are_decoded_after_rendering),
-        cmocka_unit_test(payloads_that_json_cannot_hold_fail_for_good),
+        cmocka_unit_test(payload_invalid_as_json_fails_permanently),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* /api/v1 over a store in memory, real rules and real scrape pools. It is 1000.5 s after 1970. */
+/* Runs the /api/v1 scenarios against in-memory storage, real rules and real scrape pools. The
+ * current time is 1000.5 s after the Unix epoch. */
 #include "lib/scenario.h"
 
 #include "base/mem.h"
@@ -44,7 +45,7 @@ static struct {
     struct str message;
 } w;
 
-/* ---- who stands behind the API ---- */
+/* ---- Dependencies of the API ---- */
 
 static const struct config *running_config(void *arg)
 {
@@ -65,7 +66,7 @@ static void say_job(struct api_call *c)
     };
     const struct api_v1_job *j = c->job;
     scenario_say("a job of %s%s, %lld ms at most", threads[j->threads],
-                 j->is_upkeep ? " that is never shed" : "", (long long)j->timeout_ms);
+                 j->is_admin ? " that is never shed" : "", (long long)j->timeout_ms);
     if (j->is_query)
         scenario_say("a query%s that read %llu samples; failure: %s",
                      j->run.budget ? " on a budget" : "", (unsigned long long)j->ran.samples_total,
@@ -79,12 +80,12 @@ static void run(void *arg, struct api_call *c)
     if (scenario_has("timed-out") || scenario_has("cancelled"))
         c->job->stop = scenario_has("timed-out") ? PROMQL_TIMED_OUT : PROMQL_CANCELLED;
     if (scenario_has("shed"))
-        api_v1_refuse(c, "memory is short");
+        api_v1_reject(c, "memory is short");
     else
         api_v1_work(c);
 }
 
-/* Of a querier: the parameter `only` has to be a selector. */
+/* The view callback of a querier. It requires the parameter `only` to be a selector. */
 static bool view(void *arg, struct api_call *c, struct err *err)
 {
     struct matchers *only = ARENA_NEW(c->req->arena, struct matchers);
@@ -114,7 +115,7 @@ static bool others(void *arg, struct api_call *c, enum api_v1_others what, struc
     return !http_param_has(&c->params, STR("bad")) || err_set(err, ERR_INVALID, "a bad parameter");
 }
 
-static bool client_rules(void *arg, const struct api_v1_ruler_ask *q, struct buf *out,
+static bool client_rules(void *arg, const struct api_v1_ruler_request *q, struct buf *out,
                          struct err *err)
 {
     static const char *const verbs[] = {
@@ -128,11 +129,11 @@ static bool client_rules(void *arg, const struct api_v1_ruler_ask *q, struct buf
            err_set(err, scenario_code(scenario_option("fails")), "the ruler fails");
 }
 
-static void alertmanagers(void *arg, struct arena *a, struct forward_places *out)
+static void alertmanagers(void *arg, struct arena *a, struct notifier_targets *out)
 {
     static struct str urls[] = { STR_INIT("http://a"), STR_INIT("http://b"), STR_INIT("http://c") };
     (void)arg, (void)a;
-    *out = (struct forward_places){ urls, urls + 2, 2, 1 };
+    *out = (struct notifier_targets){ urls, urls + 2, 2, 1 };
 }
 
 static void on_start(void *arg, struct target *t, struct scrape_job *job)
@@ -145,9 +146,9 @@ static void on_stop(void *arg, struct target *t, bool mark)
     (void)arg, (void)t, (void)mark;
 }
 
-/* ---- verbs ---- */
+/* ---- Scenario steps ---- */
 
-/* set --name[=value]..: fields of struct api_v1; what is not named stays */
+/* set --name[=value]..: sets fields of struct api_v1 and leaves the others unchanged. */
 static void set(void)
 {
     struct api_v1 *v = &w.v1;
@@ -211,7 +212,7 @@ static void configure(void)
     scrape_pools_apply(w.v1.pools, jobs, w.config->prometheus.jobs_count);
 }
 
-/* discover JOB ADDRESS..: a group each */
+/* discover JOB ADDRESS..: adds one target group per address. */
 static void discover(void)
 {
     const struct target_group *groups[16];
@@ -268,7 +269,7 @@ static void rules(void)
     w.rules = given_rules();
 }
 
-/* many-rules N: so many groups */
+/* many-rules N: loads N rule groups. */
 static void many_rules(void)
 {
     const size_t n = (size_t)scenario_f64(scenario_word(1));
@@ -284,7 +285,7 @@ static void many_rules(void)
 
 static void evaluate(void)
 {
-    given_rules_evaluate(w.rules, &(struct rule_world){ .storage = w.v1.storage },
+    given_rules_evaluate(w.rules, &(struct rule_env){ .storage = w.v1.storage },
                          scenario_ms(scenario_word(1)));
 }
 
@@ -318,7 +319,7 @@ static void request(void)
     else
         api_v1_handle(&c, v.req.path);
     const size_t held = w.v1.budget.used_bytes;
-    say_pieces(&v.res);
+    print_chunk_sizes(&v.res);
     if (scenario_has("held"))
         scenario_say("it held %s", held == 0              ? "nothing"
                                    : held == v.res.body.n ? "its body"
@@ -383,7 +384,9 @@ static void end(void)
         regex_release(w.v1.cors_origin);
     if (w.config)
         config_release(w.config);
-    memset(&w, 0, sizeof w); /* what is still held is a leak */
+
+    /* Clear the pointers so that anything still allocated is reported as a leak. */
+    memset(&w, 0, sizeof w);
 }
 
 int main(void)

@@ -1,4 +1,5 @@
-/* Answers of the query API are pulled in pieces: wherever a piece ends, the whole is the same document. */
+/* Tests the streaming of query API responses. The document must be the same wherever the chunk
+ * boundaries fall. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,7 +12,7 @@
 #include "base/mem.h"
 
 #define PIECE_BYTES 32768
-#define ROW_BYTES   4096 /* what a piece may have beyond that: a row of points, or a label set */
+#define ROW_BYTES   4096 /* A chunk may exceed its size by one batch of points or one label set. */
 
 static struct {
     struct arena arena;
@@ -19,7 +20,7 @@ static struct {
     struct http_response res;
     struct api_v1 v1;
     struct api_call call;
-    struct promql_stats ran; /* as the job had it when it ended */
+    struct promql_stats ran; /* The job's statistics when it ended. */
 } w;
 
 static void finish(struct api_call *c)
@@ -42,7 +43,7 @@ static struct api_v1_job *begin(void)
     return w.call.job;
 }
 
-/* Pulls into a piece that has so many bytes already. Returns how many it got. */
+/* Pulls into a chunk that already holds `filled` bytes. Returns the number of bytes added. */
 static size_t pull(struct buf *body, size_t filled, bool *done)
 {
     struct buf piece = { 0 };
@@ -56,8 +57,8 @@ static size_t pull(struct buf *body, size_t filled, bool *done)
     return got;
 }
 
-/* Takes the body and ends the call. Narrow: a piece has room for one byte, and before it comes one that has none.
- * Returns how many pieces that took. */
+/* Reads the whole body and ends the call. With narrow, each chunk has room for one byte and is
+ * preceded by a full chunk. Returns the number of chunks. */
 static size_t end(const char *wanted, bool narrow)
 {
     struct buf body = { 0 };
@@ -88,7 +89,7 @@ static struct promql_result *result(enum promql_type type, size_t series)
 struct shape {
     enum promql_type type;
     size_t series, points, histograms, label_bytes;
-    uint32_t times; /* a bit a series: which of two arrays of times it has */
+    uint32_t times; /* One bit per series selects which of two timestamp arrays it uses. */
 };
 
 static struct promql_result *result_of(const struct shape *s)
@@ -143,13 +144,13 @@ static size_t check(const struct shape *s, bool narrow)
     }
     buf_c(&wanted, "]}}");
     begin();
-    v1_answer_result(&w.call, r);
+    v1_respond_result(&w.call, r);
     size_t pieces = end(wanted.p, narrow);
     buf_deinit(&wanted);
     return pieces;
 }
 
-static void pieces_end_anywhere_and_make_one_document(void **state)
+static void chunk_boundaries_do_not_change_the_document(void **state)
 {
     (void)state;
     static const struct shape shapes[] = {
@@ -164,9 +165,9 @@ static void pieces_end_anywhere_and_make_one_document(void **state)
         check(&shapes[i], false);
 }
 
-/* The first piece has the envelope. Then labels go with a first float, further floats go by 128, and
- * histograms one by one. */
-static void a_full_piece_takes_nothing_and_any_other_takes_something(void **state)
+/* The first chunk has the envelope. After that, labels are written with the first float, further
+ * floats in batches of 128, and histograms one at a time. */
+static void pull_makes_progress_unless_the_chunk_is_full(void **state)
 {
     (void)state;
     static const struct {
@@ -184,7 +185,7 @@ static void a_full_piece_takes_nothing_and_any_other_takes_something(void **stat
         assert_int_equal(check(&cases[i].shape, true), cases[i].pieces);
 }
 
-static void a_list_is_cut_between_any_two_of_its_elements(void **state)
+static void list_can_be_split_between_any_elements(void **state)
 {
     (void)state;
     static struct str texts[] = { STR_INIT("a"), STR_INIT("\""), STR_INIT("") };
@@ -192,16 +193,16 @@ static void a_list_is_cut_between_any_two_of_its_elements(void **state)
                                           { STR_INIT("b"), STR_INIT("2") } };
     struct labels series[] = { { pairs, 2 }, { pairs + 1, 1 } };
     begin();
-    v1_answer_strs(&w.call, (struct strs){ texts, 3 }, false);
+    v1_respond_strs(&w.call, (struct strs){ texts, 3 }, false);
     assert_int_equal(end("{\"status\":\"success\",\"data\":[\"a\",\"\\\"\",\"\"]}", true), 1 + 3);
     begin();
-    v1_answer_series(&w.call, series, 2, false, NULL);
+    v1_respond_series(&w.call, series, 2, false, NULL);
     assert_int_equal(
         end("{\"status\":\"success\",\"data\":[{\"a\":\"1\",\"b\":\"2\"},{\"b\":\"2\"}]}", true),
         1 + 2);
 }
 
-static void times_are_seconds_with_three_digits_or_none(void **state)
+static void timestamps_have_three_decimals_or_none(void **state)
 {
     (void)state;
     struct buf got = { 0 }, wanted = { 0 };
@@ -220,7 +221,7 @@ static void times_are_seconds_with_three_digits_or_none(void **state)
 #define NO_SERIES "{\"status\":\"success\",\"data\":{\"resultType\":\"vector\",\"result\":[]"
 #define TEN       "\"0\",\"1\",\"2\",\"3\",\"4\",\"5\",\"6\",\"7\",\"8\",\"9\""
 
-static void ten_warnings_and_ten_infos_are_shown_and_the_rest_is_counted(void **state)
+static void annotations_beyond_ten_are_only_counted(void **state)
 {
     (void)state;
     struct promql_result *r = result(PROMQL_VECTOR, 0);
@@ -230,7 +231,7 @@ static void ten_warnings_and_ten_infos_are_shown_and_the_rest_is_counted(void **
     r->warnings = (struct str_list){ notes, 13 };
     r->infos = (struct str_list){ notes, 11 };
     begin();
-    v1_answer_result(&w.call, r);
+    v1_respond_result(&w.call, r);
     end(NO_SERIES "},\"warnings\":[" TEN ",\"3 more warning annotations omitted\"],"
                   "\"infos\":[" TEN ",\"1 more info annotations omitted\"]}",
         false);
@@ -265,7 +266,7 @@ static void statistics_have_each_figure_in_its_place_and_outlive_the_result_but_
             (struct promql_stats){ 8, 1, 2, 4, 11, 12, 13, cases[i].per_step, 3, 100000, 30000 };
         j->stats = str_c(cases[i].asked);
         j->queued_s = 0.5;
-        v1_answer_result(&w.call, r);
+        v1_respond_result(&w.call, r);
         assert_int_equal(w.ran.samples_total, 11);
         assert_null(w.ran.per_step);
         end(cases[i].body, false);
@@ -275,11 +276,11 @@ static void statistics_have_each_figure_in_its_place_and_outlive_the_result_but_
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(pieces_end_anywhere_and_make_one_document),
-        cmocka_unit_test(a_full_piece_takes_nothing_and_any_other_takes_something),
-        cmocka_unit_test(a_list_is_cut_between_any_two_of_its_elements),
-        cmocka_unit_test(times_are_seconds_with_three_digits_or_none),
-        cmocka_unit_test(ten_warnings_and_ten_infos_are_shown_and_the_rest_is_counted),
+        cmocka_unit_test(chunk_boundaries_do_not_change_the_document),
+        cmocka_unit_test(pull_makes_progress_unless_the_chunk_is_full),
+        cmocka_unit_test(list_can_be_split_between_any_elements),
+        cmocka_unit_test(timestamps_have_three_decimals_or_none),
+        cmocka_unit_test(annotations_beyond_ten_are_only_counted),
         cmocka_unit_test(
             statistics_have_each_figure_in_its_place_and_outlive_the_result_but_for_its_steps),
     };

@@ -1,3 +1,5 @@
+/* Tests the circuit breaker (dispatch/notify/circuit_breaker.c) through the dispatcher, with many
+ * groups that share one failing receiver. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +10,6 @@
 
 #include <stdio.h>
 
-/* What dispatch/notify/circuit_breaker.c promises, seen through the dispatcher: many groups of one receiver that fails. */
 #define HOUR_MS 3600000
 #define GROUPS  500
 static const char config[] =
@@ -17,14 +18,14 @@ static const char config[] =
 
 struct receiver {
     const struct alert_world *w;
-    int64_t up_at_ms;   /* since the world began */
-    const char *never;  /* group key that it never takes; NULL: it takes all */
-    const char *always; /* one that it takes even while it is down */
+    int64_t up_at_ms;   /* Time since the start of the test. */
+    const char *never;  /* Key of a group that is always rejected, or NULL. */
+    const char *always; /* Key of a group that is accepted even while the receiver is down. */
     bool hangs;
     size_t asked, never_asked;
 };
 
-static enum send_verdict receive(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
+static enum send_outcome receive(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
 {
     struct receiver *r = arg;
     *delay_ms = r->hangs ? HOUR_MS : 5;
@@ -64,7 +65,7 @@ static size_t succeeded(const struct alert_world *w)
     return n;
 }
 
-static void receiver_that_is_down_is_asked_twenty_times_a_second(void **state)
+static void failing_receiver_gets_twenty_attempts_per_second(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -73,13 +74,15 @@ static void receiver_that_is_down_is_asked_twenty_times_a_second(void **state)
     post(&w, 0, GROUPS);
     alert_world_run(&w, 2000);
     size_t first = r.asked;
-    assert_in_range(first, GROUPS, GROUPS + 40); /* each was tried once before anything was known */
+
+    /* Each group was tried once before the breaker opened. */
+    assert_in_range(first, GROUPS, GROUPS + 40);
     alert_world_run(&w, 60000);
     assert_in_range(r.asked - first, 60, 60 * 20 + 1);
     alert_world_deinit(&w);
 }
 
-static void receiver_that_recovers_has_all_within_a_second(void **state)
+static void recovered_receiver_gets_all_groups_within_a_second(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -94,8 +97,8 @@ static void receiver_that_recovers_has_all_within_a_second(void **state)
     alert_world_deinit(&w);
 }
 
-/* What falls due while it is down is tried by its own back-off from then on, and none is forgotten. */
-static void group_that_was_never_tried_is_sent_when_the_receiver_recovers(void **state)
+/* A group that becomes due while the receiver is down enters its backoff and is not lost. */
+static void skipped_group_is_sent_when_receiver_recovers(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -106,13 +109,13 @@ static void group_that_was_never_tried_is_sent_when_the_receiver_recovers(void *
     size_t before = r.asked;
     post(&w, 100, 200);
     alert_world_run(&w, 2000);
-    assert_in_range(r.asked - before, 1, 45); /* probes, whosever they are */
+    assert_in_range(r.asked - before, 1, 45); /* These are probes, for any group. */
     alert_world_run(&w, 40000);
     assert_int_equal(succeeded(&w), 200);
     alert_world_deinit(&w);
 }
 
-static void group_that_is_never_taken_is_tried_at_most_twice_as_often(void **state)
+static void always_rejected_group_is_tried_at_most_twice_as_often(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -125,7 +128,8 @@ static void group_that_is_never_taken_is_tried_at_most_twice_as_often(void **sta
     }
     alert_world_run(&w, 1500);
     assert_int_equal(succeeded(&w), GROUPS - 1);
-    /* 0.5 s, times 1.5 each, with jitter: nine or so in 50 s */
+
+    /* A backoff of 0.5 s that grows by 1.5, with jitter, gives about nine attempts in 50 s. */
     assert_in_range(r.never_asked, 5, 24);
     alert_world_deinit(&w);
 }
@@ -144,8 +148,8 @@ static void new_group_does_not_wait_behind_those_that_keep_failing(void **state)
     alert_world_deinit(&w);
 }
 
-/* They fall due all the time, and take every probe that they may have. */
-static void new_group_is_tried_at_once_at_whatever_moment_it_falls_due(void **state)
+/* The failing groups are constantly due and use every probe that they are allowed. */
+static void new_group_is_tried_at_once_whenever_it_is_due(void **state)
 {
     (void)state;
     for (int64_t later_ms = 0; later_ms < 50; later_ms += 10) {
@@ -161,10 +165,10 @@ static void new_group_is_tried_at_once_at_whatever_moment_it_falls_due(void **st
     }
 }
 
-static void reload_does_not_wait_for_an_attempt_that_hangs(void **state)
+static void reload_does_not_wait_for_stalled_attempt(void **state)
 {
     (void)state;
-    static const int64_t reload_ms[] = { 3000, 19000 }; /* before it is overdue, and after */
+    static const int64_t reload_ms[] = { 3000, 19000 }; /* Before and after the attempt stalls. */
     for (size_t i = 0; i < ARRAY_LEN(reload_ms); i++) {
         struct alert_world w;
         struct receiver r = { .hangs = true };
@@ -181,7 +185,7 @@ static void reload_does_not_wait_for_an_attempt_that_hangs(void **state)
     }
 }
 
-static void reload_forgets_the_outage(void **state)
+static void reload_resets_circuit_breaker(void **state)
 {
     (void)state;
     struct alert_world w;
@@ -201,14 +205,14 @@ static void reload_forgets_the_outage(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(receiver_that_is_down_is_asked_twenty_times_a_second),
-        cmocka_unit_test(receiver_that_recovers_has_all_within_a_second),
-        cmocka_unit_test(group_that_was_never_tried_is_sent_when_the_receiver_recovers),
-        cmocka_unit_test(group_that_is_never_taken_is_tried_at_most_twice_as_often),
+        cmocka_unit_test(failing_receiver_gets_twenty_attempts_per_second),
+        cmocka_unit_test(recovered_receiver_gets_all_groups_within_a_second),
+        cmocka_unit_test(skipped_group_is_sent_when_receiver_recovers),
+        cmocka_unit_test(always_rejected_group_is_tried_at_most_twice_as_often),
         cmocka_unit_test(new_group_does_not_wait_behind_those_that_keep_failing),
-        cmocka_unit_test(new_group_is_tried_at_once_at_whatever_moment_it_falls_due),
-        cmocka_unit_test(reload_does_not_wait_for_an_attempt_that_hangs),
-        cmocka_unit_test(reload_forgets_the_outage),
+        cmocka_unit_test(new_group_is_tried_at_once_whenever_it_is_due),
+        cmocka_unit_test(reload_does_not_wait_for_stalled_attempt),
+        cmocka_unit_test(reload_resets_circuit_breaker),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
