@@ -56,5 +56,5 @@ add_custom_target(tocsin_commit BYPRODUCTS ${PROJECT_BINARY_DIR}/generated/cmd/c
 foreach(program tocsin tocsinctl)
   add_executable(${program} src/cmd/${program}/main.c)
   target_link_libraries(${program} PRIVATE tocsin_cmd_${program})
-  add_dependencies(${program} tocsin_commit)
+  add_dependencies(tocsin_cmd_${program} tocsin_commit)
 endforeach()

@@ -492,6 +492,7 @@ static void fill_a_chunk(struct memfs *m, bool snapshot)
     tsdb_close(db);
 }
 
+#ifndef __SANITIZE_THREAD__ /* The test has one thread, and takes minutes under TSan. */
 static bool has_unbegun(struct memfs *m)
 {
     struct buf names = { 0 };
@@ -502,7 +503,6 @@ static bool has_unbegun(struct memfs *m)
     return found;
 }
 
-#ifndef __SANITIZE_THREAD__ /* The test has one thread, and takes minutes under TSan. */
 /* Simulates a power failure at every file operation, with every possible outcome. No chunk file may
  * have an incomplete header, and temporary files must be removed. */
 static void power_failure_leaves_no_torn_chunk_file(void **state)
