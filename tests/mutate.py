@@ -37,15 +37,6 @@ COPY = os.path.join(ROOT, "build", "mutate")
 BUILD = os.path.join(COPY, "build", "dev")
 PERCENT_MIN = 90
 PROGRAMS_MAX = 12  # a line of base/ is reached by hundreds
-    "io",
-    "ctl",
-    "process",
-    "alertmanager",
-    "prometheus",
-    "thanos",
-    "app",
-    "cmd",
-)  # and every *_io.c
 SWAPS = {
     "==": "!=",
     "!=": "==",

@@ -41,10 +41,7 @@ async function read(answer: Response): Promise<unknown> {
     body = JSON.parse(text);
   } catch {
     if (answer.ok && text)
-      throw new ApiError(
-        401,
-        "unexpected response: reload the page to log in again",
-      );
+      throw new ApiError(401, "unexpected response: reload the page to log in again");
   }
   if (answer.ok) return body;
   const o = (typeof body === "object" && body) as { error?: string; message?: string } | false;

@@ -16,10 +16,20 @@
     X(conf_destroy)                                                                                \
     X(conf_set)                                                                                    \
     X(conf_set_opaque)                                                                             \
-    X(conf_set_events) X(conf_set_background_event_cb) X(new) X(destroy) X(topic_new)              \
-        X(topic_destroy) X(produce) X(flush) X(purge) X(err2str) X(event_type) X(event_error)      \
-            X(event_message_next) X(event_destroy) X(queue_get_main) X(queue_get_background)       \
-                X(queue_forward) X(queue_destroy)
+    X(conf_set_events)                                                                             \
+    X(conf_set_background_event_cb)                                                                \
+    X(new)                                                                                         \
+    X(destroy)                                                                                     \
+    X(topic_new)                                                                                   \
+    X(topic_destroy)                                                                               \
+    X(produce)                                                                                     \
+    X(flush)                                                                                       \
+    X(purge)                                                                                       \
+    X(err2str)                                                                                     \
+    X(event_type)                                                                                  \
+    X(event_error)                                                                                 \
+    X(event_message_next)                                                                          \
+    X(event_destroy) X(queue_get_main) X(queue_get_background) X(queue_forward) X(queue_destroy)
 
 static struct {
 #define X(name) __typeof__(rd_kafka_##name) *name;

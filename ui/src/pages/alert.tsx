@@ -82,9 +82,7 @@ function PastAlert({ which }: { which: string }) {
         e ? (
           <Accounts which={which} matchers={fromLabels(e.labels)} />
         ) : (
-          <Empty>
-            No current or past alert has this fingerprint.
-          </Empty>
+          <Empty>No current or past alert has this fingerprint.</Empty>
         )
       }
     </Loaded>

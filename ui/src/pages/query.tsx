@@ -437,9 +437,7 @@ function Table({ result }: { result: QueryResult }) {
     return <p class="scalar">{result.result[1]}</p>;
   const all = result.result as Series[];
   if (!all.length)
-    return (
-      <Empty>No series match, or none has a sample in the last five minutes.</Empty>
-    );
+    return <Empty>No series match, or none has a sample in the last five minutes.</Empty>;
   return (
     <div class="scroll">
       <table class="result">

@@ -94,7 +94,9 @@ function RouteRow({ b, above }: { b: Branch; above: string }) {
         ) : (
           <span class="dim">no alerts</span>
         )}
-        {b.subtreeAlerts > b.alerts && <span class="dim">{b.subtreeAlerts - b.alerts} in child routes</span>}
+        {b.subtreeAlerts > b.alerts && (
+          <span class="dim">{b.subtreeAlerts - b.alerts} in child routes</span>
+        )}
         {b.continue && <span class="dim">continue</span>}
         {b.matched && <b class="held">✓ matched</b>}
       </div>

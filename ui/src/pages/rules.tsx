@@ -60,8 +60,7 @@ export default function RulesPage({ place, session }: { place: Place; session: S
             }
           >
             <span aria-hidden="true">{SHAPE[s]}</span>{" "}
-            {rules.filter((r) => stateOf(r.rule) === s).length}{" "}
-            {s === "err" ? "failing" : s}
+            {rules.filter((r) => stateOf(r.rule) === s).length} {s === "err" ? "failing" : s}
           </button>
         ))}
         <Search place={place} hint="name, expression, file" />
@@ -87,9 +86,7 @@ export default function RulesPage({ place, session }: { place: Place; session: S
             </ul>
           ) : (
             <Empty>
-              {rules.length
-                ? "No rule matches."
-                : "No rules are loaded. Check rule_files."}
+              {rules.length ? "No rule matches." : "No rules are loaded. Check rule_files."}
             </Empty>
           );
         }}

@@ -49,7 +49,9 @@ export function SilenceForm({
   const ticked = matchers.filter((m) => m.used).map(({ used: _, ...m }) => m);
   const used = matchers.length > start.matchers.length ? eitherValue(ticked) : ticked; // matchers from a link are not merged
   const key = JSON.stringify(used);
-  const all = useOwn<{ routes: { subtreeAlerts: number }[] }>("routes", 0).data?.routes[0].subtreeAlerts ?? Infinity;
+  const all =
+    useOwn<{ routes: { subtreeAlerts: number }[] }>("routes", 0).data?.routes[0].subtreeAlerts ??
+    Infinity;
   const ms = parseSpan(duration);
   const [later, postpone] = useState(
     old?.status.state === "pending" ? Date.parse(old.startsAt) : 0,
