@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """./dev bench NAME [--quick]: the real peer and tocsin on the same work in one run; ratios are what to trust.
-`all` runs every one of them and writes their tables into docs/performance.md, below its own text."""
+`all` runs every one of them and writes their tables into docs/reference/performance.md, below its own text."""
 
 import argparse
 import importlib
@@ -20,7 +20,10 @@ KNOWN = sorted(
 )
 
 PAGE = os.path.join(
-    os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "docs", "performance.md"
+    os.path.dirname(os.path.dirname(os.path.abspath(__file__))),
+    "docs",
+    "reference",
+    "performance.md",
 )
 
 

@@ -16,7 +16,7 @@ if(TOCSIN_STATIC_CXX)
   endforeach()
 endif()
 
-# gen_docs generates docs/configuration.md from the configuration schema tables.
+# gen_docs generates docs/reference/configuration.md from the configuration schema tables.
 add_executable(gen_docs tools/gen_docs.c)
 target_link_libraries(gen_docs PRIVATE ${ALL_LIBRARIES})
 
@@ -46,7 +46,7 @@ install(CODE "
 install(FILES README.md deploy/debian/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(CODE "execute_process(COMMAND gzip -9nc ${PROJECT_SOURCE_DIR}/CHANGELOG.md OUTPUT_FILE ${PROJECT_BINARY_DIR}/changelog.gz)")
 install(FILES ${PROJECT_BINARY_DIR}/changelog.gz DESTINATION ${CMAKE_INSTALL_DOCDIR})
-install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTERN "*.md")
+install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/manual FILES_MATCHING PATTERN "*.md")
 install(DIRECTORY deploy/mixin DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTERN "*.yml")
 
 # The man pages are generated from the programs' flag tables at install time, so they are always up

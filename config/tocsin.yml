@@ -6,7 +6,7 @@
 #   ./dev run                                                   # run three replicas
 #
 # The sections are those of prometheus.yml and alertmanager.yml, with the same meaning. All replicas
-# of a cluster use the same file. See docs/combined.md.
+# of a cluster use the same file. See docs/guides/combined-mode.md.
 #
 # The intervals are short so that the example reacts within seconds. The comments give values that
 # are usual in production.

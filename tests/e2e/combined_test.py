@@ -1,5 +1,5 @@
 """Tests combined mode: several configuration files, the data directories, the configuration check,
-template errors, and the cluster that ./dev run starts. docs/combined.md gives the expected behaviour.
+template errors, and the cluster that ./dev run starts. docs/guides/combined-mode.md gives the expected behaviour.
 """
 
 import contextlib

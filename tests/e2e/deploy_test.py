@@ -448,7 +448,7 @@ def test_package_contains_the_expected_files():
         "usr/sbin/tocsin-takeover",
         "usr/share/bash-completion/completions/tocsinctl",
         "usr/share/zsh/vendor-completions/_tocsinctl",
-        "usr/share/doc/tocsin/operate.md",
+        "usr/share/doc/tocsin/manual/guides/operate.md",
         "usr/share/doc/tocsin/copyright",
         "usr/share/doc/tocsin/changelog.gz",
     ):

@@ -178,13 +178,13 @@ def test_commands_not_run_are_listed_with_a_reason():
 def test_configuration_page_is_up_to_date():
     code, page, errors = run([os.path.join(BIN, "gen_docs")])
     assert code == 0, errors
-    assert page == text_of(os.path.join(ROOT, "docs", "configuration.md")), (
-        "docs/configuration.md differs: gen_docs > docs/configuration.md"
+    assert page == text_of(os.path.join(ROOT, "docs", "reference", "configuration.md")), (
+        "docs/reference/configuration.md differs: gen_docs > docs/reference/configuration.md"
     )
 
 
 def test_ignored_settings_are_documented_as_differences():
-    page = text_of(os.path.join(ROOT, "docs", "compatibility.md"))
+    page = text_of(os.path.join(ROOT, "docs", "compatibility", "README.md"))
     inactive = page[page.index("## Accepted, not active") : page.index("## Differs on purpose")]
     patterns = [
         re.escape(name).replace(r"\*", ".*")
@@ -197,7 +197,7 @@ def test_ignored_settings_are_documented_as_differences():
             assert f"`--{name}`" in roles, f"{path}: {name} has no effect and is not listed"
     keys = re.findall(
         r"^\| `(\w+)` .*\*not active\* \|$",
-        text_of(os.path.join(ROOT, "docs", "configuration.md")),
+        text_of(os.path.join(ROOT, "docs", "reference", "configuration.md")),
         re.M,
     )
     assert len(names) > 10 and len(keys) > 5
@@ -295,14 +295,16 @@ def test_api_page_lists_present_and_missing_paths_correctly():
             for code, body in answers
         )
 
-    rows = re.findall(r"^\| (`[A-Z].*?) \|", text_of(os.path.join(ROOT, "docs", "api.md")), re.M)
+    rows = re.findall(
+        r"^\| (`[A-Z].*?) \|", text_of(os.path.join(ROOT, "docs", "reference", "api.md")), re.M
+    )
     there = [p for p in named(rows) if p != "/-/quit"]
     assert len(there) > 25 and "/api/v1/status/tsdb/blocks" in there, there
     missing = [p for p in there if not status(p)]
     assert not missing, f"said to be there: {missing}"
     rows = re.findall(
         r"^\| (`/(?:api/v1|debug).*?) \|",
-        text_of(os.path.join(ROOT, "docs", "compatibility.md")),
+        text_of(os.path.join(ROOT, "docs", "compatibility", "README.md")),
         re.M,
     )
     absent = list(named(rows))

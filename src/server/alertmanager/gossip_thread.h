@@ -4,7 +4,7 @@
  *
  * Silences and notification log entries use Alertmanager's wire format. tocsin's own messages, such
  * as alerts and leases, are exchanged if the cluster has a secret. Without a secret, they are
- * exchanged only if the web API is unauthenticated too (see docs/security.md).
+ * exchanged only if the web API is unauthenticated too (see docs/concepts/security.md).
  *
  * The main thread starts, joins and leaves. The alert thread sends, unless noted. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_GOSSIP_THREAD_H

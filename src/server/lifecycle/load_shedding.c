@@ -1,4 +1,4 @@
-/* The policies for load shedding and safe mode. docs/operate.md documents the thresholds. */
+/* The policies for load shedding and safe mode. See docs/concepts/overload.md. */
 #include "server/lifecycle/load_shedding.h"
 
 #define MARGIN_PERCENT 5

@@ -2,7 +2,7 @@
  *
  * Flags that Alertmanager 0.34 or Prometheus 3.14 also have keep their names and defaults. A flag that
  * is accepted without effect is marked inactive, gives the reason as its help text, and is listed in
- * docs/compatibility.md. Two flags that share a field have no default, because the default of one
+ * docs/compatibility/. Two flags that share a field have no default, because the default of one
  * would overwrite the value of the other. */
 #include "base/compiler.h"
 #include "server/options/options.h"
