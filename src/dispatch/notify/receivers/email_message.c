@@ -10,54 +10,62 @@
 
 /* ---- encoded words ---- */
 
-static bool is_plain(struct str s)
+/* Returns the character that represents a byte in the "Q" encoding of RFC 2047, section 4.2, or 0
+ * if the byte must be written as "=XX". */
+static char q_character(char byte)
 {
-    for (size_t i = 0; i < s.n; i++)
-        if ((s.p[i] < ' ' || s.p[i] > '~') && s.p[i] != '\t')
-            return false;
-    return true;
+    if (byte == ' ')
+        return '_';
+    return byte >= '!' && byte <= '~' && !strchr("=?_", byte) ? byte : '\0';
 }
 
-static bool is_word_byte(char x)
+/* Returns the longest prefix of text that fits into one encoded word. The prefix ends at a
+ * character boundary, because RFC 2047, section 5 requires that each word can be decoded alone. */
+static struct str word_prefix(struct str text)
 {
-    return x > ' ' && x <= '~' && x != '=' && x != '?' && x != '_';
+    size_t fitting = 0, character_end = 0, width = 0;
+
+    for (size_t i = 0; i < text.n; i++) {
+        if (i == character_end) {
+            size_t size;
+            utf8_decode(str_from(text, i), &size);
+            fitting = i;
+            character_end = i + size;
+        }
+        width += q_character(text.p[i]) ? 1 : 3;
+        if (width > WORD_BYTES_MAX)
+            return str_sub(text, 0, fitting);
+    }
+    return text;
 }
 
 void email_write_word(struct buf *out, struct str value)
 {
-    static const char open[] = "=?utf-8?q?";
-    if (is_plain(value)) {
+    /* RFC 5322, section 2.2 allows printable ASCII, spaces and tabs in the body of a header. */
+    size_t legal = 0;
+    while (legal < value.n &&
+           (value.p[legal] == '\t' || (value.p[legal] >= ' ' && value.p[legal] <= '~')))
+        legal++;
+    if (legal == value.n) {
         buf_str(out, value);
         return;
     }
 
-    size_t length = 0;
-    buf_c(out, open);
+    /* A decoder drops the space between two encoded words (RFC 2047, section 6.2). */
     while (value.n > 0) {
-        size_t size = 1, bytes = 1;
-        if (!is_word_byte(value.p[0]) && value.p[0] != ' ') {
-            utf8_decode(value, &size);
-            bytes = 3 * size;
-        }
-        if (length + bytes > WORD_BYTES_MAX) { /* A character must not be split between words. */
-            buf_c(out, "?= ");
-            buf_c(out, open);
-            length = 0;
-        }
+        struct str word = word_prefix(value);
+        value = str_from(value, word.n);
 
-        for (size_t i = 0; i < size; i++) {
-            char x = value.p[i];
-            if (x == ' ')
-                buf_byte(out, '_');
-            else if (is_word_byte(x))
-                buf_byte(out, x);
+        buf_c(out, "=?utf-8?q?");
+        for (size_t i = 0; i < word.n; i++) {
+            char c = q_character(word.p[i]);
+            if (c)
+                buf_byte(out, c);
             else
-                buf_printf(out, "=%02X", (unsigned char)x);
+                buf_printf(out, "=%02X", (unsigned char)word.p[i]);
         }
-        length += bytes;
-        value = str_from(value, size);
+        buf_c(out, value.n > 0 ? "?= " : "?=");
     }
-    buf_c(out, "?=");
 }
 
 void email_write_header(struct buf *out, struct str name, struct str value)
