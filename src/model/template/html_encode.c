@@ -76,26 +76,31 @@ static const uint8_t url_punctuation[256] = {
     [';'] = URL_RESERVED,   ['='] = URL_RESERVED,   [','] = URL_COMMA,
 };
 
+/* Returns the length of the token at the start of s if it needs no encoding, and 0 otherwise. The
+ * tokens are single characters and the "pct-encoded" triplets of RFC 3986, section 2.1. */
+static size_t url_token_length(struct str s, unsigned allowed)
+{
+    if (s.p[0] != '%')
+        return ascii_is_alnum(s.p[0]) || (url_punctuation[(uint8_t)s.p[0]] & allowed) ? 1 : 0;
+
+    bool triplet = s.n >= 3 && ascii_is_xdigit(s.p[1]) && ascii_is_xdigit(s.p[2]);
+    return triplet && (allowed & URL_RESERVED) ? 3 : 0;
+}
+
 /* Percent-encodes all but letters, digits and the given classes of punctuation. If reserved
  * characters are allowed, s is already a URL, and its own percent-encodings stay as well. */
 static void percent_encode(struct buf *out, struct str s, unsigned allowed)
 {
-    static const char hex[] = "0123456789abcdef";
-    size_t copied = 0;
-    for (size_t i = 0; i < s.n; i++) {
-        unsigned c = (uint8_t)s.p[i];
-        if ((c | 0x20) - 'a' < 26 || c - '0' < 10 || (url_punctuation[c] & allowed))
-            continue;
-        if (c == '%' && (allowed & URL_RESERVED) && i + 2 < s.n && ascii_is_xdigit(s.p[i + 1]) &&
-            ascii_is_xdigit(s.p[i + 2]))
-            continue;
+    static const char digits[] = "0123456789abcdef";
 
-        const char escape[] = { '%', hex[c >> 4], hex[c & 15] };
-        buf_append(out, s.p + copied, i - copied);
-        buf_append(out, escape, sizeof escape);
-        copied = i + 1;
+    while (s.n > 0) {
+        size_t length = url_token_length(s, allowed);
+        uint8_t byte = (uint8_t)s.p[0];
+        const char triplet[] = { '%', digits[byte >> 4], digits[byte & 15] };
+
+        buf_str(out, length ? str_of(s.p, length) : str_of(triplet, sizeof triplet));
+        s = str_from(s, length ? length : 1);
     }
-    buf_str(out, str_from(s, copied));
 }
 
 void html_encode_url(struct buf *out, struct str s)
@@ -126,36 +131,49 @@ bool html_url_is_allowed(struct str url)
            str_eq_nocase(scheme, STR("mailto"));
 }
 
-/* Returns the offset of the first byte from `at` on that is not white space, or that is if `space`
- * is false. */
-static size_t skip_while(struct str s, size_t at, bool space)
+/* A srcset value is a list of image candidates, separated by commas. A candidate consists of
+ * optional white space, a URL, and optional descriptors such as "2x" after more white space (WHATWG
+ * HTML, "Srcset attributes"). The scanner accepts only letters and digits in descriptors. */
+enum srcset_state { SRCSET_START, SRCSET_URL, SRCSET_DESCRIPTORS, SRCSET_INVALID, SRCSET_STATES };
+
+static enum srcset_state srcset_next_state(enum srcset_state state, char c)
 {
-    while (at < s.n && in_set("\t\n\f\r ", (uint8_t)s.p[at]) == space)
-        at++;
-    return at;
+    static const struct {
+        enum srcset_state space, alphanumeric, other;
+    } transitions[SRCSET_STATES] = {
+        [SRCSET_START] = { SRCSET_START, SRCSET_URL, SRCSET_URL },
+        [SRCSET_URL] = { SRCSET_DESCRIPTORS, SRCSET_URL, SRCSET_URL },
+        [SRCSET_DESCRIPTORS] = { SRCSET_DESCRIPTORS, SRCSET_DESCRIPTORS, SRCSET_INVALID },
+        [SRCSET_INVALID] = { SRCSET_INVALID, SRCSET_INVALID, SRCSET_INVALID },
+    };
+
+    if (in_set("\t\n\f\r ", (uint8_t)c))
+        return transitions[state].space;
+    return ascii_is_alnum(c) ? transitions[state].alphanumeric : transitions[state].other;
 }
 
 void html_encode_srcset(struct buf *out, struct str s)
 {
-    const char *separator = "";
-    for (struct str entry; str_split(&s, ',', &entry); separator = ",") {
-        size_t url_start = skip_while(entry, 0, true),
-               url_end = skip_while(entry, url_start, false);
-        struct str url = str_sub(entry, url_start, url_end - url_start);
+    struct str candidate;
 
-        /* A descriptor is something like "2x" or "640w". */
-        size_t at = skip_while(entry, url_end, true);
-        while (at < entry.n && ascii_is_alnum(entry.p[at]))
-            at = skip_while(entry, at + 1, true);
+    for (const char *separator = ""; str_split(&s, ',', &candidate); separator = ",") {
+        /* The states occur in order, so the number of bytes in each one locates the parts. */
+        size_t bytes[SRCSET_STATES] = { 0 };
+        enum srcset_state state = SRCSET_START;
+        for (size_t i = 0; i < candidate.n; i++) {
+            state = srcset_next_state(state, candidate.p[i]);
+            bytes[state]++;
+        }
+        struct str url = str_sub(candidate, bytes[SRCSET_START], bytes[SRCSET_URL]);
 
         buf_c(out, separator);
-        if (at < entry.n || !html_url_is_allowed(url)) {
+        if (state == SRCSET_INVALID || !html_url_is_allowed(url)) {
             buf_c(out, "#" HTML_REJECTED);
-            continue;
+        } else {
+            buf_append(out, candidate.p, bytes[SRCSET_START]);
+            html_encode_srcset_url(out, url);
+            buf_append(out, url.p + url.n, bytes[SRCSET_DESCRIPTORS]);
         }
-        buf_str(out, str_sub(entry, 0, url_start));
-        html_encode_srcset_url(out, url);
-        buf_str(out, str_from(entry, url_end));
     }
 }
 
