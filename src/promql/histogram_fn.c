@@ -235,56 +235,94 @@ struct native_estimate native_fraction(double lower, double upper, const struct 
     return out;
 }
 
+/* Moves the cursor to the first populated bucket that completes `rank` observations, or to the end
+ * if there is none. Returns the number of observations up to and including that bucket. */
+static double cursor_seek(struct bucket_cursor *c, double rank)
+{
+    for (; !c->ended; cursor_advance(c)) {
+        double through = c->passed + c->bucket.count;
+        if (c->bucket.count != 0 && through >= rank)
+            return through;
+    }
+    return c->passed;
+}
+
+/* Sets the bounds of b to those between which a quantile is interpolated. Returns false if b is a
+ * custom bucket that is open on one side, and then sets *bound to the bound on its other side. As
+ * in a classic histogram, the lowest custom bucket starts at 0 if its upper bound is positive. */
+static bool close_bucket(const struct float_histogram *h, struct histogram_bucket *b, double *bound)
+{
+    if (h->schema != HISTOGRAM_SCHEMA_CUSTOM) {
+        if (b->lower < 0 && b->upper > 0)
+            clip_to_populated_side(h, b);
+        return true;
+    }
+    if (b->lower == -F64_INF && b->upper > 0) {
+        b->lower = 0;
+        return true;
+    }
+
+    *bound = b->lower == -F64_INF ? b->upper : b->lower;
+    return b->lower != -F64_INF && b->upper != F64_INF;
+}
+
+/* Returns the quantile of a histogram whose sum is a number, so that every observation is in a
+ * bucket. Counting from the nearer end visits fewer buckets and accumulates less rounding error. */
+static double quantile_from_nearer_end(double q, const struct float_histogram *h)
+{
+    bool descending = q >= 0.5;
+    double rank = (descending ? 1 - q : q) * h->count, bound;
+    struct bucket_cursor c;
+
+    cursor_start(&c, h, descending);
+    double through = at_most(cursor_seek(&c, rank), h->count);
+    struct histogram_bucket *b = &c.bucket;
+    if (!close_bucket(h, b, &bound))
+        return bound;
+
+    /* Rounding can leave the buckets with fewer observations than the count. */
+    if (through < rank)
+        return b->upper;
+
+    double below = descending ? through - rank : rank - (through - b->count);
+    return bucket_value_at(b, below / b->count, is_linear(h, b));
+}
+
+/* Returns the quantile of a histogram whose sum is NaN. Such a histogram can have NaN observations,
+ * which are in no bucket and rank above all others, so only counting upwards is possible. */
+static struct native_estimate quantile_with_nan(double q, const struct float_histogram *h)
+{
+    struct native_estimate out = { F64_NAN, NULL };
+    double rank = q * h->count, bound;
+    struct bucket_cursor c;
+
+    cursor_start(&c, h, false);
+    double through = at_most(cursor_seek(&c, rank), h->count);
+    if (!close_bucket(h, &c.bucket, &bound))
+        return (struct native_estimate){ bound, NULL };
+    if (through < rank) {
+        out.info = "input to histogram_quantile has NaN observations, result is NaN";
+        return out;
+    }
+
+    /* Prometheus 3.14 returns a value from the highest bucket here, even if the rank is in a lower
+     * one. Finishing the walk leaves the cursor on the highest bucket, which gives that result. */
+    double below = rank - (through - c.bucket.count);
+    if (cursor_finish(&c) < h->count)
+        out.info = "input to histogram_quantile has NaN observations, result is skewed higher";
+    out.value = bucket_value_at(&c.bucket, below / c.bucket.count, is_linear(h, &c.bucket));
+    return out;
+}
+
 struct native_estimate native_quantile(double q, const struct float_histogram *h)
 {
     if (!(q >= 0 && q <= 1))
         return (struct native_estimate){ quantile_out_of_range(q), NULL };
     if (h->count == 0)
         return (struct native_estimate){ F64_NAN, NULL };
-
-    /* Count from the nearer end, which accumulates less rounding error. NaN observations rank
-     * above all buckets, so a histogram that may have some is always counted from below. */
-    bool has_nan = isnan(h->sum), descending = q >= 0.5 && !has_nan;
-    double rank = (descending ? 1 - q : q) * h->count;
-    struct bucket_cursor c;
-    cursor_start(&c, h, descending);
-    while (!c.ended && !(c.bucket.count != 0 && c.passed + c.bucket.count >= rank))
-        cursor_advance(&c);
-    struct histogram_bucket target = c.bucket;
-    double reached = at_most(c.ended ? c.passed : c.passed + target.count, h->count);
-
-    /* The outermost custom buckets are unbounded. As in a classic histogram, the lowest one starts
-     * at 0 if it can, and otherwise the finite bound is the result. */
-    if (h->schema != HISTOGRAM_SCHEMA_CUSTOM) {
-        if (target.side == 0)
-            clip_to_populated_side(h, &target);
-    } else if (target.lower == -F64_INF && target.upper > 0) {
-        target.lower = 0;
-    } else if (target.lower == -F64_INF || target.upper == F64_INF) {
-        return (struct native_estimate){ isinf(target.lower) ? target.upper : target.lower, NULL };
-    }
-
-    /* The buckets do not reach the rank, because of NaN observations or rounding. */
-    if (reached < rank && has_nan)
-        return (struct native_estimate){
-            F64_NAN, "input to histogram_quantile has NaN observations, result is NaN"
-        };
-    if (reached < rank)
-        return (struct native_estimate){ target.upper, NULL };
-
-    struct native_estimate out = { 0, NULL };
-    double below = descending ? reached - rank : rank - (reached - target.count);
-    if (has_nan) {
-        if (cursor_finish(&c) < h->count)
-            out.info = "input to histogram_quantile has NaN observations, result is skewed higher";
-
-        /* For such a histogram Prometheus 3.14 interpolates in the highest bucket, whichever
-         * bucket holds the rank. Queries must give the same results in both programs. */
-        if (c.bucket.side != target.side || c.bucket.index != target.index)
-            target = c.bucket;
-    }
-    out.value = bucket_value_at(&target, below / target.count, is_linear(h, &target));
-    return out;
+    if (isnan(h->sum))
+        return quantile_with_nan(q, h);
+    return (struct native_estimate){ quantile_from_nearer_end(q, h), NULL };
 }
 
 /* Returns the value that stands for all observations in a bucket: its midpoint on its own scale. */
