@@ -22,6 +22,7 @@
 #define SCRIPT_SAMPLES_MAX 10000
 #define EXPECTS_MAX        64
 #define EPSILON            1e-6
+#define RANGE_STEP_MS      60000
 
 struct script {
     struct str text; /* The unread input. */
@@ -422,37 +423,47 @@ static bool read_result_line(struct script *s, struct block *b, struct str line)
            script_fail(s, "%s", err.text);
 }
 
+/* Stores a line that can only be the last of its block: a scalar result, or the older notation for
+ * an expected error. The latter replaces all earlier expectations of an error. Returns false for
+ * any other line. */
+static bool read_closing_line(struct block *b, struct str line)
+{
+    static const struct {
+        struct str keyword;
+        enum expect_kind kind;
+    } errors[] = {
+        { STR_INIT("expected_fail_message"), EXPECT_MESSAGE },
+        { STR_INIT("expected_fail_regexp"), EXPECT_REGEX },
+    };
+    struct str text = line, keyword = next_word(&text);
+
+    for (size_t i = 0; i < ARRAY_LEN(errors); i++) {
+        if (str_eq(keyword, errors[i].keyword)) {
+            b->fail = (struct expects){ .v = { { errors[i].kind, text } }, .n = 1 };
+            return true;
+        }
+    }
+
+    double number;
+    if (!parse_number_text(line, &number))
+        return false;
+    b->scalar = number;
+    b->scalar_expected = true;
+    return true;
+}
+
+/* Reads the lines after an eval command into b, up to an empty line or a closing line. */
 static bool read_block(struct script *s, struct block *b)
 {
     struct str line;
-    while (next_line(s, &line) && line.n) {
-        struct str rest = line, word = next_word(&rest);
-        double v;
-        if (str_eq(word, STR("expect"))) {
-            if (!read_expect(s, b, rest))
-                return false;
-            continue;
-        }
+    bool ok = true;
 
-        if (str_eq(word, STR("expected_fail_message")) ||
-            str_eq(word, STR("expected_fail_regexp"))) {
-            b->fail.n = 0;
-            b->fail.v[b->fail.n++] = (struct expect){
-                str_eq(word, STR("expected_fail_message")) ? EXPECT_MESSAGE : EXPECT_REGEX, rest
-            };
-            return true;
-        }
-
-        if (rest.n == 0 && parse_number_text(word, &v)) {
-            b->scalar_expected = true;
-            b->scalar = v;
-            return true;
-        }
-
-        if (!read_result_line(s, b, line))
-            return false;
+    while (ok && next_line(s, &line) && line.n && !read_closing_line(b, line)) {
+        struct str rest = line;
+        ok = str_eq(next_word(&rest), STR("expect")) ? read_expect(s, b, rest)
+                                                     : read_result_line(s, b, line);
     }
-    return true;
+    return ok;
 }
 
 /* ---- eval: comparing results ---- */
@@ -793,38 +804,50 @@ static bool pinned_text(struct str query, int64_t t, struct buf *out)
     return !unsafe;
 }
 
+/* Returns true if the query text calls a function that returns a parameter of the query. Such a
+ * function has another value in a range query. */
+static bool reads_query_parameters(struct str query)
+{
+    static const char *const calls[] = { "start()", "end()", "step()", "range()" };
+    bool found = false;
+    for (size_t i = 0; i < ARRAY_LEN(calls); i++)
+        found |= str_contains(query, str_c(calls[i]));
+    return found;
+}
+
+/* Compares the step at time t of a range query with the expected result of the instant query, which
+ * had the given type. */
+static bool check_step(struct script *s, const struct block *b, const struct promql_result *r,
+                       int64_t t, enum promql_type type, struct buf *why)
+{
+    /* A range query sorts its series by labels, so an ordered vector is not compared. */
+    if (type == PROMQL_VECTOR)
+        return b->ordered || check_vector(s, b, r, t, false, why);
+
+    /* A range query returns a scalar as one series with a sample at each of the three steps. */
+    return (r->n == 1 && r->series[0].n == 3 && near(b->scalar, r->series[0].v[1])) ||
+           mismatch(why, "another scalar");
+}
+
 /* Checks the query as the middle step of a range query. Skips queries for which that comparison is
  * not meaningful. */
 static bool check_as_range_step(struct script *s, const struct block *b, struct str query,
                                 int64_t t, enum promql_type type, struct buf *why)
 {
-    static const struct str words[] = { STR_INIT("start()"), STR_INIT("end()"), STR_INIT("range()"),
-                                        STR_INIT("step()") };
-    for (size_t i = 0; i < ARRAY_LEN(words); i++)
-        if (str_contains(query, words[i]))
-            return true;
-    if (b->range_vector || b->string_expected || b->fail.n || type == PROMQL_MATRIX ||
-        type == PROMQL_STRING)
+    bool has_steps = type == PROMQL_SCALAR || type == PROMQL_VECTOR;
+    if (!has_steps || b->range_vector || reads_query_parameters(query))
         return true;
 
     struct outcome o;
-    run_query(s, query, t - 60000, t + 60000, 60000, true, &o);
-    bool ok = o.result != NULL;
-    if (!ok) {
-        mismatch(why, "as a range query: failed: %s", o.err.text);
-    } else if (b->scalar_expected) {
-        const struct promql_series *p = o.result->n ? &o.result->series[0] : NULL;
-        ok = p && p->n > 1 && near(p->v[1], b->scalar);
-        if (!ok)
-            mismatch(why, "as a range query: another scalar");
-    } else if (!b->ordered) {
-        struct buf inner = { 0 };
-        ok = check_vector(s, b, o.result, t, false, &inner);
-        if (!ok)
-            mismatch(why, "as a range query: %.*s", STR_ARG(buf_view(&inner)));
-        buf_deinit(&inner);
-    }
+    run_query(s, query, t - RANGE_STEP_MS, t + RANGE_STEP_MS, RANGE_STEP_MS, true, &o);
 
+    struct buf difference = { 0 };
+    bool ok = o.result ? check_step(s, b, o.result, t, type, &difference)
+                       : mismatch(&difference, "failed: %s", o.err.text);
+    if (!ok)
+        mismatch(why, "as a range query: %.*s", STR_ARG(buf_view(&difference)));
+
+    buf_deinit(&difference);
     promql_result_free(o.result);
     return ok;
 }
@@ -840,20 +863,31 @@ static bool run_instant(struct script *s, const struct block *b, struct str quer
     return ok && check_as_range_step(s, b, query, t, type, why);
 }
 
+/* Runs an instant query as written, and then with its selectors pinned to that time. The pinned
+ * query must have the same result at every evaluation time. Stops at the first difference. */
 static bool run_variants(struct script *s, const struct block *b, struct buf *why)
 {
+    /* The other evaluation times, in fifths of the block's time. They lie on both sides of that
+     * time and of the epoch. Multiples of 0 would all be equal, so that time has fixed offsets. */
+    static const struct {
+        int fifths;
+        int64_t at_epoch_ms;
+    } shifts[] = { { -50, -1000 }, { 0, 0 }, { 1, 0 }, { 5, 0 }, { 50, 1000 } };
+
     int64_t t = b->to;
-    struct buf text = { 0 };
-    bool ok = run_instant(s, b, b->query, t, why);
-    if (ok && pinned_text(b->query, t, &text)) {
-        const int64_t times[] = { t ? -10 * t : -1000, 0, t ? t / 5 : 1000, t, 10 * t };
-        for (size_t i = 0; i < ARRAY_LEN(times) && ok; i++) {
-            ok = run_instant(s, b, buf_view(&text), times[i], why);
-            if (!ok)
-                mismatch(why, " [%.*s at %lld]", STR_ARG(buf_view(&text)), (long long)times[i]);
-        }
+    if (!run_instant(s, b, b->query, t, why))
+        return false;
+
+    struct buf pinned = { 0 };
+    size_t count = pinned_text(b->query, t, &pinned) ? ARRAY_LEN(shifts) : 0;
+    bool ok = true;
+    for (size_t i = 0; ok && i < count; i++) {
+        int64_t at = t != 0 ? t * shifts[i].fifths / 5 : shifts[i].at_epoch_ms;
+        ok = run_instant(s, b, buf_view(&pinned), at, why) ||
+             mismatch(why, " [%.*s at %lld]", STR_ARG(buf_view(&pinned)), (long long)at);
     }
-    buf_deinit(&text);
+
+    buf_deinit(&pinned);
     return ok;
 }
 
